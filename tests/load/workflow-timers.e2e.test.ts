@@ -13,10 +13,10 @@ import * as Activity from "effect/workflow/Activity"
 import * as DurableClock from "effect/workflow/DurableClock"
 import * as Workflow from "effect/workflow/Workflow"
 import { ClusterMachine } from "@effect-raft/workflows/ClusterMachine"
-import { maxTimers } from "@effect-raft/workflows/internal/storage/LocalRunner"
+import { maxDelayedRequests } from "@effect-raft/workflows/internal/storage/LocalRunner"
 import * as VirtualRunner from "../../packages/workflows/test/support/VirtualRunner.ts"
 
-const count = 3 * maxTimers
+const count = 3 * maxDelayedRequests
 const ids = Array.from({ length: count }, (_, id) => id)
 
 const pass = (millis: number) => Effect.replicateEffect(TestClock.adjust(50), millis / 50)
@@ -56,7 +56,7 @@ it.effect("workflows wake a few at a time, also if each of them then has a step 
     yield* TestClock.adjust("2 seconds")
     yield* Effect.forEach(ids, (id) => Nap.execute({ id }, { discard: true }))
     yield* pass(3000)
-    assert.deepStrictEqual({ awake, most: timers.most }, { awake: count, most: maxTimers })
+    assert.deepStrictEqual({ awake, most: timers.most }, { awake: count, most: maxDelayedRequests })
     yield* TestClock.adjust("3 seconds")
   }).pipe(Effect.provide(layer))
 })

@@ -1,8 +1,13 @@
 /**
- * The runner of this process: its name, its locks, and which messages it has read.
+ * What this process remembers about its own runner: its name, when it renewed its shard locks, and which
+ * messages it has read. `RaftRunnerStorage` and `RaftMessageStorage` keep this state up to date, and
+ * `WakeUps` and `FencedSingletons` act on it. None of it is replicated.
  *
- * Only the runner that holds a shard's lock reads its messages, so it remembers alone which it has read. As
- * in Effect's SQL storage, a message that was not answered is read again after ten minutes.
+ * Only the runner that holds a shard's lock reads the shard's messages. So a read need not mark them in the
+ * state machine, which would cost a log entry. Instead, the runner remembers the _position_ of each message
+ * that it has read, which is the log index at which the message became available. It sends these positions
+ * with each read, and the state machine leaves those messages out. After a crash, the next runner has no
+ * positions, and so reads all unanswered messages again.
  */
 import * as ShardingConfig from "effect/cluster/ShardingConfig"
 import * as Context from "effect/Context"
@@ -17,41 +22,56 @@ import { clockType, isDelayed, type Message } from "../machine/Message.ts"
 import { entityKey } from "../machine/Messages.ts"
 import { Shutdown } from "./Shutdown.ts"
 
-const repeatMillis = 10 * 60 * 1000
+/** As in Effect's SQL storage, a request that is still unanswered after ten minutes is read again. */
+const rereadAfterMillis = 10 * 60 * 1000
 
 /**
- * How many delayed requests a runner works on at a time. Other messages are not limited, and are read in the
- * same batches. So if many workflows are due, the woken ones finish about as fast as further ones wake, and
- * nothing waits for a place but a timer.
+ * How many delayed requests, such as the timers of workflows, a runner works on at a time.
+ *
+ * When many workflows are due at once, this keeps the runner from waking all of them together. Other
+ * messages, such as the steps of the woken workflows, are not limited and are read in the same batches. So
+ * the woken workflows finish about as fast as further ones wake, and only delayed requests ever wait for the
+ * limit.
  */
-export const maxTimers = 32
+export const maxDelayedRequests = 32
 
-const maxCountsMillis = 5000
+// A delayed request counts towards `maxDelayedRequests` until it is answered, but at most for one of these
+// times, so that slow requests can't block all others. A workflow's timer waits only for the log, so it may
+// count for long. A handler of the application may wait for anything, so it counts only briefly.
+const timerCountsMillis = 5000
+const otherCountsMillis = 50
+
+const maxCountedMillis = ({ entityType }: Message): number =>
+  entityType === clockType ? timerCountsMillis : otherCountsMillis
 
 /**
- * How long a delayed request counts at most. A workflow's timer waits only for the log; a handler of the
- * application may wait for anything.
+ * How long shard locks last unless they are renewed. It is `shardLockExpiration` of the `ShardingConfig` in
+ * the calling fiber's context, or Effect's default if there is none.
  */
-const countsMillis = ({ entityType }: Message): number => (entityType === clockType ? maxCountsMillis : 50)
-
-/** When the locks of this runner end if they are not renewed, in the configuration of the caller. */
-export const expirationMillis = Effect.map(Effect.serviceOption(ShardingConfig.ShardingConfig), (config) =>
-  Duration.toMillis(
-    Duration.fromInputUnsafe(Option.getOrElse(config, () => ShardingConfig.defaults).shardLockExpiration)
-  )
+export const lockExpirationMillis = Effect.map(
+  Effect.serviceOption(ShardingConfig.ShardingConfig),
+  (config) =>
+    Duration.toMillis(
+      Duration.fromInputUnsafe(Option.getOrElse(config, () => ShardingConfig.defaults).shardLockExpiration)
+    )
 )
 
-/** A request of which messages were read, and which is not answered yet. */
+/** A request without a final reply. The runner has read the request itself, or a signal for it. */
 interface Unanswered {
   readonly shard: string
+  /** The `entityKey` of the entity that the request is for. */
   readonly entity: string
-  /** The workflow run for which it was sent. */
+  /** The primary key of the workflow run on whose behalf the request was sent, if there is one. */
   readonly caller: string | undefined
   /** The positions of the request and its interrupts. */
   readonly positions: ReadonlyArray<number>
-  /** The position of the last acknowledgement. The state machine keeps no earlier ones either. */
+  /**
+   * The position of the last acknowledgement of a chunk, or nothing. The state machine keeps only the last
+   * one too, so a long stream does not make the reads grow.
+   */
   readonly acknowledgement: ReadonlyArray<number>
-  readonly sinceMillis: number
+  /** When the first of these messages was read, by the wall clock. */
+  readonly firstReadMillis: number
 }
 
 export class LocalRunner extends Context.Service<LocalRunner, RunnerState>()(
@@ -64,99 +84,128 @@ export class LocalRunner extends Context.Service<LocalRunner, RunnerState>()(
 }
 
 export class RunnerState {
-  /** Names this process. */
+  /** A random id of this process. */
   readonly id = SecureRandom.uuidV4Unsafe()
-  /** The name of this runner in the state machine; `null` if the process is not a runner. */
+  /**
+   * The name of this runner in the state machine; `null` until `register`, and so always in a mere client.
+   */
   process: string | null = null
-  /** Open when this process is a runner. */
+  /** Opens when `process` is set. */
   readonly registered = Latch.makeUnsafe(false)
-  /** When the last renewal of each lock was sent, by the monotonic clock. */
+  /**
+   * The shards whose locks this runner believes it holds. Each has the time, by the monotonic clock, at which
+   * the command was sent that acquired or last renewed its lock.
+   */
   readonly renewedMillis = new Map<string, number>()
-  /** How long its locks last after a renewal. */
+  /** How long this runner's locks last after a renewal. It is set when they are acquired. */
   ttlMillis = 0
-  /** Open when a read has failed, until the runner reads again. */
+  /** Opens when a read has failed. `WakeUps` then requests another read, and closes it. */
   readonly readFailed = Latch.makeUnsafe(false)
-  /** Open when delayed requests may have been left for later, until the runner reads again. */
-  readonly hasTimersLeft = Latch.makeUnsafe(false)
+  /**
+   * Opens when a read has reached `maxDelayedRequests`. `WakeUps` then requests another read, and closes it.
+   */
+  readonly delayedLimitReached = Latch.makeUnsafe(false)
+  /** Both storages call the state machine through this, so that they give up together. */
   readonly shutdown = new Shutdown()
-  /** The highest position that was read. */
-  lastRead = 0
+  /** The highest position of any message that was read. It never decreases. */
+  highestPositionRead = 0
+  /** By request id. The two collections below have only ids that are in this map. */
   private readonly unanswered = new Map<string, Unanswered>()
-  /** The ids of the unanswered requests with a caller, by their entity. */
-  private readonly withCaller = new Index()
-  /** Until when each unanswered delayed request counts for `maxTimers`. */
-  private readonly timers = new Map<string, number>()
+  /** The ids of the requests that have a `caller`, by their entity. */
+  private readonly withCallerByEntity = new Index()
+  /** For each delayed request, the wall-clock time until which it counts towards `maxDelayedRequests`. */
+  private readonly countedUntilMillis = new Map<string, number>()
 
-  /** Two processes may have the same address, by mistake or because one was restarted. */
+  /**
+   * How this process names itself in commands. The address is not enough, because two processes may have the
+   * same one, by mistake or because one was restarted.
+   */
   senderAt(address: string): { readonly address: string; readonly process: string } {
     return { address, process: `${address}/${this.id}` }
   }
 
+  /** Records that this process is a runner. The caller registers it in the state machine. */
   register(address: string): void {
     this.process = this.senderAt(address).process
     this.registered.openUnsafe()
   }
 
-  /** Whether no other runner can have the shard: a lock lasts at least 9/10 of its time (`hasLeaseEnded`). */
+  /**
+   * Whether this runner's lock on the shard cannot have expired yet. `nowMillis` is by the monotonic clock.
+   * `hasLeaseEnded` guarantees that a lock lasts at least 9/10 of `ttlMillis` after its renewal was sent.
+   */
   holds(shard: string, nowMillis: number): boolean {
-    return nowMillis < (this.renewedMillis.get(shard) ?? -Infinity) + 0.9 * this.ttlMillis
+    const renewedMillis = this.renewedMillis.get(shard) ?? -Infinity
+    return nowMillis < renewedMillis + 0.9 * this.ttlMillis
   }
 
-  /** The positions of the messages that were read and not answered. */
+  /**
+   * The positions of the messages that the next read must leave out. It first forgets the requests that have
+   * been unanswered for `rereadAfterMillis`.
+   */
   positionsRead(nowMillis: number): ReadonlyArray<number> {
-    this.forget(({ sinceMillis }) => nowMillis - sinceMillis >= repeatMillis)
+    this.forgetWhere(({ firstReadMillis }) => nowMillis - firstReadMillis >= rereadAfterMillis)
     return Array.from(this.unanswered.values()).flatMap(({ acknowledgement, positions }) => [
       ...positions,
       ...acknowledgement
     ])
   }
 
-  /** How many delayed requests may be read. */
-  timerCapacity(nowMillis: number): number {
-    for (const [id, untilMillis] of this.timers)
-      // The wall clock may have been set back.
-      if (untilMillis <= nowMillis || untilMillis > nowMillis + maxCountsMillis) this.timers.delete(id)
-    return Math.max(0, maxTimers - this.timers.size)
+  /** How many delayed requests the next read may return. */
+  delayedCapacity(nowMillis: number): number {
+    for (const [id, untilMillis] of this.countedUntilMillis) {
+      // No request counts for longer than `timerCountsMillis`, so a later time means that the clock has
+      // changed.
+      const wasClockSetBack = untilMillis > nowMillis + timerCountsMillis
+      if (untilMillis <= nowMillis || wasClockSetBack) this.countedUntilMillis.delete(id)
+    }
+    return Math.max(0, maxDelayedRequests - this.countedUntilMillis.size)
   }
 
-  /** A workflow run that waits for this entity. */
+  /**
+   * The primary key of a workflow run that waits for this entity, if there is one. Of several, it returns the
+   * one whose request was read first.
+   */
   callerOf(entity: string): string | undefined {
-    const [id] = this.withCaller.get(entity)
+    const [id] = this.withCallerByEntity.get(entity)
     return id === undefined ? undefined : this.unanswered.get(id)!.caller
   }
 
-  hasRead(messages: ReadonlyArray<Message>, nowMillis: number): void {
+  /**
+   * Remembers the messages that a read has returned. A signal is recorded under the request that it is for.
+   */
+  recordRead(messages: ReadonlyArray<Message>, nowMillis: number): void {
     for (const message of messages) {
       const { position, shard } = message
-      const id = message._tag === "Request" ? message.id : message.requestId
-      const known = this.unanswered.get(id) ?? {
+      const requestId = message._tag === "Request" ? message.id : message.requestId
+      const earlier = this.unanswered.get(requestId) ?? {
         positions: [],
         acknowledgement: [],
         caller: undefined,
-        sinceMillis: nowMillis
+        firstReadMillis: nowMillis
       }
-      const read =
-        message._tag === "Signal" && message.replyId !== null
-          ? { acknowledgement: [position] }
-          : { positions: [...known.positions, position] }
+      const isAcknowledgement = message._tag === "Signal" && message.replyId !== null
+      const change = isAcknowledgement
+        ? { acknowledgement: [position] }
+        : { positions: [...earlier.positions, position] }
       const entity = entityKey(message)
-      const caller = message._tag === "Request" ? message.caller : known.caller
-      this.unanswered.set(id, { ...known, ...read, shard, entity, caller })
-      if (caller !== undefined) this.withCaller.add(entity, id)
-      if (isDelayed(message)) this.timers.set(id, nowMillis + countsMillis(message))
-      this.lastRead = Math.max(this.lastRead, position)
+      const caller = message._tag === "Request" ? message.caller : earlier.caller
+      this.unanswered.set(requestId, { ...earlier, ...change, shard, entity, caller })
+      if (caller !== undefined) this.withCallerByEntity.add(entity, requestId)
+      if (isDelayed(message)) this.countedUntilMillis.set(requestId, nowMillis + maxCountedMillis(message))
+      this.highestPositionRead = Math.max(this.highestPositionRead, position)
     }
   }
 
-  /** The messages of the request may be read again, or the request was answered. */
+  /** Forgets a request and its signals, either because it was answered or so that they are read again. */
   forgetRequest(id: string): void {
     const request = this.unanswered.get(id)
-    if (request !== undefined) this.withCaller.delete(request.entity, id)
+    if (request !== undefined) this.withCallerByEntity.delete(request.entity, id)
     this.unanswered.delete(id)
-    this.timers.delete(id)
+    this.countedUntilMillis.delete(id)
   }
 
-  forget(isForgotten: (request: Unanswered) => boolean): void {
-    for (const [id, request] of this.unanswered) if (isForgotten(request)) this.forgetRequest(id)
+  forgetWhere(matches: (request: Unanswered) => boolean): void {
+    for (const [id, request] of this.unanswered) if (matches(request)) this.forgetRequest(id)
   }
 }

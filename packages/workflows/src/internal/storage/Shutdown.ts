@@ -1,10 +1,14 @@
 /**
- * The calls of a runner, which must not keep its process from exiting.
+ * Keeps a runner's calls of the state machine from delaying the exit of its process. The message storage and
+ * the runner storage make all their calls through {@link Shutdown.call}.
  *
- * While Effect's cluster shuts down it saves replies and releases locks, and retries many of these calls for
- * minutes or forever. If the whole cluster is stopped, there is no quorum for them. So a runner that is
- * shutting down and gets no answer **gives up**: it makes no further call. For the others that is a crash:
- * its locks expire, and its work is replayed.
+ * While Effect's cluster shuts down, it saves replies and releases locks, and it retries many of these calls
+ * for minutes or forever. If all nodes are stopped together, there is no quorum to answer them. So a runner
+ * that is shutting down and gets no answer _gives up_: it ends its pending calls, and makes no further ones.
+ * To the other runners this looks like a crash. Its locks expire, and its work is replayed.
+ *
+ * Work that is cut short in this way is _abandoned_: it is interrupted with Effect's annotation `Abandon`.
+ * That is the only failure which Effect's workflows neither retry nor store as their result.
  */
 import { RaftError, specificOf } from "@effect-raft/core/RaftError"
 import { RaftNode } from "@effect-raft/core/RaftNode"
@@ -28,23 +32,33 @@ import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
 import { isWorkflowType } from "../machine/Message.ts"
 import * as StorageCalls from "./StorageCalls.ts"
 
-/** How long it waits for any answer of the state machine: three election timeouts, by default. */
-const silenceMillis = 1500
+/**
+ * A runner that is shutting down gives up when a call is this old, and no other call was answered in that
+ * time either. With the default settings, that is three election timeouts.
+ */
+const maxSilenceMillis = 1500
 
-/** How long it waits for the replies of other runners, which may be shutting down too. */
-const replyMillis = 1000
+/**
+ * How long callers may wait for replies from other runners during the shutdown. Those may be stopping too.
+ */
+const replyGraceMillis = 1000
 
-const checkMillis = 250
+/** How often a pending call checks whether the runner should give up. */
+const checkIntervalMillis = 250
 
-/** The only failure that Effect's workflows neither retry nor take for a result. */
-const abandon: Effect.Effect<never> = Effect.withFiber((fiber) => {
+/**
+ * Abandons the current fiber, as Effect's cluster does internally. The fiber may be in an uninterruptible
+ * region, so it opens an interruptible one, in which the interruption takes effect.
+ */
+const abandonFiber: Effect.Effect<never> = Effect.withFiber((fiber) => {
   fiber.interruptUnsafe(fiber.id, Abandon.annotation)
   return Effect.interruptible(Effect.never)
 })
 
 /**
- * Without these flags a step retries after the interruption, and a workflow that is ending runs its
- * compensations.
+ * If the context is that of a workflow or an activity, prepares it for being abandoned. Without `abandoned`,
+ * a workflow that is ending would run its compensations. Without `suspended`, an activity would retry after
+ * the interruption.
  */
 const markAbandoned = (context: Context.Context<never>): void => {
   const instance = Context.getOrUndefined(context, WorkflowInstance)
@@ -53,121 +67,162 @@ const markAbandoned = (context: Context.Context<never>): void => {
   instance.suspended = true
 }
 
-const abandonWorkflow = Effect.contextWith((context: Context.Context<never>) => {
+/** Abandons the current fiber, and the workflow or activity that it runs, if any. */
+const abandonCaller = Effect.contextWith((context: Context.Context<never>) => {
   markAbandoned(context)
-  return abandon
+  return abandonFiber
 })
 
-/** Whether a step of a workflow calls an entity. */
-const isFromStep = <R extends Rpc.Any>({ context, envelope }: Message.OutgoingRequest<R>): boolean =>
+/** Whether an activity sends this request, to an entity that is not a workflow. */
+const isEntityCallOfActivity = <R extends Rpc.Any>({
+  context,
+  envelope
+}: Message.OutgoingRequest<R>): boolean =>
   Context.getOrUndefined(context, CurrentAttempt) !== undefined &&
   !isWorkflowType(envelope.address.entityType)
 
-const abandoned = Exit.failCause(Cause.annotate(Cause.interrupt(), Abandon.annotation))
+const abandonedExit = Exit.failCause(Cause.annotate(Cause.interrupt(), Abandon.annotation))
 
-/** A caller that gets its reply from an entity of this process, without the state machine. */
-interface Waiter {
+/**
+ * Makes up a final reply that abandons the sender of a request, and marks the sender if it is an activity.
+ * The reply is not saved, so the request stays open for its entity.
+ */
+const abandonWithReply = <R extends Rpc.Any>(request: Message.OutgoingRequest<R>) => {
+  if (isEntityCallOfActivity(request)) markAbandoned(request.context)
+  const { requestId } = request.envelope
+  return new Reply.WithExit<R>({ id: requestId, requestId, exit: abandonedExit })
+}
+
+/**
+ * A caller that expects its reply directly from an entity in this process, and not from the state machine.
+ */
+interface LocalWaiter {
   readonly requestId: Snowflake
-  readonly stepContext: Context.Context<never> | undefined
+  /** The caller's context if it is an activity, for `markAbandoned`. */
+  readonly activityContext: Context.Context<never> | undefined
 }
 
 export interface CallOptions<A> {
   /** Default: 5 seconds. */
   readonly timeout?: Duration.Input | undefined
-  /** The result after the runner has given up. Default: the caller is interrupted. */
+  /** What runs in place of the call once the runner has given up. Default: the caller is abandoned. */
   readonly orElse?: Effect.Effect<A>
 }
 
 export class Shutdown {
-  /** `Sharding.isShutdown`, once {@link watch} has run. */
+  /** Whether the shutdown has begun. {@link watch} replaces this with `Sharding.isShutdown`. */
   private hasBegun: Effect.Effect<boolean> = Effect.succeed(false)
-  /** Completes when the node of this process, if it has one, is not connected to a quorum. */
+  /**
+   * Completes when the node of this process is not connected to a quorum. {@link watch} sets it. In a process
+   * without a node, it never completes.
+   */
   private quorumLost: Effect.Effect<void> = Effect.never
+  /** Once this is true, it stays true. */
   private hasGivenUp = false
-  /** Abandons the callers that wait for a reply from this process. */
-  private abandonWaiting: Effect.Effect<void> = Effect.void
-  private answeredMillis = -Infinity
-  private repliesUntilMillis: number | undefined
+  /** Abandons each `LocalWaiter` when the runner gives up. {@link abandonWaits} sets it. */
+  private abandonLocalWaiters: Effect.Effect<void> = Effect.void
+  /** When any call last succeeded, by the monotonic clock. */
+  private lastAnswerMillis = -Infinity
+  /**
+   * When `replyGraceMillis` ends, by the monotonic clock. The first poll for replies in the shutdown sets it.
+   */
+  private replyDeadlineMillis: number | undefined
 
-  /** Starts to look out for the shutdown. That is a second step, because `Sharding` needs the storages. */
+  /**
+   * Connects this object to `Sharding` and to the node. The constructor can't do that, because `Sharding` is
+   * built after the storages, which need this object.
+   */
   readonly watch = Effect.zipWith(Sharding, Effect.serviceOption(RaftNode), (sharding, node) => {
     this.hasBegun = sharding.isShutdown
     if (Option.isSome(node)) this.quorumLost = node.value["~quorumLost"]
   })
 
-  /** Calls the state machine, unless the runner has given up. */
+  /**
+   * Runs a call of the state machine with a timeout. If the runner has given up, or gives up before the
+   * answer, it runs `orElse` instead.
+   *
+   * During the shutdown, any of three things makes the runner give up: a call fails because of an outage, the
+   * node has lost its quorum, or there is no answer for `maxSilenceMillis`.
+   */
   readonly call = <A, E>(
     effect: Effect.Effect<A, E>,
-    { orElse = abandonWorkflow, timeout }: CallOptions<NoInfer<A>> = {}
+    { orElse = abandonCaller, timeout }: CallOptions<NoInfer<A>> = {}
   ): Effect.Effect<A, PersistenceError> =>
     Effect.suspend(() => {
       if (this.hasGivenUp) return orElse
       const answer = effect.pipe(
-        Effect.tap(() => Effect.map(Monotonic.currentMillis, (now) => (this.answeredMillis = now))),
-        Effect.tapError((error) => (isOutage(error) ? this.giveUpIfBegun : Effect.void))
+        Effect.tap(() => this.recordAnswer),
+        Effect.tapError((error) => (isOutage(error) ? this.giveUpIfShuttingDown : Effect.void))
       )
-      return StorageCalls.call(Effect.raceFirst(answer, this.silence), timeout).pipe(
+      return StorageCalls.call(Effect.raceFirst(answer, this.failOnGivingUp), timeout).pipe(
         Effect.catch((error) => (this.hasGivenUp ? orElse : Effect.fail(error)))
       )
     })
 
-  private readonly giveUpIfBegun = Effect.suspend(() =>
-    Effect.flatMap(this.hasBegun, (hasBegun) => {
-      if (!hasBegun || this.hasGivenUp) return Effect.void
-      this.hasGivenUp = true
-      return Effect.logWarning("Shutting down without a quorum: unfinished work will be replayed later").pipe(
-        Effect.andThen(this.abandonWaiting),
-        Effect.uninterruptible
-      )
-    })
-  )
+  private readonly recordAnswer = Effect.map(Monotonic.currentMillis, (nowMillis) => {
+    this.lastAnswerMillis = nowMillis
+  })
 
-  /** Waits for the next check, and says whether an answer has become impossible. */
-  private readonly awaitCheck = Effect.flatMap(
-    Effect.suspend(() => this.hasBegun),
-    (hasBegun) =>
-      hasBegun
-        ? Effect.map(Effect.timeoutOption(this.quorumLost, checkMillis), Option.isSome)
-        : Effect.as(Effect.sleep(checkMillis), false)
-  )
-
-  /** Fails when the runner gives up. */
-  private readonly silence = Effect.flatMap(Monotonic.currentMillis, (sentMillis) =>
-    Effect.zip(this.awaitCheck, Monotonic.currentMillis).pipe(
-      Effect.flatMap(([isHopeless, nowMillis]) =>
-        isHopeless || nowMillis - Math.max(sentMillis, this.answeredMillis) >= silenceMillis
-          ? this.giveUpIfBegun
-          : Effect.void
-      ),
+  /**
+   * Runs concurrently with a call, and keeps checking whether the runner should give up. It fails once the
+   * runner has given up, also if another call has caused that. `call` replaces the error with `orElse`.
+   */
+  private readonly failOnGivingUp = Effect.flatMap(Monotonic.currentMillis, (sentMillis) =>
+    Effect.zip(this.awaitNextCheck, Monotonic.currentMillis).pipe(
+      Effect.flatMap(([isQuorumLost, nowMillis]) => {
+        const silenceMillis = nowMillis - Math.max(sentMillis, this.lastAnswerMillis)
+        return isQuorumLost || silenceMillis >= maxSilenceMillis ? this.giveUpIfShuttingDown : Effect.void
+      }),
       Effect.repeat({ until: () => this.hasGivenUp }),
       Effect.andThen(Effect.suspend(() => Effect.fail(new Cause.TimeoutError())))
     )
   )
 
   /**
-   * Abandons the calls of entities, which would keep their callers running until `entityTerminationTimeout`.
+   * Waits for `checkIntervalMillis`, and returns `false`. During the shutdown, it returns `true` as soon as
+   * the node has lost its quorum.
+   */
+  private readonly awaitNextCheck = Effect.flatMap(
+    Effect.suspend(() => this.hasBegun),
+    (hasBegun) =>
+      hasBegun
+        ? Effect.map(Effect.timeoutOption(this.quorumLost, checkIntervalMillis), Option.isSome)
+        : Effect.as(Effect.sleep(checkIntervalMillis), false)
+  )
+
+  private readonly giveUpIfShuttingDown = Effect.suspend(() =>
+    Effect.flatMap(this.hasBegun, (hasBegun) => {
+      if (!hasBegun || this.hasGivenUp) return Effect.void
+      this.hasGivenUp = true
+      // This runs only once, and inside some call. The waiters must be abandoned even if that call ends now.
+      return Effect.logWarning("Shutting down without a quorum: unfinished work will be replayed later").pipe(
+        Effect.andThen(this.abandonLocalWaiters),
+        Effect.uninterruptible
+      )
+    })
+  )
+
+  /**
+   * Wraps the message storage, so that callers that wait for an entity's reply are abandoned during the
+   * shutdown. The reply may never come, and they would otherwise keep running until
+   * `entityTerminationTimeout`.
    */
   abandonWaits(storage: MessageStorage.MessageStorage["Service"]): MessageStorage.MessageStorage["Service"] {
-    const isOver = Effect.zipWith(
+    const mustStopPolling = Effect.zipWith(
       Effect.suspend(() => this.hasBegun),
       Monotonic.currentMillis,
       (hasBegun, nowMillis) => {
         if (!hasBegun) return false
-        this.repliesUntilMillis ??= nowMillis + replyMillis
-        return this.hasGivenUp || nowMillis >= this.repliesUntilMillis
+        this.replyDeadlineMillis ??= nowMillis + replyGraceMillis
+        return this.hasGivenUp || nowMillis >= this.replyDeadlineMillis
       }
     )
-    const lastReply = <R extends Rpc.Any>(request: Message.OutgoingRequest<R>) => {
-      if (isFromStep(request)) markAbandoned(request.context)
-      const { requestId } = request.envelope
-      return new Reply.WithExit<R>({ id: requestId, requestId, exit: abandoned })
-    }
-    const waiting = new Set<Waiter>()
-    this.abandonWaiting = Effect.suspend(() =>
+    const localWaiters = new Set<LocalWaiter>()
+    this.abandonLocalWaiters = Effect.suspend(() =>
       Effect.forEach(
-        Array.from(waiting),
+        Array.from(localWaiters),
         (waiter) => {
-          if (waiter.stepContext !== undefined) markAbandoned(waiter.stepContext)
+          if (waiter.activityContext !== undefined) markAbandoned(waiter.activityContext)
           return storage.unregisterReplyHandler(waiter.requestId, { interrupt: true })
         },
         { discard: true }
@@ -175,35 +230,42 @@ export class Shutdown {
     )
     return {
       ...storage,
+      // A caller waits here for an entity in this process. It is abandoned when the runner gives up, because
+      // the entity can't save a reply after that.
       registerReplyHandler: (request) =>
         Effect.suspend(() => {
-          if (this.hasGivenUp) return abandonWorkflow
-          const isStep = request._tag === "OutgoingRequest" && isFromStep(request)
+          if (this.hasGivenUp) return abandonCaller
+          const isActivity = request._tag === "OutgoingRequest" && isEntityCallOfActivity(request)
           const waiter = {
             requestId: request.envelope.requestId,
-            stepContext: isStep ? request.context : undefined
+            activityContext: isActivity ? request.context : undefined
           }
-          waiting.add(waiter)
+          localWaiters.add(waiter)
           return Effect.ensuring(
             storage.registerReplyHandler(request),
-            Effect.sync(() => waiting.delete(waiter))
+            Effect.sync(() => localWaiters.delete(waiter))
           )
         }),
+      // An activity that calls an entity during the shutdown does not wait at all. It is abandoned as soon as
+      // its request is saved.
       saveRequest: (request) =>
         Effect.tap(storage.saveRequest(request), () =>
           Effect.flatMap(this.hasBegun, (hasBegun) =>
-            hasBegun && isFromStep(request) ? abandonWorkflow : Effect.void
+            hasBegun && isEntityCallOfActivity(request) ? abandonCaller : Effect.void
           )
         ),
-      // These replies are not saved.
+      // Effect polls this for the callers that get their replies through the state machine.
       repliesFor: (requests) =>
-        Effect.flatMap(isOver, (isOver) =>
-          isOver ? Effect.succeed(Array.from(requests, lastReply)) : storage.repliesFor(requests)
+        Effect.flatMap(mustStopPolling, (mustStop) =>
+          mustStop ? Effect.succeed(Array.from(requests, abandonWithReply)) : storage.repliesFor(requests)
         )
     }
   }
 }
 
-/** Whether the state machine cannot be reached, for example because the node has failed. */
+/**
+ * Whether the error means that the state machine cannot be reached, for example because the node has failed.
+ * Every `RaftError` is taken to mean that, except the refusal of a command for its size.
+ */
 const isOutage = (error: unknown): boolean =>
   error instanceof RaftError && specificOf(error.reason)._tag !== "CommandTooLarge"

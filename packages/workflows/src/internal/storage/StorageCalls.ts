@@ -1,5 +1,6 @@
 /**
- * Calls of the state machine for Effect's stores and storages.
+ * Helpers for calling `ClusterMachine`, which the message storage, the runner storage and the persisted
+ * queues share. They limit how long a call takes, and make its arguments fit into a command or a query.
  */
 import * as Cause from "effect/Cause"
 import { PersistenceError } from "effect/cluster/ClusterError"
@@ -8,16 +9,21 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import { ParentSpan } from "effect/Tracer"
 
-/** Heartbeats, lock renewals and polls belong to no request, and each would be a trace of its own. */
+/**
+ * Traces a call only if it has a parent span. Heartbeats, lock renewals and polls belong to no request, and
+ * each of them would otherwise start a trace of its own.
+ */
 const withoutRootSpan = <A, E>(call: Effect.Effect<A, E>): Effect.Effect<A, E> =>
   Effect.flatMap(Effect.serviceOption(ParentSpan), (parent) =>
     Option.isSome(parent) ? call : Effect.withTracerEnabled(call, false)
   )
 
 /**
- * Ends a call after 5 seconds or `duration`, also in a region that cannot be interrupted. Until then it is
- * retried by its session, which applies a command once, and does not apply an abandoned one after a later
- * one.
+ * Fails with a `TimeoutError` if the call has no answer within `duration`. The call is made interruptible, so
+ * that the timeout also works in an uninterruptible region, such as a finalizer.
+ *
+ * Until the timeout, the call's session retries it, and ensures that a command is applied at most once. A
+ * command that has timed out may still be applied, but not after a later command of the same session.
  */
 export const limited = <A, E>(
   call: Effect.Effect<A, E>,
@@ -34,38 +40,50 @@ export const limited = <A, E>(
       )
   })
 
-/** Runs a call with a time limit. It fails with `PersistenceError`, the error of the cluster's storages. */
+/**
+ * Like {@link limited}, but wraps every error in the `PersistenceError` that Effect's storages must fail with.
+ */
 export const call = <A, E>(
   effect: Effect.Effect<A, E>,
   duration?: Duration.Input
 ): Effect.Effect<A, PersistenceError> => PersistenceError.refail(limited(effect, duration))
 
 /**
- * Commands and queries may take 1 MiB, if the nodes have the default. A character takes up to three bytes.
+ * The maximum length of a part, in characters. By default, a command or a query may take 1 MiB. A character
+ * takes up to three bytes, which leaves a quarter of that for the other fields.
  */
-const partLength = 256 * 1024
+const maxPartLength = 256 * 1024
 
-/** Divides a list into parts that fit into a command or a query each. An item that is too large is alone. */
-export const partsOf = <A>(
+/** What the encoding of a list is assumed to add to each item. */
+const itemOverhead = 16
+
+/**
+ * Splits a list into consecutive parts, each of which fits into a command or a query. `lengthOf` gives an
+ * item's length in characters. An item that is too long even by itself gets a part of its own.
+ */
+export const splitIntoParts = <A>(
   items: ReadonlyArray<A>,
   lengthOf: (item: A) => number
 ): ReadonlyArray<ReadonlyArray<A>> => {
   const parts: Array<Array<A>> = []
-  let length = Infinity
+  let lastPartLength = 0
   for (const item of items) {
-    const itemLength = 16 + lengthOf(item)
-    length += itemLength
-    if (length > partLength) {
+    const itemLength = itemOverhead + lengthOf(item)
+    if (parts.length === 0 || lastPartLength + itemLength > maxPartLength) {
       parts.push([])
-      length = itemLength
+      lastPartLength = 0
     }
     parts.at(-1)!.push(item)
+    lastPartLength += itemLength
   }
   return parts
 }
 
-/** About 30,000 years. The numbers of commands must be finite. */
+/** About 30,000 years. It stands in for an infinite duration. */
 const maxMillis = 1e15
 
+/**
+ * Converts a duration to a finite, non-negative number of milliseconds, as the Schemas of commands require.
+ */
 export const toMillis = (duration: Duration.Duration): number =>
   Math.min(maxMillis, Math.max(0, Duration.toMillis(duration)))

@@ -1,7 +1,9 @@
 /**
- * Logs each workflow and each activity that dies, and tells a test of it. Effect's engine only stores the
- * defect as the result, without its stack trace, and nobody reads that if the workflow was started without
- * waiting.
+ * Wraps Effect's workflow engine, to log each workflow and each activity that dies. The defect is also passed
+ * to `OnDefect`, through which a test learns of it. The workflow's result does not change.
+ *
+ * The engine itself only stores the defect as the result, without its stack trace. If the workflow was
+ * started without waiting for that result, nobody would ever see the defect.
  */
 import { BoundedLog, ErrorText, OnDefect } from "@effect-raft/core/unstable"
 import * as Cause from "effect/Cause"
@@ -17,45 +19,50 @@ export const layer: Layer.Layer<WorkflowEngine, never, WorkflowEngine> = Layer.e
     const inner = yield* WorkflowEngine
     const onDefect = yield* OnDefect
     const logError = BoundedLog.make("Error")
-    /** A workflow usually dies of its activity's defect, which must not be reported twice. */
+    /**
+     * The workflow instances for which a defect was reported. A workflow usually dies of its activity's
+     * defect, which must not be reported twice.
+     */
     const reported = new WeakSet<Instance>()
 
+    /**
+     * Reports the first defect of `cause`, which must have one. `what` names the workflow or the activity.
+     */
     const report = (instance: Instance, what: string, cause: Cause.Cause<unknown>) => {
       reported.add(instance)
       const { defect } = cause.reasons.find(Cause.isDieReason)!
-      // Also if a fault has caused it: unlike a job, a step that has died is not run again.
+      // A test learns of the defect even if a fault, such as a lost quorum, has caused it. A job would be run
+      // again after such a fault, but a step that has died is not.
       onDefect(what, defect)
-      return logError(
-        what,
-        `${what} (${instance.executionId}) died: ${ErrorText.describeError(defect)}`,
-        defect
-      )
+      const message = `${what} (${instance.executionId}) died: ${ErrorText.describeError(defect)}`
+      return logError(what, message, defect)
     }
+
+    const reportWorkflow = (name: string, cause: Cause.Cause<unknown>) =>
+      WorkflowInstance.use((instance) =>
+        reported.has(instance) ? Effect.void : report(instance, `The workflow ${name}`, cause)
+      )
 
     const engine: WorkflowEngine["Service"] = {
       ...inner,
       register: (workflow, execute) =>
         inner.register(workflow, (payload, executionId) =>
           Effect.suspend(() => execute(payload, executionId)).pipe(
-            Effect.tapCauseIf(Cause.hasDies, (cause) =>
-              WorkflowInstance.use((instance) =>
-                reported.has(instance)
-                  ? Effect.void
-                  : report(instance, `The workflow ${workflow._tag}`, cause)
-              )
-            ),
+            Effect.tapCauseIf(Cause.hasDies, (cause) => reportWorkflow(workflow._tag, cause)),
+            // The workflow must use this engine, so that its activities pass through `activityExecute` below.
             Effect.provideService(WorkflowEngine, engine)
           )
         ) as never,
       activityExecute: (activity, attempt) =>
         WorkflowInstance.use((instance) => {
-          const value = Effect.tapCauseIf(activity.executeEncoded, Cause.hasDies, (cause) =>
+          const executeAndReport = Effect.tapCauseIf(activity.executeEncoded, Cause.hasDies, (cause) =>
             report(instance, `The activity ${activity.name} of the workflow ${instance.workflow._tag}`, cause)
           )
-          return inner.activityExecute(
-            Object.create(activity, { executeEncoded: { value } }) as typeof activity,
-            attempt
-          )
+          // This object inherits everything from the activity, and overrides only what the engine executes.
+          const reportingActivity = Object.create(activity, {
+            executeEncoded: { value: executeAndReport }
+          }) as typeof activity
+          return inner.activityExecute(reportingActivity, attempt)
         })
     }
     return engine

@@ -1,8 +1,21 @@
 /**
- * Reads the replies of Effect's workflow engine without the schemas of the workflows.
+ * Finds out from a stored reply how a workflow or a step has ended, and turns its result or error into text
+ * for operators. This runs inside the state machine, which does not have the Schemas of the workflows.
  *
- * A reply may take 1 MiB, and each node classifies it while it applies a command. So the state is read from
- * the beginning of the JSON, and only errors of moderate size are parsed. The tests pin the engine's format.
+ * A reply may take 1 MiB, and every node classifies it while it applies a command. So {@link outcomeOf} does
+ * not parse the JSON, but compares its beginning and its end with the forms that Effect's workflow engine
+ * writes. The tests check that the engine still writes them.
+ *
+ * ```text
+ * an exit                 {"_tag":"Success","value":VALUE} or {"_tag":"Failure","cause":CAUSE}
+ * the body of a reply     the exit of the request's handler
+ *
+ * If the handler has succeeded, its VALUE is:
+ *   for a deferred        an exit
+ *   for a run or activity {"_tag":"Complete","exit":EXIT}
+ *                         {"_tag":"Suspended",…}
+ *                         {"_tag":"Suspended","cause":CAUSE,"failed":true}, after `SuspendOnFailure`
+ * ```
  */
 import * as Option from "effect/Option"
 import * as Predicate from "effect/Predicate"
@@ -16,83 +29,116 @@ export interface Outcome {
   readonly json: string
 }
 
-const success = '{"_tag":"Success","value":'
-const failure = '{"_tag":"Failure","cause":'
-const complete = '{"_tag":"Complete","exit":'
-const suspendedBy = '{"_tag":"Suspended","cause":'
-const failedEnd = ',"failed":true}'
+const successPrefix = '{"_tag":"Success","value":'
+const failurePrefix = '{"_tag":"Failure","cause":'
+const completePrefix = '{"_tag":"Complete","exit":'
+const suspendedOnFailurePrefix = '{"_tag":"Suspended","cause":'
+const suspendedOnFailureSuffix = ',"failed":true}'
+/** A cause is an array of reasons. This is how it starts if the first reason is an interruption. */
+const interruptedCausePrefix = '[{"_tag":"Interrupt"'
 
-const inside = (json: string, start: string, end = "}"): string => json.slice(start.length, -end.length)
-
-const ofExit = (exit: string): Outcome => {
-  if (!exit.startsWith(failure)) return { state: "completed", json: inside(exit, success) }
-  const cause = inside(exit, failure)
-  // The engine removes the interruptions from a cause that has other reasons.
-  return cause.startsWith('[{"_tag":"Interrupt"')
-    ? { state: "interrupted", json: "" }
-    : { state: "failed", json: cause }
-}
-
-/** Of a run, an activity or a deferred. */
+/** The outcome of the request that stores a workflow's run, an activity or a deferred. */
 export const outcomeOf = ({ endedMillis, replies, tag }: Request): Outcome => {
   const reply = replies.at(-1)
   if (endedMillis === null || reply === undefined) return { state: "running", json: "" }
   // The handler itself has failed, for example because the payload could not be decoded.
-  if (!reply.body.startsWith(success)) return ofExit(reply.body)
-  const value = inside(reply.body, success)
-  if (tag === "deferred") return ofExit(value)
-  if (!reply.isSuspended) return ofExit(inside(value, complete))
-  return value.endsWith(failedEnd)
-    ? { state: "failed", json: inside(value, suspendedBy, failedEnd) }
-    : { state: "suspended", json: "" }
+  if (!reply.body.startsWith(successPrefix)) return outcomeOfExit(reply.body)
+  const value = unwrap(reply.body, successPrefix)
+  if (tag === "deferred") return outcomeOfExit(value)
+  if (!reply.isSuspended) return outcomeOfExit(unwrap(value, completePrefix))
+  if (!value.endsWith(suspendedOnFailureSuffix)) return { state: "suspended", json: "" }
+  return { state: "failed", json: unwrap(value, suspendedOnFailurePrefix, suspendedOnFailureSuffix) }
 }
 
-export const cut = (text: string, length: number): string =>
-  text.length <= length ? text : `${text.slice(0, length - 1).toWellFormed()}…`
+const outcomeOfExit = (exit: string): Outcome => {
+  if (!exit.startsWith(failurePrefix)) return { state: "completed", json: unwrap(exit, successPrefix) }
+  const cause = unwrap(exit, failurePrefix)
+  // The first reason is enough, because the engine removes the interruptions from a cause that has other
+  // reasons.
+  return cause.startsWith(interruptedCausePrefix)
+    ? { state: "interrupted", json: "" }
+    : { state: "failed", json: cause }
+}
 
-export const resultOf = ({ json, state }: Outcome, length: number): string | null =>
-  state !== "completed" || json === "" || json === "null" ? null : cut(json, length)
+/** The text between a prefix and a suffix. It does not check that they are there. */
+const unwrap = (json: string, prefix: string, suffix = "}"): string =>
+  json.slice(prefix.length, -suffix.length)
+
+// --- texts for operators --------------------------------------------------------------------------------
+
+/** The result as JSON of at most `maxLength` characters; `null` unless the outcome has a value. */
+export const resultOf = ({ json, state }: Outcome, maxLength: number): string | null => {
+  const hasValue = state === "completed" && json !== "" && json !== "null"
+  return hasValue ? truncate(json, maxLength) : null
+}
+
+/**
+ * One answer can have hundreds of errors, and parsing long ones would be slow. So a cause that is longer than
+ * this, and also longer than the requested text, is shown as raw JSON.
+ */
+const maxParsedLength = 16_000
+
+/**
+ * The error as text of at most `maxLength` characters; `null` unless the outcome is a failure. Each reason of
+ * the cause starts a new line.
+ */
+export const errorOf = ({ json, state }: Outcome, maxLength: number): string | null => {
+  if (state !== "failed") return null
+  const isTooLongToParse = json.length > Math.max(maxParsedLength, maxLength)
+  const reasons = isTooLongToParse ? undefined : parse(json)
+  if (!Array.isArray(reasons)) return truncate(json, maxLength)
+  const texts = reasons.map((reason) =>
+    describeError(field(reason, "error") ?? field(reason, "defect") ?? reason)
+  )
+  return truncate(texts.join("\n"), maxLength)
+}
+
+/**
+ * Formats an encoded error like `CardDeclined: no funds {"code":51}`. The title consists of its tag or name
+ * and its message. The other fields follow as JSON, except for the stack.
+ */
+const describeError = (error: unknown): string => {
+  if (typeof error === "string") return error
+  if (!Predicate.isObject(error)) return stringify(error)
+  const nameKey = typeof error["_tag"] === "string" ? "_tag" : "name"
+  const titleKeys = [nameKey, "message"].filter((key) => typeof error[key] === "string")
+  const title = titleKeys
+    .map((key) => error[key])
+    .filter((part) => part !== "")
+    .join(": ")
+  const otherFields = Object.entries(error).filter(([key]) => key !== "stack" && !titleKeys.includes(key))
+  if (otherFields.length === 0 && title !== "") return title
+  return `${title} ${stringify(Object.fromEntries(otherFields))}`.trim()
+}
+
+/** Shortens a text to `maxLength` characters, ending in "…". Half of a split surrogate pair is replaced. */
+export const truncate = (text: string, maxLength: number): string =>
+  text.length <= maxLength ? text : `${text.slice(0, maxLength - 1).toWellFormed()}…`
+
+// --- JSON of any shape, without exceptions --------------------------------------------------------------
 
 const decodeJson = Schema.decodeUnknownOption(Schema.fromJsonString(Schema.Unknown))
 
-/** `undefined` if the text is not JSON. */
+/** Parses JSON. Returns `undefined` if the text is not JSON. */
 export const parse = (json: string): unknown => Option.getOrUndefined(decodeJson(json))
 
+/** A property of a parsed value; `undefined` if the value is not an object or lacks it. */
 export const field = (value: unknown, key: string): unknown =>
   Predicate.hasProperty(value, key) ? value[key] : undefined
 
-/**
- * `JSON.stringify` throws if a value is nested too deeply for the stack, whose size may differ between nodes.
- */
-export const stringify = (value: unknown): string => JSON.stringify(pruned(value, 64))
+const maxDepth = 64
 
-const pruned = (value: unknown, depth: number): unknown => {
+/**
+ * Like `JSON.stringify`, but replaces whatever is nested deeper than `maxDepth` with "…". `JSON.stringify`
+ * throws if a value is nested too deeply for the stack. The size of the stack may differ between nodes, so a
+ * command could then throw on some nodes and succeed on others.
+ */
+export const stringify = (value: unknown): string => JSON.stringify(limitDepth(value, maxDepth))
+
+const limitDepth = (value: unknown, depth: number): unknown => {
   if (typeof value !== "object" || value === null) return value
   if (depth === 0) return "…"
   return Array.isArray(value)
-    ? value.map((item) => pruned(item, depth - 1))
-    : Object.fromEntries(Object.entries(value).map(([key, item]) => [key, pruned(item, depth - 1)]))
-}
-
-/** A page has hundreds of errors, so a longer one is shown as JSON. */
-const maxParsedLength = 16_000
-
-/** One line for each reason, such as `CardDeclined: no funds {"code":51}`. */
-export const errorOf = ({ json, state }: Outcome, length: number): string | null => {
-  if (state !== "failed") return null
-  const reasons = json.length > Math.max(maxParsedLength, length) ? undefined : parse(json)
-  if (!Array.isArray(reasons)) return cut(json, length)
-  const texts = reasons.map((reason) => textOf(field(reason, "error") ?? field(reason, "defect") ?? reason))
-  return cut(texts.join("\n"), length)
-}
-
-const textOf = (error: unknown): string => {
-  if (typeof error === "string") return error
-  if (!Predicate.isObject(error)) return stringify(error)
-  const titles = [typeof error["_tag"] === "string" ? "_tag" : "name", "message"].filter(
-    (key) => typeof error[key] === "string"
-  )
-  const title = titles.flatMap((key) => (error[key] === "" ? [] : [error[key]])).join(": ")
-  const rest = Object.entries(error).filter(([key]) => key !== "stack" && !titles.includes(key))
-  return rest.length === 0 && title !== "" ? title : `${title} ${stringify(Object.fromEntries(rest))}`.trim()
+    ? value.map((item) => limitDepth(item, depth - 1))
+    : Object.fromEntries(Object.entries(value).map(([key, item]) => [key, limitDepth(item, depth - 1)]))
 }

@@ -1,5 +1,9 @@
 /**
- * What operators see of workflows. Times are milliseconds since the epoch, by the clock of the leader.
+ * The Schemas of what operators see of workflows, and the errors of their actions. `RaftWorkflows` exports
+ * them, and `Reads.ts` builds the values.
+ *
+ * Points in time are milliseconds since the epoch. Starts and ends are the timestamps of log entries, and so
+ * follow the leader's clock.
  */
 import * as Schema from "effect/Schema"
 
@@ -14,7 +18,8 @@ import * as Schema from "effect/Schema"
 export const State = Schema.Literals(["running", "suspended", "completed", "failed", "interrupted"])
 export type State = typeof State.Type
 
-const progress = {
+/** The fields that workflows and steps have in common. */
+const progressFields = {
   state: State,
   startedMillis: Schema.Finite,
   /** `null` while it is running or suspended. */
@@ -29,7 +34,7 @@ const progress = {
  * @since 0.1.0
  * @category schemas
  */
-export const Summary = Schema.Struct({ id: Schema.String, name: Schema.String, ...progress })
+export const Summary = Schema.Struct({ id: Schema.String, name: Schema.String, ...progressFields })
 export type Summary = typeof Summary.Type
 
 /**
@@ -60,12 +65,12 @@ export type Count = typeof Count.Type
  */
 export const Step = Schema.Struct({
   kind: Schema.Literals(["activity", "timer", "deferred", "job", "child"]),
-  /** For a job, the queue's name; for a child, the workflow's name. */
+  /** The step's name, truncated to 200 characters. A job has its queue's name, and a child its workflow's. */
   name: Schema.String,
   /** Counts from 1. Only activities have more than one. */
   attempt: Schema.Natural,
-  ...progress,
-  /** JSON; `null` unless it has completed with a value. */
+  ...progressFields,
+  /** The result as JSON; `null` unless it has completed with a value. */
   result: Schema.NullOr(Schema.String),
   /** When a durable timer fires; `null` for the other steps. */
   dueMillis: Schema.NullOr(Schema.Finite),
@@ -83,12 +88,13 @@ export type Step = typeof Step.Type
  */
 export const Details = Schema.Struct({
   ...Summary.fields,
-  /** JSON. */
+  /** The payload with which the workflow was started, as JSON. */
   payload: Schema.String,
-  /** JSON; `null` unless it has completed with a value. */
+  /** The result as JSON; `null` unless it has completed with a value. */
   result: Schema.NullOr(Schema.String),
-  /** The workflow that started this one. */
+  /** The workflow that started this one; `null` if there is none, or if it has been deleted. */
   parent: Schema.NullOr(Schema.Struct({ id: Schema.String, name: Schema.String })),
+  /** The shard that the workflow belongs to, such as `default:7`. */
   shard: Schema.String,
   /** The address of the runner that holds its shard; `null` if none does. */
   runner: Schema.NullOr(Schema.String),
@@ -109,7 +115,9 @@ export type Details = typeof Details.Type
  */
 export const Runner = Schema.Struct({
   address: Schema.String,
-  /** The Raft node in its process; `null` if it is a client. */
+  /**
+   * The id of the Raft node in the runner's process; `null` if that process is only a client of the nodes.
+   */
   node: Schema.NullOr(Schema.String),
   isHealthy: Schema.Boolean,
   shards: Schema.Array(Schema.String)
