@@ -1,4 +1,13 @@
-/** The picture of the cluster: its nodes, which of them reach each other, and what passes between them. */
+/**
+ * The dashboard's picture of the cluster: the nodes on a ring, the links between them, and moving dots for
+ * the messages on those links. `picture/Ring.tsx` draws the nodes and links. This file feeds it, and adds the
+ * dots and the controls that cut a link.
+ *
+ * A _frame_ is the state of the cluster at one moment, and `hello` describes the members and what the server
+ * can do (see `Contract.ts`). A link is _cut_ if a user has told the server to drop its messages, which only
+ * the server of a local cluster can do. It is _broken_ if it is cut, or if two running voters have lost their
+ * connection.
+ */
 import type { Frame, Hello, NodeFrame } from "@effect-raft/dashboard/internal/Contract"
 import { useMemo } from "preact/hooks"
 import * as Actions from "./actions.ts"
@@ -16,26 +25,48 @@ import { colourOf, tick } from "./picture/shapes.tsx"
 import { findBrokenLinks } from "./sentences.ts"
 import * as state from "./state.ts"
 
+// Sizes, in the units of the SVG.
+const ringRadius = 142
+const nodeRadius = 41
+/** How far from the edge of a node the clickable part of a link ends. */
+const clickableGap = 4
+/** How far from the edge of a node the path of a dot ends. This is about the radius of the largest dot. */
+const dotGap = 9
+
+/** The picture compares the newest frame with one that is about this much older. */
+const lookBackMillis = 1_000
+
+/** The label of a node that is not running normally. If its state is `up`, the node is shutting down. */
+const absenceLabels = {
+  up: "stops",
+  unknown: "no report",
+  starting: "starts",
+  paused: "paused",
+  down: "down"
+}
+
 const lookOf = ({ id, role, state, term }: NodeFrame): NodeLook => ({
   nodeId: id,
   isUp: state === "up" && role !== "Shutdown",
-  absence: { up: "stops", unknown: "no report", starting: "starts", paused: "paused", down: "down" }[state],
+  absence: absenceLabels[state],
   role: role === "Shutdown" ? "Follower" : role,
   term,
+  // Frames don't say which votes a candidate has received.
   votes: []
 })
 
 export const Cluster = ({ frame, hello }: { readonly frame: Frame; readonly hello: Hello }) => {
   const { cut, nodes } = frame
   const ids = nodes.map(({ id }) => id)
-  const geometry = geometryOf(ids, 142, 41)
-  const isLinkCut = (one: string, other: string) => isCut(cut, one, other)
-  const broken = [...cut, ...findBrokenLinks(hello.members, frame, before(state.frames.value, frame, 1_000))]
+  const geometry = geometryOf(ids, ringRadius, nodeRadius)
+  const earlier = before(state.frames.value, frame, lookBackMillis)
+  const broken = [...cut, ...findBrokenLinks(hello.members, frame, earlier)]
+  const canCutLinks = hello.hasFaults && !hello.hasFixedLinks
   const up = nodes.filter(({ state }) => state === "up").map(({ id }) => id)
   return (
     <figure class="ring">
       <Ring nodes={nodes.map(lookOf)} isCut={(one, other) => isCut(broken, one, other)} geometry={geometry}>
-        {hello.hasFaults && !hello.hasFixedLinks && <Cuts up={up} isCut={isLinkCut} geometry={geometry} />}
+        {canCutLinks && <ClickableLinks up={up} cut={cut} geometry={geometry} />}
         <Traffic frame={frame} geometry={geometry} />
       </Ring>
       {frame.links.length > 0 && (
@@ -48,25 +79,29 @@ export const Cluster = ({ frame, hello }: { readonly frame: Frame; readonly hell
   )
 }
 
-/** The parts of a link that the mouse can press. The keyboard has the same in the dialog of a node. */
-const Cuts = (props: {
+/**
+ * Lays a wide, transparent line over each link between running nodes. A click on it cuts the link, or heals
+ * it if it is cut. Keyboard users find the same actions in `NodeDialog`.
+ */
+const ClickableLinks = (props: {
   readonly up: ReadonlyArray<string>
-  readonly isCut: (one: string, other: string) => boolean
+  readonly cut: Frame["cut"]
   readonly geometry: Geometry
 }) => {
-  const { geometry, isCut, up } = props
+  const { cut, geometry, up } = props
   return (
     <>
       {pairsOf(up).map(([one, other]) => {
-        const [x1, y1] = onTheWay(geometry, one, other, 0, 4, 0)
-        const [x2, y2] = onTheWay(geometry, one, other, 1, 4, 0)
-        const wasCut = isCut(one, other)
+        const sideways = 0
+        const [x1, y1] = onTheWay(geometry, one, other, 0, clickableGap, sideways)
+        const [x2, y2] = onTheWay(geometry, one, other, 1, clickableGap, sideways)
+        const wasCut = isCut(cut, one, other)
         return (
           <line
             key={`${one} ${other}`}
             class={wasCut ? "press heal" : "press"}
             {...{ x1, y1, x2, y2 }}
-            onClick={() => void Actions.toggle(one, other, wasCut)}
+            onClick={() => void Actions.toggleLink(one, other, wasCut)}
           >
             <title>{`${wasCut ? "Heal" : "Cut"} the link between ${one} and ${other}`}</title>
           </line>
@@ -76,26 +111,31 @@ const Cuts = (props: {
   )
 }
 
-/** Messages take a tenth of a millisecond, so a dot stands for many of them. */
+/**
+ * Shows which kinds of message have passed on each link in about the last second. A real message takes about
+ * a tenth of a millisecond, which is too fast to show, so a dot stands for many messages. Dots have the
+ * colour of the sender's term.
+ */
 const Traffic = ({ frame, geometry }: { readonly frame: Frame; readonly geometry: Geometry }) => {
-  const from = before(state.frames.value, frame, 1_000)
+  const earlier = before(state.frames.value, frame, lookBackMillis)
   const up = new Set(frame.nodes.filter((node) => node.state === "up").map(({ id }) => id))
   return (
     <>
       {frame.links.map(({ link: [sender, receiver], passed }) => {
         if (!up.has(sender) || !up.has(receiver)) return null
-        const previous =
-          from?.links.find(({ link }) => link[0] === sender && link[1] === receiver)?.passed ?? {}
-        const count = (tag: string) => Math.max(0, (passed[tag] ?? 0) - (previous[tag] ?? 0))
+        // `passed` has running totals, so the recent messages are the difference between two frames.
+        const passedEarlier =
+          earlier?.links.find(({ link }) => link[0] === sender && link[1] === receiver)?.passed ?? {}
+        const count = (tag: string) => Math.max(0, (passed[tag] ?? 0) - (passedEarlier[tag] ?? 0))
         const term = frame.nodes.find(({ id }) => id === sender)?.term ?? 1
         const ends = [
-          onTheWay(geometry, sender, receiver, 0, 9),
-          onTheWay(geometry, sender, receiver, 1, 9)
+          onTheWay(geometry, sender, receiver, 0, dotGap),
+          onTheWay(geometry, sender, receiver, 1, dotGap)
         ] as const
         return (
           <g key={`${sender} ${receiver}`} class={colourOf(term)}>
             <Dots kind="entries" count={count("AppendEntries")} ends={ends} />
-            <Dots kind="yes" count={count("AppendEntriesAccepted") > 0 ? 1 : 0} ends={ends} />
+            <Dots kind="accepted" count={count("AppendEntriesAccepted") > 0 ? 1 : 0} ends={ends} />
             <Dots kind="vote" count={count("RequestVote") + count("PreVote") > 0 ? 1 : 0} ends={ends} />
           </g>
         )
@@ -106,29 +146,37 @@ const Traffic = ({ frame, geometry }: { readonly frame: Frame; readonly geometry
 
 const maxDots = 3
 
+/**
+ * The dots for `count` messages of one kind: one dot for up to 9 messages, two for up to 99, and three for
+ * more.
+ *
+ * The animation is in `look.css`. It moves each dot from `--from` to `--to`, over and over. `--part` is the
+ * dot's head start, which spreads the dots evenly along the link.
+ */
 const Dots = (props: {
-  readonly kind: "entries" | "yes" | "vote"
+  readonly kind: "entries" | "accepted" | "vote"
   readonly count: number
   readonly ends: readonly [from: Point, to: Point]
 }) => {
   const { count, ends, kind } = props
-  const dots = Math.min(maxDots, Math.ceil(Math.log10(count + 1)))
+  const dotCount = Math.min(maxDots, Math.ceil(Math.log10(count + 1)))
+  // `ends` is a new array in every render, so the dependencies contain its text instead.
   return useMemo(() => {
     const [[x1, y1], [x2, y2]] = ends
     return (
       <>
-        {Array.from({ length: dots }, (_, at) => (
+        {Array.from({ length: dotCount }, (_, index) => (
           <g
-            key={at}
+            key={index}
             class="dot"
             style={{
               "--from": `${x1.toFixed(1)}px ${y1.toFixed(1)}px`,
               "--to": `${x2.toFixed(1)}px ${y2.toFixed(1)}px`,
-              "--part": `${at / dots}`
+              "--part": `${index / dotCount}`
             }}
           >
             {kind === "entries" && <circle class="heartbeat" r={6} />}
-            {kind === "yes" && (
+            {kind === "accepted" && (
               <>
                 <circle class="paper" r={7.5} />
                 <path class="sign" d={tick} transform="scale(.8)" />
@@ -144,5 +192,5 @@ const Dots = (props: {
         ))}
       </>
     )
-  }, [dots, ends.join()])
+  }, [dotCount, ends.join()])
 }

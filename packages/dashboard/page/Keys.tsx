@@ -1,4 +1,11 @@
-/** The keys, and one of them with its earlier values. */
+/**
+ * The dashboard's browser for the key-value store: a searchable list of keys, and an editor for the chosen
+ * key with its earlier values. This file only renders. `store.ts` holds the state and makes the requests, and
+ * the outcome of a change appears under the editor.
+ *
+ * A value's _revision_ is the log index of the entry that wrote it. That lets the page look up the value's
+ * age and term in the _frames_, the recent states of the cluster that the server has sent (see `frames.ts`).
+ */
 import { leaderOf, committedMillis } from "./frames.ts"
 import { colourOf } from "./picture/shapes.tsx"
 import { inShortTime } from "./sentences.ts"
@@ -15,7 +22,7 @@ export const Keys = ({ blocker }: Permissions) => {
   const { value: name } = store.key
   return (
     <section class="store">
-      <List blocker={blocker} />
+      <KeyList blocker={blocker} />
       <div>
         {name === undefined ? <p class="soft">Choose a key.</p> : <Editor name={name} blocker={blocker} />}
       </div>
@@ -23,22 +30,28 @@ export const Keys = ({ blocker }: Permissions) => {
   )
 }
 
-/** How long ago a revision was written; empty if that was before the frames that the page has. */
-const ageOf = (revision: number): string => {
+/**
+ * Says how long ago a revision was written. Returns "" if it is older than the frames that the page has kept.
+ */
+const formatAge = (revision: number): string => {
   const atMillis = committedMillis(state.frames.value, revision)
   if (atMillis === undefined) return ""
-  const age = state.ageOf(atMillis)
-  return age < 1_000 ? "now" : inShortTime(age)
+  const ageMillis = state.ageOf(atMillis)
+  return ageMillis < 1_000 ? "now" : inShortTime(ageMillis)
 }
 
-const List = ({ blocker }: Permissions) => {
+/**
+ * The search field, and the first keys that begin with its text. The field also creates keys: if no listed
+ * key equals the text, an extra row opens the editor for a key of that name.
+ */
+const KeyList = ({ blocker }: Permissions) => {
   const { value: list } = store.list
   const { value: search } = store.search
   const entries = list?.entries ?? []
   const isReadOnly = blocker !== undefined
-  const isNew =
+  const offersNewKey =
     !isReadOnly && search !== "" && list !== undefined && !entries.some(({ key }) => key === search)
-  const purpose = isReadOnly ? "Find a key" : "Find a key, or name a new one"
+  const searchLabel = isReadOnly ? "Find a key" : "Find a key, or name a new one"
   return (
     <div>
       <h2>Keys</h2>
@@ -54,8 +67,8 @@ const List = ({ blocker }: Permissions) => {
           type="search"
           autocomplete="off"
           spellcheck={false}
-          placeholder={purpose}
-          aria-label={purpose}
+          placeholder={searchLabel}
+          aria-label={searchLabel}
           value={search}
           onInput={({ currentTarget }) => {
             store.search.value = currentTarget.value
@@ -63,17 +76,17 @@ const List = ({ blocker }: Permissions) => {
         />
       </form>
       <ol class="keys">
-        {isNew && (
+        {offersNewKey && (
           <li>
-            <Row name={search} value="a new key" age="" />
+            <KeyRow name={search} value="a new key" age="" />
           </li>
         )}
         {entries.map((entry) => (
           <li key={entry.key}>
-            <Row
+            <KeyRow
               name={entry.key}
               value={store.beginningOf(store.valueOf(entry))}
-              age={ageOf(entry.revision)}
+              age={formatAge(entry.revision)}
             />
           </li>
         ))}
@@ -88,7 +101,7 @@ const List = ({ blocker }: Permissions) => {
   )
 }
 
-const Row = ({
+const KeyRow = ({
   age,
   name,
   value
@@ -108,21 +121,28 @@ const Row = ({
   </button>
 )
 
-/** Browsers need seconds to show a much longer text. */
-const maxLength = 100_000
+/**
+ * The editor shows at most this many characters, because browsers need seconds to show a much longer text.
+ */
+const maxShownLength = 100_000
 
-const hintOf = (value: store.Value): string => {
+/**
+ * Says why the editor cannot change this value, or returns "" if it can. The editor shows bytes as base64 and
+ * cuts off long texts, so saving what it shows would damage such a value.
+ */
+const whyNotEditable = (value: store.Value): string => {
   if ("base64" in value) return "This value is not text, so it cannot be changed here."
   const { length } = value.value
-  return length <= maxLength
+  return length <= maxShownLength
     ? ""
     : `This value has ${length.toLocaleString("en")} characters. Only the beginning is shown, so it cannot be changed here.`
 }
 
 const Editor = ({ name, blocker }: Permissions & { readonly name: string }) => {
   const { value: current } = store.current
+  // The draft is what the user has entered and not saved yet. A key that does not exist starts out empty.
   const value = store.draft.value ?? (current === undefined ? { value: "" } : store.valueOf(current))
-  const hint = hintOf(value)
+  const valueProblem = whyNotEditable(value)
   return (
     <>
       <h2 class="name">{store.labelOf(name)}</h2>
@@ -131,15 +151,19 @@ const Editor = ({ name, blocker }: Permissions & { readonly name: string }) => {
           <textarea
             aria-label={`Value of ${store.labelOf(name)}`}
             spellcheck={false}
-            // Not only read-only: the Tab key would stop here, and what is typed would be lost.
+            // The field is disabled until the key has been read. If it were only read-only, the Tab key
+            // would stop here, and whatever the user typed would be lost.
             disabled={!store.isRead.value}
-            readOnly={blocker !== undefined || hint !== ""}
-            value={store.textOf(value, maxLength)}
+            readOnly={blocker !== undefined || valueProblem !== ""}
+            value={store.textOf(value, maxShownLength)}
             onInput={({ currentTarget }) => store.type(currentTarget.value)}
           />
-          {blocker === undefined && <Save />}
+          {blocker === undefined && <SaveControls />}
           <p class="soft" role="status">
-            {store.report.value || blocker || hint || (store.draft.value !== undefined && "Not saved yet.")}
+            {store.report.value ||
+              blocker ||
+              valueProblem ||
+              (store.draft.value !== undefined && "Not saved yet.")}
           </p>
         </div>
         <Versions />
@@ -148,9 +172,11 @@ const Editor = ({ name, blocker }: Permissions & { readonly name: string }) => {
   )
 }
 
-const Save = () => {
+const SaveControls = () => {
   const { value: current } = store.current
   const isReady = store.isRead.value && !store.isChanging.value
+  // A key that does not exist can be saved without a draft, which creates it with an empty value.
+  const hasSomethingToSave = store.draft.value !== undefined || current === undefined
   return (
     <div class="save">
       <label>
@@ -166,17 +192,17 @@ const Save = () => {
       <button disabled={!isReady || current === undefined} onClick={() => void store.remove()}>
         Delete
       </button>
-      <button
-        class="main"
-        disabled={!isReady || (store.draft.value === undefined && current !== undefined)}
-        onClick={() => void store.save()}
-      >
+      <button class="main" disabled={!isReady || !hasSomethingToSave} onClick={() => void store.save()}>
         Save
       </button>
     </div>
   )
 }
 
+/**
+ * The recent values of the chosen key, newest first. A click on one copies it into the editor without saving
+ * it. Each has the colour of the term in which it was written, if the leader's frame still lists that term.
+ */
 const Versions = () => {
   const { value: versions } = store.versions
   const { value: frame } = state.frame
@@ -199,7 +225,7 @@ const Versions = () => {
                   {store.beginningOf(value) || "empty"}
                 </button>
               )}
-              <span class="soft">{ageOf(revision)}</span>
+              <span class="soft">{formatAge(revision)}</span>
               <span class="soft">{revision.toLocaleString("en")}</span>
             </li>
           )

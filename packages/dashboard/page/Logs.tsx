@@ -1,4 +1,14 @@
-/** A row for each node: its state, the end of its log, and what can be done to it. */
+/**
+ * The dashboard's list of nodes. Each row shows what the node is doing, the end of its log, how far it is
+ * behind, and the buttons that act on it.
+ *
+ * A log is drawn as a row of squares, each of which stands for the same number of entries. All rows show the
+ * same range of indexes, the _extent_, so that the logs can be compared (see `squares.ts`).
+ *
+ * A _frame_ is the state of the cluster at one moment, and `hello` describes the members and what the server
+ * can do (see `Contract.ts`). For a node that no longer answers, the frame has the values of its last
+ * report.
+ */
 import type { Frame, Hello, Member, NodeFrame } from "@effect-raft/dashboard/internal/Contract"
 import * as Actions from "./actions.ts"
 import { commitOf } from "./frames.ts"
@@ -8,9 +18,11 @@ import { describeHealth, counted, formatCount, inShortTime } from "./sentences.t
 import { committedSquares, type Extent, squareCount, squaresOf } from "./squares.ts"
 import * as state from "./state.ts"
 
-const size = 15
-const step = size + 3
-const height = 26
+// Sizes, in the units of a log's SVG.
+const squareSide = 15
+/** The distance from the start of one square to the start of the next. */
+const squareStep = squareSide + 3
+const logHeight = 26
 
 export const Logs = ({ frame, hello }: { readonly frame: Frame; readonly hello: Hello }) => {
   const { value: extent } = state.extent
@@ -22,11 +34,11 @@ export const Logs = ({ frame, hello }: { readonly frame: Frame; readonly hello: 
       </div>
       <ol class="nodes">
         {frame.nodes.map((node) => (
-          <Row
+          <NodeRow
             key={node.id}
             node={node}
             member={hello.members.find(({ id }) => id === node.id)}
-            // Of a node that was never seen, nothing is known.
+            // Term 0 means that the server has never seen the node, so the length of its log is unknown.
             behind={node.term === 0 ? 0 : commitOf(frame) - node.last}
             extent={extent}
             hello={hello}
@@ -40,7 +52,7 @@ export const Logs = ({ frame, hello }: { readonly frame: Frame; readonly hello: 
 const legendOf = ({ first, size }: Extent): string =>
   `From log index ${formatCount(first + 1)}. A square is ${counted(size, "entry", "entries")}. Committed up to the bar.`
 
-interface RowProps {
+interface NodeRowProps {
   readonly node: NodeFrame
   readonly member: Member | undefined
   /** How many committed entries the node does not have. */
@@ -49,18 +61,17 @@ interface RowProps {
   readonly hello: Hello
 }
 
-const Row = ({ behind, extent, hello, member, node }: RowProps) => {
+const NodeRow = ({ behind, extent, hello, member, node }: NodeRowProps) => {
   const { id, role, state, term } = node
   const isUp = state === "up"
   const healthProblem = describeHealth(node)
+  const isHealthy = isUp && healthProblem === undefined
   return (
     <li class={`${colourOf(term)} ${isUp ? role : "gone"}`}>
       <span class="lamp" aria-hidden="true" />
       <span class="owner">
         <b>{id}</b>{" "}
-        <span class={isUp && healthProblem === undefined ? "soft" : "bad"}>
-          {healthProblem ?? inWords(node, member)}
-        </span>
+        <span class={isHealthy ? "soft" : "bad"}>{healthProblem ?? describeState(node, member)}</span>
       </span>
       <Log node={node} extent={extent} />
       <span class="indexes">
@@ -74,7 +85,7 @@ const Row = ({ behind, extent, hello, member, node }: RowProps) => {
             </span>
           </span>
         )}
-        <Behind behind={behind} isUp={isUp && healthProblem === undefined} />
+        <Behind behind={behind} isHealthy={isHealthy} />
       </span>
       <span class="acts">
         {hello.hasFaults && <FaultButtons node={node} />}
@@ -88,7 +99,7 @@ const Row = ({ behind, extent, hello, member, node }: RowProps) => {
   )
 }
 
-const roles = {
+const roleLabels = {
   Leader: "leads",
   Follower: "follows",
   Candidate: "asks for votes",
@@ -96,63 +107,79 @@ const roles = {
   Shutdown: "stops"
 }
 
-const inWords = ({ id, leader, role, state: now }: NodeFrame, member: Member | undefined): string => {
-  if (now === "up") {
+/** Says what a node is doing, in words that follow its id, such as "leads" or "down for 3 min". */
+const describeState = (node: NodeFrame, member: Member | undefined): string => {
+  if (node.state === "up") {
     if (member?.membership === "learner") return "learns"
     if (member?.membership === "none") return "is not a member"
-    return role === "Follower" && leader === null ? "knows no leader" : roles[role]
+    return node.role === "Follower" && node.leader === null ? "knows no leader" : roleLabels[node.role]
   }
-  if (now === "starting") return "starts"
-  if (now === "unknown") return "sends no report"
-  const since = state.notes.value.findLast((note) => note._tag === "Down" && note.node === id)
-  return since === undefined ? now : `${now} for ${inShortTime(state.ageOf(since.atMillis))}`
+  if (node.state === "starting") return "starts"
+  if (node.state === "unknown") return "sends no report"
+  // The node is down or paused. The server records a `Down` note when a node stops answering.
+  const wentDown = state.notes.value.findLast((note) => note._tag === "Down" && note.node === node.id)
+  if (wentDown === undefined) return node.state
+  return `${node.state} for ${inShortTime(state.ageOf(wentDown.atMillis))}`
 }
 
-/** Nodes are not asked at the same moment, so under load each of them seems to be a little behind. */
+/**
+ * A node counts as up to date if it lacks no more entries than are written in this time. The nodes don't
+ * report at the same moment, so under load each of them would otherwise seem to be a little behind.
+ */
 const toleratedSeconds = 0.3
 
-const Behind = ({ behind, isUp }: { readonly behind: number; readonly isUp: boolean }) =>
-  behind <= toleratedSeconds * state.figures.value.writesPerSecond ? (
-    <span class="behind soft">{isUp && "up to date"}</span>
-  ) : (
+const Behind = ({ behind, isHealthy }: { readonly behind: number; readonly isHealthy: boolean }) => {
+  const toleratedEntries = toleratedSeconds * state.figures.value.writesPerSecond
+  if (behind <= toleratedEntries) return <span class="behind soft">{isHealthy && "up to date"}</span>
+  return (
     <span class="behind">
       <b>{behind.toLocaleString("en")}</b> <span class="soft">behind</span>
     </span>
   )
+}
 
+/**
+ * Draws the end of a node's log, with a vertical bar at its commit index. A square has the colour of the term
+ * of most of its entries, and consists of up to three layers: an empty outline, a hollow rectangle for the
+ * share of the entries that the node has (`part`), and a filled one for the share that is committed.
+ */
 const Log = ({ extent, node }: { readonly node: NodeFrame; readonly extent: Extent }) => (
   <svg
     class="log"
-    viewBox={`0 0 ${squareCount * step} ${height}`}
+    viewBox={`0 0 ${squareCount * squareStep} ${logHeight}`}
     role="img"
     aria-label={`${node.commit.toLocaleString("en")} entries committed, ${(node.last - node.commit).toLocaleString("en")} not yet`}
   >
-    {squaresOf(node, extent).map(({ committed, part, term }, at) => (
+    {squaresOf(node, extent).map(({ committed, part, term }, index) => (
       <g
-        key={at}
+        key={index}
         class={term === undefined ? "old" : colourOf(term)}
-        transform={`translate(${at * step + 1} 5)`}
+        transform={`translate(${index * squareStep + 1} 5)`}
       >
-        <rect class="free" width={size} height={size} rx={1.5} />
-        {part > 0 && <rect class="entries open" width={Math.max(1, part * size)} height={size} rx={1.5} />}
+        <rect class="free" width={squareSide} height={squareSide} rx={1.5} />
+        {part > 0 && (
+          <rect class="entries open" width={Math.max(1, part * squareSide)} height={squareSide} rx={1.5} />
+        )}
         {committed > 0 && (
-          <rect class="entries" width={Math.max(1, committed * size)} height={size} rx={1.5} />
+          <rect class="entries" width={Math.max(1, committed * squareSide)} height={squareSide} rx={1.5} />
         )}
       </g>
     ))}
     {node.last > 0 && (
-      <path class="commit" d={`M${committedSquares(node, extent) * step - 0.5} 0V${height}`} />
+      <path class="commit" d={`M${committedSquares(node, extent) * squareStep - 0.5} 0V${logHeight}`} />
     )}
   </svg>
 )
 
 /**
- * The keys of the elements say which button takes the place of which, so that the focus stays where it is.
+ * The buttons that pause or kill a node's process, and those that undo it. Pause and Continue share one
+ * `key`, and so do Kill and Start. Preact therefore reuses the element when one replaces the other, and the
+ * button keeps the keyboard focus.
  */
 const FaultButtons = ({ node: { id, state } }: { readonly node: NodeFrame }) => {
-  const button = (place: string, _tag: "Kill" | "Start" | "Pause" | "Continue") => (
+  const button = (key: string, _tag: "Kill" | "Start" | "Pause" | "Continue") => (
     <button
-      key={place}
+      key={key}
       disabled={state === "starting"}
       class={_tag === "Kill" || _tag === "Pause" ? "harm" : ""}
       aria-label={`${_tag} ${id}`}

@@ -1,10 +1,21 @@
 /**
- * The nodes' releases, the archive, and the state machines, each with its version or migrations, its size,
- * its commands and its schedule.
+ * The lower part of the dashboard's cluster view: the release that each node runs, the state of the archive,
+ * and a section for each state machine. That section shows its version or migrations, size, alarms, calls,
+ * tables and schedule.
+ *
+ * - A _release_ is one build of the application.
+ * - The _archive_ is a bucket or directory to which the cluster continuously uploads backups and its log.
+ * - The _schedule_ holds a state machine's timers, jobs and crons, each of which is a scheduled _item_.
+ *
+ * Releases, the archive and running migrations come from the nodes' reports, which the server pushes. The
+ * state machines are polled by `activity.ts`. If a poll fails, the last answer stays on the page, under a
+ * warning. An answer is _redacted_ if the user is not an operator: it then lacks payloads, keys and error
+ * messages.
  */
+import type { ScheduledItem } from "@effect-raft/core/RaftNode"
 import type { MachineActivity, NodeFrame } from "@effect-raft/dashboard/internal/Contract"
 import { useState } from "preact/hooks"
-import { Calls, OwnWork, type Props, withWordBreaks } from "./Methods.tsx"
+import { Calls, type MachineProps, QueriesAndStatements, withWordBreaks } from "./Methods.tsx"
 import { ScheduleDialog } from "./ScheduleDialog.tsx"
 import * as state from "./state.ts"
 import * as activity from "./activity.ts"
@@ -19,11 +30,11 @@ import {
   findBlocker
 } from "./sentences.ts"
 
-interface Nodes {
+interface NodesProps {
   readonly nodes: ReadonlyArray<NodeFrame>
 }
 
-export const Machines = ({ nodes }: Nodes) => {
+export const Machines = ({ nodes }: NodesProps) => {
   const answer = activity.answers.value.at(-1)
   const { value: problem } = activity.problem
   return (
@@ -40,8 +51,8 @@ export const Machines = ({ nodes }: Nodes) => {
   )
 }
 
-/** A node that is not up keeps the release of its last report. */
-const Releases = ({ nodes }: Nodes) => (
+/** Lists the release of each node. For a node that is not up, this is the release in its last report. */
+const Releases = ({ nodes }: NodesProps) => (
   <section class="releases">
     <h2>Releases</h2>
     <ul>
@@ -58,21 +69,30 @@ const Releases = ({ nodes }: Nodes) => (
   </section>
 )
 
-/** It comes from the nodes' reports, because the machines may not be readable while a migration runs. */
-export const Migration = ({ nodes }: Nodes) =>
-  nodes.some((node) => describeMigration(node) !== undefined) && (
+/**
+ * Lists the nodes that are running a migration, and renders nothing if none is. This uses the nodes' reports
+ * rather than `activity.ts`, because the state machines may not be readable while a migration runs.
+ */
+export const Migration = ({ nodes }: NodesProps) => {
+  if (!nodes.some((node) => describeMigration(node) !== undefined)) return null
+  return (
     <section class="migration">
       <h2>Migration</h2>
       <ul>
         {nodes.map((node) => {
-          const running = describeMigration(node)
-          return running !== undefined && <li key={node.id} class="bad">{`${node.id} ${running}.`}</li>
+          const progress = describeMigration(node)
+          return progress !== undefined && <li key={node.id} class="bad">{`${node.id} ${progress}.`}</li>
         })}
         <li>Let it finish. A restart starts it over, and a rollback does not stop it.</li>
       </ul>
     </section>
   )
+}
 
+/**
+ * Says how far the archive is behind the log. Only the leader reports a lag, and it is an estimate until a
+ * new leader has found out where the archive ends.
+ */
 const describeLag = (lagMillis: number | undefined, isEstimated = false): string => {
   if (lagMillis === undefined) return "There is no report from a leader."
   if (isEstimated) return "The new leader has not read it yet, so recent writes may be missing."
@@ -81,24 +101,22 @@ const describeLag = (lagMillis: number | undefined, isEstimated = false): string
     : `The oldest unarchived write is ${(lagMillis / 1000).toFixed(1)} s old.`
 }
 
-const Archive = ({ nodes }: Nodes) => {
+const Archive = ({ nodes }: NodesProps) => {
+  // During a partition two nodes can claim to lead. The newest term comes first, so that its leader is found.
   const running = nodes.filter(({ state }) => state === "up").toSorted((a, b) => b.term - a.term)
   const leader = running.find(({ role }) => role === "Leader")
+  // This includes nodes without an `archive`, because this section is shown only if another node has one.
+  const withProblem = running.filter(({ archive }) => archive === undefined || archive.problem !== null)
+  const wasRestoredElsewhere = running.some(({ archive }) => archive?.continuedMarker !== undefined)
   return (
     <section class="archive">
       <h2>Archive</h2>
       <ul>
         <li>{describeLag(leader?.archive?.lagMillis ?? undefined, leader?.archive?.isLagEstimated)}</li>
-        {running.map(
-          ({ archive, id }) =>
-            archive?.problem !== null && (
-              <li
-                key={id}
-                class="bad"
-              >{`${id}: ${archive?.problem ?? "it is running without an archive"}`}</li>
-            )
-        )}
-        {running.some(({ archive }) => archive?.continuedMarker !== undefined) && (
+        {withProblem.map(({ archive, id }) => (
+          <li key={id} class="bad">{`${id}: ${archive?.problem ?? "it is running without an archive"}`}</li>
+        ))}
+        {wasRestoredElsewhere && (
           <li class="bad">Another cluster has restored this cluster's history. Stop one of the two.</li>
         )}
       </ul>
@@ -106,18 +124,21 @@ const Archive = ({ nodes }: Nodes) => {
   )
 }
 
-const describeSchema = ({ migrations, version }: MachineActivity["status"]): string => {
+/** A SQL machine has migrations instead of versions, so this describes whichever of the two applies. */
+const describeVersion = ({ migrations, version }: MachineActivity["status"]): string => {
   if (migrations === undefined) return `version ${version}`
   const { applied, lastName } = migrations
   return `${counted(applied, "migration")} applied${lastName === null ? "" : `, up to ${lastName}`}`
 }
 
-const inactive = { Waiting: "is waiting until every member has it", Removed: "was removed" }
+const inactiveLabels = { Waiting: "is waiting until every member has it", Removed: "was removed" }
 
-const Machine = (props: Props) => {
+/** The section of one state machine. One that is not active gets only a heading that says why. */
+const Machine = (props: MachineProps) => {
   const { commands, itemNames, last, size, status, tables } = props.machine
-  const [isManaging, setManaging] = useState(false)
+  const [isDialogOpen, setDialogOpen] = useState(false)
   const { count, paused } = status.schedule
+  // An empty schedule is still shown while it is paused, because its button is the way to resume it.
   const hasSchedule = count > 0 || paused !== undefined
   const isActive = status.state === "Active"
   return (
@@ -125,7 +146,7 @@ const Machine = (props: Props) => {
       <div class="title">
         <h2>
           {`${status.name} `}
-          <span class="soft">{isActive ? describeSchema(status) : inactive[status.state]}</span>
+          <span class="soft">{isActive ? describeVersion(status) : inactiveLabels[status.state]}</span>
         </h2>
         {isActive && size !== null && <Size {...size} />}
       </div>
@@ -137,13 +158,15 @@ const Machine = (props: Props) => {
           ) : (
             <Calls {...props} kind="commands" />
           )}
-          {last.length > 0 && <Last {...props} />}
-          {hasSchedule && <Schedule {...props} onManage={() => setManaging(true)} />}
-          <OwnWork name={status.name} />
+          {last.length > 0 && <LastCommands {...props} />}
+          {hasSchedule && <Schedule {...props} onManage={() => setDialogOpen(true)} />}
+          <QueriesAndStatements name={status.name} />
           {tables.length > 0 && <Tables {...props} />}
         </div>
       )}
-      {isManaging && <ScheduleDialog status={status} names={itemNames} onClose={() => setManaging(false)} />}
+      {isDialogOpen && (
+        <ScheduleDialog status={status} names={itemNames} onClose={() => setDialogOpen(false)} />
+      )}
     </section>
   )
 }
@@ -151,13 +174,12 @@ const Machine = (props: Props) => {
 const byteUnits = ["B", "KiB", "MiB", "GiB", "TiB"]
 
 const formatBytes = (bytes: number): string => {
-  const power = Math.max(
-    0,
-    byteUnits.findLastIndex((_, at) => bytes >= 1024 ** at)
-  )
+  const largestFitting = byteUnits.findLastIndex((_, exponent) => bytes >= 1024 ** exponent)
+  const power = Math.max(0, largestFitting)
   return `${formatCount(bytes / 1024 ** power)} ${byteUnits[power]}`
 }
 
+/** `isPartial` means that the node stopped measuring a large state, so `bytes` is a lower bound. */
 const Size = ({ bytes, isPartial, quotaBytes }: NonNullable<MachineActivity["size"]>) => (
   <p>
     <b>{`${isPartial ? "over " : ""}${formatBytes(bytes)}`}</b>
@@ -167,12 +189,17 @@ const Size = ({ bytes, isPartial, quotaBytes }: NonNullable<MachineActivity["siz
   </p>
 )
 
-/** Every item is overdue for a moment, and a job for as long as it runs. */
+/**
+ * An overdue item raises an alarm only after this time. Even in a healthy cluster, every item is overdue for
+ * a moment before it runs, and a job stays overdue for as long as it runs.
+ */
 const minOverdueMillis = 1_000
 
-const Alarms = ({ answer, machine: { isFull, status } }: Props) => {
+/** One line for each problem of a state machine that an operator should know about. */
+const Alarms = ({ answer, machine: { isFull, status } }: MachineProps) => {
   const { failedUpgrade, migrations, schedule, usage = {} } = status
-  const { failingJobs, mostFailed: job, oldestOverdue, overdueMillis } = schedule
+  const { failingJobs, mostFailed: worstJob, oldestOverdue, overdueMillis } = schedule
+  // Problems that come with an error message pass `error`, which is `null` if the answer is redacted.
   const alarm = (text: string, error?: string | null) => (
     <p class="alarm">
       <span class="bad">{`${text} `}</span>
@@ -181,7 +208,7 @@ const Alarms = ({ answer, machine: { isFull, status } }: Props) => {
     </p>
   )
   const failedMigration = migrations?.failed.at(-1)
-  const others = failingJobs > 1 ? `${formatCount(failingJobs)} jobs are failing. ` : ""
+  const failingJobsPrefix = failingJobs > 1 ? `${formatCount(failingJobs)} jobs are failing. ` : ""
   return (
     <>
       {failedUpgrade &&
@@ -207,8 +234,11 @@ const Alarms = ({ answer, machine: { isFull, status } }: Props) => {
       )}
       {isFull &&
         alarm("It has reached its quota. Commands that need space fail: delete data, or raise the quota.")}
-      {job !== null &&
-        alarm(`${others}Attempt ${job.attempts} of ${job.name} (${job.id}) has failed.`, job.lastError)}
+      {worstJob !== null &&
+        alarm(
+          `${failingJobsPrefix}Attempt ${worstJob.attempts} of ${worstJob.name} (${worstJob.id}) has failed.`,
+          worstJob.lastError
+        )}
       {oldestOverdue !== null && overdueMillis >= minOverdueMillis && (
         <p class="alarm">{`${oldestOverdue.name} is overdue by ${inTime(overdueMillis)}.`}</p>
       )}
@@ -216,7 +246,7 @@ const Alarms = ({ answer, machine: { isFull, status } }: Props) => {
   )
 }
 
-const Last = ({ answer, machine: { last } }: Props) => (
+const LastCommands = ({ answer, machine: { last } }: MachineProps) => (
   <div class="last">
     <h3>
       Last commands {answer.isRedacted && <span class="soft">only operators can see the payloads</span>}
@@ -236,7 +266,8 @@ const Last = ({ answer, machine: { last } }: Props) => (
   </div>
 )
 
-const Tables = ({ machine: { status, tables } }: Props) => (
+/** The tables of a SQL machine. With `isPartial`, the number of rows is a lower bound. */
+const Tables = ({ machine: { status, tables } }: MachineProps) => (
   <div class="tables">
     <h3>
       {counted(tables.length, "table")} <span class="soft">with row counts</span>
@@ -251,11 +282,29 @@ const Tables = ({ machine: { status, tables } }: Props) => (
   </div>
 )
 
+/** The state of a scheduled item in one word. A pending timer that has never failed needs none. */
+const describeItemState = (item: ScheduledItem): string | undefined => {
+  if (item.state !== "Pending") return item.state.toLowerCase()
+  if (item.attempts > 0) return "failing"
+  return item.kind === "Job" ? "job" : undefined
+}
+
+/**
+ * Says when an item will run. A failed or running item is not waiting to run, so it is never called "due".
+ */
+const describeDueTime = (item: ScheduledItem, nowMillis: number): string | undefined => {
+  if (item.dueMillis > nowMillis) return `in ${inShortTime(item.dueMillis - nowMillis)}`
+  return item.state === "Failed" || item.state === "Running" ? undefined : "due"
+}
+
+/**
+ * The first few items of the schedule, and the button for `ScheduleDialog` or why this user may not use it.
+ */
 const Schedule = ({
   answer,
   machine: { scheduled, status },
   onManage
-}: Props & { readonly onManage: () => void }) => {
+}: MachineProps & { readonly onManage: () => void }) => {
   const blocker = state.hello.value && findBlocker("manage the schedule", state.hello.value)
   const { bytes, count } = status.schedule
   return (
@@ -264,24 +313,14 @@ const Schedule = ({
         Schedule <span class="soft">{`${counted(count, "item")}, ${formatBytes(bytes)}`}</span>
       </h3>
       <ol>
-        {scheduled.map(({ attempts, dueMillis, id, key, kind, name, state: itemState }) => (
-          <li key={id}>
-            <b>{name}</b>
-            <span class="data soft" title={key ?? ""}>
-              {key}
+        {scheduled.map((item) => (
+          <li key={item.id}>
+            <b>{item.name}</b>
+            <span class="data soft" title={item.key ?? ""}>
+              {item.key}
             </span>
-            <span class={attempts > 0 ? "bad" : "soft"}>
-              {itemState !== "Pending"
-                ? itemState.toLowerCase()
-                : attempts > 0
-                  ? "failing"
-                  : kind === "Job" && "job"}
-            </span>
-            <span class="soft">
-              {dueMillis > answer.atMillis
-                ? `in ${inShortTime(dueMillis - answer.atMillis)}`
-                : itemState !== "Failed" && itemState !== "Running" && "due"}
-            </span>
+            <span class={item.attempts > 0 ? "bad" : "soft"}>{describeItemState(item)}</span>
+            <span class="soft">{describeDueTime(item, answer.atMillis)}</span>
           </li>
         ))}
       </ol>

@@ -1,21 +1,29 @@
-/** The figures of a machine's commands, queries and SQL statements. */
+/**
+ * The dashboard's tables of statistics for a state machine's commands, queries and SQL statements.
+ * `Machines.tsx` places them in each state machine's section.
+ *
+ * The numbers come from two nodes (see `activity.ts`). Only a leader counts commands, so those come from the
+ * leader. Every node runs its own queries, so queries and statements come from the node that serves the
+ * page.
+ */
 import type { Activity, MachineActivity } from "@effect-raft/dashboard/internal/Contract"
 import * as activity from "./activity.ts"
 import { counted, formatCount, inMillis } from "./sentences.ts"
 
-export interface Props {
+export interface MachineProps {
   readonly machine: MachineActivity
+  /** The answer that contains `machine`. It says which node has reported the numbers, and when. */
   readonly answer: Activity
 }
 
 /** Lets a long name in snake_case or CamelCase wrap between its words. */
 export const withWordBreaks = (name: string) =>
-  name.split(/(?<=_)|(?<=[a-z])(?=[A-Z])/).flatMap((word, at) => [word, <wbr key={at} />])
+  name.split(/(?<=_)|(?<=[a-z])(?=[A-Z])/).flatMap((word, index) => [word, <wbr key={index} />])
 
 const orDash = (value: number | null, format: (value: number) => string) =>
   value === null ? "–" : format(value)
 
-const Head = ({ names }: { readonly names: ReadonlyArray<string> }) => (
+const TableHead = ({ names }: { readonly names: ReadonlyArray<string> }) => (
   <thead>
     <tr>
       {names.map((name) => (
@@ -27,7 +35,16 @@ const Head = ({ names }: { readonly names: ReadonlyArray<string> }) => (
   </thead>
 )
 
-export const Calls = ({ answer, kind, machine }: Props & { readonly kind: "commands" | "queries" }) => (
+/**
+ * A table with a row for each command, or for each query. The column "failed" adds up two counts. For a
+ * command, `errors` are those that it declares, and `defects` are exceptions. For a query, `errors` are calls
+ * that were denied, and `defects` are calls that failed.
+ */
+export const Calls = ({
+  answer,
+  kind,
+  machine
+}: MachineProps & { readonly kind: "commands" | "queries" }) => (
   <div class={kind}>
     <h3>
       {counted(machine[kind].length, kind === "commands" ? "command" : "query", kind)}{" "}
@@ -39,7 +56,7 @@ export const Calls = ({ answer, kind, machine }: Props & { readonly kind: "comma
     </h3>
     <div class="scrolls" tabIndex={0} role="group" aria-label={`The ${kind} of ${machine.status.name}`}>
       <table>
-        <Head names={["name", "per second", "p50", "p99", "calls", "failed"]} />
+        <TableHead names={["name", "per second", "p50", "p99", "calls", "failed"]} />
         <tbody>
           {machine[kind].map(({ count, defects, errors, name, p50Millis, p99Millis }) => (
             <tr key={name}>
@@ -60,14 +77,21 @@ export const Calls = ({ answer, kind, machine }: Props & { readonly kind: "comma
   </div>
 )
 
-const Statements = ({ answer, machine: { statements, status } }: Props) => (
+/**
+ * A table of the SQL statements that have taken the most time. A slow statement can be moved to a child
+ * process, and the column "in child" counts those runs. Their rows are missing from `rows`, which is then
+ * shown with a "+".
+ */
+const Statements = ({ answer, machine: { statements, status } }: MachineProps) => (
   <div class="statements">
     <h3>
       Statements <span class="soft">{`on ${answer.nodeId} by total time; open one for its plan`}</span>
     </h3>
     <div class="scrolls" tabIndex={0} role="group" aria-label={`Statements of ${status.name}`}>
       <table>
-        <Head names={["method and statement", "total", "calls", "mean", "longest", "rows", "in child"]} />
+        <TableHead
+          names={["method and statement", "total", "calls", "mean", "longest", "rows", "in child"]}
+        />
         <tbody>
           {statements.map(({ calls, childRuns, maxMillis, method, plan, rows, text, totalMillis }) => (
             <tr key={`${method} ${text}`}>
@@ -93,8 +117,10 @@ const Statements = ({ answer, machine: { statements, status } }: Props) => (
   </div>
 )
 
-/** The queries and statements that the serving node has run for a machine. */
-export const OwnWork = ({ name }: { readonly name: string }) => {
+/**
+ * The queries and SQL statements that the node which serves the page has run for the state machine `name`.
+ */
+export const QueriesAndStatements = ({ name }: { readonly name: string }) => {
   const answer = activity.ownAnswers.value.at(-1)
   const machine = answer?.machines.find(({ status }) => status.name === name)
   if (answer === undefined || machine === undefined) return null

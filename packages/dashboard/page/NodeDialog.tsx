@@ -1,6 +1,15 @@
 /**
- * More about one node, in a dialog: its own page, its links, and what an operator can change. Changes of the
- * members and of the leader ask first, and the question names the node.
+ * The dialog behind a node's "···" button. The page renders one `NodeDialog`, and `Logs.tsx` shows it for a
+ * node by calling {@link open}. It has two views:
+ *
+ * - The menu links to the node's own dashboard, and offers the changes that are possible for this node. In a
+ *   local cluster, it can also cut and heal the node's links.
+ * - The confirmation appears when the user has chosen a change of the members or of the leader. It names the
+ *   node and explains the consequence. If the request succeeds, the dialog closes. Otherwise it stays open
+ *   and shows the problem.
+ *
+ * A _frame_ is the state of the cluster at one moment, and `hello` describes the members and what the server
+ * can do (see `Contract.ts`).
  */
 import type { Frame, Hello, Member } from "@effect-raft/dashboard/internal/Contract"
 import { batch, signal } from "@preact/signals"
@@ -10,101 +19,117 @@ import { isCut, leaderOf } from "./frames.ts"
 import type { Answer } from "./request.ts"
 import { asSentence, findBlocker } from "./sentences.ts"
 
-interface Question {
-  /** What the button says, with the name of the node. */
-  readonly name: string
+/** A change of the members or of the leader, which the user must confirm before it is requested. */
+interface Change {
+  /** The text of its button and of the confirmation's title. It contains the id of the node. */
+  readonly label: string
   readonly consequence: string
-  readonly isHarm: boolean
-  readonly act: () => Promise<Answer<unknown>>
+  /** Whether its button is styled as dangerous. */
+  readonly isHarmful: boolean
+  readonly request: () => Promise<Answer<unknown>>
 }
 
-const node = signal<string | undefined>(undefined)
-const question = signal<Question | undefined>(undefined)
-/** The question whose change was requested, and has no answer yet. */
-const requested = signal<Question | undefined>(undefined)
-/** Why the change was refused. */
+/** The node that the dialog is about; `undefined` while the dialog is closed. */
+const shownNodeId = signal<string | undefined>(undefined)
+/** The change whose confirmation is shown; `undefined` in the menu. Only {@link open} resets it. */
+const chosenChange = signal<Change | undefined>(undefined)
+/** The change that was requested last, as long as its request has no answer. */
+const pendingChange = signal<Change | undefined>(undefined)
+/** Why the request for the chosen change has failed; empty if it has not. */
 const problem = signal("")
 
+/** Opens the dialog with the menu of a node. */
 export const open = (id: string): void =>
   batch(() => {
-    node.value = id
-    question.value = undefined
+    shownNodeId.value = id
+    chosenChange.value = undefined
     problem.value = ""
   })
 
 const close = (): void => {
-  node.value = undefined
-}
-
-/** The button that was pressed is gone when the question appears. */
-const focus = (element: HTMLElement | null): void => element?.focus()
-
-const answerYes = async (asked: Question): Promise<void> => {
-  problem.value = ""
-  requested.value = asked
-  const answer = await asked.act()
-  if (requested.value === asked) requested.value = undefined
-  // Meanwhile the dialog may have been closed, and opened for something else.
-  if (question.value !== asked) return
-  if ("problem" in answer) problem.value = asSentence(answer.problem)
-  else close()
+  shownNodeId.value = undefined
 }
 
 export const NodeDialog = ({ frame, hello }: { readonly frame: Frame; readonly hello: Hello }) => {
   const element = useRef<HTMLDialogElement>(null)
-  const { value: id } = node
+  const { value: id } = shownNodeId
   useEffect(() => {
     if (id === undefined) element.current?.close()
     else element.current?.showModal()
   }, [id])
   const member = hello.members.find((known) => known.id === id)
-  const { value: asked } = question
-  const isWaiting = asked !== undefined && requested.value === asked
+  const { value: change } = chosenChange
   return (
     <dialog ref={element} aria-labelledby="dialog-title" onClose={close}>
       {id !== undefined &&
-        (asked === undefined ? (
-          <Choice id={id} member={member} frame={frame} hello={hello} />
+        (change === undefined ? (
+          <Menu id={id} member={member} frame={frame} hello={hello} />
         ) : (
-          <>
-            <h2 id="dialog-title">{`${asked.name}?`}</h2>
-            <p>{asked.consequence}</p>
-            <p class="bad" role="alert">
-              {problem.value}
-            </p>
-            {isWaiting && (
-              <p class="soft" role="status">
-                The request was sent to the leader, which may still make the change after you close this
-                dialog.
-              </p>
-            )}
-            <div class="answers">
-              <button ref={focus} onClick={close}>
-                {isWaiting ? "Close" : "Cancel"}
-              </button>
-              <button
-                class={asked.isHarm ? "main harm" : "main"}
-                disabled={isWaiting}
-                onClick={() => void answerYes(asked)}
-              >
-                {asked.name}
-              </button>
-            </div>
-          </>
+          <Confirmation change={change} />
         ))}
     </dialog>
   )
 }
 
-const Choice = (props: {
+const requestChange = async (change: Change): Promise<void> => {
+  problem.value = ""
+  pendingChange.value = change
+  const answer = await change.request()
+  // While the request was running, the user may have closed the dialog, opened it again, and chosen or even
+  // requested another change. This answer must not affect that one.
+  if (pendingChange.value === change) pendingChange.value = undefined
+  if (chosenChange.value !== change) return
+  if ("problem" in answer) problem.value = asSentence(answer.problem)
+  else close()
+}
+
+/**
+ * A `ref` that focuses an element when it appears. The confirmation needs it because it replaces the menu,
+ * including the button that had the focus.
+ */
+const focusOnMount = (element: HTMLElement | null): void => element?.focus()
+
+const Confirmation = ({ change }: { readonly change: Change }) => {
+  const isWaiting = pendingChange.value === change
+  return (
+    <>
+      <h2 id="dialog-title">{`${change.label}?`}</h2>
+      <p>{change.consequence}</p>
+      <p class="bad" role="alert">
+        {problem.value}
+      </p>
+      {isWaiting && (
+        <p class="soft" role="status">
+          The request was sent to the leader, which may still make the change after you close this dialog.
+        </p>
+      )}
+      <div class="answers">
+        <button ref={focusOnMount} onClick={close}>
+          {isWaiting ? "Close" : "Cancel"}
+        </button>
+        <button
+          class={change.isHarmful ? "main harm" : "main"}
+          disabled={isWaiting}
+          onClick={() => void requestChange(change)}
+        >
+          {change.label}
+        </button>
+      </div>
+    </>
+  )
+}
+
+const Menu = (props: {
   readonly id: string
   readonly member: Member | undefined
   readonly frame: Frame
   readonly hello: Hello
 }) => {
   const { frame, hello, id, member } = props
+  // If this user may not make changes, a sentence that says why replaces their buttons.
   const blocker = findBlocker("change the members and the leader", hello)
-  const questions = blocker === undefined ? questionsOf(id, member, frame) : []
+  const changes = blocker === undefined ? possibleChanges(id, member, frame) : []
+  const canCutLinks = hello.hasFaults && !hello.hasFixedLinks
   const others = frame.nodes.filter((other) => other.id !== id).map((other) => other.id)
   return (
     <>
@@ -115,18 +140,18 @@ const Choice = (props: {
         </p>
       )}
       {blocker !== undefined && <p class="soft">{blocker}</p>}
-      {questions.map((next) => (
+      {changes.map((change) => (
         <button
-          key={next.name}
-          class={next.isHarm ? "harm" : ""}
+          key={change.label}
+          class={change.isHarmful ? "harm" : ""}
           onClick={() => {
-            question.value = next
+            chosenChange.value = change
           }}
         >
-          {next.name}
+          {change.label}
         </button>
       ))}
-      {hello.hasFaults && !hello.hasFixedLinks && others.length > 0 && (
+      {canCutLinks && others.length > 0 && (
         <fieldset>
           <legend>{`Links of ${id}`}</legend>
           {others.map((other) => {
@@ -135,7 +160,7 @@ const Choice = (props: {
               <button
                 key={other}
                 class={wasCut ? "" : "harm"}
-                onClick={() => void Actions.toggle(id, other, wasCut)}
+                onClick={() => void Actions.toggleLink(id, other, wasCut)}
               >
                 {`${wasCut ? "Heal" : "Cut"} ${id} – ${other}`}
               </button>
@@ -150,33 +175,38 @@ const Choice = (props: {
   )
 }
 
-const questionsOf = (id: string, member: Member | undefined, frame: Frame): ReadonlyArray<Question> => {
-  const mayLead =
-    leaderOf(frame)?.id !== id && frame.nodes.some((node) => node.id === id && node.state === "up")
-  const lead: Question = {
-    name: `Let ${id} lead`,
+/**
+ * The changes that the menu offers for a node. There are none for a node that is not a member, or that is in
+ * the middle of joining or leaving the voters.
+ */
+const possibleChanges = (id: string, member: Member | undefined, frame: Frame): ReadonlyArray<Change> => {
+  const isLeader = leaderOf(frame)?.id === id
+  const isUp = frame.nodes.some((node) => node.id === id && node.state === "up")
+  const canTakeOver = !isLeader && isUp
+  const lead: Change = {
+    label: `Let ${id} lead`,
     consequence: `The leader stops accepting writes until ${id} has caught up, then transfers leadership. Writes pause for a few milliseconds.`,
-    isHarm: false,
-    act: () => Actions.transferLeadership(id)
+    isHarmful: false,
+    request: () => Actions.transferLeadership(id)
   }
-  const promote: Question = {
-    name: `Make ${id} a voter`,
+  const promote: Change = {
+    label: `Make ${id} a voter`,
     consequence: `${id} counts toward the majority as soon as the leader has written this change.`,
-    isHarm: false,
-    act: () => Actions.changeMembers({ _tag: "Promote", nodeId: id })
+    isHarmful: false,
+    request: () => Actions.changeMembers({ _tag: "Promote", nodeId: id })
   }
-  const demote: Question = {
-    name: `Make ${id} a learner`,
+  const demote: Change = {
+    label: `Make ${id} a learner`,
     consequence: `${id} keeps receiving the log, but no longer counts toward the majority.`,
-    isHarm: true,
-    act: () => Actions.changeMembers({ _tag: "Demote", nodeId: id })
+    isHarmful: true,
+    request: () => Actions.changeMembers({ _tag: "Demote", nodeId: id })
   }
-  const remove: Question = {
-    name: `Remove ${id}`,
+  const remove: Change = {
+    label: `Remove ${id}`,
     consequence: `${id} will no longer belong to the cluster. Its process and its data remain until you delete them.`,
-    isHarm: true,
-    act: () => Actions.changeMembers({ _tag: "Remove", nodeId: id })
+    isHarmful: true,
+    request: () => Actions.changeMembers({ _tag: "Remove", nodeId: id })
   }
-  if (member?.membership === "voter") return mayLead ? [lead, demote, remove] : [demote, remove]
+  if (member?.membership === "voter") return canTakeOver ? [lead, demote, remove] : [demote, remove]
   return member?.membership === "learner" ? [promote, remove] : []
 }

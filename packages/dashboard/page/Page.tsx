@@ -1,6 +1,15 @@
 /**
- * The page: a sentence, the cluster with its logs, the last two minutes, the keys of a store, and the
- * machines. Or the workflows.
+ * The root component of the dashboard. The URL's fragment selects one of three views (see
+ * `workflows/route.ts`): the cluster, the list of workflows, or one workflow. The cluster view shows a
+ * headline, the nodes with their logs, charts of the last two minutes, the keys of the key-value store, and
+ * the state machines.
+ *
+ * The page renders two kinds of event from its server (see `Contract.ts`), both of which are `undefined`
+ * until the first one arrives. `hello` describes the members and what the server can do. A _frame_ is the
+ * state of the cluster at one moment.
+ *
+ * The server is either a node, or a process that has started a local cluster, such as `effect-raft up`. Only
+ * the latter can offer _faults_, such as killing a node or cutting a link.
  */
 import type { Frame, Hello } from "@effect-raft/dashboard/internal/Contract"
 import { Cluster } from "./Cluster.tsx"
@@ -29,11 +38,7 @@ export const Page = () => {
         <a class="mark" href="./">
           effect-raft
         </a>
-        {hello !== undefined && (
-          <span class="soft">
-            {`${hello.machine}, ${hello.group === null ? `cluster ${hello.clusterName}` : `group ${hello.group}`}${hello.servedBy === null ? "" : `, seen from ${hello.servedBy}`}`}
-          </span>
-        )}
+        {hello !== undefined && <span class="soft">{describeCluster(hello)}</span>}
         <nav aria-label="Pages">
           {hello?.hasWorkflows === true && (
             <>
@@ -49,7 +54,7 @@ export const Page = () => {
         </nav>
       </header>
       <main>
-        {hello !== undefined && state.isLost.value && <Lost hello={hello} />}
+        {hello !== undefined && state.isLost.value && <ConnectionLost hello={hello} />}
         {route.view === "list" && <List filter={route.filter} />}
         {route.view === "one" && hello !== undefined && (
           <One key={route.id} id={route.id} blocker={findBlocker("change workflows", hello)} />
@@ -62,7 +67,7 @@ export const Page = () => {
               <Cluster frame={frame} hello={hello} />
               <div class="all">
                 <Logs frame={frame} hello={hello} />
-                {hello.hasFaults && <Break frame={frame} hello={hello} />}
+                {hello.hasFaults && <ClusterFaults frame={frame} hello={hello} />}
               </div>
             </section>
             <Migration nodes={frame.nodes} />
@@ -77,8 +82,19 @@ export const Page = () => {
   )
 }
 
-/** The page stays as it was, and leads to the other nodes. Those of `up` end with it. */
-const Lost = ({ hello: { members, servedBy } }: { readonly hello: Hello }) => {
+/** The subtitle of the page, such as "Counter, cluster demo, seen from n1". */
+const describeCluster = ({ clusterName, group, machine, servedBy }: Hello): string => {
+  const scope = group === null ? `cluster ${clusterName}` : `group ${group}`
+  const viewpoint = servedBy === null ? "" : `, seen from ${servedBy}`
+  return `${machine}, ${scope}${viewpoint}`
+}
+
+/**
+ * The banner for a server that has stopped responding. The page keeps showing the last frame, and the banner
+ * links to the dashboards of the other nodes.
+ */
+const ConnectionLost = ({ hello: { members, servedBy } }: { readonly hello: Hello }) => {
+  // `servedBy` is `null` if the server has started the nodes. They end with it, so links would lead nowhere.
   const others = servedBy === null ? [] : members.filter(({ id, url }) => url !== null && id !== servedBy)
   return (
     <p class="lost" role="alert">
@@ -93,12 +109,15 @@ const Lost = ({ hello: { members, servedBy } }: { readonly hello: Hello }) => {
   )
 }
 
-/** Not a live region, because the age in each sentence changes every second. */
+/**
+ * Lists the problems that the running nodes report. This is deliberately not an ARIA live region: each
+ * sentence contains an age that changes every second, so a screen reader would keep repeating it.
+ */
 const Problems = ({ frame }: { readonly frame: Frame }) => {
   const items = frame.nodes.flatMap(({ id, problems = [], state }) =>
     state === "up"
-      ? problems.map((text, at) => (
-          <li key={`${id} ${at}`}>
+      ? problems.map((text, index) => (
+          <li key={`${id} ${index}`}>
             <b class="bad">{id} reports:</b> {text}
           </li>
         ))
@@ -111,10 +130,13 @@ const Problems = ({ frame }: { readonly frame: Frame }) => {
   )
 }
 
-/** Faults that concern the whole cluster. */
-const Break = ({ frame, hello }: { readonly frame: Frame; readonly hello: Hello }) => {
+/**
+ * The buttons for the faults that concern the whole cluster. If the last fault has failed, the reason appears
+ * here, even if its button was elsewhere on the page.
+ */
+const ClusterFaults = ({ frame, hello }: { readonly frame: Frame; readonly hello: Hello }) => {
   const leader = leaderOf(frame)
-  const isCut = frame.cut.length > 0
+  const hasCutLinks = frame.cut.length > 0
   return (
     <div class="break">
       <p class={Actions.problem.value === "" ? "soft" : "bad"} role="status">
@@ -137,13 +159,16 @@ const Break = ({ frame, hello }: { readonly frame: Frame; readonly hello: Hello 
           >
             Split the network
           </button>
-          <button disabled={!isCut} onClick={() => void Actions.cause({ _tag: "Heal" })}>
+          <button disabled={!hasCutLinks} onClick={() => void Actions.cause({ _tag: "Heal" })}>
             Heal
           </button>
         </>
       )}
-      <button disabled={leader === undefined || Actions.isAdding.value} onClick={() => void Actions.add()}>
-        {Actions.isAdding.value ? "Adding a node" : "Add a node"}
+      <button
+        disabled={leader === undefined || Actions.isAddingNode.value}
+        onClick={() => void Actions.addNode()}
+      >
+        {Actions.isAddingNode.value ? "Adding a node" : "Add a node"}
       </button>
     </div>
   )

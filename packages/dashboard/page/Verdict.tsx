@@ -1,4 +1,11 @@
-/** The first thing on the page: which node leads, how many may still fail, and what has happened last. */
+/**
+ * The summary at the top of the dashboard's cluster view. Its headline says which node leads and how many
+ * nodes may still fail, and the line below says what has happened last (see `sentences.ts` for both). Next to
+ * them are the rate and latency of the writes of the last few seconds, and the number of keys.
+ *
+ * Until the server has sent its first _frame_, a state of the cluster, the headline shows the state of the
+ * connection instead.
+ */
 import { before } from "./frames.ts"
 import * as state from "./state.ts"
 import { detail, headline, formatCount, inMillis } from "./sentences.ts"
@@ -13,18 +20,20 @@ export const Verdict = () => {
       </div>
     )
   const { p50Millis, p99Millis, writesPerSecond } = state.figures.value
-  const latency = (millis: number | null) =>
-    millis === null ? "none" : inBounds(millis, hello.writeBoundsMillis.at(-1) ?? Infinity)
+  const highestBoundMillis = hello.writeBoundsMillis.at(-1) ?? Infinity
+  // The headline reports some problems only if they existed a second ago too, because nodes need a moment to
+  // connect, or to follow a new leader.
+  const earlier = before(state.frames.value, frame, 1_000)
   return (
     <div class="verdict">
       <div>
-        <h1 aria-live="polite">{headline(hello, frame, before(state.frames.value, frame, 1_000))}</h1>
+        <h1 aria-live="polite">{headline(hello, frame, earlier)}</h1>
         <p class="soft">{detail(state.notes.value, frame)}</p>
       </div>
       <dl>
         <Figure name="writes per second" value={formatCount(writesPerSecond)} />
-        <Figure name="p50 latency" value={latency(p50Millis)} />
-        <Figure name="p99 latency" value={latency(p99Millis)} />
+        <Figure name="p50 latency" value={formatLatency(p50Millis, highestBoundMillis)} />
+        <Figure name="p99 latency" value={formatLatency(p99Millis, highestBoundMillis)} />
         {frame.keys !== null && (
           <Figure name={frame.keys === 1 ? "key" : "keys"} value={formatCount(frame.keys)} />
         )}
@@ -40,6 +49,11 @@ const Figure = ({ name, value }: { readonly name: string; readonly value: string
   </div>
 )
 
-/** The server counts all longer durations together. */
-const inBounds = (millis: number, lastMillis: number): string =>
-  millis < lastMillis ? inMillis(millis) : `> ${lastMillis / 1_000} s`
+/**
+ * Formats a percentile of the latency, which is `null` if there were no writes. The server's histogram counts
+ * everything above its highest bound in one bucket, so such a latency can only be shown as "more than".
+ */
+const formatLatency = (millis: number | null, highestBoundMillis: number): string => {
+  if (millis === null) return "none"
+  return millis < highestBoundMillis ? inMillis(millis) : `> ${highestBoundMillis / 1_000} s`
+}

@@ -1,4 +1,13 @@
-/** What the buttons do: faults of a local cluster, and the changes that operators make. */
+/**
+ * The requests behind the dashboard's buttons that act on the cluster. None of them throws. There are two
+ * kinds:
+ *
+ * - A _fault_ breaks or repairs a local cluster, such as that of `effect-raft up`. It kills or starts a node,
+ *   for example, or _cuts_ a link, so that its messages are dropped. Adding a node uses the same route. If a
+ *   fault fails, the reason is put into {@link problem}.
+ * - An operator's change of the members or of the leader goes to the server, which forwards it to the leader.
+ *   The caller gets the answer, and must show a failure itself.
+ */
 import type * as Contract from "@effect-raft/dashboard/internal/Contract"
 import type { MembershipChange } from "@effect-raft/core/Membership"
 import { signal } from "@preact/signals"
@@ -6,58 +15,69 @@ import { leaderOf } from "./frames.ts"
 import * as Request from "./request.ts"
 import { asSentence, votersOf } from "./sentences.ts"
 
+// The paths are repeated here, because importing values from the contract would add its large Schemas to the
+// page. The types ensure that they match.
 const faultsPath: typeof Contract.faultsPath = "/faults"
 const leaderPath: typeof Contract.leaderPath = "/leader"
 
-/** Why the last fault could not be caused; empty if it was. */
+/**
+ * Why the last fault has failed; empty if it has succeeded. `state.ts` also clears it after a reconnection.
+ */
 export const problem = signal("")
 
+/** Asks the server to cause a fault, and records the outcome in {@link problem}. */
 export const cause = async (fault: Contract.Fault): Promise<void> => {
   const answer = await Request.post(faultsPath, fault)
   problem.value = "problem" in answer ? asSentence(answer.problem) : ""
 }
 
-const both = (one: string, other: string): ReadonlyArray<Contract.Link> => [
+const bothDirections = (one: string, other: string): ReadonlyArray<Contract.Link> => [
   [one, other],
   [other, one]
 ]
 
-/** Cuts a link in both directions, or heals it. */
-export const toggle = (one: string, other: string, wasCut: boolean): Promise<void> =>
-  cause({ _tag: wasCut ? "Heal" : "Cut", links: both(one, other) })
+/** Cuts the link between two nodes in both directions, or heals it if it `wasCut`. */
+export const toggleLink = (one: string, other: string, wasCut: boolean): Promise<void> =>
+  cause({ _tag: wasCut ? "Heal" : "Cut", links: bothDirections(one, other) })
 
-/**
- * Whether a new node is on its way into the cluster. That takes seconds, or longer if it has much to copy.
- */
-export const isAdding = signal(false)
+/** Whether {@link addNode} is running. It takes seconds, or longer if the new node has much data to copy. */
+export const isAddingNode = signal(false)
 
-export const add = async (): Promise<void> => {
-  isAdding.value = true
+/** Starts a new node, and waits until it has joined the cluster. */
+export const addNode = async (): Promise<void> => {
+  isAddingNode.value = true
   await cause({ _tag: "Add" })
-  isAdding.value = false
+  isAddingNode.value = false
 }
 
-const votersUp = (frame: Contract.Frame, members: Contract.Hello["members"]): ReadonlyArray<string> => {
+const runningVoters = (frame: Contract.Frame, members: Contract.Hello["members"]): ReadonlyArray<string> => {
   const voters = votersOf(members)
   return frame.nodes.filter(({ id, state }) => state === "up" && voters.includes(id)).map(({ id }) => id)
 }
 
 export const canSplit = (frame: Contract.Frame, members: Contract.Hello["members"]): boolean =>
-  votersUp(frame, members).length > 1
+  runningVoters(frame, members).length > 1
 
-/** Leaves the leader with as few voters as the others can spare, so that they elect another one. */
+/**
+ * Partitions the network so that the leader ends up in a minority, and the other side elects a new one.
+ *
+ * The other side gets just enough running voters for a quorum, and all running nodes that are not voters. The
+ * remaining voters stay with the leader. With five running voters, for example, the leader and one follower
+ * are cut off from the other three. If no voter can be spared, the leader is cut off anyway, and neither side
+ * has a quorum.
+ */
 export const split = (frame: Contract.Frame, members: Contract.Hello["members"]): Promise<void> => {
   const leader = leaderOf(frame)?.id
   const up = frame.nodes.filter(({ state }) => state === "up").map(({ id }) => id)
-  const ordered = votersUp(frame, members).toSorted(
+  const leaderFirst = runningVoters(frame, members).toSorted(
     (one, other) => Number(other === leader) - Number(one === leader)
   )
-  const needed = Math.floor(votersOf(members).length / 2) + 1
-  const minority = ordered.slice(0, Math.max(1, ordered.length - needed))
-  const majority = up.filter((id) => !minority.includes(id))
+  const quorumSize = Math.floor(votersOf(members).length / 2) + 1
+  const minority = leaderFirst.slice(0, Math.max(1, leaderFirst.length - quorumSize))
+  const otherSide = up.filter((id) => !minority.includes(id))
   return cause({
     _tag: "Cut",
-    links: minority.flatMap((one) => majority.flatMap((other) => both(one, other)))
+    links: minority.flatMap((one) => otherSide.flatMap((other) => bothDirections(one, other)))
   })
 }
 

@@ -1,58 +1,92 @@
-/** What the leader has said about the state machines, as signals. */
+/**
+ * Polls the _activity_ of the state machines: their status, size, and counts of calls (see `Activity` in
+ * `Contract.ts`). `Machines.tsx` and `Methods.tsx` render the signals of this file.
+ *
+ * Up to two nodes are asked. Only the leader counts commands, but every node runs its own queries, so those
+ * are read from the node that serves the page. The counts are running totals, so the answers of the last
+ * seconds are kept, to compute rates from them. If a read fails, the earlier answers stay.
+ */
 import type { Activity } from "@effect-raft/dashboard/internal/Contract"
 import { batch, effect, signal, untracked } from "@preact/signals"
 import { get } from "./request.ts"
 import * as state from "./state.ts"
 
-/** The answers of one node in the last seconds, the newest last. */
+/**
+ * The leader's recent answers, the newest last. If the leader can't be reached, the serving node answers
+ * instead.
+ */
 export const answers = signal<ReadonlyArray<Activity>>([])
 /**
- * Likewise of the node that serves the page, because each node runs its own queries. Behind a gateway it is
- * the leader.
+ * The recent answers of the node that serves the page, the newest last. If the server is not a node, as with
+ * `effect-raft up`, these are the same as {@link answers}.
  */
 export const ownAnswers = signal<ReadonlyArray<Activity>>([])
-/** Why the last read has failed; empty if it has not. What was read before stays. */
+/** Why the last poll has failed; empty if it has succeeded. */
 export const problem = signal("")
 
-const [pauseMillis, rateMillis] = [700, 5_000]
+/** The shortest pause between the end of one poll and the start of the next. */
+const pauseMillis = 700
+/** How long answers are kept, and so the longest time over which a rate is averaged. */
+const rateWindowMillis = 5_000
 
-let nextMillis = 0
+/**
+ * The earliest `performance.now()` at which the next poll may start. It is `Infinity` while a poll is
+ * running, so that polls don't overlap.
+ */
+let nextPollMillis = 0
 
-/** Each node counts from its own start, so the answers of another node are dropped. */
+/**
+ * Adds an answer, and drops those that are too old. It also drops the answers of other nodes, such as a
+ * former leader: each node counts from its own start, so the difference between two nodes' counts means
+ * nothing.
+ */
 const append = (earlier: ReadonlyArray<Activity>, next: Activity) => [
-  ...earlier.filter((old) => old.nodeId === next.nodeId && old.atMillis >= next.atMillis - rateMillis),
+  ...earlier.filter((old) => old.nodeId === next.nodeId && old.atMillis >= next.atMillis - rateWindowMillis),
   next
 ]
 
-const refresh = async (): Promise<void> => {
-  nextMillis = Infinity
-  const answer = await get<Activity>("/leader/activity", {})
+const poll = async (): Promise<void> => {
+  nextPollMillis = Infinity
+  const leaderAnswer = await get<Activity>("/leader/activity", {})
   const servedBy = state.hello.value?.servedBy ?? null
-  const isOfOther = !("problem" in answer) && servedBy !== null && answer.result.nodeId !== servedBy
-  const own = isOfOther ? await get<Activity>("/activity", {}) : answer
-  nextMillis = performance.now() + pauseMillis
+  const isFromAnotherNode =
+    !("problem" in leaderAnswer) && servedBy !== null && leaderAnswer.result.nodeId !== servedBy
+  // If the first read has failed, `ownAnswer` is that failure, so `problem` covers both reads.
+  const ownAnswer = isFromAnotherNode ? await get<Activity>("/activity", {}) : leaderAnswer
+  nextPollMillis = performance.now() + pauseMillis
   batch(() => {
-    problem.value = "problem" in own ? own.problem : ""
-    if (!("problem" in answer)) answers.value = append(answers.value, answer.result)
-    if (!("problem" in own)) ownAnswers.value = append(ownAnswers.value, own.result)
+    problem.value = "problem" in ownAnswer ? ownAnswer.problem : ""
+    if (!("problem" in leaderAnswer)) answers.value = append(answers.value, leaderAnswer.result)
+    if (!("problem" in ownAnswer)) ownAnswers.value = append(ownAnswers.value, ownAnswer.result)
   })
 }
 
-/** The calls per second of a command or query; `null` before the second answer. */
+/**
+ * The recent calls per second of a command or query; `null` while only one answer is kept. There must be at
+ * least one answer for this `kind`, which is true whenever the page shows a table of such calls.
+ */
 export const rateOf = (machine: string, kind: "commands" | "queries", method: string): number | null => {
   const { value: recent } = kind === "commands" ? answers : ownAnswers
-  const [from, to] = [recent[0]!, recent.at(-1)!]
+  const oldest = recent[0]!
+  const newest = recent.at(-1)!
   const countIn = ({ machines }: Activity) =>
     machines.find(({ status }) => status.name === machine)?.[kind].find(({ name }) => name === method)
       ?.count ?? 0
-  const millis = to.atMillis - from.atMillis
-  return millis <= 0 ? null : (1_000 * Math.max(0, countIn(to) - countIn(from))) / millis
+  const millis = newest.atMillis - oldest.atMillis
+  if (millis <= 0) return null
+  // The count drops if the node has restarted between the two answers.
+  const calls = Math.max(0, countIn(newest) - countIn(oldest))
+  return (1_000 * calls) / millis
 }
 
-/** Frames come at least once a second, and only while the page is visible and its server answers. */
+/**
+ * Starts polling. It needs no timer, because each _frame_, a state of the cluster that the server pushes,
+ * triggers a poll if one is due. Frames come at least once a second, but only while the page is visible and
+ * its server answers, so polling pauses by itself at other times.
+ */
 export const start = (): void =>
   void effect(() => {
     const { value: frame } = state.frame
     const canAnswer = frame?.machines !== undefined && frame.nodes.some((node) => node.state === "up")
-    if (canAnswer && performance.now() >= nextMillis) void untracked(refresh)
+    if (canAnswer && performance.now() >= nextPollMillis) void untracked(poll)
   })

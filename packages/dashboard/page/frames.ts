@@ -1,73 +1,97 @@
 /**
- * What the frames of the last two minutes show: writes, durations, and the nodes that led. Numbers of events
- * are counted since the server started to watch, so all of them are differences between two frames.
+ * Pure functions that derive what the dashboard shows from its frames: the rate and latency of writes, and
+ * which node led when.
+ *
+ * A _frame_ is the state of the cluster at one moment, as the page's server sends it (see `Contract.ts`).
+ * `state.ts` keeps those of the last two minutes, oldest first. The counts in a frame are running totals
+ * since the server started to watch the cluster, so every rate and latency comes from the difference between
+ * two frames. A _note_ is the server's record of an event, such as an election. All times are by the server's
+ * clock.
  */
-import type { Frame, Note } from "@effect-raft/dashboard/internal/Contract"
+import type { Frame, NodeFrame, Note } from "@effect-raft/dashboard/internal/Contract"
 
+/** How far back the page keeps and plots frames. */
 export const windowMillis = 120_000
-/** Of frames that follow each other faster, not all are kept. */
-const stepMillis = 500
+/** The shortest time between two frames that are kept. The server sends up to five in a second. */
+const minSpacingMillis = 500
 
 /**
- * Adds a frame, and drops those that are too old, or later: another server answers now, with another clock.
+ * Returns the frames to keep after `frame` has arrived. It is left out if it follows the last one too
+ * closely. Otherwise it is added, and the frames that have left the window are dropped.
  */
 export const keep = (kept: ReadonlyArray<Frame>, frame: Frame): ReadonlyArray<Frame> => {
+  // After a reconnection, a server whose clock is behind may answer. Frames that lie in its future are
+  // dropped, so that the list stays in order.
   const frames = kept.filter(({ atMillis }) => atMillis <= frame.atMillis)
   const last = frames.at(-1)
-  if (last !== undefined && frame.atMillis < last.atMillis + stepMillis) return frames
-  // One frame before the window remains, for the difference to the first one in it.
-  const first = frames.findLastIndex(({ atMillis }) => atMillis <= frame.atMillis - windowMillis)
-  return [...frames.slice(Math.max(0, first)), frame]
+  if (last !== undefined && frame.atMillis < last.atMillis + minSpacingMillis) return frames
+  // One frame from before the window is kept, because the first frame in the window is compared with it.
+  const lastBeforeWindow = frames.findLastIndex(({ atMillis }) => atMillis <= frame.atMillis - windowMillis)
+  return [...frames.slice(Math.max(0, lastBeforeWindow)), frame]
 }
 
-/** The index of the last entry that is known to be committed. */
+/** The highest commit index that any node has reported; 0 before the first report. */
 export const commitOf = ({ nodes }: Frame): number => Math.max(0, ...nodes.map(({ commit }) => commit))
 
-/** The latest of these frames that is at least this much older than `frame`, or else the first one. */
+/**
+ * The newest of `frames` that is at least `millis` older than `frame`. If none is that old, the oldest one.
+ */
 export const before = (frames: ReadonlyArray<Frame>, frame: Frame, millis: number): Frame | undefined =>
   frames.findLast(({ atMillis }) => atMillis <= frame.atMillis - millis) ?? frames[0]
 
+/** The rate at which log entries were committed between two frames. */
 export const writesPerSecond = (from: Frame, to: Frame): number => {
   const millis = to.atMillis - from.atMillis
-  // Before the first report of a node, the server knows no entry.
-  return millis <= 0 || commitOf(from) === 0
-    ? 0
-    : Math.max(0, ((commitOf(to) - commitOf(from)) * 1000) / millis)
+  // The commit index is 0 until a node has reported. Counting from there would make the whole log look as if
+  // it had just been written.
+  if (millis <= 0 || commitOf(from) === 0) return 0
+  return Math.max(0, ((commitOf(to) - commitOf(from)) * 1000) / millis)
 }
 
 /**
- * The duration that a part of the writes between two frames did not exceed, estimated within the bounds of
- * the histogram. `null` if there was no write.
+ * Estimates a quantile of the commit latency of the writes between two frames, such as the median for 0.5.
+ * Returns `null` if there were no writes, or if the two frames can't be compared.
+ *
+ * A frame's `writes` is a histogram. `bounds` has the upper bound of each bucket in milliseconds, except for
+ * the last bucket, which has none. The estimate assumes that the writes are spread evenly within a bucket. If
+ * the quantile is in the last bucket, the result is the highest bound.
  */
 export const durationMillis = (
   from: Frame,
   to: Frame,
   bounds: ReadonlyArray<number>,
-  part: number
+  quantile: number
 ): number | null => {
-  const counts = to.writes.map((count, at) => count - (from.writes[at] ?? 0))
-  // After a restart the server counts from 0 again.
+  const counts = to.writes.map((count, bucket) => count - (from.writes[bucket] ?? 0))
+  // A negative count means that the server has restarted between the frames, and counts from 0 again.
   if (counts.some((count) => count < 0)) return null
-  let left = part * counts.reduce((sum, count) => sum + count, 0)
-  if (left === 0) return null
-  const at = counts.findIndex((count) => {
-    if (count >= left) return true
-    left -= count
-    return false
-  })
-  const low = bounds[at - 1] ?? 0
-  const high = bounds[at] ?? low
-  return low + ((high - low) * left) / counts[at]!
+  const total = counts.reduce((sum, count) => sum + count, 0)
+  // The rank of the wanted write, counted from the start of `bucket`.
+  let rank = quantile * total
+  if (rank === 0) return null
+  let bucket = 0
+  while (rank > counts[bucket]!) {
+    rank -= counts[bucket]!
+    bucket += 1
+  }
+  const low = bounds[bucket - 1] ?? 0
+  const high = bounds[bucket] ?? low
+  return low + ((high - low) * rank) / counts[bucket]!
 }
 
-/** When an entry was committed; `undefined` if that was before these frames. */
-export const committedMillis = (frames: ReadonlyArray<Frame>, index: number): number | undefined => {
-  const at = frames.findIndex((frame) => commitOf(frame) >= index)
-  // The store can be ahead of the frames.
-  return at === 0 ? undefined : frames.at(at)?.atMillis
+/**
+ * Estimates when the entry at `logIndex` was committed, as the time of the first frame that shows it as
+ * committed. Returns `undefined` if even the oldest frame does, because the entry could then be of any age.
+ */
+export const committedMillis = (frames: ReadonlyArray<Frame>, logIndex: number): number | undefined => {
+  const frameIndex = frames.findIndex((frame) => commitOf(frame) >= logIndex)
+  if (frameIndex === 0) return undefined
+  // A read of the key-value store can return an entry that no frame shows yet. It must be very recent.
+  if (frameIndex === -1) return frames.at(-1)?.atMillis
+  return frames[frameIndex]!.atMillis
 }
 
-/** The time in which a node led a term. */
+/** The period during which one node was the leader of one term. */
 export interface Reign {
   readonly node: string
   readonly term: number
@@ -76,51 +100,62 @@ export interface Reign {
 }
 
 /**
- * The leaders of the last two minutes, with gaps in which there was none. `frames` are not empty, and the
- * last one is the newest.
+ * The reigns that reach into the last two minutes, oldest first. Between them are gaps for the times without
+ * a leader. `frames` must not be empty, and its last frame counts as the present.
  */
 export const reignsOf = (notes: ReadonlyArray<Note>, frames: ReadonlyArray<Frame>): ReadonlyArray<Reign> => {
   const nowMillis = frames.at(-1)!.atMillis
-  const led = frames.filter((frame) => knownLeaderOf(frame) !== undefined)
-  const endMillis = led.at(-1)?.atMillis ?? 0
+  const framesWithLeader = frames.filter((frame) => knownLeaderOf(frame) !== undefined)
+  const lastLedMillis = framesWithLeader.at(-1)?.atMillis ?? 0
   const elections = notes.filter((note) => note._tag === "Elected")
-  const reigns = elections.map(({ atMillis, node, term }, at): Reign => {
-    const next = elections[at + 1]
-    const toMillis = next === undefined ? endMillis : next.atMillis - next.withoutLeaderMillis
+  const reigns = elections.map(({ atMillis, node, term }, index): Reign => {
+    // No note records the end of a reign, but the next election says how long there was no leader before it.
+    const next = elections[index + 1]
+    const toMillis = next === undefined ? lastLedMillis : next.atMillis - next.withoutLeaderMillis
     return { node, term, fromMillis: atMillis, toMillis }
   })
-  // The server may have begun to watch after the election.
-  const first = led[0] === undefined ? undefined : knownLeaderOf(led[0])
-  if (reigns.length === 0 && first !== undefined)
-    reigns.push({ node: first.id, term: first.term, fromMillis: led[0]!.atMillis, toMillis: endMillis })
+  // If the server began to watch after the last election, it may have no note of it. The frames still show
+  // who leads.
+  const firstLed = framesWithLeader[0]
+  if (reigns.length === 0 && firstLed !== undefined) {
+    const { id, term } = knownLeaderOf(firstLed)!
+    reigns.push({ node: id, term, fromMillis: firstLed.atMillis, toMillis: lastLedMillis })
+  }
+  // Drop the reigns that are empty, or that ended before the window.
   return reigns.filter(
     ({ fromMillis, toMillis }) => toMillis > Math.max(fromMillis, nowMillis - windowMillis)
   )
 }
 
-const newestOf = (nodes: Frame["nodes"]): Frame["nodes"][number] | undefined =>
-  nodes.reduce<Frame["nodes"][number] | undefined>(
-    (newest, node) => (newest === undefined || node.term > newest.term ? node : newest),
+const withHighestTerm = (nodes: ReadonlyArray<NodeFrame>): NodeFrame | undefined =>
+  nodes.reduce<NodeFrame | undefined>(
+    (highest, node) => (highest === undefined || node.term > highest.term ? node : highest),
     undefined
   )
 
 /**
- * The leader of the newest term. During a partition there can also be an older one, which can commit nothing.
+ * The running node that reports itself as the leader. During a partition, a deposed leader may do so too. It
+ * can commit nothing, so the one with the highest term is chosen.
  */
-export const leaderOf = ({ nodes }: Frame): Frame["nodes"][number] | undefined =>
-  newestOf(nodes.filter(({ role, state }) => state === "up" && role === "Leader"))
+export const leaderOf = ({ nodes }: Frame): NodeFrame | undefined =>
+  withHighestTerm(nodes.filter(({ role, state }) => state === "up" && role === "Leader"))
 
-/** As {@link leaderOf}, but also a leader that sends no report here, if a node that does follows it. */
+/**
+ * Like {@link leaderOf}, but also finds a leader that sends no reports to the server, for example because the
+ * server can't reach its HTTP address. Such a leader is known from a running node that follows it.
+ */
 export const knownLeaderOf = (frame: Frame): { readonly id: string; readonly term: number } | undefined => {
-  const isSilent = (id: string | null) =>
+  const sendsNoReport = (id: string | null) =>
     frame.nodes.some((node) => node.id === id && node.state === "unknown")
-  const follower = newestOf(frame.nodes.filter(({ leader, state }) => state === "up" && isSilent(leader)))
-  const leader = leaderOf(frame)
-  return follower === undefined || (leader !== undefined && leader.term >= follower.term)
-    ? leader
-    : { id: follower.leader!, term: follower.term }
+  const witness = withHighestTerm(
+    frame.nodes.filter(({ leader, state }) => state === "up" && sendsNoReport(leader))
+  )
+  const reportingLeader = leaderOf(frame)
+  if (witness === undefined) return reportingLeader
+  if (reportingLeader !== undefined && reportingLeader.term >= witness.term) return reportingLeader
+  return { id: witness.leader!, term: witness.term }
 }
 
-/** Whether messages between two nodes get lost, in one direction or both. */
+/** Whether `cut`, a list of one-way links, contains the link between two nodes in either direction. */
 export const isCut = (cut: Frame["cut"], one: string, other: string): boolean =>
   cut.some(([from, to]) => (from === one && to === other) || (from === other && to === one))
