@@ -1,6 +1,9 @@
 /**
- * The text of `/metrics` on the etcd port: the metrics of the process, and those that alerts for etcd use,
- * under etcd's names.
+ * Produces the text of `/metrics` on the etcd port, which `Gateway.ts` serves.
+ *
+ * The text has all metrics of the process. It then repeats some of this node's values under etcd's names, so
+ * that alerts that were written for etcd keep working. Those values are computed anew for each scrape. The
+ * description of such a metric names the one of ours that it corresponds to.
  */
 import { RaftMetrics } from "@effect-raft/core/unstable"
 import * as Context from "effect/Context"
@@ -23,46 +26,67 @@ const size = Metric.gauge("etcd_mvcc_db_total_size_in_bytes", { description: "et
 const sizeInUse = Metric.gauge("etcd_mvcc_db_total_size_in_use_in_bytes", {
   description: "etcd port: kv_size_bytes"
 })
+// This histogram needs no boundaries, because it records nothing. It shows the buckets of our own histogram.
 const fsyncSeconds = Metric.histogram("etcd_disk_wal_fsync_duration_seconds", {
   description: "etcd port: raft_fsync_duration_seconds",
   boundaries: []
 })
-// `etcdctl check datascale` reads it.
+// `etcdctl check datascale` reads this metric.
 const residentBytes = Metric.gauge("process_resident_memory_bytes", { description: "etcd port: RSS" })
 
+/** Returns all metrics in Prometheus's text format. It also works after the node has stopped. */
 export const format = Effect.fnUntraced(function* ({ node, usage }: Backend) {
-  const series = (yield* Metric.snapshot).filter(
+  // A process can run several nodes and groups, which share its registry.
+  const nodeSeries = (yield* Metric.snapshot).filter(
     ({ attributes }) => attributes?.["node"] === node.nodeId && attributes["group"] === node.groupId
   )
-  const sum = (metric: { readonly id: string }, attribute: Record<string, string> = {}) =>
-    series
+  /** Adds up those of this node's series of a gauge or counter that have the `required` attributes. */
+  const sum = (metric: { readonly id: string }, required: Record<string, string> = {}) =>
+    nodeSeries
       .filter(({ id }) => id === metric.id)
-      .filter(({ attributes }) => Object.entries(attribute).every(([name, is]) => attributes?.[name] === is))
-      .map((one) =>
-        Number(one.type === "Gauge" ? one.state.value : one.type === "Counter" && one.state.count)
+      .filter(({ attributes }) =>
+        Object.entries(required).every(([name, value]) => attributes?.[name] === value)
       )
+      .map(valueOf)
       .reduce((total, value) => total + value, 0)
 
-  // As in etcd, these series do not name their node, so they must stay out of the registry of the process.
-  const context = Context.make(Metric.MetricRegistry, new Map())
-  hasLeader.updateUnsafe(sum(RaftMetrics.hasLeader), context)
-  isLeader.updateUnsafe(sum(RaftMetrics.role, { role: "Leader" }), context)
-  leaderChanges.updateUnsafe(sum(RaftMetrics.leaderChanges), context)
+  // As in etcd, the following series have no attribute that names their node. In the registry of the process,
+  // several nodes would overwrite each other's values, so each scrape uses a new, empty registry. The
+  // counters therefore start at zero, and adding a total sets them to it.
+  const scrapeRegistry = Context.make(Metric.MetricRegistry, new Map())
+  hasLeader.updateUnsafe(sum(RaftMetrics.hasLeader), scrapeRegistry)
+  isLeader.updateUnsafe(sum(RaftMetrics.role, { role: "Leader" }), scrapeRegistry)
+  leaderChanges.updateUnsafe(sum(RaftMetrics.leaderChanges), scrapeRegistry)
+  // A failed proposal has the outcome "none" if it had no effect, and "unknown" if it may have had one.
   for (const outcome of ["none", "unknown"])
-    failedProposals.updateUnsafe(sum(RaftMetrics.proposals, { outcome }), context)
-  residentBytes.updateUnsafe(process.memoryUsage.rss(), context)
-  const fsyncs = series.find(({ id }) => id === RaftMetrics.fsyncSeconds.id)
+    failedProposals.updateUnsafe(sum(RaftMetrics.proposals, { outcome }), scrapeRegistry)
+  residentBytes.updateUnsafe(process.memoryUsage.rss(), scrapeRegistry)
+
+  // A histogram cannot be set to a value, so this one is registered with hooks that return the state of ours.
+  const fsyncs = nodeSeries.find(({ id }) => id === RaftMetrics.fsyncSeconds.id)
   if (fsyncs?.type === "Histogram")
-    Metric.registerUnsafe(fsyncSeconds, context, {
+    Metric.registerUnsafe(fsyncSeconds, scrapeRegistry, {
       get: () => fsyncs.state,
       update: constVoid,
       modify: constVoid
     })
-  // A node that has stopped has no size, and its other metrics are needed all the more.
-  const stored = yield* Effect.orElseSucceed(usage, () => undefined)
-  if (stored !== undefined) {
-    quota.updateUnsafe(stored.quotaBytes, context)
-    for (const gauge of [size, sizeInUse]) gauge.updateUnsafe(stored.bytes, context)
+
+  // Reading the store's size fails if the node has stopped. The scrape then leaves out the size and the
+  // quota instead of failing, because that is when operators need the other metrics most.
+  const storeUsage = yield* Effect.orElseSucceed(usage, () => undefined)
+  if (storeUsage !== undefined) {
+    quota.updateUnsafe(storeUsage.quotaBytes, scrapeRegistry)
+    size.updateUnsafe(storeUsage.bytes, scrapeRegistry)
+    sizeInUse.updateUnsafe(storeUsage.bytes, scrapeRegistry)
   }
-  return (yield* PrometheusMetrics.format()) + PrometheusMetrics.formatUnsafe(context)
+
+  const processMetrics = yield* PrometheusMetrics.format()
+  return processMetrics + PrometheusMetrics.formatUnsafe(scrapeRegistry)
 })
+
+/** The current value of a gauge or a counter. Any other kind of series counts as 0. */
+const valueOf = (series: Metric.Metric.Snapshot): number => {
+  if (series.type === "Gauge") return Number(series.state.value)
+  if (series.type === "Counter") return Number(series.state.count)
+  return 0
+}

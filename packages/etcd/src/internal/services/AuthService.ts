@@ -1,4 +1,10 @@
-/** Users, roles and permissions. The store decides who may change them. */
+/**
+ * etcd's service Auth: logging in, and managing users, roles and permissions.
+ *
+ * The handlers only translate. The key-value store's own `Auth` keeps the users and roles, and decides
+ * whether the caller may read or change them. Its errors become the ones that etcd returns in the same
+ * situation, because etcd's clients compare their texts.
+ */
 import type { Auth, AuthError, Permission } from "@effect-raft/kv/Auth"
 import * as Key from "@effect-raft/kv/Key"
 import type { KvError } from "@effect-raft/kv/KvError"
@@ -10,20 +16,22 @@ import type { Access } from "./Access.ts"
 import { type Backend, ofKv } from "./Backend.ts"
 import { boundsOf } from "./Requests.ts"
 
+/** An operation fails with an error of the store, or with one that a handler here has found. */
 type Failure = AuthError | KvError | EtcdError.EtcdError
 
 const authFailed = EtcdError.known("InvalidArgument", "authentication failed, invalid user ID or password")
 const invalidManagement = EtcdError.known("InvalidArgument", "invalid auth management")
 const emptyRole = EtcdError.known("InvalidArgument", "role name is empty")
 const noPermission = EtcdError.known("InvalidArgument", "permission not given")
-const hashed = EtcdError.own(
+const hashedPasswordRefused = EtcdError.own(
   "InvalidArgument",
   "hashedPassword is a bcrypt hash, but this server uses scrypt. Send the password instead"
 )
 
 const precondition = (text: string) => EtcdError.known("FailedPrecondition", text)
 
-const refusals: Partial<Record<AuthError["reason"], EtcdError.EtcdError>> = {
+/** The reasons of `AuthError` for which etcd has an error of its own. */
+const etcdErrorByReason: Partial<Record<AuthError["reason"], EtcdError.EtcdError>> = {
   UserExists: precondition("user name already exists"),
   UserNotFound: precondition("user name not found"),
   RoleExists: precondition("role name already exists"),
@@ -37,20 +45,36 @@ const refusals: Partial<Record<AuthError["reason"], EtcdError.EtcdError>> = {
   RootRequired: invalidManagement
 }
 
-const statusOf = (error: Failure): EtcdError.EtcdError => {
-  if (error._tag !== "AuthError") return error._tag === "KvError" ? ofKv(error) : error
-  const code = error.reason === "LimitReached" ? "ResourceExhausted" : "InvalidArgument"
-  return refusals[error.reason] ?? EtcdError.own(code, error.message)
+const toEtcdError = (error: Failure): EtcdError.EtcdError => {
+  switch (error._tag) {
+    case "EtcdError":
+      return error
+    case "KvError":
+      return ofKv(error)
+    case "AuthError": {
+      const fallbackCode = error.reason === "LimitReached" ? "ResourceExhausted" : "InvalidArgument"
+      return etcdErrorByReason[error.reason] ?? EtcdError.own(fallbackCode, error.message)
+    }
+  }
 }
 
-/** In the order of etcd's numbers. */
-const accesses = ["read", "write", "readwrite"] as const
+/** The store's kinds of access. The index of each is its number in etcd's field `permType`. */
+const accessByPermType = ["read", "write", "readwrite"] as const
 
-const permissionOf = ({ access, range: { from, to } }: Permission) => ({
-  permType: accesses.indexOf(access),
-  key: Key.toBytes(from),
-  range_end: Key.toBytes(to === `${from}\0` ? "" : (to ?? "\0"))
+const toEtcdPermission = ({ access, range }: Permission) => ({
+  permType: accessByPermType.indexOf(access),
+  key: Key.toBytes(range.from),
+  range_end: Key.toBytes(rangeEndOf(range))
 })
+
+/**
+ * etcd's `range_end` for a range of the store, which is the reverse of `boundsOf`. It is "\0" if the range
+ * has no end, and empty if the range is a single key.
+ */
+const rangeEndOf = ({ from, to }: Permission["range"]): string => {
+  if (to === null) return "\0"
+  return to === `${from}\0` ? "" : to
+}
 
 export const make = (
   { headerAfter, localHeader }: Backend,
@@ -58,16 +82,23 @@ export const make = (
   auth: Auth["Service"]
 ): Handlers<Extract<Name, `${"Auth" | "User" | "Role"}${string}`>> => {
   const { roles, users } = auth
+
+  /** Runs a query with the permissions of the call's client. The response has the query's fields. */
   const read = <A>(call: Call, query: Effect.Effect<A, Failure>) =>
-    Effect.zipWith(asCaller(call, Effect.mapError(query, statusOf)), localHeader, (fields, header) => ({
+    Effect.zipWith(asCaller(call, Effect.mapError(query, toEtcdError)), localHeader, (fields, header) => ({
       ...fields,
       header
     }))
+
+  /** Runs a command with the permissions of the call's client. The response has only a header. */
   const change = (call: Call, command: Effect.Effect<void, Failure>) =>
-    asCaller(call, Effect.mapError(command, statusOf)).pipe(
+    asCaller(call, Effect.mapError(command, toEtcdError)).pipe(
       Effect.andThen(headerAfter()),
       Effect.map((header) => ({ header }))
     )
+
+  /** Refuses an invalid request. The client is identified first, so an invalid token takes precedence. */
+  const refuse = (call: Call, error: EtcdError.EtcdError) => change(call, Effect.fail(error))
 
   return {
     AuthEnable: (_, call) => change(call, auth.enable),
@@ -77,22 +108,26 @@ export const make = (
         call,
         Effect.map(auth.status, ({ enabled, revision }) => ({ enabled, authRevision: revision }))
       ),
-    // A client sends its expired token with this call, so that is not checked.
+    // This handler ignores the call's token. A client whose token has expired still sends it when it logs in
+    // again, and must not be refused for that.
     Authenticate: ({ name, password }, { address }) =>
       auth.authenticate(name, password, { address }).pipe(
         Effect.mapError((error) =>
-          error._tag === "KvError" && error.reason._tag === "Denied" ? authFailed : statusOf(error)
+          error._tag === "KvError" && error.reason._tag === "Denied" ? authFailed : toEtcdError(error)
         ),
         Effect.zipWith(localHeader, (token, header) => ({ header, token }))
       ),
 
     UserAdd: ({ hashedPassword, name, options, password }, call) => {
-      if (name === "") return change(call, Effect.fail(EtcdError.emptyUser))
+      if (name === "") return refuse(call, EtcdError.emptyUser)
       if (options?.no_password === true) return change(call, users.add(name, null))
-      return change(call, hashedPassword === "" ? users.add(name, password) : Effect.fail(hashed))
+      if (hashedPassword !== "") return refuse(call, hashedPasswordRefused)
+      return change(call, users.add(name, password))
     },
-    UserChangePassword: ({ hashedPassword, name, password }, call) =>
-      change(call, hashedPassword === "" ? users.changePassword(name, password) : Effect.fail(hashed)),
+    UserChangePassword: ({ hashedPassword, name, password }, call) => {
+      if (hashedPassword !== "") return refuse(call, hashedPasswordRefused)
+      return change(call, users.changePassword(name, password))
+    },
     UserGet: ({ name }, call) => read(call, users.get(name)),
     UserList: (_, call) =>
       read(
@@ -103,11 +138,11 @@ export const make = (
     UserGrantRole: ({ role, user }, call) => change(call, users.grantRole(user, role)),
     UserRevokeRole: ({ name, role }, call) => change(call, users.revokeRole(name, role)),
 
-    RoleAdd: ({ name }, call) => change(call, name === "" ? Effect.fail(emptyRole) : roles.add(name)),
+    RoleAdd: ({ name }, call) => (name === "" ? refuse(call, emptyRole) : change(call, roles.add(name))),
     RoleGet: ({ role }, call) =>
       read(
         call,
-        Effect.map(roles.get(role), ({ permissions }) => ({ perm: permissions.map(permissionOf) }))
+        Effect.map(roles.get(role), ({ permissions }) => ({ perm: permissions.map(toEtcdPermission) }))
       ),
     RoleList: (_, call) =>
       read(
@@ -116,11 +151,10 @@ export const make = (
       ),
     RoleDelete: ({ role }, call) => change(call, roles.delete(role)),
     RoleGrantPermission: ({ name, perm }, call) => {
-      if (perm === undefined) return change(call, Effect.fail(noPermission))
-      const access = accesses[perm.permType]
-      return access === undefined || perm.key.byteLength === 0
-        ? change(call, Effect.fail(invalidManagement))
-        : change(call, roles.grantPermission(name, access, boundsOf(perm)))
+      if (perm === undefined) return refuse(call, noPermission)
+      const access = accessByPermType[perm.permType]
+      if (access === undefined || perm.key.byteLength === 0) return refuse(call, invalidManagement)
+      return change(call, roles.grantPermission(name, access, boundsOf(perm)))
     },
     RoleRevokePermission: (request, call) =>
       change(call, roles.revokePermission(request.role, boundsOf(request)))

@@ -1,4 +1,17 @@
-/** Range, Put, DeleteRange, Txn and Compact. */
+/**
+ * etcd's service KV: `Range`, `Put`, `DeleteRange`, `Txn` and `Compact`.
+ *
+ * `Requests.ts` validates and translates the requests, and `Ranges.ts` reads ranges. This file chooses the
+ * operation of the key-value store that serves a request, and builds the response. The two most common
+ * requests, a get of one key and a plain put, have short paths of their own. Other writes run as
+ * transactions.
+ *
+ * Results can be large, so a call counts those that it keeps in its _account_ of the memory for clients. That
+ * memory is _scarce_ when more than a third of it is in use, and large reads and transactions then wait (see
+ * `Memory.ts`).
+ *
+ * A _past range_ is one that asks for a specific revision, instead of the current state.
+ */
 import * as Key from "@effect-raft/kv/Key"
 import type { Entry, Kv } from "@effect-raft/kv/Kv"
 import type { KvState } from "@effect-raft/kv/KvMachine"
@@ -16,131 +29,54 @@ import type { Backend } from "./Backend.ts"
 import * as Ranges from "./Ranges.ts"
 import * as Requests from "./Requests.ts"
 
-const sizeOf = (entries: ReadonlyArray<Entry>): number =>
-  entries.reduce((bytes, { key, value }) => bytes + entryBytes + key.length + value.byteLength, 0)
+/** The store's result for a transaction with any operations. */
+type TxnResult = Txn.TxnResult<ReadonlyArray<Txn.Operation>, ReadonlyArray<Txn.Operation>>
+type OperationResult = TxnResult["results"][number]
 
-const sizeOfResults = ({ results }: Done): number =>
-  results.reduce((bytes: number, result) => {
-    if ("results" in result) return bytes + sizeOfResults(result)
-    if ("entries" in result) return bytes + sizeOf(result.entries)
-    return bytes + ("previous" in result ? sizeOf([result.previous ?? []].flat()) : 0)
-  }, 0)
-
-/** How many entries an operation may return. */
-const countMaxEntries = ({ _tag, value }: NonNullable<M.RequestOp["request"]>): number => {
-  switch (_tag) {
-    case "request_range":
-      return value.count_only
-        ? 0
-        : value.range_end.byteLength === 0
-          ? 1
-          : value.limit > 0
-            ? value.limit
-            : Infinity
-    case "request_delete_range":
-      return !value.prev_kv ? 0 : value.range_end.byteLength === 0 ? 1 : Infinity
-    default:
-      return _tag === "request_put" && value.prev_kv ? 1 : 0
-  }
-}
+/** What was read for each past range of a transaction. The keys are the objects in the client's request. */
+type PastResults = ReadonlyMap<M.RangeRequest, Ranges.Found>
 
 /**
- * A transaction that may return more entries than this is large. Those of Kubernetes and of locks return
- * fewer.
+ * A transaction that may return more entries than this is _large_. The transactions of Kubernetes and of
+ * locks return fewer, so they never wait for large ones.
  */
-const maxSmallEntries = 8
+const maxSmallTxnEntries = 8
 /**
- * A result has up to 12 MiB, and encoding it for the reply and for the socket allocates about nine times
- * that.
+ * The memory to allow for one large transaction. Its result has up to 12 MiB, and encoding that for the
+ * store's reply and for the socket allocates about nine times as much.
  */
 const largeTxnBytes = 128 * 1024 * 1024
 
-/** Counts a result while its call waits for the read of its header. */
-const keeping = <A, E>({ account }: Call, bytes: number, wait: Effect.Effect<A, E>): Effect.Effect<A, E> =>
-  Effect.suspend(() => {
-    account.add(bytes)
-    return Effect.map(wait, (value) => {
-      account.add(-bytes)
-      return value
-    })
-  })
-
+/** `maxHeldBytes` is the memory for all clients together. */
 export const make = (backend: Backend, access: Access, maxHeldBytes: number) => {
   const { header, headerAfter, localHeader } = backend
-  const read = Ranges.make(maxHeldBytes)
+  const readRange = Ranges.make(maxHeldBytes)
   /**
-   * A transaction is encoded at once. And it keeps its results while it reads more, so it must not make
-   * memory scarce.
+   * The limit for all past ranges of one transaction together. It is lower than that of a single range for
+   * two reasons. The response to a transaction is encoded in one piece, which blocks the node. And a
+   * transaction keeps its results while it reads more, so if they made memory scarce, it would wait for
+   * itself.
    */
   const maxPastBytes = maxHeldBytes / 4
   /**
-   * The size of a result is known only when it exists, and transactions that run together get theirs at once.
+   * Limits how many large transactions run concurrently. Waiting while memory is scarce is not enough: the
+   * size of a result is known only once it exists, and transactions that run together get theirs at once.
    */
   const largeTxns = Semaphore.makeUnsafe(Math.ceil(maxHeldBytes / largeTxnBytes))
 
   /**
-   * No result of a command may depend on the history, which differs between nodes. The past does not change,
-   * so it is read before.
+   * Answers a request for the current entry of one key, as most reads are. It reads the state directly,
+   * because going through `kv.range` would copy the value five more times. So it must check the client's
+   * permission itself.
    */
-  const readPast = Effect.fnUntraced(function* (
-    kv: Kv["Service"],
-    ranges: ReadonlyArray<M.RangeRequest>,
-    { account }: Call
-  ) {
-    const past = new Map<M.RangeRequest, Ranges.Found>()
-    let bytes = 0
-    for (const range of ranges) {
-      const { count, kvs, more } = yield* read(kv, range, account)
-      bytes += countBytes(kvs)
-      if (bytes > maxPastBytes) return yield* Ranges.tooLarge(maxPastBytes)
-      account.add(countBytes(kvs))
-      past.set(range, { count, kvs, more })
-      // Each read searches the history.
-      yield* Effect.yieldNow
-    }
-    return past
-  })
-
-  const runTxn = Effect.fnUntraced(function* (kv: Kv["Service"], request: M.TxnRequest, call: Call) {
-    const operations = Requests.operationsIn(request)
-    const ranges = operations.flatMap((one) => (one._tag === "request_range" ? [one.value] : []))
-    const isRead = ranges.length === operations.length
-    const mistake = (isRead ? undefined : checkRole(call, "writer")) ?? Requests.validateTxn(request)
-    if (mistake !== undefined) return yield* mistake
-    const pastRanges = ranges.filter(({ revision }) => revision > 0)
-    const past = pastRanges.length === 0 ? undefined : yield* readPast(kv, pastRanges, call)
-    const isStale = isRead && ranges.length > 0 && ranges.every(({ serializable }) => serializable)
-    const run = kv.txn(Requests.txnOf(request), { consistency: isStale ? "stale" : "linearizable" })
-    const isLarge = operations.reduce((sum, one) => sum + countMaxEntries(one), 0) > maxSmallEntries
-    const done = yield* isLarge ? largeTxns.withPermit(Effect.andThen(call.account.awaitCapacity, run)) : run
-    return {
-      ...toResponse(request, done, past),
-      header: yield* keeping(call, sizeOfResults(done), headerAfter(done.revision))
-    }
-  })
-
-  const txn = (request: M.TxnRequest, call: Call) => access.withKv(call, (kv) => runTxn(kv, request, call))
-
-  const range = Effect.fnUntraced(function* (kv: Kv["Service"], request: M.RangeRequest, call: Call) {
-    const mistake = Requests.validateRange(request)
-    if (mistake !== undefined) return yield* mistake
-    const { revision, ...found } = yield* read(kv, request, call.account)
-    return {
-      ...found,
-      header:
-        request.revision > 0 ? yield* keeping(call, countBytes(found.kvs), localHeader) : header(revision)
-    }
-  })
-
-  /** Most reads are of one key. Reading the state directly saves five copies of the value. */
-  const get = (request: M.RangeRequest, call: Call) =>
-    Effect.flatMap(access.readCheck(call), (check) => {
+  const getOneKey = (request: M.RangeRequest, call: Call) =>
+    Effect.flatMap(access.readCheck(call), (checkRead) => {
       const bounds = Requests.boundsOf(request)
       const lookUp = (state: KvState): Effect.Effect<Init<M.RangeResponse>, EtcdError.EtcdError> => {
-        const denial = check(state, bounds)
+        const denial = checkRead(state, bounds)
         if (denial !== undefined) return Effect.fail(denial)
         const entry = state.get(bounds.from)
-        // The value is a view of the state, which the next command may change.
+        // The value is copied, because it is a view of the state's memory, which the next command may change.
         const kvs =
           entry === undefined ? [] : [Requests.keyValueOf({ ...entry, value: Buffer.from(entry.value) })]
         return Effect.succeed({ header: header(state.revision), kvs, count: kvs.length })
@@ -148,8 +84,82 @@ export const make = (backend: Backend, access: Access, maxHeldBytes: number) => 
       return Effect.flatten(backend.read(lookUp, request.serializable ? "stale" : "linearizable"))
     })
 
-  /** A request that needs more than the store's plain commands offer. */
-  const single = (request: M.RequestOp["request"], call: Call) =>
+  /** Answers any other request of `Range`. */
+  const getRange = Effect.fnUntraced(function* (kv: Kv["Service"], request: M.RangeRequest, call: Call) {
+    const invalid = Requests.validateRange(request)
+    if (invalid !== undefined) return yield* invalid
+    const { revision, ...found } = yield* readRange(kv, request, call.account)
+    if (!isPastRange(request)) return { ...found, header: header(revision) }
+    // As in etcd, the header has the current revision, and not the one that was read.
+    const currentHeader = yield* countDuring(localHeader, countBytes(found.kvs), call)
+    return { ...found, header: currentHeader }
+  })
+
+  /**
+   * Runs a transaction. It is defined apart from `txn`, so that its generator is not created for each call.
+   */
+  const runTxn = Effect.fnUntraced(function* (kv: Kv["Service"], request: M.TxnRequest, call: Call) {
+    const operations = Requests.operationsIn(request)
+    const ranges = operations.flatMap(({ _tag, value }) => (_tag === "request_range" ? [value] : []))
+    const isReadOnly = ranges.length === operations.length
+
+    // The route of `Txn` has only checked that the client's certificate allows reading.
+    const roleError = isReadOnly ? undefined : checkRole(call, "writer")
+    const refusal = roleError ?? Requests.validateTxn(request)
+    if (refusal !== undefined) return yield* refusal
+
+    const pastRanges = ranges.filter(isPastRange)
+    const past = pastRanges.length === 0 ? undefined : yield* readPastRanges(kv, pastRanges, call)
+
+    // "Serializable" is etcd's word for a stale read.
+    const isSerializable = isReadOnly && ranges.length > 0 && ranges.every(({ serializable }) => serializable)
+    const run = kv.txn(Requests.txnOf(request), { consistency: isSerializable ? "stale" : "linearizable" })
+    const maxEntries = operations.reduce((sum, operation) => sum + countMaxEntries(operation), 0)
+    const isLarge = maxEntries > maxSmallTxnEntries
+    const result = yield* isLarge
+      ? largeTxns.withPermit(Effect.andThen(call.account.awaitCapacity, run))
+      : run
+
+    const response = toTxnResponse(request, result, past)
+    const responseHeader = yield* countDuring(headerAfter(result.revision), countResultBytes(result), call)
+    return { ...response, header: responseHeader }
+  })
+
+  /**
+   * Reads the past ranges of a transaction before it runs. They come from the node's change history, and
+   * nodes keep different amounts of that. So a command cannot read them, because it must have the same result
+   * on every node. Reading them earlier is safe, because the past does not change.
+   *
+   * It is not yet known which branch will run, so this reads the ranges of both. The results count in the
+   * call's account until the call ends.
+   */
+  const readPastRanges = Effect.fnUntraced(function* (
+    kv: Kv["Service"],
+    ranges: ReadonlyArray<M.RangeRequest>,
+    { account }: Call
+  ) {
+    const past = new Map<M.RangeRequest, Ranges.Found>()
+    let totalBytes = 0
+    for (const range of ranges) {
+      const { count, kvs, more } = yield* readRange(kv, range, account)
+      const rangeBytes = countBytes(kvs)
+      totalBytes += rangeBytes
+      if (totalBytes > maxPastBytes) return yield* Ranges.tooLarge(maxPastBytes)
+      account.add(rangeBytes)
+      past.set(range, { count, kvs, more })
+      // Each read searches the change history, which takes time. Let other fibers run in between.
+      yield* Effect.yieldNow
+    }
+    return past
+  })
+
+  const txn = (request: M.TxnRequest, call: Call) => access.withKv(call, (kv) => runTxn(kv, request, call))
+
+  /**
+   * Runs a put or a delete as the only operation of a transaction, and returns that operation's response. The
+   * store's plain commands lack some of etcd's options, such as returning the previous entries.
+   */
+  const runAsTxn = (request: M.RequestOp["request"], call: Call) =>
     Effect.map(txn({ compare: [], success: [{ request }], failure: [] }, call), ({ header, responses }) => ({
       ...responses[0]!.response!.value,
       header
@@ -158,25 +168,22 @@ export const make = (backend: Backend, access: Access, maxHeldBytes: number) => 
   return {
     Range: (request, call) =>
       Requests.isPlainGet(request)
-        ? get(request, call)
-        : access.withKv(call, (kv) => range(kv, request, call)),
+        ? getOneKey(request, call)
+        : access.withKv(call, (kv) => getRange(kv, request, call)),
     Put: (request, call) => {
-      if (request.prev_kv || request.ignore_value || request.ignore_lease || request.key.byteLength === 0)
-        return single({ _tag: "request_put", value: request }, call)
-      return access.withKv(call, (kv) =>
-        kv
-          .put(
-            Key.fromBytes(request.key),
-            request.value,
-            request.lease === 0n ? undefined : { lease: request.lease }
-          )
-          .pipe(
-            Effect.flatMap(headerAfter),
-            Effect.map((header) => ({ header }))
-          )
-      )
+      const hasOptions = request.prev_kv || request.ignore_value || request.ignore_lease
+      // An empty key is invalid. The validation of the transaction refuses it with etcd's error.
+      if (hasOptions || request.key.byteLength === 0)
+        return runAsTxn({ _tag: "request_put", value: request }, call)
+      return access.withKv(call, (kv) => {
+        const options = request.lease === 0n ? undefined : { lease: request.lease }
+        return kv.put(Key.fromBytes(request.key), request.value, options).pipe(
+          Effect.flatMap(headerAfter),
+          Effect.map((header) => ({ header }))
+        )
+      })
     },
-    DeleteRange: (request, call) => single({ _tag: "request_delete_range", value: request }, call),
+    DeleteRange: (request, call) => runAsTxn({ _tag: "request_delete_range", value: request }, call),
     Txn: txn,
     Compact: ({ revision }, call) =>
       access.withKv(call, (kv) =>
@@ -188,53 +195,107 @@ export const make = (backend: Backend, access: Access, maxHeldBytes: number) => 
   } satisfies Handlers<"Range" | "Put" | "DeleteRange" | "Txn" | "Compact">
 }
 
-type Done = Txn.TxnResult<ReadonlyArray<Txn.Operation>, ReadonlyArray<Txn.Operation>>
-type Past = ReadonlyMap<M.RangeRequest, Ranges.Found> | undefined
+const isPastRange = ({ revision }: M.RangeRequest): boolean => revision > 0
 
-const toResponse = (request: M.TxnRequest, { results, succeeded }: Done, past: Past) => ({
-  succeeded,
-  responses: (succeeded ? request.success : request.failure).map((operation, at) =>
-    resultOf(operation, results[at]!, past)
-  )
-})
+/**
+ * Runs `wait`, and meanwhile counts `bytes` in the call's account. A call uses this for the result that it
+ * keeps while it waits for its header. If `wait` fails, the bytes are released when the call ends.
+ */
+const countDuring = <A, E>(
+  wait: Effect.Effect<A, E>,
+  bytes: number,
+  { account }: Call
+): Effect.Effect<A, E> =>
+  Effect.suspend(() => {
+    account.add(bytes)
+    return Effect.map(wait, (value) => {
+      account.add(-bytes)
+      return value
+    })
+  })
 
-/** The kind of a result is that of its operation. */
-const resultOf = (
+/** The most entries that an operation can return, judging by its request alone. */
+const countMaxEntries = ({ _tag, value: request }: NonNullable<M.RequestOp["request"]>): number => {
+  switch (_tag) {
+    case "request_range":
+      if (request.count_only) return 0
+      if (isSingleKey(request)) return 1
+      return request.limit > 0 ? request.limit : Infinity
+    case "request_delete_range":
+      if (!request.prev_kv) return 0
+      return isSingleKey(request) ? 1 : Infinity
+    case "request_put":
+      return request.prev_kv ? 1 : 0
+    case "request_txn":
+      // This does not occur, because `operationsIn` replaces a nested transaction by its operations.
+      return 0
+  }
+}
+
+const isSingleKey = ({ range_end }: { readonly range_end: Uint8Array }): boolean => range_end.byteLength === 0
+
+/** Estimates the memory of all entries in the result of a transaction. */
+const countResultBytes = ({ results }: TxnResult): number =>
+  results.reduce((bytes: number, result) => bytes + countOperationBytes(result), 0)
+
+/** The results of operations have no tags, so this tells them apart by their fields. */
+const countOperationBytes = (result: OperationResult): number => {
+  if ("results" in result) return countResultBytes(result)
+  if ("entries" in result) return countEntryBytes(result.entries)
+  // A delete has a list of previous entries. A put has one previous entry, or `null`.
+  if ("previous" in result) return countEntryBytes([result.previous ?? []].flat())
+  return 0
+}
+
+/** Like `countBytes`, but for the store's entries instead of etcd's. */
+const countEntryBytes = (entries: ReadonlyArray<Entry>): number =>
+  entries.reduce((bytes, { key, value }) => bytes + entryBytes + key.length + value.byteLength, 0)
+
+/**
+ * Builds the response to a transaction, without its header. The store has one result for each operation of
+ * the branch that has run, in the same order. `past` is `undefined` if the transaction has no past ranges.
+ */
+const toTxnResponse = (
+  request: M.TxnRequest,
+  { results, succeeded }: TxnResult,
+  past: PastResults | undefined
+) => {
+  const branch = succeeded ? request.success : request.failure
+  return {
+    succeeded,
+    responses: branch.map((operation, index) => toOperationResponse(operation, results[index]!, past))
+  }
+}
+
+/** The casts of `result` are safe, because a result is of the same kind as its operation. */
+const toOperationResponse = (
   operation: M.RequestOp,
-  result: Done["results"][number],
-  past: Past
+  result: OperationResult,
+  past: PastResults | undefined
 ): Init<M.ResponseOp> => {
   const { _tag, value: request } = operation.request!
-  if (_tag === "request_txn")
-    return {
-      response: { _tag: "response_txn", value: { header: {}, ...toResponse(request, result as Done, past) } }
-    }
-  const header = { revision: Math.max(1, (result as Txn.RangeResult).revision) }
+  if (_tag === "request_txn") {
+    const nested = toTxnResponse(request, result as TxnResult, past)
+    return { response: { _tag: "response_txn", value: { header: {}, ...nested } } }
+  }
+  // The header of an operation has only the revision, which every kind of result has. In etcd's API, the
+  // revision of the empty store is 1, and not 0.
+  const header = { revision: Math.max(1, (result as { readonly revision: number }).revision) }
   switch (_tag) {
     case "request_put": {
       const { previous } = result as Txn.ResultOf<Txn.PutOperation>
-      return {
-        response: {
-          _tag: "response_put",
-          value: { header, prev_kv: previous === null ? undefined : Requests.keyValueOf(previous) }
-        }
-      }
+      const prev_kv = previous === null ? undefined : Requests.keyValueOf(previous)
+      return { response: { _tag: "response_put", value: { header, prev_kv } } }
     }
     case "request_delete_range": {
       const { count, previous } = result as Txn.ResultOf<Txn.DeleteOperation>
-      return {
-        response: {
-          _tag: "response_delete_range",
-          value: { header, deleted: count, prev_kvs: previous.map(Requests.keyValueOf) }
-        }
-      }
+      const prev_kvs = previous.map(Requests.keyValueOf)
+      return { response: { _tag: "response_delete_range", value: { header, deleted: count, prev_kvs } } }
     }
-    case "request_range":
-      return {
-        response: {
-          _tag: "response_range",
-          value: { header, ...(past?.get(request) ?? Ranges.toFound(result as Txn.RangeResult)) }
-        }
-      }
+    case "request_range": {
+      // For a past range, the store's result is only a placeholder without entries.
+      const found = past?.get(request) ?? Ranges.toFound(result as Txn.RangeResult)
+      return { response: { _tag: "response_range", value: { header, ...found } } }
+    }
   }
 }

@@ -1,4 +1,10 @@
-/** The node's status, alarms, leadership transfer, and gRPC's health check. */
+/**
+ * etcd's service Maintenance (the node's status, alarms and leadership transfer), and gRPC's standard health
+ * check.
+ *
+ * Some of etcd's methods concern its database file, which the key-value store does not have. Of these,
+ * `Defragment` succeeds without doing anything, and `Snapshot`, `Hash` and `HashKV` fail with Unimplemented.
+ */
 import { describeHealth, Membership } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
@@ -9,15 +15,17 @@ import type { Access } from "./Access.ts"
 import { type Backend, idOf, ofRaft } from "./Backend.ts"
 
 /**
- * The release of etcd whose behaviour is tested. Kubernetes asks for the progress of watches only from 3.5.13
- * on.
+ * The version of etcd that this server claims to be, which is the one against which it is tested. Clients
+ * choose features by it: Kubernetes asks for the progress of watches only from 3.5.13 on.
  */
 export const version = "3.5.30"
 
-const [activate, noSpace] = [1, 1]
-const [serving, notServing] = [1, 2]
+// The numbers of the enumerations `AlarmAction`, `AlarmType` and `ServingStatus` in `ClusterMessages.ts`.
+const alarmActions = { get: 0, activate: 1 }
+const alarmTypes = { noSpace: 1 }
+const servingStatuses = { serving: 1, notServing: 2 }
 
-const noSnapshots = EtcdError.own(
+const notEtcdFormat = EtcdError.own(
   "Unimplemented",
   "the data is not in etcd's format. Use `effect-raft backup` for a copy; nodes compare their states automatically"
 )
@@ -29,22 +37,32 @@ export const make = (
   "Status" | "Alarm" | "MoveLeader" | "Defragment" | "Hash" | "HashKV" | "Snapshot" | "Check" | "Watch/health"
 > => {
   const { isFull, localHeader, memberId, node, usage } = backend
-  const health = Effect.sync(() => ({ status: backend.cutOff.isOpen() ? notServing : serving }))
-  const refuseCopy = (_: unknown, call: Call) => Effect.andThen(access.requireRoot(call), noSnapshots)
+
+  /**
+   * The response to gRPC's health check. The node is reported as not serving while it is _cut off_, which
+   * means that it has had no leader, or has been unable to serve, for a few seconds.
+   */
+  const grpcHealth = Effect.sync(() => ({
+    status: backend.cutOff.isOpen() ? servingStatuses.notServing : servingStatuses.serving
+  }))
+
+  /** The handler of the methods that would copy or hash etcd's database file. */
+  const refuseDatabaseAccess = (_: unknown, call: Call) =>
+    Effect.andThen(access.requireRoot(call), notEtcdFormat)
 
   return {
     Status: Effect.fnUntraced(function* (_, call) {
       yield* access.requireUser(call)
       const { appliedIndex, commitIndex, health, leader, membership, term } = yield* node.status
       const { bytes } = yield* usage
-      const problem =
-        leader === null
-          ? EtcdError.noLeader.message
-          : health.state === "Healthy"
-            ? []
-            : describeHealth(health)
+      const header = yield* localHeader
+      const errors: Array<string> = []
+      if (leader === null) errors.push(EtcdError.noLeader.message)
+      else if (health.state !== "Healthy") errors.push(describeHealth(health))
+      // This is how etcd prints an alarm, including the space at the end.
+      if (yield* isFull) errors.push(`memberID:${memberId} alarm:NOSPACE `)
       return {
-        header: yield* localHeader,
+        header,
         version,
         dbSize: bytes,
         dbSizeInUse: bytes,
@@ -52,18 +70,23 @@ export const make = (
         raftIndex: commitIndex,
         raftTerm: term,
         raftAppliedIndex: appliedIndex,
-        errors: [problem, (yield* isFull) ? `memberID:${memberId} alarm:NOSPACE ` : []].flat(),
+        errors,
         isLearner: !Membership.isVoter(membership, node.nodeId)
       }
     }),
-    // The alarm follows from the size, so it ends by itself, and disarming it changes nothing.
+    // The only alarm is NOSPACE. etcd stores it until an operator deactivates it, but here it is computed
+    // from the store's size. So it ends by itself, and a request to deactivate it succeeds without any
+    // effect.
     Alarm: Effect.fnUntraced(function* ({ action }, call) {
-      yield* action === 0 ? access.requireUser(call) : access.requireRoot(call)
-      if (action === activate)
+      const isGet = action === alarmActions.get
+      yield* isGet ? access.requireUser(call) : access.requireRoot(call)
+      if (action === alarmActions.activate)
         return yield* EtcdError.own("Unimplemented", "alarms cannot be raised manually")
-      const alarms = action === 0 && (yield* isFull) ? [{ memberID: memberId, alarm: noSpace }] : []
+      const reportsNoSpace = isGet && (yield* isFull)
+      const alarms = reportsNoSpace ? [{ memberID: memberId, alarm: alarmTypes.noSpace }] : []
       return { header: yield* localHeader, alarms }
     }),
+    // As in etcd, the client must send this call to the leader. It is not forwarded.
     MoveLeader: Effect.fnUntraced(function* ({ targetID }, call) {
       yield* access.requireRoot(call)
       const { leader, membership } = yield* node.status
@@ -73,16 +96,19 @@ export const make = (
       yield* Effect.mapError(node.transferLeadership({ to }), ofRaft)
       return { header: backend.clusterHeader() }
     }),
-    // The store reuses its memory, and its files are replaced by each snapshot.
+    // There is nothing to defragment: the store reuses its memory, and each snapshot replaces its files.
     Defragment: (_, call) =>
       Effect.andThen(
         access.requireRoot(call),
         Effect.map(localHeader, (header) => ({ header }))
       ),
-    Hash: refuseCopy,
-    HashKV: refuseCopy,
-    Snapshot: (request, call) => Stream.fromEffect(refuseCopy(request, call)),
-    Check: () => health,
-    "Watch/health": () => Stream.changes(Stream.fromEffectSchedule(health, Schedule.spaced("1 second")))
+    Hash: refuseDatabaseAccess,
+    HashKV: refuseDatabaseAccess,
+    Snapshot: (request, call) => Stream.fromEffect(refuseDatabaseAccess(request, call)),
+
+    // gRPC's health check. Its stream sends the current status, and then each change that it finds by
+    // polling.
+    Check: () => grpcHealth,
+    "Watch/health": () => Stream.changes(Stream.fromEffectSchedule(grpcHealth, Schedule.spaced("1 second")))
   }
 }

@@ -1,4 +1,15 @@
-/** Reads a range for one response: the store answers in pages, and etcd at once. */
+/**
+ * Reads a range of keys for `KvService.ts`. The key-value store returns a range in _pages_ of at most 10,000
+ * entries or 4 MiB, but etcd returns it in one response. So this file collects the pages, all at the same
+ * revision.
+ *
+ * A read that needs more than one page is _large_. Large reads could exhaust the memory for clients, so they
+ * run one at a time, and wait while that memory is _scarce_, which means that more than a third of it is in
+ * use (see `Memory.ts`). Their size is limited too:
+ *
+ * - A range without a `limit` fails with ResourceExhausted if it is too large.
+ * - A range with a `limit` ends early, with `more` set, and the client asks for the rest.
+ */
 import type { Kv } from "@effect-raft/kv/Kv"
 import type * as Txn from "@effect-raft/kv/Txn"
 import * as Effect from "effect/Effect"
@@ -10,6 +21,7 @@ import { countBytes } from "../server/LargeRanges.ts"
 import type { Account } from "../server/Memory.ts"
 import * as Requests from "./Requests.ts"
 
+/** The entries that a read has found, as the fields of etcd's response. */
 export type Found = Omit<M.RangeResponse, "header">
 
 export const toFound = ({ count, entries, more }: Txn.RangeResult): Found => ({
@@ -18,74 +30,110 @@ export const toFound = ({ count, entries, more }: Txn.RangeResult): Found => ({
   more
 })
 
+/** The error for a response that would take more than `maxBytes` of memory. */
 export const tooLarge = (maxBytes: number): EtcdError.EtcdError =>
   EtcdError.own(
     "ResourceExhausted",
     `the response would exceed ${Math.floor(maxBytes / 2 ** 20)} MiB; read the range in pages, with a limit`
   )
 
-const isComplete = (page: Txn.RangeResult, found: number, { limit = Infinity }: Txn.RangeOptions): boolean =>
-  page.next === null || found >= limit
+/** Whether the range or the limit ends with `page`. `entryCount` includes the entries of earlier pages. */
+const isLastPage = (
+  page: Txn.RangeResult,
+  entryCount: number,
+  { limit = Infinity }: Txn.RangeOptions
+): boolean => page.next === null || entryCount >= limit
 
-/** `maxHeldBytes` is the memory for all clients. */
+/**
+ * Returns the function that reads a range. Call this once for a server, so that all its large reads share one
+ * permit. `maxHeldBytes` is the memory for all clients together.
+ */
 export const make = (maxHeldBytes: number) => {
-  /** A large read begins while at most a third of the memory is in use, so this much always fits. */
-  const maxBytes = maxHeldBytes / 2
-  /** A client that gives a limit continues after `more`. Kubernetes asks for 10,000 objects of any size. */
-  const maxLimitedBytes = maxHeldBytes / 8
+  /**
+   * A range without a `limit` fails above this size. A large read normally begins while at most a third of
+   * the memory is in use, so another half fits.
+   */
+  const maxBytesWithoutLimit = maxHeldBytes / 2
+  /**
+   * A range with a `limit` ends with the page that reaches this size. Failing would not do: Kubernetes asks
+   * for 10,000 objects at a time, whatever their size, and continues if the response has `more`.
+   */
+  const maxBytesWithLimit = maxHeldBytes / 8
   const largeReads = Semaphore.makeUnsafe(1)
 
-  /** Adds the further pages, at the revision of the first. They are in the account until it returns. */
-  const readRest = Effect.fnUntraced(function* (
+  /**
+   * Reads the pages that follow `firstPage`, and returns the entries of all. They count in the call's
+   * `account` only until this returns, so whoever keeps them must count them again. After a failure, they are
+   * released when the call ends.
+   */
+  const collectPages = Effect.fnUntraced(function* (
     kv: Kv["Service"],
-    head: Txn.RangeResult,
+    firstPage: Txn.RangeResult,
     options: Txn.RangeOptions,
     account: Account
   ) {
-    const { count, revision } = head
+    // Only the first page counts the keys of the whole range.
+    const { count, revision } = firstPage
     const kvs: Array<M.KeyValue> = []
-    let [page, bytes] = [head, 0]
+    let page = firstPage
+    let totalBytes = 0
     while (true) {
-      const added = toFound(page).kvs
-      const addedBytes = countBytes(added)
-      bytes += addedBytes
-      if (options.limit === undefined && bytes > maxBytes) return yield* tooLarge(maxBytes)
-      account.add(addedBytes)
-      kvs.push(...added)
-      if (isComplete(page, kvs.length, options)) break
-      if (options.limit !== undefined && bytes >= maxLimitedBytes) break
+      const pageKvs = toFound(page).kvs
+      const pageBytes = countBytes(pageKvs)
+      totalBytes += pageBytes
+      if (options.limit === undefined && totalBytes > maxBytesWithoutLimit)
+        return yield* tooLarge(maxBytesWithoutLimit)
+      account.add(pageBytes)
+      kvs.push(...pageKvs)
+      if (isLastPage(page, kvs.length, options)) break
+      if (options.limit !== undefined && totalBytes >= maxBytesWithLimit) break
+
+      // Let other fibers run between the pages.
       yield* Effect.yieldNow
       const limit = options.limit === undefined ? undefined : options.limit - kvs.length
+      // The first page has fixed the revision, and what a revision contains never changes. So a stale read is
+      // enough, even if the client has asked for a linearizable one.
       page = yield* kv.range(page.next!, { ...options, limit, revision, consistency: "stale" })
     }
-    account.add(-bytes)
+    account.add(-totalBytes)
     return { revision, kvs, count, more: page.more }
   })
 
-  return (kv: Kv["Service"], request: M.RangeRequest, account: Account) => {
+  /**
+   * Reads the range of a valid request, and returns its entries with the revision at which they were read.
+   */
+  const readRange = (kv: Kv["Service"], request: M.RangeRequest, account: Account) => {
     const options = Requests.rangeOptionsOf(request)
-    const first = kv.range(Requests.boundsOf(request), {
+    const readFirstPage = kv.range(Requests.boundsOf(request), {
       ...options,
-      // In any order other than key order, no range describes the rest.
+      // Pages work only in key order, where the remaining entries form a range of keys again. In any other
+      // order, the store must return all entries at once.
       complete: options.sortBy !== undefined,
       consistency: request.serializable ? "stale" : "linearizable",
-      ...(request.revision > 0 && { revision: Requests.revisionOf(request.revision) })
+      ...(request.revision > 0 && { revision: Requests.toStoreRevision(request.revision) })
     })
-    const readLater = account.awaitCapacity.pipe(
-      Effect.andThen(first),
-      Effect.flatMap((head) => readRest(kv, head, options, account)),
+
+    /** Completes the read if that needs no waiting for memory or for another large read. Otherwise `None`. */
+    const tryToFinish = (firstPage: Txn.RangeResult) => {
+      if (isLastPage(firstPage, firstPage.entries.length, options))
+        return Effect.succeedSome({ revision: firstPage.revision, ...toFound(firstPage) })
+      if (!account.hasCapacity()) return Effect.succeedNone
+      return largeReads.withPermitsIfAvailable(1)(collectPages(kv, firstPage, options, account))
+    }
+
+    // A large read that has to wait drops its first page, and reads it again later. Thousands of reads may be
+    // waiting, and their first pages alone could exhaust the memory.
+    const waitAndStartOver = account.awaitCapacity.pipe(
+      Effect.andThen(readFirstPage),
+      Effect.flatMap((firstPage) => collectPages(kv, firstPage, options, account)),
       largeReads.withPermits(1)
     )
-    return first.pipe(
-      Effect.flatMap((head) => {
-        if (isComplete(head, head.entries.length, options))
-          return Effect.succeedSome({ revision: head.revision, ...toFound(head) })
-        return account.hasCapacity()
-          ? largeReads.withPermitsIfAvailable(1)(readRest(kv, head, options, account))
-          : Effect.succeedNone
-      }),
-      // Thousands may wait, so they do not keep their first page.
-      Effect.flatMap(Option.match({ onSome: Effect.succeed, onNone: () => readLater }))
+
+    return readFirstPage.pipe(
+      Effect.flatMap(tryToFinish),
+      Effect.flatMap(Option.match({ onSome: Effect.succeed, onNone: () => waitAndStartOver }))
     )
   }
+
+  return readRange
 }

@@ -1,10 +1,21 @@
-/** Translates etcd's requests to those of the store, and its entries back. */
+/**
+ * Validates etcd's requests for ranges, writes and transactions, and translates them to those of the
+ * key-value store. It also translates the store's entries back. All functions are pure, and the services
+ * share them.
+ *
+ * A `validate…` function returns the error for an invalid request, or `undefined` for a valid one. The
+ * translations of range options and transactions assume that the request is valid.
+ *
+ * In etcd's messages, a field that the client has not set is 0, false or empty. So 0 usually means "none", as
+ * for a limit, a lease or a revision.
+ */
 import * as Key from "@effect-raft/kv/Key"
 import type { Bounds, Entry } from "@effect-raft/kv/Kv"
 import * as Txn from "@effect-raft/kv/Txn"
 import * as EtcdError from "../protocol/EtcdError.ts"
 import type * as M from "../protocol/KvMessages.ts"
 
+/** Translates an entry of the store to etcd's. The result shares the bytes of the value with `entry`. */
 export const keyValueOf = (entry: Entry): M.KeyValue => ({
   key: Key.toBytes(entry.key),
   create_revision: entry.createRevision,
@@ -14,7 +25,10 @@ export const keyValueOf = (entry: Entry): M.KeyValue => ({
   lease: entry.lease ?? 0n
 })
 
-/** Without an end it is one key, and the end "\0" stands for all following keys. */
+/**
+ * Translates etcd's `key` and `range_end` to the store's bounds, whose end is exclusive too. An empty
+ * `range_end` means the single key, and a `range_end` of one zero byte means all keys from `key` on.
+ */
 export const boundsOf = ({
   key,
   range_end: end
@@ -23,32 +37,51 @@ export const boundsOf = ({
   readonly range_end: Uint8Array
 }): Bounds => {
   const from = Key.fromBytes(key)
+  // A key followed by a zero byte is the next key in byte order.
   if (end.byteLength === 0) return { from, to: `${from}\0` }
-  return { from, to: end.byteLength === 1 && end[0] === 0 ? null : Key.fromBytes(end) }
+  const isUnbounded = end.byteLength === 1 && end[0] === 0
+  return { from, to: isUnbounded ? null : Key.fromBytes(end) }
 }
 
-/** An int64 as a number that the store accepts. No count or revision is beyond it. */
+/**
+ * Limits an int64 of a request to the safe integers from `minimum` on, because the store refuses other
+ * numbers. The upper limit changes no result, because no count or revision gets that high.
+ */
 export const clamp = (int64: number, minimum = 0): number =>
   Math.max(minimum, Math.min(int64, Number.MAX_SAFE_INTEGER))
 
-/** Revision 1 is the empty store, whose own revision is 0. */
-export const revisionOf = (revision: number): number => (revision === 1 ? 0 : clamp(revision))
+/**
+ * Translates a revision that a client has sent. The two differ only for the empty store, whose revision is 1
+ * in etcd's API, and 0 in the store.
+ */
+export const toStoreRevision = (revision: number): number => (revision === 1 ? 0 : clamp(revision))
 
+/** The store's fields to sort by. The index of each is its number in etcd's `SortTarget`. */
 const sortFields = ["key", "version", "createRevision", "revision", "value"] as const
-const descend = 2
+/** The number of DESCEND in etcd's `SortOrder`. The other two, NONE (0) and ASCEND (1), both sort upwards. */
+const descendingOrder = 2
 
+/**
+ * Translates the options of a range, except for its revision and consistency. An option that has its default
+ * is left out of the result. `isPlainGet` relies on that.
+ */
 export const rangeOptionsOf = (request: M.RangeRequest): Txn.RangeOptions => ({
-  ...(request.count_only ? { limit: 0 } : request.limit > 0 && { limit: clamp(request.limit) }),
+  // The limit 0 means "no limit" in etcd, but "only count the keys" in the store.
+  ...(request.count_only && { limit: 0 }),
+  ...(!request.count_only && request.limit > 0 && { limit: clamp(request.limit) }),
   ...(request.keys_only && { keysOnly: true }),
   ...(request.sort_target !== 0 && { sortBy: sortFields[request.sort_target]! }),
-  ...(request.sort_order === descend && { reverse: true }),
+  ...(request.sort_order === descendingOrder && { reverse: true }),
   ...(request.min_mod_revision !== 0 && { minRevision: clamp(request.min_mod_revision) }),
   ...(request.max_mod_revision !== 0 && { maxRevision: clamp(request.max_mod_revision) }),
   ...(request.min_create_revision !== 0 && { minCreateRevision: clamp(request.min_create_revision) }),
   ...(request.max_create_revision !== 0 && { maxCreateRevision: clamp(request.max_create_revision) })
 })
 
-/** Whether a request is for the current entry of one valid key, without an option that changes the result. */
+/**
+ * Whether a request is for the current entry of one valid key, without an option that changes the result.
+ * `KvService.ts` answers such a request directly from the state.
+ */
 export const isPlainGet = (request: M.RangeRequest): boolean =>
   request.range_end.byteLength === 0 &&
   request.key.byteLength <= Key.maxBytes &&
@@ -59,17 +92,23 @@ export const isPlainGet = (request: M.RangeRequest): boolean =>
 export const validateRange = (request: M.RangeRequest): EtcdError.EtcdError | undefined => {
   if (request.key.byteLength === 0) return EtcdError.emptyKey
   const isSortValid =
-    request.sort_order >= 0 && request.sort_order <= descend && request.sort_target in sortFields
+    request.sort_order >= 0 && request.sort_order <= descendingOrder && request.sort_target in sortFields
   return isSortValid ? undefined : EtcdError.invalidSort
 }
 
 const validatePut = (request: M.PutRequest): EtcdError.EtcdError | undefined => {
   if (request.key.byteLength === 0) return EtcdError.emptyKey
   if (request.ignore_value && request.value.byteLength > 0) return EtcdError.valueProvided
-  return request.ignore_lease && request.lease !== 0n ? EtcdError.leaseProvided : undefined
+  if (request.ignore_lease && request.lease !== 0n) return EtcdError.leaseProvided
+  return undefined
 }
 
+/** The relations of a comparison. The index of each is its number in etcd's `CompareResult`. */
 const relations = ["=", ">", "<", "!="] as const
+/**
+ * The fields that a comparison can test, by their names in its `target_union`. The index of each is its
+ * number in etcd's `CompareTarget`.
+ */
 const targets = ["version", "create_revision", "mod_revision", "value", "lease"] as const
 
 const validateCompare = ({ key, result, target }: M.Compare): EtcdError.EtcdError | undefined => {
@@ -90,25 +129,35 @@ const validateOperation = ({ request }: M.RequestOp): EtcdError.EtcdError | unde
     case "request_txn":
       return validateTxn(request.value)
     case undefined:
+      // This is etcd's error for an operation that has none of the four requests.
       return EtcdError.keyNotFound
   }
 }
 
-const firstOf = <A>(items: ReadonlyArray<A>, mistakeIn: (item: A) => EtcdError.EtcdError | undefined) => {
+const findFirstError = <A>(
+  items: ReadonlyArray<A>,
+  validate: (item: A) => EtcdError.EtcdError | undefined
+) => {
   for (const item of items) {
-    const mistake = mistakeIn(item)
-    if (mistake !== undefined) return mistake
+    const error = validate(item)
+    if (error !== undefined) return error
   }
   return undefined
 }
 
-/** The store checks the rest: sizes, and keys that are written twice. */
+/**
+ * Validates the comparisons and both branches, including nested transactions. The store checks the rest:
+ * sizes, and keys that are written twice.
+ */
 export const validateTxn = ({ compare, failure, success }: M.TxnRequest): EtcdError.EtcdError | undefined =>
-  firstOf(compare, validateCompare) ??
-  firstOf(success, validateOperation) ??
-  firstOf(failure, validateOperation)
+  findFirstError(compare, validateCompare) ??
+  findFirstError(success, validateOperation) ??
+  findFirstError(failure, validateOperation)
 
-/** The operations of both branches and of nested transactions. */
+/**
+ * Lists the ranges, puts and deletes in both branches of a transaction. A nested transaction is replaced by
+ * its own operations, and an operation without a request is left out.
+ */
 export const operationsIn = ({
   failure,
   success
@@ -117,17 +166,30 @@ export const operationsIn = ({
     request?._tag === "request_txn" ? operationsIn(request.value) : (request ?? [])
   )
 
+/** Translates a transaction that has passed `validateTxn`. */
+export const txnOf = ({ compare, failure, success }: M.TxnRequest): Txn.NestedTxn =>
+  Txn.txn({ if: compare.map(comparisonOf), then: success.map(operationOf), else: failure.map(operationOf) })
+
+/** The store's names for the targets that are plain numbers. */
+const numericFields = {
+  version: "version",
+  create_revision: "createRevision",
+  mod_revision: "revision"
+} as const
+
 const comparisonOf = (compare: M.Compare): Txn.Comparison => {
   const range = boundsOf(compare)
   const relation = relations[compare.result]!
   const target = targets[compare.target]!
-  // A value for another target counts as zero.
-  const to = compare.target_union?._tag === target ? compare.target_union.value : undefined
+  // The operand is in the member of `target_union` that has the target's name. If the client has set another
+  // member or none, the operand counts as zero or empty.
+  const operand = compare.target_union?._tag === target ? compare.target_union.value : undefined
   if (target === "value")
-    return Txn.compareValue(range, relation, to instanceof Uint8Array ? to : new Uint8Array())
-  if (target === "lease") return Txn.compareLease(range, relation, typeof to === "bigint" ? to : 0n)
-  const field = target === "version" ? target : target === "mod_revision" ? "revision" : "createRevision"
-  return Txn.compare(range, field, relation, typeof to === "number" ? clamp(to, -1) : 0)
+    return Txn.compareValue(range, relation, operand instanceof Uint8Array ? operand : new Uint8Array())
+  if (target === "lease") return Txn.compareLease(range, relation, typeof operand === "bigint" ? operand : 0n)
+  // A negative operand must stay negative: it is below every field, but 0 equals the fields of a missing key.
+  const numericOperand = typeof operand === "number" ? clamp(operand, -1) : 0
+  return Txn.compare(range, numericFields[target], relation, numericOperand)
 }
 
 const operationOf = (operation: M.RequestOp): Txn.Operation => {
@@ -135,22 +197,24 @@ const operationOf = (operation: M.RequestOp): Txn.Operation => {
   switch (_tag) {
     case "request_put":
       return Txn.put(Key.fromBytes(request.key), request.ignore_value ? "keep" : request.value, {
-        ...(request.ignore_lease ? { lease: "keep" } : request.lease !== 0n && { lease: request.lease }),
+        ...leaseOptionOf(request),
         previous: request.prev_kv
       })
     case "request_delete_range":
       return Txn.delete(boundsOf(request), { previous: request.prev_kv })
     case "request_range":
-      // An older revision is read before the transaction.
-      return Txn.range(
-        boundsOf(request),
-        request.revision > 0 ? { limit: 0 } : { ...rangeOptionsOf(request), complete: true }
-      )
+      // The store's transactions cannot read an earlier revision, so `KvService.ts` reads such a range before
+      // the transaction. A range without entries takes its place, so that each operation still has a result.
+      if (request.revision > 0) return Txn.range(boundsOf(request), { limit: 0 })
+      // etcd returns the whole range, so the store must not stop after one page.
+      return Txn.range(boundsOf(request), { ...rangeOptionsOf(request), complete: true })
     case "request_txn":
       return txnOf(request)
   }
 }
 
-/** The request must have no mistake. */
-export const txnOf = ({ compare, failure, success }: M.TxnRequest): Txn.NestedTxn =>
-  Txn.txn({ if: compare.map(comparisonOf), then: success.map(operationOf), else: failure.map(operationOf) })
+/** The option `lease` of a put. Without it, the key has no lease afterwards. */
+const leaseOptionOf = (request: M.PutRequest): { readonly lease?: bigint | "keep" } => {
+  if (request.ignore_lease) return { lease: "keep" }
+  return request.lease === 0n ? {} : { lease: request.lease }
+}
