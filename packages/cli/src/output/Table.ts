@@ -1,37 +1,50 @@
 /**
- * Text in columns.
+ * Formats the tables that the CLI prints, as text in aligned columns, and prepares text and times for their
+ * cells.
  */
 import * as NodeUtil from "node:util"
 import * as DateTime from "effect/DateTime"
 import * as Option from "effect/Option"
 
-/** Rows of cells as lines, each column as wide as its widest cell. Cells can have colours. */
+/**
+ * Lays out the rows as lines, with each column as wide as its widest cell, and two spaces between columns.
+ * Rows may differ in length.
+ *
+ * Cells are printed as they are, so they may contain colour codes. For text that an application has supplied,
+ * use {@link formatUntrusted}.
+ */
 export const format = (rows: ReadonlyArray<ReadonlyArray<string>>): string => {
-  const widths: Array<number> = []
+  const columnWidths: Array<number> = []
   for (const row of rows) {
-    for (const [at, cell] of row.entries()) widths[at] = Math.max(widths[at] ?? 0, widthOf(cell))
+    for (const [column, cell] of row.entries()) {
+      columnWidths[column] = Math.max(columnWidths[column] ?? 0, visibleWidth(cell))
+    }
   }
-  return rows
-    .map((row) =>
-      row
-        .map((cell, at) => cell + " ".repeat((widths[at] ?? 0) - widthOf(cell)))
-        .join("  ")
-        .trimEnd()
-    )
-    .join("\n")
+  // `padEnd` would count the characters of colour codes too.
+  const pad = (cell: string, column: number) =>
+    cell + " ".repeat((columnWidths[column] ?? 0) - visibleWidth(cell))
+  return rows.map((row) => row.map(pad).join("  ").trimEnd()).join("\n")
 }
 
-/** Errors, keys and names come from applications, and must not break lines or control the terminal. */
-export const sanitize = (text: string): string => text.replaceAll(/\p{Cc}+/gu, " ")
-
+/** Like {@link format}, but sanitizes each cell first. */
 export const formatUntrusted = (rows: ReadonlyArray<ReadonlyArray<string>>): string =>
   format(rows.map((row) => row.map(sanitize)))
 
-/** Times are in UTC. */
+/**
+ * Replaces each run of control characters with a space. Error messages, keys and names come from
+ * applications, and could otherwise break a line, or send escape codes to the operator's terminal.
+ */
+export const sanitize = (text: string): string => text.replaceAll(/\p{Cc}+/gu, " ")
+
+/**
+ * Formats milliseconds since the epoch as a time in UTC, to the second, such as "2026-03-01T14:30:00Z". A
+ * number outside the range of dates is printed as it is.
+ */
 export const formatTime = (millis: number): string =>
   Option.match(DateTime.make(millis), {
     onNone: () => String(millis),
-    onSome: (at) => DateTime.formatIso(at).replace(/\.\d+Z$/, "Z")
+    onSome: (time) => DateTime.formatIso(time).replace(/\.\d+Z$/, "Z")
   })
 
-const widthOf = (cell: string): number => NodeUtil.stripVTControlCharacters(cell).length
+/** The length of a cell without its escape codes. */
+const visibleWidth = (cell: string): number => NodeUtil.stripVTControlCharacters(cell).length

@@ -1,5 +1,9 @@
 /**
- * The output of `effect-raft sim`: the files for trace and history, the progress line and the summary.
+ * The output of `effect-raft sim`: the files that `--trace` and `--history` ask for, the progress line, and
+ * the summary at the end.
+ *
+ * Simulated runs use _virtual time_, which jumps to the next timer instead of waiting for it. `realMillis` is
+ * always the time that has really passed since the simulation began.
  */
 import * as Linearizability from "@effect-raft/testing/Linearizability"
 import * as Effect from "effect/Effect"
@@ -10,14 +14,18 @@ import * as KvWorkload from "./KvWorkload.ts"
 import type { KvCommand, KvState } from "@effect-raft/kv/KvMachine"
 import type { Call, Report, Summary } from "@effect-raft/testing/RaftTest"
 
+/** The report of one simulated run. */
 export type Run = Report<Call<KvState, KvCommand>>
 
-/** The files to write. */
+/** The paths of the files to write. A path is `undefined` if the user has not asked for that file. */
 export interface Files {
+  /** For the run's trace, which has a line for each message and decision. */
   readonly trace: string | undefined
+  /** For the clients' calls and their results, as lines of JSON. */
   readonly history: string | undefined
 }
 
+/** Writes the requested files for one run. If one can't be written, the error names its flag and its path. */
 export const write = (files: Files, run: Run): Effect.Effect<void, CommandFailed, FileSystem.FileSystem> =>
   Effect.gen(function* () {
     if (files.trace !== undefined) {
@@ -31,55 +39,77 @@ export const write = (files: Files, run: Run): Effect.Effect<void, CommandFailed
 
 const writeText = (flag: string, path: string, text: string) =>
   Effect.gen(function* () {
-    const files = yield* FileSystem.FileSystem
-    yield* files.writeFileString(path, text)
+    const fs = yield* FileSystem.FileSystem
+    yield* fs.writeFileString(path, text)
   }).pipe(Effect.mapError((error) => fail(`cannot write ${flag} ${path}: ${error.message}`)))
 
-/** The progress line. */
+const barWidth = 24
+
+/**
+ * A bar with the number of finished runs and the speed so far. `options.runs` is the planned number of runs.
+ * If it is infinite, the bar stays empty.
+ */
 export const progressLine = (
   summary: Summary,
   options: { readonly runs: number; readonly realMillis: number }
 ) => {
-  const width = 24
-  const done = Math.min(1, summary.runs / options.runs)
-  const filled = Math.round(done * width)
-  const bar = "#".repeat(filled) + "-".repeat(width - filled)
+  const doneShare = Math.min(1, summary.runs / options.runs)
+  const filledWidth = Math.round(doneShare * barWidth)
+  const bar = "#".repeat(filledWidth) + "-".repeat(barWidth - filledWidth)
   const runs = Number.isFinite(options.runs) ? `${summary.runs}/${options.runs}` : `${summary.runs}`
-  return `[${bar}] ${runs} runs  ${ratesOf(summary, options.realMillis)}`
+  return `[${bar}] ${runs} runs  ${formatSpeed(summary, options.realMillis)}`
 }
 
-const ratesOf = (summary: Summary, realMillis: number): string =>
+/**
+ * The runs and the simulator's steps (`events`) per real second, and how many times faster than real time the
+ * virtual time has passed.
+ */
+const formatSpeed = (summary: Summary, realMillis: number): string =>
   [
-    `${perSecond(summary.runs, realMillis)} runs/s`,
-    `${perSecond(summary.events, realMillis)} events/s`,
+    `${formatPerSecond(summary.runs, realMillis)} runs/s`,
+    `${formatPerSecond(summary.events, realMillis)} events/s`,
     `virtual : real ${Math.round(summary.virtualMillis / Math.max(1, realMillis))}`
   ].join("  ")
 
-const perSecond = (count: number, realMillis: number): string => {
+const formatPerSecond = (count: number, realMillis: number): string => {
   const rate = (count * 1_000) / Math.max(1, realMillis)
   return rate < 10 ? rate.toFixed(1) : String(Math.round(rate))
 }
 
-/** The summary after all runs have passed. */
+/**
+ * The summary after all runs have passed. It lists the simulator's _counters_, which say how often the runs
+ * have reached situations of interest, such as an election. It points out those that are still 0, because
+ * passing says nothing about a situation that never arose.
+ */
 export const summaryOf = (summary: Summary, realMillis: number): string => {
   const { counters } = summary
+  const virtualSeconds = Math.round(summary.virtualMillis / 1_000)
+  const realSeconds = (realMillis / 1_000).toFixed(1)
   const rows = Object.entries({ operations: summary.operations, ...counters }).map(([name, count]) => [
-    `  ${words(name)}`,
+    `  ${labelOf(name)}`,
     String(count)
   ])
-  const never = Object.entries(counters).filter(([, count]) => count === 0)
-  return [
-    `${summary.runs} runs, ${Math.round(summary.virtualMillis / 1_000)} virtual seconds in ${(realMillis / 1_000).toFixed(1)} s: all checks passed`,
-    ratesOf(summary, realMillis),
+  const lines = [
+    `${summary.runs} runs, ${virtualSeconds} virtual seconds in ${realSeconds} s: all checks passed`,
+    formatSpeed(summary, realMillis),
     "events:",
-    Table.format(rows),
-    ...(never.length === 0
-      ? []
-      : [
-          `these events never happened, so their handling was not tested: ${never.map(([name]) => words(name)).join(", ")}`
-        ])
-  ].join("\n")
+    Table.format(rows)
+  ]
+  const neverHappened = Object.entries(counters)
+    .filter(([, count]) => count === 0)
+    .map(([name]) => labelOf(name))
+  if (neverHappened.length > 0) {
+    lines.push(`these events never happened, so their handling was not tested: ${neverHappened.join(", ")}`)
+  }
+  return lines.join("\n")
 }
 
-const words = (name: string): string =>
-  name.replace(/^partsAt/, "slowLinksTo").replaceAll(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`)
+/**
+ * Turns the name of a counter into words, such as `fullFollowers` into "full followers".
+ *
+ * `partsAtLeaders` and `partsAtFollowers` count the parts of long messages that arrive bit by bit. Those
+ * names would mean nothing to a user, so they are shown as "slow links to leaders" and "slow links to
+ * followers".
+ */
+const labelOf = (counterName: string): string =>
+  counterName.replace(/^partsAt/, "slowLinksTo").replaceAll(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`)

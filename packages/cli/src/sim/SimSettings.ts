@@ -1,32 +1,44 @@
 /**
- * The settings of simulated runs: storage, faults and size. Together with a seed they determine a run.
+ * The settings that the flags of `effect-raft sim` give to every simulated run. Together with a seed, they
+ * determine a run completely.
  */
 import * as Faults from "@effect-raft/testing/Faults"
 import * as SimulatedFiles from "@effect-raft/storage-file/SimulatedFiles"
 import * as Schema from "effect/Schema"
 import type { RunOptions } from "@effect-raft/testing/RaftTest"
 
+/**
+ * The values of `--storage`, which says where the nodes keep their logs: in memory, or in the real
+ * write-ahead log on simulated files ("wal"). With "mixed", the seed decides, and each is used in half of the
+ * runs.
+ */
 export const kinds = ["memory", "wal", "mixed"] as const
 export type Kind = (typeof kinds)[number]
 
-/** The storage of the nodes. With "mixed" it depends on the seed. */
-const disksOf =
-  (kind: Kind): Faults.MakeDisk =>
-  (options) =>
-    kind === "wal" || (kind === "mixed" && Faults.makeRng(`${options.seed}/storage`).happens(0.5))
-      ? SimulatedFiles.make(options)
-      : Faults.makeMemoryDisk()
-
+/**
+ * The values of `--state`, which says where the nodes keep the state of the state machine: in memory, or in a
+ * simulated database. With "mixed", the seed decides.
+ */
 export const stateKinds = ["memory", "database", "mixed"] as const
 
+/**
+ * The values of `--faults`:
+ *
+ * - "swarm": a selection of faults that depends on the seed.
+ * - "overload": load spikes, imports, slowness and pauses, with checks that the cluster makes progress.
+ * - "none": no faults, to measure the speed of the simulator.
+ */
 export const faultKinds = ["swarm", "overload", "none"] as const
 
 /**
- * The settings as plain data, to be sent to another thread. If one is `undefined`, it depends on the seed.
+ * The settings as plain data, so that they can be sent to another thread. For a number that is `undefined`,
+ * the simulator uses its default, which for all but the heartbeat interval depends on the seed.
  */
 export const SimSettings = Schema.Struct({
   nodes: Schema.UndefinedOr(Schema.Int),
+  /** How long faults are injected, in simulated time. */
   durationMillis: Schema.UndefinedOr(Schema.Number),
+  /** The rate of calls of all clients together. */
   operationsPerSecond: Schema.UndefinedOr(Schema.Int),
   heartbeatIntervalMillis: Schema.UndefinedOr(Schema.Int),
   faults: Schema.Literals(faultKinds),
@@ -35,17 +47,35 @@ export const SimSettings = Schema.Struct({
 })
 export type SimSettings = typeof SimSettings.Type
 
+/** Translates the settings into the simulator's options. */
 export const toOptions = (settings: SimSettings): RunOptions => ({
   size: settings.nodes,
   duration: settings.durationMillis,
   operationsPerSecond: settings.operationsPerSecond,
   heartbeatInterval: settings.heartbeatIntervalMillis,
   faults: settings.faults,
-  disks: disksOf(settings.storage),
+  disks: makeDiskFor(settings.storage),
+  // `undefined` leaves the choice to the simulator.
   withDatabase: settings.state === "mixed" ? undefined : settings.state === "database"
 })
 
-/** The flags of `effect-raft sim` for these settings. */
+/** Returns the function with which the simulator makes the nodes' disks. */
+const makeDiskFor =
+  (storage: Kind): Faults.MakeDisk =>
+  (options) =>
+    usesWriteAheadLog(storage, options) ? SimulatedFiles.make(options) : Faults.makeMemoryDisk()
+
+/**
+ * For "mixed", the choice comes from a generator of its own, so it does not disturb the run's other random
+ * numbers.
+ */
+const usesWriteAheadLog = (storage: Kind, { seed }: Parameters<Faults.MakeDisk>[0]): boolean =>
+  storage === "mixed" ? Faults.makeRng(`${seed}/storage`).happens(0.5) : storage === "wal"
+
+/**
+ * The flags that give these settings, for the command line that repeats a failed run. Each flag has a space
+ * before it, and flags with their default value are left out.
+ */
 export const toFlags = (settings: SimSettings): string =>
   [
     settings.nodes === undefined ? "" : ` --nodes ${settings.nodes}`,

@@ -1,5 +1,9 @@
 /**
- * A thread that runs simulations for `effect-raft sim`; see SimRuns.
+ * The entry point of a worker thread of `effect-raft sim`. `SimRuns` starts the threads, and sends each one
+ * seed at a time. The thread runs the simulation for that seed, and replies with the result.
+ *
+ * This file is loaded by its path, not imported. So its name also appears in `SimRuns.ts`, and among the
+ * entry points in `tools/build/bundle.ts`.
  */
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as NodeWorkerRunner from "@effect/platform-node/NodeWorkerRunner"
