@@ -1,6 +1,10 @@
 /**
- * The exit codes of the `effect-raft` command. Errors for the user are {@link CommandFailed}, with a message
- * and an exit code.
+ * The exit codes of the CLI, and the errors that carry them. Scripts rely on the codes, for example to decide
+ * whether a retry is safe.
+ *
+ * A subcommand fails with {@link CommandFailed}, which has a message for the user and an exit code, or with
+ * {@link Reported} if nothing remains to be printed. At the end, `Program` gets the exit code of the process
+ * from {@link codeOf}.
  */
 import { errnoMessage } from "@effect-raft/storage-file/unstable"
 import * as Cause from "effect/Cause"
@@ -11,7 +15,6 @@ import * as Runtime from "effect/Runtime"
 import * as Schema from "effect/Schema"
 import * as CliError from "effect/cli/CliError"
 
-/** Done. */
 const ok = 0
 /** The key does not exist, a check failed, or a node failed. */
 export const failed = 1
@@ -21,8 +24,13 @@ export const usage = 2
 export const unavailable = 3
 /** The answer was lost. The write may have taken effect, or may still do so. */
 export const outcomeUnknown = 4
-// 5 is taken: `serve` has the codes of `NodeRaft.launch`.
-/** `lock` passes on its command's exit code, so its own codes are high, like those of `timeout` and `env`. */
+// Don't use 5. `serve` has the exit codes of `NodeRaft.launch`, where 5 means that the node's state has
+// diverged.
+
+/**
+ * `lock` passes on the exit code of the command that it runs. Its own codes are high, like those of `timeout`
+ * and `env`, so that they are unlikely to be mistaken for the command's.
+ */
 export const ofLock = {
   /** The command started, but was stopped because the lock was lost. */
   lost: 123,
@@ -30,10 +38,15 @@ export const ofLock = {
   busy: 124,
   /** The command never ran, for any other reason. */
   notRun: 125,
+  /** The program exists, but could not be started. Shells use the same code. */
   notExecutable: 126,
+  /** The program does not exist. Shells use the same code. */
   notFound: 127
 } as const
-/** Interrupted by Ctrl-C before it finished. */
+
+/**
+ * Ctrl-C or another signal interrupted the subcommand. This is the exit code of a process killed by SIGINT.
+ */
 const interrupted = 130
 /**
  * The reader of standard output has exited (`| head`). This is the exit code of a process killed by SIGPIPE.
@@ -52,41 +65,65 @@ export class CommandFailed extends Schema.TaggedError<CommandFailed>()("CommandF
   }
 }
 
-/** A failure with exit code 1. */
+/** An error with the exit code {@link failed}. */
 export const fail = (message: string): CommandFailed => new CommandFailed({ message, exitCode: failed })
 
-/** A failure because of wrong usage. */
+/** An error with the exit code {@link usage}. */
 export const misuse = (message: string): CommandFailed => new CommandFailed({ message, exitCode: usage })
 
-/** The exit code of a process that has ended. */
+/**
+ * A failure that only sets the exit code, because its message has already been printed, by this process or by
+ * a child process.
+ */
+export class Reported extends Schema.TaggedError<Reported>()("Reported", { exitCode: Schema.Int }) {
+  override readonly [Runtime.errorExitCode] = this.exitCode
+  /** `false` tells `runMain` not to log this error. */
+  override readonly [Runtime.errorReported] = false
+}
+
+/**
+ * The exit code for the result of `Cli.run`. An interrupted subcommand can choose its code by setting
+ * `process.exitCode`, as {@link untilStopped} and `Child.leaveSignalsTo` do.
+ */
 export const codeOf = <A, E>(exit: Exit.Exit<A, E>): number => {
   if (Exit.isSuccess(exit)) return ok
   if (Cause.hasInterruptsOnly(exit.cause)) return Number(process.exitCode ?? interrupted)
   const error = Cause.squash(exit.cause)
-  return isMisuse(error) ? usage : Runtime.getErrorExitCode(error)
+  return isInvalidCommandLine(error) ? usage : Runtime.getErrorExitCode(error)
 }
 
-const isMisuse = (error: unknown): boolean =>
-  CliError.isCliError(error) &&
-  (error._tag === "ShowHelp" ? error.errors.length > 0 : error._tag !== "UserError")
-
-/** A failure whose message has already been printed, here or by a child process. */
-export class Reported extends Schema.TaggedError<Reported>()("Reported", { exitCode: Schema.Int }) {
-  override readonly [Runtime.errorExitCode] = this.exitCode
-  override readonly [Runtime.errorReported] = false
+/** Whether Effect's CLI has rejected the flags or arguments. */
+const isInvalidCommandLine = (error: unknown): boolean => {
+  if (!CliError.isCliError(error)) return false
+  // `ShowHelp` without errors only asks for the help to be printed.
+  if (error._tag === "ShowHelp") return error.errors.length > 0
+  // A `UserError` is a failure of the subcommand's handler.
+  return error._tag !== "UserError"
 }
 
-/** For `lock`, where exit code 2 is reserved for the command that it runs. */
-export const misuseAsNotRun = <E>(error: E): E | Reported =>
-  !(error instanceof Reported) && codeOf(Exit.fail(error)) === usage
-    ? new Reported({ exitCode: ofLock.notRun })
-    : error
+/**
+ * Changes the exit code of an error from {@link usage} to `ofLock.notRun`, and leaves other errors alone. This
+ * is for `lock`, whose caller would take exit code 2 for that of the command. The error must already have
+ * been printed.
+ */
+export const misuseAsNotRun = <E>(error: E): E | Reported => {
+  // This error carries the exit code of the command itself, which may well be 2.
+  if (error instanceof Reported) return error
+  return codeOf(Exit.fail(error)) === usage ? new Reported({ exitCode: ofLock.notRun }) : error
+}
 
-/** For a process that runs until it is interrupted: its exit code is then 0. */
+/**
+ * Makes an interruption of `program` exit with 0. This is for subcommands such as `serve` and `watch`, for
+ * which a signal is the normal way to end.
+ */
 export const untilStopped = <A, E, R>(program: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
-  Effect.onInterrupt(program, () => Effect.sync(() => void (process.exitCode = ok)))
+  Effect.onInterrupt(program, () =>
+    Effect.sync(() => {
+      process.exitCode = ok
+    })
+  )
 
-/** For `--help` of the commands that write a key. */
+/** The exit codes as `--help` describes them, for the subcommands that write a key. */
 export const writerCodesHelp =
   "Exit codes: 0 done; 1 the key does not exist, or the condition did not hold; 2 wrong usage, or the nodes refuse this client; " +
   "3 no node could serve the request, and nothing was written; 4 the write may or may not have taken effect."

@@ -1,13 +1,20 @@
 /**
- * The runtime that the binary needs. This file imports nothing, so that an older Node can run it.
+ * Checks that the CLI runs on a supported version of Node.js. `main.ts` does this before it loads the rest of
+ * the CLI, so that the user gets a clear message instead of an error from some import. This file imports
+ * nothing, so that an older Node can run it.
  */
 
-/** The first version with `node:sqlite`, for the log's lock, and with type stripping. */
+/**
+ * The oldest supported version. The CLI needs type stripping, and `node:sqlite`, with which a node locks its
+ * data directory.
+ */
 const oldest = { major: 22, minor: 19 }
 
 /**
- * Why the binary cannot run on these versions (`process.versions`); `undefined` if it can. Bun and Deno also
- * report a Node version, but the binary is tested on Node only: docs/compatibility.md, "Versions of Node".
+ * Returns why the CLI cannot run on this runtime, or `undefined` if it can. `versions` is `process.versions`.
+ *
+ * Bun and Deno also report a version of Node. They are refused anyway, because the CLI is tested only on Node
+ * (see "Versions of Node" in docs/compatibility.md).
  */
 export const check = (
   versions: Readonly<Partial<Record<"node" | "bun" | "deno", string>>>
@@ -17,6 +24,7 @@ export const check = (
   if (bun !== undefined) return `this is Bun ${bun}, and Node ${needed}`
   if (deno !== undefined) return `this is Deno ${deno}, and Node ${needed}`
   const [major = 0, minor = 0] = node.split(".").map(Number)
-  if (major > oldest.major || (major === oldest.major && minor >= oldest.minor)) return undefined
+  const isSupported = major > oldest.major || (major === oldest.major && minor >= oldest.minor)
+  if (isSupported) return undefined
   return `this is Node ${node}, and ${needed}. In the repository, \`npx -y pnpm@12 effect-raft\` uses its own Node`
 }

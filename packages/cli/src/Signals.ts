@@ -1,18 +1,24 @@
 /**
- * Signal handling. By default in Node, SIGUSR1 opens a debugger that every local user can reach, and the
- * others kill the process without running its finalizers: a leader would not transfer leadership, and `lock`
- * would leave its command running.
+ * How the CLI's process reacts to signals.
  *
- * SIGINT and SIGTERM belong to `NodeRuntime.runMain`. SIGQUIT still ends a process whose event loop is
- * blocked.
+ * By default, many signals kill a Node process without running its finalizers: a leader would not transfer
+ * its leadership, and `lock` would leave its command running. {@link setDefaults} makes them stop the process
+ * gracefully instead. A subcommand can give them another meaning with {@link on}.
+ *
+ * These signals are special:
+ *
+ * - SIGINT and SIGTERM belong to `NodeRuntime.runMain`, which interrupts the subcommand.
+ * - SIGUSR1 would open a debugger that every local user can reach. `main.ts` prevents that with a listener that
+ *   does nothing, before this module is loaded.
+ * - SIGQUIT gets no default listener, so that it still ends a process whose event loop is blocked.
  */
 import * as Effect from "effect/Effect"
 import * as FiberSet from "effect/FiberSet"
 import type * as Scope from "effect/Scope"
 
 /**
- * The other signals that terminate a process without indicating a fault in it. SIGPROF belongs to V8's
- * profiler.
+ * The signals, apart from the special ones above, that terminate a process without indicating a fault in it.
+ * SIGPROF is left out, because it belongs to V8's profiler.
  */
 const terminating = [
   "SIGHUP",
@@ -25,31 +31,38 @@ const terminating = [
   "SIGSTKFLT"
 ] as const
 
-/** The signals that a command can handle with {@link on}. */
+/** The signals that are free for a subcommand to ignore or to forward, with {@link on}. */
 export const free: ReadonlyArray<NodeJS.Signals> = ["SIGUSR1", ...terminating]
 
 /**
- * From now on, free signals act as SIGTERM unless something else listens for them. `main.ts` has already
- * disabled SIGUSR1.
+ * From now on, each of the `terminating` signals acts as SIGTERM, unless something else listens for it when
+ * it arrives.
  */
-export const setDefaults = (command: string | undefined): void => {
-  // A reload must not stop a node whose modules are still loading. It has read no certificates yet, so
-  // nothing is missed.
-  if (command === "serve") process.on("SIGHUP", () => undefined)
+export const setDefaults = (subcommand: string | undefined): void => {
+  // For a node, SIGHUP means to reload the certificates, but `NodeRaft.launch` listens for it only after the
+  // modules have loaded. This listener keeps an earlier SIGHUP from stopping the node. No reload is missed,
+  // because the node has not read its certificates yet.
+  if (subcommand === "serve") process.on("SIGHUP", () => undefined)
   for (const signal of terminating) {
     process.on(signal, () => {
-      if (process.listenerCount(signal) === 1) process.emit("SIGTERM", "SIGTERM")
+      const isOnlyListener = process.listenerCount(signal) === 1
+      if (isOnlyListener) process.emit("SIGTERM", "SIGTERM")
     })
   }
 }
 
-/** Handles these signals until the Scope closes. */
+/**
+ * Runs `handle` in a new fiber whenever one of these signals arrives, until the Scope closes. During that
+ * time, these signals don't act as {@link setDefaults} has made them.
+ */
 export const on = Effect.fnUntraced(function* (
   signals: ReadonlyArray<NodeJS.Signals>,
   handle: (signal: NodeJS.Signals) => Effect.Effect<void>
 ): Effect.fn.Return<void, never, Scope.Scope> {
-  const run = yield* FiberSet.makeRuntime<never, void, never>()
-  const listener = (signal: NodeJS.Signals) => void run(handle(signal))
+  const fork = yield* FiberSet.makeRuntime<never, void, never>()
+  const listener = (signal: NodeJS.Signals) => {
+    fork(handle(signal))
+  }
   yield* Effect.acquireRelease(
     Effect.sync(() => signals.forEach((signal) => process.on(signal, listener))),
     () => Effect.sync(() => signals.forEach((signal) => process.off(signal, listener)))

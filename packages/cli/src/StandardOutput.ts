@@ -1,9 +1,14 @@
 /**
- * Makes sure that all of standard output is written, or that the exit code and a line on standard error
- * report the failure.
+ * Makes sure that lost output does not go unnoticed. For example, `effect-raft get key > file` must not
+ * succeed if the disk is full. Node does not guarantee this: `console.log` ignores errors, and a write to a
+ * file succeeds even if only part of it fits on the disk.
  *
- * Node does not guarantee this: `console.log` ignores errors, and a write to a file succeeds even if only
- * part of it fits on the disk.
+ * `Program` calls {@link checkWrites} at the start. If a write fails after that, the subcommand is
+ * interrupted, a line on standard error says why, and the process exits with 1. There are two exceptions:
+ *
+ * - If the reader has closed the pipe, as `| head` does, no message is printed, and the exit code is that of
+ *   SIGPIPE.
+ * - A subcommand whose output is {@link optional} prints the message and continues.
  */
 import * as NodeFs from "node:fs"
 import * as NodeNet from "node:net"
@@ -12,71 +17,86 @@ import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as ExitCode from "./ExitCode.ts"
 
-/** Whether the command fails without its output. */
-let isNeeded = true
-/** The exit code for the first failure. */
-let failedWith: number | undefined
+/**
+ * Whether the subcommand fails if its output is lost. {@link optional} turns this off for the rest of the
+ * process.
+ */
+let isOutputRequired = true
+/** The exit code for the first write that has failed, or `undefined` while none has. */
+let firstFailureCode: number | undefined
 
-/** Checks every write from now on. */
-export const check = (): void => {
+/** Checks every write to standard output from now on. */
+export const checkWrites = (): void => {
   const stdout: NodeStream.Writable = process.stdout
-  // Pipes and terminals are sockets and write everything; what is left are files and devices.
+  // For a pipe or a terminal, the stream is a socket, which already writes everything or fails. Only the
+  // stream for a file or a device overlooks partial writes.
   if (!(stdout instanceof NodeNet.Socket)) stdout._write = writeAll
-  stdout.on("error", onError)
+  stdout.on("error", onWriteError)
 }
 
+/** After a partial write, this writes the rest. If the disk is full, that second write reports the error. */
 const writeAll: NodeStream.Writable["_write"] = (bytes: Uint8Array, _encoding, callback) => {
   try {
-    for (let written = 0; written < bytes.length;)
-      written += NodeFs.writeSync(process.stdout.fd, bytes, written)
+    let written = 0
+    while (written < bytes.length) written += NodeFs.writeSync(process.stdout.fd, bytes, written)
     callback()
   } catch (error) {
     callback(error instanceof Error ? error : new Error(String(error)))
   }
 }
 
-const onError = (error: NodeJS.ErrnoException): void => {
-  if (failedWith !== undefined) return
+/** Handles the first failed write, as the header describes. Later ones are ignored. */
+const onWriteError = (error: NodeJS.ErrnoException): void => {
+  if (firstFailureCode !== undefined) return
   const isReaderGone = error.code === "EPIPE"
-  failedWith = isReaderGone ? ExitCode.readerGone : ExitCode.failed
-  if (!isNeeded || !isReaderGone) {
-    const consequence = isNeeded ? "" : "; this process continues without it"
-    process.stderr.write(`effect-raft: standard output cannot be written: ${error.message}${consequence}\n`)
+  firstFailureCode = isReaderGone ? ExitCode.readerGone : ExitCode.failed
+  const message = `effect-raft: standard output cannot be written: ${error.message}`
+  if (!isOutputRequired) {
+    process.stderr.write(`${message}; this process continues without it\n`)
+    return
   }
-  // A command that still runs is interrupted.
-  if (isNeeded) process.emit("SIGTERM")
+  if (!isReaderGone) process.stderr.write(`${message}\n`)
+  // This makes `NodeRuntime.runMain` interrupt the subcommand, if it is still running.
+  process.emit("SIGTERM")
 }
 
-/** For a process that does more than print: if standard output fails, it logs this once and continues. */
+/**
+ * Lets `program` continue if standard output fails, which is then only reported once on standard error. This
+ * is for subcommands that do more than print, such as `serve`.
+ */
 export const optional = <A, E, R>(program: Effect.Effect<A, E, R>): Effect.Effect<A, E, R> =>
   Effect.suspend(() => {
-    isNeeded = false
+    isOutputRequired = false
     return program
   })
 
 /**
- * Prints a line, and waits while the reader is behind. Use it for unbounded output: `Console.log` buffers in
- * memory whatever the pipe does not accept.
+ * Prints a line, and waits while the reader is behind. Use it for unbounded output, because `Console.log`
+ * buffers in memory whatever the pipe does not accept.
  */
-export const printLine = (line: string): Effect.Effect<void> => Effect.andThen(Console.log(line), drained)
+export const printLine = (line: string): Effect.Effect<void> => Effect.andThen(Console.log(line), awaitDrain)
 
-const drained = Effect.callback<void>((resume) => {
+/** If the buffer of standard output is full, waits until it is written or the stream has closed. */
+const awaitDrain = Effect.callback<void>((resume) => {
   const { stdout } = process
   if (!stdout.writableNeedDrain) return resume(Effect.void)
-  const stop = () => void stdout.off("drain", done).off("close", done)
+  const removeListeners = () => {
+    stdout.off("drain", done).off("close", done)
+  }
   const done = () => {
-    stop()
+    removeListeners()
     resume(Effect.void)
   }
   stdout.on("drain", done).on("close", done)
-  return Effect.sync(stop)
+  return Effect.sync(removeListeners)
 })
 
-/** The exit code if required output was lost. */
-export const failure = (): number | undefined => (isNeeded ? failedWith : undefined)
+/** The code with which the process has to exit because required output was lost, or `undefined`. */
+export const failureExitCode = (): number | undefined => (isOutputRequired ? firstFailureCode : undefined)
 
-/** Calls back when everything is written or has failed. */
+/** Calls back when all output so far is written or has failed, so that {@link failureExitCode} is final. */
 export const whenWritten = (callback: () => void): void => {
-  // The stream reports an error some ticks after it has called back.
+  // Writes complete in order, so an empty one waits for all earlier ones. The stream emits "error" only some
+  // ticks after it has called back, which `setImmediate` waits for.
   process.stdout.write("", () => setImmediate(callback))
 }

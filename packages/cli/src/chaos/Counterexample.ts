@@ -1,68 +1,95 @@
 /**
- * The shortest proof that a history is not linearizable: a few of its operations that already have no valid
- * order.
+ * Shrinks a history that is not linearizable to a _counterexample_: a few of its operations that already have
+ * no valid order. A run of `effect-raft chaos` records thousands of operations, and `Report` shows the user
+ * only these few.
+ *
+ * Operations can't be left out arbitrarily. For example, without the write of a value, a correct read of that
+ * value would look like a violation. {@link withDependencies} prevents such false counterexamples.
+ *
+ * A _failed comparison_ is a compare-and-set that was answered, but found another value than it expected.
  */
 import * as Linearizability from "@effect-raft/testing/Linearizability"
 
 type Operations = ReadonlyArray<Linearizability.KvOperation>
 
-/** The most histories to check, and the steps for each. */
+/** The most smaller histories that `shrink` tries. After that, it returns what it has. */
 const maxChecks = 1_000
+/** The most search steps for the check of one history. */
 const maxSteps = 200_000
 
 /**
- * Removes operations while the rest still has no valid order. `operations` are those of one key, write each
- * value once, and delete nothing.
+ * Removes operations as long as the rest still has no valid order. It tries to remove runs of consecutive
+ * operations, first half of the history at a time, then a quarter, and so on down to single operations. The
+ * result is small, but not necessarily the smallest counterexample.
+ *
+ * `operations` must have no valid order, belong to one key, write each value at most once, and delete
+ * nothing.
  */
-export const shortest = (operations: Operations): Operations => {
-  const writers = new Map(
-    operations.flatMap((operation) => valuesIn(operation).written.map((text) => [text, operation]))
+export const shrink = (operations: Operations): Operations => {
+  const writerByValue = new Map(
+    operations.flatMap((operation) => valuesIn(operation).written.map((value) => [value, operation]))
   )
+  // While a failed comparison is kept, all writes must be kept too. Most violations show without failed
+  // comparisons, so first try to drop them all.
+  const withoutFailedComparisons = operations.filter((operation) => !isFailedComparison(operation))
+  let kept = hasNoValidOrder(withoutFailedComparisons) ? withoutFailedComparisons : operations
   let checks = 0
-  // A comparison that failed needs all writes, and most violations show without it.
-  const others = operations.filter((operation) => !hasFailedComparison(operation))
-  let rest = hasNoOrder(others) ? others : operations
-  let size = Math.ceil(rest.length / 2)
-  while (size >= 1) {
-    const before = rest.length
-    for (let from = 0; from < rest.length && checks < maxChecks;) {
-      const fewer = withWriters(rest.toSpliced(from, size), rest, writers)
+  let runLength = Math.ceil(kept.length / 2)
+  while (runLength >= 1) {
+    const lengthBeforePass = kept.length
+    let runStart = 0
+    while (runStart < kept.length && checks < maxChecks) {
+      const candidate = withDependencies(kept.toSpliced(runStart, runLength), kept, writerByValue)
       checks++
-      if (fewer.length < rest.length && hasNoOrder(fewer)) rest = fewer
-      else from += size
+      // After a removal, later operations have moved up to `runStart`, so it does not advance.
+      if (candidate.length < kept.length && hasNoValidOrder(candidate)) kept = candidate
+      else runStart += runLength
     }
-    // Without one operation, another one may not be needed either.
-    if (size > 1 || rest.length === before) size = Math.floor(size / 2)
+    // Removing an operation can make another one removable, such as the write whose value it has read. So the
+    // pass over single operations is repeated until it removes nothing.
+    const repeatsPass = runLength === 1 && kept.length !== lengthBeforePass
+    if (!repeatsPass) runLength = Math.floor(runLength / 2)
   }
-  return rest
+  return kept
 }
 
-const hasNoOrder = (operations: Operations): boolean =>
+/** Whether the check proves that there is no valid order. If it runs out of steps, the result is `false`. */
+const hasNoValidOrder = (operations: Operations): boolean =>
   Linearizability.check(Linearizability.KvModel, operations, { maxSteps })._tag === "NotLinearizable"
 
 /**
- * Adds the writes whose values are read, so that what is left out can be left out of a valid order too. A
- * comparison that failed may depend on any write.
+ * Returns `chosen`, together with the operations of `all` on which their results depend, in the order of
+ * `all`. Any valid order of `all` then stays valid when it is reduced to the result. So if the result has no
+ * valid order, that proves that `all` has none.
+ *
+ * An operation depends on the write of the value that it has read or expected. A failed comparison does not
+ * tell which value it has found, so it may depend on any write.
  */
-const withWriters = (
+const withDependencies = (
   chosen: Operations,
   all: Operations,
-  writers: ReadonlyMap<string, Linearizability.KvOperation>
+  writerByValue: ReadonlyMap<string, Linearizability.KvOperation>
 ): Operations => {
-  const wanted = new Set(chosen)
-  for (const operation of wanted) {
-    for (const text of valuesIn(operation).seen) {
-      const writer = writers.get(text)
-      if (writer !== undefined) wanted.add(writer)
+  const needed = new Set(chosen)
+  // The loop also visits the writers that it adds. That matters for a compare-and-set, which depends on an
+  // earlier write itself.
+  for (const operation of needed) {
+    for (const value of valuesIn(operation).seen) {
+      const writer = writerByValue.get(value)
+      if (writer !== undefined) needed.add(writer)
     }
   }
-  const needsAll = chosen.some(hasFailedComparison)
-  return all.filter((operation) => wanted.has(operation) || (needsAll && operation.input.op !== "get"))
+  const needsAllWrites = chosen.some(isFailedComparison)
+  return all.filter((operation) => needed.has(operation) || (needsAllWrites && operation.input.op !== "get"))
 }
 
-const hasFailedComparison = ({ input, outcome }: Linearizability.KvOperation): boolean =>
+const isFailedComparison = ({ input, outcome }: Linearizability.KvOperation): boolean =>
   input.op === "cas" && outcome._tag === "Ok" && outcome.output === false
 
+/**
+ * The value that an operation tries to write (`written`), and the value that it has read or expects (`seen`).
+ * Each list has at most one element.
+ */
 const valuesIn = ({ input, outcome }: Linearizability.KvOperation) => {
   const read = input.op === "get" && outcome._tag === "Ok" ? outcome.output : undefined
   const expected = input.op === "cas" ? input.expected : undefined

@@ -1,5 +1,10 @@
 /**
- * What `effect-raft chaos` has found out, as sentences and as JSON.
+ * Judges a run of `effect-raft chaos`, and presents the result as sentences or as JSON.
+ *
+ * The run's _history_ is the list of its clients' calls, with their times and results. {@link make} checks
+ * whether the history is linearizable, and finds the longest _outage_, which is a time in which no write was
+ * acknowledged. A _write_ is a put or a compare-and-set. It is _acknowledged_ if its client got an answer,
+ * even if that says that the comparison has failed.
  */
 import * as Linearizability from "@effect-raft/testing/Linearizability"
 import { KvOperationFromJson } from "@effect-raft/testing/unstable"
@@ -10,54 +15,62 @@ import * as Clients from "./Clients.ts"
 import * as Counterexample from "./Counterexample.ts"
 import type * as Faults from "./Faults.ts"
 
-/** Something that happened to the cluster. */
+/** Something that was done to the cluster, such as "killed n1". */
 export interface Event {
   readonly atMillis: number
   readonly what: string
 }
 
-/** A run. All times count from its start. */
+/** What `ChaosRun` has recorded. All times count from the start of the clients. */
 export interface Run {
   readonly seed: number
   readonly nodes: ReadonlyArray<NodePlan>
   readonly history: ReadonlyArray<Linearizability.KvOperation>
-  /** How often each fault was caused. */
+  /** How often each fault was injected. */
   readonly faults: ReadonlyMap<Faults.Name, number>
   readonly events: ReadonlyArray<Event>
 }
 
 export interface Report {
   readonly run: Run
+  /** The verdict is `"undecided"` if the check has given up, because the history is too complex. */
   readonly verdict: "linearizable" | "not linearizable" | "undecided"
   readonly acknowledgedWrites: number
   readonly longestOutage: Outage
-  /** If it is not linearizable: operations on one key that have no valid order, as few as possible. */
+  /**
+   * A few operations on one key that have no valid order. It is empty unless the verdict is `"not
+   * linearizable"`.
+   */
   readonly counterexample: ReadonlyArray<Linearizability.KvOperation>
 }
 
-/** A time without an acknowledged write. */
 export interface Outage {
   readonly fromMillis: number
   readonly millis: number
-  /** What had happened before. */
+  /** The last event before the outage, which is its likely cause. */
   readonly after: string | null
 }
 
 export const make = (run: Run): Report => {
   const { history, events } = run
   const writes = history.filter(({ input }) => input.op !== "get")
-  const verdict = Linearizability.check(Linearizability.KvModel, history)
+  const result = Linearizability.check(Linearizability.KvModel, history)
   return {
     run,
-    verdict: verdicts[verdict._tag],
+    verdict: verdicts[result._tag],
     acknowledgedWrites: writes.filter(isAcknowledged).length,
-    longestOutage: longestOutage(writes, events),
+    longestOutage: findLongestOutage(writes, events),
     counterexample:
-      verdict._tag === "NotLinearizable"
-        ? Counterexample.shortest(history.filter(({ input }) => verdict.partition === `key "${input.key}"`))
-        : []
+      result._tag === "NotLinearizable" ? Counterexample.shrink(operationsIn(result.partition, history)) : []
   }
 }
+
+/**
+ * The operations on one key. The check treats each key as a separate _partition_ of the history, and reports
+ * the one that has failed by a name such as `key "a"`.
+ */
+const operationsIn = (partition: string, history: Run["history"]) =>
+  history.filter(({ input }) => partition === `key "${input.key}"`)
 
 const verdicts = {
   Linearizable: "linearizable",
@@ -69,46 +82,57 @@ const isAcknowledged = ({ outcome }: Linearizability.KvOperation): boolean => ou
 
 const millisOf = (nanos: number): number => nanos / 1_000_000
 
-/** An event is reported at most this long after its first effect. */
-const reportMillis = 100
+/**
+ * Some events, such as a transfer of leadership, are logged only after they have taken effect. So an event
+ * still counts as the cause of an outage if it is logged up to this long after the outage has begun.
+ */
+const maxEventDelayMillis = 100
 
-const longestOutage = (
+/**
+ * Finds the longest gap between two acknowledged writes. The time before the first one does not count,
+ * because the clients are still starting then. If the cluster never acknowledges a write again, the outage
+ * lasts until the end of the run's last write.
+ */
+const findLongestOutage = (
   writes: ReadonlyArray<Linearizability.KvOperation>,
   events: ReadonlyArray<Event>
 ): Outage => {
-  const byReturn = writes.toSorted((a, b) => a.returnNanos - b.returnNanos)
-  // Before the first one, the clients start.
-  let fromMillis = millisOf(byReturn.find(isAcknowledged)?.returnNanos ?? 0)
+  const byReturnTime = writes.toSorted((a, b) => a.returnNanos - b.returnNanos)
+  const lastWrite = byReturnTime.at(-1)
+  const gapEnds = byReturnTime.filter((write) => isAcknowledged(write) || write === lastWrite)
+  let fromMillis = millisOf(byReturnTime.find(isAcknowledged)?.returnNanos ?? 0)
   let longest = { fromMillis, millis: 0 }
-  for (const write of byReturn) {
-    // The last one ends the run.
-    if (!isAcknowledged(write) && write !== byReturn.at(-1)) continue
-    const atMillis = millisOf(write.returnNanos)
-    if (atMillis - fromMillis > longest.millis) longest = { fromMillis, millis: atMillis - fromMillis }
-    fromMillis = atMillis
+  for (const write of gapEnds) {
+    const untilMillis = millisOf(write.returnNanos)
+    const millis = untilMillis - fromMillis
+    if (millis > longest.millis) longest = { fromMillis, millis }
+    fromMillis = untilMillis
   }
-  const before = events.findLast(({ atMillis }) => atMillis <= longest.fromMillis + reportMillis)
-  return { ...longest, after: before?.what ?? null }
+  const cause = events.findLast(({ atMillis }) => atMillis <= longest.fromMillis + maxEventDelayMillis)
+  return { ...longest, after: cause?.what ?? null }
 }
 
 // --- sentences -------------------------------------------------------------------------------------------
 
-/** The figures, and the verdict if it is good. */
+/**
+ * The figures of the run, and the verdict if it is `"linearizable"`. For the others, see
+ * {@link describeFailure}.
+ */
 export const describe = (report: Report): string => {
   const { acknowledgedWrites, longestOutage, run } = report
   const faults = [...run.faults].filter(([, count]) => count > 0).map(([name, count]) => `${count} × ${name}`)
   const after = longestOutage.after === null ? "" : `, after: ${longestOutage.after}`
   return [
-    `${inWords(run.history.length)} operations, ${inWords(acknowledgedWrites)} of them acknowledged writes`,
+    `${formatCount(run.history.length)} operations, ${formatCount(acknowledgedWrites)} of them acknowledged writes`,
     `faults: ${faults.join(", ")}`,
-    `longest time without an acknowledged write: ${seconds(longestOutage.millis)}${after}`,
+    `longest time without an acknowledged write: ${formatSeconds(longestOutage.millis)}${after}`,
     ...(report.verdict === "linearizable"
       ? ["linearizable: each operation took effect once, at a moment between its call and its answer"]
       : [])
   ].join("\n")
 }
 
-/** Why the verdict is not good. */
+/** The error message for a verdict other than `"linearizable"`, with the counterexample if there is one. */
 export const describeFailure = ({ counterexample, run, verdict }: Report): string => {
   if (verdict === "undecided") {
     return "the history is too complex to check. Try again with a shorter --duration"
@@ -120,37 +144,44 @@ export const describeFailure = ({ counterexample, run, verdict }: Report): strin
   ].join("\n")
 }
 
+/** A row of the counterexample's table: when the call began and ended, who made it, and what it did. */
 const rowOf = (
   operation: Linearizability.KvOperation,
   nodes: ReadonlyArray<NodePlan>
 ): ReadonlyArray<string> => [
-  `  ${seconds(millisOf(operation.callNanos))} to ${seconds(millisOf(operation.returnNanos))}`,
+  `  ${formatSeconds(millisOf(operation.callNanos))} to ${formatSeconds(millisOf(operation.returnNanos))}`,
   `client ${operation.client} at ${Clients.nodeOf(nodes, operation.client).id}`,
   actionOf(operation)
 ]
 
 const actionOf = ({ input, outcome }: Linearizability.KvOperation): string => {
   const output = outcome._tag === "Ok" ? outcome.output : undefined
-  const isLost = outcome._tag === "Unknown" ? " (no answer)" : ""
+  const noAnswerNote = outcome._tag === "Unknown" ? " (no answer)" : ""
   switch (input.op) {
     case "get":
       return output === null ? "found nothing" : `read ${output}`
-    case "cas":
-      return `${output === false ? "did not replace" : "replaced"} ${input.expected ?? "nothing"} with ${input.value}${isLost}`
+    case "cas": {
+      const verb = output === false ? "did not replace" : "replaced"
+      return `${verb} ${input.expected ?? "nothing"} with ${input.value}${noAnswerNote}`
+    }
     default:
-      return `wrote ${"value" in input ? input.value : "nothing"}${isLost}`
+      // The clients never delete, so this is a put.
+      return `wrote ${"value" in input ? input.value : "nothing"}${noAnswerNote}`
   }
 }
 
-/** In most cases the last operation is a read of a value that is too old. */
+/**
+ * A hint for reading the counterexample, if it ends with a read. This is a guess: in most cases, such a read
+ * has returned a value that is too old.
+ */
 const explain = (counterexample: ReadonlyArray<Linearizability.KvOperation>): ReadonlyArray<string> => {
   const last = counterexample.at(-1)
   return last?.input.op === "get" ? ["The last read is wrong: it does not see an earlier write."] : []
 }
 
-const inWords = (count: number): string => count.toLocaleString("en")
+const formatCount = (count: number): string => count.toLocaleString("en")
 
-const seconds = (millis: number): string => `${(millis / 1_000).toFixed(3)} s`
+const formatSeconds = (millis: number): string => `${(millis / 1_000).toFixed(3)} s`
 
 // --- JSON ------------------------------------------------------------------------------------------------
 

@@ -1,6 +1,9 @@
 /**
- * Writes and reads backup files. A backup is written to a `.part` file, checked and fsynced, and then
- * renamed.
+ * Writes and reads backup files for the CLI, and reports the progress. `backup`, `archive` and `import` write
+ * them; `inspect` and `restore` read them. The format itself belongs to `@effect-raft/core/Backup`.
+ *
+ * A backup is first written to a `.part` file. It gets its real name only when it has been checked and
+ * fsynced, so that neither a crash nor a broken connection can leave an incomplete file under that name.
  */
 import { Directories } from "@effect-raft/storage-file/unstable"
 import * as NodeCrypto from "node:crypto"
@@ -20,18 +23,104 @@ import * as MachinesText from "../output/MachinesText.ts"
 import * as MembersText from "../output/MembersText.ts"
 import * as Progress from "../output/Progress.ts"
 
-/** The contents of a backup that was checked completely. */
+/** The summary of a backup that has been read and checked to its end. */
 export const BackupReport = Schema.Struct({
   file: Schema.String,
   header: BackupHeader,
-  /** Bytes of the machines' snapshot in it. */
+  /** The size of the state machines' snapshot in the backup. */
   contentsBytes: Schema.Natural,
-  /** SHA-256, in hexadecimal. It identifies the backup. */
+  /** The backup's SHA-256 digest, in hexadecimal, which identifies it. */
   digest: Schema.String
 })
 export type BackupReport = typeof BackupReport.Type
 
-/** Reads and checks all of a backup, and loads its state if it is that of one of `machines`. */
+/**
+ * Writes the bytes to the new file `file`. If they are not a complete and valid backup, it fails and leaves
+ * no file. `estimatedBytes` is the total for the progress line, in case the backup's header has no estimate.
+ */
+export const write = <R>(
+  file: string,
+  bytes: Stream.Stream<Uint8Array, CommandFailed, R>,
+  estimatedBytes?: number
+) =>
+  Effect.gen(function* () {
+    const fs = yield* FileSystem.FileSystem
+    // The name is random, because a process that was killed leaves its `.part` file behind, and another
+    // process may be writing the same backup right now.
+    const partPath = `${file}.${NodeCrypto.randomBytes(4).toString("hex")}.part`
+    yield* refuseOverwriting(file)
+    const report = yield* Effect.acquireUseRelease(
+      // Only the owner may read the file, because it holds all of the cluster's data.
+      fs.open(partPath, { flag: "wx", mode: 0o600 }),
+      (part) =>
+        copyAndCheck(file, bytes, part, estimatedBytes).pipe(
+          Effect.tap(() => part.sync),
+          // Check again, because `rename` would replace a file that has appeared during the copy.
+          Effect.tap(() => refuseOverwriting(file)),
+          Effect.tap(() => fs.rename(partPath, file))
+        ),
+      (_, exit) => (Exit.isSuccess(exit) ? Effect.void : removePart(partPath))
+    )
+    // The new name is durable only after its directory has been fsynced.
+    const path = yield* Path.Path
+    yield* Directories.syncDirectory(path.resolve(file, ".."))
+    return report
+  }).pipe(
+    Effect.scoped,
+    Effect.catchTags({
+      BackupError: (error) =>
+        Effect.fail(fail(`The node sent an invalid backup: ${error.message}. Nothing was written`)),
+      // Only `syncDirectory` fails with this error, so the file is complete and has its name.
+      StorageError: ({ message }) => Effect.fail(fail(`${file} may not survive a power failure: ${message}`)),
+      PlatformError: (error) => Effect.fail(unwritable(file, error))
+    })
+  )
+
+/** Writes the bytes to `part`, and checks them in the same pass. `file` is only the name for the report. */
+const copyAndCheck = <R>(
+  file: string,
+  bytes: Stream.Stream<Uint8Array, CommandFailed, R>,
+  part: FileSystem.File,
+  estimatedBytes: number | undefined
+) => {
+  /**
+   * The total for the progress line. The header's estimate replaces the caller's as soon as it has been read.
+   */
+  let totalBytes = estimatedBytes
+  const onHeader = (header: BackupHeader) => {
+    totalBytes = header.estimatedBytes ?? totalBytes
+  }
+  const counted = Progress.count(bytes, "saving", () => totalBytes)
+  const written = Stream.tap(counted, (chunk) => part.writeAll(chunk))
+  // Load no state machine's state, because a scheduled backup must not need as much memory as a node.
+  return checkAll(file, written, [], onHeader)
+}
+
+/**
+ * Fails if the file exists. {@link write} checks this too, but a subcommand can call it before it starts to
+ * produce the backup.
+ */
+export const refuseOverwriting = Effect.fnUntraced(
+  function* (file: string) {
+    const fs = yield* FileSystem.FileSystem
+    if (yield* fs.exists(file)) {
+      return yield* fail(`${file} already exists; nothing was changed. Use another name`)
+    }
+  },
+  (effect, file) => Effect.catchTag(effect, "PlatformError", (error) => Effect.fail(unwritable(file, error)))
+)
+
+/** A failure to remove the file is only logged, so that it does not hide why the backup has failed. */
+const removePart = (partPath: string) =>
+  FileSystem.FileSystem.use((fs) => fs.remove(partPath)).pipe(
+    Effect.catch(({ message }) => Effect.logWarning(`${partPath} could not be removed: ${message}`))
+  )
+
+/**
+ * Reads a backup to its end, and checks it. It also loads the state of each state machine that is among the
+ * classes in `machines`, which proves that a node could start from that state, but needs as much memory as a
+ * node.
+ */
 const checkAll = <E, R>(
   file: string,
   bytes: Stream.Stream<Uint8Array, E, R>,
@@ -51,73 +140,10 @@ const checkAll = <E, R>(
     return report
   }).pipe(Effect.scoped, Effect.provide(Digest.layerWebCrypto))
 
-/** Fails if the file exists. */
-export const refuseOverwriting = Effect.fnUntraced(
-  function* (file: string) {
-    const fs = yield* FileSystem.FileSystem
-    if (yield* fs.exists(file)) {
-      return yield* fail(`${file} already exists; nothing was changed. Use another name`)
-    }
-  },
-  (checked, file) =>
-    Effect.catchTag(checked, "PlatformError", (error) =>
-      Effect.fail(fail(`${file} cannot be written: ${fileErrorText(error)}`))
-    )
-)
-
-/**
- * Writes the bytes to the new file `file` if they are a complete backup. Otherwise no file is left.
- * `totalBytes` is an estimate for the progress, if the header has none.
- */
-export const write = <R>(
-  file: string,
-  bytes: Stream.Stream<Uint8Array, CommandFailed, R>,
-  totalBytes?: number
-) =>
-  Effect.gen(function* () {
-    const fs = yield* FileSystem.FileSystem
-    // A name of its own, because a backup that was killed leaves its file, and another one may be running.
-    const part = `${file}.${NodeCrypto.randomBytes(4).toString("hex")}.part`
-    yield* refuseOverwriting(file)
-    const report = yield* Effect.acquireUseRelease(
-      fs.open(part, { flag: "wx", mode: 0o600 }),
-      (out) =>
-        checkAll(
-          file,
-          Stream.tap(
-            Progress.count(bytes, "saving", () => totalBytes),
-            (chunk) => out.writeAll(chunk)
-          ),
-          // A scheduled backup must not need the memory of a node.
-          [],
-          ({ estimatedBytes }) => (totalBytes = estimatedBytes ?? totalBytes)
-        ).pipe(
-          Effect.tap(() => out.sync),
-          Effect.tap(() => refuseOverwriting(file)),
-          Effect.tap(() => fs.rename(part, file))
-        ),
-      (_, exit) => (Exit.isSuccess(exit) ? Effect.void : removePart(part))
-    )
-    yield* Directories.syncDirectory((yield* Path.Path).resolve(file, ".."))
-    return report
-  }).pipe(
-    Effect.scoped,
-    Effect.catchTags({
-      BackupError: (error) =>
-        Effect.fail(fail(`The node sent an invalid backup: ${error.message}. Nothing was written`)),
-      StorageError: ({ message }) => Effect.fail(fail(`${file} may not survive a power failure: ${message}`)),
-      PlatformError: (error) => Effect.fail(fail(`${file} cannot be written: ${fileErrorText(error)}`))
-    })
-  )
-
-const removePart = (part: string) =>
-  FileSystem.FileSystem.use((fs) => fs.remove(part)).pipe(
-    Effect.catch(({ message }) => Effect.logWarning(`${part} could not be removed: ${message}`))
-  )
-
-/** Bytes of a file that are read at a time. */
+/** How many bytes are read from a file at a time. */
 const chunkBytes = 256 * 1024
 
+/** The bytes of a file. Reading them is reported as progress, with this label. */
 const bytesOf = (file: string, label: string) =>
   Stream.unwrap(
     FileSystem.FileSystem.use((fs) =>
@@ -127,19 +153,24 @@ const bytesOf = (file: string, label: string) =>
     )
   )
 
-/** Checks every byte of a backup, and loads its state if it is that of one of `machines`. */
+/** Checks every byte of a backup file. As in {@link checkAll}, it also loads the state of `machines`. */
 export const check = (file: string, machines: ReadonlyArray<{ readonly key: string }> = []) =>
   Effect.mapError(checkAll(file, bytesOf(file, "checking"), machines), (error) => unreadable(file, error))
 
-/** Reads the contents of a backup, and checks them at the same time. */
+/**
+ * Opens a backup file for `f`. The contents are checked while `f` reads them, so the backup is known to be
+ * complete only when their stream has ended without an error.
+ */
 export const use = <A, E, R>(
   file: string,
   f: (backup: Backup.Backup<CommandFailed>) => Effect.Effect<A, E, R>
-) =>
-  Effect.flatMap(
-    Backup.open(Stream.mapError(bytesOf(file, "copying"), (error) => unreadable(file, error))),
-    f
-  ).pipe(Effect.scoped, Effect.provide(Digest.layerWebCrypto))
+) => {
+  const bytes = Stream.mapError(bytesOf(file, "copying"), (error) => unreadable(file, error))
+  return Effect.flatMap(Backup.open(bytes), f).pipe(Effect.scoped, Effect.provide(Digest.layerWebCrypto))
+}
+
+const unwritable = (file: string, error: PlatformError.PlatformError): CommandFailed =>
+  fail(`${file} cannot be written: ${fileErrorText(error)}`)
 
 const unreadable = (file: string, error: BackupError | PlatformError.PlatformError): CommandFailed =>
   fail(
@@ -148,10 +179,10 @@ const unreadable = (file: string, error: BackupError | PlatformError.PlatformErr
       : `${file} cannot be read: ${fileErrorText(error)}`
   )
 
-/** A report as JSON. */
+/** Formats a report for `--json`. */
 export const toJson = Schema.encodeSync(Schema.fromJsonString(Schema.toCodecJson(BackupReport)))
 
-/** A report as text. */
+/** Formats a report as lines of text. */
 export const of = ({ contentsBytes, digest, file, header }: BackupReport): string => {
   const { clusterName, groupId, nodeId, snapshot, takenAtMillis } = header
   return [
