@@ -1,49 +1,97 @@
 /**
- * Decoding blocks the node for some microseconds per field, and a field can be two bytes. So those of a
- * request are counted first.
+ * Counts the fields of a request before it is decoded, so that a request with too many can be refused.
+ * `GrpcCall` uses this for protobuf, and `Gateway` for JSON.
+ *
+ * A limit on the size is not enough. Decoding takes some microseconds for each field, and a field can be as
+ * small as two bytes. So a request of 2 MiB could have a million fields, and block the node's event loop for
+ * seconds. Counting is much cheaper, and stops at the limit.
  */
 import type { MessageDescriptor } from "effect/protobuf/ProtobufDescriptor"
 
-/** More than a transaction with the most operations has. */
+/**
+ * The most fields in a request, including those of nested messages. A transaction with the most operations
+ * that the key-value store allows has fewer.
+ */
 const maxFields = 16_384
 
+/**
+ * In protobuf, each field begins with a _tag_: the field's number times 8, plus its wire type. The wire type
+ * says how to find the end of the value. A `delimited` value begins with its length, and is a string, bytes,
+ * a packed list or a nested message. The tags that begin and end an obsolete group (wire types 3 and 4) have
+ * no value, and are not listed.
+ */
 const wireTypes = { varint: 0, fixed64: 1, delimited: 2, fixed32: 5 }
 
-/** Whether the bytes are a valid message is left to the decoder. */
+/**
+ * Whether `bytes`, a message of the type `root`, has more than `maxFields` fields. This does not validate the
+ * message: malformed bytes are counted as well as possible, and left for the decoder to reject.
+ */
 export const isExcessiveProtobuf = (root: MessageDescriptor, bytes: Uint8Array): boolean => {
+  // A message cannot have more fields than bytes, so most requests need no counting.
   if (bytes.byteLength <= maxFields) return false
-  let at = 0
-  const varint = (): number => {
+
+  /** The index of the next byte to read. */
+  let offset = 0
+  /**
+   * Reads an integer of up to ten bytes. Each has seven bits of the value, and a high bit that says whether
+   * more follow.
+   */
+  const readVarint = (): number => {
     let value = 0
-    for (let shift = 0, byte = 0x80; byte >= 0x80 && shift < 70; shift += 7) {
-      byte = bytes[at++] ?? 0
+    for (let shift = 0; shift < 70; shift += 7) {
+      const byte = bytes[offset] ?? 0
+      offset += 1
       value += (byte & 0x7f) * 2 ** shift
+      if (byte < 0x80) break
     }
     return value
   }
-  const open = [{ message: root, end: bytes.byteLength }]
+
+  /**
+   * The messages that contain `offset`, from the outermost to the innermost, each with the offset of its end.
+   */
+  const enclosing = [{ message: root, end: bytes.byteLength }]
   for (let fields = 0; fields <= maxFields; fields++) {
-    if (at >= bytes.byteLength) return false
-    while (at >= open.at(-1)!.end) open.pop()
-    const tag = varint()
-    const wireType = tag % 8
-    if (wireType === wireTypes.varint) varint()
-    else if (wireType === wireTypes.fixed64) at += 8
-    else if (wireType === wireTypes.fixed32) at += 4
-    else if (wireType === wireTypes.delimited) {
-      const length = varint()
-      const field = open.at(-1)!.message.fields.find(({ number }) => number === Math.floor(tag / 8))
-      if (field !== undefined && field.kind !== "map" && field.type.kind === "message")
-        open.push({ message: field.type.message, end: at + length })
-      else at += length
+    if (offset >= bytes.byteLength) return false
+    while (offset >= enclosing.at(-1)!.end) enclosing.pop()
+    const tag = readVarint()
+    switch (tag % 8) {
+      case wireTypes.varint:
+        readVarint()
+        break
+      case wireTypes.fixed64:
+        offset += 8
+        break
+      case wireTypes.fixed32:
+        offset += 4
+        break
+      case wireTypes.delimited: {
+        // Enter a nested message, to count its fields too, and skip any other value. Only the descriptor can
+        // tell which of the two this is.
+        const length = readVarint()
+        const fieldNumber = Math.floor(tag / 8)
+        const field = enclosing.at(-1)!.message.fields.find(({ number }) => number === fieldNumber)
+        if (field !== undefined && field.kind !== "map" && field.type.kind === "message")
+          enclosing.push({ message: field.type.message, end: offset + length })
+        else offset += length
+        break
+      }
     }
   }
   return true
 }
 
-/** Keys and values are base64, which has none of these characters. */
+/**
+ * Whether a request in JSON has too many fields. It estimates their number without parsing, by counting the
+ * characters that can precede a field or the item of a list: `{`, `[` and `,`. The store's keys and values
+ * don't add to the count, because they are in base64, which has none of these.
+ *
+ * The limit is twice that for protobuf, because JSON can need more than one such character for a field. For
+ * example, a list of one message counts once for its name, and once more for its item.
+ */
 export const isExcessiveJson = (text: string): boolean => {
-  const beginning = /[{[,]/g
-  for (let fields = 0; fields <= 2 * maxFields; fields++) if (!beginning.test(text)) return false
+  // With the flag `g`, each `test` continues after the previous match.
+  const separator = /[{[,]/g
+  for (let count = 0; count <= 2 * maxFields; count++) if (!separator.test(text)) return false
   return true
 }

@@ -1,6 +1,11 @@
 /**
- * The messages of etcd's services KV, Watch and Lease. The names are those of its API, because the JSON
- * gateway shows them.
+ * The protobuf messages of etcd's services KV, Watch and Lease, and those that all services share. etcd's
+ * documentation explains the fields: https://etcd.io/docs/v3.5/learning/api/
+ *
+ * Each field is declared as `name: [number, type]` (see `Table.ts`). Its number and its name must match
+ * etcd's `.proto` files, because gRPC sends the number, and the JSON gateway sends the name. That is why the
+ * names don't follow our style. The names of the messages are not part of the protocol, so methods whose
+ * messages have the same fields can share one. `Methods.ts` says which method uses which.
  */
 import {
   bool,
@@ -18,6 +23,8 @@ import {
   type Value
 } from "./Table.ts"
 
+// Shared by the services.
+
 export const ResponseHeader = message("ResponseHeader", {
   cluster_id: [1, uid],
   member_id: [2, uid],
@@ -26,6 +33,7 @@ export const ResponseHeader = message("ResponseHeader", {
 })
 export type ResponseHeader = Value<typeof ResponseHeader>
 
+/** The first field of each of etcd's responses. Write `{ header, … }` to declare it. */
 export const header = [1, ResponseHeader] as const
 
 export const Empty = message("Empty", {})
@@ -41,6 +49,8 @@ export const KeyValue = message("KeyValue", {
   lease: [6, id]
 })
 export type KeyValue = Value<typeof KeyValue>
+
+// The service KV.
 
 export const RangeRequest = message("RangeRequest", {
   key: [1, bytes],
@@ -92,6 +102,10 @@ export const DeleteRangeResponse = message("DeleteRangeResponse", {
   prev_kvs: [3, list(KeyValue)]
 })
 
+/**
+ * A condition of a transaction. `target` selects a property of the key, `result` is the operator, and
+ * `target_union` has the value with which the property is compared.
+ */
 const Compare = message("Compare", {
   result: [1, enumeration("CompareResult", ["EQUAL", "GREATER", "LESS", "NOT_EQUAL"])],
   target: [2, enumeration("CompareTarget", ["VERSION", "CREATE", "MOD", "VALUE", "LEASE"])],
@@ -107,6 +121,10 @@ const Compare = message("Compare", {
 })
 export type Compare = Value<typeof Compare>
 
+/**
+ * One operation of a transaction. It can be a nested transaction, which is declared below, hence the
+ * `reference`.
+ */
 const RequestOp = message("RequestOp", {
   request: oneOf({
     request_range: [1, RangeRequest],
@@ -117,6 +135,7 @@ const RequestOp = message("RequestOp", {
 })
 export type RequestOp = Value<typeof RequestOp>
 
+/** This type is written by hand, because TypeScript cannot infer the type of a recursive message. */
 export interface TxnRequest {
   readonly compare: ReadonlyArray<Compare>
   readonly success: ReadonlyArray<RequestOp>
@@ -128,6 +147,7 @@ export const TxnRequest = message("TxnRequest", {
   failure: [3, list(RequestOp)]
 })
 
+/** The result of one `RequestOp`. */
 const ResponseOp = message("ResponseOp", {
   response: oneOf({
     response_range: [1, RangeResponse],
@@ -138,6 +158,7 @@ const ResponseOp = message("ResponseOp", {
 })
 export type ResponseOp = Value<typeof ResponseOp>
 
+/** This type is recursive too, and so is written by hand. */
 export interface TxnResponse {
   readonly header: ResponseHeader | undefined
   readonly succeeded: boolean
@@ -150,6 +171,8 @@ export const TxnResponse = message("TxnResponse", {
 })
 
 export const CompactionRequest = message("CompactionRequest", { revision: [1, int], physical: [2, bool] })
+
+// The service Watch.
 
 const WatchCreateRequest = message("WatchCreateRequest", {
   key: [1, bytes],
@@ -191,9 +214,12 @@ export const WatchResponse = message("WatchResponse", {
 })
 export type WatchResponse = Value<typeof WatchResponse>
 
+// The service Lease. All times to live (`TTL`) are in seconds.
+
+/** The request of `LeaseRevoke` and `LeaseKeepAlive`, and an item in the response of `LeaseLeases`. */
 export const LeaseId = message("LeaseId", { ID: [1, id] })
 export const LeaseGrantRequest = message("LeaseGrantRequest", { TTL: [1, int], ID: [2, id] })
-/** The response to a grant and to a renewal. */
+/** The response of `LeaseGrant` and `LeaseKeepAlive`. */
 export const LeaseResponse = message("LeaseResponse", { header, ID: [2, id], TTL: [3, int] })
 export const LeaseTimeToLiveRequest = message("LeaseTimeToLiveRequest", { ID: [1, id], keys: [2, bool] })
 export const LeaseTimeToLiveResponse = message("LeaseTimeToLiveResponse", {

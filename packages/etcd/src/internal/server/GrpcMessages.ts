@@ -1,4 +1,13 @@
-/** gRPC's messages in the bytes of an HTTP/2 stream: each follows a flag for compression and its length. */
+/**
+ * Reads and writes gRPC's framing of messages in the bytes of an HTTP/2 stream, for `GrpcCall`. Each message
+ * follows a _prefix_ of five bytes: a flag that says whether the message is compressed, and its length as a
+ * big-endian 32-bit integer. The chunks in which the bytes arrive have nothing to do with the boundaries of
+ * the messages.
+ *
+ * The readers add the memory that they hold to the call's _account_, so that the server can limit the memory
+ * of all calls together (see `Memory.ts`). They fail with an `EtcdError` if a request is compressed, too
+ * large or incomplete.
+ */
 import * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -10,14 +19,19 @@ import { maxRequestBytes } from "./Handlers.ts"
 import type { Account } from "./Memory.ts"
 
 const prefixBytes = 5
-/** What a message in a queue takes besides its bytes. */
+/** An estimate of the memory that a queued message takes besides its bytes. */
 const overheadBytes = 256
-/** A stream is paused when this much waits for its handler. */
+/** `readAll` pauses a stream when more than this waits for its handler. */
 const maxQueuedBytes = 64 * 1024
-/** What Node still accepts for a paused stream: its own buffer, and the window of HTTP/2. */
+/**
+ * How much Node may still take in for a paused stream: its own buffer, plus the stream's flow-control window.
+ * We don't see those bytes, so this amount is added to the account for as long as the stream is paused.
+ */
 const pausedBytes = 128 * 1024
 
-/** A compressed message could grow a thousandfold before it is counted. */
+/**
+ * We refuse compression, because a compressed message could grow a thousandfold before its memory is counted.
+ */
 const compressed = EtcdError.own(
   "Unimplemented",
   "compressed requests are not supported (turn compression off)"
@@ -25,20 +39,23 @@ const compressed = EtcdError.own(
 const notOneMessage = EtcdError.own("Internal", "expected exactly one complete request message")
 const truncated = EtcdError.own("Internal", "the stream ended in the middle of a request message")
 
-/** Joins messages for one write. */
+/**
+ * Copies the messages into one buffer, each after its prefix, so that they can be sent with a single write.
+ */
 export const frame = (messages: ReadonlyArray<Uint8Array>): Buffer => {
   const bytes = Buffer.allocUnsafe(messages.reduce((sum, { length }) => sum + prefixBytes + length, 0))
   let offset = 0
   for (const message of messages) {
+    // The flag: not compressed.
     bytes[offset] = 0
-    offset = bytes.writeUInt32BE(message.length, offset + 1)
-    bytes.set(message, offset)
-    offset += message.length
+    bytes.writeUInt32BE(message.length, offset + 1)
+    bytes.set(message, offset + prefixBytes)
+    offset += prefixBytes + message.length
   }
   return bytes
 }
 
-/** The prefix of a message whose chunks are written one by one. */
+/** Returns only the prefix, for a large message that the caller writes separately to avoid copying it. */
 export const makePrefix = (length: number): Buffer => {
   const prefix = Buffer.alloc(prefixBytes)
   prefix.writeUInt32BE(length, 1)
@@ -46,15 +63,17 @@ export const makePrefix = (length: number): Buffer => {
 }
 
 /**
- * Collects messages from chunks. It copies them, because a chunk keeps the whole read buffer of its socket
- * alive.
+ * Collects the messages of one stream from its chunks. It copies each message into a buffer of its own. A
+ * slice of a chunk would keep the socket's whole read buffer alive, and that memory would not be counted.
  */
 class Parser {
   private readonly account: Account
   private readonly maxBytes: number
-  /** How many bytes of the current message have arrived, with its prefix. */
+  /** How many bytes of the current message have arrived, including its prefix. */
   private received = 0
+  /** The length of the current message. While its prefix is arriving, this has only the bytes read so far. */
   private length = 0
+  /** The buffer for the current message. It is `undefined` until the prefix is complete. */
   private message: Buffer | undefined
 
   constructor(account: Account, maxBytes: number) {
@@ -62,38 +81,56 @@ class Parser {
     this.maxBytes = maxBytes
   }
 
+  /** Whether a message has begun, but is not complete yet. */
   get isWithinMessage(): boolean {
     return this.received > 0
   }
 
   /**
-   * Adds each message to the account as soon as its length is known. After an error the parser is unusable.
+   * Consumes a chunk, and calls `onMessage` for each message that it completes. A message is added to the
+   * account as soon as its length is known, and it is up to the caller to release it. Returns an error if a
+   * message is refused, after which the parser must not be used again.
    */
   push(chunk: Buffer, onMessage: (message: Buffer) => void): EtcdError.EtcdError | undefined {
-    for (let offset = 0; offset < chunk.length;) {
+    let offset = 0
+    while (offset < chunk.length) {
       if (this.message === undefined) {
-        const byte = chunk[offset++]!
-        if (this.received === 0 && byte !== 0) return compressed
+        // Read the prefix one byte at a time, because it may be split across chunks.
+        const byte = chunk[offset]!
+        offset += 1
+        const isCompressionFlag = this.received === 0
+        if (isCompressionFlag && byte !== 0) return compressed
+        // The flag is 0 here, so it adds nothing to the length.
         this.length = this.length * 256 + byte
-        if (++this.received < prefixBytes) continue
+        this.received += 1
+        if (this.received < prefixBytes) continue
         if (this.length > this.maxBytes) return tooLarge(this.length)
         this.account.add(this.length)
+        // Not `allocUnsafe`, whose small buffers are slices of a shared one, and would keep all of it alive.
         this.message = Buffer.allocUnsafeSlow(this.length)
       }
+
+      // Copy as much of the message as this chunk has. An empty message is complete at once.
       const { message } = this
       const copied = chunk.copy(message, this.received - prefixBytes, offset)
       offset += copied
       this.received += copied
       if (this.received < prefixBytes + message.length) continue
+
       this.message = undefined
-      this.received = this.length = 0
+      this.received = 0
+      this.length = 0
       onMessage(message)
     }
     return undefined
   }
 }
 
-/** Go's clients and Kubernetes recognize the first text. */
+/**
+ * The error for a request that exceeds the limit of its method. Above the general limit, it has the text of
+ * Go's gRPC server, which Go's clients and Kubernetes recognize. A smaller request has exceeded only the
+ * lower limit of a streaming method or a health check, and gets etcd's own error.
+ */
 const tooLarge = (bytes: number): EtcdError.EtcdError =>
   bytes > maxRequestBytes
     ? EtcdError.make(
@@ -103,9 +140,12 @@ const tooLarge = (bytes: number): EtcdError.EtcdError =>
     : EtcdError.requestTooLarge
 
 /**
- * Reads a request that has one message, which stays in the account. The result waits for its end. The reading
- * begins at once, because Node would otherwise buffer the bytes of a call that has not started, where no
- * account counts them.
+ * Starts to read the only request of a call. The returned Effect waits until the client has ended its side of
+ * the stream, and fails unless it has sent exactly one message. That message stays in the account until the
+ * call ends.
+ *
+ * The reading begins at once, and not when the Effect runs, because the call may first have to wait in a
+ * queue. Node would meanwhile buffer its bytes, where no account counts them.
  */
 export const readOne = (
   source: Readable,
@@ -123,23 +163,28 @@ export const readOne = (
     const error = parser.push(chunk, (message) => messages.push(message))
     if (error !== undefined || messages.length > 1) finish(Effect.fail(error ?? notOneMessage))
   }
-  const onEnd = () =>
-    finish(
-      messages[0] === undefined || parser.isWithinMessage
-        ? Effect.fail(notOneMessage)
-        : Effect.succeed(messages[0])
-    )
+  const onEnd = () => {
+    const message = messages[0]
+    if (message === undefined || parser.isWithinMessage) finish(Effect.fail(notOneMessage))
+    else finish(Effect.succeed(message))
+  }
   source.on("data", onData).on("end", onEnd)
   return Deferred.await(result)
 }
 
-/** Reads until the scope closes. The client gets backpressure while the messages are not taken. */
+/**
+ * Reads the requests of a call that has a stream of them, until the scope closes. Each message waits in a
+ * queue, and is released from the account when the handler takes it. If the handler falls behind, `source` is
+ * paused until the queue is empty again, and HTTP/2's flow control makes the client wait.
+ */
 export const readAll = Effect.fnUntraced(function* (source: Readable, account: Account, maxBytes: number) {
   const queue = yield* Queue.unbounded<Buffer, EtcdError.EtcdError | Cause.Done>()
   const parser = new Parser(account, maxBytes)
+  /** The memory of the messages in `queue`, including their overhead. */
   let queuedBytes = 0
 
   const onMessage = (message: Buffer) => {
+    // The parser has already added the message's own bytes.
     account.add(overheadBytes)
     queuedBytes += overheadBytes + message.length
     Queue.offerUnsafe(queue, message)
@@ -151,22 +196,29 @@ export const readAll = Effect.fnUntraced(function* (source: Readable, account: A
   const onData = (chunk: Buffer) => {
     const error = parser.push(chunk, onMessage)
     if (error !== undefined) return fail(error)
-    if (queuedBytes <= maxQueuedBytes || source.isPaused()) return
-    source.pause()
-    account.add(pausedBytes)
+    if (queuedBytes > maxQueuedBytes && !source.isPaused()) {
+      source.pause()
+      account.add(pausedBytes)
+    }
   }
-  const onTaken = (message: Buffer) => {
-    account.add(-overheadBytes - message.length)
-    queuedBytes -= overheadBytes + message.length
-    if (queuedBytes > 0 || !source.isPaused()) return message
-    account.add(-pausedBytes)
-    source.resume()
+  const onEnd = () => {
+    if (parser.isWithinMessage) fail(truncated)
+    else Queue.endUnsafe(queue)
+  }
+  const onTaken = (message: Buffer): Buffer => {
+    const bytes = overheadBytes + message.length
+    account.add(-bytes)
+    queuedBytes -= bytes
+    if (queuedBytes === 0 && source.isPaused()) {
+      account.add(-pausedBytes)
+      source.resume()
+    }
     return message
   }
-  source
-    .on("data", onData)
-    .on("end", () => (parser.isWithinMessage ? fail(truncated) : Queue.endUnsafe(queue)))
-  // Node closes a stream only when it has been read to its end.
+
+  source.on("data", onData).on("end", onEnd)
+  // When the call is over, discard whatever else arrives. Node closes a stream only when it has been read to
+  // its end, so a paused one would stay open.
   yield* Effect.addFinalizer(() => Effect.sync(() => source.off("data", onData).resume()))
   return Stream.fromEffectRepeat(Effect.map(Queue.take(queue), onTaken))
 })
