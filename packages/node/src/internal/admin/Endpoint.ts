@@ -76,7 +76,7 @@ export const clusterHeader = "raft-cluster-id"
 
 /**
  * Ties a client to one cluster, in case a node of another cluster later runs at the same URL. If `clusterId`
- * is `undefined`, it is set from the first response that has one.
+ * is `undefined`, it is set from the first response that has one. The endpoints of a client can share a pin.
  */
 export interface Pin {
   clusterId: string | undefined
