@@ -189,9 +189,9 @@ const judge = (directory: ReadableDirectory, { identity, log, names, newestSnaps
   const gapDetail = RaftStorage.validateBase({ base: state.base, blocks: [] }, snapshotMeta)
   if (gapDetail !== undefined) return damaged(directory.path, 0, gapDetail)
 
-  // A snapshot with `ownFileBytes` is a _mark_, which leaves out the state because that is in files of its
-  // own. With state machines, these are database files in this directory. A node without state machines has
-  // the user's storage engine, whose files may be anywhere.
+  // A snapshot with `ownFileBytes` is a _mark_, which leaves out the state that is kept in files of its own.
+  // With state machines, these are database files in this directory. A node without state machines has the
+  // user's storage engine, whose files may be anywhere.
   const isMark = snapshotMeta?.ownFileBytes !== undefined
   const hasMachines = identity.found?.machines?.length !== 0
   if (isMark && hasMachines && !names.some(isDatabaseFile))

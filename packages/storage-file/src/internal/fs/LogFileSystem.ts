@@ -69,8 +69,8 @@ export interface ReadableDirectory {
 export interface LogDirectory extends ReadableDirectory {
   /**
    * Locks the directory until the Scope closes or the process exits. Fails with `StoreLocked` if another
-   * store has the lock. If the lock is lost in the meantime (see `DirectoryLock`), every later change and
-   * every fsync of a file fails.
+   * store has the lock. If the lock file is removed in the meantime, or another process takes the lock (see
+   * `DirectoryLock`), every later change and every fsync of a file fails.
    */
   readonly lock: Effect.Effect<void, StorageError, Scope.Scope>
   /** Records who holds the lock, so that the `StoreLocked` error of another store can name the holder. */

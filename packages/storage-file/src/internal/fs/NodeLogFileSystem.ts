@@ -103,8 +103,9 @@ const toLogDirectory = (directory: string): LogDirectory => {
   /** Set when `lock` has succeeded. Until then, `expectLock` checks nothing. */
   let acquiredLock: DirectoryLock.DirectoryLock | undefined
   /**
-   * Throws if the lock has been lost, so that this store stops writing into a directory that another process
-   * may now use. It is called before each change, and after each fsync of a file.
+   * Throws if the lock file has been removed, or if another process has taken the lock. This store then stops
+   * writing into a directory that another process may use. It is called before each change, and after each
+   * fsync of a file.
    */
   const expectLock = () => acquiredLock?.expectHeld()
   const afterLockCheck = (operation: string, name: string, change: Effect.Effect<void, StorageError>) =>
@@ -188,7 +189,7 @@ const allocatedRangeOf = ({ blocks, size }: Fs.Stats): AllocatedRange => ({
 interface LogFileOptions {
   readonly allocated: AllocatedRange
   readonly unsyncedBytes: number
-  /** Throws if the directory's lock has been lost. */
+  /** Throws if another process has taken the directory's lock, or if the lock file has been removed. */
   readonly expectLock: () => void
 }
 
@@ -264,7 +265,7 @@ const makeClose = (path: string, descriptor: number, sizeBytes: number) => {
 const removalCheckMillis = 100
 
 /**
- * Returns the check that follows each fsync of a file. It fails if the lock has been lost, or if somebody has
+ * Returns the check that follows each fsync of a file. It fails if `expectLock` throws, or if somebody has
  * removed the file. Writes to a removed file still succeed, but are lost when the process ends.
  */
 const makeCheckAfterFsync = (path: string, descriptor: number, expectLock: () => void) => {
