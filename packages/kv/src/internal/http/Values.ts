@@ -19,10 +19,8 @@ type Node = (typeof KvMachine.Node)["Service"]
 /** A value of up to this size is copied without reserving memory. */
 export const largeValueBytes = 16 * 1024
 
-/** The result of the first read of a key. It has the entry only if the value is small. */
-type Lookup =
-  | { readonly _tag: "Done"; readonly entry: Option.Option<Entry> }
-  | { readonly _tag: "Large"; readonly valueBytes: number }
+/** The result of the first read of a key: its entry, or only the size in bytes if the value is large. */
+type Lookup = Option.Option<Entry> | number
 
 /**
  * Returns a copy of the key's entry, if the request's caller may read it. Memory cannot be reserved during a
@@ -38,12 +36,11 @@ export const get = (
   if (problem !== undefined) return Effect.fail(Failures.badRequest("path", problem))
   const lookUp = (state: KvState): Lookup => {
     const stored = state.get(key)
-    if (stored !== undefined && stored.value.byteLength > largeValueBytes)
-      return { _tag: "Large", valueBytes: stored.value.byteLength }
-    return { _tag: "Done", entry: copyOf(stored) }
+    if (stored !== undefined && stored.value.byteLength > largeValueBytes) return stored.value.byteLength
+    return copyOf(stored)
   }
   return Effect.flatMap(readIfAllowed(node, key, lookUp, options), (found) =>
-    found._tag === "Large" ? getLarge(node, key, found.valueBytes) : Effect.succeed(found.entry)
+    typeof found === "number" ? getLarge(node, key, found) : Effect.succeed(found)
   )
 }
 

@@ -131,7 +131,8 @@ function* partsOf({ index, keys, revision, size }: Records, preamble: Uint8Array
 
 /**
  * Starts computing the digest of a state, which nodes compare to detect that their states differ. It is the
- * sum of the digests of the preamble and of each record, so it does not depend on the order of the records.
+ * sum of the number of keys and the digests of the preamble and of each record, so it does not depend on the
+ * order of the records.
  *
  * Each call of the returned function adds about `maxBytesAtOnce` of records, and returns `undefined`. The
  * call that reaches the end calls `onEnd`, and returns the digest. Until then, `index` must not change.

@@ -3,9 +3,9 @@
  * of the codecs that it would derive from the Schemas, which take many times as long. Speed matters here,
  * because every write of Kubernetes is a transaction, and every read of an etcd client is a range.
  *
- * Each `writeX` has a `readX` that reads the same fields in the same order (see `Wire`). Many of them read
- * inside an object literal, so the order of its properties matters. A name is encoded as its index in a list,
- * so the order of each such list is part of the format too.
+ * A decoder must read the same fields in the same order as its encoder writes them (see `Wire`). Many fields
+ * are read inside an object literal, so the order of its properties matters. A name is encoded as its index
+ * in a list, so the order of each such list is part of the format too.
  *
  * The Schemas' checks do not run, so the codecs of requests validate what they encode and decode. They throw
  * a `SchemaError` if a request or its bytes are invalid.
