@@ -40,7 +40,7 @@ export const withMildFaults = (healthy: Plan): Plan => {
   const { bytesPerSecond, delayMillis } = drawLink(rng)
   const ownLinks = drawOwnLinks(rng, size)
   // With all conditions at once, the bounds on progress would be so loose that they would hide any bug. So
-  // handlers and disks are mostly fast, which 0 stands for, and imports are rare if they are not.
+  // handlers and disks are mostly fast, which 0 stands for, and imports are less common if they are not.
   const handlerMillis = rng.oneOf([0, 0, 0, 0, 0, 20, 40])
   const slowDiskMillis = rng.oneOf([0, 0, 0, 0, 0, 0, 600, 1_800, 1_800])
   const isFast = handlerMillis === 0 && slowDiskMillis === 0

@@ -132,8 +132,8 @@ const make = (clock: TestClock.TestClock, outerScheduler: Scheduler.Scheduler): 
    */
   const replan = Latch.makeUnsafe()
   /**
-   * Set during a step that heads for a deadline with no timer before it. The mover expects nothing to happen
-   * before this time.
+   * The time for which the current step is heading, if no timer is due earlier. It is a wait's deadline or
+   * the time of the next timer. The mover expects nothing to happen before it.
    */
   let quietUntilMillis: number | undefined
 
