@@ -1,77 +1,112 @@
 /**
- * Requests to the server of the page. None of them throws: the answer is the result, or a sentence that says
- * what is wrong.
+ * The dashboard's HTTP requests to the server that has served the page. The event stream is in `state.ts`.
+ *
+ * A request never rejects and is never retried. It resolves to an {@link Answer}, which has either the result
+ * or a text for the user that says what went wrong. If a request to change something has failed in a way that
+ * leaves its outcome unknown, the text adds that the change may have been made.
  */
 
-/** The page may be behind a proxy that serves it below a path of its own. */
-export const relative = (path: string): string => `.${path}`
-
-export type Answer<A> = { readonly result: A } | { readonly problem: string; readonly isConflict?: true }
-
-/** The store answers within ten seconds. */
-const storeMillis = 15_000
+export type Answer<A> =
+  /** The JSON body of a successful response. It is not validated. */
+  | { readonly result: A }
+  /** `isConflict` means that a conditional write was refused, because its condition did not hold. */
+  | { readonly problem: string; readonly isConflict?: true }
 
 /**
- * `undefined` if the text is no JSON, as in the answer of a proxy. Only the status 204 stands for an answer
- * without text.
+ * How long the page waits for a response. This is several times a node's default `requestTimeout`, so that
+ * the user normally gets the node's own error, which says more than "The server did not respond".
  */
-const parse = (status: number, text: string): { readonly body: unknown } | undefined => {
+const timeoutMillis = 15_000
+
+/** Reads a resource, such as keys, workflows or the schedule. */
+export const get = <A>(path: string, query: Readonly<Record<string, string>>): Promise<Answer<A>> =>
+  request(`${path}?${new URLSearchParams(query).toString()}`, { signal: AbortSignal.timeout(timeoutMillis) })
+
+/**
+ * Posts a JSON body. There is no timeout unless `options` sets one, because some operations take long. For
+ * example, a request to add a node is answered only when that node has copied the log.
+ */
+export const post = <A>(path: string, body: unknown, options: RequestInit = {}): Promise<Answer<A>> =>
+  request(path, {
+    method: "POST",
+    headers: { "content-type": "application/json" },
+    body: JSON.stringify(body),
+    ...options
+  })
+
+/** Like {@link post}, but with a timeout. It is used for quick changes, to a workflow or to the schedule. */
+export const write = <A>(path: string, body: unknown): Promise<Answer<A>> =>
+  post(path, body, { signal: AbortSignal.timeout(timeoutMillis) })
+
+/** Writes the value of a key in the key-value store, or deletes the key if `value` is `undefined`. */
+export const writeValue = <A>(path: string, value: Uint8Array<ArrayBuffer> | undefined): Promise<Answer<A>> =>
+  request(path, {
+    ...(value === undefined ? { method: "DELETE" } : { method: "PUT", body: value }),
+    signal: AbortSignal.timeout(timeoutMillis)
+  })
+
+/**
+ * Makes a path such as `/kv` relative to the page. A proxy may serve the page below a prefix such as
+ * `/raft/`, and then the request must go to `/raft/kv`.
+ */
+export const relative = (path: string): string => `.${path}`
+
+/** The JSON body of an error response. */
+interface ErrorBody {
+  readonly message: string
+  /** Whether the request may have had an effect: `"none"` or `"unknown"`. A proxy's own errors lack it. */
+  readonly outcome?: string
+}
+
+const noContent = 204
+const preconditionFailed = 412
+
+const request = async <A>(path: string, init: RequestInit): Promise<Answer<A>> => {
+  const isRead = init.method === undefined
+  const unknownOutcomeWarning = isRead ? "" : ". The change may have been made"
   try {
-    return { body: status === 204 ? undefined : JSON.parse(text) }
+    const response = await fetch(relative(path), init)
+    const parsed = parseBody(response.status, await response.text())
+    if (parsed === undefined)
+      return { problem: `The response has status ${response.status} and is not JSON${unknownOutcomeWarning}` }
+    if (response.ok) return { result: parsed.body as A }
+
+    const { message, outcome } = parsed.body as ErrorBody
+    if (response.status === preconditionFailed) return { problem: message, isConflict: true }
+    // A proxy can fail after it has passed the request on, for example with a gateway timeout. So a server
+    // error that states no outcome may have had an effect.
+    const isOutcomeUnknown = outcome === undefined ? response.status >= 500 : outcome === "unknown"
+    return { problem: isOutcomeUnknown ? message + unknownOutcomeWarning : message }
+  } catch {
+    return { problem: `The server did not respond${unknownOutcomeWarning}` }
+  }
+}
+
+/**
+ * Returns `undefined` if the text is not JSON, such as a proxy's error page. An empty text is valid only with
+ * the status 204, so that a response that was cut off after its headers is not taken for a success.
+ */
+const parseBody = (status: number, text: string): { readonly body: unknown } | undefined => {
+  try {
+    return { body: status === noContent ? undefined : JSON.parse(text) }
   } catch {
     return undefined
   }
 }
 
-const request = async <A>(path: string, init: RequestInit): Promise<Answer<A>> => {
-  const consequence = init.method === undefined ? "" : ". The change may have been made"
-  try {
-    const response = await fetch(relative(path), init)
-    const parsed = parse(response.status, await response.text())
-    if (parsed === undefined)
-      return { problem: `The response has status ${response.status} and is not JSON${consequence}` }
-    const { body } = parsed
-    if (response.ok) return { result: body as A }
-    const { message, outcome } = body as { readonly message: string; readonly outcome?: string }
-    if (response.status === 412) return { problem: message, isConflict: true }
-    // A proxy reports its own errors without an outcome, also after it has passed the request on.
-    const isUnknown = outcome === undefined ? response.status >= 500 : outcome === "unknown"
-    return { problem: isUnknown ? message + consequence : message }
-  } catch {
-    return { problem: `The server did not respond${consequence}` }
-  }
-}
+const minPollPauseMillis = 800
+const maxPollPauseMillis = 10_000
 
 /**
- * When to poll again after a read that has just ended, as a time of `performance.now()`. A slow read gets a
- * long pause, so that the page adds little to a server's load. The pause has a limit, because an election or
- * a busy browser makes a read slow too.
+ * When to poll again after a read that began at `startedMillis` and has just ended. Both times are on the
+ * clock of `performance.now()`.
+ *
+ * The pause is ten times as long as the read took, so that the page adds little load to a server that is
+ * already slow. It has an upper limit, because an election or a busy browser also makes a read slow, and the
+ * page should not then stay out of date for long.
  */
 export const nextPollMillis = (startedMillis: number): number => {
   const endedMillis = performance.now()
-  return endedMillis + Math.min(10_000, Math.max(800, 10 * (endedMillis - startedMillis)))
+  const readMillis = endedMillis - startedMillis
+  return endedMillis + Math.min(maxPollPauseMillis, Math.max(minPollPauseMillis, 10 * readMillis))
 }
-
-/** Reads from the store. */
-export const get = <A>(path: string, query: Readonly<Record<string, string>>): Promise<Answer<A>> =>
-  request(`${path}?${new URLSearchParams(query).toString()}`, { signal: AbortSignal.timeout(storeMillis) })
-
-/** Has no time limit: a new node joins when it has the log. */
-export const post = <A>(path: string, body: unknown, limits: RequestInit = {}): Promise<Answer<A>> =>
-  request(path, {
-    method: "POST",
-    headers: { "content-type": "application/json" },
-    body: JSON.stringify(body),
-    ...limits
-  })
-
-/** Changes a workflow or the schedule. */
-export const write = <A>(path: string, body: unknown): Promise<Answer<A>> =>
-  post(path, body, { signal: AbortSignal.timeout(storeMillis) })
-
-/** Writes a value to the store, or deletes it if there is none. */
-export const writeValue = <A>(path: string, value: Uint8Array<ArrayBuffer> | undefined): Promise<Answer<A>> =>
-  request(path, {
-    ...(value === undefined ? { method: "DELETE" } : { method: "PUT", body: value }),
-    signal: AbortSignal.timeout(storeMillis)
-  })

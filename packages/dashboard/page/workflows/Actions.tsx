@@ -1,11 +1,19 @@
-/** The buttons of a workflow. Each asks first, and says what follows: even a retry repeats side effects. */
+/**
+ * The buttons that retry, interrupt or delete a workflow, on that workflow's page. Each button opens a dialog
+ * that explains the consequences and asks for confirmation. Even a retry needs one, because it can repeat
+ * side effects. If the action fails, the dialog stays open and shows why.
+ */
 import type { Details } from "@effect-raft/workflows/RaftWorkflows"
 import { useSignal } from "@preact/signals"
 import { useEffect, useRef } from "preact/hooks"
 import * as data from "./data.ts"
 import { capitalized } from "./texts.ts"
 
-const questions = {
+/**
+ * What the dialog says for each action. `option` is a checkbox, and its `name` is the field that it sets in
+ * the body of the request.
+ */
+const confirmations = {
   retry: {
     consequence: "The failed steps get one more attempt. Completed steps are not repeated.",
     option: { name: "fromStart", label: "Discard all steps and children, and run it from the start" }
@@ -22,47 +30,65 @@ const questions = {
 } satisfies Record<data.Action, object>
 
 export const Actions = ({ workflow }: { readonly workflow: Details }) => {
-  const asked = useSignal<data.Action | undefined>(undefined)
-  const ask = (action: data.Action | undefined) => () => {
-    asked.value = action
+  // The action whose dialog is open, if any.
+  const actionToConfirm = useSignal<data.Action | undefined>(undefined)
+  const openDialog = (action: data.Action): void => {
+    actionToConfirm.value = action
+  }
+  const removeDialog = (): void => {
+    actionToConfirm.value = undefined
   }
   const { isInterrupting, state } = workflow
-  // One that has failed may only be paused by `Workflow.SuspendOnFailure`.
+  // A workflow that `Workflow.SuspendOnFailure` has suspended also counts as failed, and it can still be
+  // interrupted. The page cannot tell it from one that has ended, so the button is enabled for both.
   const mayInterrupt = state !== "completed" && state !== "interrupted" && !isInterrupting
   return (
     <div class="buttons">
-      <button class={state === "failed" ? "main" : ""} disabled={state !== "failed"} onClick={ask("retry")}>
+      <button
+        class={state === "failed" ? "main" : ""}
+        disabled={state !== "failed"}
+        onClick={() => openDialog("retry")}
+      >
         Retry
       </button>
-      <button class="harm" disabled={!mayInterrupt} onClick={ask("interrupt")}>
+      <button class="harm" disabled={!mayInterrupt} onClick={() => openDialog("interrupt")}>
         Interrupt
       </button>
-      <button class="harm" onClick={ask("delete")}>
+      <button class="harm" onClick={() => openDialog("delete")}>
         Delete
       </button>
-      {asked.value !== undefined && (
-        <Question action={asked.value} workflow={workflow} onClose={ask(undefined)} />
+      {actionToConfirm.value !== undefined && (
+        <ConfirmationDialog action={actionToConfirm.value} workflow={workflow} onClose={removeDialog} />
       )}
     </div>
   )
 }
 
-const Question = (props: {
+/**
+ * A modal dialog that opens when it is mounted, and sends the action when the user confirms it. `onClose` is
+ * called however it closes: after a success, by its button, or by the Escape key.
+ */
+const ConfirmationDialog = (props: {
   readonly action: data.Action
   readonly workflow: Details
   readonly onClose: () => void
 }) => {
   const { action, onClose, workflow } = props
-  const { consequence, option } = questions[action]
+  const { consequence, option } = confirmations[action]
   const dialog = useRef<HTMLDialogElement>(null)
   const checkbox = useRef<HTMLInputElement>(null)
-  const cancel = useRef<HTMLButtonElement>(null)
+  const cancelButton = useRef<HTMLButtonElement>(null)
+  // Why the last attempt has failed; empty if it has not.
   const problem = useSignal("")
+  // Whether the request is in flight.
   const isWaiting = useSignal(false)
+
   useEffect(() => {
     dialog.current?.showModal()
-    cancel.current?.focus()
+    // Start on "Cancel", so that a stray press of Enter does no harm.
+    cancelButton.current?.focus()
   }, [])
+
   const confirm = async (): Promise<void> => {
     if (isWaiting.value) return
     problem.value = ""
@@ -72,6 +98,7 @@ const Question = (props: {
     isWaiting.value = false
     if (problem.value === "") dialog.current?.close()
   }
+
   return (
     <dialog ref={dialog} aria-labelledby="question" onClose={onClose}>
       <h2 id="question">{`${capitalized(action)} ${workflow.name}?`}</h2>
@@ -86,10 +113,11 @@ const Question = (props: {
         {problem.value}
       </p>
       <div class="answers">
-        <button ref={cancel} onClick={() => dialog.current?.close()}>
+        {/* A request that has been sent cannot be cancelled, so the label changes. */}
+        <button ref={cancelButton} onClick={() => dialog.current?.close()}>
           {isWaiting.value ? "Close" : "Cancel"}
         </button>
-        {/* Not `disabled`: it would lose the focus. */}
+        {/* With `disabled`, the button would lose the keyboard focus. `confirm` ignores a second press. */}
         <button class="main" aria-disabled={isWaiting.value} onClick={() => void confirm()}>
           {capitalized(action)}
         </button>

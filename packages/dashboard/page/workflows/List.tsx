@@ -1,4 +1,11 @@
-/** All workflows: how many have failed, a filtered list, the storage and the runners. */
+/**
+ * The view of all workflows: a headline that says how many have failed, the filters, one page of the list,
+ * and the panels of `Aside.tsx`. It renders what `data.ts` has read.
+ *
+ * The filter is kept in the URL (see `route.ts`), so the controls here change it by navigating. An empty
+ * field of the filter matches any workflow. Changing a field also clears `cursor`, which leads to the first
+ * page.
+ */
 import type { Count, State, Summary } from "@effect-raft/workflows/RaftWorkflows"
 import { formatCount, inShortTime } from "../sentences.ts"
 import * as state from "../state.ts"
@@ -7,18 +14,6 @@ import * as data from "./data.ts"
 import { Badge, Problem, takeFocus } from "./parts.tsx"
 import { ages, type Filter, hrefOfList, hrefOfOne } from "./route.ts"
 import { inDate, inDuration } from "./texts.ts"
-
-const states: ReadonlyArray<State> = ["running", "suspended", "completed", "failed", "interrupted"]
-
-const total = (counts: ReadonlyArray<Count>, wanted: string): number =>
-  counts.reduce((sum, { count, state }) => sum + (wanted === "" || state === wanted ? count : 0), 0)
-
-const headline = (counts: ReadonlyArray<Count>): string => {
-  const failed = total(counts, "failed")
-  if (counts.length === 0) return "No workflows are stored."
-  if (failed === 0) return "No workflow has failed."
-  return failed === 1 ? "One workflow has failed." : `${formatCount(failed)} workflows have failed.`
-}
 
 export const List = ({ filter }: { readonly filter: Filter }) => {
   const { value: overview } = data.overview
@@ -33,9 +28,9 @@ export const List = ({ filter }: { readonly filter: Filter }) => {
       <Problem />
       <div class="workflows">
         <section aria-label="Workflows">
-          <States counts={counts} filter={filter} />
-          <Filters counts={counts} filter={filter} />
-          <Rows filter={filter} />
+          <StateLinks counts={counts} filter={filter} />
+          <FilterBar counts={counts} filter={filter} />
+          <PagedRows filter={filter} />
         </section>
         {overview !== undefined && (
           <div>
@@ -48,41 +43,66 @@ export const List = ({ filter }: { readonly filter: Filter }) => {
   )
 }
 
-interface Choices {
+const headline = (counts: ReadonlyArray<Count>): string => {
+  if (counts.length === 0) return "No workflows are stored."
+  const failed = countInState(counts, "failed")
+  if (failed === 0) return "No workflow has failed."
+  return failed === 1 ? "One workflow has failed." : `${formatCount(failed)} workflows have failed.`
+}
+
+/** The value of `filter.state` that matches all workflows. */
+const anyState = ""
+
+const stateChoices = [anyState, "running", "suspended", "completed", "failed", "interrupted"] as const
+
+const countInState = (counts: ReadonlyArray<Count>, wanted: State | typeof anyState): number =>
+  counts
+    .filter(({ state }) => wanted === anyState || state === wanted)
+    .reduce((sum, { count }) => sum + count, 0)
+
+interface FilterProps {
+  /** The number of stored workflows for each name and state, regardless of the filter. */
   readonly counts: ReadonlyArray<Count>
   readonly filter: Filter
 }
 
-const States = ({ counts, filter }: Choices) => {
-  const named = counts.filter(({ name }) => filter.name === "" || name === filter.name)
+/**
+ * A link for each state, with its number of workflows. The numbers respect the filter's name, but not its
+ * age, because the server does not count by age.
+ */
+const StateLinks = ({ counts, filter }: FilterProps) => {
+  const matchingCounts = counts.filter(({ name }) => filter.name === "" || name === filter.name)
   return (
     <nav class="states" aria-label="States">
-      {(["", ...states] as const).map((one) => (
-        <a
-          key={one}
-          href={hrefOfList({ ...filter, state: one, cursor: "" })}
-          aria-current={filter.state === one ? "true" : undefined}
-        >
-          <b class={one === "failed" && total(named, one) > 0 ? "bad" : ""}>
-            {formatCount(total(named, one))}
-          </b>{" "}
-          {one === "" ? <span>All</span> : <Badge state={one} />}
-        </a>
-      ))}
+      {stateChoices.map((choice) => {
+        const count = countInState(matchingCounts, choice)
+        return (
+          <a
+            key={choice}
+            href={hrefOfList({ ...filter, state: choice, cursor: "" })}
+            aria-current={filter.state === choice ? "true" : undefined}
+          >
+            <b class={choice === "failed" && count > 0 ? "bad" : ""}>{formatCount(count)}</b>{" "}
+            {choice === anyState ? <span>All</span> : <Badge state={choice} />}
+          </a>
+        )
+      })}
     </nav>
   )
 }
 
-const Filters = ({ counts, filter }: Choices) => {
+/** The menus that filter by name and by age, and a field that opens a workflow by its execution id. */
+const FilterBar = ({ counts, filter }: FilterProps) => {
+  // Include the name from the URL, so that the menu can show it even if no stored workflow has that name.
   const names = new Set([...counts.map(({ name }) => name), filter.name].filter((name) => name !== ""))
-  const choose = (field: keyof Filter, value: string): void =>
+  const setFilter = (field: keyof Filter, value: string): void =>
     location.assign(hrefOfList({ ...filter, [field]: value, cursor: "" }))
   return (
     <div class="filters">
       <select
         aria-label="Name"
         value={filter.name}
-        onChange={({ currentTarget }) => choose("name", currentTarget.value)}
+        onChange={({ currentTarget }) => setFilter("name", currentTarget.value)}
       >
         <option value="">Any name</option>
         {Array.from(names, (name) => (
@@ -94,7 +114,7 @@ const Filters = ({ counts, filter }: Choices) => {
       <select
         aria-label="Started"
         value={filter.age}
-        onChange={({ currentTarget }) => choose("age", currentTarget.value)}
+        onChange={({ currentTarget }) => setFilter("age", currentTarget.value)}
       >
         <option value="">Any time</option>
         {Array.from(ages, ([age, { label }]) => (
@@ -124,25 +144,30 @@ const Filters = ({ counts, filter }: Choices) => {
   )
 }
 
-const Rows = ({ filter }: { readonly filter: Filter }) => {
+/** One page of workflows, newest first, with buttons that lead to the first page and to the next one. */
+const PagedRows = ({ filter }: { readonly filter: Filter }) => {
   const { value: page } = data.page
-  const next = page?.next ?? null
-  const go = (cursor: string): void => location.assign(hrefOfList({ ...filter, cursor }))
+  const isLoading = page === undefined && data.problem.value === ""
+  const isFirstPage = filter.cursor === ""
+  const isLastPage = page?.next === null
+  // This is `null` on the last page, and also as long as the page has not been read.
+  const nextCursor = page?.next ?? null
+  const goToPage = (cursor: string): void => location.assign(hrefOfList({ ...filter, cursor }))
   return (
     <>
-      <ol class="runs" aria-busy={page === undefined && data.problem.value === ""}>
+      <ol class="runs" aria-busy={isLoading}>
         {page?.workflows.map((workflow) => (
           <Row key={workflow.id} workflow={workflow} />
         ))}
       </ol>
       {page?.workflows.length === 0 && <p class="soft none">No workflows match.</p>}
-      {(filter.cursor !== "" || next !== null) && (
+      {(!isFirstPage || nextCursor !== null) && (
         <div class="answers">
-          <button disabled={filter.cursor === ""} onClick={() => go("")}>
+          <button disabled={isFirstPage} onClick={() => goToPage("")}>
             Newest
           </button>
-          {/* Not disabled while the next page is read: it would lose the focus. */}
-          <button disabled={page?.next === null} onClick={() => next !== null && go(`${next}`)}>
+          {/* The button stays enabled while a page loads. Otherwise each press would cost it the focus. */}
+          <button disabled={isLastPage} onClick={() => nextCursor !== null && goToPage(`${nextCursor}`)}>
             Older
           </button>
         </div>
@@ -151,6 +176,7 @@ const Rows = ({ filter }: { readonly filter: Filter }) => {
   )
 }
 
+/** A link to one workflow. If the workflow has failed, the row shows its error in place of its id. */
 const Row = ({ workflow }: { readonly workflow: Summary }) => {
   const { endedMillis, error, id, name, startedMillis } = workflow
   return (

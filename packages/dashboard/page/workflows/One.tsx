@@ -1,4 +1,8 @@
-/** One workflow: its error, its steps, its payload and its result. */
+/**
+ * The view of one workflow execution: its state, the buttons that act on it, its error, its steps, its result
+ * and its payload. It renders what `data.ts` has read. Until the first read has succeeded, it has only a
+ * generic heading above the id.
+ */
 import type { Details } from "@effect-raft/workflows/RaftWorkflows"
 import { Actions } from "./Actions.tsx"
 import * as data from "./data.ts"
@@ -7,7 +11,8 @@ import { hrefOfList, hrefOfOne } from "./route.ts"
 import { indented, inDate, inDuration } from "./texts.ts"
 import { Timeline } from "./Timeline.tsx"
 
-const predicates = {
+/** The words that follow a workflow's name in the headline. */
+const statePhrases = {
   running: "is running",
   suspended: "is suspended",
   completed: "has completed",
@@ -16,9 +21,18 @@ const predicates = {
 }
 
 const headline = ({ isInterrupting, name, state }: Details): string =>
-  `${name} ${isInterrupting ? "is being interrupted" : predicates[state]}.`
+  `${name} ${isInterrupting ? "is being interrupted" : statePhrases[state]}.`
 
-export const One = ({ id, blocker }: { readonly id: string; readonly blocker: string | undefined }) => {
+interface Props {
+  /** The execution id. */
+  readonly id: string
+  /**
+   * Why the user may not change workflows, which is shown instead of the buttons; `undefined` if they may.
+   */
+  readonly blocker: string | undefined
+}
+
+export const One = ({ id, blocker }: Props) => {
   const { value: workflow } = data.details
   return (
     <>
@@ -37,10 +51,10 @@ export const One = ({ id, blocker }: { readonly id: string; readonly blocker: st
       {workflow !== undefined && (
         <div class="workflows">
           <div>
-            {workflow.error !== null && <Text title="Error" text={workflow.error} />}
+            {workflow.error !== null && <TextSection title="Error" text={workflow.error} />}
             <Timeline workflow={workflow} />
-            {workflow.result !== null && <Text title="Result" text={indented(workflow.result)} />}
-            <Text title="Payload" text={indented(workflow.payload)} />
+            {workflow.result !== null && <TextSection title="Result" text={indented(workflow.result)} />}
+            <TextSection title="Payload" text={indented(workflow.payload)} />
           </div>
           <Facts workflow={workflow} />
         </div>
@@ -49,16 +63,18 @@ export const One = ({ id, blocker }: { readonly id: string; readonly blocker: st
   )
 }
 
-const Text = ({ text, title }: { readonly title: string; readonly text: string }) => (
+const TextSection = ({ text, title }: { readonly title: string; readonly text: string }) => (
   <section aria-label={title} class={title === "Error" ? "error" : ""}>
     <h2>{title}</h2>
-    {/* It may scroll, also by keyboard. */}
+    {/* A long text scrolls, and must be focusable so that the keyboard can scroll it. */}
     <pre tabIndex={0}>{text}</pre>
   </section>
 )
 
+/** The side panel that says when and where the workflow runs, and which workflow has started it. */
 const Facts = ({ workflow }: { readonly workflow: Details }) => {
   const { endedMillis, parent, runner, shard, startedMillis } = workflow
+  // The keys are the labels, in the order in which they are shown.
   const facts = {
     Started: inDate(startedMillis),
     ...(endedMillis !== null && {
@@ -72,9 +88,9 @@ const Facts = ({ workflow }: { readonly workflow: Details }) => {
   return (
     <section>
       <h2>Execution</h2>
-      {Object.entries(facts).map(([name, value]) => (
-        <p key={name} class="pair">
-          <span class="soft">{name}</span> <span>{value}</span>
+      {Object.entries(facts).map(([label, value]) => (
+        <p key={label} class="pair">
+          <span class="soft">{label}</span> <span>{value}</span>
         </p>
       ))}
     </section>

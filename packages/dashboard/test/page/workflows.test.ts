@@ -9,7 +9,7 @@ it("a URL leads back to its view, whatever the name or the id contains", () => {
   const filter = { name: "a&b=#c?", state: "failed", age: "over-1h", cursor: "7" }
   assert.deepStrictEqual(Route.parse(Route.hrefOfList(filter)), { view: "list", filter })
   assert.deepStrictEqual(Route.parse(Route.hrefOfOne("%/?")), { view: "one", id: "%/?" })
-  assert.strictEqual(Route.hrefOfList(Route.all), "#workflows")
+  assert.strictEqual(Route.hrefOfList(Route.noFilter), "#workflows")
   for (const hash of ["", "#cluster", "#workflowsx"]) assert.strictEqual(Route.parse(hash).view, "cluster")
   assert.deepStrictEqual(Route.queryOf({ ...filter, name: "" }), {
     state: "failed",
