@@ -25,6 +25,18 @@ export type { Fault, Link } from "./internal/Contract.ts"
 export type { GatewayOptions } from "./internal/Gateway.ts"
 export { SentMessages } from "./internal/SentMessages.ts"
 
+/** The routes of `Routes.ts` that a node serves. The remaining ones belong to the gateway. */
+const nodeRouteNames = [
+  "page",
+  "files",
+  "events",
+  "reports",
+  "leader",
+  "leaderSchedule",
+  "activity",
+  "leaderActivity"
+] as const
+
 /**
  * Serves the page at `/` on the node's HTTP server.
  *
@@ -60,47 +72,48 @@ export const layer: Layer.Layer<never, never, NodeHttp.Server | RaftNode> = Laye
     const node = yield* RaftNode
     const scope = yield* Effect.scope
     const notes = yield* Notes.make
-    // `node.failure` reports a failure.
+
+    // Record elections, membership changes and commands from the start, so that a page that is opened later
+    // can show them. `Notes.follow` fails only if the node does, and `node.failure` already reports that.
     yield* Notes.follow(node, notes).pipe(
       Effect.ignore,
       Effect.annotateLogs({ fiber: "notes for the dashboard" }),
       Effect.forkScoped
     )
-    const sources = yield* Effect.forEach(node["~machines"], (service) =>
+    const machines = yield* Effect.forEach(node["~machines"], (service) =>
       Effect.map(LastCommands.make(service), (lastCommands) => ({ service, lastCommands }))
     )
-    // Not at the first request, because a release may have replaced the application's files by then.
-    const { make } = yield* Effect.promise(() => import("./internal/NodeRoutes.ts"))
-    const load = make(notes, sources).pipe(
+
+    // Import the module now, and not at the first request: by then, the deployment of a new release may have
+    // replaced the application's files.
+    const { make: makeHandlers } = yield* Effect.promise(() => import("./internal/NodeRoutes.ts"))
+    // The first request creates the handlers. They outlive it, so they get this layer's scope and services.
+    const createHandlers = makeHandlers(notes, machines).pipe(
       Scope.provide(scope),
       Effect.provideContext(yield* Effect.context<NodeHttp.Server | RaftNode>())
     )
-    // After a failure, the next request tries again: the process may only have had too many open files.
-    const handlers = yield* Effect.cachedWithTTL(load, (exit) => (Exit.isSuccess(exit) ? Infinity : 0))
-    for (const name of [
-      "page",
-      "files",
-      "events",
-      "reports",
-      "leader",
-      "leaderSchedule",
-      "activity",
-      "leaderActivity"
-    ] as const)
-      yield* Routes.add(
-        name,
-        Effect.flatMap(handlers, (loaded) => loaded[name])
-      )
+    // Only a success is cached. A failure may be temporary, such as having too many open files, so the next
+    // request tries again.
+    const handlers = yield* Effect.cachedWithTTL(createHandlers, (exit) =>
+      Exit.isSuccess(exit) ? Infinity : 0
+    )
+
+    for (const name of nodeRouteNames) {
+      const handler = Effect.flatMap(handlers, (created) => created[name])
+      yield* Routes.add(name, handler)
+    }
   })
-  // Otherwise only the first of several nodes in a process would get the page.
+  // Effect builds a layer only once unless it is fresh. If a process runs several nodes, only the first would
+  // then get the page.
 ).pipe(Layer.fresh)
 
 /**
  * Serves the page from the process that started the nodes, as `effect-raft up` does. That page outlives any
- * node, and can have buttons that break the cluster. All other requests are forwarded to the leader. The
- * nodes need {@link layer}; provide `NodeHttp.layerServer`.
+ * node, and can have buttons that inject faults, such as killing a node. Requests that the gateway does not
+ * handle itself are forwarded to the leader. Each node must run {@link layer}, and the gateway needs an HTTP
+ * server of its own, from `NodeHttp.layerServer`.
  *
- * It is for development: it reaches the nodes without TLS, even if its own server has a certificate.
+ * The gateway is for development: it reaches the nodes without TLS, even if its own server has a certificate.
  *
  * @since 0.1.0
  * @category layers

@@ -1,4 +1,13 @@
-/** What a node tells a page about its state machines: `Activity` in the contract. */
+/**
+ * Builds the answer to `GET /activity`: what a node knows about its state machines, such as their sizes,
+ * their recent commands and their timers and jobs. `Activity` in `Contract.ts` describes the fields.
+ *
+ * Counters are read for each request. But finding the size of a state or the rows of its tables takes long,
+ * so a background fiber measures those, and a request gets the latest measurement.
+ *
+ * A _redacted_ answer leaves out the application's data: payloads, SQL statements, the keys of timers and
+ * jobs, and error messages. Clients that are not operators get such an answer.
+ */
 import {
   CommittedCommands,
   listScheduled,
@@ -15,22 +24,118 @@ import * as RcRef from "effect/RcRef"
 import type { Activity, MachineActivity } from "./Contract.ts"
 import type { LastCommands } from "./LastCommands.ts"
 
-export interface Source {
+/** A state machine of this node, and the record of its last commands. */
+export interface WatchedMachine {
   readonly service: MachineService
   readonly lastCommands: LastCommands
 }
 
-type Measured = Pick<MachineActivity, "size" | "tables" | "scheduled">
+/** The fields that the background fiber provides. */
+type Measurement = Pick<MachineActivity, "size" | "tables" | "scheduled">
 
-const shownItems = 5
+/** Stands in for a state machine that has not been measured yet. */
+const noMeasurement: Measurement = { size: null, tables: [], scheduled: [] }
 
-/** A state in memory has no size until it is encoded, so a larger one is only known to be larger. */
+const maxShownScheduledItems = 5
+const maxShownStatements = 20
+
+/**
+ * The size of an in-memory state is found by encoding it, which stops after this many bytes. A larger state
+ * is reported with this size and `isPartial`.
+ */
 const maxEncodedBytes = 16 * 1024 * 1024
 
-/** Commands run between two steps. */
+/**
+ * The pause after a round of measurements is this many times as long as the round. So however large the state
+ * is, measuring takes at most about 3 % of the node's time.
+ */
+const pauseFactor = 30
+const minPauseMillis = 1_000
+
+/** A larger command is not decoded, and is shown without its payload. */
+const maxPayloadBytes = 16 * 1024
+
+/** The text of a payload is cut off after this many characters. */
+const maxPayloadLength = 200
+
+/**
+ * Returns a function that reads the activity of `machines`, redacted or not. Its first call starts the
+ * measurements, and they stop when it has not been called for a minute.
+ */
+export const make = Effect.fnUntraced(function* (nodeId: string, machines: ReadonlyArray<WatchedMachine>) {
+  const measuring = yield* RcRef.make({ acquire: keepMeasuring(machines), idleTimeToLive: "1 minute" })
+  return Effect.fnUntraced(function* (isRedacted: boolean) {
+    const measurements = yield* RcRef.get(measuring)
+    const described = machines.map((machine) =>
+      describeMachine(machine, measurements.get(machine.service) ?? noMeasurement, isRedacted)
+    )
+    const atMillis = yield* Clock.currentTimeMillis
+    return { nodeId, atMillis, isRedacted, machines: described } satisfies Activity
+  }, Effect.scoped)
+})
+
+const describeMachine = (
+  { lastCommands, service }: WatchedMachine,
+  { scheduled, size, tables }: Measurement,
+  isRedacted: boolean
+): MachineActivity => {
+  const withoutPayloads = lastCommands()
+  const { monitor } = service.replica.view()
+  const status = ReplicaStatus.describe(service.node, service.replica)
+  return {
+    size,
+    tables,
+    status: isRedacted ? redactMachine(status) : status,
+    isFull: service.replica.isFull(),
+    commands: summarizeCalls(monitor?.commands, { error: "error", defect: "defect" }),
+    queries: summarizeCalls(monitor?.queries, { error: "denied", defect: "failed" }),
+    statements: isRedacted ? [] : listStatements(service),
+    itemNames: ReplicaStatus.listItemNames(service.replica),
+    last: isRedacted
+      ? withoutPayloads
+      : withoutPayloads.map((command) => ({ ...command, payload: readPayload(service, command.index) })),
+    scheduled: isRedacted ? scheduled.map((item) => ({ ...item, key: null, lastError: null })) : scheduled
+  }
+}
+
+/**
+ * Starts a fiber that measures all `machines` in rounds, until the Scope closes. Returns the map in which
+ * that fiber keeps the latest measurement of each.
+ */
+const keepMeasuring = Effect.fnUntraced(function* (machines: ReadonlyArray<WatchedMachine>) {
+  const measurements = new Map<MachineService, Measurement>()
+  const firstRoundDone = yield* Deferred.make<void>()
+  const round = Effect.forEach(machines, ({ service }) =>
+    measure(service).pipe(
+      Effect.map((measurement) => {
+        measurements.set(service, measurement)
+      }),
+      // A migration or a restore can remove what is being measured, such as a table. The previous measurement
+      // then stays until the next round.
+      Effect.catchDefect((defect) => Effect.logDebug(`${service.machine.name} could not be measured`, defect))
+    )
+  )
+  yield* round.pipe(
+    Effect.timed,
+    Effect.tap(() => Deferred.succeed(firstRoundDone, undefined)),
+    Effect.flatMap(([elapsed]) =>
+      Effect.sleep(Math.max(minPauseMillis, pauseFactor * Duration.toMillis(elapsed)))
+    ),
+    Effect.forever,
+    Effect.annotateLogs({ fiber: "sizes for the dashboard" }),
+    Effect.forkScoped
+  )
+  // Wait briefly, so that the first answer has the size of a small state, but is not held up by a large one.
+  yield* Effect.timeoutOption(Deferred.await(firstRoundDone), "500 millis")
+  return measurements
+})
+
+/**
+ * Measures one state machine. It yields after each encoded chunk and each batch of counted rows, so that the
+ * node keeps applying commands in the meantime.
+ */
 const measure = Effect.fnUntraced(function* ({ machine, node, replica }: MachineService) {
-  const tables = new Map<string, Measured["tables"][number]>()
-  let size: Measured["size"] = null
+  let size: Measurement["size"]
   if (machine.isDatabase) {
     const quotaBytes = node.quotaOf(replica)?.quotaBytes() ?? Infinity
     const bytes = machine.usedBytes!(replica.view().state)
@@ -38,132 +143,87 @@ const measure = Effect.fnUntraced(function* ({ machine, node, replica }: Machine
   } else {
     let bytes = 0
     for (const chunk of replica.encodeState()) {
-      if ((bytes += chunk.byteLength) >= maxEncodedBytes) break
+      bytes += chunk.byteLength
+      if (bytes >= maxEncodedBytes) break
       yield* Effect.yieldNow
     }
     size = { bytes: Math.min(bytes, maxEncodedBytes), isPartial: bytes >= maxEncodedBytes, quotaBytes: null }
   }
+
+  // `countRows` yields a table's running total after each batch of rows, so the last total for a name counts.
+  const tables = new Map<string, Measurement["tables"][number]>()
   for (const table of machine.databasePort?.countRows?.(replica.view().state) ?? []) {
     tables.set(table.name, table)
     yield* Effect.yieldNow
   }
+
   return {
     size,
     tables: Array.from(tables.values()),
-    scheduled: listScheduled(replica, shownItems)
-  } satisfies Measured
+    scheduled: listScheduled(replica, maxShownScheduledItems)
+  } satisfies Measurement
 })
-
-const unmeasured: Measured = { size: null, tables: [], scheduled: [] }
 
 /**
- * A measurement is followed by a pause that is this much longer, so that an open page takes a small share of
- * the node's time.
+ * Reads the command at `index` back from the log, and formats its payload like `id: 7, name: "ann"`. Returns
+ * `null` if the command is too large, or no longer in the log.
  */
-const pauseFactor = 30
-
-/** Measures again and again until the Scope closes. */
-const keepMeasuring = Effect.fnUntraced(function* (sources: ReadonlyArray<Source>) {
-  const latest = new Map<MachineService, Measured>()
-  const first = yield* Deferred.make<void>()
-  yield* Effect.forEach(sources, ({ service }) =>
-    measure(service).pipe(
-      Effect.map((measured) => void latest.set(service, measured)),
-      // A migration or a restore can remove what is being measured.
-      Effect.catchDefect((defect) => Effect.logDebug(`${service.machine.name} could not be measured`, defect))
-    )
-  ).pipe(
-    Effect.timed,
-    Effect.tap(() => Deferred.succeed(first, undefined)),
-    Effect.flatMap(([took]) => Effect.sleep(Math.max(1_000, pauseFactor * Duration.toMillis(took)))),
-    Effect.forever,
-    Effect.annotateLogs({ fiber: "sizes for the dashboard" }),
-    Effect.forkScoped
-  )
-  // A small state is in the first answer, and a large one does not delay it.
-  yield* Effect.timeoutOption(Deferred.await(first), "500 millis")
-  return latest
-})
-
-const [maxPayloadBytes, maxPayloadLength] = [16 * 1024, 200]
-
 const readPayload = ({ machine, node }: MachineService, index: number): string | null => {
   try {
     const command = CommittedCommands.at(node, index, maxPayloadBytes)
     if (command === undefined) return null
-    const { _tag, "~caller": caller, ...rest } = command
-    // The log has no payload of an evaluated command.
-    const payload = machine.isDatabase ? { caller: caller?.id } : rest
-    const fields = Object.entries(toReadableJson(payload))
-    // Sorted, because a decoder returns the fields in any order.
+    const { _tag, "~caller": caller, ...payload } = command
+    // For a SQL machine, the log has the statements that the handler ran instead of the command's payload. So
+    // only the caller can be shown.
+    const shown = machine.isDatabase ? { caller: caller?.id } : payload
+    const fields = Object.entries(toReadableJson(shown))
+    // The fields are sorted, because a decoder may return them in any order.
     const text = fields
       .map(([name, value]) => `${name}: ${JSON.stringify(value)}`)
       .sort()
       .join(", ")
     return text.length > maxPayloadLength ? `${text.slice(0, maxPayloadLength)}…` : text
   } catch {
-    // The command has failed for the same reason, and the node has logged that.
+    // Decoding also failed when the node applied the command, and the node logged the error then.
     return "(undecodable)"
   }
 }
 
+/** What the node has counted for one command or query. */
+interface CallStats<Outcome extends string> {
+  readonly calls: number
+  /** The durations of the most recent calls. */
+  readonly latestMillis: Array<number>
+  readonly outcomes: Record<Outcome, number>
+}
+
+/**
+ * Summarizes each command or query that has been called, sorted by name. Commands and queries have different
+ * outcomes, so `outcomeFor` says which one to report as `errors`, and which as `defects`.
+ */
+const summarizeCalls = <Outcome extends string>(
+  statsByName: ReadonlyMap<string, CallStats<Outcome>> | undefined,
+  outcomeFor: { readonly error: Outcome; readonly defect: Outcome }
+): MachineActivity["commands"] =>
+  Array.from(statsByName ?? [], ([name, { calls, latestMillis, outcomes }]) => ({
+    name,
+    count: calls,
+    errors: outcomes[outcomeFor.error],
+    defects: outcomes[outcomeFor.defect],
+    ...toPercentiles(latestMillis)
+  }))
+    .filter(({ count }) => count > 0)
+    .sort((a, b) => a.name.localeCompare(b.name))
+
+/** Uses the nearest-rank method. Both percentiles are `null` if there are no latencies. */
 const toPercentiles = (latencies: ReadonlyArray<number>) => {
   const sorted = latencies.toSorted((a, b) => a - b)
   const percentile = (share: number) => sorted[Math.ceil(share * sorted.length) - 1] ?? null
   return { p50Millis: percentile(0.5), p99Millis: percentile(0.99) }
 }
 
-const listCalls = <Outcome extends string>(
-  byName:
-    | ReadonlyMap<string, { calls: number; latestMillis: Array<number>; outcomes: Record<Outcome, number> }>
-    | undefined,
-  error: Outcome,
-  defect: Outcome
-): MachineActivity["commands"] =>
-  Array.from(byName ?? [], ([name, { calls, latestMillis, outcomes }]) => ({
-    name,
-    count: calls,
-    errors: outcomes[error],
-    defects: outcomes[defect],
-    ...toPercentiles(latestMillis)
-  }))
-    .filter(({ count }) => count > 0)
-    .sort((a, b) => a.name.localeCompare(b.name))
-
-const shownStatements = 20
-
+/** The SQL statements with the most total time. Empty unless this is a SQL machine that still exists. */
 const listStatements = ({ machine, replica }: MachineService): MachineActivity["statements"] =>
   replica.lifecycle() === "Removed"
     ? []
-    : (machine.databasePort?.statements?.list(replica.view().state, shownStatements) ?? [])
-
-/**
- * `isRedacted` leaves out the application's data: payloads, statements, the keys of scheduled items, and
- * error messages.
- */
-export const make = Effect.fnUntraced(function* (nodeId: string, sources: ReadonlyArray<Source>) {
-  const measuring = yield* RcRef.make({ acquire: keepMeasuring(sources), idleTimeToLive: "1 minute" })
-  return Effect.fnUntraced(function* (isRedacted: boolean) {
-    const latest = yield* RcRef.get(measuring)
-    const machines = sources.map(({ lastCommands, service }): MachineActivity => {
-      const last = lastCommands()
-      const { monitor } = service.replica.view()
-      const status = ReplicaStatus.describe(service.node, service.replica)
-      const { scheduled, ...measured } = latest.get(service) ?? unmeasured
-      return {
-        ...measured,
-        status: isRedacted ? redactMachine(status) : status,
-        isFull: service.replica.isFull(),
-        commands: listCalls(monitor?.commands, "error", "defect"),
-        queries: listCalls(monitor?.queries, "denied", "failed"),
-        statements: isRedacted ? [] : listStatements(service),
-        itemNames: ReplicaStatus.listItemNames(service.replica),
-        last: isRedacted
-          ? last
-          : last.map((each) => ({ ...each, payload: readPayload(service, each.index) })),
-        scheduled: isRedacted ? scheduled.map((item) => ({ ...item, key: null, lastError: null })) : scheduled
-      }
-    })
-    return { nodeId, atMillis: yield* Clock.currentTimeMillis, isRedacted, machines } satisfies Activity
-  }, Effect.scoped)
-})
+    : (machine.databasePort?.statements?.list(replica.view().state, maxShownStatements) ?? [])

@@ -1,6 +1,10 @@
 /**
- * The page in a process that has started the nodes. All that the page asks of a node goes through this
- * server, because a page may only ask the server from which it came.
+ * The _gateway_, behind `Dashboard.layerGateway`: a dashboard that is served by the process that has started
+ * the nodes, such as `effect-raft up`, and not by a node. So its page keeps working when nodes are killed.
+ *
+ * The gateway serves the page and its events itself, from a `Hub` that collects the reports of the nodes. It
+ * also injects the faults that the page's buttons request. All other requests, such as those for keys, are
+ * forwarded to a node, because the browser lets the page send requests only to the server that it came from.
  */
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import { OptionSchema } from "@effect-raft/core/unstable"
@@ -55,7 +59,7 @@ export interface GatewayOptions {
     | undefined
 }
 
-const schema = OptionSchema.struct<GatewayOptions>()({
+const optionsSchema = OptionSchema.struct<GatewayOptions>()({
   nodes: OptionSchema.Callback,
   stateOf: OptionSchema.Callback,
   cut: Schema.optional(OptionSchema.Callback),
@@ -63,23 +67,30 @@ const schema = OptionSchema.struct<GatewayOptions>()({
   cause: Schema.optional(OptionSchema.Callback)
 })
 
-/** A client that asks for one key after the other does not connect to all nodes each time. */
-const idleTimeToLive = "10 seconds"
+/**
+ * How long the hub keeps running after its last use. Each forwarded request needs the hub to find the leader.
+ * Without this delay, a client that reads one key after another would make the gateway connect to all nodes
+ * again for each key.
+ */
+const hubIdleTime = "10 seconds"
 
+/** Adds the gateway's routes to the HTTP server. Fails with `InvalidOptions` if a node's URL uses TLS. */
 export const start = Effect.fnUntraced(function* (options: GatewayOptions) {
-  yield* OptionSchema.decode(schema, options)
+  yield* OptionSchema.decode(optionsSchema, options)
   const { cause, cut = () => [], isSampleLoadOn, nodes, stateOf } = options
-  // `fetch` checks no role, and a certificate of the gateway would lend its rights to every visitor.
+  // The gateway cannot use TLS safely. It reaches the nodes with `fetch`, which does not check the role in a
+  // node's certificate. And if it had a client certificate, every visitor would get its rights.
   const withTls = nodes().find(({ url }) => /^https:/i.test(url))
   if (withTls !== undefined) {
     const detail = `invalid URL "${withTls.url}": expected one with http:. With TLS, open a node's own dashboard`
     return yield* new InvalidOptions({ option: "nodes", detail })
   }
+
   const server = yield* NodeHttp.Server
   const notes = yield* Notes.make
   const isReadOnly = cause === undefined
   const hub = yield* RcRef.make({
-    idleTimeToLive,
+    idleTimeToLive: hubIdleTime,
     acquire: Hub.make({
       about: {
         servedBy: null,
@@ -100,59 +111,105 @@ export const start = Effect.fnUntraced(function* (options: GatewayOptions) {
       )
     })
   })
-  const guarded = GatewayAccess.make(
-    () => nodes().filter(({ id }) => stateOf(id) === undefined),
-    () => nodes().some(({ id }) => stateOf(id) === "starting")
-  )
+
+  const authorized = GatewayAccess.make({
+    runningNodes: () => nodes().filter(({ id }) => stateOf(id) === undefined),
+    isAnyStarting: () => nodes().some(({ id }) => stateOf(id) === "starting")
+  })
   const { files, page } = yield* Site.make()
-  yield* Routes.add("page", guarded(page))
-  yield* Routes.add("files", guarded(files))
-  yield* Routes.add("events", guarded(Events.make(server, hub)))
-  if (!isReadOnly) yield* Routes.add("faults", guarded(onFault(cause, notes, yield* Effect.scope)))
-  yield* Routes.add("others", passOn({ nodes, hub, stopping: server.stopping, isReadOnly }))
+  yield* Routes.add("page", authorized(page))
+  yield* Routes.add("files", authorized(files))
+  yield* Routes.add("events", authorized(Events.make(server, hub)))
+  if (!isReadOnly) {
+    const scope = yield* Effect.scope
+    yield* Routes.add("faults", authorized(handleFault(cause, notes, scope)))
+  }
+  // A forwarded request keeps its `Authorization` header, so the node checks the user itself.
+  yield* Routes.add("others", forwardToNode({ nodes, hub, stopping: server.stopping, isReadOnly }))
 })
 
 const refuse = (status: number, refusal: Refusal) => HttpServerResponse.jsonUnsafe(refusal, { status })
 
-const onFault = (cause: NonNullable<GatewayOptions["cause"]>, notes: Notes.Notes, scope: Scope.Scope) =>
+type CauseFault = NonNullable<GatewayOptions["cause"]>
+
+/** The handler of `POST /faults`. */
+const handleFault = (cause: CauseFault, notes: Notes.Notes, gatewayScope: Scope.Scope) =>
   HttpServerRequest.schemaBodyJson(Fault).pipe(
     Effect.matchEffect({
       onFailure: (error) => {
         const message = error._tag === "SchemaError" ? error.message : "The body is not JSON, or is too large"
         return Effect.succeed(refuse(400, { error: "BadRequest", message, outcome: "none" }))
       },
-      onSuccess: (fault) => {
-        // A node that is added takes seconds to join, and what happens meanwhile is a consequence of the
-        // fault.
-        const atMillis = notes.nowMillis()
-        return HttpServerRequest.HttpServerRequest.pipe(
-          Effect.flatMap(({ headers }) => cause(fault, headers["authorization"])),
-          Effect.tap(() => Effect.sync(() => notes.add({ _tag: "Fault", fault }, atMillis))),
-          Effect.annotateLogs({ fiber: `fault ${fault._tag}` }),
-          // It continues when the page has gone: a node that was added only in part could not be added again.
-          Effect.forkIn(scope),
-          Effect.flatMap(Fiber.join),
-          Effect.match({
-            onFailure: ({ message }) =>
-              refuse(409, {
-                error: "Refused",
-                message,
-                outcome: fault._tag === "Add" ? "unknown" : "none"
-              }),
-            onSuccess: () => HttpServerResponse.empty()
-          })
-        )
-      }
+      onSuccess: (fault) => injectFault(fault, cause, notes, gatewayScope)
     })
   )
 
+/** Injects a fault and records it in the notes that all pages show. Answers 204, or 409 if `cause` fails. */
+const injectFault = (fault: Fault, cause: CauseFault, notes: Notes.Notes, gatewayScope: Scope.Scope) => {
+  // The note gets the time at which the fault began, so that it is listed before its consequences. For
+  // example, an added node takes seconds to join, and the members change in the meantime.
+  const beganMillis = notes.nowMillis()
+  // Adding a node takes several steps, so it may have had an effect although it failed.
+  const outcomeOfFailure = fault._tag === "Add" ? "unknown" : "none"
+  return HttpServerRequest.HttpServerRequest.pipe(
+    Effect.flatMap(({ headers }) => cause(fault, headers["authorization"])),
+    Effect.tap(() => Effect.sync(() => notes.add({ _tag: "Fault", fault }, beganMillis))),
+    Effect.annotateLogs({ fiber: `fault ${fault._tag}` }),
+    // Run in the gateway's scope, so that closing the page does not interrupt the action. A node that was
+    // only partly added could not be added again.
+    Effect.forkIn(gatewayScope),
+    Effect.flatMap(Fiber.join),
+    Effect.match({
+      onFailure: ({ message }) => refuse(409, { error: "Refused", message, outcome: outcomeOfFailure }),
+      onSuccess: () => HttpServerResponse.empty()
+    })
+  )
+}
+
+/**
+ * The handler of all other requests, which forwards them to the leader, or to any node that is up if there is
+ * no leader. That node may have stopped a moment ago, so if it is unreachable, a read is tried at the other
+ * nodes. A write is sent only once, because it may have taken effect without an answer.
+ */
+const forwardToNode = (options: {
+  readonly nodes: GatewayOptions["nodes"]
+  readonly hub: RcRef.RcRef<Hub.Hub>
+  /** Completes when the gateway's server begins to stop. */
+  readonly stopping: Effect.Effect<void>
+  readonly isReadOnly: boolean
+}) =>
+  Effect.flatMap(HttpServerRequest.HttpServerRequest, (request) =>
+    Effect.gen(function* () {
+      const isRead = Remote.isRead(request.method)
+      if (options.isReadOnly && !isRead) return readOnly
+      const hub = yield* RcRef.get(options.hub)
+      const ranked = rankNodes(hub).flatMap((id) => options.nodes().find((node) => node.id === id) ?? [])
+      const targets = isRead ? ranked : ranked.slice(0, 1)
+      const body = yield* readBody(request)
+      let answer = Remote.unreachable("No node is responding. Start one", "none")
+      for (const { id, url } of targets) {
+        const giveUp = Effect.raceFirst(options.stopping, awaitNotUp(hub, id))
+        answer = yield* Remote.passOn(request, url, request.url, body, giveUp)
+        if (answer.status !== Remote.unreachableStatus) break
+      }
+      return answer
+    }).pipe(
+      Effect.catchIf(isBodyTooLarge, () => Effect.succeed(tooLarge)),
+      Effect.provide(FetchHttpClient.layer)
+    )
+  )
+
+/**
+ * The answer of a read-only gateway to a write. `effect-raft chaos` checks all results against the writes of
+ * its own clients, so a write from the page would look like a bug in the cluster.
+ */
 const readOnly = refuse(403, {
   error: "ReadOnly",
   message: "Nothing can be changed here: any other write would look like a wrong result",
   outcome: "none"
 })
 
-/** The largest body that a node accepts, in bytes. */
+/** The limit on a forwarded body. It equals a node's default `maxCommandBytes`. */
 const maxBodyBytes = 1024 * 1024
 
 const tooLarge = refuse(413, {
@@ -166,6 +223,7 @@ const isBodyTooLarge = (error: unknown): boolean =>
   error.reason._tag === "RequestParseError" &&
   error.reason.reason === "BodyTooLarge"
 
+/** Reads the whole body of a request, in the form in which it is forwarded. */
 const readBody = (request: HttpServerRequest.HttpServerRequest) =>
   request.arrayBuffer.pipe(
     Effect.provideService(HttpIncomingMessage.MaxBodySize, ByteSize.bytes(maxBodyBytes)),
@@ -179,7 +237,8 @@ const readBody = (request: HttpServerRequest.HttpServerRequest) =>
 const listNodesUp = (hub: Hub.Hub) => hub.picture().frame.nodes.filter(({ state }) => state === "up")
 
 /**
- * The ids of the nodes to ask. The newest leader is first, because a node that is cut off could not answer.
+ * The ids of the nodes that are up, in the order in which to try them: leaders first, by descending term. A
+ * leader of an older term may be cut off from the others, and could then not serve the request.
  */
 const rankNodes = (hub: Hub.Hub): ReadonlyArray<string> => {
   const up = listNodesUp(hub)
@@ -187,39 +246,12 @@ const rankNodes = (hub: Hub.Hub): ReadonlyArray<string> => {
   return Array.from(new Set([...leaders, ...up].map(({ id }) => id)))
 }
 
-/** Waits until a node is no longer up. A paused node keeps its connections, so a request to it would hang. */
-const awaitLost = (hub: Hub.Hub, id: string): Effect.Effect<void> =>
-  Effect.sync(() => listNodesUp(hub).every((node) => node.id !== id)).pipe(
-    Effect.repeat({ until: (isLost) => isLost, schedule: Schedule.spaced("1 second") }),
-    Effect.asVoid
-  )
-
 /**
- * Forwards all other requests to the leader. It may have stopped a moment ago, so a request that changes
- * nothing is then sent to the other nodes.
+ * Waits until the hub no longer shows a node as up. A paused node keeps its connections open, so without this
+ * signal, a request to it would hang.
  */
-const passOn = (options: {
-  readonly nodes: GatewayOptions["nodes"]
-  readonly hub: RcRef.RcRef<Hub.Hub>
-  readonly stopping: Effect.Effect<void>
-  readonly isReadOnly: boolean
-}) =>
-  Effect.flatMap(HttpServerRequest.HttpServerRequest, (request) =>
-    Effect.gen(function* () {
-      const isRead = Remote.isRead(request.method)
-      if (options.isReadOnly && !isRead) return readOnly
-      const hub = yield* RcRef.get(options.hub)
-      const targets = rankNodes(hub).flatMap((id) => options.nodes().find((node) => node.id === id) ?? [])
-      const body = yield* readBody(request)
-      let answer = Remote.unreachable("No node is responding. Start one", "none")
-      for (const { id, url } of isRead ? targets : targets.slice(0, 1)) {
-        const ended = Effect.raceFirst(options.stopping, awaitLost(hub, id))
-        answer = yield* Remote.passOn(request, url, request.url, body, ended)
-        if (answer.status !== Remote.unreachableStatus) break
-      }
-      return answer
-    }).pipe(
-      Effect.catchIf(isBodyTooLarge, () => Effect.succeed(tooLarge)),
-      Effect.provide(FetchHttpClient.layer)
-    )
+const awaitNotUp = (hub: Hub.Hub, id: string): Effect.Effect<void> =>
+  Effect.sync(() => listNodesUp(hub).every((node) => node.id !== id)).pipe(
+    Effect.repeat({ until: (isNotUp) => isNotUp, schedule: Schedule.spaced("1 second") }),
+    Effect.asVoid
   )

@@ -1,10 +1,15 @@
 /**
- * The gateway has no state machine that could say who may use its page. So it asks a node whether the same
- * credentials may see that node's dashboard.
+ * Decides who may use the page of the _gateway_, the dashboard that `effect-raft up` serves from its own
+ * process (see `Gateway.ts`).
  *
- * While no node answers, everybody is rejected, except two kinds of clients who must be able to start one
- * again: those with an open page, which is checked every second, and the one whose request has stopped the
- * last node.
+ * Users and passwords are in the nodes' state machine, which the gateway does not have. So for each request,
+ * it asks a node whether the same `Authorization` header may open that node's own dashboard.
+ *
+ * While no node answers, nobody can be checked, and clients are rejected. But somebody must be able to start
+ * a node again, so two kinds of clients are _trusted_ even then:
+ *
+ * - Those with an open page. Its event stream is checked again every second, and ends if a node rejects it.
+ * - The one whose request has stopped the last running node, until a node runs again.
  */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -18,71 +23,103 @@ import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import type { Refusal } from "./Contract.ts"
 import type { Handler } from "./Routes.ts"
 
-/** `running` returns the nodes whose processes run, and `isStarting` whether another one is about to. */
-export const make = (running: () => ReadonlyArray<{ readonly url: string }>, isStarting: () => boolean) => {
-  /** The `authorization` header of each open stream. */
-  const streams = new Set<{ readonly authorization: string | undefined }>()
-  let stoppedBy: { readonly authorization: string | undefined } | undefined
+export interface Options {
+  /** The nodes whose processes have started, and are neither paused nor down. */
+  readonly runningNodes: () => ReadonlyArray<{ readonly url: string }>
+  readonly isAnyStarting: () => boolean
+}
 
-  const isKnown = (authorization: string | undefined): boolean =>
-    Array.from(streams).some((stream) => stream.authorization === authorization) ||
-    (stoppedBy !== undefined && stoppedBy.authorization === authorization && running().length === 0)
+/** A client is identified by its `Authorization` header, which is `undefined` if it sends none. */
+interface Client {
+  readonly authorization: string | undefined
+}
 
+/**
+ * The nodes are asked one after another, this far apart, until one gives a verdict. So usually only one node
+ * has to check the password, and a node that hangs delays the answer only a little.
+ */
+const askNextNodeMillis = 500
+
+/**
+ * Returns a function that wraps a handler in the access check. The wrapped handler answers 401 or 403 if a
+ * node rejects the client, and 503 if no node answers and the client is not trusted.
+ */
+export const make = ({ isAnyStarting, runningNodes }: Options) => {
+  /** One element for each open event stream, even if several belong to the same client. */
+  const openStreams = new Set<Client>()
   /**
-   * The status of the first node that decides. With any other, such as 431 for a long header, it has checked
-   * no user.
+   * The client of the last handled request, if no node was running after it. Cleared as soon as a node gives
+   * a verdict on any client.
    */
-  const ask = (authorization: string | undefined) => {
+  let stoppedBy: Client | undefined
+
+  /** Whether a client is let in while no node answers. */
+  const isTrusted = (authorization: string | undefined): boolean => {
+    const hasOpenPage = Array.from(openStreams).some((client) => client.authorization === authorization)
+    if (hasOpenPage) return true
+    return stoppedBy !== undefined && stoppedBy.authorization === authorization && runningNodes().length === 0
+  }
+
+  /** Returns the HTTP status of the first node that gives a verdict, or `None` if no node does so in time. */
+  const askNodes = (authorization: string | undefined) => {
     const headers = authorization === undefined ? {} : { authorization }
-    // A frozen node delays the answer only a little, and usually one node alone checks the password.
-    const atNodes = running().map(({ url }, at) =>
+    const requests = runningNodes().map(({ url }, index) =>
       HttpClient.head(url, { headers }).pipe(
         Effect.map(({ status }) => status),
-        Effect.filterOrFail((status) => status === 200 || status === 401 || status === 403),
-        Effect.delay(at * 500)
+        Effect.filterOrFail(isVerdict),
+        Effect.delay(index * askNextNodeMillis)
       )
     )
-    if (atNodes.length === 0) return Effect.succeedNone
-    // A busy machine must not lock a new client out, and a known one should not wait long for frozen nodes.
-    const timeout = isKnown(authorization) ? "3 seconds" : "8 seconds"
-    return Effect.raceAll(atNodes).pipe(
+    if (requests.length === 0) return Effect.succeedNone
+    // A trusted client is let in after the timeout, so it should not wait long for nodes that hang. Any other
+    // client is rejected then, so it gets more time, in case the host is merely busy.
+    const timeout = isTrusted(authorization) ? "3 seconds" : "8 seconds"
+    return Effect.raceAll(requests).pipe(
       Effect.timeout(timeout),
       Effect.option,
       Effect.provide(FetchHttpClient.layer)
     )
   }
 
-  /** The response for a client that is not authorized, or `undefined`. */
-  const check = (authorization: string | undefined) =>
+  /** Returns the response with which to reject a client, or `undefined` if the client is let in. */
+  const findRejection = (authorization: string | undefined) =>
     Effect.map(
-      Effect.suspend(() => ask(authorization)),
+      Effect.suspend(() => askNodes(authorization)),
       Option.match({
-        onNone: () => (isKnown(authorization) ? undefined : unanswered),
+        onNone: () => (isTrusted(authorization) ? undefined : noNodeAnswers),
         onSome: (status) => {
           stoppedBy = undefined
-          return status === 401 ? unauthenticated : status === 403 ? denied : undefined
+          if (status === 401) return unauthenticated
+          if (status === 403) return denied
+          return undefined
         }
       })
     )
 
-  /** Ends when the client is no longer authorized. */
-  const untilRejected = (authorization: string | undefined) =>
+  /**
+   * Checks the client of an open stream every second, and ends when it is rejected. For as long as this runs,
+   * the client is trusted.
+   */
+  const awaitRejection = (authorization: string | undefined) =>
     Effect.acquireUseRelease(
       Effect.sync(() => {
-        const stream = { authorization }
-        streams.add(stream)
-        return stream
+        const client: Client = { authorization }
+        openStreams.add(client)
+        return client
       }),
       () =>
-        check(authorization).pipe(
+        findRejection(authorization).pipe(
           Effect.delay("1 second"),
           Effect.repeat({ while: (rejection) => rejection === undefined })
         ),
-      (stream) => Effect.sync(() => streams.delete(stream))
+      (client) => Effect.sync(() => openStreams.delete(client))
     )
 
-  /** `up` and `chaos` print the page's URL before their nodes listen. */
-  const awaitFirstNode = Effect.sync(() => running().length === 0 && isStarting()).pipe(
+  /**
+   * Waits while no node runs but one is starting. `effect-raft up` and `effect-raft chaos` print the page's
+   * URL before their nodes listen, and a user who opens it at once should not be rejected.
+   */
+  const awaitFirstNode = Effect.sync(() => runningNodes().length === 0 && isAnyStarting()).pipe(
     Effect.repeat({ while: (isBooting) => isBooting, schedule: Schedule.spaced("100 millis") }),
     Effect.timeoutOption("30 seconds")
   )
@@ -90,20 +127,30 @@ export const make = (running: () => ReadonlyArray<{ readonly url: string }>, isS
   return (handler: Handler): Handler =>
     Effect.gen(function* () {
       const { authorization } = (yield* HttpServerRequest).headers
-      if (!isKnown(authorization)) yield* awaitFirstNode
-      const rejection = yield* check(authorization)
+      if (!isTrusted(authorization)) yield* awaitFirstNode
+      const rejection = yield* findRejection(authorization)
       if (rejection !== undefined) return rejection
+
       const response = yield* handler
-      stoppedBy = running().length === 0 ? { authorization } : undefined
+      // The handler may have killed or paused the last node.
+      stoppedBy = runningNodes().length === 0 ? { authorization } : undefined
+
+      // An event stream stays open indefinitely, so it must end if its client loses access.
       const { body } = response
       if (body._tag !== "Stream") return response
-      const stream = Stream.interruptWhen(body.stream, untilRejected(authorization))
+      const stream = Stream.interruptWhen(body.stream, awaitRejection(authorization))
       return HttpServerResponse.setBody(
         response,
         HttpBody.stream(stream, body.contentType, body.contentLength)
       )
     })
 }
+
+/**
+ * Whether a node's status says that it has accepted or rejected the user. With any other status, such as 431
+ * for a header that is too long, the node may not have checked the user at all.
+ */
+const isVerdict = (status: number): boolean => status === 200 || status === 401 || status === 403
 
 const message = "Authentication is enabled, and this page needs a user with the root role"
 
@@ -112,7 +159,7 @@ const unauthenticated = HttpServerResponse.jsonUnsafe(
   { status: 401, headers: { "www-authenticate": 'Basic realm="effect-raft", charset="UTF-8"' } }
 )
 
-const unanswered = HttpServerResponse.jsonUnsafe(
+const noNodeAnswers = HttpServerResponse.jsonUnsafe(
   {
     error: "Unavailable",
     message: "No node is responding, so the user cannot be checked",

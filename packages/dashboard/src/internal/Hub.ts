@@ -1,5 +1,13 @@
 /**
- * The reports of all nodes as one picture of the cluster. It asks the nodes only while a page is open.
+ * The _hub_ combines what all nodes say about themselves into one _picture_ of the cluster, which `Events`
+ * sends to the open pages. It runs in the server of those pages, and only while it is needed. That server is
+ * a node, or a _gateway_: a process that has started the nodes, such as `effect-raft up`.
+ *
+ * Each node streams _reports_ of its own state (see `Report.ts`), and the hub keeps the last one of each. By
+ * comparing reports, it also adds to the _notes_, the list of recent events that the page shows.
+ *
+ * If the reports of a node fail or stop, the picture keeps showing its last one, and the hub reconnects after
+ * a second.
  */
 import { ErrorText } from "@effect-raft/core/unstable"
 import type { Frame, Hello, Link, NodeFrame } from "./Contract.ts"
@@ -11,24 +19,25 @@ import * as Stream from "effect/Stream"
 import type { Notes } from "./Notes.ts"
 import { type Report, writeBoundsSeconds } from "./Report.ts"
 
-/** A node that can be asked. */
-export interface Source {
+/** A node whose reports the hub reads. */
+export interface ReportSource {
   readonly id: string
-  /** `null` for the node in this process. */
+  /** `null` for the node in this process, and for one whose URL is not known yet. */
   readonly url: string | null
-  /** Its reports; at least one in a second. */
+  /** Emits at least one report per second. The hub runs this stream again after it has ended or failed. */
   readonly reports: Stream.Stream<Report, { readonly message: string }>
 }
 
 export interface Options {
+  /** The fields of `Hello` that describe this server, and so do not come from reports. */
   readonly about: Pick<
     Hello,
     "hasFaults" | "hasFixedLinks" | "group" | "hasWorkflows" | "isReadOnly" | "servedBy"
   >
   readonly notes: Notes
-  /** The nodes of the cluster. It is asked again every second, because the members can change. */
-  readonly sources: Effect.Effect<ReadonlyArray<Source>>
-  /** What only the process that started the nodes knows. */
+  /** The nodes of the cluster. The hub runs this effect every second, because the members can change. */
+  readonly sources: Effect.Effect<ReadonlyArray<ReportSource>>
+  /** What a gateway knows about the nodes' processes (see `GatewayOptions`). Absent in a node. */
   readonly processes?: {
     /** `undefined` if the process runs, or its state is not known. */
     readonly stateOf: (id: string) => "starting" | "paused" | "down" | undefined
@@ -39,7 +48,7 @@ export interface Options {
 
 /** What a page shows. */
 export interface Picture {
-  /** Without what differs from page to page. */
+  /** `Events` adds the client's role to `hello`, and the time to `frame`. */
   readonly hello: Omit<Hello, "role">
   readonly frame: Omit<Frame, "atMillis">
 }
@@ -50,109 +59,125 @@ export interface Hub {
   readonly picture: () => Picture
 }
 
-/** After this time without a report, a node does not answer. */
-const silenceMillis = 2_500
+/** A node that has sent no report for this long counts as not answering. */
+const maxSilenceMillis = 2_500
 
-/** The pause before a node is asked again, and before the hub looks for other members. */
-const pause = "1 second"
+/** The pause before the hub reconnects to a node, and between two checks for changed members. */
+const retryInterval = "1 second"
 
-/** The first picture waits at most this time for the reports of all nodes. */
-const firstMillis = 1_000
+/** How long a new hub waits to hear from all nodes, so that its first picture is usually complete. */
+const maxStartupWaitMillis = 1_000
 
-interface Seen {
-  readonly state: "asked" | "up" | "down" | "unknown"
-  /** The last one. */
+/** The hub's contact with one node. */
+interface Contact {
+  /**
+   * - `connecting`: the first attempt has brought neither a report nor a failure yet.
+   * - `up`: reports are arriving.
+   * - `down`: the node has reported earlier, but has stopped doing so.
+   * - `unknown`: the node has never reported, and at least one attempt has failed.
+   */
+  readonly state: "connecting" | "up" | "down" | "unknown"
+  /** The node's last report. */
   readonly report: Report | undefined
 }
 
-/** Asks the nodes until the Scope closes. */
+/** Starts a hub, which reads the reports of the nodes until the Scope closes. */
 export const make = Effect.fnUntraced(function* ({ about, notes, processes, sources }: Options) {
-  const seen = new Map<string, Seen>()
-  const counts = makeCounts()
-  const allKnown = Latch.makeUnsafe()
+  /** One entry for each of the current `sources`, by node id. */
+  const contacts = new Map<string, Contact>()
+  const totals = makeTotals()
+  /** Opens once no node in `contacts` is `connecting` any more. */
+  const allTried = Latch.makeUnsafe()
 
-  const setSeen = (id: string, to: Seen) => {
-    seen.set(id, to)
-    if (Array.from(seen.values()).every(({ state }) => state !== "asked")) allKnown.openUnsafe()
+  const setContact = (id: string, contact: Contact) => {
+    contacts.set(id, contact)
+    if (Array.from(contacts.values()).every(({ state }) => state !== "connecting")) allTried.openUnsafe()
   }
 
   const onReport = (id: string, report: Report) => {
-    const before = seen.get(id)
-    if (before?.state === "down") notes.add({ _tag: "Up", node: id })
-    if (before?.report !== undefined) {
-      counts.add(before.report, report)
+    const previous = contacts.get(id)
+    if (previous?.state === "down") notes.add({ _tag: "Up", node: id })
+    if (previous?.report !== undefined) {
+      totals.add(previous.report, report)
+      // A report does not say that a snapshot was installed. We infer it if the node's log now begins after
+      // the point where it ended before.
       const { base } = report.node
-      if (base > before.report.node.last) notes.add({ _tag: "Snapshot", node: id, index: base })
+      if (base > previous.report.node.last) notes.add({ _tag: "Snapshot", node: id, index: base })
     }
-    // Only the leader knows when it was elected, and which members are the last.
-    if (report.node.role === "Leader") {
-      const nowMillis = notes.nowMillis()
-      const behindMillis = nowMillis - (report.atMillis ?? nowMillis)
-      notes.merge(report.notes.map((note) => ({ ...note, atMillis: note.atMillis + behindMillis })))
-    }
-    setSeen(id, { state: "up", report })
+    // Take only the leader's notes: it alone knows when it was elected, and which membership is the latest.
+    if (report.node.role === "Leader") notes.merge(notesInOwnTime(report, notes.nowMillis()))
+    setContact(id, { state: "up", report })
   }
 
-  const onSilence = (id: string, reason: string) => {
-    const before = seen.get(id)
-    if (before?.state === "up") notes.add({ _tag: "Down", node: id })
-    setSeen(id, { state: before?.report === undefined ? "unknown" : "down", report: before?.report })
-    const isNews = before?.state === "up" || before?.state === "asked"
-    // The process that started the nodes knows better, and its terminal shows it.
-    return isNews && processes === undefined
-      ? Effect.logInfo(
-          `The dashboard is not receiving reports from ${id}: ${ErrorText.escape(reason)}. Nodes must be able to reach each other's HTTP URLs`
-        )
-      : Effect.void
+  /** Called each time that a node's stream of reports has ended, failed or timed out. */
+  const onReportsLost = (id: string, reason: string) => {
+    const previous = contacts.get(id)
+    if (previous?.state === "up") notes.add({ _tag: "Down", node: id })
+    setContact(id, { state: previous?.report === undefined ? "unknown" : "down", report: previous?.report })
+    // Log only the first of a series of failures. A gateway logs none, because it knows what has happened to
+    // each process, and its terminal already shows that.
+    const isFirstFailure = previous?.state === "up" || previous?.state === "connecting"
+    if (!isFirstFailure || processes !== undefined) return Effect.void
+    return Effect.logInfo(
+      `The dashboard is not receiving reports from ${id}: ${ErrorText.escape(reason)}. Nodes must be able to reach each other's HTTP URLs`
+    )
   }
 
-  const watch = ({ id, reports }: Source) =>
+  /** Reads the reports of one node, and reconnects whenever they stop. It never ends. */
+  const watchNode = ({ id, reports }: ReportSource) =>
     reports.pipe(
-      Stream.timeoutOrElse({ duration: silenceMillis, orElse: () => silence }),
+      Stream.timeoutOrElse({ duration: maxSilenceMillis, orElse: () => failWithSilence }),
       Stream.runForEach((report) => Effect.sync(() => onReport(id, report))),
       Effect.match({ onFailure: ({ message }) => message, onSuccess: () => "it has stopped" }),
-      Effect.flatMap((reason) => onSilence(id, reason)),
-      Effect.repeat(Schedule.spaced(pause)),
+      Effect.flatMap((reason) => onReportsLost(id, reason)),
+      Effect.repeat(Schedule.spaced(retryInterval)),
       Effect.annotateLogs({ fiber: `reports of ${id}` })
     )
 
-  const fibers = yield* FiberMap.make<string>()
-  const watchMembers = Effect.gen(function* () {
-    const wanted = yield* sources
-    for (const [key] of fibers) {
-      if (!wanted.some((source) => keyOf(source) === key)) yield* FiberMap.remove(fibers, key)
+  /** The fibers that run `watchNode`, by `watcherKey`. */
+  const watchers = yield* FiberMap.make<string>()
+
+  /** Stops watching the nodes that have left `sources`, and starts watching the new ones. */
+  const updateWatchers = Effect.gen(function* () {
+    const current = yield* sources
+    for (const [key] of watchers) {
+      if (!current.some((source) => watcherKey(source) === key)) yield* FiberMap.remove(watchers, key)
     }
-    for (const id of seen.keys()) if (!wanted.some((source) => source.id === id)) seen.delete(id)
-    for (const source of wanted) {
-      if (!seen.has(source.id)) seen.set(source.id, { state: "asked", report: undefined })
-      yield* FiberMap.run(fibers, keyOf(source), watch(source), { onlyIfMissing: true })
+    for (const id of contacts.keys()) {
+      if (!current.some((source) => source.id === id)) contacts.delete(id)
+    }
+    for (const source of current) {
+      if (!contacts.has(source.id)) contacts.set(source.id, { state: "connecting", report: undefined })
+      yield* FiberMap.run(watchers, watcherKey(source), watchNode(source), { onlyIfMissing: true })
     }
   })
-  yield* watchMembers.pipe(
-    Effect.repeat(Schedule.spaced(pause)),
-    Effect.annotateLogs({ fiber: "members on the dashboard" }),
-    Effect.forkScoped({ startImmediately: true })
-  )
-  yield* Effect.timeoutOption(allKnown.await, firstMillis)
 
-  const stateOf = (id: string): NodeFrame["state"] => {
-    const ofProcess = processes?.stateOf(id)
-    if (ofProcess !== undefined) return ofProcess
-    const state = seen.get(id)?.state
-    // A process that runs can be killed, but not started, however silent it is.
-    return state === "up" || (state === "down" && processes === undefined) ? state : "unknown"
+  /** The state of a node as the page shows it. What a gateway knows about the process takes precedence. */
+  const shownStateOf = (id: string): NodeFrame["state"] => {
+    const processState = processes?.stateOf(id)
+    if (processState !== undefined) return processState
+    const state = contacts.get(id)?.state
+    if (state === "up") return "up"
+    // In a gateway, the process is running at this point, however silent it is. If it were shown as `down`,
+    // the page would offer to start it instead of killing it.
+    return state === "down" && processes === undefined ? "down" : "unknown"
   }
 
   const picture = (): Picture => {
-    const newest = Array.from(seen.values()).toSorted(byProgress).at(-1)?.report
-    // Only the leader knows the failing jobs.
-    const leader = Array.from(seen.values()).find(
+    // Facts about the whole cluster come from the most up-to-date node.
+    const newest = Array.from(contacts.values()).toSorted(byProgress).at(-1)?.report
+    // The status of the state machines is an exception, because only the leader knows the failing jobs.
+    const leaderReport = Array.from(contacts.values()).find(
       ({ report, state }) =>
         state === "up" && report?.node.role === "Leader" && report.node.term === newest?.node.term
     )?.report
     const members = newest?.members ?? []
-    const ids = Array.from(new Set([...seen.keys(), ...members.map(({ id }) => id)])).toSorted(byName)
-    const nodes = ids.map((id) => ({ ...(seen.get(id)?.report?.node ?? unseen(id)), state: stateOf(id) }))
+    // Show both the members that the hub does not watch yet, and the watched nodes that are not members.
+    const ids = Array.from(new Set([...contacts.keys(), ...members.map(({ id }) => id)])).toSorted(byName)
+    const nodes = ids.map((id) => {
+      const reported = contacts.get(id)?.report?.node ?? placeholderFor(id)
+      return { ...reported, state: shownStateOf(id) }
+    })
     return {
       hello: {
         ...about,
@@ -165,47 +190,72 @@ export const make = Effect.fnUntraced(function* ({ about, notes, processes, sour
         writeBoundsMillis: writeBoundsSeconds.map((seconds) => seconds * 1_000)
       },
       frame: {
-        nodes: nodes.map((node) => (node.role === "Leader" ? nodes.reduce(withEvidenceOf, node) : node)),
-        ...(newest && { machines: (leader ?? newest).machines }),
+        nodes: nodes.map((node) => (node.role === "Leader" ? nodes.reduce(advanceLeader, node) : node)),
+        ...(newest && { machines: (leaderReport ?? newest).machines }),
         keys: newest?.keys ?? null,
-        writes: counts.writes(),
-        links: counts.links(),
+        writes: totals.writes(),
+        links: totals.links(),
         cut: processes?.cut() ?? [],
         ...(processes?.isSampleLoadOn && { isSampleLoadOn: processes.isSampleLoadOn() })
       }
     }
   }
+
+  yield* updateWatchers.pipe(
+    Effect.repeat(Schedule.spaced(retryInterval)),
+    Effect.annotateLogs({ fiber: "members on the dashboard" }),
+    Effect.forkScoped({ startImmediately: true })
+  )
+  yield* Effect.timeoutOption(allTried.await, maxStartupWaitMillis)
   return { notes, picture } satisfies Hub
 })
 
-const silence = Stream.fail({ message: `no answer for ${silenceMillis} ms` })
+const failWithSilence = Stream.fail({ message: `no answer for ${maxSilenceMillis} ms` })
 
-const keyOf = ({ id, url }: Source): string => `${id} ${url ?? ""}`
+/** The key includes the URL, so that a node's watcher is replaced when its URL changes. */
+const watcherKey = ({ id, url }: ReportSource): string => `${id} ${url ?? ""}`
 
-/** `n10` comes after `n9`. */
+/**
+ * The notes of a report that has just arrived, with their times converted from the reporting node's clock to
+ * this server's, which now shows `nowMillis`.
+ */
+const notesInOwnTime = (report: Report, nowMillis: number): Report["notes"] => {
+  const offsetMillis = nowMillis - (report.atMillis ?? nowMillis)
+  return report.notes.map((note) => ({ ...note, atMillis: note.atMillis + offsetMillis }))
+}
+
+/** Sorts node ids so that `n10` comes after `n9`. */
 const byName = (one: string, other: string): number => one.localeCompare(other, "en", { numeric: true })
 
-/** The newest state of the cluster is last. While no node answers, the page shows what was known before. */
-const byProgress = (one: Seen, other: Seen): number =>
+/**
+ * Sorts the most up-to-date node last: one that is up, then by term, and then by commit index. Nodes that are
+ * down still take part, so that the page keeps showing the last known state while no node answers.
+ */
+const byProgress = (one: Contact, other: Contact): number =>
   Number(one.state === "up") - Number(other.state === "up") ||
   (one.report?.node.term ?? -1) - (other.report?.node.term ?? -1) ||
   (one.report?.node.commit ?? -1) - (other.report?.node.commit ?? -1)
 
 /**
- * Nodes report at different moments, so a follower can seem ahead of its leader. But it has the entries of
- * the leader's term, and their commit, only from that leader, which is therefore at least as far.
+ * Raises a leader's `last` and `commit` to what the report of a follower proves.
+ *
+ * Nodes report at different moments, so a follower can seem to be ahead of its leader. But entries of the
+ * leader's term come only from that leader, and so does the news that they are committed. The leader must
+ * therefore be at least as far. Entries and commits of other terms prove nothing about this leader.
  */
-const withEvidenceOf = (leader: NodeFrame, follower: NodeFrame): NodeFrame => {
-  const [term, first] = follower.terms.at(-1) ?? [0, 0]
-  if (follower.term !== leader.term || term !== leader.term) return leader
+const advanceLeader = (leader: NodeFrame, follower: NodeFrame): NodeFrame => {
+  const [lastLogTerm, firstIndexOfTerm] = follower.terms.at(-1) ?? [0, 0]
+  if (follower.term !== leader.term || lastLogTerm !== leader.term) return leader
+  const isCommitOfEarlierTerm = follower.commit < firstIndexOfTerm
   return {
     ...leader,
     last: Math.max(leader.last, follower.last),
-    commit: follower.commit < first ? leader.commit : Math.max(leader.commit, follower.commit)
+    commit: isCommitOfEarlierTerm ? leader.commit : Math.max(leader.commit, follower.commit)
   }
 }
 
-const unseen = (id: string): NodeFrame => ({
+/** What the page shows for a node that has never reported. */
+const placeholderFor = (id: string): NodeFrame => ({
   id,
   state: "unknown",
   role: "Follower",
@@ -220,28 +270,47 @@ const unseen = (id: string): NodeFrame => ({
 })
 
 /**
- * Adds up what the nodes count. A node counts from its start, and the hub from the first report of each node.
- * So its numbers never decrease, also when a node starts again.
+ * Keeps the running totals of writes and messages for `Frame`. The counters in a report begin at 0 whenever
+ * the node starts. So the totals add up only the growth from one report of a node to its next, and never
+ * decrease, even if a node restarts.
  */
-const makeCounts = () => {
+const makeTotals = () => {
+  /** One count for each latency bucket, and a last one for the writes above all bounds. */
   const writes: Array<number> = [...writeBoundsSeconds, Infinity].map(() => 0)
+  /** The messages on each link by tag. The key consists of the ids of the sender and the receiver. */
   const links = new Map<string, { readonly link: Link; readonly passed: Record<string, number> }>()
-  const since = (before: number, now: number) => (now < before ? now : now - before)
-  return {
-    add: (before: Report, { node, sent, writes: now }: Report) => {
-      for (const at of writes.keys()) writes[at]! += since(before.writes[at] ?? 0, now[at] ?? 0)
-      const sentBefore = new Map(Object.entries(before.sent))
-      for (const [to, tags] of Object.entries(sent)) {
-        const key = `${node.id} ${to}`
-        const counted = links.get(key) ?? { link: [node.id, to] as const, passed: {} }
-        links.set(key, counted)
-        for (const [tag, count] of Object.entries(tags)) {
-          const more = since(sentBefore.get(to)?.[tag] ?? 0, count)
-          if (more > 0) counted.passed[tag] = (counted.passed[tag] ?? 0) + more
-        }
+
+  const addWrites = (previous: Report, current: Report) => {
+    for (const bucket of writes.keys()) {
+      writes[bucket]! += growthOf(previous.writes[bucket] ?? 0, current.writes[bucket] ?? 0)
+    }
+  }
+
+  const addMessages = (previous: Report, current: Report) => {
+    const sender = current.node.id
+    const sentBefore = new Map(Object.entries(previous.sent))
+    for (const [receiver, countsByTag] of Object.entries(current.sent)) {
+      const key = `${sender} ${receiver}`
+      const total = links.get(key) ?? { link: [sender, receiver] as const, passed: {} }
+      links.set(key, total)
+      for (const [tag, count] of Object.entries(countsByTag)) {
+        const growth = growthOf(sentBefore.get(receiver)?.[tag] ?? 0, count)
+        if (growth > 0) total.passed[tag] = (total.passed[tag] ?? 0) + growth
       }
+    }
+  }
+
+  return {
+    /** Adds what a node has counted between two consecutive reports. */
+    add: (previous: Report, current: Report) => {
+      addWrites(previous, current)
+      addMessages(previous, current)
     },
     writes: () => Array.from(writes),
     links: () => Array.from(links.values())
   }
 }
+
+/** How much a counter has grown. If it has fallen, its node has restarted, and has counted from 0 again. */
+const growthOf = (previous: number, current: number): number =>
+  current < previous ? current : current - previous

@@ -1,5 +1,10 @@
 /**
- * Requests to other nodes, for a page that may only ask the server from which it came.
+ * The HTTP requests that a dashboard's server sends to nodes: it reads their reports, and forwards requests
+ * of the page to them. The page cannot ask them itself, because the browser lets it send requests only to the
+ * server that it came from.
+ *
+ * If a node does not answer a forwarded request, the client gets the status 502. The `outcome` in its body is
+ * `none` if the request has had no effect, and `unknown` if it may have had one.
  */
 import { clusterHeader, preflight } from "@effect-raft/node/unstable"
 import * as Effect from "effect/Effect"
@@ -17,12 +22,10 @@ import { Report, reportsPath } from "./Report.ts"
 
 const decodeReport = Schema.decodeEffect(Schema.fromJsonString(Report))
 
-/**
- * The URL of a path at a node. That of the node is as its operator has written it, and may end with a slash.
- */
-const urlAt = (node: string, path: string): string => node.replace(/\/+$/, "") + path
+/** Appends a path to a node's URL. An operator has written that URL, so it may end with a slash. */
+const urlAt = (nodeUrl: string, path: string): string => nodeUrl.replace(/\/+$/, "") + path
 
-/** The reports of the node whose HTTP API has this URL, as long as it answers. */
+/** Streams the reports of the node whose HTTP API has this URL, until the connection ends or fails. */
 export const reports = (url: string) =>
   HttpClient.get(urlAt(url, reportsPath)).pipe(
     Effect.flatMap(HttpClientResponse.filterStatusOk),
@@ -34,8 +37,8 @@ export const reports = (url: string) =>
   )
 
 /**
- * The headers of the admin API and the store's routes. All others belong to one connection, or to the
- * server's own name.
+ * The headers that are forwarded, in each direction: those that the admin API and the routes of the key-value
+ * store use. Others, such as `connection` and `host`, apply only between the client and this server.
  */
 const requestHeaders = ["accept", "authorization", "content-type", "if-match", "if-none-match", clusterHeader]
 const responseHeaders = [
@@ -49,7 +52,7 @@ const responseHeaders = [
   clusterHeader
 ]
 
-const pick = (
+const pickHeaders = (
   headers: Readonly<Record<string, string | undefined>>,
   names: ReadonlyArray<string>
 ): Record<string, string> =>
@@ -60,36 +63,44 @@ const pick = (
     })
   )
 
-/** Sends the request to `path` at another node, and its answer to the client, both at most until `ended`. */
+/**
+ * Forwards a request, with this `body`, to `path` at a node, and returns a response that streams the node's
+ * answer.
+ *
+ * The caller sets the time limit with `giveUp`. If that effect completes before the node has answered, the
+ * response is a 502. If it completes while the answer is being streamed, the stream fails.
+ */
 export const passOn = (
   { headers, method }: HttpServerRequest.HttpServerRequest,
-  node: string,
+  nodeUrl: string,
   path: string,
   body: HttpBody.HttpBody,
-  ended: Effect.Effect<void>
+  giveUp: Effect.Effect<void>
 ): Effect.Effect<HttpServerResponse.HttpServerResponse, never, HttpClient.HttpClient> => {
   const noAnswer = (detail: string, outcome: Refusal["outcome"]) =>
-    unreachable(`${new URL(node).origin} does not answer${detail}`, outcome)
-  const outcome = isRead(method) ? "none" : "unknown"
-  const send = HttpClient.execute(
-    // The router knows no other methods.
-    HttpClientRequest.make(method as HttpMethod)(urlAt(node, path), {
-      headers: pick(headers, requestHeaders),
-      body
-    })
-  ).pipe(
+    unreachable(`${new URL(nodeUrl).origin} does not answer${detail}`, outcome)
+  const outcomeOnceSent = isRead(method) ? "none" : "unknown"
+  // The cast is safe, because the router passes only the methods of `HttpMethod` to a handler.
+  const request = HttpClientRequest.make(method as HttpMethod)(urlAt(nodeUrl, path), {
+    headers: pickHeaders(headers, requestHeaders),
+    body
+  })
+  const send = HttpClient.execute(request).pipe(
     Effect.map((answer) =>
-      HttpServerResponse.stream(bodyOf(answer, ended), {
+      HttpServerResponse.stream(streamBody(answer, giveUp), {
         status: answer.status,
-        headers: { ...pick(answer.headers, responseHeaders), "cache-control": "no-store" }
+        headers: { ...pickHeaders(answer.headers, responseHeaders), "cache-control": "no-store" }
       })
     ),
-    Effect.catch(({ message }) => Effect.succeed(noAnswer(`: ${message}`, outcome))),
-    Effect.raceFirst(Effect.map(ended, () => noAnswer("", outcome)))
+    Effect.catch(({ message }) => Effect.succeed(noAnswer(`: ${message}`, outcomeOnceSent))),
+    Effect.raceFirst(Effect.map(giveUp, () => noAnswer("", outcomeOnceSent)))
   )
   if (isRead(method)) return send
-  return Effect.flatMap(HttpClient.HttpClient, (client) => preflight(client, urlAt(node, ""))).pipe(
-    // Longer than that of a client, because there is no second attempt.
+
+  // A write to a host that is switched off would time out with an unknown outcome. So first check with a
+  // harmless request that the node answers. If not, the write is never sent, so its outcome is `none`.
+  return Effect.flatMap(HttpClient.HttpClient, (client) => preflight(client, urlAt(nodeUrl, ""))).pipe(
+    // Our API clients start with a shorter timeout for this check, but here there is no second attempt.
     Effect.timeout("3 seconds"),
     Effect.matchEffect({
       onSuccess: () => send,
@@ -98,16 +109,15 @@ export const passOn = (
   )
 }
 
-/** Whether a request changes nothing. */
+/** Whether a request with this method changes nothing. */
 export const isRead = (method: string): boolean => method === "GET" || method === "HEAD"
 
-/**
- * An answer such as 204 has no body, which is not an error here. Other answers must not look complete if they
- * are not.
- */
-const bodyOf = ({ stream }: HttpClientResponse.HttpClientResponse, ended: Effect.Effect<void>) =>
+/** Streams the body of a node's answer, until `giveUp` completes. */
+const streamBody = ({ stream }: HttpClientResponse.HttpClientResponse, giveUp: Effect.Effect<void>) =>
   stream.pipe(
-    Stream.interruptWhen(Effect.andThen(ended, Effect.fail({ reason: { _tag: "Incomplete" } } as const))),
+    // Fail instead of just ending, or the client would take a truncated body for a complete one.
+    Stream.interruptWhen(Effect.andThen(giveUp, Effect.fail({ reason: { _tag: "Incomplete" } } as const))),
+    // An answer such as 204 has no body. The HTTP client reports that as an error, but here it is normal.
     Stream.catchIf(
       ({ reason }) => reason._tag === "EmptyBodyError",
       () => Stream.empty
@@ -116,6 +126,7 @@ const bodyOf = ({ stream }: HttpClientResponse.HttpClientResponse, ended: Effect
 
 export const unreachableStatus = 502
 
+/** The response to a request that could not be forwarded, or that the node has not answered. */
 export const unreachable = (
   message: string,
   outcome: Refusal["outcome"]

@@ -1,9 +1,9 @@
 import * as Context from "effect/Context"
 
 /**
- * Returns how many messages this node has sent to each other node, by tag. If it is provided to
- * `Dashboard.layer`, the page animates them. Count them with the `mapTransport` option of `NodeRaft.layer`.
- * Default: none.
+ * Returns how many messages this node has sent to each other node, by tag. If you provide this service to
+ * `Dashboard.layer`, the page animates the messages. To count them, wrap the transport with the
+ * `mapTransport` option of `NodeRaft.layer`. By default there are no counts, and the page shows no messages.
  *
  * @since 0.1.0
  * @category services

@@ -1,4 +1,7 @@
-/** Serves the files of the page. */
+/**
+ * Serves the static files of the dashboard's page, with security headers. The files come from `Page`. They
+ * are loaded at the first request, and then kept in memory.
+ */
 import * as NodeCrypto from "node:crypto"
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
 import * as Effect from "effect/Effect"
@@ -12,23 +15,26 @@ import * as Mime from "effect/http/Mime"
 import * as Page from "./Page.ts"
 
 /**
- * The page loads nothing from elsewhere, and is shown in no frame. A value of a key can never become a
- * script.
+ * The page may load nothing from other servers, and may not be shown in a frame. It displays data that
+ * clients have written, such as the values of keys. So inline scripts are forbidden, and the last two
+ * directives forbid turning any string into HTML or a script.
  */
-const policy = [
-  ...[
-    "default-src 'none'",
-    "script-src 'self'",
-    "style-src 'self'",
-    "font-src 'self'",
-    "img-src 'self' data:"
-  ],
-  ...["connect-src 'self'", "base-uri 'none'", "form-action 'none'", "frame-ancestors 'none'"],
-  ...["require-trusted-types-for 'script'", "trusted-types 'none'"]
+const contentSecurityPolicy = [
+  "default-src 'none'",
+  "script-src 'self'",
+  "style-src 'self'",
+  "font-src 'self'",
+  "img-src 'self' data:",
+  "connect-src 'self'",
+  "base-uri 'none'",
+  "form-action 'none'",
+  "frame-ancestors 'none'",
+  "require-trusted-types-for 'script'",
+  "trusted-types 'none'"
 ].join("; ")
 
-const headers = {
-  "content-security-policy": policy,
+const securityHeaders = {
+  "content-security-policy": contentSecurityPolicy,
   "cross-origin-opener-policy": "same-origin",
   "cross-origin-resource-policy": "same-origin",
   "referrer-policy": "no-referrer",
@@ -41,34 +47,47 @@ const toResponse = (name: string, base64: string) => {
   return HttpServerResponse.uint8Array(bytes, {
     contentType: type.startsWith("text/") ? `${type}; charset=utf-8` : type,
     headers: {
-      ...headers,
+      ...securityHeaders,
+      // A new release can change the file, so a browser that has cached it must check its ETag each time.
       "cache-control": "no-cache",
       etag: `"${NodeCrypto.hash("sha256", bytes, "base64url")}"`
     }
   })
 }
 
-/** The handler of `GET /` and of the files that the page loads. `contents` replaces the page. */
+/**
+ * Returns the handlers of `GET /` and of the files that the page loads. Tests pass their own `contents`
+ * instead of the real page.
+ */
 export const make = Effect.fnUntraced(function* (contents: typeof Page.files = Page.files) {
   const scope = yield* Effect.scope
-  const load = contents.pipe(
-    Effect.map((all) => new Map(Object.entries(all).map(([name, text]) => [name, toResponse(name, text)]))),
+  const loadResponses = contents.pipe(
+    Effect.map(
+      (files) => new Map(Object.entries(files).map(([name, base64]) => [name, toResponse(name, base64)]))
+    ),
     Effect.provideContext(yield* Layer.build(NodeHttpServer.layerHttpServices)),
     Effect.orDie
   )
-  // After a failure, the next request tries again.
-  const responses = yield* Effect.cachedWithTTL(load, (exit) => (Exit.isSuccess(exit) ? Infinity : 0))
-  const file = Effect.gen(function* () {
+  // Only a success is cached, so after a failure, the next request tries again.
+  const cachedResponses = yield* Effect.cachedWithTTL(loadResponses, (exit) =>
+    Exit.isSuccess(exit) ? Infinity : 0
+  )
+
+  const serveFile = Effect.gen(function* () {
     const request = yield* HttpServerRequest.HttpServerRequest
-    // Not in the request's fiber: after each timeout of a client, the next request would start one more
-    // build.
-    const all = yield* Fiber.join(yield* Effect.forkIn(responses, scope))
-    const found = all.get(request.url.replace(/^\/|\?.*/g, "") || "index.html")
-    if (found === undefined) return HttpServerResponse.empty({ status: 404, headers })
-    const { etag } = found.headers
+    // In a checkout, loading builds the page, which may take longer than a client waits. If that ran in the
+    // request's fiber, each client that gave up would interrupt it, and the next request would start over.
+    const loading = yield* Effect.forkIn(cachedResponses, scope)
+    const responses = yield* Fiber.join(loading)
+    const response = responses.get(fileNameOf(request.url))
+    if (response === undefined) return HttpServerResponse.empty({ status: 404, headers: securityHeaders })
+    const { etag } = response.headers
     return request.headers["if-none-match"] === etag
-      ? HttpServerResponse.empty({ status: 304, headers: { ...headers, etag } })
-      : found
+      ? HttpServerResponse.empty({ status: 304, headers: { ...securityHeaders, etag } })
+      : response
   })
-  return { page: file, files: file }
+  return { page: serveFile, files: serveFile }
 })
+
+/** Strips the leading slash and the query from a request's URL. The root stands for `index.html`. */
+const fileNameOf = (url: string): string => url.replace(/^\/|\?.*/g, "") || "index.html"
