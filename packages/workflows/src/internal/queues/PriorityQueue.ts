@@ -1,12 +1,15 @@
 /**
- * Values in an order, of which only the first can be taken: a binary heap.
+ * A priority queue, implemented as a binary min-heap. The _first_ value is the smallest one according to
+ * `order`, and it is the only one that can be removed. Equal values come out in no particular order.
  */
 import type { Order } from "effect/Order"
 
 export class PriorityQueue<A> {
   private readonly order: Order<A>
-  /** The children of the value at `i` are at `2 * i + 1` and `2 * i + 2`, and not before it. */
-  private heap: Array<A> = []
+  /**
+   * The children of the value at `i` are at `2 * i + 1` and `2 * i + 2`. No child is smaller than its parent.
+   */
+  private readonly heap: Array<A> = []
 
   constructor(order: Order<A>) {
     this.order = order
@@ -16,21 +19,22 @@ export class PriorityQueue<A> {
     return this.heap.length
   }
 
-  /** The first value. */
+  /** Returns the first value without removing it. */
   peek(): A | undefined {
     return this.heap[0]
   }
 
   add(value: A): void {
     const { heap } = this
-    let at = heap.length
-    while (at > 0) {
-      const parent = (at - 1) >> 1
+    // Start with a hole at the end. Move larger parents down into it, until `value` fits there.
+    let hole = heap.length
+    while (hole > 0) {
+      const parent = (hole - 1) >> 1
       if (this.order(value, heap[parent]!) >= 0) break
-      heap[at] = heap[parent]!
-      at = parent
+      heap[hole] = heap[parent]!
+      hole = parent
     }
-    heap[at] = value
+    heap[hole] = value
   }
 
   /** Removes the first value, and returns it. */
@@ -38,32 +42,25 @@ export class PriorityQueue<A> {
     const { heap } = this
     const first = heap[0]
     const last = heap.pop()
-    if (heap.length > 0) this.sink(last!)
+    if (heap.length > 0) this.replaceFirst(last!)
     return first
   }
 
-  /** In no order. */
-  values(): ReadonlyArray<A> {
-    return this.heap
-  }
-
-  /** Keeps only these values. */
-  replace(values: Iterable<A>): void {
-    this.heap = Array.from(values).toSorted(this.order)
-  }
-
-  /** Puts a value in the place of the first one, and moves it down to where it belongs. */
-  private sink(value: A): void {
+  /** Overwrites the first value with `value`, and restores the order of the heap. */
+  private replaceFirst(value: A): void {
     const { heap } = this
-    let at = 0
+    // Start with a hole at the root. Move the smaller of its children up into it, until `value` fits there.
+    let hole = 0
     while (true) {
-      let child = 2 * at + 1
-      if (child >= heap.length) break
-      if (child + 1 < heap.length && this.order(heap[child + 1]!, heap[child]!) < 0) child++
+      const left = 2 * hole + 1
+      const right = left + 1
+      if (left >= heap.length) break
+      const isRightSmaller = right < heap.length && this.order(heap[right]!, heap[left]!) < 0
+      const child = isRightSmaller ? right : left
       if (this.order(value, heap[child]!) <= 0) break
-      heap[at] = heap[child]!
-      at = child
+      heap[hole] = heap[child]!
+      hole = child
     }
-    heap[at] = value
+    heap[hole] = value
   }
 }

@@ -1,9 +1,14 @@
 /**
- * Releases the shards of a runner whose process has exited, without waiting for its locks to expire.
+ * Releases the shards of a runner whose process has exited, so that other runners need not wait for its locks
+ * to expire. (A _runner_ is a process of Effect's cluster, which executes the _shards_ whose locks it holds.)
+ * `RaftRunner` uses this for the option `fastFailover`, and always in `layerMemory`.
  *
- * A runner listens from before it takes a lock until after it has stopped its work. So if a connection to it
- * breaks and its port then refuses the next one, it does nothing more. A runner that is slow, suspended or
- * cut off refuses nothing.
+ * This process keeps an idle connection to each registered runner. A runner's port is open from before it
+ * takes its first lock until after it has stopped all work (see `RunnerSockets`). So if the connection breaks
+ * and the port then refuses a new one, the runner's work has stopped. A runner that is merely slow, suspended
+ * or cut off refuses no connections, and keeps its locks until they expire.
+ *
+ * A firewall that rejects connections looks like a closed port, which is why `fastFailover` is optional.
  */
 import * as NodeSocket from "@effect/platform-node/NodeSocket"
 import * as Effect from "effect/Effect"
@@ -16,43 +21,71 @@ import * as Stream from "effect/Stream"
 import { ClusterMachine } from "../../ClusterMachine.ts"
 import type { Dial } from "./RunnerSockets.ts"
 
-/** Watches a runner until its connection ends or cannot be opened, and says why. */
+/**
+ * How a probe has ended:
+ *
+ * - `broken`: The connection was open, and has ended.
+ * - `refused`: No connection could be opened, because the port is closed.
+ * - `unreachable`: No connection could be opened for another reason, such as a timeout.
+ * - `dead`: The runner has certainly stopped. Only the probe of `MemoryRunners` can know that.
+ */
+type ProbeOutcome = "broken" | "refused" | "unreachable" | "dead"
+
+/** Connects to a runner, and waits until the connection has ended or has failed to open. */
 export type Probe = (runner: {
   readonly address: string
+  /** The unique name of the runner's process. */
   readonly process: string
-}) => Effect.Effect<"broken" | "refused" | "unreachable" | "dead">
+}) => Effect.Effect<ProbeOutcome>
 
-/** A host name with several addresses fails with one error for each. All of them must refuse. */
-const isRefusal = (cause: unknown): boolean =>
-  Predicate.hasProperty(cause, "errors") && Array.isArray(cause.errors)
-    ? cause.errors.every(isRefusal)
-    : Predicate.hasProperty(cause, "code") && cause.code === "ECONNREFUSED"
+/**
+ * Whether an error of Node.js says that the port is closed. If a host name has several IP addresses, the
+ * error contains one error for each of them, and all of them must say so.
+ */
+const isRefusal = (cause: unknown): boolean => {
+  if (Predicate.hasProperty(cause, "errors") && Array.isArray(cause.errors))
+    return cause.errors.every(isRefusal)
+  return Predicate.hasProperty(cause, "code") && cause.code === "ECONNREFUSED"
+}
 
-const outcomeOf = ({ reason }: SocketError) =>
-  reason._tag !== "SocketOpenError" ? "broken" : isRefusal(reason.cause) ? "refused" : "unreachable"
+const outcomeOf = ({ reason }: SocketError): ProbeOutcome => {
+  if (reason._tag !== "SocketOpenError") return "broken"
+  return isRefusal(reason.cause) ? "refused" : "unreachable"
+}
 
-/** Connects to a runner, sends nothing, and waits until the connection ends. */
+/**
+ * The probe for TCP. It sends nothing, and reads until the socket fails, which it also does when it is
+ * closed.
+ */
 export const holdConnection =
   (dial: Dial): Probe =>
   ({ address }) =>
     Effect.gen(function* () {
-      // Effect writes an IPv6 address without brackets.
+      // The host may contain colons too, because Effect writes an IPv6 address without brackets.
       const colon = address.lastIndexOf(":")
       const runner = { host: address.slice(0, colon), port: Number(address.slice(colon + 1)) }
       const socket = yield* NodeSocket.fromDuplex(dial(runner), { openTimeout: "5 seconds" })
-      return yield* Effect.forever((yield* socket.reader).pull)
+      const reader = yield* socket.reader
+      return yield* Effect.forever(reader.pull)
     }).pipe(Effect.scoped, Effect.flip, Effect.map(outcomeOf))
 
+/** Watches all registered runners with `probe`, each in a fiber of its own, until the layer is closed. */
 export const layer = (probe: Probe): Layer.Layer<never, never, ClusterMachine> =>
   Layer.effectDiscard(
     Effect.gen(function* () {
       const cluster = yield* ClusterMachine
+      /** The fibers that run `watch`, by the name of the process that they watch. */
       const watchers = yield* FiberMap.make<string>()
+      /** The names of the processes on the latest list of runners. */
       let registered = new Set<string>()
 
+      /**
+       * Releases the locks of a dead runner, and takes it off the list. A failure is logged, and not retried.
+       */
       const release = Effect.fnUntraced(
         function* (address: string, process: string) {
-          // In this order: the others ask for the locks as soon as the runner has left the list.
+          // The locks must be released first. The other runners ask for them as soon as the dead runner has
+          // left the list, and would otherwise find them still taken.
           yield* cluster.ReleaseAllShards({ address, process })
           if (!registered.has(process)) return
           yield* cluster.UnregisterRunner({ address, process })
@@ -64,17 +97,24 @@ export const layer = (probe: Probe): Layer.Layer<never, never, ClusterMachine> =
         })
       )
 
+      /** Probes a runner again and again, until it is found dead or has left the list. */
       const watch = Effect.fnUntraced(function* (address: string, process: string) {
-        // An address that has never answered may be wrong for this machine, such as localhost.
-        let wasOpen = false
-        // A runner leaves the list before it stops its work, and can still be killed then.
-        for (let isLast = false; ; isLast = !registered.has(process)) {
+        // A refusal counts only after a connection has been open. An address that has never answered may lead
+        // somewhere else from this host, as "localhost" does, while the runner is alive.
+        let hasConnected = false
+        let isLastProbe = false
+        while (true) {
           const outcome = yield* probe({ address, process })
-          if (outcome === "dead" || (outcome === "refused" && wasOpen))
-            return yield* release(address, process)
-          if (isLast) return
-          wasOpen ||= outcome === "broken"
+          const isDead = outcome === "dead" || (outcome === "refused" && hasConnected)
+          if (isDead) return yield* release(address, process)
+          if (isLastProbe) return
+          if (outcome === "broken") hasConnected = true
+          // A broken connection is the first sign of an exit, so the probe that can confirm it follows
+          // quickly.
           yield* Effect.sleep(outcome === "broken" ? "10 millis" : "1 second")
+          // A runner that has left the list gets one more probe. A runner that shuts down leaves the list
+          // before it stops its work, so it may have been killed since then, with its locks still held.
+          isLastProbe = !registered.has(process)
         }
       })
 

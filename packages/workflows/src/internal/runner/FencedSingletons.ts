@@ -1,9 +1,17 @@
 /**
- * Stops a singleton whose process was suspended for longer than its lock lasts.
+ * Stops a singleton as soon as the lock on its shard may have expired. In Effect's cluster, a _singleton_ is
+ * a task that should run in only one process at a time: in the _runner_ that holds that lock.
+ * `RaftClusterStorage` wraps Effect's `Sharding` in this layer.
  *
- * Effect's runner notices a lost lock at its next renewal. After a pause, the singleton's own timers and
- * sockets are ready before that, so it would act beside its successor. Here its fibers check the lock before
- * each step.
+ * Effect notices a lost lock only when it next tries to renew it, which can be too late:
+ *
+ * 1. A runner's process is suspended for longer than its lock lasts.
+ * 2. Another runner takes the lock, and starts the singleton.
+ * 3. The first process resumes. Its singleton's timers and sockets are ready before the renewal is answered, so
+ *    the singleton acts concurrently with its successor.
+ *
+ * To prevent step 3, we _fence_ the singleton: before each of their steps, its fibers check by the local
+ * clock that the lock can't have expired yet.
  */
 import { Monotonic } from "@effect-raft/core/unstable"
 import * as Clock from "effect/Clock"
@@ -16,23 +24,37 @@ import * as Layer from "effect/Layer"
 import { Scheduler } from "effect/Scheduler"
 import { LocalRunner } from "../storage/LocalRunner.ts"
 
-/** Runs `task` until `isAllowed` is false before a step of one of its fibers, and then interrupts it. */
+/**
+ * Runs `task` as long as `isAllowed` returns true, and then interrupts it and succeeds.
+ *
+ * The check is in a Scheduler, because a fiber calls its Scheduler's `shouldYield` before each step, and the
+ * fibers that it forks inherit the Scheduler. A task that is only waiting takes no steps, so it is stopped
+ * when it wakes.
+ */
 const runWhile = Effect.fnUntraced(function* <E, R>(
   task: Effect.Effect<never, E, R>,
   isAllowed: () => boolean
 ) {
   const scheduler = yield* Scheduler
   const stopped = yield* Latch.make(false)
-  const checking: Scheduler = {
+  const checkingScheduler: Scheduler = {
     executionMode: scheduler.executionMode,
     makeDispatcher: () => scheduler.makeDispatcher(),
-    // The fiber that opens the latch yields, and is interrupted before its next step. Finalizers then run as
-    // usual.
-    shouldYield: (fiber) => (!isAllowed() && stopped.openUnsafe()) || scheduler.shouldYield(fiber)
+    shouldYield: (fiber) => {
+      if (!isAllowed()) {
+        // Opening the latch ends the race below, which interrupts the task. This fiber yields, so that it is
+        // interrupted before its next step. Only the first call forces a yield, so finalizers then run as
+        // usual.
+        const wasJustStopped = stopped.openUnsafe()
+        if (wasJustStopped) return true
+      }
+      return scheduler.shouldYield(fiber)
+    }
   }
-  yield* Effect.raceFirst(stopped.await, Effect.provideService(task, Scheduler, checking))
+  yield* Effect.raceFirst(stopped.await, Effect.provideService(task, Scheduler, checkingScheduler))
 })
 
+/** Provides the same `Sharding`, except that `registerSingleton` fences the singletons. */
 export const layer: Layer.Layer<Sharding, never, Sharding | LocalRunner> = Layer.effect(
   Sharding,
   Effect.gen(function* () {
@@ -41,18 +63,22 @@ export const layer: Layer.Layer<Sharding, never, Sharding | LocalRunner> = Layer
     const clock = yield* Clock.Clock
 
     const registerSingleton: Sharding["Service"]["registerSingleton"] = (name, run, options) => {
+      // This must be the shard that Effect's own `registerSingleton` computes.
       const shard = ShardId.toString(
         sharding.getShardId(EntityId.make(name), options?.shardGroup ?? "default")
       )
-      const isHeld = () => runner.holds(shard, Monotonic.millisOf(clock))
-      const fenced = Effect.gen(function* () {
-        yield* runWhile(Effect.scoped(Effect.andThen(run, Effect.never)), isHeld)
+      const isLockHeld = () => runner.holds(shard, Monotonic.millisOf(clock))
+      // As in Effect, a singleton that has returned keeps its Scope open until it is stopped.
+      const singleton = Effect.scoped(Effect.andThen(run, Effect.never))
+      const runThenAwaitLock = Effect.gen(function* () {
+        yield* runWhile(singleton, isLockHeld)
         yield* Effect.logWarning(`The singleton ${name} was stopped, because its lock may have expired`)
-        // Effect interrupts this fiber if the lock is lost. If no other runner took it, the next renewal
-        // succeeds.
-        while (!isHeld()) yield* Effect.sleep("100 millis")
+        // If the lock is really lost, Effect interrupts this fiber. But if no other runner has taken it, the
+        // next renewal succeeds, and Effect believes that the singleton is still running. So we must restart
+        // it.
+        while (!isLockHeld()) yield* Effect.sleep("100 millis")
       })
-      return sharding.registerSingleton(name, Effect.forever(fenced), options)
+      return sharding.registerSingleton(name, Effect.forever(runThenAwaitLock), options)
     }
     return Sharding.of({ ...sharding, registerSingleton })
   })
