@@ -101,9 +101,9 @@ const maxPollPauseMillis = 10_000
  * When to poll again after a read that began at `startedMillis` and has just ended. Both times are on the
  * clock of `performance.now()`.
  *
- * The pause is ten times as long as the read took, so that the page adds little load to a server that is
- * already slow. It has an upper limit, because an election or a busy browser also makes a read slow, and the
- * page should not then stay out of date for long.
+ * The pause is ten times as long as the read took, but at least `minPollPauseMillis`, so that the page adds
+ * little load to a server that is already slow. It has an upper limit, because an election or a busy browser
+ * also makes a read slow, and the page should not then stay out of date for long.
  */
 export const nextPollMillis = (startedMillis: number): number => {
   const endedMillis = performance.now()

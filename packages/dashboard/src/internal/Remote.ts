@@ -68,7 +68,8 @@ const pickHeaders = (
  * answer.
  *
  * The caller sets the time limit with `giveUp`. If that effect completes before the node has answered, the
- * response is a 502. If it completes while the answer is being streamed, the stream fails.
+ * response is a 502. If it completes while the answer is being streamed, the stream fails. The check that
+ * precedes a write does not watch `giveUp`, and has its own timeout.
  */
 export const passOn = (
   { headers, method }: HttpServerRequest.HttpServerRequest,
