@@ -12,7 +12,7 @@ import * as Linearizability from "@effect-raft/testing/Linearizability"
 
 type Operations = ReadonlyArray<Linearizability.KvOperation>
 
-/** The most smaller histories that `shrink` tries. After that, it returns what it has. */
+/** How many smaller histories `shrink` tries at most. After that, it returns what it has. */
 const maxChecks = 1_000
 /** The most search steps for the check of one history. */
 const maxSteps = 200_000

@@ -57,7 +57,7 @@ export const passwordOf = ({ password }: User): Effect.Effect<Redacted.Redacted,
 
 /**
  * The value of the `Authorization` header, which for a user is HTTP Basic authentication. The client of the
- * native protocol (`raft://`) logs in with the same value.
+ * native protocol (see `Store`) logs in with the same value.
  */
 export const toAuthorization = (
   credentials: Credentials

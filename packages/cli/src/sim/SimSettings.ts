@@ -25,14 +25,16 @@ export const stateKinds = ["memory", "database", "mixed"] as const
  * The values of `--faults`:
  *
  * - "swarm": a selection of faults that depends on the seed.
- * - "overload": load spikes, imports, slowness and pauses, with checks that the cluster makes progress.
+ * - "overload": load spikes, imports, slowness and pauses. Most of these runs also check that the cluster makes
+ *   progress.
  * - "none": no faults, to measure the speed of the simulator.
  */
 export const faultKinds = ["swarm", "overload", "none"] as const
 
 /**
  * The settings as plain data, so that they can be sent to another thread. For a number that is `undefined`,
- * the simulator uses its default, which for all but the heartbeat interval depends on the seed.
+ * the simulator uses its default. That depends on the seed, except for the heartbeat interval, and except
+ * with the faults "none".
  */
 export const SimSettings = Schema.Struct({
   nodes: Schema.UndefinedOr(Schema.Int),
