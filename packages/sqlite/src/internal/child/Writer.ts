@@ -1,7 +1,7 @@
 /**
  * A connection that runs the scripts of one migration entry on a database file. It usually lives in a child
- * process, but `files/Migrations` uses it in the node itself if the scripts are short or no child process can
- * be started.
+ * process, but `files/Migrations` uses it in the node itself if the database is new and the scripts read no
+ * rows, or if no child process can be started.
  *
  * The node calls `migrate` and then, if the scripts have succeeded, `commit`. Nothing is committed before
  * that call, so if the connection is closed or its process is killed earlier, the database keeps its old

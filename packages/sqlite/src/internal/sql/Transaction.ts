@@ -3,7 +3,7 @@
  *
  * The leader _evaluates_ commands in batches: it runs their handlers to find out what they write, and then
  * undoes the writes. The savepoint `batch` undoes a whole batch. Within it, the savepoint `command` undoes a
- * single command that has failed. Neither is opened before a statement writes.
+ * single command that has failed. An evaluation opens neither before a statement writes.
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as FullText from "./FullText.ts"
