@@ -16,8 +16,9 @@ import { specificOf } from "../../../src/RaftError.ts"
 const maxStepMillis = 100
 const banned = 13
 
-const start = ({ cpuShare = 1, commitIndex = 0 } = {}) => {
+const start = ({ cpuShare = 1, commitIndex = 0, slowMillis = Infinity } = {}) => {
   let nowMillis = 0
+  let isInSlot = false
   const runsAt: Array<number> = []
   class Counter extends StateMachine.Service<Counter>()("test/Counter", {
     state: Schema.Int,
@@ -40,12 +41,19 @@ const start = ({ cpuShare = 1, commitIndex = 0 } = {}) => {
   const { machine } = Counter.internals
   const applied = new AppliedState<unknown>(0)
   const budget = TimeBudget.make(() => nowMillis, constVoid, constVoid)
-  // No query here waits for a slot, which is the subject of `time-budget.slow.test.ts`.
+  // A test decides which queries are slow, and when a set has a slot. The real rules for both are the subject
+  // of `time-budget.slow.test.ts`.
   const recordRun: typeof budget.recordRun = (cost, beganMillis) => {
     budget.recordRun(cost, beganMillis)
-    cost.isSlow = false
+    cost.isSlow = cost.lastMillis >= slowMillis
   }
-  const limits = { kept: new KeptAnswers(), budget: { ...budget, recordRun } }
+  const inSlot = <A>(run: () => A): A => {
+    isInSlot = true
+    const result = run()
+    isInSlot = false
+    return result
+  }
+  const limits = { kept: new KeptAnswers(), budget: { ...budget, recordRun, isInSlot: () => isInSlot } }
   const liveQueries = LiveQueries.make(machine, applied, limits)
   const openSet = QuerySets.make({
     machine,
@@ -87,7 +95,7 @@ const start = ({ cpuShare = 1, commitIndex = 0 } = {}) => {
     }
     return { set, take }
   }
-  return { applied, liveQueries, open, runsAt, write }
+  return { applied, inSlot, liveQueries, open, runsAt, write }
 }
 
 it("queries that take several time slices come from one state, although a write falls between two slices", () => {
@@ -136,6 +144,17 @@ it("a set with hundreds of slow queries neither starves nor blocks for long", ()
     6
   )
   assert.isAtMost(longestMillis, maxStepMillis + 20)
+})
+
+it("a set that waits for a slot gets a whole state, although its slow query has meanwhile run for another set", () => {
+  const { inSlot, open, write } = start({ slowMillis: 20 })
+  const [waiting, other] = [open([0, 20]), open([0, 20])]
+  inSlot(waiting.take)
+  inSlot(other.take)
+  write(1)
+  assert.isUndefined(waiting.set.next())
+  assert.deepEqual(inSlot(other.take).results, [1, 1])
+  assert.deepEqual(inSlot(waiting.take).results, [1, 1])
 })
 
 it("a set takes 1,024 queries, and refuses further ones alone", () => {
