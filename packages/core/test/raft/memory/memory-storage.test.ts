@@ -42,6 +42,21 @@ const home = { clusterName: ClusterName.make("test"), groupId: defaultGroup, nod
 const lengthOf = (store: Pick<LogStore, "recovered">) =>
   StorageModel.ofRecovered(store.recovered).entries.length
 
+describe("MemoryStorage", () => {
+  it.effect("keeps a snapshot intact if its writer reuses a Node Buffer", () =>
+    Effect.gen(function* () {
+      const store = yield* MemoryStorage.make().open(home)
+      const snapshot = snapshotOf(5, { sizeBytes: 1000 })
+      const writer = yield* store.snapshots.writer({ meta: snapshot.meta, purpose: "Take" })
+      const chunk = Buffer.from(snapshot.bytes)
+      yield* writer.write(chunk)
+      chunk.fill(0)
+      yield* writer.commit
+      yield* expectNewest(store, snapshot)
+    })
+  )
+})
+
 describe("MemoryDisk", () => {
   it.effect("loses the write in flight at a crash, and fails it", () =>
     Effect.gen(function* () {

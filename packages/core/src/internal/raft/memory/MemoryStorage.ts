@@ -221,7 +221,8 @@ const toWriter = (
     write: (chunk) =>
       ifUsable(
         Effect.sync(() => {
-          part.chunks.push(chunk.slice())
+          // The caller may reuse the chunk, and `slice` would not copy a Node `Buffer`.
+          part.chunks.push(new Uint8Array(chunk))
           part.sizeBytes += chunk.byteLength
         })
       ),
