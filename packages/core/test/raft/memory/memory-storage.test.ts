@@ -55,6 +55,16 @@ describe("MemoryStorage", () => {
       yield* expectNewest(store, snapshot)
     })
   )
+
+  it.effect("refuses a write through a closed store, although its data has been opened again", () =>
+    Effect.gen(function* () {
+      const storage = MemoryStorage.make()
+      const closed = yield* Effect.scoped(storage.open(home))
+      const reopened = yield* storage.open(home)
+      assert.strictEqual((yield* Effect.flip(closed.write(append(block(1, 1))))).reason._tag, "IoFailed")
+      yield* reopened.write(append(block(1, 1)))
+    })
+  )
 })
 
 describe("MemoryDisk", () => {

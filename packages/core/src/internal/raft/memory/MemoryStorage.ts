@@ -33,6 +33,8 @@ interface Store {
   identity: StoredIdentity | undefined
   /** Serves as the lock that keeps a second node from opening the store. */
   isOpen: boolean
+  /** Tells a `LogStore` that it was closed, even if the store has been opened again since. */
+  closeCount: number
 }
 
 /** Creates an empty storage. Each combination of cluster, group and node gets its own store in it. */
@@ -49,7 +51,8 @@ export const make = (): RaftStorage.RaftStorage["Service"] => {
       entries: MemoryEntries.make(state),
       snapshots: emptyStore(),
       identity: undefined,
-      isOpen: false
+      isOpen: false,
+      closeCount: 0
     }
     stores.set(key, store)
     return store
@@ -74,14 +77,16 @@ const lock = (store: Store, owner: StoreOwner) =>
 const unlock = (store: Store) =>
   Effect.sync(() => {
     store.isOpen = false
+    store.closeCount += 1
     store.entries.release()
   })
 
 /** The interface through which a node uses a store that it has just opened. */
 const toLogStore = (store: Store): RaftStorage.LogStore => {
   const closedError = { operation: "write", location: "memory", detail: "the store is closed" }
+  const closeCountAtOpen = store.closeCount
   const expectOpen = Effect.suspend(() =>
-    store.isOpen ? Effect.void : fail(new RaftStorage.IoFailed(closedError))
+    store.closeCount === closeCountAtOpen ? Effect.void : fail(new RaftStorage.IoFailed(closedError))
   )
   const persist = (change: () => void) => Effect.andThen(expectOpen, Effect.sync(change))
   return {
