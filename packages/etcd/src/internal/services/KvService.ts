@@ -52,10 +52,10 @@ export const make = (backend: Backend, access: Access, maxHeldBytes: number) => 
   const { header, headerAfter, localHeader } = backend
   const readRange = Ranges.make(maxHeldBytes)
   /**
-   * The limit for all past ranges of one transaction together. It is lower than that of a single range for
-   * two reasons. The response to a transaction is encoded in one piece, which blocks the node. And a
-   * transaction keeps its results while it reads more, so if they made memory scarce, it would wait for
-   * itself.
+   * The limit for all past ranges of one transaction together. It is lower than that of a single range
+   * without a `limit`, for two reasons. The response to a transaction is encoded in one piece, which blocks
+   * the node. And a transaction keeps its results while it reads more, so if they made memory scarce, it
+   * would wait for itself.
    */
   const maxPastBytes = maxHeldBytes / 4
   /**
