@@ -8,6 +8,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Layer from "effect/Layer"
+import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
 import * as RaftTest from "../../src/RaftTest.ts"
 
@@ -152,6 +153,22 @@ describe("a list of machines", () => {
         Exit.isFailure(exit) ? Cause.pretty(exit.cause) : "",
         /invariant of test\/Holds .*"Release"/
       )
+    })
+  )
+
+  it.effect("that breaks an invariant stops its node with an error that says so once", () =>
+    Effect.gen(function* () {
+      const logged: Array<string> = []
+      const logger = Logger.map(Logger.formatSimple, (line) => logged.push(line))
+      const invariants = [RaftTest.invariant(Holds, (held) => held === 0)]
+      yield* RaftTest.make(Holds, { invariants, size: 1 }).pipe(
+        Effect.flatMap((cluster) => cluster.at(Holds, "n1").Hold()),
+        Effect.scoped,
+        Effect.exit,
+        Effect.provide(Logger.layer([logger]))
+      )
+      const stop = logged.find((line) => line.includes("Node n1 stops")) ?? ""
+      assert.lengthOf(stop.match(/does not hold/g) ?? [], 1)
     })
   )
 })
