@@ -182,3 +182,16 @@ it.effect("with a large timeoutScale, a call waits for an election that takes lo
     assert.deepStrictEqual(yield* cluster.client(Notes).state(), ["late"])
   })
 )
+
+it.effect("a command with failFast fails at once at a node that has lost the other voters", () =>
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(Notes)
+    const leader = yield* cluster.awaitLeader()
+    for (const other of cluster.nodeIds) if (other !== leader) yield* cluster.kill(other)
+    yield* cluster.advance("5 seconds")
+    const beforeMillis = yield* Clock.currentTimeMillis
+    const { reason } = yield* Effect.flip(cluster.at(Notes, leader).Add({ text: "a" }, { failFast: true }))
+    assert.strictEqual(reason._tag, "NoLeader")
+    assert.strictEqual(yield* Clock.currentTimeMillis, beforeMillis)
+  })
+)
