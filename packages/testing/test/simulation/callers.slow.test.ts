@@ -92,6 +92,43 @@ for (const [name, machine] of machines)
     }
   )
 
+it("a command of a load spike whose handler throws is not reported as a stray entry of the log", () => {
+  class Throwing extends StateMachine.Service<Throwing>()("test/Throwing", {
+    state: Schema.Int,
+    initial: 0,
+    commands: {
+      Add: {
+        payload: { client: Schema.Int },
+        apply: (state, { client }) => {
+          if (client > 0) throw new Error("a bug in the handler")
+          return { state: state + 1 }
+        }
+      }
+    }
+  }) {}
+  // The only regular client has the number 0, so just the commands of the load spike throw.
+  const plan = DrawPlan.faultFreePlan("1", {
+    size: 3,
+    clients: 1,
+    durationMillis: 3_000,
+    operationsPerSecond: 5
+  })
+  const fault = {
+    _tag: "LoadSpike",
+    at: "leader",
+    hasSessions: false,
+    perSecond: 5,
+    timeoutMillis: 1_000
+  } as const
+  const { failure, history } = Simulation.run(
+    Throwing,
+    { next: ({ client }) => ({ _tag: "Add", client }) as const },
+    { ...plan, faults: [{ atMillis: 1_500, forMillis: 1_000, fault }] }
+  )
+  assert.isUndefined(failure?.message)
+  assert.isNotEmpty(history.filter(({ client }) => client > 0))
+})
+
 it.effect("a caller that is not a web user fails the run", () =>
   Effect.gen(function* () {
     const workload = RaftTest.workload(InMemory, { ...calls, caller: () => ({ kind: "timer", id: null }) })
