@@ -5,6 +5,7 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
+import * as Scheduler from "effect/Scheduler"
 import * as Schema from "effect/Schema"
 import * as TestClock from "effect/testing/TestClock"
 import * as VirtualRuntime from "../../src/internal/time/VirtualRuntime.ts"
@@ -237,4 +238,14 @@ describe("time passes for what the kit has to wait for", () => {
       yield* Effect.andThen(cluster.start("n2"), cluster.at(Counter, "n2").Add())
     })
   )
+})
+
+it("the virtual runtime runs the other ready tasks after a dispatcher was flushed", () => {
+  const program = Effect.withFiber((fiber) => {
+    const dispatcher = fiber.getRef(Scheduler.Scheduler).makeDispatcher()
+    dispatcher.scheduleTask(() => {}, 0)
+    dispatcher.flush()
+    return Effect.yieldNow
+  })
+  assert.strictEqual(VirtualRuntime.run(program, { seed: "1" }).exit._tag, "Success")
 })

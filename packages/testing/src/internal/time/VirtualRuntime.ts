@@ -270,6 +270,8 @@ class ReadyTasks {
     const queue = this.rng === undefined ? this.takeFirst() : this.takeAny(this.rng)
     if (queue === undefined) return undefined
     const task = queue.tasks.shift()
+    // The queue is empty if its dispatcher was flushed while it waited.
+    if (task === undefined) return this.take()
     if (queue.tasks.length > 0) this.queues.push(queue)
     return task
   }
