@@ -114,7 +114,10 @@ const ignoreIfKilled = (session: Session, effect: Effect.Effect<void>) =>
     () => Effect.void
   )
 
-/** Wraps an engine, so that its operations hold the clock, and each `EngineCall` is reported to `onCall`. */
+/**
+ * Wraps an engine, so that its operations hold the clock, and each `EngineCall` is reported to `onCall`. The
+ * optional `sizeBytes` is left out, so a node of a test cluster treats every engine as one of unknown size.
+ */
 const instrument = (
   machine: OnDiskStateMachine["Service"],
   session: Session,
