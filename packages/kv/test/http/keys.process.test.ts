@@ -129,6 +129,8 @@ describe("conditions", () => {
     ["/kv/absent?ifAbsent=true", {}, 200],
     ["/kv/current?ifAbsent=true", {}, 412],
     ["/kv/current?ifAbsent=false", {}, 200],
+    ["/kv/current?ifAbsent=false&ifMatch=1", {}, 200],
+    ["/kv/current?ifAbsent=false", { "if-match": '"7"' }, 412],
     ["/kv/current", { "if-match": '"1"' }, 200],
     ["/kv/current", { "if-match": '"7"' }, 412],
     ["/kv/absent", { "if-none-match": "*" }, 200],

@@ -117,7 +117,9 @@ const conditionOf = (
 ): Effect.Effect<PutOptions, typeof ApiError.BadRequest.Type> => {
   const ifMatchHeader = headers["if-match"]
   const ifNoneMatchHeader = headers["if-none-match"]
-  const conditions = [query.ifMatch, query.ifAbsent, ifMatchHeader, ifNoneMatchHeader].filter(
+  // `ifAbsent=false` sets no condition, so it may accompany one.
+  const ifAbsent = query.ifAbsent === "true" ? true : undefined
+  const conditions = [query.ifMatch, ifAbsent, ifMatchHeader, ifNoneMatchHeader].filter(
     (condition) => condition !== undefined
   )
   if (conditions.length > 1) {
@@ -136,7 +138,7 @@ const conditionOf = (
         )
       : Effect.succeed({ ifMatch: revision })
   }
-  if (query.ifAbsent === "true") return Effect.succeed({ ifAbsent: true })
+  if (ifAbsent === true) return Effect.succeed({ ifAbsent })
   return Effect.succeed(query.ifMatch === undefined ? {} : { ifMatch: query.ifMatch })
 }
 
