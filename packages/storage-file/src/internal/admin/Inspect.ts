@@ -117,7 +117,7 @@ const scanAll = Effect.fnUntraced(function* (directory: ReadableDirectory, names
     parts,
     retainedFiles: names.filter(SegmentHeader.isRetained),
     stateFiles: names.filter(isDatabaseFile),
-    verdict: judge(directory, { names, log, identity, newestSnapshot: snapshots.at(-1) })
+    verdict: judge(directory, { names, owner, log, identity, newestSnapshot: snapshots.at(-1) })
   }
   return report
 })
@@ -157,6 +157,7 @@ const summaryOf = (state: RaftStorage.StoredState): NonNullable<InspectionReport
 
 interface Findings {
   readonly names: ReadonlyArray<string>
+  readonly owner: StoreOwner | null
   readonly log: Finding<Recovery.RecoveredLog>
   readonly identity: Finding<StoredIdentity>
   readonly newestSnapshot: Scan<SnapshotReport> | undefined
@@ -166,7 +167,10 @@ interface Findings {
  * Predicts what a node would do if it started on this directory. Of several problems, only the first is
  * reported. Older snapshots and unfinished ones do not affect the verdict.
  */
-const judge = (directory: ReadableDirectory, { identity, log, names, newestSnapshot }: Findings): Verdict => {
+const judge = (
+  directory: ReadableDirectory,
+  { identity, log, names, newestSnapshot, owner }: Findings
+): Verdict => {
   const problem = newestSnapshot?.problem ?? identity.problem ?? log.problem
   if (problem !== undefined) return toVerdict(problem)
   if (log.found === undefined) {
@@ -183,6 +187,17 @@ const judge = (directory: ReadableDirectory, { identity, log, names, newestSnaps
       join(directory.path, StoreDirectory.identityFileName),
       0,
       "the file is missing, but there is a log"
+    )
+
+  if (
+    owner !== null &&
+    newestSnapshot?.owner != null &&
+    !StoreDirectory.isSameOwner(owner, newestSnapshot.owner)
+  )
+    return damaged(
+      join(directory.path, newestSnapshot.report.name),
+      0,
+      `the snapshot belongs to ${StoreDirectory.describe(newestSnapshot.owner)}, but the log to ${StoreDirectory.describe(owner)}`
     )
 
   // The snapshot must cover all entries before the beginning of the log.
