@@ -1,6 +1,8 @@
 /**
  * Routes that an application adds to the server of its node, and the rules that their annotations give them.
  */
+import * as RaftStorage from "@effect-raft/core/RaftStorage"
+import * as RaftTransport from "@effect-raft/core/RaftTransport"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { Authority } from "@effect-raft/test-certificates/Authority"
@@ -185,6 +187,20 @@ it.live.each([undefined, "caller", "operator", "open"] as const)(
         assert.strictEqual((yield* ask(server.url + path)).status, access === "open" ? 204 : 404)
       }
     })
+)
+
+it.live("a node without a cluster asks a client that expects one to retry after a second", () =>
+  Effect.gen(function* () {
+    const joining = Layer.provide(Total.layer({ nodeId: "n2", address: "memory:2", join: true }), [
+      RaftTransport.layerMemory,
+      RaftStorage.layerMemory
+    ])
+    const context = yield* Layer.build(Layer.provide(NodeHttp.layer({ listen: "127.0.0.1:0" }), joining))
+    const { url } = Context.get(context, NodeHttp.Server)
+    const { headers, status, text } = yield* ask(`${url}/status`, { headers: { "raft-cluster-id": "6f" } })
+    assert.include(text, "does not belong to a cluster yet")
+    assert.deepStrictEqual([status, headers.get("retry-after")], [503, "1"])
+  })
 )
 
 it.live("/metrics samples the application's gauges first", () =>
