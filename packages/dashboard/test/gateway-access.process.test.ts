@@ -1,5 +1,6 @@
 /** Whom the gateway of `effect-raft up` authorizes while no node can check a user. */
 import { expect, it } from "@effect/vitest"
+import * as Kv from "@effect-raft/kv/Kv"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -79,5 +80,19 @@ it.live("a client with an open page can start a node that has crashed", () =>
     yield* Effect.promise(() => events.read())
     node.isDown = true
     expect([yield* cause("Start"), yield* cause("Start", ann)]).toEqual([503, 204])
+  })
+)
+
+it.live("the gateway refuses a body only if it is larger than what the nodes of the command accept", () =>
+  Effect.gen(function* () {
+    const { url } = yield* start
+    const put = (bytes: number) =>
+      Effect.promise(async () => {
+        const response = await fetch(`${url}/kv/a`, { method: "PUT", body: new Uint8Array(bytes) })
+        return response.text()
+      })
+    // The node sends no reports, so the gateway has no target for a body that it has accepted.
+    expect(yield* put(Kv.maxCommandBytes)).toContain("No node is responding")
+    expect(yield* put(Kv.maxCommandBytes + 1)).toContain("BodyTooLarge")
   })
 )

@@ -209,8 +209,11 @@ const readOnly = refuse(403, {
   outcome: "none"
 })
 
-/** The limit on a forwarded body. It equals a node's default `maxCommandBytes`. */
-const maxBodyBytes = 1024 * 1024
+/**
+ * The limit on a forwarded body. It equals `Kv.maxCommandBytes`, which is the limit of the nodes that
+ * `effect-raft up` starts. This package does not depend on the store, so it repeats the number.
+ */
+const maxBodyBytes = (1536 + 64) * 1024
 
 const tooLarge = refuse(413, {
   error: "BodyTooLarge",
