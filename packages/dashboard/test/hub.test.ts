@@ -105,6 +105,22 @@ describe("a hub", () => {
     })
   )
 
+  it.effect("waits for the other nodes before its first picture, also if one node reports at once", () =>
+    Effect.gen(function* () {
+      const sources = members.map(({ id }) => {
+        const first = id === "n1" ? Effect.succeed(report(id)) : Effect.delay(Effect.succeed(report(id)), 100)
+        return { id, url: null, reports: Stream.concat(Stream.fromEffect(first), Stream.never) }
+      })
+      const starting = yield* Hub.make({
+        about: { servedBy: "n1", hasFaults: false, group: null, hasWorkflows: false, isReadOnly: false },
+        notes: yield* Notes.make,
+        sources: Effect.succeed(sources)
+      }).pipe(Effect.map(statesOf), Effect.forkScoped)
+      yield* TestClock.adjust(100)
+      assert.deepStrictEqual(yield* Fiber.join(starting), ["n1 up", "n2 up", "n3 up"])
+    })
+  )
+
   it.effect("shows the machines as the leader has them, also if a follower has reported later", () =>
     Effect.gen(function* () {
       const machines = [shop(1)]

@@ -146,8 +146,11 @@ export const make = Effect.fnUntraced(function* ({ about, notes, processes, sour
     for (const id of contacts.keys()) {
       if (!current.some((source) => source.id === id)) contacts.delete(id)
     }
+    // All nodes are listed before a watcher starts, because one that reports at once would open `allTried`.
+    for (const { id } of current) {
+      if (!contacts.has(id)) contacts.set(id, { state: "connecting", report: undefined })
+    }
     for (const source of current) {
-      if (!contacts.has(source.id)) contacts.set(source.id, { state: "connecting", report: undefined })
       yield* FiberMap.run(watchers, watcherKey(source), watchNode(source), { onlyIfMissing: true })
     }
   })
