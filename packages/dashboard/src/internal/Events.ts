@@ -36,6 +36,8 @@ export const make = (server: NodeHttp.Server["Service"], hubRef: RcRef.RcRef<Hub
   limited(
     Effect.zipWith(HttpServerRequest, RcRef.get(hubRef), (request, hub) => {
       // A browser that reconnects sends the id of the last note that it received, which is that note's time.
+      // Until it is reloaded, that page misses any note of the leader that arrives later with an earlier
+      // time.
       const lastEventId = Number(request.headers["last-event-id"])
       const afterMillis = Number.isFinite(lastEventId) ? lastEventId : 0
       const texts = textsFor(hub, afterMillis, server.roleOf(request) ?? null)
