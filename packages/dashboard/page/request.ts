@@ -53,7 +53,8 @@ export const relative = (path: string): string => `.${path}`
 
 /** The JSON body of an error response. */
 interface ErrorBody {
-  readonly message: string
+  /** A proxy's own errors may lack it. */
+  readonly message?: string
   /** Whether the request may have had an effect: `"none"` or `"unknown"`. A proxy's own errors lack it. */
   readonly outcome?: string
 }
@@ -71,7 +72,7 @@ const request = async <A>(path: string, init: RequestInit): Promise<Answer<A>> =
       return { problem: `The response has status ${response.status} and is not JSON${unknownOutcomeWarning}` }
     if (response.ok) return { result: parsed.body as A }
 
-    const { message, outcome } = parsed.body as ErrorBody
+    const { message = `The response has status ${response.status}`, outcome } = parsed.body as ErrorBody
     if (response.status === preconditionFailed) return { problem: message, isConflict: true }
     // A proxy can fail after it has passed the request on, for example with a gateway timeout. So a server
     // error that states no outcome may have had an effect.

@@ -64,3 +64,11 @@ it("a refusal is told in the words of the server", async () => {
     problem: "the leader stepped down. The change may have been made"
   })
 })
+
+it("an error in JSON without a message is described by its status", async () => {
+  answer(async () => Response.json({ error: "Bad Gateway" }, { status: 502 }))
+  assert.deepStrictEqual(await Request.get("/kv", {}), { problem: "The response has status 502" })
+  assert.deepStrictEqual(await Request.writeValue("/kv/a", undefined), {
+    problem: "The response has status 502. The change may have been made"
+  })
+})
