@@ -47,7 +47,10 @@ interface Draft {
 
 /** The text in the search field. The list shows the keys that have it as their prefix. */
 export const search = signal("")
-/** The last list that was read successfully, with truncated values. */
+/**
+ * The last list that was read successfully, with truncated values. It is dropped if the read for a new search
+ * text fails.
+ */
 export const list = signal<Range | undefined>(undefined)
 
 const maxRows = 50
@@ -93,6 +96,8 @@ const poll = async (prefix: string, commit: number): Promise<void> => {
   })
   isReadingList = false
   nextPollMillis = Request.nextPollMillis(startedMillis)
+  // The keys of the previous prefix must not pass for the result of the new search.
+  if ("problem" in answer && lastPoll?.prefix !== prefix) list.value = undefined
   lastPoll = { prefix, commit: "result" in answer ? commit : undefined }
 
   if ("result" in answer) {

@@ -114,6 +114,21 @@ describe("a page", () => {
     assert.lengthOf(opened, 1)
   })
 
+  it("keeps its list of keys after a failed read only if the list is for the same search text", async () => {
+    state.listen()
+    store.start()
+    last().tell("frame", frame)
+    store.search.value = "a"
+    await vi.advanceTimersByTimeAsync(1_000)
+    vi.stubGlobal("fetch", () => Promise.reject(new TypeError("fetch failed")))
+    last().tell("frame", moments.frames[2])
+    await vi.advanceTimersByTimeAsync(0)
+    assert.isDefined(store.list.value)
+    store.search.value = "b"
+    await vi.advanceTimersByTimeAsync(0)
+    assert.isUndefined(store.list.value)
+  })
+
   it("learns from the history when its key was deleted", async () => {
     const changes = [{ revision: 8, entry: null }]
     vi.stubGlobal("fetch", async (path: string) =>
