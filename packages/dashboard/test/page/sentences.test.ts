@@ -151,6 +151,13 @@ describe("the headline", () => {
     assert.strictEqual(headline(frame, "voter", "voter", "voter", "learner"), "n1 leads. One node may fail.")
   })
 
+  it("counts the old voters if only they lack a majority during a membership change", () => {
+    assert.strictEqual(
+      headline(frameOf(lost, down, down, lost, lost), "voter", "leaving", "leaving", "joining", "joining"),
+      "No node leads. 1 of 3 is up, and 2 are needed."
+    )
+  })
+
   it("needs both majorities while one set of voters replaces another", () => {
     const frame = frameOf(leads, {}, {}, {}, down)
     assert.strictEqual(
