@@ -14,7 +14,7 @@ import * as Actions from "./actions.ts"
 import { commitOf } from "./frames.ts"
 import * as NodeDialog from "./NodeDialog.tsx"
 import { colourOf } from "./picture/shapes.tsx"
-import { describeHealth, counted, formatCount, inShortTime } from "./sentences.ts"
+import { describeHealth, counted, findCurrentOutage, formatCount, inShortTime } from "./sentences.ts"
 import { committedSquares, type Extent, squareCount, squaresOf } from "./squares.ts"
 import * as state from "./state.ts"
 
@@ -116,8 +116,8 @@ const describeState = (node: NodeFrame, member: Member | undefined): string => {
   }
   if (node.state === "starting") return "starts"
   if (node.state === "unknown") return "sends no report"
-  // The node is down or paused. The server records a `Down` note when a node stops answering.
-  const wentDown = state.notes.value.findLast((note) => note._tag === "Down" && note.node === node.id)
+  // The node is down or paused.
+  const wentDown = findCurrentOutage(state.notes.value, node.id)
   if (wentDown === undefined) return node.state
   return `${node.state} for ${inShortTime(state.ageOf(wentDown.atMillis))}`
 }

@@ -297,3 +297,13 @@ it("a page says which role its certificate lacks, and nothing if it may do every
   for (const role of [null, "operator", "node"] as const)
     assert.deepStrictEqual(blockers(role), [undefined, undefined])
 })
+
+it("an outage after which a node came up is not taken for its current one", () => {
+  const notes: ReadonlyArray<Note> = [
+    { _tag: "Down", node: "n1", atMillis: 1 },
+    { _tag: "Down", node: "n2", atMillis: 2 },
+    { _tag: "Up", node: "n1", atMillis: 3 }
+  ]
+  assert.isUndefined(Sentences.findCurrentOutage(notes, "n1"))
+  assert.strictEqual(Sentences.findCurrentOutage(notes, "n2"), notes[1])
+})
