@@ -114,7 +114,7 @@ export const overloadBugs: ReadonlyArray<Bug> = [
   {
     name: "a large command costs a leader no more than its handler, however slow the links are",
     claim: "small commands pass the large ones (docs/concepts/timeouts.md)",
-    file: "raft/node/LogAdmission.ts",
+    file: "raft/node/LinkWindow.ts",
     find: "fullSinceMillis ??= turnMillis",
     replace: "fullSinceMillis = undefined",
     aim: Aims.overloaded("slow small writes beside an import")

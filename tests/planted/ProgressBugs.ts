@@ -23,8 +23,8 @@ export const progressBugs: ReadonlyArray<Bug> = [
   {
     name: "a lane is charged for a round trip in which the links were idle",
     claim: "each kind of command gets an equal share of the leader's time (docs/concepts/overload.md)",
-    file: "raft/node/LogAdmission.ts",
-    find: "links.bytes < minWindowBytes ? targetMillis : 0",
+    file: "raft/node/LinkWindow.ts",
+    find: "this.bytes < minWindowBytes ? this.options.roundTripMillis : 0",
     replace: "0",
     ...failsRateTest,
     title: "large commands between regions"

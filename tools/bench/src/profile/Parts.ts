@@ -21,7 +21,7 @@ const rules: ReadonlyArray<Rule> = [
     "apply",
     /node\/(Applier|Replica)|core\/src\/internal\/sessions|kv\/src\/(KvMachine|internal\/(machine\/KvSnapshot|store\/))/
   ],
-  ["step", /core\/src\/internal\/consensus\/|node\/(Actor|Turn|Outbox|Peers)/],
+  ["step", /core\/src\/internal\/consensus\/|node\/(Actor|Turn|Outbox|Peers|IncomingMessages)/],
   ["client's call", /core\/src\/internal\/client\//],
   ["reply", /core\/src\//],
   ["cluster storage", /packages\/cluster\/src\//],

@@ -1,6 +1,6 @@
 /**
  * Limits the bytes of commands that are on their way to other nodes, as `ConcurrencyLimit` limits calls. A
- * leader has one for the links to its followers (see `node/LogAdmission.ts`), and a follower has one for the
+ * leader has one for the links to its followers (see `node/LinkWindow.ts`), and a follower has one for the
  * commands that it forwards (see `ForwardAdmission`).
  *
  * The limit, or _window_, is a minimum plus as many bytes as were delivered in about the last _period_. More

@@ -13,8 +13,8 @@
  * - A node that becomes the leader anyway, because it alone had the newest entries, transfers leadership as
  *   soon as a voter can serve ({@link onHeartbeatDue}).
  *
- * A leader's state machine can also fall behind later, if its storage engine hangs or is slow.
- * `EngineApplication` then uses {@link isStalled} and {@link findSuccessor} to move the leadership.
+ * A leader's state machine can also fall behind later, if its storage engine hangs or is slow. `EngineStall`
+ * then uses {@link isStalled} and {@link findSuccessor} to move the leadership.
  */
 import type { NodeId } from "../model/NodeId.ts"
 import * as LeadershipTransfer from "./LeadershipTransfer.ts"

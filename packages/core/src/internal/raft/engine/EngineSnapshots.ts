@@ -11,7 +11,6 @@
  * An export is a stream, but a snapshot transfer must know the size in advance, and be able to rewind to any
  * offset. So the leader first writes the export into a temporary file, the _spool_ file.
  */
-import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
@@ -25,8 +24,8 @@ import type { Raft } from "../Raft.ts"
 import { chunkBytes } from "../snapshots/SnapshotRestorer.ts"
 import * as Snapshotter from "../snapshots/Snapshotter.ts"
 import type { Engine } from "./Engine.ts"
+import * as EngineSize from "./EngineSize.ts"
 import { toIoFailed } from "./Position.ts"
-import { describeError } from "../../util/ErrorText.ts"
 
 /**
  * Writes a stream of the user's, in pieces of at most `chunkBytes`. Its chunks may have any size, and their
@@ -53,9 +52,6 @@ const readAll = ({ read, sizeBytes }: SnapshotReader): Stream.Stream<Uint8Array,
     Effect.map(read(offset, chunkBytes), (bytes) => new Uint8Array(bytes))
   )
 
-/** An engine that does not report its size is assumed to have at least this much. */
-const minAssumedBytes = 64 * 1024 * 1024
-
 export const make = ({ applier, node }: Raft, engine: Engine) => {
   const { supervisor } = node
   const { snapshots } = node.store
@@ -65,36 +61,7 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
    */
   const writerLock = Semaphore.makeUnsafe(1)
 
-  /**
-   * The size of the state, which decides how much log the node retains for peers that are behind. It is the
-   * latest size that the engine has reported, or that a copy had. Each mark stores it for the next start.
-   */
-  let ownFileBytes = node.state().snapshot?.ownFileBytes ?? 0
-  /**
-   * Whether `ownFileBytes` is only a guess, because the engine has no `sizeBytes`, or its last call failed.
-   */
-  let isSizeUnknown = engine.sizeBytes === undefined
-
-  /** Throws if the user's code has returned something other than a size. */
-  const onSizeReported = (bytes: number): void => {
-    if (typeof bytes !== "number" || !(bytes >= 0 && bytes <= Number.MAX_SAFE_INTEGER))
-      throw new Error(`expected a number of bytes, but got the ${typeof bytes} ${String(bytes)}`)
-    ownFileBytes = Math.ceil(bytes)
-    isSizeUnknown = false
-  }
-
-  /** Warns about the first of a series of failures. An interruption is not a failure of the engine. */
-  const onSizeFailed = (cause: Cause.Cause<unknown>): Effect.Effect<void> => {
-    if (isSizeUnknown || Cause.hasInterruptsOnly(cause)) return Effect.void
-    isSizeUnknown = true
-    return Effect.logWarning(
-      `The state machine's sizeBytes failed: ${describeError(Cause.squash(cause))}. Until it works again, this node may retain too little log for peers that are behind`
-    )
-  }
-
-  /** Asks the engine for its size, if it reports one. It never fails. */
-  const updateSize =
-    engine.sizeBytes?.pipe(Effect.map(onSizeReported), Effect.catchCause(onSizeFailed)) ?? Effect.void
+  const size = EngineSize.make(engine, node.state().snapshot?.ownFileBytes ?? 0)
 
   /**
    * The metadata of a mark at the same index as `meta`, which may be that of a copy. A mark is recognized by
@@ -103,7 +70,7 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
   const toMark = ({ isExport: _, ...meta }: SnapshotMeta): SnapshotMeta => ({
     ...meta,
     id: `${node.owner.nodeId}-${meta.lastIndex}-mark`,
-    ownFileBytes
+    ownFileBytes: size.bytes()
   })
 
   /**
@@ -112,7 +79,7 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
    */
   const openMarkWriter = (meta: SnapshotMeta) =>
     engine.flush.pipe(
-      Effect.andThen(updateSize),
+      Effect.andThen(size.refresh),
       Effect.andThen(() => snapshots.writer({ meta: toMark(meta), purpose: "Take" }))
     )
   const writeMark = (meta: SnapshotMeta) =>
@@ -157,16 +124,12 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
         Effect.catchDefect((defect) => Effect.fail(toIoFailed("export", defect)))
       )
     )
-    ownFileBytes = reader.sizeBytes
+    size.onCopy(reader.sizeBytes)
     return reader
   })
 
   return {
-    /** For `Application.snapshotHints`. */
-    hints: (): Snapshotter.SnapshotHints => ({
-      ownFileBytes: isSizeUnknown ? Math.max(ownFileBytes, minAssumedBytes) : ownFileBytes,
-      isSizeUnknown
-    }),
+    hints: size.hints,
 
     /**
      * For `Application.snapshot`: a snapshot without chunks, whose writer flushes the engine first. It holds
@@ -189,7 +152,7 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
       const { meta } = reader
       const isMark = meta.ownFileBytes !== undefined
       if (isMark) return
-      ownFileBytes = reader.sizeBytes
+      size.onCopy(reader.sizeBytes)
       if (engine.index() < meta.lastIndex) yield* engine.install(meta.lastIndex, readAll(reader))
       yield* writerLock.withPermit(removeCopy(meta))
     }),
@@ -203,7 +166,7 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
      */
     copyForPeer: Effect.gen(function* () {
       // Wait until this node has applied what its own snapshot covers. It may still be installing that
-      // snapshot.
+      // snapshot. It has one, because a peer needs a copy only after the log has been compacted.
       yield* applier.appliedBeyond(node.state().snapshot!.lastIndex - 1)
       const closeInBackground = (scope: Scope.Closeable) =>
         Effect.sync(() => supervisor.runFork(Scope.close(scope, Exit.void)))
