@@ -106,6 +106,19 @@ it.live("requests that would take long to decode are refused, and the largest tr
   })
 )
 
+it.live("a request that hides its many fields behind a protobuf group is refused", () =>
+  Effect.gen(function* () {
+    const { url } = yield* Nodes.one()
+    const { rejection } = yield* rawClient(url)
+    // The decoder skips this group. If its field 2 is read as an operation of the transaction instead, that
+    // operation has a field of 4 GiB, which seems to cover the rest of the request.
+    const group = Buffer.from("7b12067affffffff0f7c", "hex")
+    const unknownFields = Buffer.alloc(100_000, Buffer.from([0x78, 0]))
+    const request = frameOf(Buffer.concat([group, unknownFields]))
+    assert.include(yield* rejection("Txn", request), "too many operations")
+  })
+)
+
 it.live("a client that does not finish its requests, or does not read, is closed; others are served", () =>
   Effect.gen(function* () {
     const { etcd, url } = yield* Nodes.one({ server })

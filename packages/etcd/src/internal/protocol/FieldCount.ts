@@ -17,14 +17,14 @@ const maxFields = 16_384
 /**
  * In protobuf, each field begins with a _tag_: the field's number times 8, plus its wire type. The wire type
  * says how to find the end of the value. A `delimited` value begins with its length, and is a string, bytes,
- * a packed list or a nested message. The tags that begin and end an obsolete group (wire types 3 and 4) have
- * no value, and are not listed.
+ * a packed list or a nested message. A _group_ is an obsolete form of a nested message, without a length.
  */
-const wireTypes = { varint: 0, fixed64: 1, delimited: 2, fixed32: 5 }
+const wireTypes = { varint: 0, fixed64: 1, delimited: 2, startGroup: 3, fixed32: 5 }
 
 /**
  * Whether `bytes`, a message of the type `root`, has more than `maxFields` fields. This does not validate the
- * message: malformed bytes are counted as well as possible, and left for the decoder to reject.
+ * message: malformed bytes are counted as well as possible, and left for the decoder to reject. A large
+ * message with a group always counts as excessive.
  */
 export const isExcessiveProtobuf = (root: MessageDescriptor, bytes: Uint8Array): boolean => {
   // A message cannot have more fields than bytes, so most requests need no counting.
@@ -62,6 +62,11 @@ export const isExcessiveProtobuf = (root: MessageDescriptor, bytes: Uint8Array):
       case wireTypes.fixed64:
         offset += 8
         break
+      case wireTypes.startGroup:
+        // No message of etcd has a group, so the decoder would skip it. This loop would take the group's
+        // fields for those of the enclosing message, and a false length among them could hide all that
+        // follows.
+        return true
       case wireTypes.fixed32:
         offset += 4
         break
