@@ -11,8 +11,15 @@ import { decodeText } from "@effect-raft/kv/unstable-json"
  */
 const needsEscapes = /[\p{Cc}\p{Cs}]/u
 
+/**
+ * `JSON.stringify` leaves the control characters U+007F to U+009F as they are, but a terminal may act on
+ * them.
+ */
+const quote = (text: string): string =>
+  JSON.stringify(text).replaceAll(/\p{Cc}/gu, (control) => `\\u00${control.charCodeAt(0).toString(16)}`)
+
 /** Formats a key or a value for one column. Text that could break the layout is quoted as a JSON string. */
-export const ofText = (text: string): string => (needsEscapes.test(text) ? JSON.stringify(text) : text)
+export const ofText = (text: string): string => (needsEscapes.test(text) ? quote(text) : text)
 
 /** The value as text, or only its size if it is not UTF-8. */
 const ofValue = (value: Uint8Array): string => {
