@@ -72,3 +72,8 @@ it("the preview of a removal shows the migrations of a SQL machine, and the vers
   expect(text).not.toContain("version")
   expect(MachinesText.formatContents({ ...machine, version: 3 })).toContain("version 3")
 })
+
+it("the preview of a removal has no control characters, although the machine's name has one", () => {
+  const machine = { name: "app/\u001B[2J", state: "Active", version: 0, oldestVersion: 0, schedule } as const
+  expect(MachinesText.formatContents(machine)).not.toContain("\u001B")
+})
