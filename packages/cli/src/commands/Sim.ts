@@ -135,7 +135,7 @@ export const sim = Command.make(
         // Returning `false` ends the simulation.
         return elapsedMillis() < limitMillis
       }
-    }).pipe(Effect.orDie)
+    }).pipe(Effect.orDie, Effect.ensuring(eraseProgress))
     const tookMillis = elapsedMillis()
 
     if (failedSeed !== undefined) return yield* reportFailure(failedSeed, settings, files)
@@ -204,6 +204,13 @@ const reportFailure = (
 /** Real time between two progress lines. */
 const progressEveryMillis = 200
 
+/** Moves a terminal's cursor to the start of its line, and erases that line. */
+const eraseLine = "\r\u001B[K"
+
+const eraseProgress = Effect.sync(() => {
+  if (process.stderr.isTTY) process.stderr.write(eraseLine)
+})
+
 /** Returns a function that shows the progress on standard error, if that is a terminal. */
 const makeProgress = (runs: number, elapsedMillis: () => number) => {
   let lastShownMillis = Number.NEGATIVE_INFINITY
@@ -211,7 +218,6 @@ const makeProgress = (runs: number, elapsedMillis: () => number) => {
     const nowMillis = elapsedMillis()
     if (!process.stderr.isTTY || nowMillis - lastShownMillis < progressEveryMillis) return
     lastShownMillis = nowMillis
-    // The carriage return and the escape sequence erase the previous progress line.
-    process.stderr.write(`\r\u001B[K${SimOutput.progressLine(progress, { runs, realMillis: nowMillis })}`)
+    process.stderr.write(`${eraseLine}${SimOutput.progressLine(progress, { runs, realMillis: nowMillis })}`)
   }
 }

@@ -1,7 +1,7 @@
 /** The output of `effect-raft sim`, which does not depend on the number of threads. */
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import { scenario } from "../../../../tests/support/Command.ts"
+import { run as runProcess, scenario } from "../../../../tests/support/Command.ts"
 import { run } from "../../../../tests/support/InProcess.ts"
 
 /** The output without the rates, which depend on real time. */
@@ -28,5 +28,15 @@ scenario("there are never more threads than runs", () =>
     const ended = yield* run(["sim", "--runs", "1", "--duration", "1s", "--jobs", "64"])
     expect(ended.code).toBe(0)
     expect(ended.outputLines.join()).toContain("1 runs")
+  })
+)
+
+scenario("at a terminal, the progress line is erased when the runs have ended", () =>
+  Effect.gen(function* () {
+    const preload = "data:text/javascript,process.stderr.isTTY = true"
+    const { stderr } = yield* runProcess(["sim", "--runs", "1", "--duration", "1s"], "", { preload })
+    const drawings = stderr.split("\r\u001B[K")
+    expect(drawings).toHaveLength(3)
+    expect(drawings.at(-1)).toBe("")
   })
 )
