@@ -260,14 +260,22 @@ export const requireFreePorts = Effect.fnUntraced(function* (
 })
 
 /**
- * Returns `plan` with one more node, after checking that the new node's ports are free. The caller saves it
+ * Returns `plan` with one more node, after checking that the new node's ports are usable. The caller saves it
  * with {@link keep}.
  */
 export const withAnother = Effect.fnUntraced(function* (plan: ClusterPlan) {
   if (plan.nodes.length === maxNodes) {
     return yield* fail(`A cluster on one machine can have at most ${maxNodes} nodes`)
   }
-  const larger = layOut(yield* Path.Path, plan.directory, { ...plan, nodes: plan.nodes.length + 1 })
+  const nodeNumber = plan.nodes.length + 1
+  const port = httpPort(plan.basePort, nodeNumber)
+  if (Ports.isBlocked(port)) {
+    return yield* fail(
+      `Node n${nodeNumber} would get the HTTP port ${port}, but ${Ports.consequence}. ` +
+        `For more nodes, create a cluster with another --base-port and --directory`
+    )
+  }
+  const larger = layOut(yield* Path.Path, plan.directory, { ...plan, nodes: nodeNumber })
   yield* requireFreePorts({ nodes: larger.nodes.slice(-1) })
   return larger
 })

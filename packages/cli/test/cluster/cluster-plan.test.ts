@@ -74,6 +74,15 @@ layer(NodeServices.layer, { excludeTestServices: true })("the plan of a director
     })
   )
 
+  it.effect("gets no further node if browsers would not connect to its HTTP port", () =>
+    Effect.gen(function* () {
+      const directory = yield* temporaryDirectory
+      const plan = yield* ClusterPlan.resolve({ directory, basePort: 6_562, nodes: 2 }, from20000)
+      const error = yield* Effect.flip(ClusterPlan.withAnother(plan))
+      expect(error.message).toContain("Node n3 would get the HTTP port 6665")
+    })
+  )
+
   it.effect("is named in the error and left unchanged if it cannot be read", () =>
     Effect.gen(function* () {
       const fs = yield* FileSystem.FileSystem
