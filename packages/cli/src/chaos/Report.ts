@@ -154,29 +154,41 @@ const rowOf = (
   actionOf(operation)
 ]
 
+const outcomeNotes = { Ok: "", Fail: " (refused)", Unknown: " (no answer)" }
+
 const actionOf = ({ input, outcome }: Linearizability.KvOperation): string => {
   const output = outcome._tag === "Ok" ? outcome.output : undefined
-  const noAnswerNote = outcome._tag === "Unknown" ? " (no answer)" : ""
+  const isRefused = outcome._tag === "Fail"
+  const note = outcomeNotes[outcome._tag]
   switch (input.op) {
     case "get":
       return output === null ? "found nothing" : `read ${output}`
     case "cas": {
-      const verb = output === false ? "did not replace" : "replaced"
-      return `${verb} ${input.expected ?? "nothing"} with ${input.value}${noAnswerNote}`
+      const verb = isRefused || output === false ? "did not replace" : "replaced"
+      return `${verb} ${input.expected ?? "nothing"} with ${input.value}${note}`
     }
     default:
       // The clients never delete, so this is a put.
-      return `wrote ${"value" in input ? input.value : "nothing"}${noAnswerNote}`
+      return `${isRefused ? "did not write" : "wrote"} ${"value" in input ? input.value : "nothing"}${note}`
   }
 }
 
 /**
- * A hint for reading the counterexample, if it ends with a read. This is a guess: in most cases, such a read
- * has returned a value that is too old.
+ * A hint for reading the counterexample, if it ends with a read that has returned a value that is too old.
+ * There is no hint if nobody had written that value, because then the read has not merely missed a write.
  */
 const explain = (counterexample: ReadonlyArray<Linearizability.KvOperation>): ReadonlyArray<string> => {
   const last = counterexample.at(-1)
-  return last?.input.op === "get" ? ["The last read is wrong: it does not see an earlier write."] : []
+  if (last?.input.op !== "get" || last.outcome._tag !== "Ok") return []
+  const { output } = last.outcome
+  const wasWritten = counterexample.some(
+    ({ input, outcome }) =>
+      "value" in input &&
+      input.value === output &&
+      outcome._tag !== "Fail" &&
+      !(outcome._tag === "Ok" && outcome.output === false)
+  )
+  return output === null || wasWritten ? ["The last read is wrong: it does not see an earlier write."] : []
 }
 
 const formatCount = (count: number): string => count.toLocaleString("en")

@@ -2,6 +2,7 @@
 import type { KvInput, KvOperation, KvOutput } from "@effect-raft/testing/internal/linearizability/KvModel"
 import { describe, expect, it } from "@effect/vitest"
 import * as Report from "../../src/chaos/Report.ts"
+import type { NodePlan } from "../../src/cluster/ClusterPlan.ts"
 
 const second = 1_000_000_000
 
@@ -56,6 +57,26 @@ describe("the counterexample of a history that is not linearizable", () => {
       verdict: "linearizable",
       counterexample: []
     })
+  })
+})
+
+describe("the text of a counterexample", () => {
+  const textOf = (history: ReadonlyArray<KvOperation>) => {
+    const report = reportOf(history)
+    const nodes = [{ id: "n1" } as NodePlan]
+    return Report.describeFailure({ ...report, run: { ...report.run, nodes } })
+  }
+
+  it("does not show a write that was refused as one that took effect", () => {
+    const refused: KvOperation = { ...put(1.5, "z"), outcome: { _tag: "Fail" } }
+    const text = textOf([put(1, "x"), refused, cas(2, "x", "y", false)])
+    expect(text).toContain("wrote x")
+    expect(text).toContain("did not write z (refused)")
+  })
+
+  it("does not blame an earlier write for the read of a value that nobody wrote", () => {
+    expect(textOf([get(1, "x")])).not.toContain("earlier write")
+    expect(textOf([put(1, "x"), put(2, "y"), get(3, "x")])).toContain("earlier write")
   })
 })
 
