@@ -85,6 +85,24 @@ it.effect("a caller gets a defect if the reply is too large for the log, and the
   }).pipe(Effect.provide(library))
 })
 
+it.effect("a caller in the same process gets the stored defect if a transaction's reply is too large", () => {
+  let runs = 0
+  const Transactional = Library.annotateRpcs(ClusterSchema.WithTransaction, true)
+  const library = Transactional.toLayer({
+    Read: () => Effect.sync(() => (++runs === 2 ? "x".repeat(maxBytes) : "text")),
+    Pages: () => Stream.empty
+  }).pipe(Layer.provideMerge(VirtualRunner.layer("one", machine)))
+  return Effect.gen(function* () {
+    const client = (yield* Transactional.client)("a")
+    // After the first call the runner has the shard, and so it hands later replies directly to the caller.
+    yield* client.Read()
+    const result = yield* Effect.exit(client.Read())
+    assert.match(Exit.isFailure(result) ? Cause.pretty(result.cause) : "", /The reply takes \d+ bytes/)
+    assert.strictEqual(yield* client.Read(), "text")
+    assert.strictEqual(runs, 3)
+  }).pipe(Effect.provide(library), drive)
+})
+
 it.effect("a stream ends with a defect if a chunk is too large for the log, and its entity continues", () => {
   const library = Library.toLayer({
     Read: () => Effect.succeed("text"),
@@ -197,7 +215,8 @@ it.effect("a transaction whose replies are too large for the log answers with a 
     const messages = yield* storage({})
     const envelope = request()
     yield* messages.saveEnvelope({ envelope, primaryKey: null, deliverAt: null })
-    yield* messages.withTransaction(messages.saveReply(exit(envelope, "x".repeat(maxBytes))))
+    const saving = messages.withTransaction(messages.saveReply(exit(envelope, "x".repeat(maxBytes))))
+    assert.isTrue(Exit.hasDies(yield* Effect.exit(saving)))
     const [reply] = yield* messages.repliesFor([envelope.requestId])
     assert.match(JSON.stringify(reply), /"Die".*The reply takes \d+ bytes/)
   })
