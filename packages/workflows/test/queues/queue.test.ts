@@ -258,6 +258,45 @@ it.effect("fibers that wait for an element of a RaftPersistedQueue send no comma
   )
 )
 
+it.effect("a waiting fiber gets the element that another process claimed at once before it died", () =>
+  Effect.gen(function* () {
+    const machine = yield* ClusterMachine
+    const queue = yield* numbers
+    const taken = yield* Effect.forkChild(takeOne(queue))
+    yield* pass
+    const claim = {
+      queue: "numbers",
+      consumer: "dead",
+      claim: 1,
+      count: 1,
+      maxAttempts: 3,
+      ttlMillis: 30_000
+    }
+    const offer = {
+      queue: "numbers",
+      id: "1",
+      element: "1",
+      isCustomId: false,
+      delayMillis: 0,
+      untilExecuted: false
+    }
+    // The two commands are applied together, so the waiting process never sees the element as pending.
+    const [, claimed] = yield* Effect.all([machine.OfferElement(offer), machine.ClaimElements(claim)], {
+      concurrency: 2
+    })
+    assert.lengthOf(claimed.elements, 1)
+    yield* TestClock.adjust("1 minute")
+    assert.deepStrictEqual(taken.pollUnsafe(), Exit.succeed({ value: 1, attempts: 2 }))
+  }).pipe(
+    Effect.provide(
+      PersistedQueue.layer.pipe(
+        Layer.provide(RaftPersistedQueue.layer),
+        Layer.provideMerge(ClusterMachine.layerMemory)
+      )
+    )
+  )
+)
+
 it.effect(
   "an element whose end could not be saved for a minute is delivered again, although its process has others",
   () => {

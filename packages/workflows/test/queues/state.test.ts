@@ -153,6 +153,16 @@ describe("queues", () => {
     assert.match(queues.failed("jobs")[0]!.detail, /died/)
   })
 
+  it("name maxAttempts as a cause if a consumer with a lower limit meets an element that another has tried", () => {
+    const queues = new Queues()
+    queues.offer(offer("1"), at(0, 1))
+    queues.claim(claimOf(1, { consumer: "a", maxAttempts: 3 }), at(0, 2))
+    const outcome = { _tag: "Retry", delayMillis: 0 } as const
+    queues.settle({ queue: "jobs", id: "1", consumer: "a", claim: 1, outcome }, at(0, 3))
+    queues.claim(claimOf(1, { consumer: "b", maxAttempts: 1 }), at(0, 4))
+    assert.match(queues.failed("jobs")[0]!.detail, /lower maxAttempts/)
+  })
+
   it("give a repeated claim the same elements, and a late copy of a claim none", () => {
     const queues = new Queues()
     for (const id of ["1", "2", "3"]) queues.offer(offer(id), at(0, Number(id)))

@@ -75,8 +75,8 @@ export const commands = {
 
 export const queries = {
   /**
-   * The log index at which an element of the queue last became pending, or 0 if none is pending. A consumer
-   * that has found too few elements watches this number, to learn when it should claim again.
+   * The log index at which an element of the queue last became pending, or 0 if none is pending or claimed. A
+   * consumer that has found too few elements watches this number, to learn when it should claim again.
    */
   QueueRevision: {
     payload: QueueName,
