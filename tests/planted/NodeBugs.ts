@@ -109,7 +109,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     name: "a leader's silence is taken for a refusal",
     seed: 12,
     claim: "a command of which nothing is known is not tried again (docs/ARCHITECTURE.md)",
-    file: "raft/calls/Forwarding.ts",
+    file: "raft/calls/ForwardSender.ts",
     find: "sentMillis <= sinceMillis).forEach(failOverdue)",
     replace:
       "sentMillis <= sinceMillis).forEach(({ outcome }) => Deferred.doneUnsafe(outcome, Effect.fail(notAccepted)))",

@@ -74,7 +74,7 @@ export const overloadBugs: ReadonlyArray<Bug> = [
     name: "a leader keeps a forwarded command whose caller has given up",
     claim:
       "a waiting command is dropped when its caller leaves, also if it was forwarded (docs/concepts/overload.md)",
-    file: "raft/calls/Forwarding.ts",
+    file: "raft/calls/ForwardReceiver.ts",
     find: "queued.get(from)!.set(requestId, abandon)",
     replace: "void abandon",
     aim: Aims.overloaded("a spike at the followers")

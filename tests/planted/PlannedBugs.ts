@@ -43,7 +43,7 @@ export const plannedBugs: ReadonlyArray<Bug> = [
   {
     ...common,
     name: "planned: a follower forwards commands after its own removal",
-    file: "raft/calls/Forwarding.ts",
+    file: "raft/calls/ForwardSender.ts",
     find: " || options.isLeaving()",
     replace: "",
     test: "core/test/service/layers/removed-node",

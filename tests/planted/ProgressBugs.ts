@@ -41,7 +41,7 @@ export const progressBugs: ReadonlyArray<Bug> = [
   {
     name: "a leader does not report which forwarded bytes have arrived",
     claim: "a slow disk does not look like a full link (docs/decisions/overload.md)",
-    file: "raft/calls/Forwarding.ts",
+    file: "raft/calls/ForwardReceiver.ts",
     find: "bytes >= reportEveryBytes",
     replace: "bytes < 0",
     ...failsRateTest,

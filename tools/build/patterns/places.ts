@@ -147,7 +147,7 @@ export const places: ReadonlyArray<Place> = [
   },
   {
     pattern: "12-cond-as-deferred",
-    file: `${core}/raft/calls/Proposals.ts`,
+    file: `${core}/raft/calls/AppendedProposals.ts`,
     name: "await",
     uses: "Deferred.await(proposal.waiter)",
     text: "Each caller waits for its own `Deferred`. If it is interrupted, it removes its entry."

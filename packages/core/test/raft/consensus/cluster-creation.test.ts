@@ -1,5 +1,6 @@
 /** How a cluster gets its identity, and which nodes may connect, as pure rules without nodes. */
 import * as ClusterCreation from "../../../src/internal/raft/consensus/ClusterCreation.ts"
+import * as PeerCheck from "../../../src/internal/raft/consensus/PeerCheck.ts"
 import * as Membership from "../../../src/internal/raft/model/Membership.ts"
 import { NodeId, StoreId } from "../../../src/internal/raft/model/NodeId.ts"
 import {
@@ -46,8 +47,8 @@ const refusal = (one: Partial<Introduction>, other: Partial<Introduction>) => {
     { nodeId: n1, introduction: introductionWith(one) },
     { nodeId: n4, introduction: introductionWith(other) }
   ] as const
-  const there = ClusterCreation.checkPeer(parties[0], parties[1])
-  const back = ClusterCreation.checkPeer(parties[1], parties[0])
+  const there = PeerCheck.checkPeer(parties[0], parties[1])
+  const back = PeerCheck.checkPeer(parties[1], parties[0])
   assert.strictEqual(there?.isTemporary, back?.isTemporary)
   return there
 }

@@ -5,7 +5,7 @@ import * as Fiber from "effect/Fiber"
 import * as Logger from "effect/Logger"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { Journal } from "../../../../../tests/support/fixtures/Journal.ts"
-import * as ClusterCreation from "../../../src/internal/raft/consensus/ClusterCreation.ts"
+import * as PeerCheck from "../../../src/internal/raft/consensus/PeerCheck.ts"
 import * as MemoryStorage from "../../../src/internal/raft/memory/MemoryStorage.ts"
 import * as MemoryTransport from "../../../src/internal/raft/memory/MemoryTransport.ts"
 import * as ClusterIdentity from "../../../src/internal/raft/model/ClusterIdentity.ts"
@@ -114,7 +114,7 @@ it.effect("only a member can tell a node that another process has its id", () =>
       handler: { onMessage: () => undefined, onPeerLost: () => undefined }
     })
     const running = yield* Effect.forkChild(Effect.flip(handshakes.run(endpoint)), { startImmediately: true })
-    const { detail, isSecondProcess } = ClusterCreation.secondProcess(
+    const { detail, isSecondProcess } = PeerCheck.refuseSecondProcess(
       { nodeId: n1, introduction },
       { nodeId: n1, introduction: { ...introduction, runId: 1 } }
     )

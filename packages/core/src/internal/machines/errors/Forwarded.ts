@@ -6,7 +6,7 @@
  * If the fault lies with the leader itself, for example because it is stopping, the follower gets `NotLeader`
  * or `OutcomeUnknown` instead (see `makeReasonCodec`).
  */
-import { makeReasonCodec } from "../../raft/calls/Forwarding.ts"
+import { makeReasonCodec } from "../../raft/calls/ForwardReasons.ts"
 import { isNodeFault, SpecificReason } from "./Reasons.ts"
 
 export const { decodeReason, encodeReason } = makeReasonCodec(SpecificReason, isNodeFault)

@@ -10,15 +10,12 @@
  * A request has _begun_ once the change is in the leader's log, or the transfer has started. A call that
  * fails after that, or that reaches the request timeout, may still take effect, and its error says so.
  */
-import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import type { ResolvedConfig } from "../model/ResolvedConfig.ts"
 import { MembershipRejected, TransferFailed } from "../errors/AdminErrors.ts"
 import type { Stop } from "../errors/Reason.ts"
-import { NotLeader, OutcomeUnknown, type Overloaded } from "../errors/Unavailable.ts"
+import { NotLeader, OutcomeUnknown } from "../errors/Unavailable.ts"
 import type { Endpoint } from "../ports/RaftTransport.ts"
 import type { Action, MembershipAppended, TransferRefusal, TransferRefused } from "../consensus/Action.ts"
-import type { MembershipRequested, TransferRequested } from "../consensus/Event.ts"
 import { leaderOf, type NodeState } from "../consensus/NodeState.ts"
 import type { EntryId } from "../model/LogEntry.ts"
 import type { Membership, MembershipChange, MembershipRejection } from "../model/Membership.ts"
@@ -26,15 +23,11 @@ import type { NodeId } from "../model/NodeId.ts"
 import type { TransferKind } from "../model/RaftMessage.ts"
 import type { Refusals } from "../model/NodeStatus.ts"
 import type { Term } from "../model/Term.ts"
+import { AdminRequests, type Refusal, type RequestOptions } from "./AdminRequests.ts"
 
-/** The reasons for which either kind of request can fail before it has begun. */
-type Refusal = NotLeader | Overloaded | Stop
 type ChangeFailure = MembershipRejected | OutcomeUnknown | Refusal
 
-export interface Options {
-  readonly config: ResolvedConfig
-  /** Adds a request to the mailbox, or returns why it is refused. */
-  readonly offerRequest: (event: MembershipRequested | TransferRequested) => Overloaded | Stop | undefined
+export interface Options extends RequestOptions {
   /** The node's transport, which knows whether a member's address is valid. */
   readonly endpoint: Endpoint
   /** The peers whose handshakes with this node fail, and why. */
@@ -50,9 +43,9 @@ export type AdminCalls = ReturnType<typeof make>
 export const make = (options: Options) => {
   const { endpoint, reachability } = options
   /** The pending membership changes. One that has begun has the index and term of its entry in the log. */
-  const changes = new PendingRequests<EntryId, Membership, MembershipRejected | OutcomeUnknown>(options)
+  const changes = new AdminRequests<EntryId, Membership, MembershipRejected | OutcomeUnknown>(options)
   /** The pending leadership transfers. Each succeeds with the id of the new leader. */
-  const transfers = new PendingRequests<RunningTransfer, NodeId, TransferFailed>(options)
+  const transfers = new AdminRequests<RunningTransfer, NodeId, TransferFailed>(options)
 
   /** Changes the membership if this node is the leader. Completes when the change is committed. */
   const changeMembership = (change: MembershipChange): Effect.Effect<Membership, ChangeFailure> =>
@@ -90,9 +83,7 @@ export const make = (options: Options) => {
    */
   const failBegunChanges = (): void => {
     const detail = "the leader stepped down before the change was complete"
-    changes.endWhere((entry) =>
-      entry === undefined ? undefined : Effect.fail(new OutcomeUnknown({ ...entry, detail }))
-    )
+    changes.endBegunWhere((entry) => Effect.fail(new OutcomeUnknown({ ...entry, detail })))
   }
 
   /** Why a running transfer can no longer succeed, if that is known. */
@@ -109,8 +100,7 @@ export const make = (options: Options) => {
   const settleTransfers = (state: NodeState): void => {
     if (transfers.isEmpty) return
     const leader = leaderOf(state)
-    transfers.endWhere((transfer) => {
-      if (transfer === undefined) return undefined
+    transfers.endBegunWhere((transfer) => {
       const hasNewLeader = leader !== null && state.currentTerm > transfer.term
       if (hasNewLeader) {
         return leader === transfer.to
@@ -130,8 +120,8 @@ export const make = (options: Options) => {
       case "MembershipSettled":
         // The membership at `action.index` is committed and not joint, so every change up to there is
         // complete.
-        return changes.endWhere((entry) =>
-          entry !== undefined && entry.index <= action.index ? Effect.succeed(action.membership) : undefined
+        return changes.endBegunWhere((entry) =>
+          entry.index <= action.index ? Effect.succeed(action.membership) : undefined
         )
       case "TransferBegun":
         return transfers.begin(action.requestId, {
@@ -234,78 +224,4 @@ interface RunningTransfer {
    * not, the target gets an election timeout to come back.
    */
   readonly wasConnected: boolean
-}
-
-/** A call that is waiting for the outcome of a request. `begun` is set once the request is under way. */
-interface PendingRequest<Begun, A, E> {
-  readonly outcome: Deferred.Deferred<A, E | Refusal>
-  begun: Begun | undefined
-}
-
-/**
- * The pending calls of one kind, by request id. `Begun` is what is known about a request once it has begun. A
- * call succeeds with an `A`, or fails with an `E` or a {@link Refusal}.
- */
-class PendingRequests<Begun, A, E> {
-  private readonly byId = new Map<number, PendingRequest<Begun, A, E>>()
-  private nextId = 0
-  private readonly options: Options
-
-  constructor(options: Options) {
-    this.options = options
-  }
-
-  get isEmpty(): boolean {
-    return this.byId.size === 0
-  }
-
-  /**
-   * Passes a request to the rules, and waits for its outcome. At the request timeout it fails with the error
-   * that `onTimeout` returns. Neither a timeout nor an interruption withdraws the request.
-   */
-  run(
-    toEvent: (requestId: number) => MembershipRequested | TransferRequested,
-    onTimeout: (begun: Begun | undefined) => E
-  ): Effect.Effect<A, E | Refusal> {
-    return Effect.suspend(() => {
-      const { config, offerRequest } = this.options
-      const requestId = this.nextId++
-      const pending: PendingRequest<Begun, A, E> = { outcome: Deferred.makeUnsafe(), begun: undefined }
-      this.byId.set(requestId, pending)
-      const refusal = offerRequest(toEvent(requestId))
-      if (refusal !== undefined) this.end(requestId, Effect.fail(refusal))
-      return Deferred.await(pending.outcome).pipe(
-        Effect.timeoutOrElse({
-          duration: config.requestTimeoutMillis,
-          orElse: () => Effect.fail(onTimeout(pending.begun))
-        }),
-        Effect.ensuring(Effect.sync(() => this.byId.delete(requestId)))
-      )
-    })
-  }
-
-  /** Records that the request is under way. */
-  begin(requestId: number, begun: Begun): void {
-    const pending = this.byId.get(requestId)
-    if (pending !== undefined) pending.begun = begun
-  }
-
-  /** Completes a call, unless it has already ended. Its caller may resume before this method returns. */
-  end(requestId: number, outcome: Effect.Effect<A, E | Refusal>): void {
-    const pending = this.byId.get(requestId)
-    this.byId.delete(requestId)
-    if (pending !== undefined) Deferred.doneUnsafe(pending.outcome, outcome)
-  }
-
-  /**
-   * Completes the calls for which `outcomeOf` returns an outcome. It gets `undefined` for a request that has
-   * not begun.
-   */
-  endWhere(outcomeOf: (begun: Begun | undefined) => Effect.Effect<A, E | Refusal> | undefined): void {
-    // Iterate over a copy, because a caller that resumes may add its next request.
-    for (const [requestId, { begun }] of Array.from(this.byId)) {
-      const outcome = outcomeOf(begun)
-      if (outcome !== undefined) this.end(requestId, outcome)
-    }
-  }
 }

@@ -1,6 +1,6 @@
 /**
  * Detects duplicates of the commands that followers forward to this node, so that a message that arrives
- * twice is accepted only once. `Forwarding` asks here before it proposes such a command.
+ * twice is accepted only once. `ForwardReceiver` asks here before it proposes such a command.
  *
  * Each message names a term, and only the leader of that term accepts it. A node leads a term at most once,
  * and never again after a restart, so this state does not have to survive a restart.

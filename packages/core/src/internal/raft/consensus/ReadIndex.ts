@@ -158,7 +158,7 @@ const assignRoundToNewReads = (state: NodeState, role: Leader): NodeState => {
   // requested the read, as with three voters. If that goes for all new reads, they get the current round, and
   // no append is sent for them.
   const needsReplies = (read: PendingRead) =>
-    roundConfirmedByQuorum(state, role, askerOf(read)) < Number.POSITIVE_INFINITY
+    roundConfirmedByQuorum(state, role, askerOf(read)) !== everyRound
   const needsNewRound = role.reads.some((read) => isNew(read) && needsReplies(read))
   const round = needsNewRound ? role.round + 1 : role.round
   const reads = role.reads.map((read) =>
@@ -181,15 +181,16 @@ const answerConfirmed = (state: NodeState, emit: Emit): NodeState => {
   return { ...state, role: { ...role, reads: waiting } }
 }
 
+/** Stands for all rounds, including those that have not begun. It is higher than each of them. */
+const everyRound = Number.POSITIVE_INFINITY
+
 /**
  * The newest round that a quorum has confirmed. The leader and `asker` (see {@link askerOf}) count as having
- * confirmed every round, so the result is `Infinity` if they need no other voter for a quorum.
+ * confirmed every round, so the result is `everyRound` if they need no other voter for a quorum.
  */
 const roundConfirmedByQuorum = (state: NodeState, role: Leader, asker?: NodeId): number =>
   Quorum.reachedByMajority(state, (voter) =>
-    voter === state.self || voter === asker
-      ? Number.POSITIVE_INFINITY
-      : (role.progress.get(voter)?.confirmedRound ?? 0)
+    voter === state.self || voter === asker ? everyRound : (role.progress.get(voter)?.confirmedRound ?? 0)
   )
 
 /**
