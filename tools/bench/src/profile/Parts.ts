@@ -12,19 +12,16 @@ const rules: ReadonlyArray<Rule> = [
   ["socket", /transport-tcp\/src\//],
   ["WAL", /storage-file\/src\/|node\/LogWriter/],
   ["mailbox", /node\/Mailbox|calls\/ForwardDedup/],
-  ["log", /consensus\/RaftLog|core\/src\/internal\/model\/(LogEntry|LogIndex)/],
-  [
-    "replicate",
-    /consensus\/(Replication|Progress|LogMatching)|core\/src\/internal\/snapshots\/|node\/RoleFibers/
-  ],
+  ["log", /consensus\/RaftLog|raft\/model\/(LogEntry|LogIndex)/],
+  ["replicate", /consensus\/(Replication|Progress|LogMatching)|raft\/snapshots\/|node\/RoleFibers/],
   [
     "apply",
-    /node\/(Applier|Replica)|core\/src\/internal\/sessions|kv\/src\/(KvMachine|internal\/(machine\/KvSnapshot|store\/))/
+    /node\/Applier|machines\/(replica|sessions)\/|kv\/src\/(KvMachine|internal\/(machine\/KvSnapshot|store\/))/
   ],
-  ["step", /core\/src\/internal\/consensus\/|node\/(Actor|Turn|Outbox|Peers|IncomingMessages)/],
-  ["client's call", /core\/src\/internal\/client\//],
+  ["step", /raft\/consensus\/|node\/(Actor|Turn|Outbox|Peers|IncomingMessages)/],
+  ["client's call", /core\/src\/internal\/service\/client\//],
   ["reply", /core\/src\//],
-  ["cluster storage", /packages\/cluster\/src\//],
+  ["cluster storage", /packages\/workflows\/src\//],
   ["command codec", /kv\/src\//],
   ["load generator", /bench\/src\/(load|ClosedLoop)/]
 ]
