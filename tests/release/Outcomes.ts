@@ -3,7 +3,7 @@
  * idempotency key, or in the schedule. When you add such an outcome to the library, add it here.
  */
 import * as Caller from "@effect-raft/core/Caller"
-import { isRefusal } from "@effect-raft/core/internal/machines/definition/Codecs"
+import { isRefusal } from "@effect-raft/core/internal/machines/definition/ReplyCodec"
 import * as Session from "@effect-raft/core/internal/machines/sessions/Session"
 import * as RemoteChannel from "@effect-raft/core/internal/service/client/RemoteChannel"
 import { RaftError, specificOf } from "@effect-raft/core/RaftError"

@@ -11,6 +11,7 @@ import * as Stream from "effect/Stream"
 import * as Caller from "../../../src/Caller.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import * as Codecs from "../../../src/internal/machines/definition/Codecs.ts"
+import * as ReplyCodec from "../../../src/internal/machines/definition/ReplyCodec.ts"
 import type { AnySchemas } from "../../../src/internal/machines/definition/Machine.ts"
 import * as Variants from "../../../src/internal/machines/definition/Variants.ts"
 import { RaftError, specificOf } from "@effect-raft/core/RaftError"
@@ -148,8 +149,8 @@ it.each<readonly [string, Schema.Codec<unknown, unknown>, unknown]>([
   ["any value", Schema.Unknown, { amount: 1 }]
 ])("%s has the same bytes alone and in a union", (_, error, value) => {
   const exit = { isError: true, value }
-  const alone = Codecs.ofExit({ error }, Codecs.binary)
-  const inUnion = Codecs.ofExit({ error: Schema.Union([Banned, error]) }, Codecs.binary)
+  const alone = ReplyCodec.make({ error }, Codecs.binary)
+  const inUnion = ReplyCodec.make({ error: Schema.Union([Banned, error]) }, Codecs.binary)
   assert.deepStrictEqual(alone.encode(exit), inUnion.encode(exit))
   assert.deepStrictEqual(alone.decode(inUnion.encode(exit)), exit)
 })
@@ -160,7 +161,7 @@ const findVersion = (history: ReadonlyArray<AnySchemas>, payload: object) => {
     (before, schemas, version) => Variants.next("query", before, version, { Get: schemas }),
     Variants.next("query", undefined, 0, {})
   )
-  const codec = Codecs.ofMethods(
+  const codec = Codecs.makeCallCodec(
     name,
     "query",
     { first: 0, last: history.length - 1 },
@@ -257,8 +258,8 @@ it.each([29, 30, 31])(
       Schema.Struct({ bids: Schema.Array(Schema.Struct(each as Record<string, Schema.Codec<unknown>>)) })
     )
     const exit = { isError: false, value: { bids: [row, row] } }
-    const bytes = Codecs.ofExit({ success: before! }, Codecs.binary).encode(exit)
-    const read = Result.try(() => Codecs.ofExit({ success: after! }, Codecs.binary).decode(bytes))
+    const bytes = ReplyCodec.make({ success: before! }, Codecs.binary).encode(exit)
+    const read = Result.try(() => ReplyCodec.make({ success: after! }, Codecs.binary).decode(bytes))
     const isReadable = Result.isSuccess(read)
     assert.strictEqual(isReadable, count !== 30)
     assert.strictEqual(

@@ -7,6 +7,7 @@ import * as Bytes from "effect/Bytes"
 import * as Option from "effect/Option"
 import * as Redacted from "effect/Redacted"
 import * as Codecs from "../../../src/internal/machines/definition/Codecs.ts"
+import * as ReplyCodec from "../../../src/internal/machines/definition/ReplyCodec.ts"
 import * as IdempotencyKey from "../../../src/internal/machines/model/IdempotencyKey.ts"
 import { KeyTable } from "../../../src/internal/machines/sessions/KeyTable.ts"
 import { fromReason, QuotaExceeded, type RaftError } from "../../../src/RaftError.ts"
@@ -14,7 +15,7 @@ import { metaAt } from "../../../../../tests/support/fixtures/Meta.ts"
 import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 const mebibyte = 1024 * 1024
-const replies = Codecs.ofExit({}, Codecs.binary)
+const replies = ReplyCodec.make({}, Codecs.binary)
 
 /** "new", "repeated", or why the call fails. */
 const send = (

@@ -55,7 +55,7 @@ const maxGraceMillis = 2_000
 
 /**
  * An error reply of up to `smallErrorBytes` counts as `smallErrorChargeBytes` against a session's limit, as
- * in the core's `chargeOf`.
+ * in the core's `chargedBytesOf`.
  */
 const smallErrorBytes = 1024
 const smallErrorChargeBytes = 256

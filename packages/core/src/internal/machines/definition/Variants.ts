@@ -14,11 +14,12 @@
 import * as AST from "effect/SchemaAST"
 import { formatWords } from "../model/FormatWords.ts"
 import * as Signature from "../model/Signature.ts"
-import { isBareAnswer, payloadOf } from "./Codecs.ts"
+import { isBareAnswer } from "./AnswerCodec.ts"
+import { payloadOf } from "./Codecs.ts"
 import type { AnySchemas, MethodKind, Variant, Variants } from "./Machine.ts"
 import * as SchemaSignature from "../state/SchemaSignature.ts"
 import { schemaOf } from "../state/StateShape.ts"
-import * as Classes from "./Classes.ts"
+import { mayOverlap } from "./SchemaOverlap.ts"
 
 /** Returns the variants of one kind of method in `version`. `previous` has those of the version before it. */
 export const next = (
@@ -236,54 +237,3 @@ const listMembers = (ast: AST.AST): ReadonlyArray<AST.AST> =>
   AST.isUnion(ast) && ast.encoding === undefined && ast.checks === undefined
     ? ast.types.flatMap(listMembers)
     : [ast]
-
-/**
- * Whether the Schema `other` may match a value of `member`, either before or after that value is encoded. In
- * case of doubt, the answer is yes.
- */
-const mayOverlap = (other: AST.AST, member: AST.AST): boolean =>
-  [AST.toType, AST.toEncoded].some((side) => mayMatch(unwrap(side(other)), unwrap(side(member))))
-
-/** Looks through a `suspend`, and takes the Struct of a class. */
-const unwrap = (ast: AST.AST): AST.AST =>
-  AST.isSuspend(ast) ? unwrap(ast.thunk()) : (Classes.findLink(ast)?.to ?? ast)
-
-/**
- * Two Schemas are known not to match only if they differ in their JavaScript type, in a literal, or in a tag.
- */
-const mayMatch = (other: AST.AST, member: AST.AST): boolean => {
-  const otherType = typeOf(other)
-  const memberType = typeOf(member)
-  if (otherType === undefined || memberType === undefined) return true
-  if (otherType !== memberType) return false
-  if (AST.isLiteral(other) && AST.isLiteral(member)) return other.literal === member.literal
-  if (!AST.isObjects(other) || !AST.isObjects(member)) return true
-  // A tag is a required field with a literal. A value of `member` must be able to have each tag of `other`.
-  return other.propertySignatures.every(({ name, type: tag }) => {
-    if (!AST.isLiteral(tag) || AST.isOptional(tag)) return true
-    const field = member.propertySignatures.find((each) => each.name === name)
-    return field === undefined ? member.indexSignatures.length > 0 : mayMatch(tag, field.type)
-  })
-}
-
-/** The JavaScript type of all values of an AST; `undefined` if they may have several. */
-const typeOf = (ast: AST.AST): string | undefined => {
-  switch (ast._tag) {
-    case "Literal":
-      return typeof ast.literal
-    case "TemplateLiteral":
-      return "string"
-    case "String":
-    case "Number":
-    case "BigInt":
-    case "Boolean":
-    case "Null":
-    case "Arrays":
-      return ast._tag.toLowerCase()
-    case "Objects":
-      // A Struct without fields accepts all but null and undefined.
-      return ast.propertySignatures.length + ast.indexSignatures.length > 0 ? "object" : undefined
-    default:
-      return undefined
-  }
-}
