@@ -85,9 +85,9 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     seed: 4,
     claim: "a restarted machine begins where lastApplied says (paper, figure 2)",
     file: "machines/recovery/MachineRecovery.ts",
-    find: "  const { address, attributes, clusterName,",
+    find: "  const { clusterName, config,",
     replace:
-      '  const survivors = (yield* Effect.context()).mapUnsafe.get("@effect-raft/core/RaftTransport") as Record<string, ReturnType<Options["machines"][number]["interceptors"][number]>>\n  options = { ...options, machines: options.machines.map((machine) => ({ ...machine, interceptors: [...machine.interceptors, (backend) => (survivors[options.nodeId] ??= backend)] })) }\n  const { address, attributes, clusterName,'
+      '  const survivors = (yield* Effect.context()).mapUnsafe.get("@effect-raft/core/RaftTransport") as Record<string, ReturnType<Options["machines"][number]["interceptors"][number]>>\n  options = { ...options, machines: options.machines.map((machine) => ({ ...machine, interceptors: [...machine.interceptors, (backend) => (survivors[options.nodeId] ??= backend)] })) }\n  const { clusterName, config,'
   },
   {
     name: "a read runs before the state is fresh enough",

@@ -38,7 +38,7 @@ export const pageBugs: ReadonlyArray<Bug> = [
   {
     ...oneState,
     name: "pages: a remote client passes on each part of a transition",
-    file: "machines/live/RemoteQuerySet.ts",
+    file: "machines/live/QuerySetSender.ts",
     find: "yield item.encode(toPart(batch))",
     replace: "yield item.encode({ ...toPart(batch), index })"
   },
@@ -76,7 +76,7 @@ export const pageBugs: ReadonlyArray<Bug> = [
   {
     ...neverBack,
     name: "pages: a remote client passes on the newest of the waiting transitions first",
-    file: "machines/live/RemoteQuerySet.ts",
+    file: "machines/live/QuerySetReceiver.ts",
     find: "received.forEach(receiver.add)\n        return Array.of(receiver.take())",
     replace: "return Array.reverse(Array.map(received, (bytes) => (receiver.add(bytes), receiver.take())))"
   },
@@ -125,7 +125,7 @@ export const pageBugs: ReadonlyArray<Bug> = [
   {
     ...included,
     name: "pages: a remote client does not hold back transitions until the node knows the key",
-    file: "machines/live/RemoteQuerySet.ts",
+    file: "machines/live/QuerySetReceiver.ts",
     find: "if (awaitedKeys.size > 0) return undefined",
     replace: "void awaitedKeys"
   },
@@ -156,7 +156,7 @@ export const pageBugs: ReadonlyArray<Bug> = [
   {
     ...included,
     name: "pages: a set watches only the latest key",
-    file: "machines/live/QuerySets.ts",
+    file: "machines/live/WatchedKeys.ts",
     find: "if (watched.size >= maxWatchedKeys)",
     replace: "if (watched.size >= Math.min(1, maxWatchedKeys))"
   },

@@ -3,6 +3,8 @@ import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
 import * as Stream from "effect/Stream"
+import * as QuerySetReceiver from "../../../src/internal/machines/live/QuerySetReceiver.ts"
+import * as QuerySetSender from "../../../src/internal/machines/live/QuerySetSender.ts"
 import * as RemoteQuerySet from "../../../src/internal/machines/live/RemoteQuerySet.ts"
 import type { QueryResult, SetChange } from "../../../src/internal/machines/model/QuerySet.ts"
 import type { Channel } from "../../../src/internal/machines/sessions/Channel.ts"
@@ -24,7 +26,7 @@ const receive = (keys: ReadonlyArray<string>, items: ReadonlyArray<Uint8Array>) 
     })
   const onOpen = (change: (change: SetChange) => void) =>
     keys.forEach((key) => change({ _tag: "WatchKey", key }))
-  return RemoteQuerySet.follow({ subscribe } as Channel, { after: 0, onOpen }).pipe(
+  return QuerySetReceiver.follow({ subscribe } as Channel, { after: 0, onOpen }).pipe(
     Stream.catchDefect(() => Stream.empty),
     Stream.map(({ includedKeys, results }) =>
       `${Array.from(results.values() as Iterable<Uint8Array>).join()} ${includedKeys.join()}`.trim()
@@ -75,7 +77,7 @@ it("a node splits a large transition into items that fit, and an answer that can
     isKeyIncluded: () => false,
     close: constVoid
   }
-  const served = RemoteQuerySet.serve(set, { checkExact: () => undefined, maxItemBytes, onReady: constVoid })
+  const served = QuerySetSender.serve(set, { checkExact: () => undefined, maxItemBytes, onReady: constVoid })
   const parts: Array<string> = []
   for (let bytes = served.next(); bytes !== undefined; bytes = served.next()) {
     assert.isAtMost(bytes.byteLength, maxItemBytes)

@@ -15,7 +15,7 @@ import type { RaftError } from "../../../RaftError.ts"
 import type { Channel } from "../sessions/Channel.ts"
 import * as RemoteStreams from "./RemoteStreams.ts"
 import type { OpenOptions, Transition } from "../model/QuerySet.ts"
-import * as RemoteQuerySet from "./RemoteQuerySet.ts"
+import * as QuerySetReceiver from "./QuerySetReceiver.ts"
 
 export type Changes<A = unknown> = (payload: object) => Stream.Stream<A, unknown>
 
@@ -58,7 +58,7 @@ export const follow = (channel: Channel, query: Uint8Array): Stream.Stream<Uint8
 
 /** Opens an empty query set, and follows its transitions (see `model/QuerySet.ts`). */
 export const followSet = (channel: Channel, options: OpenOptions): Stream.Stream<Transition, RaftError> =>
-  channel.local === undefined ? RemoteQuerySet.follow(channel, options) : channel.local().followSet(options)
+  channel.local === undefined ? QuerySetReceiver.follow(channel, options) : channel.local().followSet(options)
 
 /**
  * When the node stops or the connection is lost, `subscribe` sends the same request to any node. The request

@@ -13,7 +13,7 @@ import * as Authorization from "../definition/Authorization.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
 import type { LiveQueries } from "./LiveQueries.ts"
 import type * as QuerySets from "./QuerySets.ts"
-import * as RemoteQuerySet from "./RemoteQuerySet.ts"
+import * as QuerySetSender from "./QuerySetSender.ts"
 import * as RemoteState from "./RemoteState.ts"
 import * as RemoteStreams from "./RemoteStreams.ts"
 import type { Machine } from "../definition/Machine.ts"
@@ -75,7 +75,7 @@ export const make =
       }
       case "QuerySet": {
         const set = openQuerySet(request.after, caller, onReady)
-        return RemoteQuerySet.serve(set, { checkExact: checkRelease, maxItemBytes, onReady })
+        return QuerySetSender.serve(set, { checkExact: checkRelease, maxItemBytes, onReady })
       }
       case "Stream":
         return openWhileAuthorized(replica, caller, request.payload, (authorized) =>

@@ -43,10 +43,14 @@ export class Cost {
   /** Whether the next run needs a slot. */
   isSlow = false
   /**
-   * Since when all runs have been cheap, which means no longer than a time slice. It is `-Infinity` until the
-   * first long run, and `Infinity` from each long run until the next cheap one.
+   * Since when all runs have been cheap, which means no longer than a time slice: "Always" until the first
+   * long run, and "LastWasLong" from each long run until the next cheap one, whose start it then holds.
    */
-  cheapSinceMillis = -Infinity
+  cheapSinceMillis: "Always" | "LastWasLong" | number = "Always"
+
+  copy(): Cost {
+    return Object.assign(new Cost(), this)
+  }
 }
 
 /** What a subscription returns instead of an item if it would have to run a slow query outside of a slot. */
@@ -114,6 +118,7 @@ export const make = (
         return undefined
       }
       waiting.delete(serve)
+      // The check above has ruled out `NeedsSlot`, but does not narrow the type of `taken`.
       return taken as Taken
     }
 
@@ -179,8 +184,15 @@ export const make = (
 
 const updateCost = (cost: Cost, beganMillis: number, tookMillis: number): void => {
   const isCheap = tookMillis <= TimeSlice.sliceMillis
-  const wasTrusted = beganMillis - cost.cheapSinceMillis >= trustedAfterMillis
   cost.lastMillis = tookMillis
-  cost.isSlow = !isCheap && !wasTrusted
-  cost.cheapSinceMillis = isCheap ? Math.min(cost.cheapSinceMillis, beganMillis) : Infinity
+  cost.isSlow = !isCheap && !isTrusted(cost, beganMillis)
+  if (!isCheap) cost.cheapSinceMillis = "LastWasLong"
+  else if (cost.cheapSinceMillis === "LastWasLong") cost.cheapSinceMillis = beganMillis
+}
+
+/** See `trustedAfterMillis`. */
+const isTrusted = ({ cheapSinceMillis }: Cost, atMillis: number): boolean => {
+  if (cheapSinceMillis === "Always") return true
+  if (cheapSinceMillis === "LastWasLong") return false
+  return atMillis - cheapSinceMillis >= trustedAfterMillis
 }
