@@ -6,4 +6,4 @@
  *
  * @since 0.1.0
  */
-export { CredentialsInvalid, type TlsFiles } from "./internal/tls/Credentials.ts"
+export { CredentialsInvalid, type TlsFiles } from "./internal/tls/CredentialFiles.ts"

@@ -69,7 +69,7 @@ const nodes: ReadonlyArray<Group> = [
   [
     "TLS files",
     "The option `tls` of a node, a client or a transport",
-    ["transport-tcp/src/internal/tls/Credentials.ts", "TlsFiles"]
+    ["transport-tcp/src/internal/tls/CredentialFiles.ts", "TlsFiles"]
   ],
   [
     "Client",

@@ -1,7 +1,7 @@
 /** Nodes with certificates, each with its own log, because both ends must log a refusal. */
 import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
-import type { TlsFiles } from "../../src/internal/tls/Credentials.ts"
+import type { TlsFiles } from "../../src/internal/tls/CredentialFiles.ts"
 import * as Effect from "effect/Effect"
 import { anyPort, captureLog, openNode } from "./Peers.ts"
 

@@ -158,7 +158,7 @@ export const make = Effect.fnUntraced(function* (routes: Routes, queues: PortQue
     const queueName = queueNames.get(name)
     const queue = queueName && queues[queueName]
     const onEnd = queue?.tryStart()
-    if (onEnd === undefined && queue?.refusesNew() === true)
+    if (onEnd === undefined && queue?.shedIfOverloaded() === true)
       return sendStatus(stream, EtcdError.tooManyRequests)
 
     const account = peer.openAccount()

@@ -48,56 +48,14 @@ export const make = (
   node: Pick<MachineNode<KvState, never>, "read">,
   Secrets: typeof SecretsModule
 ): Pick<AuthApi, "authenticate" | "identify"> => {
+  const checkPassword = makePasswordCheck(Secrets)
+  const checkAndExtendToken = makeTokenCheck(Secrets)
+
   const readAuth = (consistency: Consistency) =>
     Effect.mapError(
       node.read(({ store }) => store.auth, { consistency }),
       Errors.ofRead
     )
-
-  const byPassword =
-    (name: string, password: string | Redacted.Redacted, address = ""): CredentialCheck =>
-    ({ users }) => {
-      const user = users.get(name)
-      // Hash the password even if the user does not exist, so that the time taken does not reveal which users
-      // do.
-      return Effect.map(
-        Secrets.verify(textOf(password), user?.password ?? null, [address, name]),
-        (isRight) => (isRight ? user : undefined)
-      )
-    }
-
-  /**
-   * The extended expiry of each token that was used at this node, earliest first. Clients of etcd log in only
-   * once, and expect a token to stay valid for as long as they use it. This map is not replicated.
-   */
-  const extendedUntilMillis = new Map<string, number>()
-  const extend = (token: string, nowMillis: number): void => {
-    // Deleting the token first moves it to the end of the map, which keeps the map sorted by expiry.
-    extendedUntilMillis.delete(token)
-    extendedUntilMillis.set(token, nowMillis + tokenTtlMillis)
-    // Forget the extensions that have run out, and the oldest ones if there are too many.
-    for (const [oldestToken, untilMillis] of extendedUntilMillis) {
-      if (untilMillis > nowMillis && extendedUntilMillis.size <= maxExtendedTokens) break
-      extendedUntilMillis.delete(oldestToken)
-    }
-  }
-
-  /** Checks a token, and extends it if it is valid. */
-  const byToken =
-    (token: string): CredentialCheck =>
-    ({ data: { secret }, users }) =>
-      Effect.map(Clock.currentTimeMillis, (nowMillis) => {
-        const { expiresMillis, name } = Secrets.claimsOf(token)
-        const user = users.get(name)
-        if (secret === null || user === undefined || user.password === null) return undefined
-        // The token is genuine if signing its claims again gives the same token. The signature covers the
-        // password's hash, so a token from before a change of password fails here.
-        if (!Secrets.isSame(token, Secrets.tokenOf(secret, user, expiresMillis))) return undefined
-        const remainingMillis = (extendedUntilMillis.get(token) ?? expiresMillis) - nowMillis
-        if (remainingMillis <= 0) return undefined
-        if (remainingMillis < tokenTtlMillis - extensionIntervalMillis) extend(token, nowMillis)
-        return user
-      })
 
   /**
    * Returns the user that `check` finds, or `undefined` if authentication is disabled. If the credentials are
@@ -132,9 +90,10 @@ export const make = (
     // Who the client is without a login. It is anonymous if it has no certificate either.
     const certificateOwner: Caller = { kind: "client", id: certificateName ?? null, role }
     let login: ReturnType<typeof findUser>
-    if (token !== undefined) login = findUser(byToken(token), "the token is invalid or has expired")
+    if (token !== undefined)
+      login = findUser(checkAndExtendToken(token), "the token is invalid or has expired")
     else if (user !== undefined)
-      login = findUser(byPassword(user.name, user.password, address), wrongPassword)
+      login = findUser(checkPassword(user.name, user.password, address), wrongPassword)
     else return Effect.succeed(certificateOwner)
 
     // The role `node` skips all permission checks. A user who logs in through a proxy that has a node's
@@ -153,13 +112,59 @@ export const make = (
     const { secret } = auth.data
     if (secret === null)
       return yield* new AuthError({ reason: "NotEnabled", message: "Authentication is not enabled" })
-    const user = yield* byPassword(name, password, address)(auth)
+    const user = yield* checkPassword(name, password, address)(auth)
     if (user === undefined) return yield* Errors.denied(invalidCredentials(wrongPassword))
     const nowMillis = yield* Clock.currentTimeMillis
     return Secrets.tokenOf(secret, user, Math.ceil(nowMillis + tokenTtlMillis))
   })
 
   return { authenticate, identify }
+}
+
+const makePasswordCheck =
+  (Secrets: typeof SecretsModule) =>
+  (name: string, password: string | Redacted.Redacted, address = ""): CredentialCheck =>
+  ({ users }) => {
+    const user = users.get(name)
+    // Hash the password even if the user does not exist, so that the time taken does not reveal which users
+    // do.
+    return Effect.map(Secrets.verify(textOf(password), user?.password ?? null, [address, name]), (isRight) =>
+      isRight ? user : undefined
+    )
+  }
+
+/** Makes a node's check of tokens. Besides checking, it extends a valid token at this node. */
+const makeTokenCheck = (Secrets: typeof SecretsModule): ((token: string) => CredentialCheck) => {
+  /**
+   * The extended expiry of each token that was used at this node, earliest first. Clients of etcd log in only
+   * once, and expect a token to stay valid for as long as they use it. This map is not replicated.
+   */
+  const extendedUntilMillis = new Map<string, number>()
+  const extend = (token: string, nowMillis: number): void => {
+    // Deleting the token first moves it to the end of the map, which keeps the map sorted by expiry.
+    extendedUntilMillis.delete(token)
+    extendedUntilMillis.set(token, nowMillis + tokenTtlMillis)
+    // Forget the extensions that have run out, and the oldest ones if there are too many.
+    for (const [oldestToken, untilMillis] of extendedUntilMillis) {
+      if (untilMillis > nowMillis && extendedUntilMillis.size <= maxExtendedTokens) break
+      extendedUntilMillis.delete(oldestToken)
+    }
+  }
+
+  return (token) =>
+    ({ data: { secret }, users }) =>
+      Effect.map(Clock.currentTimeMillis, (nowMillis) => {
+        const { expiresMillis, name } = Secrets.claimsOf(token)
+        const user = users.get(name)
+        if (secret === null || user === undefined || user.password === null) return undefined
+        // The token is genuine if signing its claims again gives the same token. The signature covers the
+        // password's hash, so a token from before a change of password fails here.
+        if (!Secrets.isSame(token, Secrets.tokenOf(secret, user, expiresMillis))) return undefined
+        const remainingMillis = (extendedUntilMillis.get(token) ?? expiresMillis) - nowMillis
+        if (remainingMillis <= 0) return undefined
+        if (remainingMillis < tokenTtlMillis - extensionIntervalMillis) extend(token, nowMillis)
+        return user
+      })
 }
 
 export const textOf = (password: string | Redacted.Redacted): string =>

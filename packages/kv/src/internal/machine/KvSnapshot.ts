@@ -137,7 +137,7 @@ function* partsOf({ index, keys, revision, size }: Records, preamble: Uint8Array
  * Each call of the returned function adds about `maxBytesAtOnce` of records, and returns `undefined`. The
  * call that reaches the end calls `onEnd`, and returns the digest. Until then, `index` must not change.
  */
-export const digest = (
+export const startDigest = (
   index: HashIndex,
   preamble: Uint8Array,
   onEnd: () => void
@@ -248,7 +248,7 @@ export class Decoder {
   private decodeItems(bytes: Uint8Array, start: number): number {
     const { store } = this
     let end = start
-    // Each step can complete its section, so one call may run all three.
+    // Each step can complete its section, so one call may run all three. After the header, `keyCount` is set.
     if (this.section === "header") end = this.decodeHeader(bytes, end)
     if (this.section === "records") end = store.addRecords(bytes, end, this.keyCount! - store.current.size)
     if (this.section === "keys") end = this.decodeKeys(bytes, end)

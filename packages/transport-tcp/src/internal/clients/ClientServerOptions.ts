@@ -8,7 +8,7 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Host from "effect/net/Host"
 import { fitToMemory } from "../net/MemoryBudget.ts"
-import type { TlsFiles } from "../tls/Credentials.ts"
+import type { TlsFiles } from "../tls/CredentialFiles.ts"
 import { securityFields } from "../tls/Security.ts"
 
 /**

@@ -198,10 +198,10 @@ export class RequestQueue {
   }
 
   /**
-   * Whether `add` would refuse a request. If so, the request is counted as shed, and must not be passed to
+   * If `add` would refuse a request, counts it as shed and returns `true`. It must then not be passed to
    * `add` as well. Call this first if a request is expensive to prepare.
    */
-  refusesNew(nowMillis = this.host.nowMillis()): boolean {
+  shedIfOverloaded(nowMillis = this.host.nowMillis()): boolean {
     const isFull = this.held.length + this.waiting.size >= maxWaitingRequests
     const isRefused = isFull || this.waiting.refusesNew(nowMillis)
     if (isRefused) this.host.onShed()
@@ -217,7 +217,7 @@ export class RequestQueue {
   /** The common part of `add` and `addFirst`. `insert` puts the new entry into `waiting` or `held`. */
   private admit(request: WaitingRequest, insert: (entry: Entry) => void): EndRequest | undefined {
     const arrivedMillis = this.host.nowMillis()
-    if (this.refusesNew(arrivedMillis)) return undefined
+    if (this.shedIfOverloaded(arrivedMillis)) return undefined
     const entry: Entry = { request, arrivedMillis, place: undefined, endRunning: undefined, isOver: false }
     insert(entry)
     this.scheduleTick()
@@ -296,9 +296,9 @@ export class RequestQueue {
     this.releaseHeld(hasNewConnection, nowMillis)
     const longestWaitMillis = nowMillis - (waiting.oldest?.arrivedMillis ?? nowMillis)
     this.isSaturated = longestWaitMillis >= noticeableMillis
-    const isSliceOver = this.serveWaiting(nowMillis)
+    const stopReason = this.serveWaiting(nowMillis)
 
-    if (isSliceOver || held.length > 0) this.scheduleTick()
+    if (stopReason === "sliceOver" || held.length > 0) this.scheduleTick()
     // Any requests that still wait are blocked by the limit. If none are left, one more run must reset
     // `isSaturated`.
     else if (waiting.size > 0 || this.isSaturated) this.scheduleRecheck()
@@ -326,16 +326,13 @@ export class RequestQueue {
     }, recheckMillis)
   }
 
-  /**
-   * Refuses the overdue requests, and starts others. Returns `true` if it has stopped because the slice is
-   * over, and `false` if no request waits or the concurrency limit is reached.
-   */
-  private serveWaiting(beganMillis: number): boolean {
+  /** Refuses the overdue requests, and starts others. Returns why it has stopped. */
+  private serveWaiting(beganMillis: number): "noneWaiting" | "atLimit" | "sliceOver" {
     const { host, waiting } = this
     let nowMillis = beganMillis
     while (nowMillis - beganMillis < busySliceMillis) {
       const { oldest } = waiting
-      if (oldest === undefined) return false
+      if (oldest === undefined) return "noneWaiting"
       const isOverdue = nowMillis - oldest.arrivedMillis >= maxWaitMillis
       if (isOverdue) {
         const entry = oldest.call
@@ -344,14 +341,15 @@ export class RequestQueue {
         waiting.abandon(oldest, nowMillis)
         entry.request.refuse()
       } else {
-        if (this.isAtLimit()) return false
-        // This need not be the oldest request: while callers give up, the newest ones go first.
+        if (this.isAtLimit()) return "atLimit"
+        // `take` finds a request, since `oldest` exists. It need not be that one: while callers give up, the
+        // newest ones go first.
         const entry = waiting.take()!.call
         entry.endRunning = this.countAsRunning()
         entry.request.start(nowMillis - entry.arrivedMillis)
       }
       nowMillis = host.nowMillis()
     }
-    return true
+    return "sliceOver"
   }
 }

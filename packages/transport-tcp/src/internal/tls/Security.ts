@@ -9,6 +9,7 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Host from "effect/net/Host"
 import * as NetAddress from "effect/net/NetAddress"
+import type { CredentialsInvalid, TlsFiles } from "./CredentialFiles.ts"
 import * as Credentials from "./Credentials.ts"
 
 /** How connections are protected: by certificates on both ends, or not at all. */
@@ -22,7 +23,7 @@ export type Security =
 
 /** The settings of a listener or a client that select the protection. */
 export interface Options {
-  readonly tls?: Credentials.TlsFiles | undefined
+  readonly tls?: TlsFiles | undefined
   readonly insecure?: boolean | undefined
 }
 
@@ -32,7 +33,7 @@ const PemPath = OptionSchema.string(
   (text) => text !== "" && !text.includes("-----BEGIN")
 )
 
-export const tlsSchema = OptionSchema.struct<Credentials.TlsFiles>()({
+export const tlsSchema = OptionSchema.struct<TlsFiles>()({
   certFile: PemPath,
   keyFile: PemPath,
   caFile: PemPath
@@ -51,7 +52,7 @@ export const securityFields = {
 export const makeSecurity = ({
   insecure,
   tls
-}: Options): Effect.Effect<Security, Credentials.CredentialsInvalid, Scope.Scope> =>
+}: Options): Effect.Effect<Security, CredentialsInvalid, Scope.Scope> =>
   tls === undefined
     ? Effect.succeed({ _tag: "Plain", anywhere: insecure === true })
     : Effect.map(Credentials.make(tls), (credentials) => ({ _tag: "Tls", credentials }))
