@@ -35,7 +35,7 @@ export const plannedBugs: ReadonlyArray<Bug> = [
   {
     ...common,
     name: "planned: a removed node keeps trying to report its jobs",
-    file: "machines/schedule/Attempts.ts",
+    file: "machines/schedule/ItemProposals.ts",
     find: "!Removal.isRemoved(node.state())",
     replace: "true",
     title: "the removal of the leader"

@@ -56,7 +56,7 @@ export const sessionBugs: ReadonlyArray<Bug> = [
     name: "the last try speaks for all",
     seed: 161,
     claim: "a command that may have happened did not surely not happen (RaftError.outcome)",
-    file: "machines/sessions/Session.ts",
+    file: "machines/sessions/SessionRetry.ts",
     find: "mayHaveTakenEffect && !coversEarlierAttempts(error) ? unknownOutcome(error) : error",
     replace: "mayHaveTakenEffect ? error : error"
   },
