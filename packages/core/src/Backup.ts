@@ -8,11 +8,7 @@
  *
  * @since 0.1.0
  */
-export {
-  type Backup,
-  BackupError,
-  BackupHeader,
-  encode,
-  open
-} from "./internal/machines/backup/BackupFormat.ts"
+export { type Backup, encode, open } from "./internal/machines/backup/BackupFormat.ts"
+export { BackupError } from "./internal/machines/backup/BackupErrors.ts"
+export { BackupHeader } from "./internal/machines/backup/BackupHeader.ts"
 export { load } from "./internal/machines/backup/BackupCheck.ts"

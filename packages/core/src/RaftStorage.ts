@@ -7,16 +7,11 @@
  */
 export {
   DamagedStore,
-  extentAfter,
-  extentOf,
   ForeignStore,
   type HardState,
   IoFailed,
-  type LogExtent,
   type LogStore,
   NotAStore,
-  validateBase,
-  validateBatch,
   RaftStorage,
   type RecoveredState,
   type Retention,
@@ -26,10 +21,17 @@ export {
   type SnapshotWriter,
   StorageError,
   type StoredEntries,
-  type StoredState,
   StoreLocked,
   StoreOwner,
   UnsupportedFormat,
   type WriteBatch
 } from "./internal/raft/ports/RaftStorage.ts"
+export {
+  extentAfter,
+  extentOf,
+  type LogExtent,
+  type StoredState,
+  validateBase,
+  validateBatch
+} from "./internal/raft/ports/StoredState.ts"
 export { layer as layerMemory } from "./internal/raft/memory/MemoryStorage.ts"

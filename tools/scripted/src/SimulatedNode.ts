@@ -19,7 +19,7 @@ import type {
   Persist,
   SendWhenDurable
 } from "@effect-raft/core/internal/raft/consensus/Action"
-import { applyBatch } from "@effect-raft/core/internal/raft/ports/RaftStorage"
+import { applyBatch } from "@effect-raft/core/internal/raft/ports/StoredState"
 import type { Event } from "@effect-raft/core/internal/raft/consensus/Event"
 import type { ResolvedConfig } from "@effect-raft/core/internal/raft/model/ResolvedConfig"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"

@@ -26,7 +26,7 @@ import type { SnapshotMeta } from "./model/Snapshot.ts"
 import type { SnapshotReader, StorageError } from "./ports/RaftStorage.ts"
 import type { Failure, Restored, SnapshotRestoration } from "./snapshots/SnapshotRestorer.ts"
 import type { CapturedSnapshot, SnapshotHints } from "./snapshots/Snapshotter.ts"
-import type { Report } from "./trace/Health.ts"
+import type { Report } from "./trace/HealthLog.ts"
 import type { Turn } from "./trace/RaftTrace.ts"
 
 /**

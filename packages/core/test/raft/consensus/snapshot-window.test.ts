@@ -3,22 +3,22 @@
  */
 import { describe, expect, it } from "vitest"
 import type { TransferProgress } from "../../../src/internal/raft/consensus/Snapshotting.ts"
-import * as SnapshotSender from "../../../src/internal/raft/snapshots/SnapshotSender.ts"
+import * as SnapshotWindow from "../../../src/internal/raft/snapshots/SnapshotWindow.ts"
 
-const terms: SnapshotSender.WindowOptions = { sizeBytes: 10_000, chunkBytes: 100, stallTimeoutMillis: 500 }
+const terms: SnapshotWindow.WindowOptions = { sizeBytes: 10_000, chunkBytes: 100, stallTimeoutMillis: 500 }
 
 /** Sends all chunks that may be sent now, as the fiber does. Returns the offset of each chunk. */
 const sendAll = (
-  window: SnapshotSender.SnapshotWindow,
+  window: SnapshotWindow.SnapshotWindow,
   nowMillis: number,
   { sizeBytes }: { sizeBytes: number }
 ) => {
   const begins: Array<number> = []
   let next = window
-  while (SnapshotSender.hasCapacity(next, { ...terms, sizeBytes })) {
+  while (SnapshotWindow.hasCapacity(next, { ...terms, sizeBytes })) {
     begins.push(next.sentBytes)
     const bytes = Math.min(terms.chunkBytes, sizeBytes - next.sentBytes)
-    next = SnapshotSender.onChunkSent(next, bytes, nowMillis)
+    next = SnapshotWindow.onChunkSent(next, bytes, nowMillis)
   }
   return { window: next, begins }
 }
@@ -28,11 +28,11 @@ const sendAll = (
  * then sends. A round begins every millisecond, so rounds and times have the same numbers.
  */
 const sender = ({ sizeBytes } = terms) => {
-  let window = SnapshotSender.initial
+  let window = SnapshotWindow.initial
   return {
     onProgress: (nowMillis: number, progress: Partial<TransferProgress>) => {
       const all = { offset: 0, confirmedRound: 0, isLost: false, ...progress }
-      const looked = SnapshotSender.onPeerProgress(window, all, nowMillis, { ...terms, sizeBytes })
+      const looked = SnapshotWindow.onPeerProgress(window, all, nowMillis, { ...terms, sizeBytes })
       const after = sendAll(looked, nowMillis, { sizeBytes })
       window = after.window
       return after.begins

@@ -3,7 +3,7 @@
  * fails and slows down on request.
  */
 import type { LogStore } from "@effect-raft/core/RaftStorage"
-import { emptyState } from "../../../src/internal/raft/ports/RaftStorage.ts"
+import { emptyState } from "../../../src/internal/raft/ports/StoredState.ts"
 import * as MemoryStorage from "../../../src/internal/raft/memory/MemoryStorage.ts"
 import { ClusterName, defaultGroup, NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import * as RaftStorageContract from "@effect-raft/testing/RaftStorageContract"

@@ -1,7 +1,7 @@
 /** The state of a store after very many batches. */
 import { describe, expect, it } from "vitest"
 import type * as RaftStorage from "../../../src/RaftStorage.ts"
-import { applyBatch, emptyState, lastIndexOf } from "../../../src/internal/raft/ports/RaftStorage.ts"
+import { applyBatch, emptyState, lastIndexOf } from "../../../src/internal/raft/ports/StoredState.ts"
 import type { EntryBlock } from "../../../src/internal/raft/model/LogEntry.ts"
 import * as Build from "../../support/consensus/Build.ts"
 import { index } from "../../support/consensus/Harness.ts"

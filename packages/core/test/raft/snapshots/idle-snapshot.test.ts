@@ -8,7 +8,7 @@ import * as Latch from "effect/Latch"
 import * as TestClock from "effect/testing/TestClock"
 import * as RaftLog from "../../../src/internal/raft/consensus/RaftLog.ts"
 import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
-import * as Snapshotter from "../../../src/internal/raft/snapshots/Snapshotter.ts"
+import * as IdleSnapshots from "../../../src/internal/raft/snapshots/IdleSnapshots.ts"
 import { index } from "../../support/consensus/Harness.ts"
 
 /** A controllable applier and snapshotter, and the times of the idle signal. */
@@ -24,7 +24,7 @@ const node = Effect.gen(function* () {
         : Effect.flatMap(moved.await, () => appliedBeyond(seen))
     )
   yield* Effect.forkScoped(
-    Snapshotter.runIdle({
+    IdleSnapshots.run({
       applier: { appliedBeyond, appliedIndex: () => applied },
       snapshotter: { isBusy: () => isBusy },
       onIdle: () => void signals.push(applied)
@@ -37,7 +37,9 @@ const node = Effect.gen(function* () {
         applied = index(to)
         return moved.release
       }),
-    setBusy: (is: boolean) => void (isBusy = is)
+    setBusy: (is: boolean) => {
+      isBusy = is
+    }
   }
 })
 

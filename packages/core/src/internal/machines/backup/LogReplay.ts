@@ -33,7 +33,7 @@ import { checkSignature } from "./BackupCheck.ts"
 import * as ConsistencyCheck from "../checks/ConsistencyCheck.ts"
 import { findDifference } from "../checks/DigestComparison.ts"
 import { Kind } from "../model/EntryKinds.ts"
-import { selectState } from "./BackupFormat.ts"
+import { selectState } from "./MachineState.ts"
 
 /** A state machine has thrown at `index`, or has a different state there than the cluster had. */
 class ReplayFailed extends Schema.TaggedError<ReplayFailed>()("ReplayFailed", {

@@ -9,7 +9,8 @@ import * as Effect from "effect/Effect"
 import * as RaftLog from "../consensus/RaftLog.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
-import * as RaftStorage from "../ports/RaftStorage.ts"
+import type * as RaftStorage from "../ports/RaftStorage.ts"
+import * as StoredState from "../ports/StoredState.ts"
 
 /** The cap on retained entries if the setting `maxRetainedBytes` is not given. */
 const defaultMaxRetainedBytes = 16 * 1024 * 1024
@@ -28,7 +29,7 @@ export interface MemoryEntries extends RaftStorage.StoredEntries {
 }
 
 /** `state` holds the log. It is not copied, and `apply` changes it in place. */
-export const make = (state: RaftStorage.StoredState): MemoryEntries => {
+export const make = (state: StoredState.StoredState): MemoryEntries => {
   /** The retained entries. They end at `state.base`, so the log continues them without a gap. */
   let retained = RaftLog.empty(state.base)
   const retainedBytes = () => RaftLog.bytesBetween(retained, retained.base.index, retained.lastIndex)
@@ -42,22 +43,22 @@ export const make = (state: RaftStorage.StoredState): MemoryEntries => {
   const retainedAfterCompaction = (newBase: LogEntry.EntryId, truncateFrom = Infinity): RaftLog.RaftLog => {
     // When a leader's snapshot is installed, the log may not reach the new base, or the batch may truncate it
     // before that. The older entries would then be followed by a gap, so none are retained.
-    const leavesGap = newBase.index >= truncateFrom || newBase.index > RaftStorage.lastIndexOf(state)
+    const leavesGap = newBase.index >= truncateFrom || newBase.index > StoredState.lastIndexOf(state)
     if (leavesGap) return RaftLog.empty(newBase)
     const compactedBlocks = state.blocks.slice()
-    RaftStorage.truncateBlocks(compactedBlocks, LogIndex.plus(newBase.index, 1))
+    StoredState.truncateBlocks(compactedBlocks, LogIndex.plus(newBase.index, 1))
     const candidates = compactedBlocks.reduce(RaftLog.append, retained)
     return dropOldestBlocks(candidates, wantedRetention())
   }
 
   /** Whether the entry is either retained or in the log. */
-  const hasEntry = (index: number) => index > retained.base.index && index <= RaftStorage.lastIndexOf(state)
+  const hasEntry = (index: number) => index > retained.base.index && index <= StoredState.lastIndexOf(state)
 
   return {
     apply: (batch) => {
       if (batch.base !== undefined && batch.base.index > state.base.index)
         retained = retainedAfterCompaction(batch.base, batch.truncateFrom)
-      RaftStorage.applyBatch(state, batch)
+      StoredState.applyBatch(state, batch)
     },
     retain: (wanted) => {
       wantedRetention = wanted

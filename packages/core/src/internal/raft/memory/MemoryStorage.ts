@@ -20,6 +20,7 @@ import type {
   StoreOwner
 } from "../ports/RaftStorage.ts"
 import * as RaftStorage from "../ports/RaftStorage.ts"
+import * as StoredState from "../ports/StoredState.ts"
 import type { StoredIdentity } from "../model/ClusterIdentity.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import * as MemoryEntries from "./MemoryEntries.ts"
@@ -27,7 +28,7 @@ import * as MemoryEntries from "./MemoryEntries.ts"
 /** The data of one node of one group. It remains when the node closes the store. */
 interface Store {
   /** The term, the vote and the log. Only `entries.apply` changes them. */
-  readonly state: RaftStorage.StoredState
+  readonly state: StoredState.StoredState
   readonly entries: MemoryEntries.MemoryEntries
   readonly snapshots: StoredBytes
   identity: StoredIdentity | undefined
@@ -45,7 +46,7 @@ export const make = (): RaftStorage.RaftStorage["Service"] => {
     const key = locationOf(owner)
     const known = stores.get(key)
     if (known !== undefined) return known
-    const state = RaftStorage.emptyState()
+    const state = StoredState.emptyState()
     const store: Store = {
       state,
       entries: MemoryEntries.make(state),
@@ -112,8 +113,8 @@ const toLogStore = (store: Store): RaftStorage.LogStore => {
 /** A batch that does not fit the log is a bug in the node, so it is a defect and not a `StorageError`. */
 const applyBatch = ({ entries, snapshots, state }: Store, batch: RaftStorage.WriteBatch): void => {
   const problem =
-    RaftStorage.validateBatch(RaftStorage.extentOf(state), batch) ??
-    RaftStorage.validateBase(batch, snapshots.newest?.meta)
+    StoredState.validateBatch(StoredState.extentOf(state), batch) ??
+    StoredState.validateBase(batch, snapshots.newest?.meta)
   if (problem !== undefined) throw new Error(`Batch refused: ${problem}`)
   entries.apply(batch)
 }

@@ -50,7 +50,7 @@ interface Handshakes {
 }
 
 /** How often a waiting node checks whether it has a new reason to log. */
-const reportMillis = 10_000
+const warningIntervalMillis = 10_000
 
 export const make = (options: Options, handshakes: Handshakes) => {
   const { membership, self } = options
@@ -121,20 +121,20 @@ export const make = (options: Options, handshakes: Handshakes) => {
 
   /** Logs why the node is still waiting, whenever the reason has changed. */
   const warnWhileWaiting = Effect.gen(function* () {
-    let previous = ""
+    let previous: string | undefined
     while (true) {
-      yield* Effect.sleep(reportMillis)
+      yield* Effect.sleep(warningIntervalMillis)
       const warning = describeWait()
-      if (warning !== previous && warning !== "") yield* Effect.logWarning(ErrorText.escape(warning))
+      if (warning !== undefined && warning !== previous) yield* Effect.logWarning(ErrorText.escape(warning))
       previous = warning
     }
   })
 
-  /** The empty string if there is nothing to warn about. */
-  const describeWait = (): string => {
-    if (metCluster.isOpen()) return blockedReason ?? ""
+  /** Why the node is waiting, or `undefined` if there is nothing to warn about. */
+  const describeWait = (): string | undefined => {
+    if (metCluster.isOpen()) return blockedReason ?? undefined
     const missing = missingMembers().map((peer) => `${peer} (${explainMissing(peer)})`)
-    if (missing.length === 0) return ""
+    if (missing.length === 0) return undefined
     return `The cluster will be created once all bootstrap members have answered; missing: ${missing.join(", ")}`
   }
 

@@ -23,14 +23,17 @@ import type { Mutable } from "effect/Types"
 import * as CatchUp from "../consensus/CatchUp.ts"
 import * as CheckPhase from "../consensus/CheckPhase.ts"
 import type { PageRead } from "../consensus/Event.ts"
+import type { NodeState } from "../consensus/NodeState.ts"
 import { isResponding, type Progress } from "../consensus/Progress.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
 import * as LogEntry from "../model/LogEntry.ts"
 import * as LogIndex from "../model/LogIndex.ts"
 import type { NodeId } from "../model/NodeId.ts"
+import type { Term } from "../model/Term.ts"
 import type { SnapshotReader, SnapshotStore, StorageError, StoredEntries } from "../ports/RaftStorage.ts"
+import type { CatchingUp } from "./CatchingUp.ts"
 import * as FailedSnapshots from "./FailedSnapshots.ts"
-import type { CatchingUp, PeerLag } from "./PeerLag.ts"
+import type { PeerLag } from "./PeerLag.ts"
 import * as SnapshotSender from "./SnapshotSender.ts"
 
 /** The parts of a node that these fibers can access. */
@@ -132,15 +135,12 @@ const serve = Effect.fnUntraced(function* (
     turnEnded.closeUnsafe()
     return turnEnded.await
   })
-  const sendState = sendSnapshotOrCopy(node, catchingUp, nextTurn, copyLock)
+  const sendWholeState = sendSnapshotOrCopy(node, catchingUp, nextTurn, copyLock)
   while (true) {
     const state = node.state()
     const progress = CatchUp.progressOf(state, peer)
     if (progress === undefined || CatchUp.isGone(state, progress, node.nowMillis())) break
-    // The peer has caught up once it has stored and applied both the compacted part of the log and the
-    // snapshot that it was sent.
-    const targetIndex = Math.max(state.log.base.index, catchingUp.installed?.index ?? 0)
-    if (Math.min(progress.matchIndex, progress.appliedIndex) >= targetIndex) break
+    if (hasCaughtUp(state, progress, catchingUp)) break
 
     turnEnded.closeUnsafe()
     if (shouldServe(node, peer)) {
@@ -159,13 +159,21 @@ const serve = Effect.fnUntraced(function* (
         catchingUp.receiving = "Snapshot"
         catchingUp.installed = undefined
         yield* awaitStartCheck(node, nextTurn)
-        yield* sendState
+        yield* sendWholeState
       }
     }
     yield* turnEnded.await
   }
   needsCatchUp.closeUnsafe()
 }, Effect.scoped)
+
+/**
+ * Whether the peer has stored and applied both the compacted part of the log and any snapshot it was sent.
+ */
+const hasCaughtUp = ({ log }: NodeState, progress: Progress, { installed }: CatchingUp): boolean => {
+  const targetIndex = installed === undefined ? log.base.index : Math.max(log.base.index, installed.index)
+  return progress.matchIndex >= targetIndex && progress.appliedIndex >= targetIndex
+}
 
 /**
  * Records how many bytes the peer is missing when it is first seen to have loaded the snapshot that it was
@@ -200,10 +208,9 @@ const awaitStartCheck = Effect.fnUntraced(function* (node: LeadingNode, nextTurn
  */
 const readPage = Effect.fnUntraced(
   function* ({ store: { entries } }: LeadingNode, { nextIndex, page }: Progress, { installed }: CatchingUp) {
-    // An append also needs the term of the entry before it. Unless we know that term from the peer's snapshot
-    // or from its previous page, we read that entry too.
+    // An append also needs the term of the entry before it. Unless we know that term, we read that entry too.
     const prevIndex = LogIndex.plus(nextIndex, -1)
-    const prevTerm = installed?.index === prevIndex ? installed.term : page && RaftLog.termAt(page, prevIndex)
+    const prevTerm = knownTermAt(prevIndex, installed, page)
     const blocks = yield* entries.read(prevTerm === undefined ? prevIndex : nextIndex)
     if (blocks.length === 0) return undefined
     return RaftLog.fromBlocks(LogEntry.dropBefore(blocks, nextIndex), {
@@ -222,6 +229,16 @@ const readPage = Effect.fnUntraced(
     return Effect.as(warning, undefined)
   })
 )
+
+/** The term of an entry, if the snapshot that the peer has installed or its previous page shows it. */
+const knownTermAt = (
+  index: LogIndex.LogIndex,
+  installed: CatchingUp["installed"],
+  page: Progress["page"]
+): Term | undefined => {
+  if (installed?.index === index) return installed.term
+  return page === undefined ? undefined : RaftLog.termAt(page, index)
+}
 
 /**
  * Returns an Effect that makes one attempt to send the whole state. Running the same Effect again continues
@@ -268,6 +285,7 @@ const sendSnapshot = Effect.fnUntraced(function* (
     })
   )
   const shouldGiveUp = (): boolean => {
+    // The sender calls this only while this node replicates to the peer, so there is a progress.
     const progress = CatchUp.progressOf(node.state(), peer)!
     // If the entries after this snapshot are gone, the peer will need another snapshot anyway. So after a
     // broken connection, it is better to start over than to resume this one.

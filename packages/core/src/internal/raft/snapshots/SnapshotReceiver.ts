@@ -26,7 +26,7 @@ const maxWaitingChunks = 32
 
 /**
  * How many chunks are held until the ones before them arrive. A leader has at most this many in flight (see
- * `SnapshotSender`).
+ * `SnapshotWindow`).
  */
 const maxHeldChunks = 16
 

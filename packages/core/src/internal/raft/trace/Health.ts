@@ -1,7 +1,7 @@
 /**
  * Monitors whether a node is up to date, and whether its disk and its clock are working. The status and the
- * metrics show the result, and changes are logged. A node that is not up to date also ends its streams, such
- * as live queries, so that subscribers don't keep relying on an old state.
+ * metrics show the result, and `HealthLog` logs changes. A node that is not up to date also ends its streams,
+ * such as live queries, so that subscribers don't keep relying on an old state.
  *
  * The _lag_ is the age of the applied state: the time since the last contact with a leader whose commit index
  * this node has applied. So it grows while there is no leader, and also while a follower hears from the
@@ -21,10 +21,11 @@ import * as SlowDisk from "../consensus/SlowDisk.ts"
 import * as StepDown from "../consensus/StepDown.ts"
 import * as Timestamps from "../consensus/Timestamps.ts"
 import { isVoter } from "../model/Membership.ts"
-import { describeClock, describeHealth, type Health } from "../model/NodeStatus.ts"
+import type { Health } from "../model/NodeStatus.ts"
 import type { PauseDetector } from "../model/PauseDetector.ts"
 import type { Turn } from "./RaftTrace.ts"
 import { Backlog } from "./Backlog.ts"
+import * as HealthLog from "./HealthLog.ts"
 import * as Slowness from "./Slowness.ts"
 
 /**
@@ -33,8 +34,8 @@ import * as Slowness from "./Slowness.ts"
  */
 const limitInElectionTimeouts = 4
 
-/** How often the warning about a wrong clock is repeated. */
-const clockWarningIntervalMillis = 3_600_000
+/** A time before all others. An age that is measured from it is infinite, and so above every limit. */
+const longAgoMillis = Number.NEGATIVE_INFINITY
 
 /** What the monitor reads from its node. */
 export interface Sources {
@@ -53,15 +54,6 @@ export interface Sources {
   readonly pauses: PauseDetector
 }
 
-/**
- * Turns Raft's view of the node's health into the name of a state, and a description that is logged whenever
- * that name changes. An application can supply this function to add states of its own. If it returns
- * `undefined`, nothing is logged.
- */
-export type Report = (health: Health) => { readonly state: string; readonly text: string } | undefined
-
-const defaultReport: Report = (health) => ({ state: health.state, text: describeHealth(health) })
-
 export type HealthMonitor = ReturnType<typeof make>
 
 export const make = (node: Sources) => {
@@ -74,7 +66,7 @@ export const make = (node: Sources) => {
   /** The entries that are known to be committed, but not yet applied, by log index. */
   const unapplied = new Backlog(resolutionMillis, node.readableIndex)
   // The entries that were committed before the node started may be of any age.
-  unapplied.add(commitIndex, Number.NEGATIVE_INFINITY)
+  unapplied.add(commitIndex, longAgoMillis)
   /** The writes to the log that are not yet durable, by sequence number. */
   const unflushed = new Backlog(resolutionMillis, () => node.state().durability.durableSeq)
   unflushed.add(durability.lastSeq, startMillis)
@@ -83,8 +75,8 @@ export const make = (node: Sources) => {
    * When this node last had contact with a quorum as the leader of an earlier term. It is set when the node
    * steps down, because `NodeState` forgets it then.
    */
-  let formerQuorumContactMillis = Number.NEGATIVE_INFINITY
-  /** Whether the lag was above the limit when `checkLag` last measured it. */
+  let formerQuorumContactMillis = longAgoMillis
+  /** Whether the lag was above the limit when `updateOutdated` last measured it. */
   let isOutdated = false
   /** What `untilOutdated` waits for. `run` fails and replaces it each time it finds the node outdated. */
   let outdatedSignal = Deferred.makeUnsafe<never, NoLeader | Lagging>()
@@ -104,6 +96,9 @@ export const make = (node: Sources) => {
   let isCheckHeldUp = (): boolean => false
 
   const isChecking = (): boolean => !node.isChecked() && !isCheckHeldUp()
+
+  /** The highest commit index that a leader has reported. It may be beyond the end of this node's log. */
+  const leaderCommitIndex = (): number => unapplied.end
 
   /** The time since `sinceMillis`, less the time for which the process was paused. */
   const unpausedMillisSince = (sinceMillis: number, nowMillis: number): number =>
@@ -126,7 +121,7 @@ export const make = (node: Sources) => {
    * Updates `isOutdated`, and returns why the node is outdated, if it is. A removed node always counts as
    * outdated.
    */
-  const checkLag = (): NoLeader | Lagging | undefined => {
+  const updateOutdated = (): NoLeader | Lagging | undefined => {
     if (Removal.isRemoved(node.state())) return removed
     const nowMillis = node.nowMillis()
     const ageMillis = unpausedMillisSince(upToDateMillis(nowMillis), nowMillis)
@@ -158,7 +153,7 @@ export const make = (node: Sources) => {
    * `limitMillis` to catch up.
    */
   const whyOutdated = (): NoLeader | Lagging | undefined =>
-    node.nowMillis() - startMillis > limitMillis ? checkLag() : undefined
+    node.nowMillis() - startMillis > limitMillis ? updateOutdated() : undefined
 
   /** The health state that applies unless the node's log, disk or lag has a problem. */
   const stateIfUpToDate = (state: NodeState): Health["state"] => {
@@ -174,7 +169,7 @@ export const make = (node: Sources) => {
   const urgentProblem = (state: NodeState, isDiskStalled: boolean): Health["state"] | undefined => {
     if (state.contradiction !== undefined) return "Contradicted"
     if (isDiskStalled) return "DiskStalled"
-    return checkLag()?._tag
+    return updateOutdated()?._tag
   }
 
   /** The node's health at this moment, as the status shows it. */
@@ -203,10 +198,9 @@ export const make = (node: Sources) => {
    * The monitor's fiber. It gives a starting node `limitMillis` to catch up, and then checks the node once
    * every election timeout.
    */
-  const run = Effect.fnUntraced(function* (report: Report = defaultReport) {
-    const warnOfClock = makeClockWarning(node.nowMillis)
-    /** The health state that was logged last. A node that is healthy from the start logs nothing. */
-    let loggedState = "Healthy"
+  const run = Effect.fnUntraced(function* (report?: HealthLog.Report) {
+    const warnOfClock = HealthLog.makeClockWarning(node.nowMillis)
+    const logChange = HealthLog.makeChangeLog({ appliedIndex: node.appliedIndex, leaderCommitIndex }, report)
     yield* Effect.sleep(limitMillis)
     const warnOfSlowness = Slowness.makeWarnings(electionTimeoutMillis, pausedMillis)
     while (true) {
@@ -229,14 +223,8 @@ export const make = (node: Sources) => {
       slowestWriteMillis = 0
       yield* slownessWarning
 
-      // Log a change of the health state. `NoLeader` is left out, because lost connections and elections have
-      // their own log lines.
-      const reported = report(health)
-      if (reported === undefined || reported.state === loggedState || health.state === "NoLeader") continue
-      loggedState = reported.state
-      const indexes = `applied index ${node.appliedIndex()}, the leader's commit index ${unapplied.end}`
-      if (reported.state === "Healthy") yield* Effect.logInfo(`This node is healthy again (${indexes})`)
-      else yield* logProblem(health, `${reported.text} (${indexes})`)
+      const changeLog = logChange(health)
+      if (changeLog !== undefined) yield* changeLog
     }
   })
 
@@ -285,8 +273,7 @@ export const make = (node: Sources) => {
       const diskMillis = SlowDisk.stallTimeoutMillis(state, nowMillis) - electionTimeoutMillis
       return node.pauses.pausedSince(sinceMillis, nowMillis) + diskMillis
     },
-    /** The highest commit index that a leader has reported. It may be beyond the end of this node's log. */
-    leaderCommitIndex: (): number => unapplied.end,
+    leaderCommitIndex,
     /**
      * Waits until {@link whyOutdated} has a reason, and fails with it. It may be up to an election timeout
      * late.
@@ -323,41 +310,6 @@ export const whyNotVoting = (state: NodeState): "WrongStore" | "Joining" | undef
   const { membership, self } = state
   if (isVoter(membership, self)) return countsAsVoter(state, self) ? undefined : "WrongStore"
   return membership.learners.some(({ autoPromote, id }) => id === self && autoPromote) ? "Joining" : undefined
-}
-
-/**
- * Logs a state other than `Healthy`. After a join or a restart, it is normal for catching up and checking a
- * large state to take a while, so those states are no reason for a warning.
- */
-const logProblem = (health: Health, text: string): Effect.Effect<void> => {
-  const isFirstCatchUp = health.state === "Lagging" && health.lagMillis === null
-  const isStarting = health.state === "Checking" || health.state === "Joining" || isFirstCatchUp
-  return isStarting
-    ? Effect.logInfo(`This node is not ready yet: ${text}`)
-    : Effect.logWarning(`This node is unhealthy: ${text}`)
-}
-
-/**
- * Returns a check that warns if this node's clock or the log's time is wrong. It warns only when two checks
- * in a row find a problem, because after a pause a leader gets stale clock readings from queued messages.
- */
-const makeClockWarning = (nowMillis: () => number) => {
-  /** The earliest time for the next warning; `undefined` if the last check found no problem. */
-  let nextWarningMillis: number | undefined
-  return (health: Health): Effect.Effect<void> => {
-    const problem = describeClock(health)
-    if (problem === undefined) {
-      nextWarningMillis = undefined
-      return Effect.void
-    }
-    if (nextWarningMillis === undefined) {
-      nextWarningMillis = nowMillis()
-      return Effect.void
-    }
-    if (nowMillis() < nextWarningMillis) return Effect.void
-    nextWarningMillis = nowMillis() + clockWarningIntervalMillis
-    return Effect.logWarning(`The time is wrong on this node: ${problem}`)
-  }
 }
 
 /**
