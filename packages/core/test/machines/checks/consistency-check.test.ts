@@ -109,7 +109,7 @@ const start = Effect.fnUntraced(function* (options: Partial<ConsistencyCheck.Opt
     self: n1,
     intervalMillis: 1000,
     electionTimeoutMillis: 500,
-    onOutvoted: () => {},
+    onPeerOutvoted: () => {},
     setDiverged: () => {},
     requestCheck: () => {},
     isDatabase: () => false,
@@ -131,7 +131,10 @@ const start = Effect.fnUntraced(function* (options: Partial<ConsistencyCheck.Opt
         { machine: "Bank", steps }
       ]),
     receive: (from: NodeId, index: number, report: DigestComparison.Report) =>
-      Effect.suspend(() => (check.onReport(from, { ...report, index: at(index) }), settle))
+      Effect.suspend(() => {
+        check.onReport(from, { ...report, index: at(index) })
+        return settle
+      })
   }
 })
 
@@ -246,7 +249,9 @@ it.effect("after a slow portion of a digest, the node has three times as long fo
   Effect.gen(function* () {
     let portions = 0
     const { apply } = yield* start({ nowMillis: () => 100 * portions })
-    apply(3, 1000, () => void (portions += 1))
+    apply(3, 1000, () => {
+      portions += 1
+    })
     yield* settle
     yield* TestClock.adjust(299)
     assert.strictEqual(portions, 1)
@@ -263,8 +268,12 @@ it.effect(
       const seen = { isDiverged: false, requests: 0 }
       const { apply, receive } = yield* start({
         nowMillis: () => clock.currentTimeMillisUnsafe(),
-        setDiverged: (isDiverged) => void (seen.isDiverged = isDiverged),
-        requestCheck: () => void (seen.requests += 1)
+        setDiverged: (isDiverged) => {
+          seen.isDiverged = isDiverged
+        },
+        requestCheck: () => {
+          seen.requests += 1
+        }
       })
       apply(5, 1000)
       yield* receive(NodeId.make("learner"), 5, checked(2))

@@ -103,6 +103,39 @@ export const run = Effect.fnUntraced(function* <E>(options: Options<E>) {
   const replicas = yield* tryAtIndex(meta.lastIndex, () =>
     DatabaseReplicas.make(machines, files && { files, position: undefined }, makeReplica)
   )
+  const applier = makeApplier(replicas, files, options)
+
+  yield* loadSnapshot(replicas, files, options)
+  yield* applier.checkDigests(meta.lastIndex)
+  yield* Stream.runForEach(options.entries, applier.applyEntries)
+  yield* applier.commit
+
+  const { index } = replicas.clock
+  const taken = yield* tryAtIndex(index, () => replicas.snapshot())
+  // `taken` leaves out a state that is in files. It comes last in a snapshot, so a copy of the files is
+  // appended.
+  const hasStateInFiles =
+    files !== undefined && DatabaseReplicas.findInFiles(replicas)?.lifecycle() === "Present"
+  const copy = hasStateInFiles ? yield* files.export(Effect.void) : undefined
+  const configurations = Configurations.beginning({ index, membership: applier.membership() })
+  const raftMeta = Snapshotter.makeMeta(NodeId.make("replay"), 0, configurations, taken.clock)
+  return {
+    meta: completeMeta(raftMeta, taken),
+    chunks: Stream.concat(
+      Stream.fromIterable(taken.chunks, { chunkSize: 1 }),
+      copy === undefined ? Stream.empty : bytesOf(copy, 0, copy.sizeBytes)
+    ),
+    ownFileBytes: copy?.sizeBytes,
+    checkedIndex: applier.checkedIndex()
+  }
+})
+
+/** Applies log entries to the replicas, and compares their states with the cluster's digests on the way. */
+const makeApplier = (
+  replicas: Replicas,
+  files: Files<unknown> | undefined,
+  { digests, meta }: Pick<Options<unknown>, "digests" | "meta">
+) => {
   const replayCheck = DatabaseReplica.find(replicas)?.replayCheck
   // A node refuses to run a migration on a different SQLite version than the leader had. The version of an
   // old archive may no longer be available, so the replay only warns.
@@ -125,7 +158,7 @@ export const run = Effect.fnUntraced(function* <E>(options: Options<E>) {
    * Fails if the current state differs from the digests that the cluster had at `index`, if there are any.
    */
   const checkDigests = Effect.fnUntraced(function* (index: number) {
-    const expected = options.digests.get(index) ?? []
+    const expected = digests.get(index) ?? []
     const state = yield* tryAtIndex(index, () => replicas.digest(expected.map(({ machine }) => machine)))
     // With a clock that stands still, `compute` takes no pauses. Those are only for a running node.
     const found = yield* ConsistencyCheck.compute(state, () => 0)
@@ -164,35 +197,20 @@ export const run = Effect.fnUntraced(function* <E>(options: Options<E>) {
     for (const entry of entries) {
       if (entry.kind === Kind.Migration) yield* prepareMigration(entry)
       yield* tryAtIndex(entry.index, () => applyEntry(entry))
-      for (const finding of replayCheck?.findings.splice(0) ?? []) yield* Effect.logWarning(finding)
-      if (options.digests.has(entry.index)) yield* checkDigests(entry.index)
+      for (const finding of replayCheck?.takeFindings() ?? []) yield* Effect.logWarning(finding)
+      if (digests.has(entry.index)) yield* checkDigests(entry.index)
       if (uncommittedBytes >= commitEveryBytes) yield* commit
     }
   })
 
-  yield* loadSnapshot(replicas, files, options)
-  yield* checkDigests(meta.lastIndex)
-  yield* Stream.runForEach(options.entries, applyEntries)
-  yield* commit
-
-  const { index } = replicas.clock
-  const taken = yield* tryAtIndex(index, () => replicas.snapshot())
-  // `taken` leaves out a state that is in files. It comes last in a snapshot, so a copy of the files is
-  // appended.
-  const hasStateInFiles = DatabaseReplicas.findInFiles(replicas)?.lifecycle() === "Present"
-  const copy = hasStateInFiles ? yield* files!.export(Effect.void) : undefined
-  const configurations = Configurations.beginning({ index, membership })
-  const raftMeta = Snapshotter.makeMeta(NodeId.make("replay"), 0, configurations, taken.clock)
   return {
-    meta: completeMeta(raftMeta, taken),
-    chunks: Stream.concat(
-      Stream.fromIterable(taken.chunks, { chunkSize: 1 }),
-      copy === undefined ? Stream.empty : bytesOf(copy, 0, copy.sizeBytes)
-    ),
-    ownFileBytes: copy?.sizeBytes,
-    checkedIndex
+    applyEntries,
+    checkDigests,
+    commit,
+    membership: () => membership,
+    checkedIndex: () => checkedIndex
   }
-})
+}
 
 /**
  * Restores the replicas in a single pass over the snapshot, and skips the sections of machines that are left
@@ -218,15 +236,15 @@ const loadSnapshot = Effect.fnUntraced(function* <E>(
   const splitter = new Sections.Splitter(sections.length, (sectionIndex, bytes) => {
     const restoration = restorations[sectionIndex]
     restoration?.add(bytes)
-    while (restoration?.step?.() === true) {
-      // Each step decodes a part of what has been added.
-    }
+    // Each step decodes a part of what has been added.
+    let hasMoreSteps = true
+    while (hasMoreSteps) hasMoreSteps = restoration?.step?.() === true
   })
   // Every chunk passes through the replicas. A replica whose state is in files takes only its sessions and
   // its schedule, so the bytes of that state also go into the files.
   const chunks = Stream.tap(contents, (chunk) => tryAtIndex(lastIndex, () => splitter.add(chunk)))
-  if (sectionInFiles === undefined) yield* Stream.runDrain(chunks)
-  else yield* installInFiles(files!, selectState(chunks, meta, sectionInFiles.name))
+  if (files === undefined || sectionInFiles === undefined) yield* Stream.runDrain(chunks)
+  else yield* installInFiles(files, selectState(chunks, meta, sectionInFiles.name))
   yield* tryAtIndex(lastIndex, () => {
     splitter.finish()
     for (const restoration of restorations) restoration?.finish()

@@ -9,18 +9,14 @@
  *   because its state may be the right one. But if that lasts, it is not ready until a round confirms its
  *   state.
  *
- * Reports arrive one by one, so each round is judged again and again, and nothing may be reported twice.
+ * The peers' reports arrive one by one, so each round is judged again and again. `DifferenceReporter` makes
+ * sure that a difference is logged and counted only once.
  */
 import * as Effect from "effect/Effect"
-import * as Metric from "effect/Metric"
-import { StateDiverged } from "../../../RaftError.ts"
 import { countsAsVoter, type Voters } from "../../raft/consensus/NodeState.ts"
-import type { LogIndex } from "../../raft/model/LogIndex.ts"
 import type { NodeId } from "../../raft/model/NodeId.ts"
-import { databaseCause, describeCause } from "../errors/Divergence.ts"
-import * as MachineMetrics from "../model/MachineMetrics.ts"
-import type { Differences } from "../model/Platform.ts"
 import type { RecordedDigests } from "../model/StateDigest.ts"
+import * as DifferenceReporter from "./DifferenceReporter.ts"
 import * as DigestComparison from "./DigestComparison.ts"
 
 /** This node's digests after one entry, and those that its peers have sent so far. */
@@ -31,8 +27,7 @@ export interface Round extends RecordedDigests {
   readonly endedMillis: number
 }
 
-export interface Options {
-  readonly self: NodeId
+export interface Options extends DifferenceReporter.Options {
   readonly electionTimeoutMillis: number
   readonly nowMillis: () => number
   readonly voters: () => Voters
@@ -40,20 +35,8 @@ export interface Options {
   readonly isChecked: () => boolean
   /** Called when a majority has the same digests as this node, with a higher index each time. */
   readonly onConfirmed: (digests: RecordedDigests) => void
-  /**
-   * Called when a peer begins to differ from a majority that includes this node, even if that peer is not
-   * checked yet.
-   */
-  readonly onOutvoted: (index: number) => void
   /** Asks the leader for a `Check` entry, which begins a round. The request may be lost. */
   readonly requestCheck: () => void
-  /**
-   * Whether the state machine is a database. Its handlers run only on the leader, so they cannot make its
-   * copies differ, and errors name other causes.
-   */
-  readonly isDatabase: (machine: string) => boolean
-  /** How the platforms of these peers differ from this node's, which may explain why their states do. */
-  readonly comparePlatform: (peers: ReadonlyArray<NodeId>) => Differences
 }
 
 /**
@@ -65,6 +48,29 @@ export interface Options {
  */
 type Phase = "Trusted" | "Suspected" | "Disputed"
 
+/** What the checked peers' reports in one round say. A round may be confirmed although a minority differs. */
+interface Verdict {
+  readonly isConfirmed: boolean
+  /** Absent if all of those peers agree with this node. */
+  readonly difference?: {
+    /** A state machine whose digests differ. */
+    readonly machine: string
+    readonly peers: ReadonlyArray<NodeId>
+    readonly includesVoter: boolean
+    /** The peers that share a different state, if they are a majority. */
+    readonly outvotedBy: ReadonlyArray<NodeId> | undefined
+  }
+}
+
+const toVerdict = (self: NodeId, { digests, reports }: Round, voters: Voters): Verdict => {
+  const checkedReports = DigestComparison.onlyChecked(reports)
+  const comparison = DigestComparison.compare(self, digests, checkedReports, voters)
+  const { differing: peers, isConfirmed, machine, outvotedBy } = comparison
+  if (machine === undefined) return { isConfirmed }
+  const includesVoter = peers.some((peer) => countsAsVoter(voters, peer))
+  return { isConfirmed, difference: { machine, peers, includesVoter, outvotedBy } }
+}
+
 /**
  * How often a node whose state is disputed asks for a new round. It is not ready, so it gets no commands that
  * would begin one, and the digests that confirm its state may just have been lost.
@@ -74,6 +80,7 @@ const disputedRecheckMillis = 60_000
 /** `onSuspected` is called at each new suspicion, so that the caller calls `requestRoundIfNeeded` soon. */
 export const make = (options: Options, onSuspected: () => void) => {
   const { electionTimeoutMillis, nowMillis, self } = options
+  const reporter = DifferenceReporter.make(options)
   /** The index of the latest round that has confirmed this node's state, or 0. */
   let confirmedIndex = 0
   /**
@@ -82,38 +89,24 @@ export const make = (options: Options, onSuspected: () => void) => {
   let disputedRound: Round | undefined
   /** The highest index that was passed to `onSuspicion`, or 0. */
   let suspectIndex = 0
-  /** When `requestRoundIfNeeded` last asked for a round. */
-  let requestedMillis = Number.NEGATIVE_INFINITY
-  /** For each peer, the last index at which its difference from this node was counted and logged. */
-  const loggedIndexes = new Map<NodeId, number>()
-  /** For each peer, the last confirmed round in which it took part, and whether it differed. */
-  const lastResults = new Map<NodeId, { readonly index: number; readonly differs: boolean }>()
+  /** When `requestRoundIfNeeded` last asked for a round, if it ever has. */
+  let requestedMillis: number | undefined
 
   /** Acts on the reports that a round has so far. Fails with `StateDiverged` if this node is outvoted. */
   const judgeRound = Effect.fnUntraced(function* (round: Round) {
-    const { digests, index, reports } = round
-    const { differing, isConfirmed, machine, outvotedBy } = DigestComparison.compare(
-      self,
-      digests,
-      DigestComparison.onlyChecked(reports),
-      options.voters()
-    )
+    const { difference, isConfirmed } = toVerdict(self, round, options.voters())
     if (isConfirmed) {
       confirm(round)
-      reportOutvotedPeers(round)
+      reporter.reportOutvotedPeers(round, round.reports)
     }
-    // `machine` names a state machine whose digests differ, if there is one.
-    if (machine === undefined) return
+    if (difference === undefined) return
+    if (difference.includesVoter) dispute(round)
 
-    const isDisputed =
-      index > confirmedIndex && differing.some((peer) => countsAsVoter(options.voters(), peer))
-    if (isDisputed) disputedRound ??= round
-
-    const unlogged = differing.filter((peer) => (loggedIndexes.get(peer) ?? 0) < index)
-    for (const peer of unlogged) loggedIndexes.set(peer, index)
-    yield* Metric.update(MachineMetrics.stateDifferences, unlogged.length)
-    if (outvotedBy !== undefined) return yield* toStateDiverged(machine, index, outvotedBy)
-    if (unlogged.length > 0) yield* Effect.logError(describeDifference(machine, index, unlogged))
+    const { machine, outvotedBy, peers } = difference
+    const newPeers = reporter.markAsReported(round.index, peers)
+    yield* reporter.countDifferences(newPeers)
+    if (outvotedBy !== undefined) return yield* reporter.toStateDiverged(machine, round.index, outvotedBy)
+    if (newPeers.length > 0) yield* reporter.logDifference(machine, round.index, newPeers)
   })
 
   const confirm = ({ digests, index, term }: Round): void => {
@@ -123,44 +116,17 @@ export const make = (options: Options, onSuspected: () => void) => {
     options.onConfirmed({ index, term, digests })
   }
 
-  /**
-   * Reports the peers that differ in a confirmed round, unless they already differed in their previous one.
-   * So a damaged node that is restarted again and again, and differs at each start, is reported only once.
-   */
-  const reportOutvotedPeers = ({ digests, index, reports }: Round): void => {
-    for (const [peer, report] of reports) {
-      const last = lastResults.get(peer)
-      if (last !== undefined && last.index >= index) continue
-      const differs = DigestComparison.findDifference(digests, report.digests) !== undefined
-      lastResults.set(peer, { index, differs })
-      if (differs && last?.differs !== true) options.onOutvoted(index)
-    }
-  }
-
-  const toStateDiverged = (
-    machine: string,
-    index: LogIndex,
-    majority: ReadonlyArray<NodeId>
-  ): StateDiverged => {
-    const cause = options.isDatabase(machine)
-      ? { database: { isOutvoted: true } }
-      : options.comparePlatform(majority)
-    return new StateDiverged({ machine, index, others: majority, ...cause })
-  }
-
-  const describeDifference = (machine: string, index: LogIndex, peers: ReadonlyArray<NodeId>): string => {
-    const cause = options.isDatabase(machine) ? databaseCause : describeCause(options.comparePlatform(peers))
-    return (
-      `At index ${index} the state of ${machine} on ${peers.join(", ")} differs from the state on ` +
-      `${self}: ${cause}. Do not stop or roll back a running node: the cluster could lose its quorum. ` +
-      "A node that differs from a majority stops automatically and says what to do"
-    )
+  const dispute = (round: Round): void => {
+    if (round.index > confirmedIndex) disputedRound ??= round
   }
 
   const currentPhase = (): Phase => {
     if (disputedRound !== undefined) return "Disputed"
     return suspectIndex > confirmedIndex ? "Suspected" : "Trusted"
   }
+
+  const mayRequestAgain = (atMillis: number, pauseMillis: number): boolean =>
+    requestedMillis === undefined || atMillis - requestedMillis >= pauseMillis
 
   const needsRound = (latest: Round | undefined): boolean => {
     switch (currentPhase()) {
@@ -173,11 +139,13 @@ export const make = (options: Options, onSuspected: () => void) => {
           latest !== undefined &&
           latest.index >= suspectIndex &&
           !isOver(latest, nowMillis(), electionTimeoutMillis)
-        return options.isChecked() && !isUnderWay && nowMillis() - requestedMillis >= electionTimeoutMillis
+        return options.isChecked() && !isUnderWay && mayRequestAgain(nowMillis(), electionTimeoutMillis)
       }
-      case "Disputed":
-        // A dispute arises from a round, so there is a latest one.
-        return nowMillis() - Math.max(latest!.endedMillis, requestedMillis) >= disputedRecheckMillis
+      case "Disputed": {
+        const atMillis = nowMillis()
+        const hasRecentRound = latest !== undefined && atMillis - latest.endedMillis < disputedRecheckMillis
+        return !hasRecentRound && mayRequestAgain(atMillis, disputedRecheckMillis)
+      }
     }
   }
 
@@ -188,7 +156,7 @@ export const make = (options: Options, onSuspected: () => void) => {
      * Whether the state is disputed, and the wait for that round's reports is over. Until then, the digests
      * of members that agree with this node may still be on their way.
      */
-    isDiverged: (): boolean =>
+    hasLastingDispute: (): boolean =>
       disputedRound !== undefined && isOver(disputedRound, nowMillis(), electionTimeoutMillis),
     /**
      * Asks for a round if the state is in doubt and a request is due. `latest` is this node's latest round.

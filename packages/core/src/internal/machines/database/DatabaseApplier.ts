@@ -58,7 +58,7 @@ export const wrap = (
     let logs = inner.reportBatch()
     if (replayCheck === undefined || replayCheck.suspectIndex === 0) return logs
     if (replayCheck.findings.length > 0)
-      logs = Effect.andThen(logs, logDifferences(replayCheck.findings.splice(0)))
+      logs = Effect.andThen(logs, logDifferences(replayCheck.takeFindings()))
     return Effect.map(logs, () => consistencyCheck.onSuspicion(replayCheck.suspectIndex))
   }
 

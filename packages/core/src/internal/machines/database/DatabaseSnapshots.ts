@@ -14,6 +14,7 @@
  */
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
+import { constVoid } from "effect/Function"
 import * as Latch from "effect/Latch"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
@@ -49,6 +50,9 @@ const maxIntervals = 10
  * than this, the interval grows in proportion, so that writing them takes at most 2.5 MiB/s.
  */
 const tableBytesPerCommit = 256 * 1024
+
+/** Whether a commit is made although no entry has been applied since the last one. */
+type CommitCondition = "IfChanged" | "EvenIfUnchanged"
 
 export type DatabaseSnapshots = ReturnType<typeof make>
 
@@ -86,15 +90,14 @@ export const make = (node: MachineHost, disk: DatabaseFiles) => {
   const awaitDurableLog = awaitDurable(applier.appliedIndex)
 
   /**
-   * The position for a commit of the applied state, or `undefined` if the commit should be skipped. Unless
-   * `evenIfUnchanged` is set, it is skipped if no entry has been applied since the last one.
+   * The position for a commit of the applied state, or `undefined` if the commit should be skipped.
    */
-  const positionToCommit = (evenIfUnchanged = false) => {
+  const positionToCommit = (when: CommitCondition) => {
     const index = applier.appliedIndex()
     // If the log begins after the applied index, a leader's snapshot is about to replace the state. A
     // position includes the membership at its index, which is no longer known.
     if (index < node.state().log.base.index) return undefined
-    const isNeeded = evenIfUnchanged ? index >= disk.index : index > disk.index
+    const isNeeded = when === "EvenIfUnchanged" ? index >= disk.index : index > disk.index
     return isNeeded ? DatabaseReplicas.position(replicas, describe) : undefined
   }
 
@@ -102,17 +105,14 @@ export const make = (node: MachineHost, disk: DatabaseFiles) => {
    * Waits for the log to be durable, commits, and calls `then` before the next entry is applied. The caller
    * must hold `commitLock`.
    */
-  const commitThen = <A>(then: () => A, position = positionToCommit) =>
-    disk.betweenEntries(awaitDurableLog.pipe(Effect.andThen(disk.commit(position)), Effect.map(then)))
-  /** Commits the applied state, once the log is durable up to there. */
-  const commit = commitLock.withPermit(commitThen(() => undefined))
-  /** Like `commit`, but it commits even if no entry has been applied since the last time. */
-  const commitAgain = commitLock.withPermit(
-    commitThen(
-      () => undefined,
-      () => positionToCommit(true)
+  const commitThen = <A>(when: CommitCondition, then: () => A) =>
+    disk.betweenEntries(
+      awaitDurableLog.pipe(Effect.andThen(disk.commit(() => positionToCommit(when))), Effect.map(then))
     )
-  )
+  /** Commits the applied state, once the log is durable up to there. */
+  const commit = commitLock.withPermit(commitThen("IfChanged", constVoid))
+  /** Like `commit`, but it commits even if no entry has been applied since the last time. */
+  const commitAgain = commitLock.withPermit(commitThen("EvenIfUnchanged", constVoid))
 
   /**
    * If `entry`, which is the next one to be applied, runs migrations, returns their `plan` and `migrateThen`.
@@ -160,27 +160,17 @@ export const make = (node: MachineHost, disk: DatabaseFiles) => {
     const minIndex = Math.max(1, disk.index, node.state().log.base.index)
     yield* applier.appliedBeyond(minIndex - 1)
 
-    // `commitLock` is released as soon as the copy is pinned, or at the end if it never is. The flag keeps it
-    // from being released twice, or without having been taken.
-    let holdsLock = false
-    const releaseLock = Effect.suspend(() => {
-      if (!holdsLock) return Effect.void
-      holdsLock = false
-      return Effect.asVoid(commitLock.release(1))
-    })
+    // `commitLock` is released as soon as the copy is pinned, or at the end if it never is.
+    const permit = makePermit(commitLock)
     return yield* Effect.gen(function* () {
-      yield* Effect.uninterruptibleMask((restore) =>
-        Effect.map(restore(commitLock.take(1)), () => {
-          holdsLock = true
-        })
-      )
-      const taken = yield* commitThen(() => replicas.snapshot())
+      yield* permit.take
+      const taken = yield* commitThen("IfChanged", () => replicas.snapshot())
       const snapshot: MachineSnapshot = { meta: describe(taken), chunks: taken.chunks }
       // The machine has no section before its first entry, or after its removal.
       const hasFiles = taken.machines.at(-1)?.name === replica.machine.name
-      const files = hasFiles ? yield* disk.export(taken.clock.index, releaseLock) : noFiles
+      const files = hasFiles ? yield* disk.export(taken.clock.index, permit.release) : noFiles
       return { snapshot, files }
-    }).pipe(Effect.ensuring(releaseLock))
+    }).pipe(Effect.ensuring(permit.release))
   }).pipe((effect) => copyLock.withPermit(effect))
 
   /**
@@ -234,6 +224,26 @@ export const make = (node: MachineHost, disk: DatabaseFiles) => {
       disk.failure,
       backupCheck.run
     ])
+  }
+}
+
+/**
+ * One use of a lock. `release` may run more than once, or without `take`, and acts only while the lock is
+ * held.
+ */
+const makePermit = (lock: Semaphore.Semaphore) => {
+  let isHeld = false
+  return {
+    take: Effect.uninterruptibleMask((restore) =>
+      Effect.map(restore(lock.take(1)), () => {
+        isHeld = true
+      })
+    ),
+    release: Effect.suspend(() => {
+      if (!isHeld) return Effect.void
+      isHeld = false
+      return Effect.asVoid(lock.release(1))
+    })
   }
 }
 

@@ -42,8 +42,8 @@ export class ReplayCheck {
    */
   runsAnyMigration = false
   /**
-   * Messages that are waiting to be logged, at most one for each entry. Whoever applies the entries removes
-   * and logs them.
+   * Messages that are waiting to be logged, at most one for each entry. Whoever applies the entries takes and
+   * logs them.
    */
   readonly findings: Array<string> = []
   /**
@@ -115,6 +115,11 @@ export class ReplayCheck {
         "that differs from the majority will stop. If that is the leader, this command may have had a " +
         "different effect than its caller was told: check its rows"
     )
+  }
+
+  /** Removes the messages that are waiting to be logged, and returns them. */
+  takeFindings(): ReadonlyArray<string> {
+    return this.findings.splice(0)
   }
 
   private report(finding: string): void {

@@ -28,7 +28,7 @@ import * as DatabaseReplicas from "../database/DatabaseReplicas.ts"
 import { completeMeta, type Replicas, type ReplicasSnapshot } from "../replica/Replicas.ts"
 import type { Machine } from "../definition/Machine.ts"
 import type { RecoveredState, Store } from "../model/Store.ts"
-import { compareReplay } from "../checks/StartCheck.ts"
+import { compareReplay } from "../checks/StartReplay.ts"
 
 /** A recovery whose entry ends the log, and whose snapshot has not been written yet. */
 interface Unfinished {
@@ -125,7 +125,7 @@ const prepareFiles = (workspace: Workspace, entry: LogEntry.LogEntry) => {
 
 /** Removes and returns the messages that a SQL machine's `ReplayCheck` has queued for logging. */
 const takeSqlFindings = (replicas: Replicas): ReadonlyArray<string> =>
-  DatabaseReplica.find(replicas)?.replayCheck.findings.splice(0) ?? []
+  DatabaseReplica.find(replicas)?.replayCheck.takeFindings() ?? []
 
 /** Compares the digests of the state machines that have replayed the entry at `expected.index`. */
 const checkDigests = Effect.fnUntraced(function* ({ replicas, store }: Workspace, expected: RecordedDigests) {
