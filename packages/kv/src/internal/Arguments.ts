@@ -133,8 +133,8 @@ export const txnParts = Schema.Struct({
 export const txn = Schema.Struct({ consistency })
 
 // The options of `Txn.put`, `Txn.delete` and `Txn.range`. For numbers and lease ids, these Schemas check only
-// the type. Operations are plain data that a caller can also write by hand, so `TxnCommand.validate` checks
-// the values when the transaction is sent.
+// the type. Operations are plain data that a caller can also write by hand, so `TxnValidation.validate`
+// checks the values when the transaction is sent.
 export const txnPut = Schema.Struct({
   lease: Schema.optional(Schema.Union([Schema.BigInt, Schema.Literal("keep")])),
   previous: flag

@@ -22,7 +22,7 @@ import { toGroup } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as KvError from "../KvError.ts"
 import { maxOverheadBytes } from "./machine/KeyCodecs.ts"
-import type { TxnProblem } from "./machine/TxnCommand.ts"
+import type { TxnProblem } from "./machine/TxnValidation.ts"
 
 type Reason = KvError.KvErrorReason
 

@@ -21,6 +21,7 @@ import * as WatchStreams from "./WatchStreams.ts"
 import type { Condition } from "./machine/KeyCommand.ts"
 import { validate as validateRange, type RangeAnswer } from "./machine/RangeRequest.ts"
 import * as TxnCommand from "./machine/TxnCommand.ts"
+import * as TxnValidation from "./machine/TxnValidation.ts"
 import { isStateRevision } from "./store/Entry.ts"
 import * as KeyRange from "./store/KeyRange.ts"
 import * as KvKey from "./store/KvKey.ts"
@@ -99,7 +100,7 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Stor
   ) =>
     Effect.flatMap(checkTxnShape(parts, options), () => {
       const payload = { if: parts.if ?? [], then: parts.then ?? [], else: parts.else ?? [] }
-      const problem = TxnCommand.validate(payload)
+      const problem = TxnValidation.validate(payload)
       if (problem !== undefined) return Errors.invalidRequest(problem)
       // A transaction that cannot write is sent as a query, so that it adds no log entry.
       const call: Effect.Effect<
@@ -167,7 +168,7 @@ export const make = (machine: KvMachine["Service"], maxValueBytes: number): Stor
   }
 }
 
-/** Checks only the outer shape of the arguments. `TxnCommand.validate` checks the operations. */
+/** Checks only the outer shape of the arguments. `TxnValidation.validate` checks the operations. */
 const checkTxnShape = (parts: unknown, options: unknown) =>
   Effect.andThen(
     Arguments.decode("txn", Arguments.txnParts, parts, "txn"),

@@ -5,7 +5,8 @@ import { metaAt } from "../../../../tests/support/fixtures/Meta.ts"
 import type { KvCommand } from "../../src/KvMachine.ts"
 import * as RangeRequest from "../../src/internal/machine/RangeRequest.ts"
 import * as TxnApply from "../../src/internal/machine/TxnApply.ts"
-import * as TxnCommand from "../../src/internal/machine/TxnCommand.ts"
+import type * as TxnCommand from "../../src/internal/machine/TxnCommand.ts"
+import * as TxnValidation from "../../src/internal/machine/TxnValidation.ts"
 import { KvStore } from "../../src/internal/store/KvStore.ts"
 import * as Fixture from "../../../../tests/support/fixtures/KvFixture.ts"
 
@@ -36,7 +37,7 @@ const storeOf = (keys: number, valueBytes: number) => {
   return { apply, view: instance.view() }
 }
 
-const tagOf = (operations: TxnCommand.Txn) => TxnCommand.validate(operations)?._tag
+const tagOf = (operations: TxnCommand.Txn) => TxnValidation.validate(operations)?._tag
 
 describe("a transaction is refused before the log", () => {
   const keys = (count: number) => Array.from({ length: count }, (_, at) => put(`k${at}`))

@@ -16,7 +16,7 @@ const tableOf = (hashOf?: (key: string) => number) => {
   table.addPage(page)
   const key = new KeyProbe()
   const probeOf = (text: string): KeyProbe => {
-    key.ofText(text)
+    key.loadText(text)
     if (hashOf !== undefined) key.hash = hashOf(text)
     return key
   }

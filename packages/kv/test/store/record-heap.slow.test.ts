@@ -28,7 +28,7 @@ const put = (records: KvStore, key: string, revision: number, bytes = valueBytes
 
 /** The buffer where the record of a key is; without returning its value. */
 const bufferOf = (table: HashIndex, key: string): ArrayBufferLike =>
-  table.find(new KeyProbe().ofText(key), ({ bytes }) => bytes.buffer)!
+  table.find(new KeyProbe().loadText(key), ({ bytes }) => bytes.buffer)!
 
 const assertValue = (value: Uint8Array | undefined, expected: Uint8Array, what: string): void =>
   assert.isTrue(value !== undefined && Buffer.compare(value, expected) === 0, what)

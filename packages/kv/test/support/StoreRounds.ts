@@ -5,7 +5,8 @@ import { assert } from "@effect/vitest"
 import { metaAt } from "../../../../tests/support/fixtures/Meta.ts"
 import type { KvCommand } from "../../src/KvMachine.ts"
 import { filterNames, type RangeRequest, sortFields } from "../../src/internal/machine/RangeRequest.ts"
-import * as TxnCommand from "../../src/internal/machine/TxnCommand.ts"
+import type * as TxnCommand from "../../src/internal/machine/TxnCommand.ts"
+import * as TxnValidation from "../../src/internal/machine/TxnValidation.ts"
 import type { Bounds } from "../../src/internal/store/KeyRange.ts"
 import { readable, StoreModel } from "./StoreModel.ts"
 import * as Fixture from "../../../../tests/support/fixtures/KvFixture.ts"
@@ -95,11 +96,13 @@ export const run = (seed: number, rounds: number): Readonly<Record<string, numbe
   let instance = Fixture.make()
   let firstRevision = 0
   const counts: Record<string, number> = {}
-  const count = (what: string) => (counts[what] = (counts[what] ?? 0) + 1)
+  const count = (what: string) => {
+    counts[what] = (counts[what] ?? 0) + 1
+  }
   for (let position = 0; position < rounds; position++) {
     const next = command()
     const meta = metaAt(position)
-    if (next._tag === "Txn" && TxnCommand.validate(next) !== undefined) {
+    if (next._tag === "Txn" && TxnValidation.validate(next) !== undefined) {
       count("refused")
       assert.throws(() => machine.command.encode(next))
     } else {

@@ -10,6 +10,7 @@ import * as KvSnapshot from "../../src/internal/machine/KvSnapshot.ts"
 import type { Entry } from "../../src/internal/store/Entry.ts"
 import * as KeyRange from "../../src/internal/store/KeyRange.ts"
 import { KvStore } from "../../src/internal/store/KvStore.ts"
+import { Unreadable } from "../../src/internal/store/PastRecords.ts"
 import * as WatchCodec from "../../src/internal/watch/WatchCodec.ts"
 import { Watches } from "../../src/internal/watch/Watches.ts"
 import { HistoryModel, type Write } from "../support/HistoryModel.ts"
@@ -206,8 +207,8 @@ const checkPast = (model: HistoryModel, { watches }: Node, range: KeyRange.Bound
   const records = watches.recordsAt(range, revision)
   const { journal, store } = watches
   const isThere = revision >= journal.oldestState && revision <= store.current.revision
-  assert.strictEqual(typeof records !== "number", isThere)
-  if (typeof records === "number") return
+  assert.strictEqual(records instanceof Unreadable, !isThere)
+  if (records instanceof Unreadable) return
   const expected = model.entriesAt(range, revision)
   const entriesOf = (keys: Iterable<string>): ReadonlyArray<Entry | undefined> =>
     Array.from(keys, (key) => records.get(key))

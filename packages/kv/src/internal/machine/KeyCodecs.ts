@@ -66,7 +66,7 @@ export const put: BinaryCodec<Put> = {
     bytes[keyLengthAt + 1] = keyLength >>> 8
     RecordFormat.write(bytes, revisionAt, condition?._tag === "IfMatch" ? condition.revision : 0)
     if (lease !== undefined) viewOf(bytes).setBigInt64(leaseAt, checkLease(lease), true)
-    KvKey.place(bytes, keyStart, keyLength)
+    KvKey.copyEncoded(bytes, keyStart, keyLength)
     bytes.set(value, keyStart + keyLength)
     return bytes
   },
@@ -107,9 +107,9 @@ const readRevision = (bytes: Uint8Array, at: number): number => {
 }
 
 /**
- * Validates a key, encodes it into `KvKey`'s scratch buffer, and returns its length in bytes. `KvKey.place`
- * then copies it into the message. No other key may be encoded in between, because it would overwrite this
- * one.
+ * Validates a key, encodes it into `KvKey`'s scratch buffer, and returns its length in bytes.
+ * `KvKey.copyEncoded` then copies it into the message. No other key may be encoded in between, because it
+ * would overwrite this one.
  */
 const prepareKey = (key: string): number => {
   const problem = KvKey.validate(key)
@@ -134,7 +134,7 @@ export const get: BinaryCodec<{ readonly key: string }> = {
   encode: ({ key }) => {
     const keyLength = prepareKey(key)
     const bytes = messageSlab.take(keyLength)
-    KvKey.place(bytes, 0, keyLength)
+    KvKey.copyEncoded(bytes, 0, keyLength)
     return bytes
   },
   decode: (bytes) => ({ key: KvKey.fromBytes(bytes, 0, bytes.byteLength) })
@@ -158,7 +158,7 @@ export const entry: BinaryCodec<Entry | null> = {
     const bytes = messageSlab.take(valueStart + value.byteLength)
     const header = { keyLength, valueLength: value.byteLength, revision, createRevision, version, lease }
     RecordFormat.writeHeader(viewOf(bytes), 0, header)
-    KvKey.place(bytes, RecordFormat.headerBytes, keyLength)
+    KvKey.copyEncoded(bytes, RecordFormat.headerBytes, keyLength)
     bytes.set(value, valueStart)
     return bytes
   },

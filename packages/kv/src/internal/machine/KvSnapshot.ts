@@ -271,7 +271,7 @@ export class Decoder {
       if (this.lastKey.compareTo(bytes, keyStart, keyLength) >= 0)
         return reject(`the key ${JSON.stringify(textAt(bytes, at))} is out of order`)
       // Load this key into the probe, both for the lookup and for the comparison with the next key.
-      this.lastKey.in(bytes, keyStart, keyLength)
+      this.lastKey.loadBytes(bytes, keyStart, keyLength)
       if (index.find(this.lastKey, constTrue) === undefined)
         return reject(`the key ${JSON.stringify(textAt(bytes, at))} has no record`)
       at = keyStart + keyLength

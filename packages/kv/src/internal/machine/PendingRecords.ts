@@ -23,8 +23,8 @@ export class PendingRecords implements ReadableRecords {
       this.mergeKeys(range, this.store.current.keys.withinReversed(range), "descending"),
     count: (range) => this.count(range)
   }
-  /** The writes by key, in the order in which `TxnApply` has added them. `undefined` is a deletion. */
-  readonly writes = new Map<string, Put | undefined>()
+  /** The writes by key, in the order in which `TxnApply` has added them. */
+  readonly writes = new Map<string, Put | "deletion">()
   /** The records of the puts, each of which is encoded when `bytesOf` first needs it. */
   private readonly encodedPuts = new Map<string, Uint8Array>()
   private readonly store: KvStore
@@ -44,19 +44,19 @@ export class PendingRecords implements ReadableRecords {
   /** Applies the writes to the store. */
   commit(): void {
     for (const [key, write] of this.writes) {
-      if (write === undefined) this.store.delete(key, this.writeRevision)
+      if (write === "deletion") this.store.delete(key, this.writeRevision)
       else this.store.put(key, write.value, this.writeRevision, write.lease)
     }
   }
 
   get(key: string): Entry | undefined {
     const stored = this.store.current.get(key)
-    if (!this.writes.has(key)) return stored
-    const put = this.writes.get(key)
-    if (put === undefined) return undefined
+    const write = this.writes.get(key)
+    if (write === undefined) return stored
+    if (write === "deletion") return undefined
     return {
       key,
-      ...put,
+      ...write,
       revision: this.writeRevision,
       createRevision: stored?.createRevision ?? this.writeRevision,
       version: (stored?.version ?? 0) + 1
@@ -72,7 +72,8 @@ export class PendingRecords implements ReadableRecords {
   }
 
   private isPut(key: string): boolean {
-    return this.writes.get(key) !== undefined
+    const write = this.writes.get(key)
+    return write !== undefined && write !== "deletion"
   }
 
   /** The keys in the range that the transaction has put or deleted. */

@@ -51,14 +51,16 @@ type Step =
 
 type Write = Extract<TxnCommand.Operation, { readonly _tag: "Put" | "Delete" }>
 
-/** Applies `txn`, which must have passed `TxnCommand.validate`. All its writes get `revision`. */
+const noRecords = new Uint8Array(0)
+
+/** Applies `txn`, which must have passed `TxnValidation.validate`. All its writes get `revision`. */
 export const apply = (
   store: KvStore,
   txn: TxnCommand.Txn,
   revision: number
 ): TxnCommand.TxnDone | typeof TxnError.Type => {
   const finder = new PathFinder(store.current)
-  const path = finder.pathOf(txn)
+  const path = finder.findPath(txn)
   const { comparedKeys } = finder
   if (comparedKeys > TxnCommand.maxRemovedKeys) return new KvError.RangeTooLarge({ count: comparedKeys })
 
@@ -66,7 +68,7 @@ export const apply = (
   if (problem !== undefined) return problem
 
   const pending = new PendingRecords(store, revision)
-  const results = new DryRun(store.current, pending).resultsOf(path)
+  const results = new DryRun(store.current, pending).runPath(path)
   if (results instanceof Error) return results
 
   pending.commit()
@@ -87,17 +89,17 @@ class PathFinder {
     this.records = records
   }
 
-  pathOf(txn: TxnCommand.Txn): Path {
-    const succeeded = txn.if.every((comparison) => this.holds(comparison))
+  findPath(txn: TxnCommand.Txn): Path {
+    const succeeded = txn.if.every((comparison) => this.evaluate(comparison))
     const branch = succeeded ? txn.then : txn.else
     const steps = branch.map((operation): Step =>
-      operation._tag === "Txn" ? { _tag: "Path", path: this.pathOf(operation) } : operation
+      operation._tag === "Txn" ? { _tag: "Path", path: this.findPath(operation) } : operation
     )
     return { succeeded, steps }
   }
 
-  /** Whether the comparison is true for every key in its range. */
-  private holds(comparison: TxnCommand.Comparison): boolean {
+  /** Returns whether the comparison is true for every key in its range, and adds to `comparedKeys`. */
+  private evaluate(comparison: TxnCommand.Comparison): boolean {
     let isRangeEmpty = true
     for (const key of RangeRead.keysOf(this.records, comparison.range)) {
       isRangeEmpty = false
@@ -179,8 +181,8 @@ const keepsValueOrLease = ({ lease, value }: typeof TxnCommand.PutOperation.Type
  * their results, or the refusal of the first one that exceeds a limit.
  *
  * Ranges are read from `pending`, so that they see the writes before them. Puts and deletions can read
- * `current`, because `TxnCommand.validate` ensures that no other operation on the path writes a key that is
- * put.
+ * `current`, because `TxnValidation.validate` ensures that no other operation on the path writes a key that
+ * is put.
  */
 class DryRun {
   /** The state before the transaction. */
@@ -199,20 +201,20 @@ class DryRun {
     this.pending = pending
   }
 
-  resultsOf({ steps }: Path): ReadonlyArray<TxnCommand.Result> | RangeRead.Refusal {
+  runPath({ steps }: Path): ReadonlyArray<TxnCommand.Result> | RangeRead.Refusal {
     const results: Array<TxnCommand.Result> = []
     for (const step of steps) {
-      const result = this.run(step)
+      const result = this.runStep(step)
       if (result instanceof Error) return result
       results.push(result)
     }
     return results
   }
 
-  private run(step: Step): TxnCommand.Result | RangeRead.Refusal {
+  private runStep(step: Step): TxnCommand.Result | RangeRead.Refusal {
     switch (step._tag) {
       case "Path": {
-        const results = this.resultsOf(step.path)
+        const results = this.runPath(step.path)
         return results instanceof Error ? results : { _tag: "Txn", succeeded: step.path.succeeded, results }
       }
       case "Put":
@@ -224,15 +226,17 @@ class DryRun {
         // To list a range, `PendingRecords` goes through all pending writes, so they count as scanned keys. A
         // single key is looked up directly.
         const scannedWrites = KeyRange.isOneKey(step.range) ? 0 : pending.writes.size
-        const result = usage.addScanned(scannedWrites) ?? RangeRead.read(pending, step, usage)
+        const refusal = usage.addScanned(scannedWrites)
+        if (refusal !== undefined) return refusal
+        const result = RangeRead.read(pending, step, usage)
         return result instanceof Error ? result : { _tag: "Range", ...result }
       }
     }
   }
 
-  private put(operation: typeof TxnCommand.PutOperation.Type) {
+  private put(operation: typeof TxnCommand.PutOperation.Type): TxnCommand.Result | RangeRead.Refusal {
     const { key, lease, previous: wantsPrevious, value } = operation
-    const previous = wantsPrevious ? this.previousRecordsOf([key]) : noRecords
+    const previous = wantsPrevious ? this.collectPrevious([key]) : noRecords
     if (previous instanceof Error) return previous
     // If the put keeps anything, `checkWrites` has made sure that the key exists.
     const existing = keepsValueOrLease(operation) ? this.current.get(key) : undefined
@@ -240,10 +244,13 @@ class DryRun {
       value: value ?? existing!.value,
       lease: lease === "keep" ? existing!.lease : lease
     })
-    return { _tag: "Put", revision: this.pending.revision, previous } as const
+    return { _tag: "Put", revision: this.pending.revision, previous }
   }
 
-  private delete({ previous: wantsPrevious, range }: typeof TxnCommand.DeleteOperation.Type) {
+  private delete({
+    previous: wantsPrevious,
+    range
+  }: typeof TxnCommand.DeleteOperation.Type): TxnCommand.Result | RangeRead.Refusal {
     const { writes } = this.pending
     const keys: Array<string> = []
     for (const key of RangeRead.keysOf(this.current, range)) {
@@ -254,22 +261,20 @@ class DryRun {
       // result already includes the key.
       if (!writes.has(key)) keys.push(key)
     }
-    const previous = wantsPrevious ? this.previousRecordsOf(keys) : noRecords
+    const previous = wantsPrevious ? this.collectPrevious(keys) : noRecords
     if (previous instanceof Error) return previous
-    // A pending write of `undefined` is a deletion.
-    for (const key of keys) writes.set(key, undefined)
-    return { _tag: "Deleted", revision: this.pending.revision, count: keys.length, previous } as const
+    for (const key of keys) writes.set(key, "deletion")
+    return { _tag: "Deleted", revision: this.pending.revision, count: keys.length, previous }
   }
 
   /**
    * Copies the records that these keys had before the transaction, and counts them as part of the answer.
    * Keys that did not exist are skipped.
    */
-  private previousRecordsOf(keys: ReadonlyArray<string>): Uint8Array | RangeRead.Refusal {
+  private collectPrevious(keys: ReadonlyArray<string>): Uint8Array | RangeRead.Refusal {
     const records = keys.flatMap((key) => this.current.bytesOf(key) ?? [])
     const bytes = records.reduce((total, { byteLength }) => total + byteLength, 0)
-    return this.usage.addReturned(records.length, bytes) ?? RangeRequest.joined(records)
+    const refusal = this.usage.addReturned(records.length, bytes)
+    return refusal ?? RangeRequest.joined(records)
   }
 }
-
-const noRecords = new Uint8Array(0)

@@ -15,6 +15,7 @@ import { reject } from "../store/Invalid.ts"
 import * as KeyRange from "../store/KeyRange.ts"
 import * as RangeRequest from "./RangeRequest.ts"
 import * as TxnCommand from "./TxnCommand.ts"
+import * as TxnValidation from "./TxnValidation.ts"
 import { codec, type Reader, type Writer } from "./Wire.ts"
 
 // Ranges
@@ -230,8 +231,8 @@ const writeTxn = (out: Writer, txn: TxnCommand.Txn): void => {
 }
 
 const readTxn = (input: Reader, depth: number): TxnCommand.Txn => {
-  // `TxnCommand.validate` checks the depth too, but only after decoding. By then, a message with thousands of
-  // levels would have overflowed the stack.
+  // `TxnValidation.validate` checks the depth too, but only after decoding. By then, a message with thousands
+  // of levels would have overflowed the stack.
   if (depth > TxnCommand.maxDepth) return reject("the transaction is nested too deeply")
   const operation = () => readOperation(input, depth)
   return { if: input.list(readComparison), then: input.list(operation), else: input.list(operation) }
@@ -239,7 +240,7 @@ const readTxn = (input: Reader, depth: number): TxnCommand.Txn => {
 
 const txnCodec = ({ isQuery }: { readonly isQuery: boolean }) => {
   const check = (txn: TxnCommand.Txn): TxnCommand.Txn => {
-    const problem = TxnCommand.validate(txn)
+    const problem = TxnValidation.validate(txn)
     if (problem !== undefined) return reject(problem.message)
     return isQuery && !TxnCommand.isReadOnly(txn) ? reject("a query cannot write") : txn
   }

@@ -99,8 +99,9 @@ export class Deletions {
 
   /**
    * Roughly halves the number of prefixes. In sorted order, the half that has most in common with its
-   * predecessors is joined to them. Each _run_ of joined prefixes is replaced by their common prefix, with
-   * the latest of their revisions.
+   * predecessors is joined to them. Each _group_ of joined prefixes is replaced by their common prefix, with
+   * the latest of their revisions. For example, if `/busy/b` at revision 7 is joined to `/busy/a` at revision
+   * 9, they become `/busy/` at revision 9.
    */
   private mergeNeighbours(): void {
     const prefixes = Array.from(this.revisions.keys()).toSorted()
@@ -114,20 +115,20 @@ export class Deletions {
     const joiningIndexes = new Set(mostSimilarFirst.slice(0, maxPrefixes / 2))
 
     const merged = new Map<string, number>()
-    let runPrefix = ""
-    let runRevision = 0
+    let groupPrefix = ""
+    let groupRevision = 0
     for (const [index, prefix] of prefixes.entries()) {
       const revision = this.revisions.get(prefix)!
       if (joiningIndexes.has(index)) {
-        runPrefix = runPrefix.slice(0, commonWithPrevious[index])
-        runRevision = Math.max(runRevision, revision)
+        groupPrefix = groupPrefix.slice(0, commonWithPrevious[index])
+        groupRevision = Math.max(groupRevision, revision)
       } else {
-        runPrefix = prefix
-        runRevision = revision
+        groupPrefix = prefix
+        groupRevision = revision
       }
-      const isLastOfRun = !joiningIndexes.has(index + 1)
-      // If an earlier run has the same common prefix, the later revision must win.
-      if (isLastOfRun) merged.set(runPrefix, Math.max(runRevision, merged.get(runPrefix) ?? 0))
+      const isLastOfGroup = !joiningIndexes.has(index + 1)
+      // If an earlier group has the same common prefix, the later revision must win.
+      if (isLastOfGroup) merged.set(groupPrefix, Math.max(groupRevision, merged.get(groupPrefix) ?? 0))
     }
     this.revisions = merged
   }

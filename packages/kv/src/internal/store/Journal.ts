@@ -128,6 +128,7 @@ export class Journal {
     this.previousBytes += previous?.byteLength ?? 0
     const keepsPrevious = this.previousBytes <= this.maxBytes * maxPreviousFraction
     if (!keepsPrevious) this.lastIncompleteRevision = revision
+    // Only a key that exists can be deleted, so a deletion has a previous record.
     const newRecord = record ?? RecordFormat.deletionOf(previous!, revision)
     this.write(newRecord, keepsPrevious ? previous : undefined)
     this.end += 1
@@ -143,7 +144,7 @@ export class Journal {
     // Of a shared change, the page copies only the head of the new record: its header and its key.
     const copiedBytes = isShared ? RecordFormat.headOf(record).byteLength : bytes
     const sharedBytes = isShared ? bytes : 0
-    const page = this.pageFor(copiedBytes, sharedBytes)
+    const page = this.reserve(copiedBytes, sharedBytes)
     if (page === undefined) {
       // The change does not fit even into the empty journal, so its revision cannot be read from here.
       this.oldest = this.latestRevision
@@ -157,28 +158,31 @@ export class Journal {
    * Returns the page for the next change, and counts the change against the limit. Returns `undefined` if the
    * change is larger than the limit.
    */
-  private pageFor(copiedBytes: number, sharedBytes: number): JournalPage | undefined {
+  private reserve(copiedBytes: number, sharedBytes: number): JournalPage | undefined {
     const last = this.pages.at(-1)
-    if (last === undefined || !last.hasCapacityFor(copiedBytes)) return this.addPage(copiedBytes, sharedBytes)
+    if (last === undefined || !last.hasCapacityFor(copiedBytes))
+      return this.reserveInNewPage(copiedBytes, sharedBytes)
     // Copied bytes need no counting, because the whole page was counted when it was added.
     if (sharedBytes === 0) return last
     if (last.sharedBytes + sharedBytes > maxSharedPages * this.pageBytes)
-      return this.addPage(copiedBytes, sharedBytes)
+      return this.reserveInNewPage(copiedBytes, sharedBytes)
     // This cannot drop `last` itself. With its shared records it takes at most `1 + maxSharedPages` times the
     // usual size, and the limit is at least `minPages` times that size.
-    this.makeSpace(sharedBytes)
+    this.dropPagesToFit(sharedBytes)
+    this.writtenBytes += sharedBytes
     this.heldBytes += sharedBytes
     return last
   }
 
-  /** Like `pageFor`, but always starts a new page. That is larger than usual if the change needs it. */
-  private addPage(copiedBytes: number, sharedBytes: number): JournalPage | undefined {
+  /** Like `reserve`, but always starts a new page. That is larger than usual if the change needs it. */
+  private reserveInNewPage(copiedBytes: number, sharedBytes: number): JournalPage | undefined {
     const usualBytes = sharedBytes === 0 ? this.pageBytes : Math.floor(this.pageBytes * sharingPageFraction)
     const newPageBytes = Math.max(copiedBytes, usualBytes)
     const neededBytes = newPageBytes + sharedBytes
+    this.writtenBytes += neededBytes
     // The order matters. A change that is too large must drop all pages, because the
     // numbers of the changes in the journal must have no gap.
-    const dropped = this.makeSpace(neededBytes)
+    const dropped = this.dropPagesToFit(neededBytes)
     if (neededBytes > this.maxBytes) return undefined
     const page = dropped?.bytes.byteLength === newPageBytes ? dropped : new JournalPage(newPageBytes)
     page.reset(this.end)
@@ -189,11 +193,9 @@ export class Journal {
 
   /**
    * Drops the oldest pages until `bytes` more fit into the limit, or no page is left. Returns the last page
-   * that it dropped, for reuse. It adds `bytes` to `writtenBytes`, but leaves it to the caller to add them to
-   * `heldBytes`.
+   * that it dropped, for reuse.
    */
-  private makeSpace(bytes: number): JournalPage | undefined {
-    this.writtenBytes += bytes
+  private dropPagesToFit(bytes: number): JournalPage | undefined {
     let dropped: JournalPage | undefined
     while (this.pages.length > 0 && this.heldBytes + bytes > this.maxBytes) {
       dropped = this.pages.shift()!

@@ -48,7 +48,7 @@ export class KeyOrder {
 
   /** Adds a key, which must be valid and must not be in the index yet. */
   add(text: string): void {
-    const key = this.probe.ofText(text)
+    const key = this.probe.loadText(text)
     const latin1Key = KeyText.toLatin1(text)
     let leafIndex = this.leafIndexOf(latin1Key)
     // One split may not be enough, because it halves the number of keys, and not their bytes.
@@ -63,7 +63,7 @@ export class KeyOrder {
 
   /** Removes a key, which must be in the index. */
   delete(text: string): void {
-    const key = this.probe.ofText(text)
+    const key = this.probe.loadText(text)
     const leafIndex = this.leafIndexOf(KeyText.toLatin1(text))
     const leaf = this.writableLeaf(leafIndex)
     leaf.remove(leaf.find(key))
@@ -146,9 +146,9 @@ export class KeyOrder {
 
   /** The point that separates the keys that sort before `bound` from the others. */
   private seek(bound: string): Cursor {
-    // A bound need not be a valid key, so it cannot be loaded with `KeyProbe.ofText`.
+    // A bound need not be a valid key, so it cannot be loaded with `KeyProbe.loadText`.
     const bytes = KeyText.toBytes(bound)
-    const probe = new KeyProbe().in(bytes, 0, bytes.byteLength)
+    const probe = new KeyProbe().loadBytes(bytes, 0, bytes.byteLength)
     const leafIndex = this.leafIndexOf(KeyText.toLatin1(bound))
     return { leafIndex, at: this.leaves[leafIndex]!.find(probe) }
   }

@@ -17,6 +17,18 @@ const encoder = new TextEncoder()
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true })
 
 const lastAscii = 0x7f
+/** The last code point that takes two bytes in UTF-8. */
+const lastTwoByteCodePoint = 0x7ff
+/** The last code point that takes one UTF-16 code unit, and three bytes in UTF-8. */
+const lastSingleUnitCodePoint = 0xffff
+const firstHighSurrogate = 0xd800
+const firstLowSurrogate = 0xdc00
+const lastSurrogate = 0xdfff
+const replacementCharacter = 0xfffd
+
+/** What `sequenceLength` returns for bytes that are not valid UTF-8. */
+const illFormed = 0
+
 /** The escape of a byte is this number plus the byte. */
 const escapeOffset = 0xdc00
 
@@ -45,9 +57,8 @@ export const fromBytes = (bytes: Uint8Array): string => {
   while (at < size) {
     const first = bytes[at]!
     const length = first <= lastAscii ? 1 : sequenceLength(bytes, at)
-    if (length <= 1) {
-      const isInvalid = length === 0
-      units[unitCount] = isInvalid ? escapeOffset + first : first
+    if (length === 1 || length === illFormed) {
+      units[unitCount] = length === illFormed ? escapeOffset + first : first
       unitCount += 1
       at += 1
       continue
@@ -56,13 +67,13 @@ export const fromBytes = (bytes: Uint8Array): string => {
     let codePoint = first & (0xff >> length)
     for (let i = 1; i < length; i++) codePoint = (codePoint << 6) | (bytes[at + i]! & 0x3f)
     at += length
-    if (codePoint <= 0xffff) {
+    if (codePoint <= lastSingleUnitCodePoint) {
       units[unitCount] = codePoint
       unitCount += 1
     } else {
       // UTF-16 needs a surrogate pair for this code point.
-      units[unitCount] = 0xd800 + ((codePoint - 0x10000) >> 10)
-      units[unitCount + 1] = 0xdc00 + (codePoint & 0x3ff)
+      units[unitCount] = firstHighSurrogate + ((codePoint - 0x10000) >> 10)
+      units[unitCount + 1] = firstLowSurrogate + (codePoint & 0x3ff)
       unitCount += 2
     }
   }
@@ -71,22 +82,24 @@ export const fromBytes = (bytes: Uint8Array): string => {
 }
 
 /**
- * Returns the length of the UTF-8 sequence that begins at `at`, or 0 if it is ill-formed. The limits are
- * those of table 3-7 in the Unicode standard.
+ * Returns the length of the UTF-8 sequence that begins at `at`, or `illFormed`. The limits are those of table
+ * 3-7 in the Unicode standard.
  */
 const sequenceLength = (bytes: Uint8Array, at: number): number => {
   const first = bytes[at]!
   if (first <= lastAscii) return 1
-  if (first < 0xc2 || first > 0xf4) return 0
-  const length = first < 0xe0 ? 2 : first < 0xf0 ? 3 : 4
-  if (at + length > bytes.byteLength) return 0
-  // After four of the first bytes, the second byte has a narrower range. That excludes overlong encodings
-  // (0xe0, 0xf0), surrogates (0xed) and code points above U+10FFFF (0xf4).
-  const min = first === 0xe0 ? 0xa0 : first === 0xf0 ? 0x90 : 0x80
-  const max = first === 0xed ? 0x9f : first === 0xf4 ? 0x8f : 0xbf
-  if (bytes[at + 1]! < min || bytes[at + 1]! > max) return 0
-  // The remaining bytes must be continuation bytes, which begin with the bits 10.
-  for (let i = 2; i < length; i++) if (bytes[at + i]! >> 6 !== 0b10) return 0
+  if (first < 0xc2 || first > 0xf4) return illFormed
+  let length = 4
+  if (first < 0xe0) length = 2
+  else if (first < 0xf0) length = 3
+  if (at + length > bytes.byteLength) return illFormed
+  const second = bytes[at + 1]!
+  const isOverlong = (first === 0xe0 && second < 0xa0) || (first === 0xf0 && second < 0x90)
+  const isSurrogate = first === 0xed && second > 0x9f
+  const isBeyondUnicode = first === 0xf4 && second > 0x8f
+  if (isOverlong || isSurrogate || isBeyondUnicode) return illFormed
+  // All bytes after the first must be continuation bytes, which begin with the bits 10.
+  for (let i = 1; i < length; i++) if (bytes[at + i]! >> 6 !== 0b10) return illFormed
   return length
 }
 
@@ -141,23 +154,26 @@ const encodeWithEscapes = (text: string): Encoded => {
       continue
     }
     if (isEscape(unit)) {
-      const nextUnit = at + 1 < unitCount ? units[at + 1]! : 0
-      if (nextUnit >= firstEscape && nextUnit <= lastContinuationEscape) suspectOffsets.push(byteCount)
+      const isFollowedByContinuation =
+        at + 1 < unitCount && units[at + 1]! >= firstEscape && units[at + 1]! <= lastContinuationEscape
+      if (isFollowedByContinuation) suspectOffsets.push(byteCount)
       bytes[byteCount] = unit - escapeOffset
       byteCount += 1
       continue
     }
     let codePoint = text.codePointAt(at)!
-    if (codePoint > 0xffff) {
+    if (codePoint > lastSingleUnitCodePoint) {
       // Skip the second half of the surrogate pair.
       at += 1
-    } else if (codePoint >= 0xd800 && codePoint <= 0xdfff) {
-      codePoint = 0xfffd
+    } else if (codePoint >= firstHighSurrogate && codePoint <= lastSurrogate) {
+      codePoint = replacementCharacter
       hasOtherLoneSurrogate = true
     }
     // In UTF-8, the first byte has a length marker (the bits 110, 1110 or 11110) and the highest bits of the
     // code point. Each continuation byte has the bits 10 and the next 6 bits of the code point.
-    const continuationBytes = codePoint < 0x800 ? 1 : codePoint <= 0xffff ? 2 : 3
+    let continuationBytes = 3
+    if (codePoint <= lastTwoByteCodePoint) continuationBytes = 1
+    else if (codePoint <= lastSingleUnitCodePoint) continuationBytes = 2
     const lengthMarker = (0xff80 >> continuationBytes) & 0xff
     bytes[byteCount] = lengthMarker | (codePoint >> (6 * continuationBytes))
     for (let i = 1; i <= continuationBytes; i++)
@@ -166,7 +182,7 @@ const encodeWithEscapes = (text: string): Encoded => {
   }
   const written = bytes.subarray(0, byteCount)
   const isCanonical =
-    !hasOtherLoneSurrogate && suspectOffsets.every((offset) => sequenceLength(written, offset) === 0)
+    !hasOtherLoneSurrogate && suspectOffsets.every((offset) => sequenceLength(written, offset) === illFormed)
   lastEncoded = { text, bytes: written, isCanonical }
   return lastEncoded
 }

@@ -24,8 +24,8 @@ const scratch = new Uint8Array(capacityBytes)
 /**
  * Encodes a valid key into `bytes`, and returns its size in bytes.
  *
- * A caller that needs the size before it can allocate its buffer omits `bytes`, and then calls `place` to
- * copy the key. The next such call overwrites the key, so there must be none in between.
+ * A caller that needs the size before it can allocate its buffer omits `bytes`, and then calls `copyEncoded`
+ * to copy the key. The next such call overwrites the key, so there must be none in between.
  */
 export const encode = (key: string, bytes: Uint8Array = scratch): number => {
   if (writeShortAscii(key, bytes)) return key.length
@@ -39,7 +39,7 @@ export const encode = (key: string, bytes: Uint8Array = scratch): number => {
  * Copies the key that was last encoded without a buffer to `bytes` at `start`. `size` is what `encode`
  * returned.
  */
-export const place = (bytes: Uint8Array, start: number, size: number): void => {
+export const copyEncoded = (bytes: Uint8Array, start: number, size: number): void => {
   // For a short key, a loop is faster than creating the view that `set` needs.
   if (size > maxShortLength) bytes.set(scratch.subarray(0, size), start)
   else for (let at = 0; at < size; at++) bytes[start + at] = scratch[at]!
@@ -63,9 +63,11 @@ const writeShortAscii = (key: string, bytes: Uint8Array): boolean => {
 /** The largest size of a UTF-16 code unit in UTF-8. */
 const maxBytesPerCharacter = 3
 
+const emptyKeyMessage = "a key must not be empty"
+
 /** Returns the reason why `key` is invalid, or `undefined` if it is valid. */
 export const validate = (key: string): string | undefined => {
-  if (key.length === 0) return "a key must not be empty"
+  if (key.length === 0) return emptyKeyMessage
   // Measuring a key means encoding it, so skip that if the key is too short to exceed the limit.
   if (key.length * maxBytesPerCharacter > maxKeyBytes) {
     const { byteLength } = KeyText.viewBytes(key)
@@ -77,7 +79,7 @@ export const validate = (key: string): string | undefined => {
 /** Reads the key from `start` to `end`. Throws a `SchemaError` if it is invalid. */
 export const fromBytes = (bytes: Uint8Array, start: number, end: number): string => {
   if (end - start > maxKeyBytes) return reject(tooLong(end - start))
-  if (end === start) return reject(validate("")!)
+  if (end === start) return reject(emptyKeyMessage)
   return KeyText.fromBytes(bytes.subarray(start, end))
 }
 
@@ -97,16 +99,19 @@ export const hashBits = 31
 
 /**
  * The key that a lookup searches for: its bytes and their hash. The owner of a probe loads each key into it
- * with `ofText` or `in`, which replaces the previous key, so that a lookup creates no object.
+ * with `loadText` or `loadBytes`, which replaces the previous key, so that a lookup creates no object.
  */
 export class KeyProbe {
   /** The size of the key in bytes. It is 0 for an invalid key, which is not found because no key is empty. */
   length = 0
   hash = 0
-  /** The buffer that contains the key, from `start` on: `textBuffer`, or the one that was passed to `in`. */
+  /**
+   * The buffer that contains the key, from `start` on: `textBuffer`, or the one that was passed to
+   * `loadBytes`.
+   */
   private bytes: Uint8Array
   private start = 0
-  /** The buffer into which `ofText` encodes. */
+  /** The buffer into which `loadText` encodes. */
   private readonly textBuffer = new Uint8Array(capacityBytes)
 
   constructor() {
@@ -114,14 +119,14 @@ export class KeyProbe {
   }
 
   /** Loads a key that is given as text, and that may be invalid. */
-  ofText(key: string): this {
-    if (writeShortAscii(key, this.textBuffer)) return this.in(this.textBuffer, 0, key.length)
-    if (validate(key) !== undefined) return this.in(this.textBuffer, 0, 0)
-    return this.in(this.textBuffer, 0, encode(key, this.textBuffer))
+  loadText(key: string): this {
+    if (writeShortAscii(key, this.textBuffer)) return this.loadBytes(this.textBuffer, 0, key.length)
+    if (validate(key) !== undefined) return this.loadBytes(this.textBuffer, 0, 0)
+    return this.loadBytes(this.textBuffer, 0, encode(key, this.textBuffer))
   }
 
   /** Loads the `length` bytes from `start` on. They are not copied, and must not change during the lookup. */
-  in(bytes: Uint8Array, start: number, length: number): this {
+  loadBytes(bytes: Uint8Array, start: number, length: number): this {
     this.bytes = bytes
     this.start = start
     this.length = length

@@ -126,7 +126,11 @@ export class Page {
 
   /** Loads the key of a record into `probe`, and returns `probe`. */
   probeAt(start: number, probe: KeyProbe): KeyProbe {
-    return probe.in(this.bytes, start + RecordFormat.headerBytes, RecordFormat.keyLengthOf(this.view, start))
+    return probe.loadBytes(
+      this.bytes,
+      start + RecordFormat.headerBytes,
+      RecordFormat.keyLengthOf(this.view, start)
+    )
   }
 
   /** Compares `key` with that of a record: negative if `key` is first, 0 if they are equal. */

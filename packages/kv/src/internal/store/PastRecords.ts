@@ -19,12 +19,27 @@ import type { ReadableRecords, Records } from "./Records.ts"
 /** The most changes in its range that one read undoes. More would block the event loop for too long. */
 const maxUndoneChanges = 16_384
 
+/** The node cannot read a range at the requested revision. */
+export class Unreadable {
+  /** The oldest revision at which it can read the range. */
+  readonly oldestRevision: number
+
+  constructor(oldestRevision: number) {
+    this.oldestRevision = oldestRevision
+  }
+}
+
 export class PastRecords implements ReadableRecords {
   readonly revision: number
   readonly keys: ReadableRecords["keys"] = {
-    within: (range) => this.merge(range, this.current.keys.within(range), this.deletedKeys, 1),
+    within: (range) => this.mergeKeys(range, this.current.keys.within(range), this.deletedKeys, "ascending"),
     withinReversed: (range) =>
-      this.merge(range, this.current.keys.withinReversed(range), this.deletedKeys.toReversed(), -1),
+      this.mergeKeys(
+        range,
+        this.current.keys.withinReversed(range),
+        this.deletedKeys.toReversed(),
+        "descending"
+      ),
     count: (range) => this.count(range)
   }
   private readonly current: Records
@@ -37,16 +52,15 @@ export class PastRecords implements ReadableRecords {
   private readonly deletedKeys: ReadonlyArray<string>
 
   /**
-   * Returns the records of the range at `revision`, which must not be before `journal.oldestState`. If the
-   * range has changed too often since then, it returns a number instead: the oldest revision at which the
-   * range can be read.
+   * Returns the records of the range at `revision`, which must not be before `journal.oldestState`. The
+   * result is `Unreadable` if the range has changed too often since then.
    */
-  static at(current: Records, journal: Journal, range: Bounds, revision: number): PastRecords | number {
+  static at(current: Records, journal: Journal, range: Bounds, revision: number): PastRecords | Unreadable {
     const changeNumbers = journal.findAll(new ByteRange(range), revision)
     if (changeNumbers.length <= maxUndoneChanges)
       return new PastRecords(current, journal, changeNumbers, revision)
     const newestBeyondLimit = changeNumbers.at(-maxUndoneChanges - 1)!
-    return journal.revisionAt(newestBeyondLimit)
+    return new Unreadable(journal.revisionAt(newestBeyondLimit))
   }
 
   private constructor(
@@ -87,18 +101,19 @@ export class PastRecords implements ReadableRecords {
 
   /**
    * Yields the keys that the range had at `revision`: the current keys that existed then, merged with the
-   * deleted ones. Both inputs and the result are ascending if `direction` is 1, and descending if it is -1.
+   * deleted ones. Both inputs and the result are in the given order.
    */
-  private *merge(
+  private *mergeKeys(
     range: Bounds,
     currentKeys: Iterable<string>,
     deletedKeys: ReadonlyArray<string>,
-    direction: 1 | -1
+    order: "ascending" | "descending"
   ): Generator<string> {
+    const sign = order === "ascending" ? 1 : -1
     const deleted = deletedKeys.filter((key) => KeyRange.contains(range, key))
     let next = 0
     for (const key of currentKeys) {
-      while (next < deleted.length && direction * KeyText.compare(deleted[next]!, key) < 0) {
+      while (next < deleted.length && sign * KeyText.compare(deleted[next]!, key) < 0) {
         yield deleted[next]!
         next += 1
       }

@@ -63,7 +63,7 @@ export class RecordHeap {
   private readonly probe = new KeyProbe()
   /**
    * Holds the key of a record that is being moved. `probe` cannot be used for that, because `put` still needs
-   * it after `pageFor`, which may evacuate a page.
+   * it after `makeRoom`, which may evacuate a page.
    */
   private readonly evacuationProbe = new KeyProbe()
   /** The pages of the nursery, oldest first. */
@@ -74,22 +74,11 @@ export class RecordHeap {
   private readonly freeList: Array<Page> = []
   /** Evacuated pages that cannot be reused yet, because a fork may still read their old records. */
   private readonly retired: Array<Page> = []
+  private readonly forks = new ForkEpochs()
   /**
-   * The number of forks taken so far. As in epoch-based reclamation, each page notes the epoch in which it
-   * was put to use, and each fork begins a new epoch. A fork can therefore refer only to pages of earlier
-   * epochs.
+   * The page to which evacuated records are appended. This field is last, because `addEmptyPage` uses others.
    */
-  private epoch = 0
-  /** The epoch that each fork began. The map is weak, so that it does not keep abandoned forks in memory. */
-  private readonly forkEpochs = new WeakMap<HashIndex, number>()
-  /** The epochs of the forks that have not ended, in ascending order. */
-  private readonly liveEpochs = new Set<number>()
-  /** The last of `liveEpochs`, or 0 if there is none. */
-  private newestLiveEpoch = 0
-  /**
-   * The page to which evacuated records are appended. This field is last, because `emptyPage` uses others.
-   */
-  private toSpace = this.emptyPage()
+  private toSpace = this.addEmptyPage()
 
   /** The number of keys. */
   get size(): number {
@@ -98,10 +87,10 @@ export class RecordHeap {
 
   /** Puts a copy of `value` under `key`. Returns whether the key is new. Throws if the key is invalid. */
   put(key: string, value: Uint8Array, revision: number, lease: bigint | null = null): boolean {
-    const encodedKey = this.probe.ofText(key)
+    const encodedKey = this.probe.loadText(key)
     // A probe loads an invalid key as an empty one.
     if (encodedKey.length === 0) throw new RangeError(`invalid key "${key}"`)
-    const page = this.pageFor(RecordFormat.headerBytes + encodedKey.length + value.byteLength)
+    const page = this.makeRoom(RecordFormat.headerBytes + encodedKey.length + value.byteLength)
     const start = page.write(encodedKey, value, revision, lease)
     const previous = this.index.set(encodedKey, page, start)
     if (previous !== undefined) page.makeNextVersion(start, previous.page, previous.start)
@@ -113,7 +102,7 @@ export class RecordHeap {
 
   /** Removes a key. Returns whether it existed. */
   delete(key: string, revision: number): boolean {
-    const previous = this.index.delete(this.probe.ofText(key))
+    const previous = this.index.delete(this.probe.loadText(key))
     if (previous === undefined) return false
     this.onChange?.(key, revision, undefined, recordAt(previous))
     this.evacuateIfSparse(previous.page)
@@ -128,22 +117,17 @@ export class RecordHeap {
   /** A copy-on-write view of the current records, which stays unchanged until `endFork`. */
   fork(): HashIndex {
     const fork = this.index.fork()
-    this.epoch += 1
-    this.newestLiveEpoch = this.epoch
-    this.forkEpochs.set(fork, this.epoch)
-    this.liveEpochs.add(this.epoch)
+    this.forks.begin(fork)
     return fork
   }
 
   /** Allows the pages of a fork to be reused. The fork must not be read afterwards. */
   endFork(fork: HashIndex): void {
-    this.liveEpochs.delete(this.forkEpochs.get(fork) ?? 0)
-    this.newestLiveEpoch = 0
-    for (const epoch of this.liveEpochs) this.newestLiveEpoch = epoch
+    this.forks.end(fork)
     // Retired pages that another fork can still read are left to the garbage collector, because that fork may
     // never end.
-    const retired = this.retired.splice(0)
-    for (const page of retired) if (!this.isInFork(page)) keepForReuse(page, this.freeList)
+    for (const page of this.retired) if (!this.forks.mayRead(page)) keepForReuse(page, this.freeList)
+    this.retired.length = 0
   }
 
   /**
@@ -187,21 +171,21 @@ export class RecordHeap {
   }
 
   /** Returns a page with room for a new record of this size. */
-  private pageFor(bytes: number): Page {
-    if (bytes > maxSmallBytes) return this.largeObjectPage(bytes)
+  private makeRoom(bytes: number): Page {
+    if (bytes > maxSmallBytes) return this.addLargeObjectPage(bytes)
     if (this.allocationPage?.hasCapacityFor(bytes) === true) return this.allocationPage
     if (this.nursery.length === nurseryPages) {
-      // Sealing may free the oldest page, which `emptyPage` can then reuse.
+      // Sealing may free the oldest page, which `addEmptyPage` can then reuse.
       const oldest = this.nursery.shift()!
       this.seal(oldest)
     }
-    const page = this.emptyPage()
+    const page = this.addEmptyPage()
     this.nursery.push(page)
     this.allocationPage = page
     return page
   }
 
-  private emptyPage(): Page {
+  private addEmptyPage(): Page {
     return this.register(this.freeList.pop() ?? new Page(new Uint8Array(pageBytes)))
   }
 
@@ -209,7 +193,7 @@ export class RecordHeap {
    * A page for a single large record. It is pinned because the journal of recent changes keeps a view of such
    * a record instead of a copy.
    */
-  private largeObjectPage(bytes: number): Page {
+  private addLargeObjectPage(bytes: number): Page {
     const page = this.register(new Page(new Uint8Array(bytes)))
     page.isSealed = true
     page.isPinned = true
@@ -218,7 +202,7 @@ export class RecordHeap {
 
   private register(page: Page): Page {
     this.index.addPage(page)
-    return page.reset(this.epoch)
+    return page.reset(this.forks.epoch)
   }
 
   /** Marks a page as finished. From now on, it is evacuated as soon as it is sparse. */
@@ -231,12 +215,7 @@ export class RecordHeap {
   private evacuate(page: Page): void {
     if (page.liveBytes > 0) for (const start of page.starts()) this.evacuateRecord(page, start)
     this.index.removePage(page)
-    if (!page.isPinned) keepForReuse(page, this.isInFork(page) ? this.retired : this.freeList)
-  }
-
-  /** Whether a fork that has not ended can contain a record of this page. */
-  private isInFork(page: Page): boolean {
-    return page.epoch < this.newestLiveEpoch
+    if (!page.isPinned) keepForReuse(page, this.forks.mayRead(page) ? this.retired : this.freeList)
   }
 
   /** Moves a record to the to-space if it is live, that is, if the index still points to it. */
@@ -249,22 +228,56 @@ export class RecordHeap {
     const record = page.record(start)
     // This can evacuate another page, which overwrites `evacuationProbe`. So the key is loaded again
     // afterwards.
-    const toSpace = this.toSpaceFor(record.byteLength)
+    const toSpace = this.makeRoomInToSpace(record.byteLength)
     const key = page.probeAt(start, this.evacuationProbe)
     const newStart = toSpace.append(record)
     this.index.set(key, toSpace, newStart)
   }
 
   /** Returns a page with room for an evacuated record of this size. */
-  private toSpaceFor(bytes: number): Page {
-    if (bytes > maxSmallBytes) return this.largeObjectPage(bytes)
+  private makeRoomInToSpace(bytes: number): Page {
+    if (bytes > maxSmallBytes) return this.addLargeObjectPage(bytes)
     if (!this.toSpace.hasCapacityFor(bytes)) {
       // Replace the to-space before sealing it, because sealing may move its own records to the new one.
       const full = this.toSpace
-      this.toSpace = this.emptyPage()
+      this.toSpace = this.addEmptyPage()
       this.seal(full)
     }
     return this.toSpace
+  }
+}
+
+/**
+ * Tracks which pages the forks may still read. As in epoch-based reclamation, each page notes the epoch in
+ * which it was put to use, and each fork begins a new epoch. A fork can therefore refer only to pages of
+ * earlier epochs.
+ */
+class ForkEpochs {
+  /** The current epoch, which is the number of forks taken so far. */
+  epoch = 0
+  /** The epoch that each fork began. The map is weak, so that it does not keep abandoned forks in memory. */
+  private readonly epochByFork = new WeakMap<HashIndex, number>()
+  /** The epochs of the forks that have not ended, in ascending order. */
+  private readonly liveEpochs = new Set<number>()
+  /** The last of `liveEpochs`, if there is any. */
+  private newestLiveEpoch: number | undefined
+
+  begin(fork: HashIndex): void {
+    this.epoch += 1
+    this.epochByFork.set(fork, this.epoch)
+    this.liveEpochs.add(this.epoch)
+    this.newestLiveEpoch = this.epoch
+  }
+
+  end(fork: HashIndex): void {
+    const epoch = this.epochByFork.get(fork)
+    if (epoch !== undefined) this.liveEpochs.delete(epoch)
+    this.newestLiveEpoch = Array.from(this.liveEpochs).at(-1)
+  }
+
+  /** Whether a fork that has not ended can contain a record of this page. */
+  mayRead(page: Page): boolean {
+    return this.newestLiveEpoch !== undefined && page.epoch < this.newestLiveEpoch
   }
 }
 

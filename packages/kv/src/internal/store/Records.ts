@@ -38,12 +38,12 @@ export class Records {
    * pins its page, which is then never reused.
    */
   get(key: string): Entry | undefined {
-    return this.index.find(this.probe.ofText(key), (page, start) => page.pin(start, key))
+    return this.index.find(this.probe.loadText(key), (page, start) => page.pin(start, key))
   }
 
   /** The revision of a key's last write. */
   revisionOf(key: string): number | undefined {
-    return this.index.find(this.probe.ofText(key), (page, start) => page.revisionOf(start))
+    return this.index.find(this.probe.loadText(key), (page, start) => page.revisionOf(start))
   }
 
   /**
@@ -51,6 +51,6 @@ export class Records {
    * write.
    */
   bytesOf(key: string): Uint8Array | undefined {
-    return this.index.find(this.probe.ofText(key), (page, start) => page.record(start))
+    return this.index.find(this.probe.loadText(key), (page, start) => page.record(start))
   }
 }

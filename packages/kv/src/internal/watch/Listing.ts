@@ -11,6 +11,7 @@
 import { Overloaded } from "@effect-raft/core/RaftError"
 import type { Bounds } from "../store/KeyRange.ts"
 import type { KvStore } from "../store/KvStore.ts"
+import { Unreadable } from "../store/PastRecords.ts"
 import type { ReadableRecords, Records } from "../store/Records.ts"
 import * as WatchCodec from "./WatchCodec.ts"
 
@@ -32,11 +33,8 @@ export const maxForks = 64
 /** What a listing needs from its node. */
 export interface ListedNode {
   readonly store: KvStore
-  /**
-   * The records of a range at a revision. If the node cannot read that revision, it returns the oldest one
-   * that it can read instead.
-   */
-  readonly recordsAt: (range: Bounds, revision: number) => ReadableRecords | number
+  /** The records of a range at a revision. */
+  readonly recordsAt: (range: Bounds, revision: number) => ReadableRecords | Unreadable
   /** The number of listings that have a fork. */
   forks: number
 }
@@ -66,7 +64,7 @@ export class Listing {
    */
   next(): Uint8Array | undefined {
     const records = this.fork ?? this.node.recordsAt(this.remaining, this.revision)
-    if (typeof records === "number") return undefined
+    if (records instanceof Unreadable) return undefined
     this.idleQuarters = 0
     const found: Array<Uint8Array> = []
     let bytes = 0
