@@ -11,7 +11,7 @@ import * as StateMachine from "../../../src/StateMachine.ts"
 import * as RemoteChannel from "../../../src/internal/service/client/RemoteChannel.ts"
 import * as RemoteState from "../../../src/internal/machines/live/RemoteState.ts"
 import * as RemoteStreams from "../../../src/internal/machines/live/RemoteStreams.ts"
-import { stepUnits } from "../../../src/internal/machines/state/StateShape.ts"
+import { stepUnits } from "../../../src/internal/machines/state/WorkUnits.ts"
 import * as MemoryClientTransport from "../../../src/internal/service/ports/MemoryClientTransport.ts"
 import { RaftClientTransport } from "../../../src/internal/service/ports/RaftClientTransport.ts"
 import { RaftNode } from "../../../src/RaftNode.ts"
@@ -152,7 +152,9 @@ it("a node that is behind sends the state when it has reached the entry, also on
   const instance = startCopy()
   let isReady = false
   const request = RemoteStreams.request.encode({ _tag: "State", index: 2 })
-  const { next } = instance.subscribe(request, () => (isReady = true))
+  const { next } = instance.subscribe(request, () => {
+    isReady = true
+  })
   assert.isUndefined(next())
   instance.view().reach(2)
   assert.isTrue(isReady)

@@ -1,5 +1,5 @@
 import * as StateCodec from "@effect-raft/core/internal/machines/state/StateCodec"
-import { stepUnits } from "@effect-raft/core/internal/machines/state/StateShape"
+import { stepUnits } from "@effect-raft/core/internal/machines/state/WorkUnits"
 import { assert, describe, it } from "@effect/vitest"
 import { Bytes, Chunk, Effect, Equal, Hash, HashMap, HashSet, Option, Schema } from "effect"
 import * as SchemaBinary from "effect/encoding/SchemaBinary"

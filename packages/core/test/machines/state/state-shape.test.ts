@@ -2,7 +2,7 @@ import { assert, it } from "@effect/vitest"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import type * as AST from "effect/SchemaAST"
-import { mapChildren, schemaOf } from "../../../src/internal/machines/state/StateShape.ts"
+import { mapChildren, schemaOf } from "../../../src/internal/machines/state/AstTools.ts"
 
 const toBoolean = () => Schema.Boolean.ast
 

@@ -10,7 +10,7 @@
 import { identity, memoize } from "effect/Function"
 import * as Schema from "effect/Schema"
 import * as AST from "effect/SchemaAST"
-import { schemaOf, withEncoding } from "../state/StateShape.ts"
+import { schemaOf, withEncoding } from "../state/AstTools.ts"
 import type { AnyStruct } from "./Definition.ts"
 
 export type PlainStruct = Schema.Struct<Record<string, Schema.Codec<unknown>>>

@@ -9,7 +9,7 @@
 import * as AST from "effect/SchemaAST"
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
 import { messageOf } from "../../util/ErrorText.ts"
-import { schemaOf } from "../state/StateShape.ts"
+import { schemaOf } from "../state/AstTools.ts"
 import * as Codecs from "./Codecs.ts"
 import { type AnyDefinition, type AnySchemas, isSchema } from "./Machine.ts"
 import { contains } from "./PayloadLimits.ts"

@@ -25,7 +25,7 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as AST from "effect/SchemaAST"
 import * as SchemaTransformation from "effect/SchemaTransformation"
-import { mapChildren, mapEncoded, schemaOf, withEncoding } from "../state/StateShape.ts"
+import { mapChildren, mapEncoded, schemaOf, withEncoding } from "../state/AstTools.ts"
 
 /** Levels of arrays and objects in one field. */
 const maxDepth = 100

@@ -18,7 +18,7 @@ import { isBareAnswer } from "./AnswerCodec.ts"
 import { payloadOf } from "./Codecs.ts"
 import type { AnySchemas, MethodKind, Variant, Variants } from "./Machine.ts"
 import * as SchemaSignature from "../state/SchemaSignature.ts"
-import { schemaOf } from "../state/StateShape.ts"
+import { schemaOf } from "../state/AstTools.ts"
 import { mayOverlap } from "./SchemaOverlap.ts"
 
 /** Returns the variants of one kind of method in `version`. `previous` has those of the version before it. */

@@ -12,7 +12,7 @@ import * as HashSet from "effect/HashSet"
 import * as Predicate from "effect/Predicate"
 import * as Versions from "../definition/Versions.ts"
 import type { Heap } from "../model/Heap.ts"
-import { childrenOf } from "../state/StateShape.ts"
+import { childrenOf } from "../state/WorkUnits.ts"
 import { withLongKeys } from "./HeapUse.ts"
 import type { Replica } from "./Replica.ts"
 

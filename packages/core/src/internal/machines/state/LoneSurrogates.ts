@@ -14,7 +14,7 @@ import { memoize } from "effect/Function"
 import * as AST from "effect/SchemaAST"
 import * as SchemaTransformation from "effect/SchemaTransformation"
 import * as BinaryCodec from "../../../BinaryCodec.ts"
-import { mapEncoded, schemaOf, withEncoding } from "./StateShape.ts"
+import { mapEncoded, schemaOf, withEncoding } from "./AstTools.ts"
 
 export const makeCodec = (ast: AST.AST): BinaryCodec.BinaryCodec<unknown> => {
   const plain = BinaryCodec.fromSchema(schemaOf(ast))

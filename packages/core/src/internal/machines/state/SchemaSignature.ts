@@ -19,7 +19,9 @@ import * as Predicate from "effect/Predicate"
 import type * as SchemaAST from "effect/SchemaAST"
 import { formatWords } from "../model/FormatWords.ts"
 import type { Signature } from "../model/Signature.ts"
-import { fieldIdOf } from "./StateShape.ts"
+import { fieldIdOf } from "./AstTools.ts"
+
+type NameClass = (ast: SchemaAST.Declaration) => string
 
 /**
  * Returns one signature for several Schemas, whose keys in `schemas` become the roots of the paths. All
@@ -27,7 +29,7 @@ import { fieldIdOf } from "./StateShape.ts"
  */
 export const of = (
   schemas: Readonly<Record<string, { readonly ast: SchemaAST.AST } | undefined>>,
-  nameClass?: (ast: SchemaAST.Declaration) => string
+  nameClass?: NameClass
 ): Signature => {
   const signature: Record<string, string> = {}
   /**
@@ -36,31 +38,23 @@ export const of = (
    */
   const pathsOfSuspended = new Map<SchemaAST.AST, string>()
 
-  /** Appends words to the description of a path, and skips those that are `false` or `undefined`. */
-  const addWords = (path: string, ...words: ReadonlyArray<string | false | undefined>): void => {
+  const addWords = (path: string, words: ReadonlyArray<string>): void => {
     signature[path] = [signature[path], ...words].filter(Boolean).join(" ")
+  }
+
+  const visitSuspended = (target: SchemaAST.AST, path: string): void => {
+    const firstPath = pathsOfSuspended.get(target)
+    if (firstPath !== undefined) return addWords(path, [`${formatWords.sameAs} ${firstPath}`])
+    pathsOfSuspended.set(target, path)
+    visit(target, path)
   }
 
   /** Describes `ast` at `path`, followed by what it is encoded as, and then its parts at longer paths. */
   const visit = (ast: SchemaAST.AST, path: string): void => {
-    const fieldId = fieldIdOf(ast)
-    addWords(
-      path,
-      ast.context?.isOptional === true && formatWords.optional,
-      fieldId !== undefined && `${formatWords.fieldId}(${fieldId})`,
-      ast._tag !== "Suspend" && nameOf(ast, nameClass),
-      ...checkNamesOf(ast.checks).toSorted(),
-      ast.encoding && formatWords.encodedAs
-    )
+    addWords(path, wordsOf(ast, nameClass))
     const encoded = ast.encoding?.at(-1)?.to
     if (encoded !== undefined) visit(encoded, path)
-    else if (ast._tag === "Suspend") {
-      const target = ast.thunk()
-      if (pathsOfSuspended.has(target))
-        return addWords(path, `${formatWords.sameAs} ${pathsOfSuspended.get(target)}`)
-      pathsOfSuspended.set(target, path)
-      visit(target, path)
-    }
+    else if (ast._tag === "Suspend") return visitSuspended(ast.thunk(), path)
     // If the encoded form has parts, they were described above. If it has none, as with a JSON string, it
     // does not show what it contains, so the parts of the decoded type are described instead.
     if (encoded !== undefined && partsOf(encoded).length > 0) return
@@ -75,13 +69,25 @@ export const of = (
   return signature
 }
 
+/** The words that describe `ast` itself, without its parts and without what it is encoded as. */
+const wordsOf = (ast: SchemaAST.AST, nameClass?: NameClass): ReadonlyArray<string> => {
+  const words: Array<string> = []
+  if (ast.context?.isOptional === true) words.push(formatWords.optional)
+  const fieldId = fieldIdOf(ast)
+  if (fieldId !== undefined) words.push(`${formatWords.fieldId}(${fieldId})`)
+  if (ast._tag !== "Suspend") words.push(nameOf(ast, nameClass))
+  words.push(...checkNamesOf(ast.checks).toSorted())
+  if (ast.encoding !== undefined) words.push(formatWords.encodedAs)
+  return words
+}
+
 const formatLiteral = (value: unknown): string =>
   typeof value === "string"
     ? JSON.stringify(value)
     : `${String(value)}${typeof value === "bigint" ? "n" : ""}`
 
 /** The word for the type of `ast` itself, without its parts and its checks. */
-const nameOf = (ast: SchemaAST.AST, nameClass?: (ast: SchemaAST.Declaration) => string): string => {
+const nameOf = (ast: SchemaAST.AST, nameClass?: NameClass): string => {
   switch (ast._tag) {
     case "Declaration":
       return representationOf(ast.annotations) ?? nameClass?.(ast) ?? formatWords.class

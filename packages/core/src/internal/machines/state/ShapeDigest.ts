@@ -15,6 +15,7 @@ import { isShortage } from "../model/Handler.ts"
 import * as StateDigest from "../model/StateDigest.ts"
 import * as LoneSurrogates from "./LoneSurrogates.ts"
 import * as Shape from "./StateShape.ts"
+import { stepUnits, unitsOf, unitsOfLength } from "./WorkUnits.ts"
 
 /**
  * Returns a function that does one step of the work at each call, and returns the digest after the last one.
@@ -32,7 +33,7 @@ export const make = (ast: AST.AST, state: unknown): StateDigest.Steps => {
  * slices. A value that cannot be taken apart is encoded, and its bytes are hashed.
  */
 function* digestOf(ast: AST.AST, value: unknown, step: { units: number }): Generator<undefined, number> {
-  if (step.units >= Shape.stepUnits) {
+  if (step.units >= stepUnits) {
     yield
     step.units = 0
   } else {
@@ -46,13 +47,12 @@ function* digestOf(ast: AST.AST, value: unknown, step: { units: number }): Gener
   if (shape._tag === "Choice") {
     const member = Shape.memberOf(shape, value)
     if (member !== undefined) return yield* digestOf(member, value, step)
-  } else if (typeof value !== "object" || value === null || value instanceof Uint8Array) {
-    const scalar =
-      value instanceof Uint8Array ? value : ((value as string | number | symbol | null)?.toString() ?? "null")
+  } else if (isScalar(value)) {
+    const scalar = value instanceof Uint8Array ? value : (value?.toString() ?? "null")
     const isSliced = scalar.length > Shape.sliceLength && shape._tag === "Collection"
     if (!isSliced) {
-      step.units += Shape.unitsOfLength(scalar.length)
-      return typeof scalar === "string" ? ofText(scalar, typeof value) : ofBytes(scalar)
+      step.units += unitsOfLength(scalar.length)
+      return typeof scalar === "string" ? hashText(scalar, typeof value) : hashBytes(scalar)
     }
   }
 
@@ -62,7 +62,7 @@ function* digestOf(ast: AST.AST, value: unknown, step: { units: number }): Gener
     for (const field of shape.fields) {
       const child: unknown = Reflect.get(value as object, field.name)
       const childDigest = child === undefined ? absentDigest : yield* digestOf(field.ast, child, step)
-      if (childDigest !== absentDigest) digest = (digest + mix(ofLabel(field), childDigest)) % modulus
+      if (childDigest !== absentDigest) digest = (digest + mix(hashLabel(field), childDigest)) % modulus
     }
     return digest
   }
@@ -80,9 +80,19 @@ function* digestOf(ast: AST.AST, value: unknown, step: { units: number }): Gener
   }
 
   // The shape is opaque, or the value does not fit it.
-  step.units += encoderUnits + Shape.unitsOf(value)
+  step.units += encoderUnits + unitsOf(value)
+  return hashEncoded(ast, value)
+}
+
+type Scalar = string | number | boolean | bigint | symbol | null | Uint8Array
+
+const isScalar = (value: unknown): value is Scalar =>
+  typeof value !== "object" || value === null || value instanceof Uint8Array
+
+/** Encodes the value in one piece, and hashes its bytes. */
+const hashEncoded = (ast: AST.AST, value: unknown): number => {
   try {
-    return ofBytes(makeCodec(ast).encode(value))
+    return hashBytes(makeCodec(ast).encode(value))
   } catch (cause) {
     // Running out of stack or memory says nothing about the value, and another node may have more of them.
     if (isShortage(cause)) throw cause
@@ -112,9 +122,9 @@ const makeCodec = memoize(LoneSurrogates.makeCodec)
 /** Digests stay below this bound, so that the sum of two is exact in a double. */
 const modulus = 2 ** 52
 
-const ofBytes = (bytes: Uint8Array): number => StateDigest.ofBytes(bytes) % modulus
+const hashBytes = (bytes: Uint8Array): number => StateDigest.ofBytes(bytes) % modulus
 
-const ofLabel = memoize(({ label }: Shape.Field) => ofText(label, "label"))
+const hashLabel = memoize(({ label }: Shape.Field) => hashText(label, "label"))
 
 /**
  * Hashes a scalar that was converted to text. `kind` is its `typeof`, or "label", and tells 1 from "1". Only
@@ -123,7 +133,7 @@ const ofLabel = memoize(({ label }: Shape.Field) => ofText(label, "label"))
  * The hash has two halves of 32 bits. `low` is computed like FNV-1a, and `high` mixes in each of its
  * intermediate values.
  */
-const ofText = (text: string, kind: string): number => {
+const hashText = (text: string, kind: string): number => {
   let low = scramble(kind.charCodeAt(1))
   let high = 0x9e3779b9
   for (let at = 0; at < text.length; at++) {

@@ -36,7 +36,8 @@ import {
 import { isNodeFault } from "../../machines/errors/Reasons.ts"
 import { PendingCalls } from "../../raft/calls/PendingCalls.ts"
 import * as Envelope from "../../machines/model/Envelope.ts"
-import type { Departure, Endpoints } from "./Endpoints.ts"
+import type { Departure } from "./Diagnosis.ts"
+import type { Endpoints } from "./Endpoints.ts"
 import type { RedirectHistory, Spare } from "./Spares.ts"
 import { Kind } from "../../machines/model/EntryKinds.ts"
 
@@ -50,10 +51,24 @@ export interface Call {
   answer: Deferred.Deferred<Uint8Array, SpecificReason>
   /** True from when the request is sent until the node answers it or guarantees that it had no effect. */
   isSent: boolean
-  /** The connection on which it was last sent, and its id there. */
+  /** The connection on which it was last sent. */
   connection?: Connection | undefined
-  requestId?: number
+  /** Its id on that connection; `noId` until it is first sent. */
+  requestId: number
 }
+
+/** Stands for an id that has not been assigned yet. `PendingCalls` never has a call with this id. */
+export const noId = -1
+
+/** Which nodes can serve the calls of a connection. */
+export type Target = "leader" | "any"
+
+/**
+ * - "Sent": the call is now pending on this connection.
+ * - "MustWait": it was certainly not sent, because the connection is full, retired or closing.
+ * - "Failed": it is too large, so waiting would not help. It has failed as if the node had refused it.
+ */
+type SendOutcome = "Sent" | "MustWait" | "Failed"
 
 /** Why a connection takes no more calls, and where they should go instead, if that is known. */
 export interface Retirement extends Departure {
@@ -145,29 +160,22 @@ export class Connection implements ConnectionHandler {
    */
   private readonly acceptsAnyNode: boolean
 
-  constructor(wire: Spare, endpoints: Endpoints, acceptsAnyNode = false) {
+  constructor(wire: Spare, endpoints: Endpoints, target: Target) {
     this.endpoints = endpoints
     this.history = wire.history
     this.isRedirected = Latch.makeUnsafe(wire.history.redirect !== undefined)
-    this.acceptsAnyNode = acceptsAnyNode
+    this.acceptsAnyNode = target === "any"
     this.endpoint = wire.endpoint
     this.wire = wire
     this.handshake = wire.handshake
     wire.claim(this)
   }
 
-  /**
-   * Sends a call. Returns `false` if it was certainly not sent and must wait, because the connection is full,
-   * retired or closing.
-   *
-   * A call that is too large is not sent either, but waiting would not help. It fails as if the node had
-   * refused it, and the result is `true`.
-   */
-  send(call: Call): boolean {
+  send(call: Call): SendOutcome {
     const wire = Deferred.isDoneUnsafe(this.retired) ? undefined : this.wire
     if (wire === undefined || this.pending.size >= wire.handshake.maxClientRequests) {
       this.hasCapacity.closeUnsafe()
-      return false
+      return "MustWait"
     }
     const id = this.pending.add(call)
     this.lastId = id
@@ -178,29 +186,29 @@ export class Connection implements ConnectionHandler {
       call.connection = this
       call.requestId = id
       this.isBusy.openUnsafe()
-      return true
+      return "Sent"
     }
     this.pending.take(id)
     if (tooLarge !== undefined) {
       Deferred.doneUnsafe(call.answer, Effect.fail(tooLarge))
-      return true
+      return "Failed"
     }
     this.retire({ problem: `the connection to ${this.endpoint} is closing`, state: "Down" })
-    return false
+    return "MustWait"
   }
 
   /** Tells the node that the caller has given up. The call stays pending until the node has answered it. */
   abandon(call: Call): void {
     call.connection = undefined
-    if (this.pending.get(call.requestId!) === call)
-      this.wire?.send({ _tag: "Abandon", id: call.requestId! >>> 0 })
+    if (this.pending.get(call.requestId) === call)
+      this.wire?.send({ _tag: "Abandon", id: call.requestId >>> 0 })
   }
 
   /** Stops taking calls. It may be called again, which can still rule out the reuse of the connection. */
   retire(retirement: Retirement): void {
     this.isReusable &&= retirement.isReusable === true
     Deferred.doneUnsafe(this.retired, Effect.succeed(retirement))
-    this.checkIdle()
+    this.releaseIfIdle()
   }
 
   onAnswers(answers: ReadonlyArray<ClientAnswer>): void {
@@ -229,7 +237,7 @@ export class Connection implements ConnectionHandler {
     }
     this.hasAnswered.openUnsafe()
     this.hasCapacity.openUnsafe()
-    this.checkIdle()
+    this.releaseIfIdle()
   }
 
   /**
@@ -283,7 +291,7 @@ export class Connection implements ConnectionHandler {
     // Mark all calls first. A caller continues inside `doneUnsafe`, and must not find any of them still sent.
     for (const call of calls) call.isSent = false
     for (const call of calls) Deferred.doneUnsafe(call.answer, refusal)
-    this.checkIdle()
+    this.releaseIfIdle()
   }
 
   /**
@@ -298,14 +306,14 @@ export class Connection implements ConnectionHandler {
     const queryFailure = isSilent ? Effect.fail(new QueryStalled({ detail: problem })) : unknownOutcome
     for (const { answer, isQuery } of this.pending.takeWhere(() => true))
       Deferred.doneUnsafe<Uint8Array, SpecificReason>(answer, isQuery ? queryFailure : unknownOutcome)
-    this.checkIdle()
+    this.releaseIfIdle()
   }
 
   /**
    * Once no call is pending, closes `isBusy`, and lets go of the underlying connection if this one is
    * retired.
    */
-  private checkIdle(): void {
+  private releaseIfIdle(): void {
     if (this.pending.size > 0) return
     this.isBusy.closeUnsafe()
     if (!Deferred.isDoneUnsafe(this.retired)) return

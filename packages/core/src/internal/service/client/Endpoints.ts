@@ -1,7 +1,7 @@
 /**
- * Decides which node a client dials next, and how long it pauses first. It also remembers what has gone
- * wrong, for the client's error messages. It does no I/O and reads no clock. Each `Dialer` has one instance,
- * to which the dialer's users report what happens.
+ * Decides which node a client dials next, and how long it pauses first. It passes on what has gone wrong to a
+ * `Diagnosis`, for the client's error messages. It does no I/O and reads no clock. Each `Dialer` has one
+ * instance, to which the dialer's users report what happens.
  *
  * An _endpoint_ is the address at which a node listens for clients. The client cycles through the configured
  * endpoints. A _round_ is as many failures as there are configured endpoints, and the client pauses after
@@ -13,7 +13,7 @@
  * reach an address that this client cannot.
  */
 import type { ConnectFailed } from "../ports/RaftClientTransport.ts"
-import { Unreachable } from "../../../RaftError.ts"
+import { type Departure, Diagnosis } from "./Diagnosis.ts"
 
 /**
  * Redirects to an address that was down are ignored until this many rounds of further outages have passed.
@@ -26,18 +26,6 @@ const ignoredRounds = 2
  */
 const maxIgnoredPerEndpoint = 4
 
-/** Why a client has left a node. */
-export interface Departure {
-  /** A description for error messages. */
-  readonly problem: string
-  /**
-   * - "Down": the node does not respond.
-   * - "Leaderless": it responds, but knows of no leader.
-   * - "Declined": it cannot serve the client for another reason, for example because it is a follower.
-   */
-  readonly state: "Down" | "Leaderless" | "Declined"
-}
-
 export class Endpoints {
   /**
    * Set when the client could not reach the leader, as behind a load balancer or a tunnel. Later leaders are
@@ -46,8 +34,7 @@ export class Endpoints {
    */
   isLeaderHidden = false
   readonly configured: ReadonlyArray<string>
-
-  // Where to go next.
+  readonly diagnosis = new Diagnosis()
 
   /** Modulo the length of `configured`, the index of the next endpoint in the cycle. */
   private cycleIndex = 0
@@ -64,18 +51,6 @@ export class Endpoints {
   /** How many dials in a row a node has refused, for example because it belongs to another cluster. */
   private refusalsInARow = 0
 
-  // What to say in errors.
-
-  /** The message of the last refusal since a node accepted a connection. */
-  private lastRefusal: string | undefined
-  private lastProblem: string | undefined
-  /** The node that last answered that it knows of no leader, until that is out of date. */
-  private leaderlessEndpoint: string | undefined
-  /** The address in the last redirect. */
-  private leaderAt: string | undefined
-  /** Why the client could not connect to the leader's address. */
-  private leaderProblem: string | undefined
-
   constructor(configured: ReadonlyArray<string>) {
     this.configured = configured
   }
@@ -89,9 +64,7 @@ export class Endpoints {
     this.redirectTarget = undefined
     this.isDialUnconfigured = redirectTarget !== undefined && !this.configured.includes(redirectTarget)
     const endpoint = redirectTarget ?? ready ?? this.advanceCycle()
-    // A call whose timeout is shorter than the connect timeout fails before the first dial does. Its error
-    // should still name the node.
-    this.lastProblem ??= `${endpoint} did not answer`
+    this.diagnosis.recordDial(endpoint)
     return endpoint
   }
 
@@ -142,8 +115,7 @@ export class Endpoints {
 
   /** Records a redirect to `endpoint`, and returns whether `next` will follow it. */
   followRedirect(endpoint: string): boolean {
-    this.leaderlessEndpoint = undefined
-    this.leaderAt = endpoint
+    this.diagnosis.recordRedirect(endpoint)
     if (this.isLeaderHidden) return false
     const ignoredUntil = this.ignoredUntil.get(endpoint) ?? 0
     if (ignoredUntil > this.outages) {
@@ -162,7 +134,7 @@ export class Endpoints {
    */
   decideToLeave(leaderAt: string | null, current: string): boolean {
     if (!this.isLeaderHidden) this.isLeaderHidden = !this.headForLeader(leaderAt, current)
-    if (this.isLeaderHidden) this.leaderlessEndpoint = undefined
+    if (this.isLeaderHidden) this.diagnosis.recordLeaderExists()
     return !this.isLeaderHidden
   }
 
@@ -178,15 +150,16 @@ export class Endpoints {
   /**
    * Records a failed dial. Returns whether all nodes have refused this client, so that waiting does not help.
    */
-  recordConnectFailure({ endpoint, isRefusal, message }: ConnectFailed): boolean {
-    if (isRefusal) this.lastRefusal = message
+  recordConnectFailure(error: ConnectFailed): boolean {
+    const { endpoint, isRefusal, message } = error
     // Count first, because `recordDeparture` resets the count.
     const refusalsInARow = isRefusal ? this.refusalsInARow + 1 : 0
-    this.recordDeparture(endpoint, { problem: message, state: "Down" }, false)
+    const hasServed = false
+    this.recordDeparture(endpoint, { problem: message, state: "Down" }, hasServed)
+    this.diagnosis.recordConnectFailure(error)
     // The follower that has redirected the client can forward its commands, so the round must not end before
     // it is tried again. Take back two failures: this dial, and the departure from the follower.
     if (this.isDialUnconfigured) this.failures = Math.max(0, this.failures - 2)
-    if (endpoint === this.leaderAt) this.leaderProblem = message
     // Once all nodes have refused, the count returns to 0, so that the next call asks all of them again.
     this.refusalsInARow = refusalsInARow % this.configured.length
     return refusalsInARow === this.configured.length
@@ -195,26 +168,23 @@ export class Endpoints {
   /** Records that a node has accepted a connection, so that redirects to it are followed again. */
   recordConnected(endpoint: string): void {
     this.ignoredUntil.delete(endpoint)
-    this.lastRefusal = undefined
+    this.diagnosis.recordConnected()
   }
 
   /**
    * Records that the client has left a node. If the node had served the client, earlier failures are
    * forgotten, and the cycle continues after that node.
    */
-  recordDeparture(endpoint: string, { problem, state }: Departure, hasServed: boolean): void {
+  recordDeparture(endpoint: string, departure: Departure, hasServed: boolean): void {
     if (hasServed) {
-      this.leaderlessEndpoint = undefined
-      this.leaderProblem = undefined
+      this.diagnosis.recordServed()
       this.ignoredUntil.delete(endpoint)
       if (this.configured.includes(endpoint)) this.cycleIndex = this.configured.indexOf(endpoint) + 1
     }
     this.failures = hasServed ? 0 : this.failures + 1
     this.refusalsInARow = 0
-    this.lastProblem = problem
-    if (state === "Leaderless") this.leaderlessEndpoint = endpoint
-    else if (this.leaderlessEndpoint === endpoint) this.leaderlessEndpoint = undefined
-    if (state === "Down") this.recordOutage(endpoint)
+    this.diagnosis.recordDeparture(endpoint, departure)
+    if (departure.state === "Down") this.recordOutage(endpoint)
   }
 
   /**
@@ -226,29 +196,5 @@ export class Endpoints {
     if (ignoredUntil.size > configured.length * maxIgnoredPerEndpoint) ignoredUntil.clear()
     this.outages += 1
     ignoredUntil.set(endpoint, this.outages + ignoredRounds * configured.length)
-  }
-
-  /**
-   * The error for a request that no node has accepted within `waitedMillis`. If the only nodes that answer
-   * refuse the client, as after a cluster was recovered from one node, it reports the refusal instead. Its
-   * `waitedMillis` is then 0, which marks it as not retryable.
-   */
-  unreachable(waitedMillis: number, detail: string): Unreachable {
-    const { lastRefusal } = this
-    return new Unreachable(
-      lastRefusal === undefined ? { waitedMillis, detail } : { waitedMillis: 0, detail: lastRefusal }
-    )
-  }
-
-  /**
-   * Tells the user why requests fail. A node that answers but knows of no leader takes precedence over
-   * `problem`, which may only say that some other node is down.
-   */
-  explain(problem = this.lastProblem ?? "no node has been contacted yet"): string {
-    if (this.leaderlessEndpoint !== undefined)
-      return `${this.leaderlessEndpoint} answers, but knows of no leader. Start the other nodes: a majority of the members must be up and connected. If this node is no longer a member, use other endpoints`
-    return this.leaderProblem === undefined || this.leaderProblem === problem
-      ? problem
-      : `${problem}; the leader could not be reached: ${this.leaderProblem}`
   }
 }

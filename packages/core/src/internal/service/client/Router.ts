@@ -30,7 +30,7 @@ import { isNodeFault } from "../../machines/errors/Reasons.ts"
 import { PendingCalls, runTimeouts } from "../../raft/calls/PendingCalls.ts"
 import * as Spans from "../../raft/model/Spans.ts"
 import type { Deadline } from "../../machines/sessions/Deadline.ts"
-import { type Call, Connection } from "./Connection.ts"
+import { type Call, Connection, noId, type Target } from "./Connection.ts"
 import * as Dialer from "./Dialer.ts"
 import * as LeaderSearch from "./LeaderSearch.ts"
 import * as StalledLeaderProbe from "./StalledLeaderProbe.ts"
@@ -40,7 +40,7 @@ interface RoutedCall extends Call {
   readonly sinceMillis: number
   /** Whether the call fails at the end of a round, instead of waiting for the next one. */
   readonly failFast: boolean
-  /** Its id in `Router.calls`; -1 if it was not admitted. */
+  /** Its id in `Router.calls`; `noId` if it was not admitted. */
   id: number
   /**
    * Set when the router ends the call. Failing `answer` is not enough, because the call may be between two
@@ -48,6 +48,11 @@ interface RoutedCall extends Call {
    */
   aborted: Cause.Cause<SpecificReason> | undefined
 }
+
+/** What becomes of a call after an attempt has failed. */
+type RetryDecision =
+  | { readonly _tag: "Fail" | "RetryAtOnce" | "RetryAfterPause" }
+  | { readonly _tag: "UseFallback"; readonly fallback: Router }
 
 /**
  * The pause before a call is sent again after `ApiMismatch`, which says that a deploy is in progress and the
@@ -61,12 +66,12 @@ const mismatchPauseMillis = 50
  */
 export const make = Effect.fnUntraced(function* (
   settings: Dialer.Settings,
-  target: "leader" | "any",
+  target: Target,
   fallback?: Router
 ) {
   const clock = yield* Clock.Clock
   const router = new Router(settings, () => Monotonic.millisOf(clock), fallback)
-  yield* Effect.raceFirst(runConnections(router, target === "leader"), router.runTimeouts()).pipe(
+  yield* Effect.raceFirst(runConnections(router, target), router.runTimeouts()).pipe(
     Effect.scoped,
     Effect.tapCauseIf(Cause.hasDies, (cause) => {
       router.stop(cause)
@@ -83,7 +88,8 @@ export const make = Effect.fnUntraced(function* (
  * The router's fiber. It connects when a call is waiting, uses the connection until it is retired, and then
  * starts over.
  */
-const runConnections = Effect.fnUntraced(function* (router: Router, seeksLeader: boolean) {
+const runConnections = Effect.fnUntraced(function* (router: Router, target: Target) {
+  const seeksLeader = target === "leader"
   const { dialer, settings } = router
   const { endpoints } = dialer
   /**
@@ -95,7 +101,7 @@ const runConnections = Effect.fnUntraced(function* (router: Router, seeksLeader:
   const connectOnce = Effect.gen(function* () {
     yield* router.hasBacklog.await
     if (dialer.mustPause()) router.onRoundFailed()
-    const connection = new Connection(yield* dialer.connect, endpoints, !seeksLeader)
+    const connection = new Connection(yield* dialer.connect, endpoints, target)
     const { endpoint, handshake } = connection
     // If the handshake names another leader, retire the connection before any call is sent on it.
     const isLeaving = followRedirect(handshake.leaderAt)
@@ -172,7 +178,7 @@ export class Router {
     request: Call["request"],
     kind: "command" | "query",
     deadline?: Pick<Deadline, "remainingAt">,
-    failFast = false
+    atEndOfRound: "wait" | "failFast" = "wait"
   ): Effect.Effect<Uint8Array, RaftError> {
     return Effect.suspend(() => {
       const isQuery = kind === "query"
@@ -180,13 +186,13 @@ export class Router {
       const call: RoutedCall = {
         request: traceParent === undefined ? request : (id) => ({ ...request(id), traceParent }),
         isQuery,
-        failFast,
+        failFast: atEndOfRound === "failFast",
         answer: Deferred.makeUnsafe(),
         isSent: false,
         connection: undefined,
-        requestId: -1,
+        requestId: noId,
         sinceMillis: this.nowMillis(),
-        id: -1,
+        id: noId,
         aborted: undefined
       }
       const { timeoutMillis } = this.settings
@@ -216,7 +222,7 @@ export class Router {
   callFailingFast(request: Call["request"]): Effect.Effect<Uint8Array, RaftError> {
     return Effect.suspend(() => {
       this.dialer.beginRound()
-      return this.call(request, "command", undefined, true)
+      return this.call(request, "command", undefined, "failFast")
     })
   }
 
@@ -237,8 +243,8 @@ export class Router {
     if (call.aborted !== undefined) return Effect.failCause(call.aborted)
     if (call.failFast && this.dialer.isPausing()) return Effect.fail(this.toRoundFailure(call))
     // A new call must not overtake those in the backlog.
-    const isHandled = this.backlog.size === 0 && this.current?.send(call) === true
-    if (!isHandled) {
+    const connection = this.backlog.size === 0 ? this.current : undefined
+    if (connection === undefined || connection.send(call) === "MustWait") {
       this.backlog.add(call)
       this.hasBacklog.openUnsafe()
     }
@@ -247,6 +253,36 @@ export class Router {
 
   /**
    * Continues a call whose first attempt has failed with `firstReason`. The call times out at `dueMillis`.
+   */
+  private retry(
+    call: RoutedCall,
+    firstReason: SpecificReason,
+    dueMillis: number
+  ): Effect.Effect<Uint8Array, SpecificReason> {
+    const nextAttempt = Effect.suspend(() => {
+      call.answer = Deferred.makeUnsafe()
+      return this.attempt(call)
+    })
+    const recover = (reason: SpecificReason): Effect.Effect<Uint8Array, SpecificReason> => {
+      const decision = this.decideRetry(call, reason, dueMillis)
+      switch (decision._tag) {
+        case "Fail":
+          return Effect.fail(reason)
+        case "RetryAtOnce":
+          return Effect.catch(nextAttempt, recover)
+        case "RetryAfterPause":
+          return Effect.catch(Effect.delay(nextAttempt, mismatchPauseMillis), recover)
+        case "UseFallback": {
+          const deadline = { remainingAt: (nowMillis: number) => dueMillis - nowMillis }
+          const answered = decision.fallback.call(call.request, "query", deadline)
+          return Effect.mapError(answered, (error) => specificOf(error.reason))
+        }
+      }
+    }
+    return recover(firstReason)
+  }
+
+  /**
    * Two kinds of failure are retried:
    *
    * - The fault lies with the node, and the call had no effect or is a query. No pause is needed here. Either
@@ -255,31 +291,15 @@ export class Router {
    * - The node's release does not understand the call (`ApiMismatch`). A query goes to the fallback router, if
    *   there is one. Any other call is sent again after a pause.
    */
-  private retry(
-    call: RoutedCall,
-    firstReason: SpecificReason,
-    dueMillis: number
-  ): Effect.Effect<Uint8Array, SpecificReason> {
-    const mayRetryAtOnce = (reason: SpecificReason) =>
-      this.stopped === undefined && isNodeFault(reason) && (reason.outcome === "none" || call.isQuery)
-    const nextAttempt = Effect.suspend(() => {
-      call.answer = Deferred.makeUnsafe()
-      return this.attempt(call)
-    })
-    const recover = (reason: SpecificReason): Effect.Effect<Uint8Array, SpecificReason> => {
-      if (mayRetryAtOnce(reason)) return Effect.catch(nextAttempt, recover)
-      // Give up while the pauses still fit before the timeout, because `ApiMismatch` tells the caller more
-      // than the error of a timeout would.
-      const hasTime = this.nowMillis() + mismatchPauseMillis + Dialer.maxBackoffMillis < dueMillis
-      if (reason._tag !== "ApiMismatch" || !hasTime) return Effect.fail(reason)
-      if (!call.isQuery || this.fallback === undefined)
-        return Effect.catch(Effect.delay(nextAttempt, mismatchPauseMillis), recover)
-      const deadline = { remainingAt: (nowMillis: number) => dueMillis - nowMillis }
-      return Effect.mapError(this.fallback.call(call.request, "query", deadline), (error) =>
-        specificOf(error.reason)
-      )
-    }
-    return recover(firstReason)
+  private decideRetry({ isQuery }: RoutedCall, reason: SpecificReason, dueMillis: number): RetryDecision {
+    const { fallback, stopped } = this
+    const isSafeToRepeat = reason.outcome === "none" || isQuery
+    if (stopped === undefined && isNodeFault(reason) && isSafeToRepeat) return { _tag: "RetryAtOnce" }
+    // Give up while the pauses still fit before the timeout, because `ApiMismatch` tells the caller more
+    // than the error of a timeout would.
+    const hasTime = this.nowMillis() + mismatchPauseMillis + Dialer.maxBackoffMillis < dueMillis
+    if (reason._tag !== "ApiMismatch" || !hasTime) return { _tag: "Fail" }
+    return isQuery && fallback !== undefined ? { _tag: "UseFallback", fallback } : { _tag: "RetryAfterPause" }
   }
 
   /** Forgets a call that has ended, and tells the node if it has not answered yet. It may be called twice. */
@@ -335,12 +355,12 @@ export class Router {
 
   private expire(calls: ReadonlyArray<RoutedCall>): void {
     if (calls.length === 0) return
-    const { endpoints } = this.dialer
+    const { diagnosis } = this.dialer.endpoints
     const { current } = this
     const silence = current === undefined ? undefined : `${current.endpoint} did not answer`
     // If the current node has served the client, the problems with earlier nodes are out of date.
-    const detail = silence !== undefined && current?.hasServed === true ? silence : endpoints.explain(silence)
-    this.abort(calls, detail, Cause.fail(endpoints.unreachable(this.settings.timeoutMillis, detail)))
+    const detail = silence !== undefined && current?.hasServed === true ? silence : diagnosis.explain(silence)
+    this.abort(calls, detail, Cause.fail(diagnosis.unreachable(this.settings.timeoutMillis, detail)))
   }
 
   /** Fails the backlog when all nodes have refused this client, because waiting would not help. */
@@ -359,14 +379,14 @@ export class Router {
   private toRoundFailure({ sinceMillis }: RoutedCall): Unreachable {
     // At least 1, because an `Unreachable` with `waitedMillis` of 0 counts as not retryable.
     const waitedMillis = Math.max(1, Math.round(this.nowMillis() - sinceMillis))
-    return new Unreachable({ waitedMillis, detail: this.dialer.endpoints.explain() })
+    return new Unreachable({ waitedMillis, detail: this.dialer.endpoints.diagnosis.explain() })
   }
 
   /** Sends waiting calls in order, whenever the connection has capacity. */
   sendBacklog(connection: Connection): Effect.Effect<never> {
     const send = Effect.sync(() => {
       for (const call of this.backlog) {
-        if (!connection.send(call)) break
+        if (connection.send(call) === "MustWait") break
         this.leaveBacklog(call)
       }
     })

@@ -15,7 +15,7 @@
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import { type Call, Connection } from "./Connection.ts"
+import { type Call, Connection, noId } from "./Connection.ts"
 import type { Dialer } from "./Dialer.ts"
 
 /** How long a question stays open. Its connection is then closed, until the next stall. */
@@ -61,7 +61,7 @@ const awaitStall = Effect.fnUntraced(function* ({ hasAnswered, isBusy }: Connect
 const askForNewLeader = (endpoint: string, stalled: Connection, dialer: Dialer) =>
   Effect.flatMap(dialer.awaitHandshake(endpoint), (spare) =>
     Effect.acquireUseRelease(
-      Effect.sync(() => new Connection(spare, dialer.endpoints)),
+      Effect.sync(() => new Connection(spare, dialer.endpoints, "leader")),
       Effect.fnUntraced(function* (probe) {
         // If the stalled node is a follower that forwards, the old leader is the one that it has named.
         const oldLeader = stalled.history.redirect?.leader ?? stalled.handshake.nodeId
@@ -69,9 +69,10 @@ const askForNewLeader = (endpoint: string, stalled: Connection, dialer: Dialer) 
           request: (id) => ({ _tag: "AwaitLeader", id, otherThan: oldLeader }),
           isQuery: true,
           answer: Deferred.makeUnsafe(),
-          isSent: false
+          isSent: false,
+          requestId: noId
         }
-        if (!probe.send(question)) return
+        if (probe.send(question) === "MustWait") return
         // A node that is the leader itself answers with an empty address.
         const leaderAt = new TextDecoder().decode(yield* Deferred.await(question.answer)) || endpoint
         const problem = `${stalled.endpoint} has stalled and is no longer the leader`

@@ -77,7 +77,7 @@ export const follow = (
 ): Stream.Stream<Answer, RaftError> =>
   Stream.unwrap(
     Effect.map(prepare(machines, request), ({ method, onFailure, onSuccess, payload }) =>
-      "changes" in (method as object)
+      isQuery(method)
         ? Stream.catch(Stream.map(method.changes(payload), onSuccess), (error) =>
             Stream.fromEffect(onFailure(error))
           )
@@ -86,6 +86,8 @@ export const follow = (
           )
     )
   )
+
+const isQuery = (method: Method): boolean => "changes" in method
 
 /**
  * Lets an operator's command use the operators' reserve, by which a database that is over its quota may grow
@@ -109,24 +111,24 @@ const prepare = Effect.fnUntraced(function* (machines: ReadonlyArray<MachineServ
   if (service === undefined) return yield* toUnknownMethod(machines, candidates, request)
   if (matches.length > 1)
     return yield* toInvalidArgument(name, `specify its machine, one of: ${matches.map(nameOf).join(", ")}`)
+  // The service was chosen for having these Schemas, and it has a method for each of them.
   const schemas = schemasOf(service)[name]!
-  const payload = yield* decodePayload(service, request)
+  const method = (service.methods as Record<string, Method>)[name]!
+  const payload = yield* decodePayload(service, schemas, request)
   const isSqlWrite = isBuiltIn(name) && Object.hasOwn(service.machine.definition.commands, name)
   if (isSqlWrite) {
     // Log who has asked, but not the statement, which may contain secrets. Only the Raft log has it.
     const caller = (yield* Caller.Current)?.id ?? "an anonymous operator"
     yield* Effect.logInfo(`${nameOf(service)}: ${ErrorText.escape(caller)} requested sql --write`)
   }
-  const toAnswer = (isError: boolean, value: unknown): Answer => {
-    const schema = isError ? schemas.error : schemas.success
-    return { isError, value: schema === undefined ? null : toJson(schema, value) }
-  }
   return {
-    method: (service.methods as Record<string, Method>)[name]!,
+    method,
     payload,
-    onSuccess: (value: unknown) => toAnswer(false, value),
-    onFailure: (error: unknown) =>
-      error instanceof RaftError ? Effect.fail(error as RaftError) : Effect.succeed(toAnswer(true, error))
+    onSuccess: (value: unknown): Answer => ({ isError: false, value: toJson(schemas.success, value) }),
+    onFailure: (error: unknown): Effect.Effect<Answer, RaftError> =>
+      error instanceof RaftError
+        ? Effect.fail(error as RaftError)
+        : Effect.succeed({ isError: true, value: toJson(schemas.error, error) })
   }
 })
 
@@ -153,8 +155,8 @@ const toUnknownMethod = (
  * Decodes the payload, and refuses unknown fields. Otherwise a misspelled optional field would silently keep
  * its default. A method without any fields ignores them, except during a deploy.
  */
-const decodePayload = (service: MachineService, { name, payload = {} }: Request) => {
-  const schema = payloadOf(schemasOf(service)[name]!)
+const decodePayload = (service: MachineService, schemas: AnySchemas, { name, payload = {} }: Request) => {
+  const schema = payloadOf(schemas)
   const decoded = Payloads.makeDecoder(schema, { onExcessProperty: "error" })(payload)
   if (isBuiltIn(name) || !apisDiffer(service))
     return Effect.mapError(decoded, ({ message }) => toInvalidArgument(name, message))
@@ -192,5 +194,5 @@ const schemasOf = ({ machine: { definition } }: MachineService): Record<string, 
 
 const nameOf = ({ machine }: MachineService) => machine.name
 
-const toJson = (schema: object, value: unknown): Schema.Json =>
-  Schema.encodeSync(Schema.toCodecJson(schema as Schema.Codec<unknown>))(value)
+const toJson = (schema: object | undefined, value: unknown): Schema.Json =>
+  schema === undefined ? null : Schema.encodeSync(Schema.toCodecJson(schema as Schema.Codec<unknown>))(value)
