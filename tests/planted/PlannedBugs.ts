@@ -79,7 +79,7 @@ export const plannedBugs: ReadonlyArray<Bug> = [
     name: "planned: a follower begins to forward to a silent leader",
     claim:
       "a command that begins during a failover waits for the next leader (docs/reference/client-protocol.md)",
-    file: "service/server/PendingRequests.ts",
+    file: "service/server/Redirects.ts",
     find: "isSilent || ",
     replace: "",
     test: "core/test/service/server/forwarding",

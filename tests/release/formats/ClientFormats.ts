@@ -50,7 +50,7 @@ const request = (example: ClientRequest): Format =>
   item(example, ClientFrame.frameTypes.Requests, ClientFrame.requestToItem, ClientFrame.toRequest)
 
 const answer = (example: ClientAnswer): Format =>
-  item(example, ClientFrame.frameTypes.Answers, ClientFrame.answerToItem, ClientFrame.answerOf)
+  item(example, ClientFrame.frameTypes.Answers, ClientFrame.answerToItem, ClientFrame.toAnswer)
 
 /** An example with each tag, and further ones. */
 type Each<A extends { readonly _tag: string }> = Readonly<Record<A["_tag"], A>> & Readonly<Record<string, A>>

@@ -75,7 +75,7 @@ describe("the codec of the client protocol", () => {
 
   it.prop("decodes encoded answers", [Schema.Array(Answer)], ([answers]) => {
     const frame = frameOf(Answers, answers.map(ClientFrame.answerToItem))
-    const found: ReadonlyArray<ClientAnswer> = read(frame, 1000, ClientFrame.answerOf)
+    const found: ReadonlyArray<ClientAnswer> = read(frame, 1000, ClientFrame.toAnswer)
     assert.deepStrictEqual(found.map(plain), answers.map(plain))
   })
 
@@ -91,7 +91,7 @@ describe("the codec of the client protocol", () => {
   it("refuses unknown kinds", () => {
     for (const kind of [0, 12, 255]) {
       assert.throws(() => ClientFrame.toRequest(1, kind, new Uint8Array()), MalformedFrame)
-      assert.throws(() => ClientFrame.answerOf(1, kind, new Uint8Array()), MalformedFrame)
+      assert.throws(() => ClientFrame.toAnswer(1, kind, new Uint8Array()), MalformedFrame)
     }
   })
 
@@ -103,9 +103,9 @@ describe("the codec of the client protocol", () => {
 
   it("decodes the outcome of a call even if its reason is unknown", () => {
     const reason = new TextEncoder().encode(`{"reason":{"_tag":"OfTomorrow"},"leaderAt":null}`)
-    const refused = ClientFrame.answerOf(1, ClientFrame.answerKinds.Refused, reason)
+    const refused = ClientFrame.toAnswer(1, ClientFrame.answerKinds.Refused, reason)
     assert.isTrue(refused._tag === "Failed" && refused.reason._tag === "Unreachable")
-    const inDoubt = ClientFrame.answerOf(1, ClientFrame.answerKinds.InDoubt, reason)
+    const inDoubt = ClientFrame.toAnswer(1, ClientFrame.answerKinds.InDoubt, reason)
     assert.isTrue(inDoubt._tag === "Failed" && inDoubt.reason._tag === "OutcomeUnknown")
   })
 })

@@ -82,95 +82,102 @@ export const make: Effect.Effect<MemoryClientTransport> = Effect.sync(() => {
       )
     )
 
-  const connect = (options: ConnectOptions): Effect.Effect<ClientConnection, ConnectFailed, Scope.Scope> =>
-    Effect.gen(function* () {
-      const { endpoint, handler } = options
-      const connectFailed = (detail: string, isRefusal: boolean) =>
-        new ConnectFailed({ endpoint, detail, isRefusal })
-      const clientService = services.get(endpoint)
-      if (clientService === undefined) return yield* connectFailed("no node is listening there", false)
-      const handshake = clientService.handshake()
-      const refusal = checkHello(options, handshake)
-      if (refusal !== undefined) return yield* connectFailed(refusal, true)
-
-      // This queue needs no bound of its own, because a client keeps to the `maxClientRequests` of the
-      // handshake.
-      const requests = yield* Queue.unbounded<ClientRequest>()
-      const answers = yield* Queue.unbounded<ClientAnswer, Cause.Done>()
-      /**
-       * False once the client's side is closed, by its Scope or by `disconnect`. Nothing is delivered after
-       * that.
-       */
-      let isOpen = true
-      /**
-       * True once the node has stopped. It takes no more requests, but its queued answers are still
-       * delivered.
-       */
-      let hasNodeStopped = false
-      /** The number of calls that the node has taken, and whose final answer the client has not received. */
-      let unanswered = 0
-      const accepted = clientService.accept({
-        machineName: options.machineName,
-        answer: (answer) => {
-          if (isOpen) Queue.offerUnsafe(answers, answer)
-        }
-      })
-      const close = () => {
-        isOpen = false
-        // If the connection is no longer listed, the node's side has been ended already.
-        const wasListed = connections.delete(connection)
-        if (wasListed) accepted.end()
-      }
-      const connection: Connection = {
-        address: endpoint,
-        disconnect: (detail, options) => {
-          close()
-          handler.onLost(detail, options)
-        },
-        onNodeStopped: () => {
-          hasNodeStopped = true
-          Queue.endUnsafe(answers)
-          connections.delete(connection)
-          accepted.end()
-        }
-      }
-      connections.add(connection)
-      yield* Effect.addFinalizer(() =>
-        Effect.sync(() => {
-          if (isOpen) close()
-        })
-      )
-
-      const deliverRequests = (batch: ReadonlyArray<ClientRequest>): void => {
-        if (!isOpen || hasNodeStopped) return
-        unanswered += batch.filter(isCall).length
-        accepted.take(batch)
-      }
-      const deliverAnswers = (batch: ReadonlyArray<ClientAnswer>): void => {
-        unanswered -= batch.filter(({ _tag }) => _tag === "Done" || _tag === "Failed").length
-        if (isOpen) handler.onAnswers(batch)
-      }
-      // `isEvicted` promises the client that its requests without an answer have had no effect. That is true
-      // only if the node has answered every call that it took.
-      const reportNodeStopped = Effect.sync(() => {
-        if (isOpen) connection.disconnect("the node has stopped", { isEvicted: unanswered === 0 })
-      })
-      yield* deliverBatches(requests, deliverRequests).pipe(Effect.forkScoped)
-      // This loop fails when the node has stopped and its last answer has been delivered.
-      yield* deliverBatches(answers, deliverAnswers).pipe(
-        Effect.catch(() => reportNodeStopped),
-        Effect.forkScoped
-      )
-      return { handshake, send: (request) => isOpen && Queue.offerUnsafe(requests, request) }
-    })
-
   return {
-    transport: RaftClientTransport.of({ validateAddress: () => undefined, connect }),
+    transport: RaftClientTransport.of({
+      validateAddress: () => undefined,
+      connect: (options) => connect(services, connections, options)
+    }),
     listen,
     cut,
     connections: () => connections.size
   }
 })
+
+/**
+ * - `NodeStopped`: the node takes no more requests, but its queued answers are still delivered.
+ * - `Closed`: the client's side is closed, by its Scope or by `disconnect`. Nothing more is delivered.
+ */
+type Phase = "Open" | "NodeStopped" | "Closed"
+
+/**
+ * Connects a client to the node that listens at `options.endpoint`, until the Scope closes. The connection is
+ * listed in `connections` for as long as the node's side of it is open.
+ */
+const connect = (
+  services: ReadonlyMap<string, RaftClientService["Service"]>,
+  connections: Set<Connection>,
+  options: ConnectOptions
+): Effect.Effect<ClientConnection, ConnectFailed, Scope.Scope> =>
+  Effect.gen(function* () {
+    const { endpoint, handler } = options
+    const clientService = services.get(endpoint)
+    if (clientService === undefined)
+      return yield* new ConnectFailed({ endpoint, detail: "no node is listening there", isRefusal: false })
+    const handshake = clientService.handshake()
+    const refusal = checkHello(options, handshake)
+    if (refusal !== undefined) return yield* new ConnectFailed({ endpoint, detail: refusal, isRefusal: true })
+
+    // This queue needs no bound of its own, because a client keeps to the `maxClientRequests` of the
+    // handshake.
+    const requests = yield* Queue.unbounded<ClientRequest>()
+    const answers = yield* Queue.unbounded<ClientAnswer, Cause.Done>()
+    let phase: Phase = "Open"
+    /** The number of calls that the node has taken, and whose final answer the client has not received. */
+    let unanswered = 0
+    const accepted = clientService.accept({
+      machineName: options.machineName,
+      answer: (answer) => {
+        if (phase !== "Closed") Queue.offerUnsafe(answers, answer)
+      }
+    })
+    const close = () => {
+      phase = "Closed"
+      // If the connection is no longer listed, the node's side has been ended already.
+      const wasListed = connections.delete(connection)
+      if (wasListed) accepted.end()
+    }
+    const connection: Connection = {
+      address: endpoint,
+      disconnect: (detail, lossOptions) => {
+        close()
+        handler.onLost(detail, lossOptions)
+      },
+      onNodeStopped: () => {
+        phase = "NodeStopped"
+        Queue.endUnsafe(answers)
+        connections.delete(connection)
+        accepted.end()
+      }
+    }
+    connections.add(connection)
+    yield* Effect.addFinalizer(() =>
+      Effect.sync(() => {
+        if (phase !== "Closed") close()
+      })
+    )
+
+    const deliverRequests = (batch: ReadonlyArray<ClientRequest>): void => {
+      if (phase !== "Open") return
+      unanswered += batch.filter(isCall).length
+      accepted.take(batch)
+    }
+    const deliverAnswers = (batch: ReadonlyArray<ClientAnswer>): void => {
+      unanswered -= batch.filter(({ _tag }) => _tag === "Done" || _tag === "Failed").length
+      if (phase !== "Closed") handler.onAnswers(batch)
+    }
+    // `isEvicted` promises the client that its requests without an answer have had no effect. That is true
+    // only if the node has answered every call that it took.
+    const reportNodeStopped = Effect.sync(() => {
+      if (phase !== "Closed") connection.disconnect("the node has stopped", { isEvicted: unanswered === 0 })
+    })
+    yield* deliverBatches(requests, deliverRequests).pipe(Effect.forkScoped)
+    // This loop fails when the node has stopped and its last answer has been delivered.
+    yield* deliverBatches(answers, deliverAnswers).pipe(
+      Effect.catch(() => reportNodeStopped),
+      Effect.forkScoped
+    )
+    return { handshake, send: (request) => phase !== "Closed" && Queue.offerUnsafe(requests, request) }
+  })
 
 const deliverBatches = <A, E>(queue: Queue.Queue<A, E>, deliver: (batch: ReadonlyArray<A>) => void) =>
   Queue.takeAll(queue).pipe(
