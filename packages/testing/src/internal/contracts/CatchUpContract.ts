@@ -156,7 +156,7 @@ const appendAndCompactMebibyte = (store: LogStore, index: number) =>
  * until then. A store may delete only whole files, and may do so in the background. So this keeps writing
  * until entry 1 is gone.
  */
-const expectDeletion = (minRetainedMebibytes: number) =>
+const expectDeletion = ({ minRetainedMebibytes }: { readonly minRetainedMebibytes: number }) =>
   Effect.fnUntraced(function* (store: LogStore) {
     const hasEntry = (index: number) => store.entries.bytesFrom(LogIndex.LogIndex.make(index)) !== undefined
     for (let index = 1; index === 1 || hasEntry(1); index++) {
@@ -228,11 +228,11 @@ export const cases: ReadonlyArray<Kit.ContractCase> = [
   },
   {
     name: "retains about as much as is wanted",
-    run: retainingSession({ bytes: 4 * mebibyte }, expectDeletion(2))
+    run: retainingSession({ bytes: 4 * mebibyte }, expectDeletion({ minRetainedMebibytes: 2 }))
   },
   {
     name: "deletes entries beyond the cap",
-    run: retainingSession({ maxBytes: mebibyte }, expectDeletion(0))
+    run: retainingSession({ maxBytes: mebibyte }, expectDeletion({ minRetainedMebibytes: 0 }))
   },
   {
     name: "measures its retained entries, and deletes no others to make room",

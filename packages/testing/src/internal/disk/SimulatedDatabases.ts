@@ -14,7 +14,8 @@ import * as Bytes from "effect/Bytes"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import type { FaultyDisk } from "./FaultyDisk.ts"
-import type { Directory, Format, DatabaseDisk } from "./DatabaseDisk.ts"
+import type { Directory } from "./DatabaseDirectory.ts"
+import type { Format, DatabaseDisk } from "./DatabaseDisk.ts"
 
 /** The share of requested write failures that hit the log. The others hit the database's files. */
 const logFailureShare = 0.4
@@ -56,8 +57,8 @@ export const disks = (logs: FaultyDisk, databases: DatabaseDisk): FaultyDisk => 
         },
         logs.setWriteLatency(owner, latency)
       ),
-    hang: (owner) => changeBoth(owner, (files) => files.hang(true), logs.hang(owner)),
-    release: (owner) => changeBoth(owner, (files) => files.hang(false), logs.release(owner)),
+    hang: (owner) => changeBoth(owner, (files) => files.hang(), logs.hang(owner)),
+    release: (owner) => changeBoth(owner, (files) => files.release(), logs.release(owner)),
     repair: (owner) => changeBoth(owner, (files) => files.repair(), logs.repair(owner)),
     failNextWrite: (owner, fate) =>
       Effect.suspend(() => {
