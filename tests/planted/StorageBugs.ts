@@ -196,7 +196,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
     name: "a snapshot gets its name before it is fsynced",
     seed: 18,
     claim: "a snapshot that has its name is whole (docs/decisions/log-on-disk.md)",
-    file: "snapshots/SnapshotFile.ts",
+    file: "snapshots/SnapshotPart.ts",
     find: "  yield* part.file.sync\n  return size\n",
     replace: "  return size\n"
   },

@@ -11,11 +11,12 @@ import { OptionSchema } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Inspect from "./internal/admin/Inspect.ts"
+import type { InspectionReport } from "./internal/admin/InspectionReport.ts"
 import * as Recover from "./internal/admin/Recover.ts"
 import * as Restore from "./internal/admin/Restore.ts"
 import * as NodeLogFileSystem from "./internal/fs/NodeLogFileSystem.ts"
 
-export { InspectionReport } from "./internal/admin/Inspect.ts"
+export { InspectionReport } from "./internal/admin/InspectionReport.ts"
 export { type RecoverOptions, RecoverRefused, type Recovery } from "./internal/admin/Recover.ts"
 export { ContinueAfterInvalid, DirectoryNotEmpty, type RestoreOptions } from "./internal/admin/Restore.ts"
 
@@ -69,7 +70,7 @@ export const inspect = (
      */
     readonly verifyState?: Effect.Effect<void, StorageError> | undefined
   }
-): Effect.Effect<Inspect.InspectionReport, InvalidOptions | StorageError> =>
+): Effect.Effect<InspectionReport, InvalidOptions | StorageError> =>
   OptionSchema.decode(inspectSchema, options).pipe(
     Effect.andThen(Inspect.inspect(directory)),
     Effect.flatMap((report) => Inspect.addStateVerdict(report, options?.verifyState ?? Effect.void)),

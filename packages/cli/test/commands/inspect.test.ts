@@ -14,7 +14,7 @@ import { snapshotOf, takeSnapshot } from "@effect-raft/testing/internal/contract
 import { append, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import { databasePort } from "@effect-raft/sqlite/internal/files/Files"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
-import { InspectionReport } from "@effect-raft/storage-file/internal/admin/Inspect"
+import { InspectionReport } from "@effect-raft/storage-file/internal/admin/InspectionReport"
 import { describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"

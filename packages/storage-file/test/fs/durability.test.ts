@@ -8,7 +8,7 @@ import * as Effect from "effect/Effect"
 import * as Fsyncs from "../../../../tests/support/Fsyncs.ts"
 import { FsyncPolicy } from "../../src/internal/fs/FsyncPolicy.ts"
 import * as NodeLogFileSystem from "../../src/internal/fs/NodeLogFileSystem.ts"
-import { fsyncBytes } from "../../src/internal/snapshots/SnapshotFile.ts"
+import { fsyncBytes } from "../../src/internal/snapshots/SnapshotPart.ts"
 import { Directories } from "../../src/unstable.ts"
 import { lockFiles, openStore, segmentBytes, temporaryDirectory } from "../support/Stores.ts"
 

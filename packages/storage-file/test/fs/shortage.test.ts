@@ -4,6 +4,7 @@ import { syncBuiltinESMExports } from "node:module"
 import { setImmediate } from "node:timers/promises"
 import { append, block } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import { LogFileSystem } from "../../src/internal/fs/LogFileSystem.ts"
+import { backoffMillis, maxRetries } from "../../src/internal/fs/FileCalls.ts"
 import * as NodeLogFileSystem from "../../src/internal/fs/NodeLogFileSystem.ts"
 import { assert, describe, it, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -70,12 +71,12 @@ describe("a node that needs a new segment while the process has too many open fi
                 Effect.forEach(batches, (batch) => store.write(batch), { discard: true }),
                 { startImmediately: true }
               )
-              yield* TestClock.adjust(10 * NodeLogFileSystem.backoffMillis)
+              yield* TestClock.adjust(10 * backoffMillis)
               assert.isUndefined(writing.pollUnsafe())
               return writing
             })
           )
-          yield* TestClock.adjust(NodeLogFileSystem.backoffMillis)
+          yield* TestClock.adjust(backoffMillis)
           yield* Fiber.join(writing)
         })
       )
@@ -95,7 +96,7 @@ describe("a node that needs a new segment while the process has too many open fi
             { startImmediately: true }
           )
           while (writing.pollUnsafe() === undefined) {
-            yield* TestClock.adjust(NodeLogFileSystem.maxRetries * NodeLogFileSystem.backoffMillis)
+            yield* TestClock.adjust(maxRetries * backoffMillis)
             // An fsync may be under way, which takes real time.
             yield* Effect.promise(() => setImmediate())
           }

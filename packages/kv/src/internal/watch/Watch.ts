@@ -33,8 +33,30 @@ export interface WatchedNode extends ListedNode {
    */
   readonly unchangedUpTo: (range: Bounds, revision: number) => number | undefined
   /** Calls the watch's `onReady` when the node has applied the revision `request.after`. */
-  readonly awaitBeginning: (watch: Watch) => void
+  readonly wakeWhenApplied: (watch: Watch) => void
   readonly remove: (watch: Watch) => void
+}
+
+/** What a watch does when it is asked for its next item. */
+type Phase =
+  /**
+   * It ends or starts over, because the request asked for changes from before the store's compacted revision.
+   * This is checked only when the watch opens, so a later compaction does not end it.
+   */
+  | "TooOld"
+  /** It must begin a listing before it sends anything else. */
+  | "NeedsEntries"
+  /** It sends the entries of its listing, if it has one, and then changes. */
+  | "Sending"
+  /** It has sent the item "compacted", which is the last one. */
+  | "Ended"
+
+const firstPhaseOf = ({ after, entries }: WatchCodec.WatchRequest, compactedRevision: number): Phase => {
+  if (entries === "First" || entries === "Exact") return "NeedsEntries"
+  // No write has the revision 1, which is the entry of the first leader. So a watch after 0 needs the same
+  // changes as one after 1.
+  const firstNeededRevision = Math.max(after, 1) + 1
+  return firstNeededRevision < compactedRevision ? "TooOld" : "Sending"
 }
 
 export class Watch implements Cursor<Uint8Array> {
@@ -42,12 +64,11 @@ export class Watch implements Cursor<Uint8Array> {
   /** Asks the stream to call `next` again. */
   readonly onReady: () => void
   private readonly node: WatchedNode
+  private phase: Phase
   /** The position in the journal. It is replaced when the watch continues from another revision. */
   private reader: ChangeReader
   /** The entries that are being sent. Changes wait until it is done. */
   private listing: Listing | undefined
-  /** Whether a listing must begin before anything else is sent. */
-  private needsEntries: boolean
   /**
    * Whether `next` may send a progress notice if it finds no change. The stream calls `next` again right
    * after each item, and a client that has just got changes or a notice needs no further notice. So those
@@ -55,24 +76,13 @@ export class Watch implements Cursor<Uint8Array> {
    * also polls an idle watch every 10 seconds. `notifyIfBefore` sets it too.
    */
   private mayReportProgress = true
-  /**
-   * Whether the request asked for changes from before the store's compacted revision. This is checked only
-   * when the watch opens, so a later compaction does not end it.
-   */
-  private isTooOld: boolean
-  /** Whether the item "compacted" was sent, which is the last one. */
-  private hasEnded = false
 
   constructor(node: WatchedNode, request: WatchCodec.WatchRequest, onReady: () => void) {
     this.node = node
     this.request = request
     this.onReady = onReady
     this.reader = new ChangeReader(request.range, node.journal, request.after)
-    this.needsEntries = request.entries === "First" || request.entries === "Exact"
-    // No write has the revision 1, which is the entry of the first leader. So a watch after 0 needs the same
-    // changes as one after 1.
-    const firstNeededRevision = Math.max(request.after, 1) + 1
-    this.isTooOld = !this.needsEntries && firstNeededRevision < node.store.compactedRevision
+    this.phase = firstPhaseOf(request, node.store.compactedRevision)
   }
 
   get range(): Bounds {
@@ -81,13 +91,18 @@ export class Watch implements Cursor<Uint8Array> {
 
   /** Returns the next encoded item, or `undefined` if there is none now. */
   next(): Uint8Array | undefined {
-    if (this.hasEnded) return undefined
-    if (this.isTooOld) return this.endOrStartOver()
-    if (this.needsEntries) {
-      const hasBegun = this.tryBeginListing()
-      if (!hasBegun) return undefined
+    switch (this.phase) {
+      case "TooOld":
+        return this.endOrStartOver()
+      case "NeedsEntries": {
+        const hasBegun = this.tryBeginListing()
+        return hasBegun ? this.next() : undefined
+      }
+      case "Sending":
+        return this.listing === undefined ? this.nextChanges() : this.nextEntries(this.listing)
+      case "Ended":
+        return undefined
     }
-    return this.listing === undefined ? this.nextChanges() : this.nextEntries(this.listing)
   }
 
   /**
@@ -100,11 +115,11 @@ export class Watch implements Cursor<Uint8Array> {
     const { journal, store } = this.node
     const { after, entries } = this.request
     if (store.current.revision < after && journal.reaches(after)) {
-      this.node.awaitBeginning(this)
+      this.node.wakeWhenApplied(this)
       return false
     }
     const revision = entries === "Exact" ? after : store.current.revision
-    this.needsEntries = false
+    this.phase = "Sending"
     this.listing = new Listing(this.node, this.range, revision)
     this.reader = new ChangeReader(this.range, journal, revision)
     return true
@@ -156,17 +171,16 @@ export class Watch implements Cursor<Uint8Array> {
    */
   private endOrStartOver(): Uint8Array | undefined {
     const { journal, oldestState, store } = this.node
-    this.isTooOld = false
     switch (this.request.entries) {
       case "None":
-        this.hasEnded = true
+        this.phase = "Ended"
         return WatchCodec.encodeCompacted(Math.max(journal.oldest, store.compactedRevision - 1))
       case "Exact":
-        this.hasEnded = true
+        this.phase = "Ended"
         return WatchCodec.encodeCompacted(oldestState)
       case "First":
       case "IfCompacted":
-        this.needsEntries = true
+        this.phase = "NeedsEntries"
         return this.next()
     }
   }

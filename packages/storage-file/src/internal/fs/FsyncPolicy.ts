@@ -1,5 +1,5 @@
 /**
- * Decides for `NodeLogFileSystem` whether an fsync runs on the event loop or in the thread pool.
+ * Decides for `NodeLogFile` whether an fsync runs on the event loop or in the thread pool.
  *
  * On a fast disk, handing a small fsync to another thread and back only makes it slower. But an fsync on the
  * event loop blocks the process, so a slow one would delay heartbeats and votes. Therefore an fsync runs on

@@ -125,7 +125,7 @@ const recoverFrom = Effect.fnUntraced(function* (
   maxBytes: number
 ) {
   // The log begins with the last segment whose predecessor does not exist.
-  const firstAt = numbers.findLastIndex((number, at) => number - 1 !== numbers[at - 1])
+  const firstAt = numbers.findLastIndex((number, at) => at === 0 || numbers[at - 1] !== number - 1)
   const firstNumber = numbers[firstAt]!
   const unnecessary = numbers.slice(0, firstAt)
   let current = yield* SegmentReader.read(directory, owner, firstNumber, maxBytes)
@@ -137,7 +137,7 @@ const recoverFrom = Effect.fnUntraced(function* (
     const next = yield* SegmentReader.read(directory, owner, number, maxBytes)
     if (number === numbers.at(-1) && mayBeAhead(current, next)) {
       // One sequence number is reserved for the seal of `current`.
-      ahead = yield* expectEmpty(next, current.scan.nextSequence + 1)
+      ahead = yield* acceptAsAhead(next, current.scan.nextSequence + 1)
     } else {
       const opening = yield* openingOf(next)
       yield* replayClosedSegment(replay, current, next)
@@ -225,18 +225,21 @@ const mayBeAhead = (current: Segment, next: Segment): boolean =>
   next.scan.opening === undefined && !current.scan.isSealed
 
 /**
- * Fails unless the segment is empty, or contains only a torn write. `sequence` is the number that its first
- * record would have.
+ * Describes a segment that was created in advance, and releases its memory. Fails unless it is empty, or
+ * contains only a torn write. `sequence` is the number that its first record would have.
  */
-const expectEmpty = Effect.fnUntraced(function* (segment: Segment, sequence: number) {
-  const { header, scan } = segment
+const acceptAsAhead = Effect.fnUntraced(function* (segment: Segment, sequence: number) {
+  const { header } = segment
   const tail = SegmentReader.readTail(segment, sequence)
   if (tail._tag === "Damaged") return yield* openingIncomplete(segment)
-  const start = SectorFormat.offsetOf(scan.end)
-  const tornBytes = tail._tag === "Torn" ? SectorFormat.offsetOf(tail.endPosition) - start : 0
+  const tornBytes = tornBytesOf(segment, tail)
   SegmentReader.release(segment)
   return { number: header.number, tornBytes } satisfies AheadSegment
 })
+
+/** How many bytes of the file a torn write occupies after the segment's last intact record. */
+const tornBytesOf = ({ scan }: Segment, tail: TornWrite.Tail): number =>
+  tail._tag === "Torn" ? SectorFormat.offsetOf(tail.endPosition) - SectorFormat.offsetOf(scan.end) : 0
 
 const notesOf = (directory: ReadableDirectory, { number, tornBytes }: AheadSegment): ReadonlyArray<string> =>
   tornBytes === 0
@@ -280,7 +283,7 @@ const replayLastSegment = Effect.fnUntraced(function* (replay: Replay, segment: 
   const records = SegmentReader.extractRecords(segment)
   const maxIndex = yield* replayRecords(replay, segment, records)
   const offset = SectorFormat.offsetOf(scan.end)
-  const tornBytes = tail._tag === "Torn" ? SectorFormat.offsetOf(tail.endPosition) - offset : 0
+  const tornBytes = tornBytesOf(segment, tail)
   // The first batch of a segment is written together with the opening, so that write begins with the opening.
   const startOfLastWrite = scan.records.length > 1 ? scan.records.at(-1) : (scan.opening ?? scan.records[0])
   return {

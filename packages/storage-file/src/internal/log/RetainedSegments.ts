@@ -15,10 +15,10 @@
  * sent.
  */
 import { join } from "node:path"
-import type { StoredEntries } from "@effect-raft/core/RaftStorage"
+import type { Retention, StoredEntries } from "@effect-raft/core/RaftStorage"
 import { diskReserveBytes, LogEntry, type LogIndex } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
-import { useFile } from "../fs/LogFileSystem.ts"
+import { type LogDirectory, useFile } from "../fs/LogFileSystem.ts"
 import type { OpenLog } from "./OpenLog.ts"
 import * as SegmentFiles from "./SegmentFiles.ts"
 import * as SegmentHeader from "./SegmentHeader.ts"
@@ -58,31 +58,21 @@ export const open = Effect.fnUntraced(function* (log: OpenLog) {
   const { closed, directory, extent, retained, retired, segment, slices } = log
   // Go from the newest to the oldest, because each segment must connect to the ones after it.
   const newestFirst = SegmentHeader.retainedIn(yield* directory.list).toReversed()
-  for (const found of newestFirst) {
-    const { fileBytes, firstIndex, lastIndex, number } = found
+  for (const candidate of newestFirst) {
+    const { firstIndex, lastIndex, number } = candidate
     // A crash during a rename can leave a file with two names, of which the retained one is dropped. And a
     // segment that is not older than the log's own cannot have been retained from this log.
     const oldestKnown = retained[0] ?? closed[0] ?? segment
     if (number >= oldestKnown.number || retired.includes(number)) {
-      yield* directory.remove(SegmentHeader.retainedNameOf(found))
+      yield* directory.remove(SegmentHeader.retainedNameOf(candidate))
       continue
     }
-    retained.unshift(found)
+    retained.unshift(candidate)
 
-    // A peer can use the entries only if no gap follows them. Until the file is first read, one slice without
-    // a header stands for all of it.
+    // A peer can use the entries only if no gap follows them.
     const hasEntries = firstIndex <= lastIndex
     const firstReadableIndex = slices[0]?.firstIndex ?? extent.lastIndex + 1
-    if (hasEntries && lastIndex + 1 === firstReadableIndex)
-      slices.unshift({
-        segmentNumber: number,
-        header: undefined,
-        firstIndex,
-        lastIndex,
-        start: 0,
-        end: fileBytes,
-        recordCount: 0
-      })
+    if (hasEntries && lastIndex + 1 === firstReadableIndex) slices.unshift(Slices.placeholderFor(candidate))
   }
 
   // Until the node says how much it wants, retain as much as there is now.
@@ -157,15 +147,8 @@ const trim = Effect.fnUntraced(function* (log: OpenLog, options: TrimOptions) {
   }
   log.hasRetained.openUnsafe()
 
-  const { freeBytes, freeingBytes = 0, volumeBytes } = yield* directory.space
-  const shareBytes = (volumeBytes || assumedVolumeBytes) * volumeShare
-  const { bytes: wantedBytes, maxBytes = shareBytes } = log.retention()
-  // The node wants everything while a peer is catching up, and less space is then left free. The copy of the
-  // state for that peer may itself take most of the free space, and is useless without the entries after it.
-  const spareBytes = wantedBytes === Infinity ? shareBytes / 4 : shareBytes
-  const minFreeBytes = Math.max(spareBytes, 2 * diskReserveBytes)
-  const lackingBytes = neededBytes + minFreeBytes - freeBytes - freeingBytes
-
+  const space = yield* directory.space
+  const { lackingBytes, maxBytes, wantedBytes } = limitsOf(space, log.retention(), neededBytes)
   const totalBytes = totalBytesOf(retained)
   const newlyRetired: Array<number> = []
   let freedBytes = 0
@@ -174,7 +157,7 @@ const trim = Effect.fnUntraced(function* (log: OpenLog, options: TrimOptions) {
     const { fileBytes, number } = oldest
     const remainingBytes = totalBytes - freedBytes
     // Nothing is ever read from a segment before the first slice, for example one before a gap.
-    const isUseless = number < (slices[0]?.segmentNumber ?? Infinity)
+    const isUseless = slices[0] === undefined || number < slices[0].segmentNumber
     // The cap is rounded down to whole files, and the wanted amount is rounded up.
     const isSurplus = isUseless || remainingBytes > maxBytes || remainingBytes - fileBytes >= wantedBytes
     const hasEnoughSpace = freedBytes >= lackingBytes
@@ -196,6 +179,31 @@ const trim = Effect.fnUntraced(function* (log: OpenLog, options: TrimOptions) {
   yield* directory.sync
   log.retired = [...log.retired, ...newlyRetired]
 })
+
+interface Limits {
+  /** How much must be freed to leave enough of the volume free. It is not positive if there is enough. */
+  readonly lackingBytes: number
+  /** How much the node wants to retain. */
+  readonly wantedBytes: number
+  /** The cap on retained files, which applies even if the node wants more. */
+  readonly maxBytes: number
+}
+
+/** Works out how much may stay retained, if a file of `neededBytes` is about to be written. */
+const limitsOf = (
+  { freeBytes, freeingBytes = 0, volumeBytes }: Effect.Success<LogDirectory["space"]>,
+  retention: Retention,
+  neededBytes: number
+): Limits => {
+  const shareBytes = (volumeBytes || assumedVolumeBytes) * volumeShare
+  const { bytes: wantedBytes, maxBytes = shareBytes } = retention
+  // The node wants everything while a peer is catching up, and less space is then left free. The copy of the
+  // state for that peer may itself take most of the free space, and is useless without the entries after it.
+  const spareBytes = wantedBytes === Infinity ? shareBytes / 4 : shareBytes
+  const minFreeBytes = Math.max(spareBytes, 2 * diskReserveBytes)
+  const lackingBytes = neededBytes + minFreeBytes - freeBytes - freeingBytes
+  return { lackingBytes, wantedBytes, maxBytes }
+}
 
 /**
  * Retires or deletes a retained segment, and returns whether there is now a file to reuse. It is no error if

@@ -80,15 +80,15 @@ export const read = Effect.fnUntraced(function* (
   for (let offset = 0; offset < bytes; offset += maxChunkBytes) {
     const chunk = yield* file.read(offset, Math.min(maxChunkBytes, bytes - offset), buffer)
     const firstSector = offset / sectorBytes
-    const isWritten = readStamps(chunk, stamps.subarray(firstSector), stamp)
+    const chunkStamps = copyStamps(chunk, stamps.subarray(firstSector))
+    const isWritten = chunkStamps.includes(stamp)
     if (isWritten || isAfterWrittenChunk) {
       const end = endOf(firstSector + Math.floor(chunk.byteLength / sectorBytes) - 1)
       // Allocate for the first chunk alone, and then for the whole segment at once, because a segment that
       // needs a second chunk is usually full.
       if (end > records.byteLength) records = grow(records, offset === 0 ? end : capacityBytes(bytes))
-      const hasHeader = firstSector === 0
-      const payload = removeStamps(chunk, hasHeader)
-      records.set(payload, hasHeader ? 0 : endOf(firstSector - 1))
+      const payload = removeStamps(chunk, firstSector)
+      records.set(payload, firstSector === 0 ? 0 : endOf(firstSector - 1))
     }
     isAfterWrittenChunk = isWritten
   }
@@ -101,22 +101,19 @@ export const readBetween = (file: ReadableFile, start: number, end: number) => {
   const sectorCount = sectorOf(end - 1) + 1 - firstSector
   const skippedBytes = start - endOf(firstSector - 1)
   return Effect.map(file.read(firstSector * sectorBytes, sectorCount * sectorBytes), (chunk) =>
-    removeStamps(chunk, false).subarray(skippedBytes, skippedBytes + end - start)
+    removeStamps(chunk, firstSector).subarray(skippedBytes, skippedBytes + end - start)
   )
 }
 
-/** Copies the stamps of a chunk into `into`, and returns whether any of them equals `stamp`. */
-const readStamps = (chunk: Uint8Array, into: Uint32Array, stamp: number): boolean => {
+/** Copies the stamps of a chunk into `into`, and returns the filled part. */
+const copyStamps = (chunk: Uint8Array, into: Uint32Array): Uint32Array => {
   const view = new DataView(chunk.buffer, chunk.byteOffset, chunk.byteLength)
-  let isWritten = false
   let sector = 0
   for (let at = payloadBytes; at < chunk.byteLength; at += sectorBytes) {
-    const found = view.getUint32(at, true)
-    into[sector] = found
+    into[sector] = view.getUint32(at, true)
     sector++
-    isWritten ||= found === stamp
   }
-  return isWritten
+  return into.subarray(0, sector)
 }
 
 const grow = (previous: Uint8Array, bytes: number): Uint8Array<ArrayBuffer> => {
@@ -125,9 +122,12 @@ const grow = (previous: Uint8Array, bytes: number): Uint8Array<ArrayBuffer> => {
   return larger
 }
 
-/** Removes the stamps of a chunk in place, by moving the records together. Returns a view of the result. */
-const removeStamps = (chunk: Uint8Array, hasHeader: boolean): Uint8Array => {
-  const headerBytes = hasHeader ? sectorBytes : 0
+/**
+ * Removes the stamps of a chunk that begins with `firstSector`, in place, by moving the records together.
+ * Returns a view of the result.
+ */
+const removeStamps = (chunk: Uint8Array, firstSector: number): Uint8Array => {
+  const headerBytes = firstSector === 0 ? sectorBytes : 0
   let end = headerBytes
   for (let at = headerBytes; at + payloadBytes < chunk.byteLength; at += sectorBytes) {
     chunk.copyWithin(end, at, at + payloadBytes)

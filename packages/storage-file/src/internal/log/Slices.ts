@@ -40,6 +40,17 @@ export interface Slice {
   recordCount: number
 }
 
+/** The placeholder that stands for a retained segment until its file is first read. */
+export const placeholderFor = (segment: SegmentHeader.RetainedSegment): Slice => ({
+  segmentNumber: segment.number,
+  header: undefined,
+  firstIndex: segment.firstIndex,
+  lastIndex: segment.lastIndex,
+  start: 0,
+  end: segment.fileBytes,
+  recordCount: 0
+})
+
 /**
  * A slice is checked and decoded on the event loop. These limits keep that to a few milliseconds. A single
  * record that is larger gets a slice of its own.

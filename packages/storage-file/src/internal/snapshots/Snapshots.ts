@@ -27,6 +27,7 @@ import { type LogDirectory, type ReadableDirectory, useFile } from "../fs/LogFil
 import * as StoreDirectory from "../fs/StoreDirectory.ts"
 import * as SnapshotFile from "./SnapshotFile.ts"
 import * as SnapshotFormat from "./SnapshotFormat.ts"
+import * as SnapshotPart from "./SnapshotPart.ts"
 
 export interface SnapshotsOptions {
   readonly owner: StoreOwner
@@ -161,11 +162,11 @@ const spool = Effect.fnUntraced(function* (
   // Finalizers run in reverse order, so the file is closed before it is removed.
   yield* Effect.addFinalizer(() => removeUnfinished(store, name))
   const part = yield* Effect.acquireRelease(
-    SnapshotFile.begin(directory, name, { chunkBytes, meta, owner }),
+    SnapshotPart.begin(directory, name, { chunkBytes, meta, owner }),
     ({ file }) => file.close
   )
   yield* fill((bytes) => Effect.andThen(expectOpen(store), append(store, part, bytes, diskReserveBytes)))
-  const sizeBytes = yield* SnapshotFile.finish(part)
+  const sizeBytes = yield* SnapshotPart.finish(part)
   return SnapshotFile.toReader(part.file, {
     location: join(directory.path, name),
     header: part.header,
@@ -216,10 +217,10 @@ const openPart = Effect.fnUntraced(function* (
   const partOptions = { owner, chunkBytes, meta: options.meta }
   const exists = (yield* directory.list).includes(name)
   const resumed =
-    exists && options.resume ? yield* SnapshotFile.resume(directory, name, partOptions) : undefined
+    exists && options.resume ? yield* SnapshotPart.resume(directory, name, partOptions) : undefined
   if (resumed !== undefined) return resumed
   if (exists) yield* directory.remove(name)
-  return yield* SnapshotFile.begin(directory, name, partOptions)
+  return yield* SnapshotPart.begin(directory, name, partOptions)
 })
 
 const removePart = (store: SnapshotDirectory, purpose: SnapshotPurpose) =>
@@ -241,11 +242,11 @@ const spaceCheckBytes = 4 * 1024 * 1024
  */
 const append = Effect.fnUntraced(function* (
   store: SnapshotDirectory,
-  part: SnapshotFile.SnapshotPart,
+  part: SnapshotPart.SnapshotPart,
   bytes: Uint8Array,
   reserveBytes: number
 ) {
-  const bytesSinceCheck = SnapshotFile.sizeBytes(part) % spaceCheckBytes
+  const bytesSinceCheck = SnapshotPart.sizeBytes(part) % spaceCheckBytes
   if (bytesSinceCheck + bytes.byteLength >= spaceCheckBytes) {
     yield* store.makeRoom
     const { freeBytes } = yield* store.directory.space
@@ -255,13 +256,13 @@ const append = Effect.fnUntraced(function* (
         `the disk is too full for a copy of the state, because ${reserveBytes} bytes are reserved for the log; free up space, or enlarge the volume`
       )
   }
-  yield* SnapshotFile.write(part, bytes)
+  yield* SnapshotPart.write(part, bytes)
 })
 
 const toWriter = (
   store: SnapshotDirectory,
   purpose: SnapshotPurpose,
-  part: SnapshotFile.SnapshotPart
+  part: SnapshotPart.SnapshotPart
 ): SnapshotWriter => {
   let isCommitted = false
   /** Set by the first operation that fails or is interrupted. */
@@ -300,7 +301,7 @@ const toWriter = (
     isCommitted = true
   })
   return {
-    offset: () => SnapshotFile.sizeBytes(part),
+    offset: () => SnapshotPart.sizeBytes(part),
     write: (bytes) => runOperation(append(store, part, bytes, reserveBytes)),
     commit: runOperation(
       Effect.andThen(store.commitLock.withPermit(commit(store, purpose, part)), markCommitted)
@@ -315,7 +316,7 @@ const toWriter = (
 const commit = Effect.fnUntraced(function* (
   store: SnapshotDirectory,
   purpose: SnapshotPurpose,
-  part: SnapshotFile.SnapshotPart
+  part: SnapshotPart.SnapshotPart
 ) {
   const { directory, newest } = store
   const { header } = part
@@ -323,7 +324,7 @@ const commit = Effect.fnUntraced(function* (
   if (newest !== undefined && header.meta.lastIndex < newest.snapshot.header.meta.lastIndex) {
     return yield* directory.remove(partName)
   }
-  const sizeBytes = yield* SnapshotFile.finish(part)
+  const sizeBytes = yield* SnapshotPart.finish(part)
   const name = SnapshotFormat.chooseName(header.meta, yield* directory.list)
   const snapshot = { location: join(directory.path, name), header, sizeBytes }
   yield* store.namesLock.withPermit(publish(store, partName, { name, snapshot }))

@@ -109,9 +109,9 @@ interface Host {
   operations: number
   failure: PlannedFailure | undefined
   /**
-   * The number of the operation during which the power fails, counted from 0; `Infinity` if none is planned.
+   * The number of the operation during which the power fails, counted from 0, if that is planned.
    */
-  powerOffAt: number
+  powerOffAt: number | undefined
 }
 
 export const make = (): MemoryLogFileSystem =>
@@ -120,7 +120,7 @@ export const make = (): MemoryLogFileSystem =>
     generation: 0,
     operations: 0,
     failure: undefined,
-    powerOffAt: Infinity
+    powerOffAt: undefined
   })
 
 const toFileSystem = (host: Host): MemoryLogFileSystem => {
@@ -141,7 +141,7 @@ const toFileSystem = (host: Host): MemoryLogFileSystem => {
     },
     repair: () => {
       host.failure = undefined
-      host.powerOffAt = Infinity
+      host.powerOffAt = undefined
     },
     isPowerOff: () => isPowerOff(host),
     unsyncedBytes: () => unsyncedBytes(host),
@@ -171,12 +171,12 @@ const getOrMakeDirectory = (host: Host, path: string): Directory => {
 }
 
 /** Becomes true as soon as the operation during which the power fails has begun. */
-const isPowerOff = (host: Host): boolean => host.operations > host.powerOffAt
+const isPowerOff = (host: Host): boolean => host.powerOffAt !== undefined && host.operations > host.powerOffAt
 
 /** Invalidates all open files and directories, releases the locks, and cancels planned failures. */
 const endProcess = (host: Host): void => {
   host.generation++
-  host.powerOffAt = Infinity
+  host.powerOffAt = undefined
   host.failure = undefined
   for (const directory of host.directories.values()) directory.owner = undefined
 }
@@ -238,17 +238,18 @@ const runCounted = <A>(
   generation: number,
   operation: string,
   location: string,
-  change: (failure: string | undefined) => A
+  change: (errorCode: string | undefined) => A
 ): Effect.Effect<A, StorageError> =>
   Effect.try({
     try: () => {
       expectAlive(host, generation)
       const operationNumber = host.operations
       host.operations++
-      const failure = triggerFailure(host, operationNumber, operation)
-      const result = change(failure)
-      if (failure !== undefined) throw new Errno(failure, failure)
-      if (operationNumber >= host.powerOffAt) throw new Errno("POWER", "the power went off")
+      const errorCode = triggerFailure(host, operationNumber, operation)
+      const result = change(errorCode)
+      if (errorCode !== undefined) throw new Errno(errorCode, errorCode)
+      if (host.powerOffAt !== undefined && operationNumber >= host.powerOffAt)
+        throw new Errno("POWER", "the power went off")
       return result
     },
     catch: ioFailed(operation, location)
@@ -299,9 +300,11 @@ const toReadableDirectory = (host: Host, path: string): ReadableDirectory => {
   }
 }
 
+const noSuchFile = (name: string) => new Errno("ENOENT", `no file ${name}`)
+
 const inodeOf = (directory: Directory, name: string): Inode => {
   const inode = directory.names.get(name)
-  if (inode === undefined) throw new Errno("ENOENT", `no file ${name}`)
+  if (inode === undefined) throw noSuchFile(name)
   return inode
 }
 
@@ -313,8 +316,8 @@ const toLogDirectory = (host: Host, path: string): LogDirectory => {
    * fails during it.
    */
   const changeNames = (operation: string, name: string, change: () => void) =>
-    runCounted(host, generation, operation, join(path, name), (failure) => {
-      if (failure === undefined && !isPowerOff(host)) change()
+    runCounted(host, generation, operation, join(path, name), (errorCode) => {
+      if (errorCode === undefined && !isPowerOff(host)) change()
     })
 
   return {
@@ -325,10 +328,10 @@ const toLogDirectory = (host: Host, path: string): LogDirectory => {
         directory.owner = owner
       }),
     create: (name, bytes) =>
-      runCounted(host, generation, "open", join(path, name), (failure) => {
+      runCounted(host, generation, "open", join(path, name), (errorCode) => {
         if (directory.names.has(name)) throw new Errno("EEXIST", `${name} exists`)
         // A creation that fails leaves an empty file behind.
-        const inode = MemoryInode.make(failure === undefined ? bytes : 0)
+        const inode = MemoryInode.make(errorCode === undefined ? bytes : 0)
         directory.names.set(name, inode)
         return toLogFile(host, inode, join(path, name))
       }),
@@ -343,8 +346,7 @@ const toLogDirectory = (host: Host, path: string): LogDirectory => {
       }),
     remove: (name) =>
       changeNames("remove", name, () => {
-        // This throws if there is no such file.
-        inodeOf(directory, name)
+        if (!directory.names.has(name)) throw noSuchFile(name)
         directory.names.delete(name)
       }),
     space: Effect.succeed({ volumeBytes: 0, freeBytes: Infinity }),
@@ -388,17 +390,17 @@ const toLogFile = (host: Host, inode: Inode, path: string): LogFile => {
         return into.subarray(0, found.byteLength)
       }),
     truncate: (bytes) =>
-      runCounted(host, generation, "truncate", path, (failure) => {
-        if (failure === undefined) MemoryInode.truncate(inode, bytes)
+      runCounted(host, generation, "truncate", path, (errorCode) => {
+        if (errorCode === undefined) MemoryInode.truncate(inode, bytes)
       }),
     write: (parts, position) =>
-      runCounted(host, generation, "write", path, (failure) => {
-        if (failure === undefined) MemoryInode.write(inode, parts, position)
+      runCounted(host, generation, "write", path, (errorCode) => {
+        if (errorCode === undefined) MemoryInode.write(inode, parts, position)
       }),
-    sync: runCounted(host, generation, "fsync", path, (failure) => {
+    sync: runCounted(host, generation, "fsync", path, (errorCode) => {
       // If the power fails during an fsync, the bytes stay unsynced, and `restart` decides which survive.
       if (isPowerOff(host)) return
-      MemoryInode.sync(inode, failure !== undefined)
+      MemoryInode.sync(inode, errorCode !== undefined)
     }),
     close: Effect.void
   }
