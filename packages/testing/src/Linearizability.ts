@@ -9,12 +9,14 @@ export { make as makeRecorder, type Operation, type Recorder } from "./internal/
 export {
   decode as decodeKvHistory,
   encode as encodeKvHistory,
+  MalformedLine
+} from "./internal/linearizability/KvHistoryText.ts"
+export {
   type KvInput,
   KvModel,
   type KvOperation,
   type KvOutput,
-  type KvState,
-  MalformedLine
+  type KvState
 } from "./internal/linearizability/KvModel.ts"
 export { check, render, type Verdict } from "./internal/linearizability/Linearizability.ts"
 export { type Model, Unknown } from "./internal/linearizability/Model.ts"

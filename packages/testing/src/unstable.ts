@@ -6,7 +6,7 @@
  *
  * @since 0.1.0
  */
-export { FromLine as KvOperationFromJson } from "./internal/linearizability/KvModel.ts"
+export { FromLine as KvOperationFromJson } from "./internal/linearizability/KvHistoryText.ts"
 export { simulateSeed } from "./internal/simulation/Simulate.ts"
 export { addToSummary, emptySummary } from "./internal/simulation/Sweep.ts"
 export { withLeases } from "./internal/simulation/Workload.ts"

@@ -8,7 +8,7 @@
 import { Backup } from "@effect-raft/core"
 import { LogIndex, makeReplicas } from "@effect-raft/core/unstable"
 import { RaftTest } from "@effect-raft/testing"
-import { digestOf } from "@effect-raft/testing/internal/invariants/MachineChecks"
+import { digestOf } from "@effect-raft/testing/internal/invariants/StateComparison"
 import { makeRng, type Rng } from "@effect-raft/testing/internal/Rng"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"

@@ -1,6 +1,6 @@
 /** The recorder, and the file format of histories. */
 import * as History from "@effect-raft/testing/internal/linearizability/History"
-import * as KvModel from "@effect-raft/testing/internal/linearizability/KvModel"
+import * as KvHistoryText from "@effect-raft/testing/internal/linearizability/KvHistoryText"
 import type { KvInput, KvOperation, KvOutput } from "@effect-raft/testing/internal/linearizability/KvModel"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -115,7 +115,7 @@ const operations: ReadonlyArray<KvOperation> = [
 describe("the file format", () => {
   it.effect("has one line for each operation, with the fields of docs/concepts/linearizability.md", () =>
     Effect.gen(function* () {
-      const lines = (yield* KvModel.encode(operations)).split("\n")
+      const lines = (yield* KvHistoryText.encode(operations)).split("\n")
       assert.lengthOf(lines, operations.length + 1)
       assert.deepStrictEqual(JSON.parse(lines[3]!), {
         client: 1,
@@ -133,13 +133,14 @@ describe("the file format", () => {
 
   it.effect("is decoded to the same operations", () =>
     Effect.gen(function* () {
-      assert.deepStrictEqual(yield* KvModel.decode(yield* KvModel.encode(operations)), operations)
-      assert.deepStrictEqual(yield* KvModel.decode(yield* KvModel.encode([])), [])
+      assert.deepStrictEqual(yield* KvHistoryText.decode(yield* KvHistoryText.encode(operations)), operations)
+      assert.deepStrictEqual(yield* KvHistoryText.decode(yield* KvHistoryText.encode([])), [])
     })
   )
 
   const line = { client: 1, op: "get", key: "k", output: "v", call_ns: 1, return_ns: 2, status: "ok" }
-  const rejection = (text: string) => Effect.map(Effect.flip(KvModel.decode(text)), ({ message }) => message)
+  const rejection = (text: string) =>
+    Effect.map(Effect.flip(KvHistoryText.decode(text)), ({ message }) => message)
 
   it.effect("reports which line is invalid, and why", () =>
     Effect.gen(function* () {

@@ -132,10 +132,10 @@ export const make = (): MemoryDisk["Service"] => {
         disk.isHanging = true
         disk.hangLatch.closeUnsafe()
       }),
-    release: (owner) => changeDisk(owner, release),
+    release: (owner) => changeDisk(owner, stopHanging),
     repair: (owner) =>
       changeDisk(owner, (disk) => {
-        release(disk)
+        stopHanging(disk)
         disk.latencyMillis = 0
         disk.nextFailure = undefined
       }),
@@ -201,7 +201,7 @@ const crash = (disk: Disk, fate: Fate): void => {
   oldLatch.openUnsafe()
 }
 
-const release = (disk: Disk): void => {
+const stopHanging = (disk: Disk): void => {
   disk.isHanging = false
   disk.hangLatch.openUnsafe()
 }

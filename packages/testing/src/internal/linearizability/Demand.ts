@@ -94,7 +94,8 @@ export class Demand<State, Input, Output> {
   /** Each has one required operation, or one group of optional ones. */
   private readonly modifiers: Array<{ readonly input: Input; readonly operations: OperationSet }> = []
   /**
-   * True if there are modifiers, but the model does not say where they can lead. Then any state may occur.
+   * True if there are modifiers, but the model does not say where they can lead. Then any state may occur,
+   * and nothing is checked. So wherever a modifier is considered, `canGrow` and `canComplete` exist.
    */
   private readonly lacksHints: boolean
 

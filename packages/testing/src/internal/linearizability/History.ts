@@ -3,7 +3,7 @@
  *
  * An operation _history_ has one record for each operation of a client: its input, its outcome, and the times
  * of its call and its return. A `Recorder` writes the history while a workload runs, `Linearizability` checks
- * it, and `KvModel` converts the history of a key-value store to and from text.
+ * it, and `KvHistoryText` converts the history of a key-value store to and from text.
  *
  * Times are nanoseconds since the recorder was made. Under a `TestClock` they count from that clock's start
  * instead, so that they match the times in the test's trace. A recorder never uses the same time twice. The

@@ -141,7 +141,7 @@ class Search<State, Input, Output> {
   private requiredPlaced = 0
   /** The dead end with the most required operations so far, and their number. */
   private longest: DeadEnd<State, Input, Output> | undefined
-  private requiredInLongest = -1
+  private requiredInLongest = 0
   private steps = 0
 
   constructor(
@@ -164,8 +164,8 @@ class Search<State, Input, Output> {
       used: emptyBits(this.optionalCount)
     }
     while (arrival !== undefined) {
-      const isComplete = this.enter(arrival)
-      if (isComplete) {
+      const outcome = this.enter(arrival)
+      if (outcome === "Complete") {
         const order = this.placed.map(({ operation }) => operation)
         return { _tag: "Order", steps: this.steps, order, state: arrival.state }
       }
@@ -178,43 +178,42 @@ class Search<State, Input, Output> {
 
   /**
    * Places the read-only operations that fit, and pushes a frame for the resulting configuration, unless rule
-   * 4 or 5 skips it. Returns true if all required operations are placed, which ends the search.
+   * 4 or 5 skips it. `Complete` means that all required operations are placed, which ends the search.
    */
-  private enter({ previousState, state, used }: Arrival<State>): boolean {
-    if (previousState !== undefined && this.demand.isNeededStateLost(previousState, state, used)) return false
+  private enter({ previousState, state, used }: Arrival<State>): "Complete" | "Pushed" | "Skipped" {
+    if (previousState !== undefined && this.demand.isNeededStateLost(previousState, state, used))
+      return "Skipped"
     const candidates = this.placeAllReadOnly(state)
-    if (candidates === undefined) return true
+    if (candidates === "NoneRemain") return "Complete"
     // The remaining operations are the candidates, plus all that are called after the first candidate
     // returns. The key therefore needs only the candidates. Its size depends on the concurrency, and not on
     // the length of the history.
     const configurationKey = `${candidates.ids.join()}|${this.model.key(state)}`
     const isNew = this.visited.add(configurationKey, used)
-    if (isNew) {
-      this.frames.push({
-        state,
-        used,
-        placedCount: this.placed.length,
-        candidates,
-        phase: "Required",
-        moves: this.requiredMoves(candidates.ids, state, used),
-        nextMove: 0
-      })
-    }
-    return false
+    if (!isNew) return "Skipped"
+    this.frames.push({
+      state,
+      used,
+      placedCount: this.placed.length,
+      candidates,
+      phase: "Required",
+      moves: this.requiredMoves(candidates.ids, state, used),
+      nextMove: 0
+    })
+    return "Pushed"
   }
 
   /**
    * Rule 1: places read-only candidates until none fits any more. That takes several passes, because placing
-   * one can make later operations candidates. Returns the candidates that are left, or `undefined` if no
-   * operation remains.
+   * one can make later operations candidates. Returns the candidates that are left.
    */
-  private placeAllReadOnly(state: State): Candidates | undefined {
+  private placeAllReadOnly(state: State): Candidates | "NoneRemain" {
     while (!this.remaining.isEmpty) {
       const candidates = this.remaining.candidates()
       const didPlace = this.placeReadOnly(candidates.ids, state)
       if (!didPlace) return candidates
     }
-    return undefined
+    return "NoneRemain"
   }
 
   /**
@@ -370,7 +369,7 @@ class Search<State, Input, Output> {
 
   /** Keeps the current order for the counterexample, if it has got further than all earlier dead ends. */
   private recordDeadEnd(frame: Frame<State, Input, Output>): void {
-    if (this.requiredPlaced <= this.requiredInLongest) return
+    if (this.longest !== undefined && this.requiredPlaced <= this.requiredInLongest) return
     this.requiredInLongest = this.requiredPlaced
     this.longest = {
       placed: this.placed.map(({ operation }) => operation),

@@ -126,7 +126,7 @@ export interface Transmission {
  * Returns the time at which the last byte of a message leaves its sender. If the bandwidth is limited, this
  * also reserves the link until then, so call it once for each copy of the message that is sent.
  */
-export const leavesMillis = ({ link, message }: Transmission, nowMillis: number): number => {
+export const reserveDeparture = ({ link, message }: Transmission, nowMillis: number): number => {
   const { bytesPerSecond } = link.settings
   if (bytesPerSecond === undefined) return nowMillis
   const transmissionMillis = (1000 * raftMessageSize(message)) / bytesPerSecond

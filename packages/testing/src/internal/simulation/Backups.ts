@@ -34,7 +34,7 @@ import type { FaultyDisk } from "../disk/FaultyDisk.ts"
 import * as MemoryDisk from "../disk/MemoryDisk.ts"
 import type { DatabaseDisk } from "../disk/DatabaseDisk.ts"
 import * as SimulatedDatabases from "../disk/SimulatedDatabases.ts"
-import { digestOf } from "../invariants/MachineChecks.ts"
+import { digestOf } from "../invariants/StateComparison.ts"
 import { makeRng } from "../Rng.ts"
 import type { Plan } from "./Plan.ts"
 
