@@ -15,6 +15,16 @@ export const statusTimeoutMillis = 1_000
 export const ask = ({ request }: Endpoint.Endpoint<typeof api>, timeout: Duration.Input) =>
   request<Status, never>(({ node }) => node.status({}), timeout, { preflight: false })
 
+/** During a long request, a node that doesn't answer a status request within this time counts as silent. */
+const silenceTimeout = "5 seconds"
+
+/**
+ * Keeps asking the node for its status, and fails when it stops responding. This runs during long requests,
+ * because an open connection alone does not reveal that the node is gone.
+ */
+export const failWhenSilent = (node: Endpoint.Endpoint<typeof api>) =>
+  Effect.forever(Effect.delay(ask(node, silenceTimeout), "1 second"))
+
 /**
  * The status of the node at a URL, whether or not it is the leader. `timeout` is 1 second by default.
  */

@@ -69,14 +69,14 @@ export const make = Effect.fnUntraced(function* (
   metrics: Metrics.Metrics
 ): Effect.fn.Return<DeclaredMembers> {
   const clock = yield* Clock.Clock
-  /** When each member last announced its stop. `listStopping` removes the expired entries. */
+  /** When each member last announced its stop. */
   const announcedMillisById = new Map<string, number>()
 
-  // Only `refresh` writes the next four variables.
+  // Only `readAndRecord` writes the next four variables.
   /** The addresses by node id from the last read, or `undefined` unless that has succeeded. */
   let members: ReadonlyMap<string, string> | undefined
   /**
-   * When the first of the current run of equal answers arrived. A failed read or a different set of ids
+   * When the first of the current series of equal answers arrived. A failed read or a different set of ids
    * resets it.
    */
   let sameSinceMillis = 0
@@ -93,7 +93,7 @@ export const make = Effect.fnUntraced(function* (
     })
   )
 
-  const refresh = Effect.gen(function* () {
+  const readAndRecord = Effect.gen(function* () {
     const askedMillis = Monotonic.millisOf(clock)
     // Treat a defect in the source like a failed read. Otherwise it would stop the autopilot's fibers, and
     // with them the repairs that need no source.
@@ -110,41 +110,64 @@ export const make = Effect.fnUntraced(function* (
     // message, and only the log gets the error's fields and causes.
     problem = Exit.isSuccess(exit) ? undefined : Cause.prettyErrors(exit.cause)[0]?.message
     yield* metrics.setDeclared(members?.size)
-
-    // The source is read all the time, so log only what has changed since the previous read.
-    if (Exit.isFailure(exit) && previous.problem === undefined)
-      yield* Effect.logWarning(
-        `The autopilot will not add or remove members while it cannot read the declared members: ${ErrorText.describeError(Cause.squash(exit.cause))}`,
-        ...(Cause.hasDies(exit.cause) ? [exit.cause] : [])
-      )
-    if (problem === undefined && previous.problem !== undefined)
-      yield* Effect.logInfo("The autopilot can read the declared members again")
-    const count = members?.size ?? 0
-    // An empty answer gets no warning, because it means that the cluster is being shut down.
-    const isTooFew = count > 0 && count < minFaultTolerantSize
-    if (isTooFew && count !== previous.members?.size)
-      yield* Effect.logWarning(
-        `With only ${count} declared, the cluster stops whenever one member is down. Declare at least three`
-      )
+    const cause = Exit.isFailure(exit) ? exit.cause : undefined
+    for (const log of logsOfChanges(previous, { members, problem }, cause)) yield* log
   })
 
-  const listStopping = (): ReadonlySet<string> => {
+  const forgetExpiredAnnouncements = (): void => {
     const validMillis = announcementValidTimeouts * electionTimeoutMillis
     for (const [nodeId, announcedMillis] of announcedMillisById)
       if (Monotonic.millisOf(clock) - announcedMillis > validMillis) announcedMillisById.delete(nodeId)
-    return new Set(announcedMillisById.keys())
+  }
+
+  const declared = (): Declared => {
+    if (members === undefined) return undefined
+    forgetExpiredAnnouncements()
+    return { members, isSettled, stopping: new Set(announcedMillisById.keys()) }
   }
 
   return {
-    declared: () => members && { members, isSettled, stopping: listStopping() },
+    declared,
     problem: () => problem,
     // Several fibers call this. Only one read may run at a time, or a slow answer could replace a newer one.
-    refresh: Semaphore.makeUnsafe(1).withPermit(refresh),
+    refresh: Semaphore.makeUnsafe(1).withPermit(readAndRecord),
     onStopping: (nodeId) => {
       announcedMillisById.set(nodeId, Monotonic.millisOf(clock))
     }
   }
 })
+
+/** What one read of the source has found. Before the first read, both fields are `undefined`. */
+interface Reading {
+  readonly members: ReadonlyMap<string, string> | undefined
+  readonly problem: string | undefined
+}
+
+/**
+ * The Effects that log a read, with its `cause` if it has failed. The source is read all the time, so they
+ * log only what has changed since the previous read.
+ */
+const logsOfChanges = (
+  previous: Reading,
+  current: Reading,
+  cause: Cause.Cause<unknown> | undefined
+): ReadonlyArray<Effect.Effect<void>> => {
+  const logs: Array<Effect.Effect<void>> = []
+  if (cause !== undefined && previous.problem === undefined) {
+    const message = `The autopilot will not add or remove members while it cannot read the declared members: ${ErrorText.describeError(Cause.squash(cause))}`
+    logs.push(Cause.hasDies(cause) ? Effect.logWarning(message, cause) : Effect.logWarning(message))
+  }
+  if (current.problem === undefined && previous.problem !== undefined)
+    logs.push(Effect.logInfo("The autopilot can read the declared members again"))
+  const count = current.members?.size ?? 0
+  // An empty answer gets no warning, because it means that the cluster is being shut down.
+  const isTooFew = count > 0 && count < minFaultTolerantSize
+  if (isTooFew && count !== previous.members?.size) {
+    const message = `With only ${count} declared, the cluster stops whenever one member is down. Declare at least three`
+    logs.push(Effect.logWarning(message))
+  }
+  return logs
+}
 
 /** Whether two answers name the same nodes. It is `false` if either is missing, or even both. */
 const haveSameIds = (one?: ReadonlyMap<string, string>, other?: ReadonlyMap<string, string>): boolean =>

@@ -34,6 +34,9 @@ const maxCountedBodyBytes = 2 * 1024 * 1024
  */
 const alwaysAllowedBytes = 16 * 1024
 
+/** The minimum age with which `tryMakeRoom` may close any connection that holds memory. */
+const anyAgeMillis = 0
+
 /** How often a streamed response that is waiting for memory tries again. */
 const pollMillis = 50
 
@@ -88,7 +91,7 @@ export const make = ({ memory, reclaimAfterMillis, warn }: Options) => {
    * Returns whether another `bytes` may be used. If they don't fit into the budget, it first closes
    * connections that have held memory for at least `minAgeMillis`.
    */
-  const makeRoom = (bytes: number, minAgeMillis: number): boolean =>
+  const tryMakeRoom = (bytes: number, minAgeMillis: number): boolean =>
     bytes <= alwaysAllowedBytes || memory.reclaim(maxBytes - bytes, minAgeMillis)
 
   return <E, R>(
@@ -100,7 +103,7 @@ export const make = ({ memory, reclaimAfterMillis, warn }: Options) => {
   ): Effect.Effect<HttpServerResponse.HttpServerResponse, E, R> => {
     const { share, socket } = connection
     const bodyBytes = expectedBodyBytes(NodeHttpServerRequest.toIncomingMessage(request) as IncomingMessage)
-    if (!makeRoom(bodyBytes, reclaimAfterMillis)) return Effect.succeed(refusal)
+    if (!tryMakeRoom(bodyBytes, reclaimAfterMillis)) return Effect.succeed(refusal)
 
     /** This request's part of the connection's share: first its body, and later its response too. */
     let heldBytes = 0
@@ -132,8 +135,8 @@ export const make = ({ memory, reclaimAfterMillis, warn }: Options) => {
         // Any connection that holds memory may be closed here. Release this request's body first, so that its
         // own connection is not one of them.
         setHeldBytes(0)
-        makeRoom(totalBytes, 0)
-      } else if (!makeRoom(responseBytes, reclaimAfterMillis)) {
+        tryMakeRoom(totalBytes, anyAgeMillis)
+      } else if (!tryMakeRoom(responseBytes, reclaimAfterMillis)) {
         return false
       }
       setHeldBytes(totalBytes)
