@@ -70,7 +70,7 @@ export interface Disks {
 }
 
 /** `cluster` is a function, because the tracers that use the result are needed to create the cluster. */
-export const of = (cluster: () => Pick<Nodes, "disk">, stores: Stores): Disks => {
+export const makeDisks = (cluster: () => Pick<Nodes, "disk">, stores: Stores): Disks => {
   const peek = (server: Server) => cluster().disk.peek(stores.diskOf(server))
   return {
     hardState: (server) => peek(server).hardState,

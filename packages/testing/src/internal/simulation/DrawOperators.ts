@@ -97,38 +97,83 @@ export const withNewVoters = (original: Plan): Plan => {
   /** The voters if the previous round has succeeded. If it has not, the cluster may refuse the next steps. */
   let voters = namesOf(plan.size)
   let startMillis = rng.within([600, 1_200])
+  while (startMillis + replaceAfterMillis < plan.durationMillis) {
+    const round = drawRound(rng, plan, nodes, voters)
+    faults.push(...scheduleRound(round, nodes, startMillis))
+    voters = round.newVoters
+    startMillis += round.isolation === undefined ? roundMillis : roundMillis + isolationMillis
+  }
+  return withFaults(plan, faults)
+}
+
+interface Round {
+  readonly leader: NodeId
+  readonly newVoters: ReadonlyArray<NodeId>
+  /**
+   * Present if the leader is cut off when it is asked for the replacement. If `canSendMillis` is 0, the
+   * change reaches no follower. Otherwise the leader can still send for that long but does not hear from the
+   * new voters, and so never learns that they have the change.
+   */
+  readonly isolation: { readonly canSendMillis: number } | undefined
+}
+
+const drawRound = (
+  rng: Rng,
+  plan: Plan,
+  nodes: ReadonlyArray<NodeId>,
+  voters: ReadonlyArray<NodeId>
+): Round => {
+  const leader = rng.oneOf(voters)
+  const candidates: Record<Replacement, ReadonlyArray<NodeId>> = {
+    leaderAlone: [leader],
+    leaderAndOneOther: [leader, rng.oneOf(without(nodes, leader))],
+    otherVoters: without(voters, leader),
+    otherNodes: without(nodes, leader),
+    allNodes: nodes
+  }
+  const replacement = drawReplacement(rng, voters.length)
+  const newVoters = candidates[replacement]
+  const staysConnected = rng.happens(replacement === "leaderAndOneOther" ? 0.8 : 0.2)
+  if (staysConnected) return { leader, newVoters, isolation: undefined }
+  const canSendMillis = rng.happens(0.3) ? 0 : 100 + plan.network.delayMillis[1]
+  return { leader, newVoters, isolation: { canSendMillis } }
+}
+
+/** Which nodes become the voters. */
+type Replacement = "leaderAlone" | "leaderAndOneOther" | "otherVoters" | "otherNodes" | "allNodes"
+
+const drawReplacement = (rng: Rng, voterCount: number): Replacement => {
+  if (voterCount === 2 && rng.happens(0.7)) return "otherVoters"
+  if (voterCount === 1) return rng.oneOf<Replacement>(["leaderAndOneOther", "allNodes"])
+  return rng.oneOf<Replacement>(["leaderAlone", "leaderAndOneOther", "otherNodes"])
+}
+
+const scheduleRound = (
+  { isolation, leader, newVoters }: Round,
+  nodes: ReadonlyArray<NodeId>,
+  startMillis: number
+): ReadonlyArray<ScheduledFault> => {
+  const faults: Array<ScheduledFault> = []
   const add = (afterMillis: number, fault: Fault, forMillis = 0) =>
     faults.push({ atMillis: startMillis + afterMillis, forMillis, fault })
   const request = (afterMillis: number, change: MembershipChange) =>
     add(afterMillis, { _tag: "ChangeMembership", change })
 
-  while (startMillis + replaceAfterMillis < plan.durationMillis) {
-    const leader = rng.oneOf(voters)
-    const exceptLeader = (all: ReadonlyArray<NodeId>) => all.filter((node) => node !== leader)
-    const leaderAndOneOther = [leader, rng.oneOf(exceptLeader(nodes))]
-    if (voters.length === 2 && rng.happens(0.7)) voters = exceptLeader(voters)
-    else if (voters.length === 1) voters = rng.oneOf([leaderAndOneOther, nodes])
-    else voters = rng.oneOf([[leader], leaderAndOneOther, exceptLeader(nodes)])
-
-    add(0, { _tag: "Transfer", to: leader })
-    for (const [position, nodeId] of voters.entries())
-      request(100 + 50 * position, { _tag: "AddLearner", nodeId, address: `memory:${nodeId}` })
-    request(replaceAfterMillis, { _tag: "ReplaceVoters", voters, mayRemove: nodes })
-
-    const staysConnected = rng.happens(voters === leaderAndOneOther ? 0.8 : 0.2)
-    if (!staysConnected) {
-      // Either the leader is isolated at once, and the change reaches no follower. Or it can still send for a
-      // while but does not hear from the new voters, and so never learns that they have the change.
-      const canSendMillis = rng.happens(0.3) ? 0 : 100 + plan.network.delayMillis[1]
-      for (const from of exceptLeader(voters))
-        add(replaceAfterMillis, { _tag: "OneWay", from, to: leader }, canSendMillis)
-      add(replaceAfterMillis + canSendMillis, { _tag: "Isolate", node: leader }, isolationMillis)
-      startMillis += isolationMillis
-    }
-    startMillis += roundMillis
+  add(0, { _tag: "Transfer", to: leader })
+  for (const [position, nodeId] of newVoters.entries())
+    request(100 + 50 * position, { _tag: "AddLearner", nodeId, address: `memory:${nodeId}` })
+  request(replaceAfterMillis, { _tag: "ReplaceVoters", voters: newVoters, mayRemove: nodes })
+  if (isolation !== undefined) {
+    const { canSendMillis } = isolation
+    for (const from of without(newVoters, leader))
+      add(replaceAfterMillis, { _tag: "OneWay", from, to: leader }, canSendMillis)
+    add(replaceAfterMillis + canSendMillis, { _tag: "Isolate", node: leader }, isolationMillis)
   }
-  return withFaults(plan, faults)
+  return faults
 }
+
+const without = (nodes: ReadonlyArray<NodeId>, excluded: NodeId): ReadonlyArray<NodeId> =>
+  nodes.filter((node) => node !== excluded)
 
 /** The plan without its faults so far, with fast disks, and with links that have short delays and no loss. */
 const calmed = (plan: Plan): Plan => ({

@@ -1,6 +1,6 @@
 /**
  * Derives the `Plan` of a simulated run from its seed: the size and the settings of the cluster, its network,
- * and which faults happen when.
+ * and which faults happen when. The faults come from `DrawFaults`, `DrawOperators` and `DrawOverload`.
  *
  * The default is _swarm testing_: each run gets only a random subset of the kinds of faults. A run with all
  * of them at once would rarely make progress, and so would miss bugs that need a few particular ones.
@@ -9,11 +9,12 @@
  * the plans of all seeds. That is why many parts of a plan have a generator of their own, such as
  * `${seed}/sessions`. A value that is listed several times in `rng.oneOf` is that much more likely.
  */
-import { NodeId } from "@effect-raft/core/Identity"
+import type { NodeId } from "@effect-raft/core/Identity"
 import { type Rng, makeRng } from "../Rng.ts"
+import { drawFaults, withFaultyPeers, withRestarts, withWrongClocks } from "./DrawFaults.ts"
 import { withBackups, withNewVoters, withOperators } from "./DrawOperators.ts"
 import * as DrawOverload from "./DrawOverload.ts"
-import { type Fault, namesOf, type Plan, type ScheduledFault, type Victim, withFaults } from "./Plan.ts"
+import { namesOf, type Plan } from "./Plan.ts"
 import { defaultPreemptAfterSteps } from "../time/VirtualRuntime.ts"
 
 /** Values that the caller fixes. The others are derived from the seed. */
@@ -129,7 +130,7 @@ const drawSwarmPlan = (seed: string, bounds: Bounds): Plan => {
   plan = withFaultyPeers(plan)
   plan = withRestarts(plan)
   plan = withBackups(plan)
-  return withWrongClocks(plan, bounds)
+  return withWrongClocks(plan, bounds.wrongClocks)
 }
 
 /**
@@ -214,126 +215,6 @@ const drawDisks = (rng: Rng, nodes: ReadonlyArray<NodeId>): ReadonlyArray<number
   return nodes.map(() => (areSlow ? rng.oneOf([0, 2, 10, 50, 150]) : 0))
 }
 
-// --- the main faults -----------------------------------------------------------------------------------
-
-/** Which faults a run has, how often, for how long, and at which nodes. */
-interface FaultMix {
-  readonly kinds: ReadonlyArray<FaultKind>
-  /** The mean time between the starts of two faults. Faults may overlap. */
-  readonly meanGapMillis: number
-  /** A fault's duration is drawn from one of these ranges, in milliseconds. */
-  readonly durations: ReadonlyArray<readonly [least: number, most: number]>
-  /** Draws the node that a fault affects. */
-  readonly victim: () => Victim
-}
-
-const drawFaultMix = (rng: Rng, nodes: ReadonlyArray<NodeId>): FaultMix =>
-  rng.happens(0.4) ? drawLeaderMix(rng, nodes) : drawSwarmMix(rng, nodes)
-
-/** Mostly isolates, pauses or crashes the leader, often for long enough that another node replaces it. */
-const drawLeaderMix = (rng: Rng, nodes: ReadonlyArray<NodeId>): FaultMix => ({
-  kinds: [isolate, crash, rng.oneOf([isolate, crash, pause])],
-  meanGapMillis: rng.oneOf([300, 600, 1_200]),
-  durations: [[1, rng.oneOf([1_000, 2_000])]],
-  victim: victimDrawer(rng, nodes, 0.75)
-})
-
-/** A random subset of `faultKinds`, which may be empty. */
-const drawSwarmMix = (rng: Rng, nodes: ReadonlyArray<NodeId>): FaultMix => {
-  const shareOfKinds = rng.oneOf([0.1, 0.35])
-  return {
-    kinds: faultKinds.filter(() => rng.happens(shareOfKinds)),
-    meanGapMillis: rng.oneOf([200, 500, 1_000, 2_000]),
-    durations: rng.oneOf([[short], [medium], [long], [short, medium, long]]),
-    victim: victimDrawer(rng, nodes, rng.oneOf([0, 0.5, 0.9]))
-  }
-}
-
-/** With the probability `leaderShare`, the victim is whichever node leads when the fault begins. */
-const victimDrawer =
-  (rng: Rng, nodes: ReadonlyArray<NodeId>, leaderShare: number): FaultMix["victim"] =>
-  () =>
-    rng.happens(leaderShare) ? "leader" : rng.oneOf(nodes)
-
-// Ranges for the duration of a fault, in milliseconds: far below, around and above the default election
-// timeout.
-const short = [1, 50] as const
-const medium = [50, 800] as const
-const long = [600, 4_000] as const
-
-const drawFaults = (
-  rng: Rng,
-  nodes: ReadonlyArray<NodeId>,
-  durationMillis: number
-): Array<ScheduledFault> => {
-  const { kinds, meanGapMillis, durations, victim } = drawFaultMix(rng, nodes)
-  const faults: Array<ScheduledFault> = []
-  if (kinds.length === 0) return faults
-  // The first election usually needs the first second, so the first fault may come before or after it.
-  for (let at = rng.within([0, 1_500]); at < durationMillis; at += rng.within([1, 2 * meanGapMillis])) {
-    const forMillis = rng.within(rng.oneOf(durations))
-    const drawFault = rng.oneOf(kinds)
-    faults.push({ atMillis: at, forMillis, fault: drawFault(rng, nodes, victim) })
-  }
-  return faults
-}
-
-/** Draws one fault of a particular kind. `Plan.Fault` describes the kinds. */
-type FaultKind = (rng: Rng, nodes: ReadonlyArray<NodeId>, victim: () => Victim) => Fault
-
-const isolate: FaultKind = (_rng, _nodes, victim) => ({ _tag: "Isolate", node: victim() })
-
-const pause: FaultKind = (_rng, _nodes, victim) => ({ _tag: "Pause", node: victim() })
-
-const crash: FaultKind = (rng, _nodes, victim) => ({
-  _tag: "Crash",
-  node: victim(),
-  keepsUnsynced: rng.happens(0.5)
-})
-
-const faultKinds: ReadonlyArray<FaultKind> = [
-  (rng, nodes) => ({ _tag: "Partition", groups: drawGroups(rng, nodes) }),
-  (rng, nodes, victim) => ({ _tag: "OneWay", from: victim(), to: rng.oneOf(nodes) }),
-  isolate,
-  (rng, nodes) => ({
-    _tag: "Flap",
-    one: rng.oneOf(nodes),
-    other: rng.oneOf(nodes),
-    periodMillis: rng.within([5, 400])
-  }),
-  crash,
-  () => ({ _tag: "Blackout" }),
-  (_rng, _nodes, victim) => ({ _tag: "Restart", node: victim() }),
-  pause,
-  (rng, _nodes, victim) => ({
-    _tag: "SlowDisk",
-    node: victim(),
-    latencyMillis: rng.within([1, 300])
-  }),
-  (_rng, _nodes, victim) => ({ _tag: "HangingDisk", node: victim() }),
-  (rng, _nodes, victim) => ({
-    _tag: "FailingWrite",
-    node: victim(),
-    keepsUnsynced: rng.happens(0.5)
-  }),
-  (rng, nodes) => ({
-    _tag: "ClockJump",
-    node: rng.oneOf(nodes),
-    byMillis: rng.within([-100_000, 100_000])
-  }),
-  () => ({ _tag: "Storm" })
-]
-
-/** The sides of a partition. Each node is put on one of two or three sides, so all may end up on the same. */
-const drawGroups = (rng: Rng, nodes: ReadonlyArray<NodeId>): ReadonlyArray<ReadonlyArray<NodeId>> => {
-  const groups: [Array<NodeId>, Array<NodeId>, Array<NodeId>] = [[], [], []]
-  const groupCount = rng.within([2, 3])
-  for (const node of nodes) groups[rng.within([0, groupCount - 1])]!.push(node)
-  return groups.filter((group) => group.length > 0)
-}
-
-// --- no faults -----------------------------------------------------------------------------------------
-
 /**
  * A plan without faults: links take a millisecond, disks are fast, and clocks agree. Only the clients'
  * requests depend on the seed. Its run shows how fast the simulation itself is, and mild plans and tests add
@@ -372,108 +253,3 @@ export const faultFreePlan = (seed: string, bounds: Bounds): Plan => ({
   notifyLost: true,
   faults: []
 })
-
-// --- wrong clocks --------------------------------------------------------------------------------------
-
-const hourMillis = 3_600_000
-
-/**
- * Makes the wall clocks of one or more nodes so wrong that voters refuse candidates because of their clocks.
- * Half of the wrong clocks are never corrected, and the cluster must recover all the same.
- */
-const withWrongClocks = (plan: Plan, { wrongClocks }: Bounds): Plan => {
-  const rng = makeRng(`${plan.seed}/clocks`)
-  // This is drawn even if the bounds decide, so that they don't affect the later draws.
-  const isDrawn = rng.happens(0.1)
-  if (!(wrongClocks ?? isDrawn)) return plan
-  const jumps = drawSomeNodes(rng, plan.size, 0.25).flatMap((node) => {
-    const jump = (atMillis: number, byMillis: number): ScheduledFault => ({
-      atMillis,
-      forMillis: 0,
-      fault: { _tag: "ClockJump", node, byMillis }
-    })
-    // A day behind, an hour ahead, or a year ahead.
-    const byMillis = rng.oneOf([-24, 1, 365 * 24, 365 * 24]) * hourMillis
-    const atMillis = rng.happens(0.5) ? 0 : rng.within([0, plan.durationMillis])
-    const correction = jump(rng.within([atMillis, plan.durationMillis]), -byMillis)
-    return rng.happens(0.5) ? [jump(atMillis, byMillis), correction] : [jump(atMillis, byMillis)]
-  })
-  return withFaults(plan, jumps)
-}
-
-/** One random node, and each of the others with the probability `shareOfOthers`. */
-const drawSomeNodes = (rng: Rng, size: number, shareOfOthers: number): ReadonlyArray<NodeId> => {
-  const chosenPosition = rng.within([0, size - 1])
-  return namesOf(size).filter((_, position) => position === chosenPosition || rng.happens(shareOfOthers))
-}
-
-// --- faulty peers --------------------------------------------------------------------------------------
-
-/**
- * In a fifth of the runs, adds a faulty peer: a process that is not a member and repeatedly sends messages to
- * the leader or to one node.
- */
-const withFaultyPeers = (plan: Plan): Plan => {
-  const rng = makeRng(`${plan.seed}/outsiders`)
-  if (!rng.happens(0.2)) return plan
-  const bursts: Array<ScheduledFault> = []
-  for (let at = rng.within([0, 2_000]); at < plan.durationMillis; at += rng.within([100, 4_000])) {
-    const to = rng.happens(0.4) ? "leader" : NodeId.make(`n${rng.within([1, plan.size])}`)
-    const fault = { _tag: "Outsider", to, seed: rng.within([0, 1_000_000]) } as const
-    bursts.push({ atMillis: at, forMillis: rng.within([10, 1_000]), fault })
-  }
-  return withFaults(plan, bursts)
-}
-
-// --- restarts with other data --------------------------------------------------------------------------
-
-/**
- * Adds two kinds of restarts, each to a fifth of the runs: with options that name different members than the
- * node's log, and with an empty disk.
- */
-const withRestarts = (plan: Plan): Plan => {
-  const nodes = namesOf(plan.size)
-  const otherMemberRestarts = drawRestarts(plan, "members", (rng) => ({
-    _tag: "OtherMembers",
-    node: rng.happens(0.4) ? "leader" : NodeId.make(`n${rng.within([1, plan.size])}`),
-    members: nodes.filter(() => rng.happens(0.5))
-  }))
-  const wipes = drawRestarts(plan, "wipes", (rng) => {
-    // Usually one disk is wiped. Sometimes a majority is, after which there can be no leader.
-    const shareOfOthers = rng.happens(0.1) ? 0.7 : 0
-    return { _tag: "Wipe", nodes: drawSomeNodes(rng, plan.size, shareOfOthers) }
-  })
-  return withFaults(plan, [
-    ...otherMemberRestarts,
-    ...wipes.flatMap((wipe) => [wipe, ...drawOldDisks(plan, wipe)])
-  ])
-}
-
-/** After half of the wipes, the nodes get their previous disks back, within two seconds of their restart. */
-const drawOldDisks = (
-  plan: Plan,
-  { atMillis, fault, forMillis }: ScheduledFault
-): ReadonlyArray<ScheduledFault> => {
-  const rng = makeRng(`${plan.seed}/old disks/${atMillis}`)
-  if (fault._tag !== "Wipe" || !rng.happens(0.5)) return []
-  return fault.nodes.map((node) => ({
-    atMillis: Math.min(atMillis + forMillis + rng.within([1, 2_000]), plan.durationMillis),
-    forMillis: rng.within([1, 300]),
-    fault: { _tag: "OldDisk", node }
-  }))
-}
-
-/** In a fifth of the runs, schedules a fault from `drawFault` every few seconds. Otherwise returns none. */
-const drawRestarts = (
-  plan: Plan,
-  seedSuffix: string,
-  drawFault: (rng: Rng) => Fault
-): ReadonlyArray<ScheduledFault> => {
-  const rng = makeRng(`${plan.seed}/${seedSuffix}`)
-  const faults: Array<ScheduledFault> = []
-  if (!rng.happens(0.2)) return faults
-  for (let at = rng.within([500, 3_000]); at < plan.durationMillis; at += rng.within([500, 5_000])) {
-    faults.push({ atMillis: at, forMillis: rng.within([1, 1_000]), fault: drawFault(rng) })
-  }
-  return faults
-}

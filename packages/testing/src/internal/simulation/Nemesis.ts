@@ -81,32 +81,52 @@ export const run = (
   )
 
 /**
- * Injects a fault if that is possible now, and reports its beginning and end to the trace and to `onFault`.
+ * Injects a fault if that is possible now, and reports it to the trace, the counters and `onFault`.
  */
-const injectAndReport = (target: Target, { fault, forMillis, groupId }: ScheduledFault) => {
-  const { addressOf, testbed } = target.cluster
-  const victim =
-    "node" in fault && fault.node !== "all" ? resolveVictim(target.cluster, fault.node) : undefined
-  const injection = inject(target, fault, victim, forMillis)
+const injectAndReport = (target: Target, scheduled: ScheduledFault) => {
+  const { cluster } = target
+  const { fault, forMillis } = scheduled
+  const victim = "node" in fault && fault.node !== "all" ? resolveVictim(cluster, fault.node) : undefined
+  const injection = beginIfPossible(target, fault, forMillis)
   if (injection === undefined) return Effect.void
-  const describe = () => {
-    const { _tag, ...fields } = victim === undefined ? fault : { ...fault, node: addressOf(victim) }
-    // The address of a victim includes its group already.
-    const group = victim === undefined && groupId !== undefined ? [`group=${groupId}`] : []
-    const details = Object.entries(fields).map(
-      ([name, value]) => `${name}=${JSON.stringify(value).replaceAll('"', "")}`
-    )
-    return [_tag, ...group, ...details].join(" ")
-  }
-  testbed.trace.note("fault", describe)
-  const onEnd = target.onFault?.(fault, affectedNodes(target.cluster, fault, victim))
+  const { trace } = cluster.testbed
+  const describe = () => describeFault(cluster, scheduled, victim)
+  trace.note("fault", describe)
+  const nodes = affectedNodes(cluster, fault, victim)
+  countFault(target.counters, fault, nodes)
+  const onEnd = target.onFault?.(fault, nodes)
   return Effect.map(injection, () => {
     onEnd?.()
-    if (forMillis > 0) testbed.trace.note("fault", () => `end of ${describe()}`)
+    if (forMillis > 0) trace.note("fault", () => `end of ${describe()}`)
   })
 }
 
-/** The nodes to report to `onFault`: both ends of a `OneWay`, or else the victim, or else all nodes. */
+/**
+ * `victim` is the node that the fault's field `node` meant when the fault began, if it meant a single one.
+ */
+const describeFault = (
+  { addressOf }: Target["cluster"],
+  { fault, groupId }: ScheduledFault,
+  victim: NodeId | undefined
+): string => {
+  const { _tag, ...fields } = victim === undefined ? fault : { ...fault, node: addressOf(victim) }
+  // The address of a victim includes its group already.
+  const group = victim === undefined && groupId !== undefined ? [`group=${groupId}`] : []
+  const details = Object.entries(fields).map(
+    ([name, value]) => `${name}=${JSON.stringify(value).replaceAll('"', "")}`
+  )
+  return [_tag, ...group, ...details].join(" ")
+}
+
+const countFault = (counters: Counters, fault: Fault, affected: ReadonlyArray<NodeId>): void => {
+  if (fault._tag === "Wipe") counters.wipedDisks += fault.nodes.length
+  if (fault._tag === "OldDisk") counters.oldDisks += 1
+  if (fault._tag === "Pause") counters.pauses += 1
+  if (fault._tag === "CommonPause") counters.commonPauses += 1
+  if (fault._tag === "SlowDisk") counters.slowDisks += affected.length
+}
+
+/** The nodes to report: both ends of a `OneWay`, or else the victim, or else all nodes. */
 const affectedNodes = (
   cluster: Target["cluster"],
   fault: Fault,
@@ -146,83 +166,25 @@ export const resumeAll = ({ cluster, processOf }: Target): Effect.Effect<void> =
     { discard: true }
   )
 
-/** Stops a node in an orderly way, runs `whileDown`, and starts the node again. */
-const restart = (cluster: Target["cluster"], nodeId: NodeId, whileDown: Effect.Effect<void>) =>
-  Effect.gen(function* () {
-    yield* cluster.stop(nodeId)
-    yield* whileDown
-    yield* startIfDown(cluster, nodeId)
-  })
-
 /**
- * Starts a node, unless an overlapping fault has already done so. Like a process supervisor, it repeats a
- * start that has failed because of the disk or a power failure.
+ * Begins a fault, and returns the Effect that runs the rest of it, or `undefined` if the fault is not
+ * possible now. Run the Effect at once, because it relies on the cluster's present state, such as which node
+ * leads.
  */
-const startIfDown = (cluster: Target["cluster"], nodeId: NodeId) =>
-  Effect.suspend(() => (cluster.isUp(nodeId) ? Effect.void : cluster.start(nodeId))).pipe(
-    Effect.retry({ while: isDiskError, schedule: Schedule.spaced(retryStartMillis) })
-  )
-
-const retryStartMillis = 10
-
-const isDiskError = (error: RaftNode.StartError): boolean =>
-  error._tag === "StorageError" && error.reason._tag === "IoFailed"
-
-/**
- * Cuts a node's power, runs `whileDown`, and starts the node again. Does nothing if the node is down already.
- */
-const crash = (
-  cluster: Target["cluster"],
-  nodeId: NodeId,
-  keepsUnsynced: boolean,
-  whileDown: Effect.Effect<void>
-) =>
-  Effect.gen(function* () {
-    if (!cluster.isUp(nodeId)) return
-    yield* cluster.kill(nodeId, keepsUnsynced ? "Kept" : "Lost")
-    yield* whileDown
-    yield* startIfDown(cluster, nodeId)
-  })
-
-/** How long a `CrashInCall` waits for its call. */
-const awaitCallMillis = 2_000
-
-const crashInCall = Effect.fnUntraced(function* (
-  { awaitCall, cluster }: Target,
-  { afterMillis, call, keepsUnsynced }: FaultOf<"CrashInCall">,
-  whileDown: Effect.Effect<void>
-) {
-  const caller = yield* Effect.timeoutOption(awaitCall?.(call) ?? Effect.never, awaitCallMillis)
-  if (caller._tag === "None") return
-  yield* Effect.sleep(afterMillis)
-  yield* crash(cluster, caller.value, keepsUnsynced, whileDown)
-})
-
-/**
- * Returns the Effect that runs a fault from its beginning to its end, or `undefined` if the fault is not
- * possible now. Run the Effect at once, because this function already looks at the cluster and counts the
- * fault.
- *
- * `victim` is the node to which the fault's field `node` refers. It is `undefined` if that is "all", or if
- * the fault has no such field.
- */
-const inject = (
+const beginIfPossible = (
   target: Target,
   fault: Fault,
-  victim: NodeId | undefined,
   forMillis: number
 ): Effect.Effect<void, RaftNode.StartError> | undefined => {
-  const { cluster, counters, diskMillisOf, processOf, setStorm } = target
+  const { cluster, diskMillisOf, processOf, setStorm } = target
   const awaitEnd = Effect.sleep(forMillis)
   const { network, disk, ownerOf } = cluster
   const during = (begin: Effect.Effect<void>, end: Effect.Effect<void>) =>
     begin.pipe(Effect.andThen(awaitEnd), Effect.andThen(end))
   const duringSync = (begin: () => void, end: () => void) => during(Effect.sync(begin), Effect.sync(end))
-  // A fault that uses `node` always has a victim, so the default only satisfies the type checker.
-  const node = victim ?? cluster.nodeIds[0]!
-  const nodes = victim === undefined ? cluster.nodeIds : [victim]
-  const forEachNode = (change: (nodeId: NodeId) => Effect.Effect<void>) =>
-    Effect.forEach(nodes, change, { discard: true })
+  const nodeOf = (victim: Victim) => resolveVictim(cluster, victim)
+  const nodesOf = (victim: FaultOf<"SlowDisk" | "SlowHandler">["node"]) =>
+    victim === "all" ? cluster.nodeIds : [nodeOf(victim)]
   switch (fault._tag) {
     case "Partition":
       return duringSync(
@@ -230,13 +192,14 @@ const inject = (
         () => network.partition([cluster.nodeIds])
       )
     case "OneWay": {
-      const direction = { from: resolveVictim(cluster, fault.from), to: resolveVictim(cluster, fault.to) }
+      const direction = { from: nodeOf(fault.from), to: nodeOf(fault.to) }
       return duringSync(
         () => network.cut(direction),
         () => network.repair(direction)
       )
     }
     case "Isolate": {
+      const node = nodeOf(fault.node)
       if (!fault.onlyFromPeers)
         return duringSync(
           () => network.isolate(node),
@@ -259,51 +222,55 @@ const inject = (
       )
     }
     case "Crash":
-      return crash(cluster, node, fault.keepsUnsynced, awaitEnd)
+      return crash(cluster, nodeOf(fault.node), fateOfUnsynced(fault), awaitEnd)
     case "CrashInCall":
       return crashInCall(target, fault, awaitEnd)
     case "Blackout":
-      return Effect.forEach(cluster.nodeIds, (nodeId) => crash(cluster, nodeId, false, awaitEnd), {
+      return Effect.forEach(cluster.nodeIds, (nodeId) => crash(cluster, nodeId, "Lost", awaitEnd), {
         concurrency: "unbounded",
         discard: true
       })
-    case "Restart":
+    case "Restart": {
+      const node = nodeOf(fault.node)
       return cluster.isUp(node) ? restart(cluster, node, awaitEnd) : undefined
-    case "OtherMembers":
+    }
+    case "OtherMembers": {
+      const node = nodeOf(fault.node)
       // Until its cluster is created, a node takes the members from its options, so those must be right.
       if (!cluster.isUp(node) || !cluster.state(node).hasCluster) return undefined
       target.setMembers(node, [node, ...fault.members, "stranger"])
       return restart(cluster, node, awaitEnd)
+    }
     case "Wipe":
       if (!mayWipe(target, fault.nodes)) return undefined
-      counters.wipedDisks += fault.nodes.length
       return Effect.forEach(
         fault.nodes,
         (nodeId) => replaceDisk(target, target.stores.makeEmptyDisk(nodeId), awaitEnd),
         { concurrency: "unbounded", discard: true }
       )
     case "OldDisk": {
+      const node = nodeOf(fault.node)
       const oldDisk = target.stores.disksOf(node).findLast((owner) => owner !== ownerOf(node))
       if (oldDisk === undefined || !isRunningFreely(target, node)) return undefined
-      counters.oldDisks += 1
       return replaceDisk(target, oldDisk, awaitEnd)
     }
     case "Pause":
-      counters.pauses += 1
-      return pause(processOf(node), forMillis)
-    case "Stall":
+      return pause(processOf(nodeOf(fault.node)), forMillis)
+    case "Stall": {
+      const node = nodeOf(fault.node)
       return duringSync(
         () => processOf(node).stall(),
         () => processOf(node).resume()
       )
+    }
     case "CommonPause":
-      counters.commonPauses += 1
       return Effect.forEach(
         cluster.nodeIds,
         (nodeId, index) => pause(processOf(nodeId), forMillis + (fault.laterMillis[index] ?? 0)),
         { concurrency: "unbounded", discard: true }
       )
     case "SlowHandler": {
+      const nodes = nodesOf(fault.node)
       const setHandlerMillis = (millis: number) => {
         for (const nodeId of nodes) processOf(nodeId).handlerMillis = millis
       }
@@ -316,24 +283,33 @@ const inject = (
     case "Workers":
     case "Holders":
       return target.call?.(fault, forMillis)
-    case "SlowDisk":
-      counters.slowDisks += nodes.length
+    case "SlowDisk": {
+      const nodes = nodesOf(fault.node)
+      const forEachNode = (change: (nodeId: NodeId) => Effect.Effect<void>) =>
+        Effect.forEach(nodes, change, { discard: true })
       return during(
         forEachNode((nodeId) => disk.setWriteLatency(ownerOf(nodeId), fault.latencyMillis)),
         forEachNode((nodeId) => disk.setWriteLatency(ownerOf(nodeId), diskMillisOf(nodeId)))
       )
-    case "HangingDisk":
+    }
+    case "HangingDisk": {
+      const node = nodeOf(fault.node)
       return during(disk.hang(ownerOf(node)), disk.release(ownerOf(node)))
-    case "FailingWrite":
+    }
+    case "FailingWrite": {
+      const node = nodeOf(fault.node)
       return Effect.gen(function* () {
-        yield* disk.failNextWrite(ownerOf(node), fault.keepsUnsynced ? "Kept" : "Lost")
+        yield* disk.failNextWrite(ownerOf(node), fateOfUnsynced(fault))
         yield* awaitEnd
         // A node that has stopped itself still counts as up. If it is down, another fault has stopped it, and
         // will start it.
         if (cluster.isUp(node)) yield* restart(cluster, node, Effect.void)
       })
-    case "ClockJump":
+    }
+    case "ClockJump": {
+      const node = nodeOf(fault.node)
       return Effect.sync(() => processOf(node).clock.jump(fault.byMillis))
+    }
     case "ChangeMembership":
       return askLeader(target, (leader) => leader.changeMembership(fault.change))
     case "Transfer":
@@ -341,7 +317,7 @@ const inject = (
         leader.transferLeadership(fault.to === null ? undefined : { to: fault.to })
       )
     case "Backup":
-      return target.backUp && Effect.raceFirst(target.backUp(node), awaitEnd)
+      return target.backUp && Effect.raceFirst(target.backUp(nodeOf(fault.node)), awaitEnd)
     case "Storm":
       return duringSync(
         () => setStorm(true),
@@ -351,6 +327,64 @@ const inject = (
       return sendFromFaultyPeer(cluster, fault, awaitEnd)
   }
 }
+
+/** Stops a node in an orderly way, runs `whileDown`, and starts the node again. */
+const restart = (cluster: Target["cluster"], nodeId: NodeId, whileDown: Effect.Effect<void>) =>
+  Effect.gen(function* () {
+    yield* cluster.stop(nodeId)
+    yield* whileDown
+    yield* startIfDown(cluster, nodeId)
+  })
+
+/**
+ * Starts a node, unless an overlapping fault has already done so. Like a process supervisor, it repeats a
+ * start that has failed because of the disk or a power failure.
+ */
+const startIfDown = (cluster: Target["cluster"], nodeId: NodeId) =>
+  Effect.suspend(() => (cluster.isUp(nodeId) ? Effect.void : cluster.start(nodeId))).pipe(
+    Effect.retry({ while: isDiskError, schedule: Schedule.spaced(retryStartMillis) })
+  )
+
+const retryStartMillis = 10
+
+const isDiskError = (error: RaftNode.StartError): boolean =>
+  error._tag === "StorageError" && error.reason._tag === "IoFailed"
+
+/** What becomes of the writes that were not fsynced. */
+type UnsyncedWrites = "Kept" | "Lost"
+
+const fateOfUnsynced = (fault: { readonly keepsUnsynced: boolean }): UnsyncedWrites =>
+  fault.keepsUnsynced ? "Kept" : "Lost"
+
+/**
+ * Cuts a node's power, runs `whileDown`, and starts the node again. Does nothing if the node is down already.
+ */
+const crash = (
+  cluster: Target["cluster"],
+  nodeId: NodeId,
+  unsynced: UnsyncedWrites,
+  whileDown: Effect.Effect<void>
+) =>
+  Effect.gen(function* () {
+    if (!cluster.isUp(nodeId)) return
+    yield* cluster.kill(nodeId, unsynced)
+    yield* whileDown
+    yield* startIfDown(cluster, nodeId)
+  })
+
+/** How long a `CrashInCall` waits for its call. */
+const awaitCallMillis = 2_000
+
+const crashInCall = Effect.fnUntraced(function* (
+  { awaitCall, cluster }: Target,
+  fault: FaultOf<"CrashInCall">,
+  whileDown: Effect.Effect<void>
+) {
+  const caller = yield* Effect.timeoutOption(awaitCall?.(fault.call) ?? Effect.never, awaitCallMillis)
+  if (caller._tag === "None") return
+  yield* Effect.sleep(fault.afterMillis)
+  yield* crash(cluster, caller.value, fateOfUnsynced(fault), whileDown)
+})
 
 const bothDirections = (one: NodeId, other: NodeId) => [
   { from: one, to: other },

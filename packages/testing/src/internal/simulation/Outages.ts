@@ -21,7 +21,7 @@ import { aftermathMillis, type Bounds } from "./ProgressBounds.ts"
 /** The id of the node in whose process a caller runs, or "client" for a remote client. */
 export type Place = string
 
-/** The time between two calls of `update`. */
+/** The time between two calls of `advance`. */
 export const tickMillis = 100
 
 /** The number of ticks in the second by which a node may trail the others without lagging. */
@@ -77,7 +77,19 @@ interface Tick {
   readonly excused: ReadonlyArray<Place>
 }
 
-export const make = ({ cluster, processOf }: Nemesis.Target) => {
+export interface Outages {
+  /** The `onFault` of a `Nemesis.Target`. If the fault is an outage, returns the function that ends it. */
+  readonly onFault: (fault: Fault, nodes: ReadonlyArray<NodeId>) => (() => void) | undefined
+  /** Samples the cluster, and advances `nowMillis` by one tick. */
+  readonly advance: (bounds: Bounds) => View
+  readonly nowMillis: () => number
+  /** For how long, in total, the callers in `place` were excused between `sinceMillis` and now. */
+  readonly excusedMillis: (place: Place, sinceMillis: number) => number
+  /** The number of outages so far, including those that have ended. */
+  readonly count: () => number
+}
+
+export const make = ({ cluster, processOf }: Nemesis.Target): Outages => {
   /** All outages so far, including those that have ended. */
   const outages: Array<Outage> = []
   const ticks: Array<Tick> = []
@@ -89,7 +101,6 @@ export const make = ({ cluster, processOf }: Nemesis.Target) => {
   /** Until when an election is legitimate. The initial value allows for the cluster's first election. */
   let mayElectUntilMillis = aftermathMillis
 
-  /** The `onFault` of a `Nemesis.Target`. If the fault is an outage, returns the function that ends it. */
   const onFault = (fault: Fault, nodes: ReadonlyArray<NodeId>) => {
     const impact = impactOf(fault, nodes, leader)
     if (impact === undefined) return undefined
@@ -100,8 +111,7 @@ export const make = ({ cluster, processOf }: Nemesis.Target) => {
     }
   }
 
-  /** Samples the cluster, and advances `nowMillis` by one tick. */
-  const update = ({ importBytes, roundMillis }: Bounds): View => {
+  const advance = ({ importBytes, roundMillis }: Bounds): View => {
     leader = cluster.leaders()[0] ?? leader
     const { membership } = cluster.state(leader)
     const members = Membership.allMembers(membership).map(({ id }) => id)
@@ -112,14 +122,8 @@ export const make = ({ cluster, processOf }: Nemesis.Target) => {
       ...cluster.nodeIds.map(cluster.appliedIndex)
     )
 
-    const rateTo = (to: NodeId) => {
-      if (to === leader) return Infinity
-      return cluster.network.settingsOf({ from: leader, to }).bytesPerSecond ?? Infinity
-    }
-    // The fastest link comes first, and that is the leader's to itself.
-    const voterRates = voters.map(rateTo).toSorted((one, other) => other - one)
-    const bestFollowerRate = voterRates[1] ?? 0
-    const quorumRate = voterRates[Math.floor(voterRates.length / 2)] ?? Infinity
+    const rateTo = (to: NodeId) => linkRate(cluster, leader, to)
+    const { bestFollowerRate, quorumRate } = rankLinks(voters.map(rateTo))
 
     const lags = (id: NodeId) => cluster.appliedIndex(id) < (ticks.at(-lagTicks)?.highestAppliedIndex ?? 0)
     const isDown = (id: NodeId) =>
@@ -132,16 +136,15 @@ export const make = ({ cluster, processOf }: Nemesis.Target) => {
       (id) => isDown(id) || (lags(id) && (isSlow(id) || previouslyBehind.includes(id)))
     )
 
-    const lacksMajorityWithout = (isOut: (id: NodeId) => boolean) =>
-      2 * voters.filter(isOut).length >= voters.length
-    // If all nodes pause together, none of them misses another, so that is no cause for an election.
-    const isLeaderCutOff = lacksMajorityWithout(isDown) && !voters.every(isDown)
     const hasElectionCause =
-      isLeaderCutOff || !voters.includes(leader) || activeOutages.some(({ mayElect }) => mayElect)
+      isLeaderCutOff(voters, isDown) ||
+      !voters.includes(leader) ||
+      activeOutages.some(({ mayElect }) => mayElect)
     if (hasElectionCause) mayElectUntilMillis = nowMillis() + aftermathMillis + electionRounds * roundMillis
     const mayElect = nowMillis() <= mayElectUntilMillis
     const isElecting = mayElect && cluster.leaders().length === 0
-    const isStalled = hasElectionCause || isElecting || lacksMajorityWithout((id) => behind.includes(id))
+    const isStalled =
+      hasElectionCause || isElecting || lacksMajorityWithout(voters, (id) => behind.includes(id))
 
     ticks.push({ highestAppliedIndex, excused: isStalled ? ["client", ...cluster.nodeIds] : behind })
     return {
@@ -159,14 +162,36 @@ export const make = ({ cluster, processOf }: Nemesis.Target) => {
     }
   }
 
-  /** For how long, in total, the callers in `place` were excused between `sinceMillis` and now. */
   const excusedMillis = (place: Place, sinceMillis: number): number => {
     const ticksSince = ticks.slice(Math.max(0, sinceMillis / tickMillis))
     return tickMillis * ticksSince.filter(({ excused }) => excused.includes(place)).length
   }
 
-  return { onFault, update, nowMillis, excusedMillis, count: () => outages.length }
+  return { onFault, advance, nowMillis, excusedMillis, count: () => outages.length }
 }
+
+/**
+ * The bytes per second of a link. A link without a limit, and that of a node to itself, is infinitely fast.
+ */
+const linkRate = ({ network }: Nemesis.Target["cluster"], from: NodeId, to: NodeId): number =>
+  from === to ? Infinity : (network.settingsOf({ from, to }).bytesPerSecond ?? Infinity)
+
+/** Takes the rates of the links from the leader to all voters. */
+const rankLinks = (voterRates: ReadonlyArray<number>) => {
+  // The fastest link comes first, and that is the leader's to itself.
+  const fastestFirst = voterRates.toSorted((one, other) => other - one)
+  return {
+    bestFollowerRate: fastestFirst[1] ?? 0,
+    quorumRate: fastestFirst[Math.floor(fastestFirst.length / 2)] ?? Infinity
+  }
+}
+
+const lacksMajorityWithout = (voters: ReadonlyArray<NodeId>, isOut: (id: NodeId) => boolean): boolean =>
+  2 * voters.filter(isOut).length >= voters.length
+
+/** If all nodes pause together, none of them misses another, so the leader does not count as cut off. */
+const isLeaderCutOff = (voters: ReadonlyArray<NodeId>, isDown: (id: NodeId) => boolean): boolean =>
+  lacksMajorityWithout(voters, isDown) && !voters.every(isDown)
 
 /**
  * Returns `undefined` for a fault that excuses nothing. `ProgressBounds` allows for the faults that cause

@@ -75,7 +75,7 @@ export const start = Effect.fnUntraced(function* <Cluster extends AnyNodes<unkno
   }
   testbed.failures.expect(followsFromFault)
   const stores = new Stores(() => cluster, counters)
-  const disks = DiskChecks.of(() => cluster, stores)
+  const disks = DiskChecks.makeDisks(() => cluster, stores)
   const tracerFactories = [
     (nodeId: NodeId) => stores.makeTracer(nodeId, failWith("One Cluster")),
     Coverage.makeTracer(counters),
