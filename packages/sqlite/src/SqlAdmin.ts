@@ -5,9 +5,9 @@
  */
 import type { StorageError } from "@effect-raft/core/RaftStorage"
 import * as Effect from "effect/Effect"
+import * as Directory from "./internal/files/Directory.ts"
 import * as Disk from "./internal/files/Disk.ts"
 import { attempt } from "./internal/files/FileErrors.ts"
-import * as Files from "./internal/files/Files.ts"
 import * as Position from "./internal/files/Position.ts"
 import * as Sqlite from "./internal/sql/Sqlite.ts"
 
@@ -33,11 +33,11 @@ import * as Sqlite from "./internal/sql/Sqlite.ts"
  */
 export const verify = (directory: string): Effect.Effect<void, StorageError> =>
   Effect.gen(function* () {
-    const generations = Files.findGenerations(yield* Disk.list(directory))
+    const generations = Directory.findGenerations(yield* Disk.list(directory))
     if (generations.length === 0) return
     // A directory can have several database files, `state.N.db`. The node uses the one with the highest N.
     const highest = Math.max(...generations)
-    const path = Disk.join(directory, Files.nameOf(highest))
+    const path = Directory.pathOf(directory, highest)
     const db = yield* Effect.acquireRelease(
       attempt("open", path, () => openReadOnly(path)),
       (opened) => Disk.orWarn(attempt("close", path, () => opened.close()))

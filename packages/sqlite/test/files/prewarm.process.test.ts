@@ -4,7 +4,7 @@ import * as Logger from "effect/Logger"
 import NodeChildProcess from "node:child_process"
 import * as NodeFs from "node:fs"
 import { databasePort } from "../../src/internal/files/Files.ts"
-import { defaultLimits } from "../../src/internal/files/Generation.ts"
+import { defaultLimits } from "../../src/internal/files/Wal.ts"
 import * as Prewarm from "../../src/internal/files/Prewarm.ts"
 import { commitRow, temporaryDirectory, withSchema } from "../support/Files.ts"
 

@@ -11,7 +11,7 @@ import type { SessionId } from "../../../src/internal/machines/model/SessionId.t
 import type { Term } from "../../../src/internal/raft/model/Term.ts"
 import * as SessionRecord from "../../../src/internal/machines/sessions/SessionRecord.ts"
 import { CommandFailed } from "../../../src/RaftError.ts"
-import { SessionModel, toExpected } from "@effect-raft/testing/internal/simulation/SessionClients"
+import { SessionModel, toExpected } from "@effect-raft/testing/internal/simulation/SessionModel"
 import { limits, TableDriver } from "../../support/TableDriver.ts"
 
 const expectPart = (answer: SessionRecord.SessionAnswer, part: object) =>
@@ -311,7 +311,7 @@ describe("the table and the naive model", () => {
         const entry = driver.entry(nowMillis, record)
         const expected = model.apply(entry)
         const answer = driver.applyEntry(entry)
-        if (answer._tag === "Applied" && !answer.isRepeated) model.answered(entry.index, answer.reply)
+        if (answer._tag === "Applied" && !answer.isRepeated) model.recordReply(entry.index, answer.reply)
         assert.deepStrictEqual(toExpected(answer), expected)
         assert.deepStrictEqual(restarting.applyEntry(restarting.entry(nowMillis, record)), answer)
       }

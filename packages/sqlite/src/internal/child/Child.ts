@@ -18,9 +18,9 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
 import * as ProgramUrls from "../ProgramUrls.ts"
-import { stopwatch } from "../sql/Stopwatch.ts"
 import type { Calls, Reply } from "./main.ts"
 import * as SpaceGuard from "./SpaceGuard.ts"
+import * as Spawn from "./Spawn.ts"
 
 /** The process could not be started, or has ended. */
 export class ChildEnded extends Data.TaggedError("ChildEnded")<{
@@ -102,7 +102,7 @@ export const start = Effect.gen(function* () {
   }
 
   const spawnAndListen = () => {
-    const spawned = spawn()
+    const spawned = Spawn.spawn()
     spawned.stderr?.on("data", (text: Buffer) => {
       stderrTail = (stderrTail + text.toString()).slice(-maxStderrLength)
     })
@@ -119,7 +119,7 @@ export const start = Effect.gen(function* () {
     return spawned
   }
 
-  const killAndWait = (spawned: ReturnType<typeof spawn>) =>
+  const killAndWait = (spawned: ReturnType<typeof Spawn.spawn>) =>
     Effect.suspend(() => {
       if (spawned.pid !== undefined) spawned.kill("SIGKILL")
       return Effect.exit(Deferred.await(ended))
@@ -145,10 +145,13 @@ export const start = Effect.gen(function* () {
       return Deferred.await(reply)
     }).pipe(Effect.onInterrupt(() => killAndWait(subprocess)))
 
-  // The first request is not a call. In place of a name it has the URL of the program, which `bootstrap`
-  // imports. The program replies with its version of SQLite.
-  const firstReply = yield* Effect.raceFirst(send(ProgramUrls.child), failIfStalled(subprocess.pid))
-  // Except on Linux (see `findBinary`), a package manager may have replaced Node since this process started.
+  // The first request is not a call. In place of a name it has the URL of the program, which `Spawn`'s
+  // script imports. The program replies with its version of SQLite.
+  const firstReply = yield* Effect.raceFirst(
+    send(ProgramUrls.child),
+    Spawn.failIfStalled(subprocess.pid, hungAtStart)
+  )
+  // Except on Linux (see `Spawn`), a package manager may have replaced Node since this process started.
   const hasSameSqlite = "value" in firstReply && firstReply.value === process.versions["sqlite"]
   if (!hasSameSqlite)
     return yield* new ChildEnded({
@@ -172,6 +175,9 @@ export const start = Effect.gen(function* () {
   return child
 })
 
+const hungAtStart = () =>
+  new ChildEnded({ message: "it hung at its start; check the limit of processes and threads" })
+
 /** How many characters of the standard error are kept. */
 const maxStderrLength = 2000
 
@@ -181,83 +187,3 @@ const describeExit = (code: number | null, signal: string | null, stderr: string
   const errorLine = /^\w*Error\b.{0,200}/m.exec(stderr)?.[0]
   return errorLine === undefined ? exit : `${exit}: ${errorLine}`
 }
-
-/**
- * The script with which the child process starts. The program's URL can contain the whole program, which is
- * too long for a command line on Windows. So the URL comes in the first message.
- */
-const bootstrap = 'process.once("message", ([url]) => import(url))'
-
-/**
- * By default, SIGUSR1 would make Node open a debugger. The last argument has no effect, but identifies the
- * process to an operator who lists the processes.
- */
-const nodeArguments = ["--no-warnings", "--disable-sigusr1", "-e", bootstrap, "effect-raft-sql"]
-
-/**
- * The environment variables that Node itself may need in order to start. The child process gets no others, so
- * it sees neither the application's secrets nor its `NODE_OPTIONS`.
- */
-const inheritedVariables = /^(LD_LIBRARY_PATH|DYLD_\w+|WINE\w*)$/
-
-const spawn = () => {
-  if (process.getBuiltinModule("node:sea").isSea())
-    throw new Error("a single executable application cannot run another program")
-  const env = Object.fromEntries(
-    Object.entries(process.env).filter(([name]) => inheritedVariables.test(name))
-  )
-  return process.getBuiltinModule("node:child_process").spawn(findBinary(), nodeArguments, {
-    argv0: process.execPath,
-    // The deployment of a new release may have deleted this process's working directory.
-    cwd: process.getBuiltinModule("node:path").parse(process.execPath).root,
-    stdio: ["pipe", "pipe", "pipe", "ipc"],
-    // Unlike JSON, this can send the bigints and blobs in statements and rows.
-    serialization: "advanced",
-    // If the binary is Electron, this variable makes it behave like Node.
-    env: { ...env, ELECTRON_RUN_AS_NODE: "1" },
-    windowsHide: true
-  })
-}
-
-/**
- * The path of Node's binary. On Linux, `/proc/self/exe` is the binary that this process runs, even if a
- * deployment or a package manager has since replaced or deleted its file.
- */
-const findBinary = (): string =>
-  process.platform === "linux" && process.getBuiltinModule("node:fs").existsSync("/proc/self/exe")
-    ? "/proc/self/exe"
-    : process.execPath
-
-/** The longest that a child process may take to start. */
-const maxStartSeconds = 60
-
-/** A starting child process that makes no progress for this long is considered to hang. */
-const maxIdleSeconds = 5
-
-/** `failIfStalled` counts a second only if at least this much real time has passed. */
-const minRealMillisPerSecond = 900
-
-/**
- * Fails if a starting process seems to hang, and never succeeds. Node hangs at its start if it cannot create
- * all of its threads. On Linux, we can tell that from a slow host, where the process still makes progress.
- * Elsewhere only `maxStartSeconds` applies.
- */
-const failIfStalled = Effect.fnUntraced(function* (pid: number) {
-  let idleSeconds = 0
-  let previousUsage = ""
-  for (let seconds = 0; seconds < maxStartSeconds && idleSeconds < maxIdleSeconds; seconds++) {
-    // A test may move Effect's clock much faster than real time, but the child process needs real time to
-    // start. So this sleeps until the real clock has advanced too.
-    const untilMillis = stopwatch.now() + minRealMillisPerSecond
-    while (stopwatch.now() < untilMillis) yield* Effect.sleep("1 second")
-    // If the usage cannot be read, it equals no string, so the process does not count as idle.
-    const usage = yield* Effect.orElseSucceed(readUsage(pid), () => undefined)
-    idleSeconds = usage === previousUsage ? idleSeconds + 1 : 0
-    previousUsage = usage ?? ""
-  }
-  return yield* new ChildEnded({ message: "it hung at its start; check the limit of processes and threads" })
-})
-
-/** Linux's counters for a process, as a line of text that changes whenever it computes or reads a page. */
-const readUsage = (pid: number) =>
-  Effect.try(() => process.getBuiltinModule("node:fs").readFileSync(`/proc/${pid}/stat`, "utf8"))

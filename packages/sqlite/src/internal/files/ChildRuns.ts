@@ -90,16 +90,13 @@ export const make = (context: Context, sharedChild: RcRef.RcRef<Child, ChildEnde
       })
     // The WAL cannot be reset while the snapshot is open, so a steady stream of queries would let it grow.
     yield* currentFile().readers.resetLargeWal(host.commitAgain)
-    const runs = new QueryRuns(false)
+    // A live query never gets here, because its statements stay on the event loop.
+    const isLive = false
+    const runs = new QueryRuns(isLive)
     const snapshot = yield* openSnapshot(context, child, query, runs.nowMillis())
 
     while (true) {
-      const answer = yield* host.inTimeSlice(() => {
-        const beganCpuMillis = cpuStopwatch.now()
-        const exit = runOn(host, snapshot, runs)
-        query.ownCpuMillis += cpuStopwatch.now() - beganCpuMillis
-        return exit
-      })
+      const answer = yield* host.inTimeSlice(() => chargeCpuTo(query, () => runOn(host, snapshot, runs)))
       const slow = runs.pending
       if (slow === undefined) return yield* answer
       query.prepared = slow.prepared
@@ -143,6 +140,14 @@ export const make = (context: Context, sharedChild: RcRef.RcRef<Child, ChildEnde
   return { ask, latestMethod: () => latestMethod }
 }
 
+/** Runs `work`, and adds its CPU time to the query's `ownCpuMillis`. */
+const chargeCpuTo = <A>(query: Query, work: () => A): A => {
+  const beganCpuMillis = cpuStopwatch.now()
+  const result = work()
+  query.ownCpuMillis += cpuStopwatch.now() - beganCpuMillis
+  return result
+}
+
 /** The CPU time that a running query has used so far, in this process and in its latest child process. */
 export const measureCpuMillis = Effect.fnUntraced(function* (query: Query) {
   if (query.inChild === undefined) return query.ownCpuMillis
@@ -175,7 +180,7 @@ const openSnapshot = Effect.fnUntraced(function* (
   return yield* new ChildBehind()
 })
 
-/** One attempt of `openSnapshot`. */
+/** One attempt of `openSnapshot`. It also updates `query.freeBytes`. */
 const openBoth = Effect.fnUntraced(function* (
   { currentFile, main }: Context,
   child: Child,

@@ -25,7 +25,7 @@ export const drop = "DROP TABLE IF EXISTS raft_position"
 const exists = "SELECT 1 FROM sqlite_schema WHERE name = 'raft_position'"
 export const read = "SELECT * FROM raft_position WHERE rowid = 1"
 export const write = "REPLACE INTO raft_position VALUES (1, ?, ?, ?, ?)"
-/** A write that changes nothing. `Generation` runs it to make SQLite reset the WAL after a checkpoint. */
+/** A write that changes nothing. `Wal` runs it to make SQLite reset the WAL after a checkpoint. */
 export const rewrite = "REPLACE INTO raft_position SELECT * FROM raft_position"
 
 /** The values for the placeholders of `write`. */

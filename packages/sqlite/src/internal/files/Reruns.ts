@@ -2,7 +2,7 @@
 import type { QueryHost } from "@effect-raft/core/unstable"
 import type { Database } from "../sql/Database.ts"
 import type { QueryRuns } from "../sql/QueryRuns.ts"
-import type { Readers } from "./Generation.ts"
+import type { Readers } from "./Wal.ts"
 
 export interface Context {
   /** The connection that applies the commands. */

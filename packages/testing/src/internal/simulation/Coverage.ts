@@ -4,7 +4,7 @@
  * Users see them as `counters` in a simulation's summary.
  *
  * The tracer in this file counts what can be seen in a node's Raft state and actions. The other counters are
- * incremented where their events happen, for example in `Nemesis` and `SessionClients`.
+ * incremented where their events happen, for example in `Nemesis` and `SessionCheck`.
  */
 import { type Action, type NodeState, RaftLog, type RaftTrace } from "@effect-raft/core/unstable"
 import type { NodeId } from "@effect-raft/core/Identity"

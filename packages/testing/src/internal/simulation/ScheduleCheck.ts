@@ -43,13 +43,22 @@ interface Item {
   readonly key: string | undefined
 }
 
-/** A handler's change to the schedule: an item to add, or the prefixed key of an item to cancel. */
-type Change = Item | string
+/** A change to the schedule. The key of a `Cancel` is prefixed like that of an item. */
+type Change =
+  | { readonly _tag: "Add"; readonly item: Item }
+  | { readonly _tag: "Cancel"; readonly key: string }
 
-/** What a cron adds each time that it fires, and the latest due time for which it has fired. */
+const toAdd = (item: Item): Change => ({ _tag: "Add", item })
+
+const toCancel = (machine: Machine, key: string): Change => ({ _tag: "Cancel", key: prefixKey(machine, key) })
+
+/** What a cron adds each time that it fires, and the latest due time for which it has fired, if any. */
 interface Cron extends Pick<Item, "name" | "isJob"> {
-  firedMillis: number
+  firedMillis: number | undefined
 }
+
+/** An entry about one item or cron. */
+type ItemEntry = Extract<ReturnType<typeof ScheduleEntry.decode>, { readonly id: unknown }>
 
 /** How long after a failure a timer that cannot be cancelled is due again, as in `ScheduleRules.ts`. */
 const timerRetryMillis = 1_000
@@ -163,25 +172,32 @@ export class ScheduleCheck {
   private advanceModel(entry: LogEntry, result: EntryResult.EntryResult): void {
     this.lastApplied = entry
     if (entry.kind === Kind.Schedule) this.applyScheduleEntry(entry, result)
-    if (this.changes.length === 0) return
-    for (const change of this.changes.splice(0)) {
-      if (typeof change === "string") this.remove(this.byKey.get(change))
-      else this.add(entry, change)
+    this.carryOutChanges(entry)
+  }
+
+  private carryOutChanges(entry: LogEntry): void {
+    for (const change of this.changes) {
+      if (change._tag === "Cancel") this.remove(this.byKey.get(change.key))
+      else this.add(entry, change.item)
     }
+    this.changes.length = 0
+  }
+
+  private applyScheduleEntry(logEntry: LogEntry, result: EntryResult.EntryResult): void {
+    const entry = ScheduleEntry.decode(logEntry.payload)
+    if (entry._tag === "SetCron") {
+      const cron = { name: entry.name, isJob: entry.kind === "Job", firedMillis: undefined }
+      this.crons.set(toItemId(logEntry, 0), cron)
+      this.noteProgress(logEntry, cron, "Scheduled")
+    }
+    if ("id" in entry) this.applyItemEntry(entry, logEntry, result)
   }
 
   /**
    * Only the effect of a `Fire` is predicted. For any other entry about an item, the model believes the first
    * node about whether the entry was ignored.
    */
-  private applyScheduleEntry(logEntry: LogEntry, result: EntryResult.EntryResult): void {
-    const entry = ScheduleEntry.decode(logEntry.payload)
-    if (entry._tag === "SetCron") {
-      const cron = { name: entry.name, isJob: entry.kind === "Job", firedMillis: -Infinity }
-      this.crons.set(toItemId(logEntry, 0), cron)
-      this.noteProgress(logEntry, cron, "Scheduled")
-    }
-    if (!("id" in entry)) return
+  private applyItemEntry(entry: ItemEntry, logEntry: LogEntry, result: EntryResult.EntryResult): void {
     const item = this.pending.get(entry.id)
     const reached = progressAfter[entry._tag]
     if (item !== undefined && reached !== undefined) this.noteProgress(logEntry, item, reached)
@@ -207,7 +223,7 @@ export class ScheduleCheck {
         this.remove(item)
         return
       case "Retry":
-        this.changes.push({ ...this.failed.get(entry.id)!, dueMillis: logEntry.timestampMillis })
+        this.changes.push(toAdd({ ...this.failed.get(entry.id)!, dueMillis: logEntry.timestampMillis }))
         return
       case "Failed":
         if (item === undefined) return
@@ -238,12 +254,16 @@ export class ScheduleCheck {
    */
   private addDueItem(entry: LogEntry, { isJob, name }: Pick<Item, "isJob" | "name">): void {
     const dueMillis = entry.timestampMillis
-    this.changes.push({ id: toItemId(entry, 0), name, isJob, isCancellable: true, dueMillis, key: undefined })
+    this.changes.push(
+      toAdd({ id: toItemId(entry, 0), name, isJob, isCancellable: true, dueMillis, key: undefined })
+    )
   }
 
   private fireCron({ dueMillis, id }: Pick<Item, "id" | "dueMillis">, entry: LogEntry): void {
     const cron = this.crons.get(id)!
-    if (dueMillis <= cron.firedMillis || entry.timestampMillis < dueMillis)
+    const isRepeated = cron.firedMillis !== undefined && dueMillis <= cron.firedMillis
+    const isEarly = entry.timestampMillis < dueMillis
+    if (isRepeated || isEarly)
       this.onWrong(`the cron of ${cron.name} fired twice or early at index ${entry.index}`)
     cron.firedMillis = dueMillis
     this.addDueItem(entry, cron)
@@ -265,7 +285,7 @@ export class ScheduleCheck {
       // The handler has failed without an effect. A timer that cannot be cancelled is repeated until it
       // succeeds.
       if (item.isCancellable) this.failed.set(item.id, item)
-      else this.changes.push({ ...item, dueMillis: timestampMillis + timerRetryMillis })
+      else this.changes.push(toAdd({ ...item, dueMillis: timestampMillis + timerRetryMillis }))
     }
     return true
   }
@@ -300,13 +320,13 @@ const readLoggedChanges = (
   meta: ApplyMeta
 ): Array<Change> =>
   steps.map((step) => {
-    if (typeof step === "string") return prefixKey(machine, step)
-    return {
+    if (typeof step === "string") return toCancel(machine, step)
+    return toAdd({
       ...step,
       id: moveItemId(step.id, meta),
       isJob: step.kind === "Job",
       key: step.key === undefined ? undefined : prefixKey(machine, step.key)
-    }
+    })
   })
 
 const toDueMillis = ({ after = 0, at }: ScheduleOptions, nowMillis: number): number => {
@@ -324,18 +344,19 @@ const withRecording = (machine: Machine, meta: CommandMeta, changes: Array<Chang
     ...meta,
     schedule: (name, payload, options) => {
       meta.schedule(name, payload, options)
-      changes.push({
+      const item: Item = {
         id: toItemId(meta, nextItemNumber(itemCounts, name)),
         name,
         isCancellable: options?.cancellable ?? true,
         isJob: Versions.at(machine, meta.machineVersion).encodeItem(name, payload).isJob,
         dueMillis: Math.ceil(toDueMillis(options ?? {}, meta.timestampMillis)),
         key: options?.key === undefined ? undefined : prefixKey(machine, options.key)
-      })
+      }
+      changes.push(toAdd(item))
     },
     cancel: (key) => {
       meta.cancel(key)
-      changes.push(prefixKey(machine, key))
+      changes.push(toCancel(machine, key))
     }
   }
 }

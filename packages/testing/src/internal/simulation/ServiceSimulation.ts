@@ -147,13 +147,14 @@ const startGroup = Effect.fnUntraced(function* (
   return { comparison, groupId, target: { ...target, awaitCall: engineCalls.awaitCall } }
 })
 
+type Group = Effect.Success<ReturnType<typeof startGroup>>
+
 /** Runs the clients and the faults, ends the faults, waits for the recovery, and checks the results. */
 const simulate = Effect.fnUntraced(function* <State, Input, Output>(
   run: Run.Run<History.Operation<Input, Output>>,
   service: Service,
   workload: ServiceWorkload<State, Input, Output>
 ) {
-  const { plan, testbed } = run
   const recorder = yield* History.make<Input, Output>()
   run.history = () => Effect.runSync(recorder.operations)
   const groups = yield* Effect.forEach(service.layers.keys(), (groupId) => startGroup(run, service, groupId))
@@ -161,11 +162,27 @@ const simulate = Effect.fnUntraced(function* <State, Input, Output>(
   // All groups share the testbed, so any cluster gives the clients' network and reports the failures of all.
   const { clientNetwork, violated } = targets[0]!.cluster
   const context = yield* Effect.context<Scope.Scope>()
-  /**
-   * Returns a function that runs an Effect as the client `name`, with its own network address, `Random` and
-   * logger.
-   */
-  const asClient = Effect.fnUntraced(function* (name: string) {
+  const asClient = makeAsClient(run, context, clientNetwork)
+
+  const work = runAndRecover(run, service, workload, { asClient, groups, recorder })
+  // `violated` ends the run at the first failed check. Nodes that a fault still holds up must then be
+  // resumed, or they could not be stopped.
+  yield* Effect.raceFirst(work, violated).pipe(
+    Effect.onError(() => Effect.forEach(targets, Nemesis.resumeAll, { discard: true }))
+  )
+  yield* checkHistory(run, workload.model)
+})
+
+/**
+ * Makes `asClient(name)`. That gives a function which runs an Effect as the client `name`, with its own
+ * network address, `Random` and logger.
+ */
+const makeAsClient = (
+  { plan, testbed }: Run.Run<unknown>,
+  context: Context.Context<Scope.Scope>,
+  clientNetwork: Group["target"]["cluster"]["clientNetwork"]
+) =>
+  Effect.fnUntraced(function* (name: string) {
     const random = yield* Random.withSeed(Random.Random, `${plan.seed}/${name}`)
     const clientContext = Context.add(
       Context.add(context, Network, clientNetwork(name)),
@@ -175,34 +192,42 @@ const simulate = Effect.fnUntraced(function* <State, Input, Output>(
     return Effect.provideContext(testbed.trace.withLogger(name, clientContext))
   })
 
-  const work = Effect.gen(function* () {
+/** What the main phase of a run works with, once the groups have started. */
+interface Started<Input, Output> {
+  readonly groups: ReadonlyArray<Group>
+  readonly recorder: History.Recorder<Input, Output>
+  readonly asClient: ReturnType<typeof makeAsClient>
+}
+
+/**
+ * Runs the clients until the plan's duration has passed and its last fault has ended. Then checks that the
+ * service recovers, and that its storage engines agree.
+ */
+const runAndRecover = <State, Input, Output>(
+  run: Run.Run<unknown>,
+  service: Service,
+  workload: ServiceWorkload<State, Input, Output>,
+  { asClient, groups, recorder }: Started<Input, Output>
+) =>
+  Effect.gen(function* () {
+    const { plan } = run
+    const targets = groups.map(({ target }) => target)
     const clients = yield* Effect.forEach(Array.from({ length: plan.clients }).keys(), (client) =>
       Effect.map(asClient(clientName(client)), (provide) => ({ client, provide }))
     )
     const clientFibers = yield* Effect.forEach(clients, ({ client, provide }) =>
       Effect.forkChild(provide(runClient(run, workload, recorder, client)))
     )
-    const faults = Effect.forEach(
-      groups,
-      ({ groupId, target }) =>
-        Nemesis.run(
-          target,
-          plan.faults.filter((fault) => fault.groupId === groupId)
-        ),
-      { concurrency: "unbounded", discard: true }
-    )
+    const faults = runFaults(plan, groups)
     const asBackground = yield* asClient("background")
     const background = asBackground(Effect.suspend(() => workload.background ?? Effect.void))
-    // Wait until the plan's duration has passed and its last fault has ended. The second effect never
-    // succeeds. It runs the background task meanwhile, and ends the run at once if that task or a client
-    // fails.
-    yield* Effect.raceAllFirst([
-      Effect.all([Effect.sleep(plan.durationMillis), faults], { concurrency: "unbounded" }),
-      Effect.andThen(
-        Effect.all([background, Fiber.joinAll(clientFibers)], { concurrency: "unbounded" }),
-        Effect.never
-      )
-    ])
+    const endOfFaults = Effect.all([Effect.sleep(plan.durationMillis), faults], { concurrency: "unbounded" })
+    // This never succeeds. It runs the background task, and ends the run at once if that or a client fails.
+    const firstFailure = Effect.andThen(
+      Effect.all([background, Fiber.joinAll(clientFibers)], { concurrency: "unbounded" }),
+      Effect.never
+    )
+    yield* Effect.raceAllFirst([endOfFaults, firstFailure])
 
     yield* Effect.forEach(targets, Nemesis.healAll, { discard: true })
     // A cluster that has lost the disks of a majority cannot recover. Just check that it remains safe.
@@ -210,12 +235,7 @@ const simulate = Effect.fnUntraced(function* <State, Input, Output>(
     for (const target of targets) yield* SimulatedCluster.recoverApp(run, target)
     for (const target of targets) yield* SimulatedCluster.recover(target)
 
-    // Each client's fiber returns the Effect for its last request.
-    const lastRequests = yield* Effect.forkChild(
-      Effect.flatMap(Fiber.joinAll(clientFibers), (requests) =>
-        Effect.forEach(requests, (request) => request, { concurrency: "unbounded", discard: true })
-      )
-    )
+    const lastRequests = yield* Effect.forkChild(sendLastRequests(clientFibers))
     yield* Run.everyCallEnds(run, lastRequests, answerMillis)
 
     if (service.stateMachine === undefined) return
@@ -224,13 +244,24 @@ const simulate = Effect.fnUntraced(function* <State, Input, Output>(
     for (const { comparison } of groups)
       yield* Run.failIf(run, yield* comparison.findDifference, "Divergence")
   })
-  // `violated` ends the run at the first failed check. Nodes that a fault still holds up must then be
-  // resumed, or they could not be stopped.
-  yield* Effect.raceFirst(work, violated).pipe(
-    Effect.onError(() => Effect.forEach(targets, Nemesis.resumeAll, { discard: true }))
+
+/** Injects the faults of each group into its cluster. */
+const runFaults = (plan: Plan, groups: ReadonlyArray<Group>) =>
+  Effect.forEach(
+    groups,
+    ({ groupId, target }) =>
+      Nemesis.run(
+        target,
+        plan.faults.filter((fault) => fault.groupId === groupId)
+      ),
+    { concurrency: "unbounded", discard: true }
   )
-  yield* checkHistory(run, workload.model)
-})
+
+/** Waits for the fibers of `runClient`, and runs the last requests that they return. */
+const sendLastRequests = <E, R>(clientFibers: ReadonlyArray<Fiber.Fiber<Effect.Effect<void, E, R>>>) =>
+  Effect.flatMap(Fiber.joinAll(clientFibers), (requests) =>
+    Effect.forEach(requests, (request) => request, { concurrency: "unbounded", discard: true })
+  )
 
 /**
  * Sends one request after the other until the plan's duration has passed. Returns an Effect to run after the

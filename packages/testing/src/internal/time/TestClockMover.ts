@@ -18,7 +18,7 @@
  *
  * To know whether fibers are ready, the mover gives nodes, applications and the calls of `cluster.drive` a
  * scheduler that counts their tasks. Their fibers are _tracked_. If fibers keep running without letting time
- * pass, the waits die with `Endless`.
+ * pass, the waits die with `Endless` (see `Ticks`).
  */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
@@ -29,7 +29,8 @@ import * as Latch from "effect/Latch"
 import * as Scheduler from "effect/Scheduler"
 import type * as TestClock from "effect/testing/TestClock"
 import * as Holds from "./Holds.ts"
-import { Endless, endWaits, inside, OfRuntime, type Time, type Wait } from "./Time.ts"
+import * as Ticks from "./Ticks.ts"
+import { endWaits, inside, OfRuntime, type Time, type Wait } from "./Time.ts"
 
 /**
  * The `Time` of each `TestClock`. The key is the clock's function `stateUnsafe`, and not the clock itself. A
@@ -96,15 +97,6 @@ export const isTestClock = (clock: Clock.Clock): clock is TestClock.TestClock =>
  */
 const quietTicks = 16
 
-/**
- * A wait dies with `Endless` if the clock stands still for about this many ticks of the event loop. That
- * takes a second or two of real time.
- */
-const maxTicks = 40_000
-
-/** The check for `Endless` does not run at every tick, because reading the time copies the list of timers. */
-const ticksPerStallCheck = 1_000
-
 const oneNanosecondMillis = 0.000_001
 
 /**
@@ -117,9 +109,7 @@ const momentToleranceMillis = 0.000_000_5
 type Timer = TestClock.TestClock.State["sleeps"][number]
 
 const make = (clock: TestClock.TestClock, outerScheduler: Scheduler.Scheduler): Time => {
-  // The time by which the timers fire. `currentTimeMillis` may differ, if a test wraps the clock to make it
-  // wrong.
-  const nowMillis = () => clock.stateUnsafe().timestamp
+  const nowMillis = () => readMillis(clock)
   const runFork = Effect.runForkWith(
     Context.add(Context.make(Clock.Clock, clock), Scheduler.Scheduler, outerScheduler)
   )
@@ -160,58 +150,11 @@ const make = (clock: TestClock.TestClock, outerScheduler: Scheduler.Scheduler): 
   }
   const heldEffects = Holds.make(() => addWait(endOfHolds))
 
-  /** The ticks of the event loop that `countTick` has seen. */
-  let ticks = 0
-  /**
-   * For each wait, the time that the clock showed at the last check, and the tick of the first check that saw
-   * it.
-   */
-  const stalls = new WeakMap<Wait, { readonly atMillis: number; readonly sinceTick: number }>()
-
-  /**
-   * Counts a tick of the event loop, and fails the waits for which the clock has stood still for too long.
-   */
-  const countTick = () => {
-    ticks += 1
-    if (ticks % ticksPerStallCheck !== 0) return
-    const atMillis = nowMillis()
-    for (const wait of Array.from(waits)) {
-      const stall = stalls.get(wait)
-      if (stall?.atMillis !== atMillis) stalls.set(wait, { atMillis, sinceTick: ticks })
-      else if (ticks - stall.sinceTick >= maxTicks) wait.resume(Effect.die(new Endless(maxTicks, atMillis)))
-    }
-  }
-
-  /**
-   * Counts the tasks of tracked fibers. Some fiber is ready as long as `scheduled` exceeds `done`. A tick
-   * counts as over when all tasks have run that were scheduled by the end of the previous tick, which is when
-   * `done` reaches `endOfTick`.
-   */
-  const tasks = { scheduled: 0, done: 0, endOfTick: 0 }
-  /**
-   * The scheduler of tracked fibers. It leaves the scheduling to the outer one, and counts tasks and ticks.
-   */
-  const scheduler: Scheduler.Scheduler = {
-    executionMode: outerScheduler.executionMode,
-    shouldYield: (fiber) => outerScheduler.shouldYield(fiber),
-    makeDispatcher: () => {
-      const dispatcher = outerScheduler.makeDispatcher()
-      return {
-        scheduleTask: (task, priority) => {
-          tasks.scheduled += 1
-          dispatcher.scheduleTask(() => {
-            tasks.done += 1
-            onActivity()
-            task()
-            if (tasks.done < tasks.endOfTick) return
-            tasks.endOfTick = tasks.scheduled
-            countTick()
-          }, priority)
-        },
-        flush: () => dispatcher.flush()
-      }
-    }
-  }
+  const countTick = Ticks.makeStallCheck(waits, nowMillis)
+  const { scheduler, tasks } = Ticks.makeCountingScheduler(outerScheduler, {
+    beforeTask: onActivity,
+    afterTick: countTick
+  })
 
   /**
    * Yields until `quietTicks` ticks in a row have had no tracked task and no real I/O in progress, or until
@@ -253,36 +196,6 @@ const make = (clock: TestClock.TestClock, outerScheduler: Scheduler.Scheduler): 
   const endOfMoment = () => nowMillis() + momentToleranceMillis
 
   /**
-   * Adjusts the clock by `duration`, but only once the test has stopped adjusting it.
-   *
-   * Concurrent calls of `adjust` run one after the other. So if the test is adjusting the clock, one of its
-   * calls runs between two calls of the mover. The mover therefore makes pairs of calls with a duration of
-   * zero, until the time is the same after a pair as before it.
-   */
-  const adjustIfIdle = Effect.fnUntraced(function* (duration: Duration.Duration) {
-    let beforeMillis: number | undefined
-    while (beforeMillis !== nowMillis()) {
-      beforeMillis = nowMillis()
-      yield* adjustWithoutLimit(clock, Duration.zero)
-      yield* Effect.yieldNow
-      yield* adjustWithoutLimit(clock, Duration.zero)
-    }
-    yield* adjustWithoutLimit(clock, duration)
-  })
-
-  /**
-   * The next time at which a wait can end, or infinity. Any wait can end at its deadline, and one with a
-   * condition also at the next timer, which may make the condition true.
-   */
-  const nextPossibleEnd = (timerMillis: number): number => {
-    let nextMillis = Infinity
-    for (const { deadlineMillis, holds } of waits) {
-      nextMillis = Math.min(nextMillis, deadlineMillis, holds === undefined ? Infinity : timerMillis)
-    }
-    return nextMillis
-  }
-
-  /**
    * Fires the clock's next timer if it is due, or else moves to the next moment at which a wait can end. Each
    * race interrupts the mover's own `adjust` as soon as its goal is reached.
    */
@@ -291,11 +204,11 @@ const make = (clock: TestClock.TestClock, outerScheduler: Scheduler.Scheduler): 
     // The nanosecond covers a timer that a rounding error has put slightly after the current time.
     if (fired !== undefined && timerMillis <= endOfMoment())
       return Effect.raceFirst(fired.await, adjustWithoutLimit(clock, Duration.nanos(1n)))
-    const nextMillis = nextPossibleEnd(timerMillis)
+    const nextMillis = nextPossibleEnd(waits, timerMillis)
     if (nextMillis === Infinity) return replan.await
     if (nextMillis <= timerMillis) quietUntilMillis = nextMillis
     const gap = Duration.millis(nextMillis - nowMillis())
-    return Effect.raceAllFirst([replan.await, clock.sleep(gap), adjustIfIdle(gap)])
+    return Effect.raceAllFirst([replan.await, clock.sleep(gap), adjustIfIdle(clock, gap)])
   }
 
   /** The mover's loop, whose steps the header of this file lists. */
@@ -362,6 +275,42 @@ const make = (clock: TestClock.TestClock, outerScheduler: Scheduler.Scheduler): 
   timesByScheduler.set(scheduler, time)
   return time
 }
+
+/**
+ * The time by which the timers fire. `currentTimeMillis` may differ, if a test wraps the clock to make it
+ * wrong.
+ */
+const readMillis = (clock: TestClock.TestClock): number => clock.stateUnsafe().timestamp
+
+/**
+ * The next time at which a wait can end, or infinity. Any wait can end at its deadline, and one with a
+ * condition also at the next timer, which may make the condition true.
+ */
+const nextPossibleEnd = (waits: ReadonlySet<Wait>, timerMillis: number): number => {
+  let nextMillis = Infinity
+  for (const { deadlineMillis, holds } of waits) {
+    nextMillis = Math.min(nextMillis, deadlineMillis, holds === undefined ? Infinity : timerMillis)
+  }
+  return nextMillis
+}
+
+/**
+ * Adjusts the clock by `duration`, but only once the test has stopped adjusting it.
+ *
+ * Concurrent calls of `adjust` run one after the other. So if the test is adjusting the clock, one of its
+ * calls runs between two calls of the mover. The mover therefore makes pairs of calls with a duration of
+ * zero, until the time is the same after a pair as before it.
+ */
+const adjustIfIdle = Effect.fnUntraced(function* (clock: TestClock.TestClock, duration: Duration.Duration) {
+  let beforeMillis: number | undefined
+  while (beforeMillis !== readMillis(clock)) {
+    beforeMillis = readMillis(clock)
+    yield* adjustWithoutLimit(clock, Duration.zero)
+    yield* Effect.yieldNow
+    yield* adjustWithoutLimit(clock, Duration.zero)
+  }
+  yield* adjustWithoutLimit(clock, duration)
+})
 
 /**
  * Like `clock.adjust`, but it waits for the fibers that a timer wakes however long they take.

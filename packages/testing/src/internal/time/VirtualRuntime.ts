@@ -7,8 +7,8 @@
  * says.
  *
  * In a real system, fibers that are ready at the same time may run in any order. With `interleave` the order
- * is derived from the seed, which tests orders that an event loop rarely produces. Effect hands each task to
- * a _dispatcher_ of the scheduler, and the tasks of one dispatcher always keep their order.
+ * is derived from the seed, which tests orders that an event loop rarely produces (see
+ * `SimulationScheduler`).
  *
  * A fiber that waits for something outside (a promise, a socket, a real timer) can never continue here. If no
  * other task or timer is left, {@link run} ends with {@link Stuck}. A program that never waits ends with
@@ -20,10 +20,10 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import type * as Fiber from "effect/Fiber"
 import { constVoid, identity } from "effect/Function"
-import type * as Scheduler from "effect/Scheduler"
-import * as Timers from "./Timers.ts"
-import { Rng, hashText } from "../Rng.ts"
+import { ReadyTasks, SimulationScheduler } from "./SimulationScheduler.ts"
 import { Endless, endWaits, inside, OfRuntime, type Time, type Wait } from "./Time.ts"
+import { TimerHeap } from "./TimerHeap.ts"
+import * as Timers from "./Timers.ts"
 
 /** No task is ready, no timer is set, and the program has not ended. */
 export class Stuck extends Error {
@@ -120,8 +120,9 @@ export class Execution<A, E> {
         this.timers.push(dueMillisOf(this.nowMillis, afterMillis), onTime)
       })
     )
+    const { preemptAfterSteps = defaultPreemptAfterSteps } = options
     this.fiber = Effect.runFork(program, {
-      scheduler: new SimulationScheduler(this.ready, options.preemptAfterSteps)
+      scheduler: new SimulationScheduler(this.ready, preemptAfterSteps)
     })
   }
 
@@ -235,189 +236,3 @@ const makeClock = (timers: TimerHeap, nowMillis: () => number): Clock.Clock => {
     }
   }
 }
-
-/**
- * The tasks that are ready to run. Each dispatcher has its own queue of them, and this class decides which
- * queue is served next: each in turn, or a random one with `interleave`.
- */
-class ReadyTasks {
-  /** Chooses the next queue. It is `undefined` without `interleave`. */
-  private readonly rng: Rng | undefined
-  /** The queues that wait to be served, from `nextIndex` on. */
-  private readonly queues: Array<TaskQueue> = []
-  /**
-   * The queues before this index have been served. Advancing it avoids shifting the array, which is cleared
-   * once it is used up. With `interleave`, it stays 0.
-   */
-  private nextIndex = 0
-
-  constructor(options: Options) {
-    if (options.interleave !== true) return
-    this.rng = new Rng()
-    this.rng.reset(hashText(`${options.seed}/order`), 0)
-  }
-
-  get hasNext(): boolean {
-    return this.nextIndex < this.queues.length
-  }
-
-  add(queue: TaskQueue): void {
-    this.queues.push(queue)
-  }
-
-  /** Removes and returns the next task. If its queue has further tasks, the queue goes to the back. */
-  take(): (() => void) | undefined {
-    const queue = this.rng === undefined ? this.takeFirst() : this.takeAny(this.rng)
-    if (queue === undefined) return undefined
-    const task = queue.tasks.shift()
-    // The queue is empty if its dispatcher was flushed while it waited.
-    if (task === undefined) return this.take()
-    if (queue.tasks.length > 0) this.queues.push(queue)
-    return task
-  }
-
-  private takeFirst(): TaskQueue | undefined {
-    if (this.nextIndex < this.queues.length) {
-      const queue = this.queues[this.nextIndex]
-      this.nextIndex += 1
-      return queue
-    }
-    this.queues.length = 0
-    this.nextIndex = 0
-    return undefined
-  }
-
-  private takeAny(rng: Rng): TaskQueue | undefined {
-    const { queues } = this
-    const chosen = Math.floor(rng.next() * queues.length)
-    const queue = queues[chosen]
-    // Like `splice`, but without allocating an array.
-    for (let at = chosen; at < queues.length - 1; at++) queues[at] = queues[at + 1]!
-    queues.pop()
-    return queue
-  }
-}
-
-interface TaskQueue {
-  readonly tasks: Array<() => void>
-}
-
-/** Collects tasks in `ReadyTasks` instead of handing them to the event loop. It ignores their priorities. */
-class SimulationScheduler implements Scheduler.Scheduler {
-  readonly executionMode = "sync"
-  private readonly ready: ReadyTasks
-  private readonly preemptAfterSteps: number
-
-  constructor(ready: ReadyTasks, preemptAfterSteps = defaultPreemptAfterSteps) {
-    this.ready = ready
-    this.preemptAfterSteps = preemptAfterSteps
-  }
-
-  shouldYield(fiber: Fiber.Fiber<unknown, unknown>): boolean {
-    return fiber.currentOpCount >= this.preemptAfterSteps
-  }
-
-  makeDispatcher(): Scheduler.SchedulerDispatcher {
-    const queue: TaskQueue = { tasks: [] }
-    return {
-      scheduleTask: (task) => {
-        queue.tasks.push(task)
-        // A queue that already had tasks is already waiting to be served.
-        if (queue.tasks.length === 1) this.ready.add(queue)
-      },
-      flush: () => {
-        for (let task = queue.tasks.shift(); task !== undefined; task = queue.tasks.shift()) task()
-      }
-    }
-  }
-}
-
-// --- timers --------------------------------------------------------------------------------------------
-
-/** A scheduled timer. */
-export interface Timer {
-  readonly dueMillis: number
-  readonly fire: () => void
-  /** Counts up as timers are set, so that those with the same due time fire in that order. */
-  readonly sequence: number
-  isCancelled: boolean
-}
-
-/**
- * A binary min-heap of timers, ordered by due time, and then by the order in which they were set. A cancelled
- * timer stays in the heap until it reaches the top, which is cheaper than searching for it.
- */
-class TimerHeap {
-  private readonly heap: Array<Timer> = []
-  private nextSequence = 0
-
-  push(dueMillis: number, fire: () => void): Timer {
-    const timer: Timer = { dueMillis, fire, sequence: this.nextSequence, isCancelled: false }
-    this.nextSequence += 1
-    this.heap.push(timer)
-    this.siftUp(this.heap.length - 1)
-    return timer
-  }
-
-  cancel(timer: Timer): void {
-    timer.isCancelled = true
-  }
-
-  /** When the first timer that was not cancelled is due; infinity if there is none. */
-  get nextDueMillis(): number {
-    while (this.heap[0]?.isCancelled === true) this.popFirst()
-    return this.heap[0]?.dueMillis ?? Infinity
-  }
-
-  /** Removes and returns the first timer that was not cancelled. */
-  pop(): Timer | undefined {
-    let timer = this.popFirst()
-    while (timer?.isCancelled === true) timer = this.popFirst()
-    return timer
-  }
-
-  private popFirst(): Timer | undefined {
-    const first = this.heap[0]
-    const last = this.heap.pop()
-    if (first === undefined || last === undefined || first === last) return first
-    this.heap[0] = last
-    this.siftDown()
-    return first
-  }
-
-  private siftUp(from: number): void {
-    let at = from
-    while (at > 0) {
-      const parent = (at - 1) >> 1
-      if (isBefore(this.heap[parent]!, this.heap[at]!)) return
-      this.swap(at, parent)
-      at = parent
-    }
-  }
-
-  private siftDown(): void {
-    let at = 0
-    while (true) {
-      const left = 2 * at + 1
-      const right = left + 1
-      const earliest = this.earlierOf(this.earlierOf(at, left), right)
-      if (earliest === at) return
-      this.swap(at, earliest)
-      at = earliest
-    }
-  }
-
-  /** Of two indexes in the heap, returns the one whose timer fires first. `b` may be past the end. */
-  private earlierOf(a: number, b: number): number {
-    return b < this.heap.length && isBefore(this.heap[b]!, this.heap[a]!) ? b : a
-  }
-
-  private swap(a: number, b: number): void {
-    const timerA = this.heap[a]!
-    this.heap[a] = this.heap[b]!
-    this.heap[b] = timerA
-  }
-}
-
-const isBefore = (a: Timer, b: Timer): boolean =>
-  a.dueMillis < b.dueMillis || (a.dueMillis === b.dueMillis && a.sequence < b.sequence)
