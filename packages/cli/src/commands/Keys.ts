@@ -2,9 +2,8 @@
  * `effect-raft put`, `get` and `delete` write, read and remove keys in the key-value store of a running
  * cluster.
  *
- * `get` and `delete` take either one key or `--prefix`. `KeyFlags.rangeOf` returns a string for a key, and an
- * object for a prefix. A single key that does not exist is a failure with exit code 1, but a prefix that
- * matches nothing is not.
+ * `get` and `delete` take either one key or `--prefix`. A single key that does not exist is a failure with
+ * exit code 1, but a prefix that matches nothing is not.
  */
 import { entryToJson } from "@effect-raft/kv/unstable-json"
 import * as NodeFs from "node:fs"
@@ -136,6 +135,9 @@ const tooLarge = (name: string) =>
     `${name} has more than ${defaultMaxValueBytes} bytes, the maximum size of a value; nothing was written`
   )
 
+/** `KeyFlags.rangeOf` returns a string for a key, and an object for a prefix. */
+const isPrefix = (range: KeyRange): range is Exclude<KeyRange, string> => typeof range !== "string"
+
 export const get = Command.make(
   "get",
   {
@@ -159,7 +161,7 @@ export const get = Command.make(
   Effect.fnUntraced(function* (input) {
     const { consistency, json, revisionOnly } = input
     const range = yield* KeyFlags.rangeOf(input)
-    if (typeof range !== "string") return yield* printEntries(input, range, json)
+    if (isPrefix(range)) return yield* printEntries(input, range, json)
     const found = yield* Store.use(input, (kv) => kv.get(range, { consistency }))
     if (Option.isNone(found)) return yield* fail(`${EntryText.ofText(range)} has no value`)
     if (json) return yield* Console.log(toJson(found.value))
@@ -218,7 +220,7 @@ export const remove = Command.make(
     const range = yield* KeyFlags.rangeOf(input)
     const print = (deleted: number, text: string) =>
       Console.log(input.json ? JSON.stringify({ deleted }) : text)
-    if (typeof range !== "string") {
+    if (isPrefix(range)) {
       const count = yield* Store.use(input, (kv) => kv.deleteAll(range))
       return yield* print(count, `deleted ${count}`)
     }
@@ -229,7 +231,7 @@ export const remove = Command.make(
   Command.validate((input) =>
     // Without `--all`, `--prefix "$PREFIX"` would delete every key if the shell variable happened to be
     // empty.
-    KeyFlags.isAll(input) && !input.all
+    KeyFlags.isEmptyPrefix(input) && !input.all
       ? Effect.fail(
           new CliError.ValidationError({
             message: "The prefix is empty, which means all keys. Add --all to remove them all"

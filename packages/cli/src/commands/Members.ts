@@ -4,14 +4,7 @@
  *
  * Most subcommands send a single request. `add` and `replace` take several steps, because a new node first
  * becomes a learner, and must catch up before it can be a voter. They skip the nodes that are members
- * already, so after a failure the user can run the same command again.
- *
- * Two fields of a member's status matter here:
- *
- * - `hasWrongStore` is set for a voter that has come back with a different data directory. It has forgotten its
- *   log and its votes, so it does not count towards a majority until it has been made a learner and promoted
- *   again.
- * - `refusal` is the reason why the member and the reporting node refuse to talk to each other, or `null`.
+ * already, so after a failure the user can run the same command again. The steps are in `MemberChanges`.
  */
 import type { MembershipChange } from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"
@@ -24,18 +17,18 @@ import * as Argument from "effect/cli/Argument"
 import * as Command from "effect/cli/Command"
 import * as Flag from "effect/cli/Flag"
 import * as EndpointFlags from "../flags/EndpointFlags.ts"
-import { CommandFailed, fail, misuse, outcomeUnknown, unavailable } from "../ExitCode.ts"
+import { fail, misuse } from "../ExitCode.ts"
 import * as Flags from "../flags/Flags.ts"
 import * as RemoveFlag from "../flags/RemoveFlag.ts"
 import * as Operator from "../client/Operator.ts"
-import * as Progress from "../output/Progress.ts"
 import * as Table from "../output/Table.ts"
-
-/** The nodes to ask, as parsed from {@link nodesFlags}. */
-type Nodes = Operator.Nodes & { readonly timeoutMillis: number }
-
-/** A node's id and the address at which its peers reach it, as given by `NAME=HOST:PORT`. */
-type NodeAddress = ReturnType<typeof Flags.parseMember>
+import {
+  addLearnersThen,
+  awaitConnectionIfVoter,
+  awaitPromotion,
+  type Nodes,
+  requestChange
+} from "../client/MemberChanges.ts"
 
 /**
  * The usual flags for reaching a cluster, with a longer default timeout, because new members may have much to
@@ -56,74 +49,6 @@ const codesHelp =
   "Exit codes: 0 done; 1 refused, or new members have not caught up yet; 2 wrong usage; 3 no reachable leader, and nothing has " +
   "changed; 4 it may or may not have taken effect."
 
-/** The command that an error tells the user to run if it is unknown whether a change has taken effect. */
-const commandToCheckOutcome = "effect-raft member list"
-
-/**
- * Asks the leader for a change, and returns the members once it is committed. `retryOn` names further
- * rejections after which the request is repeated until the timeout.
- */
-const requestChange = (nodes: Nodes, change: MembershipChange, retryOn: ReadonlyArray<string> = []) =>
-  Operator.use(nodes, (admin) => admin.changeMembership(change, { retryOn }), commandToCheckOutcome)
-
-/**
- * Adds the given nodes as learners, one after another, and then runs `next`. With `autoPromote`, the leader
- * makes each one a voter when it has caught up.
- *
- * The exit code `unavailable` promises that nothing has changed. That is false once a learner has been added,
- * so if a later step fails with that code, it is replaced by `outcomeUnknown`.
- */
-const addLearnersThen = <A>(
-  nodes: Nodes,
-  [target, ...others]: ReadonlyArray<NodeAddress>,
-  autoPromote: boolean,
-  next: Effect.Effect<A, CommandFailed>
-): Effect.Effect<A, CommandFailed> => {
-  if (target === undefined) return next
-  const laterSteps = addLearnersThen(nodes, others, autoPromote, next)
-  const asPartlyDone = ({ message }: CommandFailed) =>
-    new CommandFailed({
-      exitCode: outcomeUnknown,
-      message: `${target.nodeId} was added as a learner, but then: ${message}`
-    })
-  return Effect.flatMap(addLearner(nodes, target, autoPromote), (isAdded) =>
-    Effect.catchIf(laterSteps, ({ exitCode }) => isAdded && exitCode === unavailable, asPartlyDone)
-  )
-}
-
-/**
- * Makes the node a learner if it is not a member, or if it is a voter that has lost its data directory.
- * Returns whether the membership was changed. Fails if the node is a member at a different address.
- */
-const addLearner = Effect.fnUntraced(function* (nodes: Nodes, target: NodeAddress, autoPromote: boolean) {
-  const { members } = yield* Operator.leaderStatus(nodes)
-  const member = members.find(({ id }) => id === target.nodeId)
-  if (member === undefined) {
-    yield* requestChange(nodes, { _tag: "AddLearner", ...target, autoPromote })
-    yield* Console.log(`${target.nodeId} was added as a learner`)
-    return true
-  }
-  if (member.address !== target.address) {
-    return yield* fail(
-      `${target.nodeId} is already a member, at ${member.address}; \`effect-raft member move\` changes its address`
-    )
-  }
-  if (member.hasWrongStore === true) {
-    yield* requestChange(nodes, { _tag: "Demote", nodeId: target.nodeId, autoPromote })
-    yield* Console.log(
-      `${target.nodeId} has a different directory than before, and was re-added as a learner`
-    )
-    return true
-  }
-  if (member.membership === "learner" && autoPromote) {
-    yield* Console.log(
-      `${target.nodeId} is already a learner. If it was added with --learner, ` +
-        `\`effect-raft member promote ${target.nodeId}\` makes it a voter`
-    )
-  }
-  return false
-})
-
 const printMembers = (members: ReadonlyArray<Admin.Member>, leader: string | null) =>
   Console.log(
     Table.format([
@@ -138,6 +63,7 @@ const printMembers = (members: ReadonlyArray<Admin.Member>, leader: string | nul
     ])
   )
 
+/** `hasWrongStore` is set for a voter that has come back with a different data directory. */
 const remarkOn = ({ hasWrongStore, id }: Admin.Member, leader: string | null): string => {
   if (id === leader) return "leader"
   return hasWrongStore ? "different directory: does not count" : ""
@@ -192,15 +118,13 @@ const add = Command.make(
       Flag.withDefault(false)
     )
   },
-  ({ learner, target, ...nodes }) => {
+  Effect.fnUntraced(function* ({ learner, target, ...nodes }) {
     const autoPromote = !learner
     const promotion = autoPromote ? awaitPromotion(nodes, target.nodeId) : Effect.void
     const finish = Effect.andThen(promotion, printCurrentMembers(nodes))
-    return Effect.andThen(
-      awaitConnectionIfVoter(nodes, target),
-      addLearnersThen(nodes, [target], autoPromote, finish)
-    )
-  }
+    yield* awaitConnectionIfVoter(nodes, target)
+    yield* addLearnersThen(nodes, [target], { autoPromote }, finish)
+  })
 ).pipe(
   Command.withDescription(
     "Add a node that was started to join (`join: true`, or `effect-raft serve --join`), or a voter that has lost its directory. It catches up as a learner and then becomes a voter; " +
@@ -210,58 +134,7 @@ const add = Command.make(
   Command.withShortDescription("Add a node to the cluster")
 )
 
-/**
- * If the node is already a voter at this address, waits until the leader can reach it or refuses it. Fails
- * after the timeout.
- *
- * The leader learns that a voter has lost its data directory only when that voter connects, and the user may
- * have started it just a moment ago. Without this wait, `member add` would find nothing to repair, and report
- * success.
- */
-const awaitConnectionIfVoter = Effect.fnUntraced(function* (nodes: Nodes, { address, nodeId }: NodeAddress) {
-  const isUnreachableVoter = ({ members, peers }: Admin.Status) =>
-    members.some(
-      (one) =>
-        one.id === nodeId && one.address === address && one.membership === "voter" && one.refusal === null
-    ) && peers.some((peer) => peer.nodeId === nodeId && !peer.isReachable)
-  // The first check is outside of `waitFor`, whose timeout would otherwise report a cluster without a leader
-  // as a voter that has not connected.
-  if (!isUnreachableVoter(yield* Operator.leaderStatus(nodes))) return
-  const connected = yield* Operator.waitFor(nodes, (status) => !isUnreachableVoter(status))
-  if (Option.isNone(connected))
-    return yield* fail(
-      `${nodeId} is already a voter, but has not connected to the leader in ${nodes.timeoutMillis} ms. Start it, and if it has lost its directory, run this command again`
-    )
-})
-
-/**
- * Waits until the node is a voter, and shows the progress of its catching up. Fails after the timeout, or as
- * soon as the leader reports a `refusal`, which more waiting would not fix.
- */
-const awaitPromotion = Effect.fnUntraced(function* (nodes: Nodes, nodeId: NodeId) {
-  const isVoterOrRefused = ({ members }: Admin.Status) =>
-    members.some(
-      ({ id, membership, refusal }) => id === nodeId && (membership === "voter" || refusal !== null)
-    )
-  const status = yield* Progress.show(Operator.waitFor(nodes, isVoterOrRefused))
-  const member = Option.getOrUndefined(status)?.members.find(({ id }) => id === nodeId)
-  if (typeof member?.refusal === "string") {
-    const standing =
-      member.membership === "learner"
-        ? "It stays a learner without a vote until that is fixed"
-        : "It is already a voter, but does not count while the nodes refuse each other"
-    return yield* fail(`${nodeId} is not receiving data: ${member.refusal}. ${standing}`)
-  }
-  if (Option.isNone(status)) {
-    return yield* fail(
-      `${nodeId} is still not a voter after ${nodes.timeoutMillis} ms. Unless it was added with --learner, it becomes one once it has ` +
-        `caught up and a majority of the voters respond. Check that it was started to join (--join) and can be reached at its address`
-    )
-  }
-  yield* Console.log(`${nodeId} is a voter`)
-})
-
-const nodeArgument = Flags.argument("name", Flags.nodeName).pipe(Argument.withDescription("The node's name"))
+const nodeArgument = Flags.argument("name", Flags.parseName).pipe(Argument.withDescription("The node's name"))
 
 /**
  * Makes a subcommand that requests one change for the named node. The first sentence of `description` is also
@@ -347,7 +220,7 @@ const replace = Command.make(
     yield* RemoveFlag.confirm(leaving, namedForRemoval)
     // The membership may change before the request reaches the leader. With this list, the leader refuses to
     // remove a member that the user has not confirmed.
-    const mayRemove = leaving.map(({ id }) => Flags.nodeName(id))
+    const mayRemove = leaving.map(({ id }) => Flags.parseName(id))
     // The leader rejects the change while the new learners are catching up or not yet reachable, so those
     // rejections are retried.
     const replaceVoters = requestChange(nodes, { _tag: "ReplaceVoters", voters: voterIds, mayRemove }, [
@@ -355,8 +228,7 @@ const replace = Command.make(
       "QuorumUnreachable"
     ])
     // The learners must become voters together, in the joint change, and not one by one.
-    const autoPromote = false
-    yield* addLearnersThen(nodes, newVoters, autoPromote, replaceVoters)
+    yield* addLearnersThen(nodes, newVoters, { autoPromote: false }, replaceVoters)
     yield* Console.log(`${voterIds.join(", ")} are the voters`)
   })
 ).pipe(
@@ -399,7 +271,7 @@ export const transfer = Command.make(
   "transfer",
   {
     ...EndpointFlags.httpNodes,
-    to: Flags.nodeIdFlag("to").pipe(
+    to: Flags.name("to").pipe(
       Flag.withDescription(
         "The new leader; by default the best other preferred leader that keeps up, or else the voter that has applied the most entries"
       ),

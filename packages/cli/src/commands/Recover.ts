@@ -21,7 +21,9 @@ import * as MembersText from "../output/MembersText.ts"
 
 const flags = {
   directory: Flags.directory.pipe(
-    Flag.withDescription("The directory of the surviving node with the longest log; the node must be stopped")
+    Flag.withDescription(
+      "The directory of the surviving node with the highest last term, and among those the longest log; the node must be stopped"
+    )
   ),
   address: Flags.advertisedAddress("address").pipe(
     Flag.withDescription("The node's peer address; required if it is not in the log"),

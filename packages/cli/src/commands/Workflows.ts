@@ -56,15 +56,8 @@ const exitCodeOf = (error: ActionError | InvalidOptions): number => {
   return error.isRetryable || error.reason._tag === "QueryStalled" ? ExitCode.unavailable : ExitCode.usage
 }
 
-/**
- * The sentence about exit codes in a subcommand's help. The parameters are the texts for the codes 1 and 4,
- * which not every subcommand has, with their separators.
- */
-const exitCodesHelp = ({
-  code1 = "",
-  code4 = ""
-}: { readonly code1?: string; readonly code4?: string } = {}) =>
-  `Exit codes: 0 done; ${code1}2 wrong usage, or the nodes refuse this client; 3 no node could serve the request${code4}.`
+/** The part of the help about the exit codes 2 and 3, which every subcommand has. */
+const commonCodesHelp = "2 wrong usage, or the nodes refuse this client; 3 no node could serve the request"
 
 const optional = <A>(flag: Flag.Flag<A>, description: string) =>
   flag.pipe(Flag.withDescription(description), Flag.optional, Flag.map(Option.getOrUndefined<A>))
@@ -99,7 +92,7 @@ const list = Command.make(
     if (page.next !== null) yield* Console.error(`There are more: repeat with --cursor ${page.next}`)
   })
 ).pipe(
-  Command.withDescription(`Print a page of workflows, newest first. ${exitCodesHelp()}`),
+  Command.withDescription(`Print a page of workflows, newest first. Exit codes: 0 done; ${commonCodesHelp}.`),
   Command.withShortDescription("List workflows by name, state and age")
 )
 
@@ -121,16 +114,15 @@ const show = Command.make(
   })
 ).pipe(
   Command.withDescription(
-    `Print a workflow with its payload, its result or error, and its last 500 steps. ${exitCodesHelp({ code1: "1 no workflow has this id; " })}`
+    `Print a workflow with its payload, its result or error, and its last 500 steps. Exit codes: 0 done; 1 no workflow has this id; ${commonCodesHelp}.`
   ),
   Command.withShortDescription("Show a workflow with its steps and its error")
 )
 
 const actionFlags = { ...workflowFlags, json: Flags.json('Print {"id":ID,"action":ACTION}') }
-const actionCodesHelp = exitCodesHelp({
-  code1: "1 no workflow has this id, or its state does not allow it; ",
-  code4: "; 4 it may or may not have taken effect"
-})
+const actionCodesHelp =
+  "Exit codes: 0 done; 1 no workflow has this id, or its state does not allow it; " +
+  `${commonCodesHelp}; 4 it may or may not have taken effect.`
 
 /** Confirms that an action has succeeded. `verb` begins the line of text, as in "deleted ID". */
 const printDone = (
@@ -145,18 +137,15 @@ const retry = Command.make(
     ...actionFlags,
     fromStart: booleanFlag("from-start", "Discard all steps and children, and run it again with its payload")
   },
-  (flags) =>
-    withWorkflows(flags.nodes, ({ retry, show }) =>
+  Effect.fnUntraced(function* (flags) {
+    const { parent } = yield* withWorkflows(flags.nodes, ({ retry, show }) =>
       // Read the workflow first, because the hint below needs its parent.
       Effect.tap(show(flags.id), retry(flags.id, { fromStart: flags.fromStart }))
-    ).pipe(
-      Effect.tap(({ parent }) =>
-        parent === null
-          ? Effect.void
-          : Console.error(`If its parent has failed too, retry that next: ${parent.name} ${parent.id}`)
-      ),
-      Effect.andThen(printDone("retry", "retrying", flags))
     )
+    if (parent !== null)
+      yield* Console.error(`If its parent has failed too, retry that next: ${parent.name} ${parent.id}`)
+    yield* printDone("retry", "retrying", flags)
+  })
 ).pipe(
   Command.withDescription(
     "Resume a failed workflow at the step that failed, without waiting for its result. Completed steps are not repeated: " +

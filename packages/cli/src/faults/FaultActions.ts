@@ -4,25 +4,18 @@
  * repairs. `FaultServer` passes its requests to `cause`.
  *
  * A _link_ is one direction between two nodes. While it is _cut_, the sender drops its messages (see
- * `LinkGate`). A _plan_ lists the nodes of the cluster with their ports and directories (see `ClusterPlan`).
+ * `LinkGate`).
  *
  * An action that is not possible, such as killing a node that has already ended, fails with a message for the
  * page.
  */
 import type { Fault, Link } from "@effect-raft/dashboard/Dashboard"
 import * as Effect from "effect/Effect"
-import * as Semaphore from "effect/Semaphore"
 import * as SubscriptionRef from "effect/SubscriptionRef"
-import * as Host from "effect/net/Host"
 import { type CommandFailed, fail } from "../ExitCode.ts"
-import * as Operator from "../client/Operator.ts"
-import * as TlsFlags from "../flags/TlsFlags.ts"
 import type { Cluster, Member } from "../cluster/Cluster.ts"
-import * as ClusterPlan from "../cluster/ClusterPlan.ts"
 import { hasSignals } from "../cluster/NodeProcess.ts"
-
-/** How long a new node may take to become a member. */
-const joinMillis = 30_000
+import * as NodeAdder from "./NodeAdder.ts"
 
 /** The links that are cut at the moment. */
 export const cutLinks = ({ members }: Cluster): ReadonlyArray<Link> =>
@@ -42,15 +35,7 @@ export type FaultActions = ReturnType<typeof make>
 export const make = (cluster: Cluster) => {
   /** The nodes that were killed from the dashboard, and not started from it since. */
   const killed = new Set<string>()
-  /** Nodes are added one at a time, because two concurrent additions would choose the same name. */
-  const oneAtATime = Semaphore.makeUnsafe(1).withPermits(1)
-  /** The plan with all nodes that have joined. It grows with each addition that succeeds. */
-  let currentPlan = cluster.plan
-  /**
-   * The larger plan of an addition that is under way or has failed. The next attempt reuses it. Making it
-   * anew would check that the new node's ports are free, but that node's process may be holding them by now.
-   */
-  let pendingPlan: ClusterPlan.ClusterPlan | undefined
+  const nodeAdder = NodeAdder.make(cluster)
 
   const memberOf = (id: string): Effect.Effect<Member, CommandFailed> => {
     const found = cluster.members.find(({ plan }) => plan.id === id)
@@ -74,64 +59,16 @@ export const make = (cluster: Cluster) => {
     })
 
   /** Cuts or heals links. Each member has a list, `cut`, of the nodes to which it drops its messages. */
-  const setCut = Effect.fnUntraced(function* (links: ReadonlyArray<Link>, isCut: boolean) {
+  const setLinks = Effect.fnUntraced(function* (links: ReadonlyArray<Link>, state: "cut" | "healed") {
     // Look up all nodes first, so that a request with an unknown node changes no link.
     const pairs = yield* Effect.forEach(links, ([from, to]) => Effect.all([memberOf(from), memberOf(to)]))
     for (const [sender, receiver] of pairs) {
       yield* SubscriptionRef.update(sender.cut, (cutIds) => {
         const otherIds = cutIds.filter((id) => id !== receiver.plan.id)
-        return isCut ? [...otherIds, receiver.plan.id] : otherIds
+        return state === "cut" ? [...otherIds, receiver.plan.id] : otherIds
       })
     }
   })
-
-  /**
-   * Starts a new node, adds it to the cluster, and saves the larger plan for the next `effect-raft up`. If
-   * the node cannot join, its process is stopped if it is running, and the next call tries again with the
-   * same node.
-   */
-  const addNode = Effect.fnUntraced(function* (authorization: string | undefined) {
-    const largerPlan = pendingPlan ?? (yield* ClusterPlan.withAnother(currentPlan))
-    const node = largerPlan.nodes.at(-1)!
-    // `cluster.members` already has the node if an earlier attempt has failed.
-    const member =
-      cluster.members.find(({ plan }) => plan.id === node.id) ?? (yield* cluster.add(largerPlan, node))
-    pendingPlan = largerPlan
-    yield* member.start
-    yield* Effect.onError(Effect.andThen(member.ready, join(node, authorization)), () =>
-      member.kill("SIGTERM")
-    )
-    currentPlan = largerPlan
-    pendingPlan = undefined
-    yield* ClusterPlan.keep(largerPlan)
-  })
-
-  /** Asks the leader to add the node as a learner, and to promote it to a voter when it has caught up. */
-  const join = ({ id, peer }: ClusterPlan.NodePlan, authorization: string | undefined) =>
-    Operator.use(
-      {
-        endpoints: currentPlan.nodes.map(({ url }) => url),
-        timeoutMillis: joinMillis,
-        tls: TlsFlags.none,
-        user: authorization === undefined ? undefined : { authorization }
-      },
-      (admin) =>
-        admin
-          .changeMembership({
-            _tag: "AddLearner",
-            nodeId: id,
-            address: Host.formatHostPort(peer),
-            autoPromote: true
-          })
-          .pipe(
-            // An earlier attempt, whose answer was lost, may already have added the node.
-            Effect.catchIf(
-              ({ reason }) => reason === "AlreadyMember",
-              () => Effect.void
-            )
-          ),
-      "effect-raft member list"
-    )
 
   /**
    * Performs an action, and ends when it has taken effect. `authorization` is the Authorization header of the
@@ -160,11 +97,11 @@ export const make = (cluster: Cluster) => {
           return Effect.fail(fail("With --program, links cannot be cut. Pause a node instead"))
         return fault.links.length === 0
           ? Effect.fail(fail("There is no link to cut: name at least one"))
-          : setCut(fault.links, true)
+          : setLinks(fault.links, "cut")
       case "Heal":
-        return setCut(fault.links ?? cutLinks(cluster), false)
+        return setLinks(fault.links ?? cutLinks(cluster), "healed")
       case "Add":
-        return oneAtATime(addNode(authorization))
+        return nodeAdder.add(authorization)
     }
   }
 

@@ -33,13 +33,13 @@ const parseAddress = (text: string): Host.HostPort => {
  * Whether this is a wildcard address, such as 0.0.0.0 or [::], which stands for all addresses of a host. A
  * node can listen on it, but others cannot connect to it.
  */
-export const isEveryAddress = ({ host }: Pick<Host.HostPort, "host">): boolean =>
+export const isWildcard = ({ host }: Pick<Host.HostPort, "host">): boolean =>
   NetAddress.isIpAddress(host) && NetAddress.isUnspecified(host)
 
 /** Parses an address that others are to connect to, and so must not be a wildcard. */
 const parseAdvertisedAddress = (text: string): Host.HostPort => {
   const address = parseAddress(text)
-  if (!isEveryAddress(address)) return address
+  if (!isWildcard(address)) return address
   throw new Error(
     `an address that others can connect to, not ${Host.formatHost(address.host)}, which is a wildcard address`
   )
@@ -83,7 +83,8 @@ export const isHttpUrl = (text: string): boolean =>
 
 const namePattern = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/
 
-const parseName = (text: string): string => {
+/** Parses the name of a node or cluster. */
+export const parseName = (text: string): string => {
   if (text.includes(",")) throw new Error("one name, without commas. If the flag takes several, repeat it")
   if (!namePattern.test(text)) {
     throw new Error("1 to 64 letters, digits, dots, dashes or underscores, beginning with a letter or digit")
@@ -94,13 +95,6 @@ const parseName = (text: string): string => {
 /** A flag that takes the name of a node or cluster. */
 export const name = (flag: string) =>
   Flag.String(flag).pipe(Flag.withMetavar("NAME"), Flag.mapTryCatch(parseName, ErrorText.messageOf))
-
-/** Parses the name of a node. */
-export const nodeName = (text: string): NodeId => parseName(text)
-
-/** A flag that takes the name of a node. */
-export const nodeIdFlag = (flag: string) =>
-  Flag.String(flag).pipe(Flag.withMetavar("NAME"), Flag.mapTryCatch(nodeName, ErrorText.messageOf))
 
 // Directories
 
@@ -141,7 +135,8 @@ const wholeNumber =
   (expected: string, least: number, most = Number.MAX_SAFE_INTEGER) =>
   (text: string): number => {
     // `Number` would turn blank text into 0.
-    const value = text.trim() === "" ? NaN : Number(text)
+    if (text.trim() === "") throw new Error(expected)
+    const value = Number(text)
     if (Number.isInteger(value) && value >= least && value <= most) return value
     throw new Error(expected)
   }
@@ -189,7 +184,7 @@ export const duration = (flag: string) =>
 
 // Other flags and arguments
 
-/** A positional argument that is read by a parser such as {@link nodeName} or {@link parseMember}. */
+/** A positional argument that is read by a parser such as {@link parseName} or {@link parseMember}. */
 export const argument = <A>(name: string, parse: (text: string) => A) =>
   Argument.String(name).pipe(Argument.mapTryCatch(parse, ErrorText.messageOf))
 
@@ -227,7 +222,7 @@ export const membersIfAny = Flag.String("member").pipe(
 const parseMembers = (texts: ReadonlyArray<string>): Readonly<Record<string, string>> => {
   const members = new Map<string, string>()
   for (const text of texts) {
-    const [name, address] = splitMember(text)
+    const { address, nodeId: name } = parseMember(text)
     if (members.has(name)) throw new Error(`every node once, but ${name} is listed twice`)
     const earlierName = [...members.keys()].find((other) => members.get(other) === address)
     if (earlierName !== undefined)
@@ -237,24 +232,25 @@ const parseMembers = (texts: ReadonlyArray<string>): Readonly<Record<string, str
   return Object.fromEntries(members)
 }
 
-const splitMember = (text: string): readonly [name: string, address: string] => {
+/** A node's id and the address at which its peers reach it. */
+export interface NodeAddress {
+  readonly nodeId: NodeId
+  readonly address: string
+}
+
+/** Parses one `NAME=HOST:PORT`. */
+export const parseMember = (text: string): NodeAddress => {
   const equals = text.indexOf("=")
   if (equals === -1) throw new Error(`NAME=HOST:PORT, such as n1=127.0.0.1:7001, not "${text}"`)
   try {
-    return [
-      parseName(text.slice(0, equals)),
-      Host.formatHostPort(parseAdvertisedAddress(text.slice(equals + 1)))
-    ]
+    return {
+      nodeId: parseName(text.slice(0, equals)),
+      address: Host.formatHostPort(parseAdvertisedAddress(text.slice(equals + 1)))
+    }
   } catch (error) {
     // There can be several members, so say which one is invalid.
     throw new Error(`in "${text}": ${ErrorText.messageOf(error)}`, { cause: error })
   }
-}
-
-/** Parses one `NAME=HOST:PORT`. */
-export const parseMember = (text: string): { readonly nodeId: NodeId; readonly address: string } => {
-  const [name, address] = splitMember(text)
-  return { nodeId: name, address }
 }
 
 // Timeouts

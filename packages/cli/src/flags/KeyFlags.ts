@@ -90,5 +90,5 @@ export const checkKeyOrPrefix = ({
  * Whether the prefix is empty, which means all keys. It looks at the text before it is decoded, and with
  * `--keys json` the empty prefix is written as two quotes.
  */
-export const isAll = ({ keys, prefix }: KeyOrPrefix): boolean =>
+export const isEmptyPrefix = ({ keys, prefix }: KeyOrPrefix): boolean =>
   Option.exists(prefix, (text) => (keys === "json" ? text.trim() === '""' : text === ""))

@@ -12,7 +12,7 @@ import { TerminalCapabilities } from "effect/cli/TerminalCapabilities"
 import { fail, misuse } from "../ExitCode.ts"
 import * as Flags from "./Flags.ts"
 
-export const flag = Flags.nodeIdFlag("remove").pipe(
+export const flag = Flags.name("remove").pipe(
   Flag.withDescription(
     "A member that this command may remove; can be repeated. For any other member, the command asks for confirmation, or fails if there is no terminal"
   ),

@@ -34,8 +34,8 @@ import type { LinkGate } from "../faults/LinkGate.ts"
 import * as StopWatchdog from "./StopWatchdog.ts"
 
 /**
- * The library's options, which `commands/Serve.ts` has merged from RAFT_OPTIONS and the flags. After the
- * merge, `http` and `clients` are always in their long form, as objects.
+ * The library's options, which `ServeOptions.ts` has merged from RAFT_OPTIONS and the flags. After the merge,
+ * `http` and `clients` are always in their long form, as objects.
  */
 export interface NodeOptions extends NodeRaft.Options {
   readonly listen: string
@@ -147,7 +147,7 @@ const defaultPeerAddress = (node: NodeOptions): string | undefined =>
  * the node reports when it starts.
  */
 export const isWildcard = (address: string): boolean =>
-  Result.match(Host.hostPortFromString(address), { onSuccess: Flags.isEveryAddress, onFailure: () => false })
+  Result.match(Host.hostPortFromString(address), { onSuccess: Flags.isWildcard, onFailure: () => false })
 
 const toUrl = (address: string, tls: NodeOptions["tls"]) =>
   Ports.urlOf(Host.hostPortFromStringUnsafe(address), tls === undefined ? "http" : "https")

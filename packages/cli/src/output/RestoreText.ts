@@ -1,0 +1,106 @@
+/**
+ * What `effect-raft restore` prints when it has written a node's directory: JSON, a short report for --dev,
+ * or the full report with the operator's next steps.
+ *
+ * The _schedule_ of a state machine consists of its timers, jobs and crons, which are called _items_.
+ */
+import type { BackupHeader } from "@effect-raft/core/Backup"
+import type { StoreOwner } from "@effect-raft/core/RaftStorage"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
+import * as MachinesText from "./MachinesText.ts"
+
+/** What a restore has written, for the reports. */
+export interface Restored {
+  readonly directory: string
+  readonly owner: StoreOwner
+  /** The peer addresses of the new cluster's members, by node id. */
+  readonly members: Readonly<Record<string, string>>
+  /** The metadata of the backup's snapshot, including the pause that the restore may have added. */
+  readonly snapshot: BackupHeader["snapshot"]
+  /** The index after which the new log continues. Revisions and fencing tokens are log indexes. */
+  readonly continuesAfter: number
+  /** Whether the restore has paused all schedules. */
+  readonly isPaused: boolean
+  /** Whether the new group has a different id than the backup's, and is to keep only some of its keys. */
+  readonly isSplit: boolean
+  /** The state machines whose state was not checked, because the CLI lacks their code. */
+  readonly uncheckedMachines: ReadonlyArray<string>
+}
+
+const machineNames = ({ machines = [] }: BackupHeader["snapshot"]): ReadonlyArray<string> =>
+  machines.map(({ name }) => name)
+
+export const formatJson = ({ continuesAfter, directory, owner, snapshot }: Restored): string => {
+  const { lastIndex, lastTerm, machines: sections = [] } = snapshot
+  const machines = machineNames(snapshot)
+  const pendingItems = sections.reduce((sum, section) => sum + MachinesText.countItems(section, "Pending"), 0)
+  return JSON.stringify({ directory, owner, machines, lastIndex, lastTerm, continuesAfter, pendingItems })
+}
+
+export const formatDevReport = (restored: Restored, movedTo: string | undefined): string =>
+  [
+    formatHeadline(restored),
+    ...(movedTo === undefined ? [] : [`previous data: moved to ${movedTo}`]),
+    "schedule: no job, timer or cron runs until `effect-raft schedule resume`",
+    "next: npm run dev"
+  ].join("\n")
+
+export const formatReport = (restored: Restored): string => {
+  const { continuesAfter, owner, snapshot, uncheckedMachines } = restored
+  return [
+    formatHeadline(restored),
+    `owner: node ${owner.nodeId} of cluster ${owner.clusterName}, group ${owner.groupId}`,
+    ...MachinesText.formatStored(snapshot),
+    ...formatScheduleNote(restored),
+    ...(uncheckedMachines.length === 0
+      ? []
+      : [
+          `state: not loaded here, because only the application has ${uncheckedMachines.join(", ")}; its nodes check it`
+        ]),
+    `revisions: continue after ${continuesAfter}`,
+    ...formatNextSteps(restored)
+  ].join("\n")
+}
+
+const formatHeadline = ({ directory, snapshot }: Restored): string =>
+  `restored: ${directory}, as of index ${snapshot.lastIndex} of term ${snapshot.lastTerm}`
+
+/**
+ * A line that says that the restore has paused the schedule, or that items will run. None if neither is so.
+ */
+const formatScheduleNote = ({ isPaused, isSplit, snapshot }: Restored): ReadonlyArray<string> => {
+  if (isPaused) {
+    const advice = isSplit
+      ? "first drop the keys, timers and jobs of the other groups"
+      : "every member needs --paused"
+    return [`schedule: nothing runs until \`effect-raft schedule resume\`; ${advice}`]
+  }
+  // A state machine may already have been paused when the backup was taken.
+  const willRunItems = (snapshot.machines ?? []).some(
+    (section) =>
+      section.paused !== "All" &&
+      MachinesText.countItems(section, "Pending") + MachinesText.countItems(section, "Cron") > 0
+  )
+  if (!willRunItems) return []
+  return [
+    "schedule: its jobs, timers and crons run when the cluster starts. For a copy that must not run them, restore with --paused"
+  ]
+}
+
+/**
+ * How to start the new cluster. `effect-raft serve` runs only the key-value store, so a backup with any other
+ * state machine needs the application.
+ */
+const formatNextSteps = ({ directory, members, owner, snapshot }: Restored): ReadonlyArray<string> => {
+  const machines = machineNames(snapshot)
+  if (machines.some((name) => name !== KvMachine.key))
+    return [
+      `next: restore the same file with the same --continue-after for every other --member, and start the application with ${machines.join(", ")} on all of them`
+    ]
+  const memberFlags = Object.entries(members).map(([id, address]) => `--member ${id}=${address}`)
+  return [
+    "next: restore the same file with the same --continue-after for every other --member, and start all of them:",
+    `  effect-raft serve --cluster-name ${owner.clusterName} --node-id ${owner.nodeId} --directory ${directory} ` +
+      `--listen ${members[owner.nodeId]} --http HOST:PORT [--etcd HOST:PORT] ${memberFlags.join(" ")}`
+  ]
+}
