@@ -86,7 +86,7 @@ export const archiveBugs: ReadonlyArray<Bug> = [
     name: "a running cluster looks only at its start for a restore of its history",
     claim: "a cluster reports that another one has restored its history (docs/guides/operate/restore.md)",
     package: "archive",
-    file: "archiver/Archiver.ts",
+    file: "archiver/MarkerChecks.ts",
     find: "Effect.forever(checkAndPause)",
     replace: "checkAndPause",
     unseen,

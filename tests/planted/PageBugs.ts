@@ -197,16 +197,16 @@ export const pageBugs: ReadonlyArray<Bug> = [
     name: "pages: a page of a list keeps its size instead of its end",
     package: "web",
     file: "page/Lists.ts",
-    find: "follow({ through }, ",
-    replace: "follow({ limit: pageSize }, "
+    find: "followOrFail({ through }, ",
+    replace: "followOrFail({ limit: pageSize }, "
   },
   {
     ...wholeList,
     name: "pages: a new page of a list has no rows until its own answer arrives",
     package: "web",
     file: "page/Lists.ts",
-    find: "follow({ through }, AsyncResult.success(rows))",
-    replace: "follow({ through })"
+    find: "followOrFail({ through }, AsyncResult.success(rows))",
+    replace: "followOrFail({ through })"
   },
   {
     ...wholeList,

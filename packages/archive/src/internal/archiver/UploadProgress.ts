@@ -67,10 +67,10 @@ export const make = ({ node, settings, tail }: Options, { backups, chain, last }
       ? { index: end.lastIndex, sinceMillis: tail.findWriteMillis(0) ?? logMillis() }
       : undefined
   /**
-   * The result of `findNextWriteMillis`. It is kept until `end` moves, because the tail may drop the write.
+   * The result of `noticeNextWrite`. It is kept until `end` moves, because the tail may drop the write.
    */
   let nextWriteMillis: number | undefined
-  /** The result of `findChangeMillis`. It is kept until the next backup. */
+  /** The result of `noticeChange`. It is kept until the next backup. */
   let changeMillis: number | undefined
 
   const advanceTo = (entry: BackupName): void => {
@@ -99,7 +99,8 @@ export const make = ({ node, settings, tail }: Options, { backups, chain, last }
    * after `end`.
    */
   const skipApplied = (): void => {
-    gap = { index: tail.lastIndex, sinceMillis: gap?.sinceMillis ?? findNextWriteMillis()! }
+    const sinceMillis = gap?.sinceMillis ?? nextWriteMillis ?? end.lastMillis
+    gap = { index: tail.lastIndex, sinceMillis }
     advanceTo(describeLastApplied())
   }
 
@@ -112,20 +113,20 @@ export const make = ({ node, settings, tail }: Options, { backups, chain, last }
   }
 
   /**
-   * The time of the first write after `end`, if there is one. If the tail has dropped those entries before we
-   * saw a write among them, we assume that one came right after `end`.
+   * Records and returns the time of the first write after `end`, if there is one. If the tail has dropped
+   * those entries before we saw a write among them, we assume that one came right after `end`.
    */
-  const findNextWriteMillis = (): number | undefined => {
+  const noticeNextWrite = (): number | undefined => {
     nextWriteMillis ??= tail.reaches(end.lastIndex) ? tail.findWriteMillis(end.lastIndex) : end.lastMillis
     return nextWriteMillis
   }
 
   /**
-   * If there has been a change since the newest backup, the time at which this leader first noticed that. The
-   * index of a change of the state machines is replicated, so if this leader fails before it has taken the
-   * backup, the next one notices the change too.
+   * If there has been a change since the newest backup, records and returns the time at which this leader
+   * first noticed that. The index of a change of the state machines is replicated, so if this leader fails
+   * before it has taken the backup, the next one notices the change too.
    */
-  const findChangeMillis = (): number | undefined => {
+  const noticeChange = (): number | undefined => {
     const changeIndex = Math.max(lastChangeIndex(), tail.outvotedIndex)
     if (changeIndex > (newestBackup?.lastIndex ?? 0)) changeMillis ??= logMillis()
     else changeMillis = undefined
@@ -133,7 +134,7 @@ export const make = ({ node, settings, tail }: Options, { backups, chain, last }
   }
 
   /** Since when a gap or a change has been waiting for a backup, if there is one. */
-  const findBackupNeededMillis = (): number | undefined => gap?.sinceMillis ?? findChangeMillis()
+  const findBackupNeededMillis = (): number | undefined => gap?.sinceMillis ?? noticeChange()
 
   /** Whether a restore of the latest state depends on a new backup. */
   const needsBackup = (): boolean => findBackupNeededMillis() !== undefined
@@ -148,7 +149,7 @@ export const make = ({ node, settings, tail }: Options, { backups, chain, last }
 
   /** The time of the oldest write that cannot be restored yet, if there is one. */
   const findOldestMillis = (): number | undefined => {
-    const times = [findBackupNeededMillis(), findNextWriteMillis()].filter((millis) => millis !== undefined)
+    const times = [findBackupNeededMillis(), noticeNextWrite()].filter((millis) => millis !== undefined)
     return times.length === 0 ? undefined : Math.min(...times)
   }
 
@@ -160,10 +161,10 @@ export const make = ({ node, settings, tail }: Options, { backups, chain, last }
     end: () => end,
     newestBackup: () => newestBackup,
     hasGap: () => gap !== undefined,
-    hasChange: () => findChangeMillis() !== undefined,
     needsBackup,
     isBackupDue,
-    findNextWriteMillis,
+    noticeChange,
+    noticeNextWrite,
     findOldestMillis
   }
 }

@@ -14,22 +14,20 @@
  *
  * A restore waits until its history has stopped growing, because a history that grows belongs to a running
  * cluster. An idle cluster uploads nothing, so it looks like a lost one, and its history does get restored.
- * Its nodes then find the marker, and report it (see `Archiver`).
+ * Its nodes then find the marker, and report it (see `MarkerChecks`).
  */
 import type { StorageError, StoreOwner } from "@effect-raft/core/RaftStorage"
 import type { BackupError } from "@effect-raft/core/Backup"
 import { Monotonic } from "@effect-raft/core/unstable"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
-import * as Stream from "effect/Stream"
-import * as Requests from "../archiver/Requests.ts"
 import * as Catalog from "../Catalog.ts"
 import * as Keys from "../Keys.ts"
-import { type ArchiveError, formatTime } from "../reading/ArchiveError.ts"
-import { toSummary } from "../reading/Histories.ts"
-import * as Reader from "../reading/Reader.ts"
-import { ObjectStoreError } from "../stores/ObjectStoreError.ts"
+import type { ArchiveError } from "../reading/ArchiveError.ts"
+import type { ObjectStoreError } from "../stores/ObjectStoreError.ts"
 import type { ObjectInfo, Service } from "../stores/Service.ts"
+import { advise } from "./Advice.ts"
+import { type Group, readGroup } from "./GroupListing.ts"
 import type * as RestoreSetting from "./RestoreSetting.ts"
 
 export type RestoreError = ArchiveError | BackupError | ObjectStoreError | StorageError
@@ -103,7 +101,7 @@ const attemptsPerWarning = 100
 export const toQuietMillis = (intervalMillis: number): number => intervalMillis + 10_000
 
 /**
- * Makes the guard. Its effect repeats `findBlocker`, and completes only when the node may create a cluster.
+ * Makes the guard. Its effect repeats `attempt`, and completes only when the node may create a cluster.
  */
 export const make = (store: Service, restore?: Restore, quietMillis = toQuietMillis(0)) =>
   Effect.fnUntraced(
@@ -112,19 +110,16 @@ export const make = (store: Service, restore?: Restore, quietMillis = toQuietMil
       /** The outcome of the previous attempt. */
       let previous: Blocker | undefined
       for (let attempts = 0; ; attempts++) {
-        const [duration, blocker] = yield* Effect.timed(findBlocker(parts, previous?.watch))
+        const [duration, blocker] = yield* Effect.timed(attempt(parts, previous?.watch))
         if (blocker === undefined) return
 
-        const { cause, reason } = blocker
-        report(cause === undefined ? reason : `${reason}; the node's log has the cause`)
-        if (reason !== previous?.reason || attempts % attemptsPerWarning === 0)
-          yield* Effect.logWarning(
-            `${owner.nodeId} has no data but is not creating a cluster, because ${reason}${cause === undefined ? "" : `: ${cause}`}`
-          )
+        report(toStatusText(blocker))
+        if (blocker.reason !== previous?.reason || attempts % attemptsPerWarning === 0)
+          yield* Effect.logWarning(toWarning(owner, blocker))
 
+        const isNewWatch = blocker.watch !== undefined && blocker.watch !== previous?.watch
         // When a watch has just begun, the restore can start as soon as the quiet time is over. A slow
         // listing must not make the pause longer than that.
-        const isNewWatch = blocker.watch !== undefined && blocker.watch !== previous?.watch
         const maxPauseMillis = isNewWatch ? Math.max(pause.minMillis, quietMillis) : pause.maxMillis
         const pauseMillis = Math.max(pause.minMillis, pause.timesDuration * Duration.toMillis(duration))
         previous = blocker
@@ -139,7 +134,7 @@ export const make = (store: Service, restore?: Restore, quietMillis = toQuietMil
  * it is time for this node to restore the history, the attempt does that too, and returns only if the restore
  * fails.
  */
-const findBlocker = Effect.fnUntraced(
+const attempt = Effect.fnUntraced(
   function* (
     { owner, quietMillis, report, restore, store }: Parts,
     previous: Watch | undefined
@@ -154,14 +149,8 @@ const findBlocker = Effect.fnUntraced(
     if (restore === undefined) return { reason: `the archive has a history of this cluster. ${advice}` }
     const { run, setting } = restore
     const { history } = setting
-    if (hasBeenRestored(history, objects))
-      return {
-        reason: `the restore setting has already been used: the history ${history} was restored before. ${advice}`
-      }
-    if (!histories.some(({ name }) => name === history))
-      return {
-        reason: `restore names ${history}, which the archive does not have for the cluster ${owner.clusterName} and the group ${owner.groupId}. ${advice}`
-      }
+    const refusal = findRefusal(history, owner, { histories, objects })
+    if (refusal !== undefined) return { reason: `${refusal}. ${advice}` }
 
     // The watch goes on if the history still ends at the same index. Otherwise a new one begins.
     const lastIndex = Catalog.findLastIndex(histories, history)
@@ -188,48 +177,17 @@ const findBlocker = Effect.fnUntraced(
   Effect.catch((error) => Effect.succeed(toBlocker(error)))
 )
 
-/**
- * Reads what the archive has under this node's cluster name and group. `objects` has all objects there, but
- * only the first segment of each history. `histories` has the histories that have a backup, with their last
- * segments. `namedHistory` is the one that the setting `restore` names.
- *
- * A listing without a history proves nothing by itself, because a faulty server or proxy may have cut it
- * short. So the node first writes a _probe_ object, and the listing must contain it. The probe's key sorts
- * after those of all histories of the group, since "p" follows the hex digits of their cluster ids. A listing
- * that was cut short therefore lacks it. The probe also shows that the node can write.
- */
-const readGroup = Effect.fnUntraced(function* (
-  store: Service,
+/** Why the history that the setting `restore` names cannot be restored, or `undefined` if it can. */
+const findRefusal = (
+  history: string,
   owner: StoreOwner,
-  namedHistory: string | undefined
-) {
-  const requests = Requests.make(store)
-  const groupPrefix = Keys.toHistoryPrefix(owner)
-  const probeKey = `${groupPrefix}probe-${owner.nodeId}`
-  const listed = yield* requests.putAndList(probeKey, new Uint8Array(1), groupPrefix)
-  const objects = listed.filter(({ key }) => Keys.isOfGroup(key, owner))
-  const restorable = Catalog.toOutlines(objects).filter(({ backups }) => backups.length > 0)
-  const histories = yield* Reader.readEnds(withCompleteListings(store, groupPrefix), restorable, namedHistory)
-  // After a failure, the probe deliberately stays. On a server whose listings lag behind, a later attempt can
-  // then find it.
-  yield* requests.delete(probeKey)
-  return { histories, objects }
-})
-
-/**
- * Makes a listing of segments fail if the server cuts it short, because the history would otherwise seem to
- * end earlier than it does. The listing covers the whole group, and must go on until it reaches a key beyond
- * those that were asked for. There always is one while the probe exists. Callers must pass an `after` that
- * begins with their `prefix`, as `Listing.listSegments` does.
- */
-const withCompleteListings = (store: Service, groupPrefix: string): Service => {
-  const message = `The archive ${store.url} has cut a listing short. Check its server, and any proxy in front of it.`
-  const list: Service["list"] = (prefix, after) =>
-    store.list(groupPrefix, after).pipe(
-      Stream.concat(Stream.fail(new ObjectStoreError({ reason: "Unavailable", message }))),
-      Stream.takeWhile(({ key }) => key.startsWith(prefix))
-    )
-  return { ...store, list }
+  { histories, objects }: Group
+): string | undefined => {
+  if (hasBeenRestored(history, objects))
+    return `the restore setting has already been used: the history ${history} was restored before`
+  if (!histories.some(({ name }) => name === history))
+    return `restore names ${history}, which the archive does not have for the cluster ${owner.clusterName} and the group ${owner.groupId}`
+  return undefined
 }
 
 /** Whether `objects` contains the marker that makes this history spent. */
@@ -255,52 +213,8 @@ const toBlocker = (error: RestoreError): Blocker => {
   return { reason: "the restore failed and will be retried", cause }
 }
 
-/**
- * Tells the operator what they can do. The advice names every history, beginning with the one that ends last.
- * It recommends none, because only a person knows which is the real one: a spent history may be that of
- * production, and its successor that of a drill.
- */
-const advise = Effect.fnUntraced(function* (
-  store: Service,
-  histories: ReadonlyArray<Catalog.Outline>,
-  objects: ReadonlyArray<ObjectInfo>
-) {
-  const choices: Array<string> = []
-  const spentMarkers = new Set<string>()
-  /** Starts with the names of all histories. The loop removes those that have a backup. */
-  const withoutBackup = new Set(objects.map(({ key }) => key.slice(0, key.indexOf("/"))))
-  for (const { isSpent, name, span } of histories.map(toSummary).toReversed()) {
-    if (span === null) continue
-    withoutBackup.delete(Keys.withoutBranch(name))
-    if (isSpent) spentMarkers.add(Keys.toContinuedKey(name))
-    const note = isSpent ? `; ${yield* describeEarlierRestore(store, name, span.lastIndex)}` : ""
-    choices.push(`${name} (${formatTime(span.firstMillis)} to ${formatTime(span.lastMillis)}${note})`)
-  }
+const toStatusText = ({ cause, reason }: Blocker): string =>
+  cause === undefined ? reason : `${reason}; the node's log has the cause`
 
-  const sentences = [
-    "If the nodes had data, check that their volumes are mounted.",
-    choices.length === 0
-      ? "The archive has nothing to restore; check its URL."
-      : `If the data is lost, set restore (--restore, RESTORE) on all nodes to ${choices.join(" or ")}.`
-  ]
-  if (spentMarkers.size > 0)
-    sentences.push(
-      `A history can be restored only once. To restore it again, stop the cluster that was restored from it, and delete its marker from the archive: ${[...spentMarkers].join(" or ")}.`
-    )
-  for (const name of withoutBackup)
-    sentences.push(`The history ${name} has no backup, so it cannot be restored.`)
-  sentences.push("To start an empty cluster instead, give the archive a new prefix, and do not set restore")
-  return sentences.join(" ")
-})
-
-/**
- * A note about a spent history that now ends at `lastIndex`. Its marker contains the index at which it ended
- * when it was restored. If it has grown since, the original cluster kept running after that restore.
- */
-const describeEarlierRestore = Effect.fnUntraced(function* (store: Service, name: string, lastIndex: number) {
-  const markerText = yield* Stream.mkString(Stream.decodeText(store.get(Keys.toContinuedKey(name))))
-  if (!/^\d+$/.test(markerText)) return "restored before, and may have grown since"
-  return lastIndex > Number(markerText)
-    ? "restored before, and has grown since, so it may have writes that the restored cluster lacks"
-    : "restored before"
-})
+const toWarning = ({ nodeId }: StoreOwner, { cause, reason }: Blocker): string =>
+  `${nodeId} has no data but is not creating a cluster, because ${reason}${cause === undefined ? "" : `: ${cause}`}`

@@ -9,6 +9,7 @@ import * as Effect from "effect/Effect"
 import type * as ObjectStore from "../../ObjectStore.ts"
 import * as Catalog from "../Catalog.ts"
 import type { ArchiveError } from "./ArchiveError.ts"
+import * as Download from "./Download.ts"
 import * as Reader from "./Reader.ts"
 import { type Counted, scan, sumBytes } from "./Scan.ts"
 
@@ -122,7 +123,7 @@ export const list = Effect.fnUntraced(function* (
 ): Effect.fn.Return<ReadonlyArray<HistoryInfo>, ArchiveError | ObjectStore.ObjectStoreError> {
   const histories: Array<Counted> = []
   for (const outline of yield* Reader.readOutlines(store)) {
-    const scanned = yield* scan(store, outline, (object) => Reader.readSegment(store, object))
+    const scanned = yield* scan(store, outline, (object) => Download.readSegment(store, object))
     if (scanned !== undefined) {
       histories.push(scanned)
       continue

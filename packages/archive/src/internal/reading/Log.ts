@@ -13,6 +13,8 @@ import type * as ObjectStore from "../../ObjectStore.ts"
 import * as Catalog from "../Catalog.ts"
 import type { Segment } from "../Segment.ts"
 import { type ArchiveError, toUnreachable } from "./ArchiveError.ts"
+import * as Download from "./Download.ts"
+import * as MachineCode from "./MachineCode.ts"
 import * as Reader from "./Reader.ts"
 
 /**
@@ -60,7 +62,7 @@ export const log = (
     const { withinMillis } = yield* Reader.decodeOptions(schema, options)
     const { history, target } = yield* Reader.select(store, options, { withinMillis })
     const readSegment = (object: Catalog.SegmentObject) =>
-      Effect.catchTag(Reader.readSegment(store, object), "BadObject", (bad) =>
+      Effect.catchTag(Download.readSegment(store, object), "BadObject", (bad) =>
         toUnreachable(history, { index: object.lastIndex }, [bad])
       )
 
@@ -113,7 +115,7 @@ export const log = (
       for (const machine of segment.machines) {
         const id = machineIdOf(machine.name)
         if (!machinesById.has(id))
-          machinesById.set(id, { name: machine.name, code: Reader.findCode(options, machine)?.machine })
+          machinesById.set(id, { name: machine.name, code: MachineCode.findCode(options, machine)?.machine })
       }
       const newEntries = segment.blocks.flatMap(LogEntry.entries).filter(({ index }) => index >= nextIndex)
       const firstIndex = newEntries[0]?.index ?? nextIndex
@@ -126,7 +128,7 @@ export const log = (
     })
 
     return Stream.fromIterable(nearbySegments).pipe(
-      Stream.mapEffect(readSegment, { concurrency: Reader.concurrency }),
+      Stream.mapEffect(readSegment, { concurrency: Download.concurrency }),
       Stream.mapEffect(linesOfSegment),
       Stream.flattenIterable
     )

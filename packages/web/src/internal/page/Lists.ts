@@ -37,6 +37,28 @@ export interface Definition {
 /** A running live query, and the function that removes it. */
 type Followed = ReturnType<LiveQueries["add"]>
 
+interface Range extends Followed {
+  /** The cursor of its last row, or `undefined` if the range has no end. */
+  readonly through: unknown
+}
+
+/** The rows of all ranges. If any has none to show, the first failure, or else the first that is loading. */
+const joinRanges = (ranges: ReadonlyArray<Range>): View.Result => {
+  const results = ranges.map(({ query }) => query.shown)
+  const withoutRows = results.find(AsyncResult.isFailure) ?? results.find(AsyncResult.isInitial)
+  if (withoutRows !== undefined) return withoutRows
+  const rows = results.flatMap((result) => AsyncResult.getOrThrow(result) as ReadonlyArray<unknown>)
+  return AsyncResult.success(rows)
+}
+
+/**
+ * If the query's handler confuses `<` with `<=`, it silently loses or repeats one row of each page. So a list
+ * checks the rows at the edges of a new page, and warns the developer.
+ */
+const warnOfEdge = (name: string, problem: string): void => {
+  Effect.runFork(Effect.logWarning(`The list ${name} ${problem}. Check how its handler compares the cursors`))
+}
+
 /**
  * Starts a list, and loads its first page. `json` is its payload without the `fields`, and `key` the name by
  * which optimistic updates find it.
@@ -49,61 +71,53 @@ export const open = (
 ): Source => {
   const payload = codec.decode(json)
   /** The loaded pages, in order. */
-  let ranges: Array<Followed> = []
+  let ranges: Array<Range> = []
   /** It is set while a page is loading. */
   let probe: Followed | undefined
-  /**
-   * The cursor at which the last range ends. It is `undefined` if there is no range, or if that has no end.
-   */
-  let endCursor: unknown
   /** The last range, if it has an end and `checkEnd` has yet to see its first answer from the server. */
   let uncheckedRange: View.Query | undefined
-  /** Whether the last range has no end, so that there is no further page to load. */
-  let done = false
   /**
    * A failure that a bug in the application has caused, such as a cursor that the contract does not allow.
    * The list shows it until it starts over.
    */
   let applicationFailure: View.Result | undefined
 
+  /** The cursor after which the next page begins. The first page has none. */
+  const endCursor = (): unknown => ranges.at(-1)?.through
+  /** Whether the last range has no end, so that there is no further page to load. */
+  const isDone = (): boolean => ranges.length > 0 && endCursor() === undefined
+
   /**
    * Starts a live query for the rows after the last range. `shown` is its result, if we know that already. If
    * the payload is invalid, it fails the list and returns `undefined`.
    */
-  const follow = (bounds: object, shown?: View.Result): Followed | undefined => {
-    const encoded = codec.encode({ ...payload, after: endCursor, ...bounds })
+  const followOrFail = (bounds: object, shown?: View.Result): Followed | undefined => {
+    const encoded = codec.encode({ ...payload, after: endCursor(), ...bounds })
     if (Exit.isSuccess(encoded)) return queries.add(answer, name, JSON.parse(encoded.value), shown)
     applicationFailure = AsyncResult.failure(encoded.cause)
     return undefined
   }
 
-  /**
-   * If the query's handler confuses `<` with `<=`, it silently loses or repeats one row of each page. So we
-   * check the rows at the edges of a new page, and warn the developer.
-   */
-  const warn = (problem: string): void => {
-    Effect.runFork(
-      Effect.logWarning(`The list ${name} ${problem}. Check how its handler compares the cursors`)
-    )
+  const startProbe = (): void => {
+    probe = followOrFail({ limit: pageSize })
   }
 
   /** Adds the range that has the `rows` of the probe's answer. */
   const addRange = (rows: ReadonlyArray<unknown>): void => {
-    if (rows.length > 0 && Equal.equals(cursor(rows[0]), endCursor))
-      warn("repeated the row at its `after` cursor")
+    if (rows.length > 0 && Equal.equals(cursor(rows[0]), endCursor()))
+      warnOfEdge(name, "repeated the row at its `after` cursor")
     const through = rows.length < pageSize ? undefined : cursor(rows.at(-1))
-    const range = follow({ through }, AsyncResult.success(rows))
-    if (range !== undefined) ranges.push(range)
+    const range = followOrFail({ through }, AsyncResult.success(rows))
+    if (range !== undefined) ranges.push({ ...range, through })
     uncheckedRange = through === undefined ? undefined : range?.query
-    endCursor = through
-    done = through === undefined
   }
 
   /** Checks that the first answer of the last range ends with the same row as that of its probe. */
   const checkEnd = (rows: ReadonlyArray<unknown>): void => {
     uncheckedRange = undefined
-    if (rows.length === 0 || !Equal.equals(cursor(rows.at(-1)), endCursor))
-      warn(
+    if (rows.length === 0 || !Equal.equals(cursor(rows.at(-1)), endCursor()))
+      warnOfEdge(
+        name,
         "did not end a page with the row at its `through` cursor. This is expected only if the row was just moved or deleted"
       )
   }
@@ -132,15 +146,11 @@ export const open = (
   const read = (): View.Result => {
     if (applicationFailure !== undefined) return applicationFailure
     if (ranges.length === 0) return probe?.query.shown ?? AsyncResult.initial(true)
-    const results = ranges.map(({ query }) => query.shown)
-    const withoutRows = results.find(AsyncResult.isFailure) ?? results.find(AsyncResult.isInitial)
-    if (withoutRows !== undefined) return withoutRows
-    const rows = results.flatMap((result) => AsyncResult.getOrThrow(result) as ReadonlyArray<unknown>)
-    return AsyncResult.success(rows)
+    return joinRanges(ranges)
   }
 
   const toListResult = (result: View.Result) =>
-    AsyncResult.map(result, (items) => ({ items, done, isLoadingMore: probe !== undefined }))
+    AsyncResult.map(result, (items) => ({ items, done: isDone(), isLoadingMore: probe !== undefined }))
   const answer: View.Answer = {
     key,
     queries: new Set(),
@@ -150,7 +160,7 @@ export const open = (
     // all of them.
     onReset: () => {
       close()
-      probe = follow({ limit: pageSize })
+      startProbe()
     },
     onChange: (result) => onChange(toListResult(result))
   }
@@ -160,21 +170,19 @@ export const open = (
     for (const followed of [...ranges, probe]) followed?.remove()
     ranges = []
     probe = undefined
-    endCursor = undefined
     applicationFailure = undefined
-    done = false
   }
 
   const loadMore = (): void => {
     // A list that has failed starts over. Retrying is not enough, because a range that has grown beyond a
     // limit of the server would keep failing.
     if (AsyncResult.isFailure(read())) close()
-    if (done || probe !== undefined) return
-    probe = follow({ limit: pageSize })
+    if (isDone() || probe !== undefined) return
+    startProbe()
     // Show that the list is loading.
     view.show(answer)
   }
 
-  probe = follow({ limit: pageSize })
+  startProbe()
   return { answer, first: read(), close, loadMore }
 }

@@ -103,7 +103,7 @@ const toError = (exit: Exit.Exit<unknown, unknown>) =>
 /**
  * Ends the call of a query, so that it is repeated, and returns the result that the query shows meanwhile.
  */
-const endCall = (call: Call, error: unknown): View.Query["next"] => {
+const endCall = (call: Call, error: unknown): View.NextResult => {
   Deferred.doneUnsafe(call.ended, Effect.succeed(error))
   return { result: AsyncResult.fail(error), isOfState: false }
 }
@@ -117,7 +117,9 @@ export const make = (connection: Connection.Connection, view: View.View, decoder
   /** Open while the page has a live query. Without one, it does not begin a stream of states. */
   const hasQueries = Latch.makeUnsafe()
 
-  const decode = (call: Call, result: Rpcs.State["results"][number]): View.Query["next"] => {
+  /** Decodes a result. It also updates the call's `json`, or ends the call if the query cannot go on. */
+  const applyResult = (call: Call, result: Rpcs.State["results"][number]): View.NextResult => {
+    // A page can follow only the queries of its contract, and each of those has decoders.
     const { error: decodeError, success: decodeValue } = decoders[call.name]!
     if ("error" in result) {
       const error = decodeError(result.error)
@@ -134,11 +136,11 @@ export const make = (connection: Connection.Connection, view: View.View, decoder
   }
 
   /** Ignores the results of calls that have ended while the state was on its way. */
-  const decodeResults = ({ results }: Rpcs.State) => {
-    const decoded = new Map<View.Query, View.Query["next"]>()
+  const applyResults = ({ results }: Rpcs.State) => {
+    const decoded = new Map<View.Query, View.NextResult>()
     for (const result of results) {
       const call = calls.get(result.id)
-      if (call !== undefined) decoded.set(call.query, decode(call, result))
+      if (call !== undefined) decoded.set(call.query, applyResult(call, result))
     }
     return decoded
   }
@@ -152,7 +154,7 @@ export const make = (connection: Connection.Connection, view: View.View, decoder
           // States may still be buffered when the socket has ended, and the calls of the queries with it.
           // Their results would be ignored, but their keys would still end optimistic updates, and the page
           // would briefly show its old answers.
-          if (!Latch.isOpen(socket.ended)) receive(state, decodeResults(state))
+          if (!Latch.isOpen(socket.ended)) receive(state, applyResults(state))
         })
       ),
       Effect.raceFirst(socket.ended.await),

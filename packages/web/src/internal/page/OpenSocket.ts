@@ -3,9 +3,8 @@
  * It never reconnects: `Connection` opens another one. Each socket has its own RpcClient, because Effect's
  * own reconnection neither resets its backoff nor leaves a server that answers only pings.
  *
- * On a slow link, a large message can delay a pong beyond the ping timeout. So the server sends such a
- * message in _fragments_, and it sends empty fragments while it receives one (see `Fragments`). The page
- * takes each fragment as a sign of life.
+ * On a slow link, a large message can delay a pong beyond the ping timeout. `FragmentSerialization` keeps the
+ * socket from ending because of that.
  */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -15,12 +14,11 @@ import * as Schedule from "effect/Schedule"
 import * as Scope from "effect/Scope"
 import * as RpcClient from "effect/rpc/RpcClient"
 import type * as RpcGroup from "effect/rpc/RpcGroup"
-import { constPong } from "effect/rpc/RpcMessage"
 import * as RpcSerialization from "effect/rpc/RpcSerialization"
 import * as Socket from "effect/socket/Socket"
-import * as Fragments from "../Fragments.ts"
 import * as Rpcs from "../Rpcs.ts"
 import * as Tokens from "../Tokens.ts"
+import * as FragmentSerialization from "./FragmentSerialization.ts"
 
 export type Group = ReturnType<typeof Rpcs.make>
 
@@ -43,65 +41,6 @@ const pingTimeoutMillis = 5_000
 
 /** The WebSocket close code for a connection that ends without an error (RFC 6455). */
 const normalClosure = 1000
-
-/** The slowest link that a page supports: 3.5 kB a second. */
-const minBytesPerMilli = 3.5
-
-/**
- * JSON serialization that joins fragments. It reports each fragment to the RpcClient as a pong, because the
- * real pong waits behind the large message, and it releases `progress`.
- *
- * Some proxies, and the throttling in a browser's developer tools, hold an upload back until it is complete.
- * The server sees nothing of it meanwhile, and so sends no empty fragments. Until one arrives, the page
- * therefore answers its own pings, for as long as the slowest link would need for the upload. It does so with
- * `simulateFrame`, which delivers a frame as if the server had sent it.
- */
-const makeSerialization = (
-  clock: Clock.Clock,
-  progress: Latch.Latch,
-  simulateFrame: (frame: string) => void
-): RpcSerialization.RpcSerialization["Service"] => ({
-  ...RpcSerialization.json,
-  makeUnsafe: () => {
-    const json = RpcSerialization.json.makeUnsafe()
-    const join = Fragments.makeJoiner()
-    /** The latest large request, until the server shows with an empty fragment or a reply that it sees it. */
-    let upload: { readonly id: unknown; readonly untilMillis: number } | undefined
-    /**
-     * The number of simulated empty fragments that `decode` has yet to see. They say nothing of the server.
-     */
-    let simulatedFragments = 0
-
-    const encode = (message: unknown) => {
-      const { _tag, id } = message as { readonly _tag: string; readonly id?: unknown }
-      const text = json.encode(message)!
-      const nowMillis = clock.currentTimeMillisUnsafe()
-      if (text.length > Fragments.maxLength) {
-        upload = { id, untilMillis: nowMillis + text.length / minBytesPerMilli }
-      } else if (_tag === "Ping" && upload !== undefined && nowMillis < upload.untilMillis) {
-        simulatedFragments++
-        simulateFrame(Fragments.empty)
-      }
-      return text
-    }
-
-    const decode = (frame: string | Uint8Array) => {
-      if (frame === Fragments.empty) {
-        if (simulatedFragments > 0) simulatedFragments--
-        else upload = undefined
-      }
-      const text = join(frame as string)
-      if (text === undefined) {
-        Effect.runSync(progress.release)
-        return [constPong]
-      }
-      const messages = json.decode(text) as ReadonlyArray<{ readonly requestId?: unknown }>
-      if (messages.some(({ requestId }) => requestId === upload?.id)) upload = undefined
-      return messages
-    }
-    return { encode, decode }
-  }
-})
 
 /**
  * Opens the WebSocket, and makes the call `hello`, which tells the page whose login the socket has. Returns
@@ -126,7 +65,7 @@ const connect = Effect.fnUntraced(function* (
     })
     return created
   })
-  const serialization = makeSerialization(yield* Clock.Clock, progress, (data) =>
+  const serialization = FragmentSerialization.make(yield* Clock.Clock, progress, (data) =>
     created?.dispatchEvent(new MessageEvent("message", { data }))
   )
   const socket = yield* Socket.fromWebSocket(
