@@ -18,7 +18,7 @@ export type ChangeResult = Membership.Membership | MembershipRejection
 /** A membership that is not joint. */
 type Simple = Extract<Membership.Membership, { readonly _tag: "Simple" }>
 
-/** For each peer, the id of the store that it named when it last connected. */
+/** For each peer, the id of the store that it named in its last introduction, plus this node's own. */
 type Stores = NodeState["stores"]
 
 export const isMembership = (result: ChangeResult): result is Membership.Membership =>

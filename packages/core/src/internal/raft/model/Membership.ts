@@ -1,6 +1,6 @@
 /**
  * The members of a cluster, and the requests that change them (paper, section 6; thesis, chapter 4). The
- * rules for changes are in `consensus/Reconfiguration`.
+ * rules for changes are in `consensus/Reconfiguration` and `consensus/MembershipChanges`.
  *
  * A _membership_ lists the voters and the learners. It is stored in a _configuration entry_ of the log, and
  * takes effect on a node as soon as that entry is in the node's log, committed or not. `Joint` is the paper's
