@@ -17,7 +17,7 @@ import * as NodeCrypto from "node:crypto"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import { scaled } from "../../tools/vitest/Scale.ts"
-import * as NodeProcess from "@effect-raft/cli/cluster/NodeProcess"
+import * as NodeSpawn from "@effect-raft/cli/cluster/NodeSpawn"
 import * as Command from "../support/Command.ts"
 import * as Apis from "./fuzz/Apis.ts"
 import * as Extremes from "./fuzz/Extremes.ts"
@@ -48,7 +48,7 @@ const startAll = (places: ReadonlyArray<NodeSpec>) =>
       const flags = ["--clients", `127.0.0.1:${place.clientsPort}`]
       const running = yield* Command.start(["serve", ...place.flags, ...flags], "", {
         preload: NodePath.resolve(import.meta.dirname, "fuzz/Container.ts"),
-        env: { ...NodeProcess.environmentWith(process.env), USAGE_FILE: usageFile(place) }
+        env: { ...NodeSpawn.environmentWith(process.env), USAGE_FILE: usageFile(place) }
       })
       yield* running.waitForOutput(/ ready: /)
       return running

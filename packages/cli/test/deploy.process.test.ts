@@ -11,7 +11,7 @@ import * as Metric from "effect/Metric"
 import * as HttpClient from "effect/http/HttpClient"
 import manifest from "../package.json" with { type: "json" }
 import * as ClientEndpoint from "../src/client/ClientEndpoint.ts"
-import * as NodeProcess from "../src/cluster/NodeProcess.ts"
+import * as NodeSpawn from "../src/cluster/NodeSpawn.ts"
 import { scenario, temporaryDirectory } from "../../../tests/support/Command.ts"
 import * as InProcess from "../../../tests/support/InProcess.ts"
 import * as Serving from "../../../tests/support/Serving.ts"
@@ -82,7 +82,7 @@ describe("the files in deploy", () => {
   )
 
   it.for(["Dockerfile", "systemd/effect-raft.service"])("set the variables that `up` sets: %s", (file) => {
-    const wanted = Object.entries(NodeProcess.environmentWith({})).map(([name, value]) => `${name}=${value}`)
+    const wanted = Object.entries(NodeSpawn.environmentWith({})).map(([name, value]) => `${name}=${value}`)
     expect([...found(file, /(?<=^(ENV |Environment=)).+/g)]).toEqual([wanted.join(" ")])
   })
 

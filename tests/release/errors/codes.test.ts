@@ -6,7 +6,7 @@
 import { fromReason, Overloaded, type RaftError, SpecificReason } from "@effect-raft/core/RaftError"
 import { JsonCall } from "@effect-raft/core/unstable"
 import type { EtcdError } from "@effect-raft/etcd/internal/protocol/EtcdError"
-import * as Backend from "@effect-raft/etcd/internal/services/Backend"
+import * as ErrorMapping from "@effect-raft/etcd/internal/services/ErrorMapping"
 import * as KvErrors from "@effect-raft/kv/internal/Errors"
 import * as KvHttp from "@effect-raft/kv/internal/http/Failures"
 import * as ExitCode from "@effect-raft/node/internal/ExitCode"
@@ -41,8 +41,8 @@ const columns: Record<string, (error: RaftError) => unknown> = {
   "store's read": (error) => KvErrors.ofRead(error).reason._tag,
   "store's write": (error) => KvErrors.ofWrite(error).reason._tag,
   "store's HTTP": (error) => describeBody(KvHttp.ofWrite(ofStore(error))),
-  "etcd's write": (error) => describeEtcd(Backend.ofKv(ofStore(error))),
-  "etcd's other calls": (error) => describeEtcd(Backend.ofRaft(error)),
+  "etcd's write": (error) => describeEtcd(ErrorMapping.fromKvError(ofStore(error))),
+  "etcd's other calls": (error) => describeEtcd(ErrorMapping.fromRaftError(error)),
   "command exits": (error) => commandFailed(ofStore(error)).exitCode,
   "node exits": (error) => {
     ExitCode.assign(error)
@@ -71,5 +71,5 @@ it("every situation has the outcome, the statuses and the exit codes that the ta
 
 it("a login that finds too many passwords waiting gets etcd's code Unavailable", () => {
   const reason = new Overloaded({ bound: KvErrors.passwordsBound, limit: 1 })
-  assert.strictEqual(Backend.ofKv(KvErrors.because(reason)).code, 14)
+  assert.strictEqual(ErrorMapping.fromKvError(KvErrors.because(reason)).code, 14)
 })

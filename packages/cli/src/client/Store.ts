@@ -49,7 +49,8 @@ export const run = <A, R>(
     const endpoints = yield* Effect.provideContext(Effect.forEach(nodes.endpoints, Admin.makeNode), http)
     const { timeoutMillis = 10_000 } = nodes
 
-    // The survey waits for a node for at most half of the timeout, so that time is left for the call itself.
+    // The survey of the nodes' clusters takes at most half of the timeout per node, to leave time for the
+    // call.
     const surveyMillis = Math.min(statusMillis, Math.floor(timeoutMillis / 2))
     const [elapsed, { clusterId, ordered }] = yield* Effect.timed(
       surveyClusters(endpoints, nodes.clusterId, surveyMillis, graceMillis)
@@ -62,22 +63,14 @@ export const run = <A, R>(
 
     // The transport keeps in this map the client addresses from which it awaits a reply, by endpoint.
     const unanswered = new Map<string, string>()
-    return yield* Effect.provide(
-      effect,
-      layerKv(ordered, { ...nodes, clusterId }, remainingMillis, unanswered)
-    ).pipe(
-      Effect.mapError(commandFailed),
-      Effect.mapError((error) =>
-        unanswered.size > 0 ? explainUnavailable(error, Discovery.describeUnanswered(unanswered)) : error
-      ),
-      Effect.mapError((error) =>
-        surveyTimedOut
-          ? explainUnavailable(
-              error,
-              `Before that, no endpoint reported its cluster within ${surveyMillis} ms`
-            )
-          : error
-      )
+    const explainWaits = (error: ExitCode.CommandFailed): ExitCode.CommandFailed =>
+      explainUnavailable(error, [
+        ...(unanswered.size > 0 ? [Discovery.describeUnanswered(unanswered)] : []),
+        ...(surveyTimedOut ? [`Before that, no endpoint reported its cluster within ${surveyMillis} ms`] : [])
+      ])
+    return yield* effect.pipe(
+      Effect.provide(layerKv(ordered, { ...nodes, clusterId }, remainingMillis, unanswered)),
+      Effect.mapError((error) => explainWaits(commandFailed(error)))
     )
   }).pipe(
     Effect.scoped,
@@ -147,36 +140,38 @@ const surveyClusters = Effect.fnUntraced(function* (
       Effect.raceFirst(giveUpAfterGrace)
     )
   const answers = (yield* Effect.forEach(endpoints, ask, { concurrency: 16 })).flat()
-  const rank = ({ url }: Admin.Node) => (answers.some((answer) => answer.url === url) ? 0 : 1)
+  const hasAnswered = ({ url }: Admin.Node) => answers.some((answer) => answer.url === url)
   return {
     clusterId: yield* Effect.mapError(checkSameCluster(answers), (error) => failureOf(error)),
-    ordered: endpoints.toSorted((one, other) => rank(one) - rank(other))
+    ordered: [...endpoints.filter(hasAnswered), ...endpoints.filter((node) => !hasAnswered(node))]
   }
 })
 
-/** Appends `detail` to the message if the error says that no node could be reached. */
-const explainUnavailable = (error: ExitCode.CommandFailed, detail: string): ExitCode.CommandFailed =>
-  error.exitCode === ExitCode.unavailable
-    ? new ExitCode.CommandFailed({
-        message: `${error.message}. ${detail}`,
-        exitCode: error.exitCode
-      })
-    : error
+/** Appends the sentences to the message if the error says that no node could be reached. */
+const explainUnavailable = (
+  error: ExitCode.CommandFailed,
+  sentences: ReadonlyArray<string>
+): ExitCode.CommandFailed => {
+  if (error.exitCode !== ExitCode.unavailable || sentences.length === 0) return error
+  return new ExitCode.CommandFailed({
+    message: [error.message, ...sentences].join(". "),
+    exitCode: error.exitCode
+  })
+}
 
 /**
  * Suggests the TLS flags if no node could be reached, an endpoint uses HTTPS, and `--tls-ca` is missing.
  * Without those flags, the CLI trusts only public CAs, and has no client certificate for the native
  * protocol.
  */
-const withTlsHint = (error: ExitCode.CommandFailed, { endpoints, tls }: Nodes): ExitCode.CommandFailed =>
-  error.exitCode === ExitCode.unavailable &&
-  endpoints.some((url) => url.startsWith("https:")) &&
-  (tls === undefined || Option.isNone(tls.authority))
-    ? new ExitCode.CommandFailed({
-        message: `${error.message}. If the nodes use certificates from your own CA, give --tls-cert, --tls-key and --tls-ca`,
-        exitCode: error.exitCode
-      })
-    : error
+const withTlsHint = (error: ExitCode.CommandFailed, { endpoints, tls }: Nodes): ExitCode.CommandFailed => {
+  const usesHttps = endpoints.some((url) => url.startsWith("https:"))
+  const hasCa = tls !== undefined && Option.isSome(tls.authority)
+  if (!usesHttps || hasCa) return error
+  return explainUnavailable(error, [
+    "If the nodes use certificates from your own CA, give --tls-cert, --tls-key and --tls-ca"
+  ])
+}
 
 /** Gives an error its exit code. An error in setting up the client counts as wrong usage. */
 export const commandFailed = (

@@ -17,6 +17,7 @@ import type { ChildProcessSpawner } from "effect/process/ChildProcessSpawner"
 import { type CommandFailed, fail } from "../ExitCode.ts"
 import type { ClusterPlan, NodePlan } from "./ClusterPlan.ts"
 import * as NodeProcess from "./NodeProcess.ts"
+import type { StartOptions } from "./NodeSpawn.ts"
 
 /**
  * The state of a node's process. It goes from `NotStarted` through `Starting` to `Running`, which means that
@@ -73,16 +74,13 @@ export interface Cluster {
 }
 
 /** Creates a member for each node of the plan, without starting any. `command` is what the nodes will run. */
-export const make = Effect.fnUntraced(function* (
-  plan: ClusterPlan,
-  command: NodeProcess.StartOptions["command"]
-) {
+export const make = Effect.fnUntraced(function* (plan: ClusterPlan, command: StartOptions["command"]) {
   bypassProxyForLoopback()
   // With parallel finalizers, the nodes stop at the same time instead of one after another.
   const processScope = yield* Scope.fork(yield* Effect.scope, "parallel")
   const context = yield* Effect.context<ChildProcessSpawner | FileSystem.FileSystem>()
   const members: Array<Member> = []
-  const add = (options: Pick<NodeProcess.StartOptions, "cluster" | "join" | "node">) =>
+  const add = (options: Pick<StartOptions, "cluster" | "join" | "node">) =>
     makeMember({ ...options, command }).pipe(
       Effect.tap((member) => Effect.sync(() => members.push(member))),
       Scope.provide(processScope),
@@ -110,7 +108,7 @@ const bypassProxyForLoopback = (): void => {
 /** How long a node may take to become ready. It is generous, because the host may be busy. */
 const startTimeoutMillis = 180_000
 
-const makeMember = Effect.fnUntraced(function* (options: Omit<NodeProcess.StartOptions, "cut">) {
+const makeMember = Effect.fnUntraced(function* (options: Omit<StartOptions, "cut">) {
   const scope = yield* Effect.scope
   const context = yield* Effect.context<ChildProcessSpawner | FileSystem.FileSystem>()
   const processState = yield* SubscriptionRef.make<ProcessState>({ _tag: "NotStarted" })

@@ -17,7 +17,7 @@ import * as FaultActions from "../faults/FaultActions.ts"
 import * as FaultServer from "../faults/FaultServer.ts"
 import * as Cluster from "./Cluster.ts"
 import type { ClusterPlan } from "./ClusterPlan.ts"
-import type * as NodeProcess from "./NodeProcess.ts"
+import type { StartOptions } from "./NodeSpawn.ts"
 import * as Ports from "./Ports.ts"
 import * as StatusBoard from "./StatusBoard.ts"
 
@@ -25,7 +25,7 @@ export interface UpOptions {
   readonly plan: ClusterPlan
   /** Whether to restart a node whenever its process has exited. */
   readonly restart: boolean
-  readonly command: NodeProcess.StartOptions["command"]
+  readonly command: StartOptions["command"]
 }
 
 /** Runs the cluster until it is interrupted, or fails as described in {@link failWhenAllEnded}. */

@@ -6,7 +6,7 @@ import * as Txn from "@effect-raft/kv/Txn"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import type { EtcdError } from "../../src/EtcdClient.ts"
-import * as Backend from "../../src/internal/services/Backend.ts"
+import * as ErrorMapping from "../../src/internal/services/ErrorMapping.ts"
 import * as Nodes from "../support/Nodes.ts"
 import { bytes, text } from "../support/Nodes.ts"
 
@@ -165,5 +165,5 @@ it("the store's errors reach an etcd client without names from TypeScript", () =
     new KvError.LeaseFull({ lease: 1n }),
     new KvError.TooManyLeases()
   ])
-    assert.notMatch(Backend.ofKv(new KvError.KvError({ reason })).message, /\b[a-z]+[A-Z]/)
+    assert.notMatch(ErrorMapping.fromKvError(new KvError.KvError({ reason })).message, /\b[a-z]+[A-Z]/)
 })

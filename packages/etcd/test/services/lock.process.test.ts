@@ -10,7 +10,7 @@ import * as Latch from "effect/Latch"
 import * as Queue from "effect/Queue"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
-import * as LockService from "../../src/internal/services/LockService.ts"
+import * as LockQueue from "../../src/internal/services/LockQueue.ts"
 import * as Nodes from "../support/Nodes.ts"
 import { bytes, text } from "../support/Nodes.ts"
 
@@ -72,7 +72,7 @@ it.live("a caller that gives up while its key is being written leaves no key", (
       txn: (txn, options) =>
         Effect.tap(kv.txn(txn, options), () => Effect.andThen(proposed.open, Effect.sleep("20 millis")))
     }
-    yield* Effect.raceFirst(LockService.acquire(slow, "job", first, undefined), proposed.await)
+    yield* Effect.raceFirst(LockQueue.acquire(slow, "job", first, undefined), proposed.await)
     assert.strictEqual((yield* kv.range({ prefix: "job/" })).count, 0)
   })
 )
@@ -93,7 +93,7 @@ it.live("a waiter whose read is refused in a load spike keeps its place, and get
           ? kv.watch(range, options)
           : Stream.fromEffect(Effect.andThen(refused.open, overloaded))
     }
-    const waiter = yield* Effect.forkChild(LockService.acquire(refusing, "job", second, undefined))
+    const waiter = yield* Effect.forkChild(LockQueue.acquire(refusing, "job", second, undefined))
     yield* refused.await
     yield* etcd.call("Unlock", { key: held.key })
     assert.strictEqual((yield* Fiber.join(waiter)).own.key, lockKeyOf("job", second))
@@ -110,7 +110,7 @@ it.live("a waiter that gives up leaves no key, although its first deletion is re
       delete: (key, options) =>
         Effect.suspend(() => (++attempts === 1 ? overloaded : kv.delete(key, options)))
     }
-    yield* Effect.raceFirst(LockService.acquire(refusing, "job", second, undefined), untilKeys(2))
+    yield* Effect.raceFirst(LockQueue.acquire(refusing, "job", second, undefined), untilKeys(2))
     assert.strictEqual(attempts, 2)
     yield* untilKeys(1)
   })
@@ -122,7 +122,7 @@ it.live("a retry that gets the lock keeps it when the first call gives up late",
     const held = yield* etcd.call("Lock", { name, lease: first })
     // The node of the first call hears of no changes.
     const cutOff: typeof kv = { ...kv, watch: () => Stream.never }
-    const firstCall = yield* Effect.forkChild(LockService.acquire(cutOff, "job", second, undefined))
+    const firstCall = yield* Effect.forkChild(LockQueue.acquire(cutOff, "job", second, undefined))
     yield* untilKeys(2)
     yield* etcd.call("Unlock", { key: held.key })
     yield* etcd.call("Lock", { name, lease: second })

@@ -19,6 +19,7 @@ import * as CertificateRole from "@effect-raft/core/CertificateRole"
 import { Forbidden } from "@effect-raft/core/RaftError"
 import { ErrorText } from "@effect-raft/core/unstable"
 import * as Cause from "effect/Cause"
+import type * as Clock from "effect/Clock"
 import type * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -65,6 +66,19 @@ export interface Options {
   readonly stopping: Latch.Latch
 }
 
+/** What the routes of one server share. */
+interface Server extends Options {
+  readonly context: Context.Context<never>
+  readonly clock: Clock.Clock
+  /**
+   * The numbers of calls that have begun and not ended. Health checks are counted separately, because they
+   * need no certificate. Otherwise an unauthenticated client could use up the limit for all other calls.
+   */
+  readonly openCounts: { calls: number; healthChecks: number }
+  /** Open while both counts are zero. */
+  readonly idle: Latch.Latch
+}
+
 type UnaryHandler = (request: object, call: Call) => Effect.Effect<object, EtcdError.EtcdError>
 /** `input` is the stream of requests for a `Duplex` method, and the only request for a `Stream` method. */
 type StreamHandler = (input: object, call: Call) => Stream.Stream<object, EtcdError.EtcdError>
@@ -74,111 +88,119 @@ type StreamHandler = (input: object, call: Call) => Stream.Stream<object, EtcdEr
  * `idle` to let its calls finish.
  */
 export const make = Effect.fnUntraced(function* (handlers: Handlers, options: Options) {
-  const context = yield* Effect.context()
-  const clock = yield* Effect.clockWith(Effect.succeed)
+  const server: Server = {
+    ...options,
+    context: yield* Effect.context(),
+    clock: yield* Effect.clockWith(Effect.succeed),
+    openCounts: { calls: 0, healthChecks: 0 },
+    idle: yield* Latch.make(true)
+  }
+  const makeRoute = (name: Methods.Name): Route =>
+    Methods.methods[name].kind === "Unary"
+      ? makeUnaryRoute(server, name, handlers[name] as UnaryHandler)
+      : makeStreamRoute(server, name, handlers[name] as StreamHandler)
+  const routes = Record.fromEntries(Methods.names.map((name) => [name, makeRoute(name)])) as Routes
+  return { routes, idle: server.idle.await }
+})
+
+const makeUnaryRoute = (server: Server, name: Methods.Name, handle: UnaryHandler): Route => {
+  const { clock, context } = server
+  const { beginCall, callSecondsOfMethod, endCall } = makeCallTracker(server, name)
+  const isBlocking = blockingMethods.includes(name)
+  return {
+    unary: (request, call) =>
+      Effect.suspend(() => {
+        const startNanos = clock.monotonicTimeNanosUnsafe()
+        const refusal = beginCall(call)
+        // The handler is suspended so that `endCall` runs even if the handler throws.
+        const handled =
+          refusal === undefined ? Effect.suspend(() => handle(request, call)) : Effect.fail(refusal)
+        const response = isBlocking ? Effect.raceFirst(handled, awaitForcedEnd(server, call)) : handled
+        return Effect.onExit(response, (exit) => {
+          const seconds = Number(clock.monotonicTimeNanosUnsafe() - startNanos) / 1e9
+          callSecondsOfMethod.updateUnsafe(seconds, context)
+          return endCall(exit)
+        })
+      })
+  }
+}
+
+const makeStreamRoute = (server: Server, name: Methods.Name, handle: StreamHandler): Route => {
+  const { kind } = Methods.methods[name]
+  const { beginCall, endCall } = makeCallTracker(server, name)
+  const respond = (requests: Stream.Stream<object, EtcdError.EtcdError>, call: Call) =>
+    kind === "Duplex"
+      ? Stream.suspend(() => handle(requests, call))
+      : Stream.flatMap(Stream.take(requests, 1), (request) => handle(request, call))
+  return {
+    stream: (requests, call, send) =>
+      Stream.suspend(() => {
+        const refusal = beginCall(call)
+        const responses = refusal === undefined ? respond(requests, call) : Stream.fail(refusal)
+        return send(responses).pipe(
+          Stream.interruptWhen(awaitForcedEnd(server, call)),
+          Stream.onExit(endCall)
+        )
+      })
+  }
+}
+
+/** Fails as soon as a stream or a blocking call has to end. It never succeeds. */
+const awaitForcedEnd = (
+  { cutOff, stopping }: Server,
+  call: Call
+): Effect.Effect<never, EtcdError.EtcdError> =>
+  Effect.raceFirst(
+    Effect.andThen(stopping.await, Effect.fail(EtcdError.stopped)),
+    call.requiresLeader ? Effect.andThen(cutOff.await, Effect.fail(EtcdError.noLeader)) : Effect.never
+  )
+
+/** Keeps the counts and metrics of one method's calls. Each `beginCall` must be followed by one `endCall`. */
+const makeCallTracker = ({ context, cutOff, idle, nodeId, openCounts }: Server, name: Methods.Name) => {
+  const { kind, role, service } = Methods.methods[name]
+  // gRPC's health checks are the only methods that anyone may call.
+  const isHealthCheck = role === "anyone"
+  const category = isHealthCheck ? "healthChecks" : "calls"
+  const { callSecondsOfMethod, countCall } = makeMethodMetrics(context, {
+    // The health check's method `Watch` is listed as "Watch/health", because etcd has a `Watch` too.
+    grpc_method: name.split("/")[0]!,
+    grpc_service: service,
+    grpc_type: grpcTypes[kind],
+    node: nodeId
+  })
+
   /**
-   * The numbers of calls that have begun and not ended. Health checks are counted separately, because they
-   * need no certificate. Otherwise an unauthenticated client could use up the limit for all other calls.
+   * Counts a call as open, and returns the error with which it must be refused, if any. A refused call is
+   * counted too, so it also needs `endCall`.
    */
-  const openCounts = { calls: 0, healthChecks: 0 }
-  /** Open while both counts are zero. */
-  const idle = yield* Latch.make(true)
-
-  /** Fails as soon as a stream or a blocking call has to end. It never succeeds. */
-  const awaitForcedEnd = (call: Call): Effect.Effect<never, EtcdError.EtcdError> =>
-    Effect.raceFirst(
-      Effect.andThen(options.stopping.await, Effect.fail(EtcdError.stopped)),
-      call.requiresLeader
-        ? Effect.andThen(options.cutOff.await, Effect.fail(EtcdError.noLeader))
-        : Effect.never
-    )
-
-  const routeOf = (name: Methods.Name): Route => {
-    const { kind, role, service } = Methods.methods[name]
-    // gRPC's health checks are the only methods that anyone may call.
-    const isHealthCheck = role === "anyone"
-    const category = isHealthCheck ? "healthChecks" : "calls"
-    const { callSecondsOfMethod, countCall } = makeMethodMetrics(context, {
-      // The health check's method `Watch` is listed as "Watch/health", because etcd has a `Watch` too.
-      grpc_method: name.split("/")[0]!,
-      grpc_service: service,
-      grpc_type: grpcTypes[kind],
-      node: options.nodeId
-    })
-
-    /**
-     * Counts a call as open, and returns the error with which it must be refused, if any. A refused call is
-     * counted too, so it also needs `endCall`.
-     */
-    const beginCall = (call: Call): EtcdError.EtcdError | undefined => {
-      openCounts[category] += 1
-      idle.closeUnsafe()
-      const overload = openCounts[category] > maxCalls ? EtcdError.tooManyRequests : undefined
-      if (isHealthCheck) return overload
-      if (call.refusal !== undefined) return call.refusal
-      if (call.requiresLeader && options.cutOff.isOpen()) return EtcdError.noLeader
-      return checkRole(call, role) ?? overload
-    }
-
-    /** Counts a call as ended, and returns an Effect that logs its defect, if it has one. */
-    const endCall = (exit: Exit.Exit<unknown, EtcdError.EtcdError>): Effect.Effect<void> => {
-      openCounts[category] -= 1
-      if (openCounts.calls + openCounts.healthChecks === 0) idle.openUnsafe()
-      if (Exit.isSuccess(exit)) {
-        countCall("OK")
-        return Effect.void
-      }
-      countCall(EtcdError.nameOf(statusOf(exit.cause).code))
-      if (!Cause.hasDies(exit.cause)) return Effect.void
-      const cause = Cause.squash(exit.cause)
-      return Effect.logError(
-        ErrorText.format({ message: `The etcd call ${name} failed: ${String(cause)}`, cause })
-      )
-    }
-
-    const unaryRoute = (handle: UnaryHandler): Route => {
-      const isBlocking = blockingMethods.includes(name)
-      return {
-        unary: (request, call) =>
-          Effect.suspend(() => {
-            const startNanos = clock.monotonicTimeNanosUnsafe()
-            const refusal = beginCall(call)
-            // The handler is suspended so that `endCall` runs even if the handler throws.
-            const handled =
-              refusal === undefined ? Effect.suspend(() => handle(request, call)) : Effect.fail(refusal)
-            const response = isBlocking ? Effect.raceFirst(handled, awaitForcedEnd(call)) : handled
-            return Effect.onExit(response, (exit) => {
-              const seconds = Number(clock.monotonicTimeNanosUnsafe() - startNanos) / 1e9
-              callSecondsOfMethod.updateUnsafe(seconds, context)
-              return endCall(exit)
-            })
-          })
-      }
-    }
-
-    const streamRoute = (handle: StreamHandler): Route => {
-      const respond = (requests: Stream.Stream<object, EtcdError.EtcdError>, call: Call) =>
-        kind === "Duplex"
-          ? Stream.suspend(() => handle(requests, call))
-          : Stream.flatMap(Stream.take(requests, 1), (request) => handle(request, call))
-      return {
-        stream: (requests, call, send) =>
-          Stream.suspend(() => {
-            const refusal = beginCall(call)
-            const responses = refusal === undefined ? respond(requests, call) : Stream.fail(refusal)
-            return send(responses).pipe(Stream.interruptWhen(awaitForcedEnd(call)), Stream.onExit(endCall))
-          })
-      }
-    }
-
-    return kind === "Unary"
-      ? unaryRoute(handlers[name] as UnaryHandler)
-      : streamRoute(handlers[name] as StreamHandler)
+  const beginCall = (call: Call): EtcdError.EtcdError | undefined => {
+    openCounts[category] += 1
+    idle.closeUnsafe()
+    const overload = openCounts[category] > maxCalls ? EtcdError.tooManyRequests : undefined
+    if (isHealthCheck) return overload
+    if (call.refusal !== undefined) return call.refusal
+    if (call.requiresLeader && cutOff.isOpen()) return EtcdError.noLeader
+    return checkRole(call, role) ?? overload
   }
 
-  const routes = Record.fromEntries(Methods.names.map((name) => [name, routeOf(name)])) as Routes
-  return { routes, idle: idle.await }
-})
+  /** Counts a call as ended, and returns an Effect that logs its defect, if it has one. */
+  const endCall = (exit: Exit.Exit<unknown, EtcdError.EtcdError>): Effect.Effect<void> => {
+    openCounts[category] -= 1
+    if (openCounts.calls + openCounts.healthChecks === 0) idle.openUnsafe()
+    if (Exit.isSuccess(exit)) {
+      countCall("OK")
+      return Effect.void
+    }
+    countCall(EtcdError.nameOf(statusOf(exit.cause).code))
+    if (!Cause.hasDies(exit.cause)) return Effect.void
+    const cause = Cause.squash(exit.cause)
+    return Effect.logError(
+      ErrorText.format({ message: `The etcd call ${name} failed: ${String(cause)}`, cause })
+    )
+  }
+
+  return { beginCall, endCall, callSecondsOfMethod }
+}
 
 /** The metrics of one method, whose `attributes` they all have. */
 const makeMethodMetrics = (context: Context.Context<never>, attributes: Record<string, string>) => {

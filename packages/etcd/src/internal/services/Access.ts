@@ -14,7 +14,7 @@ import type { KvState } from "@effect-raft/kv/KvMachine"
 import * as Effect from "effect/Effect"
 import type { EtcdError } from "../protocol/EtcdError.ts"
 import type { Call } from "../server/Handlers.ts"
-import { ofKv } from "./Backend.ts"
+import { fromKvError } from "./ErrorMapping.ts"
 
 export interface Access {
   /** Runs `use` with a view of the store that has the permissions of this client. */
@@ -67,7 +67,7 @@ export const make = (auth: Auth["Service"]): Access => {
   /** Identifies the client, runs `use` for it, and converts the store's errors to etcd's. */
   const withCaller = <A>(call: Call, use: (caller: Caller.Caller) => Effect.Effect<A, KvError | EtcdError>) =>
     Effect.mapError(Effect.flatMap(identify(call), use), (error) =>
-      error._tag === "KvError" ? ofKv(error) : error
+      error._tag === "KvError" ? fromKvError(error) : error
     )
 
   return {
@@ -80,7 +80,7 @@ export const make = (auth: Auth["Service"]): Access => {
         const withStreamKv = <A>(use: (kv: Kv["Service"]) => Effect.Effect<A, KvError>) =>
           Effect.mapError(
             Effect.flatMap(currentCaller, (caller) => use(auth.kvFor(caller))),
-            ofKv
+            fromKvError
           )
         return Effect.succeed(withStreamKv)
       }),
@@ -93,13 +93,15 @@ export const make = (auth: Auth["Service"]): Access => {
         onSuccess: (caller) =>
           Effect.succeed((state: KvState, range: Bounds) => {
             const error = auth.checkRead(state, caller, range)
-            return error && ofKv(error)
+            return error && fromKvError(error)
           }),
         // If the client is denied, for example because its token has expired, the call itself does not fail.
         // Instead the check denies every range, so each watch is canceled, as in etcd. The client then gets a
         // new token, and opens another stream.
         onFailure: (error) =>
-          error.reason._tag === "Denied" ? Effect.succeed(() => ofKv(error)) : Effect.fail(ofKv(error))
+          error.reason._tag === "Denied"
+            ? Effect.succeed(() => fromKvError(error))
+            : Effect.fail(fromKvError(error))
       })
   }
 }

@@ -13,7 +13,8 @@ import * as EtcdError from "../protocol/EtcdError.ts"
 import type { Name } from "../protocol/Methods.ts"
 import type { Call, Handlers } from "../server/Handlers.ts"
 import type { Access } from "./Access.ts"
-import { type Backend, ofKv } from "./Backend.ts"
+import type { Backend } from "./Backend.ts"
+import { fromKvError } from "./ErrorMapping.ts"
 import { boundsOf } from "./Requests.ts"
 
 /** An operation fails with an error of the store, or with one that a handler here has found. */
@@ -50,7 +51,7 @@ const toEtcdError = (error: Failure): EtcdError.EtcdError => {
     case "EtcdError":
       return error
     case "KvError":
-      return ofKv(error)
+      return fromKvError(error)
     case "AuthError": {
       const fallbackCode = error.reason === "LimitReached" ? "ResourceExhausted" : "InvalidArgument"
       return etcdErrorByReason[error.reason] ?? EtcdError.own(fallbackCode, error.message)

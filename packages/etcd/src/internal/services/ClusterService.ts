@@ -17,7 +17,8 @@ import * as EtcdError from "../protocol/EtcdError.ts"
 import type * as Methods from "../protocol/Methods.ts"
 import { type Call, forwardedHeader, type Handlers } from "../server/Handlers.ts"
 import type { Access } from "./Access.ts"
-import { type Backend, idOf, ofRaft } from "./Backend.ts"
+import { type Backend, idOf } from "./Backend.ts"
+import { fromRaftError } from "./ErrorMapping.ts"
 
 /** The methods that change the members. */
 type ChangeMethod = "MemberAdd" | "MemberPromote" | "MemberRemove" | "MemberUpdate"
@@ -131,11 +132,9 @@ export const make = (
     MemberUpdate: atLeader(
       "MemberUpdate",
       Effect.fnUntraced(function* ({ ID, peerURLs }) {
-        const [nodeId, { address }, { membership }] = yield* Effect.all([
-          nodeIdOf(ID),
-          parsePeerUrl(peerURLs),
-          node.status
-        ])
+        const nodeId = yield* nodeIdOf(ID)
+        const { address } = yield* parsePeerUrl(peerURLs)
+        const { membership } = yield* node.status
         const hasThisAddress = Membership.allMembers(membership).some(
           (member) => member.id === nodeId && member.address === address
         )
@@ -176,7 +175,7 @@ const parsePeerUrl = (urls: ReadonlyArray<string>) => {
  */
 const toEtcdError = (error: AnyRaftError): EtcdError.EtcdError => {
   if (error.reason._tag === "InvalidInput") return EtcdError.own("InvalidArgument", error.message)
-  if (error.reason._tag !== "MembershipRejected") return ofRaft(error)
+  if (error.reason._tag !== "MembershipRejected") return fromRaftError(error)
   switch (error.reason.rejection._tag) {
     case "AlreadyMember":
       return EtcdError.memberExists

@@ -2,9 +2,9 @@
  * etcd's service KV: `Range`, `Put`, `DeleteRange`, `Txn` and `Compact`.
  *
  * `Requests.ts` validates and translates the requests, and `Ranges.ts` reads ranges. This file chooses the
- * operation of the key-value store that serves a request, and builds the response. The two most common
- * requests, a get of one key and a plain put, have short paths of their own. Other writes run as
- * transactions.
+ * operation of the key-value store that serves a request, and builds the response, with `TxnResults.ts` for a
+ * transaction. The two most common requests, a get of one key and a plain put, have short paths of their own.
+ * Other writes run as transactions.
  *
  * Results can be large, so a call counts those that it keeps in its _account_ of the memory for clients. That
  * memory is _scarce_ when more than a third of it is in use, and large reads and transactions then wait (see
@@ -13,28 +13,21 @@
  * A _past range_ is one that asks for a specific revision, instead of the current state.
  */
 import * as Key from "@effect-raft/kv/Key"
-import type { Entry, Kv } from "@effect-raft/kv/Kv"
+import type { Kv } from "@effect-raft/kv/Kv"
 import type { KvState } from "@effect-raft/kv/KvMachine"
-import type * as Txn from "@effect-raft/kv/Txn"
 import * as Effect from "effect/Effect"
 import * as Semaphore from "effect/Semaphore"
 import type * as EtcdError from "../protocol/EtcdError.ts"
 import type * as M from "../protocol/KvMessages.ts"
 import type { Init } from "../protocol/Table.ts"
 import type { Call, Handlers } from "../server/Handlers.ts"
-import { countBytes, entryBytes } from "../server/LargeRanges.ts"
+import { countBytes } from "../server/LargeRanges.ts"
 import { checkRole } from "../server/Routes.ts"
 import type { Access } from "./Access.ts"
 import type { Backend } from "./Backend.ts"
 import * as Ranges from "./Ranges.ts"
 import * as Requests from "./Requests.ts"
-
-/** The store's result for a transaction with any operations. */
-type TxnResult = Txn.TxnResult<ReadonlyArray<Txn.Operation>, ReadonlyArray<Txn.Operation>>
-type OperationResult = TxnResult["results"][number]
-
-/** What was read for each past range of a transaction. The keys are the objects in the client's request. */
-type PastResults = ReadonlyMap<M.RangeRequest, Ranges.Found>
+import { countResultBytes, toTxnResponse } from "./TxnResults.ts"
 
 /**
  * A transaction that may return more entries than this is _large_. The transactions of Kubernetes and of
@@ -51,18 +44,7 @@ const largeTxnBytes = 128 * 1024 * 1024
 export const make = (backend: Backend, access: Access, maxHeldBytes: number) => {
   const { header, headerAfter, localHeader } = backend
   const readRange = Ranges.make(maxHeldBytes)
-  /**
-   * The limit for all past ranges of one transaction together. It is lower than that of a single range
-   * without a `limit`, for two reasons. The response to a transaction is encoded in one piece, which blocks
-   * the node. And a transaction keeps its results while it reads more, so if they made memory scarce, it
-   * would wait for itself.
-   */
-  const maxPastBytes = maxHeldBytes / 4
-  /**
-   * Limits how many large transactions run concurrently. Waiting while memory is scarce is not enough: the
-   * size of a result is known only once it exists, and transactions that run together get theirs at once.
-   */
-  const largeTxns = Semaphore.makeUnsafe(Math.ceil(maxHeldBytes / largeTxnBytes))
+  const runTxn = makeTxnRunner(backend, readRange, maxHeldBytes)
 
   /**
    * Answers a request for the current entry of one key, as most reads are. It reads the state directly,
@@ -95,9 +77,70 @@ export const make = (backend: Backend, access: Access, maxHeldBytes: number) => 
     return { ...found, header: currentHeader }
   })
 
+  const txn = (request: M.TxnRequest, call: Call) => access.withKv(call, (kv) => runTxn(kv, request, call))
+
   /**
-   * Runs a transaction. It is defined apart from `txn`, so that its generator is not created for each call.
+   * Runs a put or a delete as the only operation of a transaction, and returns that operation's response. The
+   * store's plain commands lack some of etcd's options, such as returning the previous entries.
    */
+  const runAsTxn = (request: M.RequestOp["request"], call: Call) =>
+    Effect.map(txn({ compare: [], success: [{ request }], failure: [] }, call), ({ header, responses }) => ({
+      ...responses[0]!.response!.value,
+      header
+    }))
+
+  return {
+    Range: (request, call) =>
+      Requests.isPlainGet(request)
+        ? getOneKey(request, call)
+        : access.withKv(call, (kv) => getRange(kv, request, call)),
+    Put: (request, call) => {
+      const hasOptions = request.prev_kv || request.ignore_value || request.ignore_lease
+      // An empty key is invalid. The validation of the transaction refuses it with etcd's error.
+      if (hasOptions || request.key.byteLength === 0)
+        return runAsTxn({ _tag: "request_put", value: request }, call)
+      return access.withKv(call, (kv) => {
+        const options = request.lease === 0n ? undefined : { lease: request.lease }
+        return kv.put(Key.fromBytes(request.key), request.value, options).pipe(
+          Effect.flatMap(headerAfter),
+          Effect.map((header) => ({ header }))
+        )
+      })
+    },
+    DeleteRange: (request, call) => runAsTxn({ _tag: "request_delete_range", value: request }, call),
+    Txn: txn,
+    Compact: ({ revision }, call) =>
+      access.withKv(call, (kv) =>
+        kv.compact(Requests.clamp(revision)).pipe(
+          Effect.andThen(headerAfter()),
+          Effect.map((header) => ({ header }))
+        )
+      )
+  } satisfies Handlers<"Range" | "Put" | "DeleteRange" | "Txn" | "Compact">
+}
+
+/**
+ * Returns the function that runs a transaction. It is made once for the server, so that all calls share the
+ * limit on large transactions, and its generator is not created for each call.
+ */
+const makeTxnRunner = (
+  { headerAfter }: Backend,
+  readRange: ReturnType<typeof Ranges.make>,
+  maxHeldBytes: number
+) => {
+  /**
+   * The limit for all past ranges of one transaction together. It is lower than that of a single range
+   * without a `limit`, for two reasons. The response to a transaction is encoded in one piece, which blocks
+   * the node. And a transaction keeps its results while it reads more, so if they made memory scarce, it
+   * would wait for itself.
+   */
+  const maxPastBytes = maxHeldBytes / 4
+  /**
+   * Limits how many large transactions run concurrently. Waiting while memory is scarce is not enough: the
+   * size of a result is known only once it exists, and transactions that run together get theirs at once.
+   */
+  const largeTxns = Semaphore.makeUnsafe(Math.ceil(maxHeldBytes / largeTxnBytes))
+
   const runTxn = Effect.fnUntraced(function* (kv: Kv["Service"], request: M.TxnRequest, call: Call) {
     const operations = Requests.operationsIn(request)
     const ranges = operations.flatMap(({ _tag, value }) => (_tag === "request_range" ? [value] : []))
@@ -153,46 +196,7 @@ export const make = (backend: Backend, access: Access, maxHeldBytes: number) => 
     return past
   })
 
-  const txn = (request: M.TxnRequest, call: Call) => access.withKv(call, (kv) => runTxn(kv, request, call))
-
-  /**
-   * Runs a put or a delete as the only operation of a transaction, and returns that operation's response. The
-   * store's plain commands lack some of etcd's options, such as returning the previous entries.
-   */
-  const runAsTxn = (request: M.RequestOp["request"], call: Call) =>
-    Effect.map(txn({ compare: [], success: [{ request }], failure: [] }, call), ({ header, responses }) => ({
-      ...responses[0]!.response!.value,
-      header
-    }))
-
-  return {
-    Range: (request, call) =>
-      Requests.isPlainGet(request)
-        ? getOneKey(request, call)
-        : access.withKv(call, (kv) => getRange(kv, request, call)),
-    Put: (request, call) => {
-      const hasOptions = request.prev_kv || request.ignore_value || request.ignore_lease
-      // An empty key is invalid. The validation of the transaction refuses it with etcd's error.
-      if (hasOptions || request.key.byteLength === 0)
-        return runAsTxn({ _tag: "request_put", value: request }, call)
-      return access.withKv(call, (kv) => {
-        const options = request.lease === 0n ? undefined : { lease: request.lease }
-        return kv.put(Key.fromBytes(request.key), request.value, options).pipe(
-          Effect.flatMap(headerAfter),
-          Effect.map((header) => ({ header }))
-        )
-      })
-    },
-    DeleteRange: (request, call) => runAsTxn({ _tag: "request_delete_range", value: request }, call),
-    Txn: txn,
-    Compact: ({ revision }, call) =>
-      access.withKv(call, (kv) =>
-        kv.compact(Requests.clamp(revision)).pipe(
-          Effect.andThen(headerAfter()),
-          Effect.map((header) => ({ header }))
-        )
-      )
-  } satisfies Handlers<"Range" | "Put" | "DeleteRange" | "Txn" | "Compact">
+  return runTxn
 }
 
 const isPastRange = ({ revision }: M.RangeRequest): boolean => revision > 0
@@ -233,69 +237,3 @@ const countMaxEntries = ({ _tag, value: request }: NonNullable<M.RequestOp["requ
 }
 
 const isSingleKey = ({ range_end }: { readonly range_end: Uint8Array }): boolean => range_end.byteLength === 0
-
-/** Estimates the memory of all entries in the result of a transaction. */
-const countResultBytes = ({ results }: TxnResult): number =>
-  results.reduce((bytes: number, result) => bytes + countOperationBytes(result), 0)
-
-/** The results of operations have no tags, so this tells them apart by their fields. */
-const countOperationBytes = (result: OperationResult): number => {
-  if ("results" in result) return countResultBytes(result)
-  if ("entries" in result) return countEntryBytes(result.entries)
-  // A delete has a list of previous entries. A put has one previous entry, or `null`.
-  if ("previous" in result) return countEntryBytes([result.previous ?? []].flat())
-  return 0
-}
-
-/** Like `countBytes`, but for the store's entries instead of etcd's. */
-const countEntryBytes = (entries: ReadonlyArray<Entry>): number =>
-  entries.reduce((bytes, { key, value }) => bytes + entryBytes + key.length + value.byteLength, 0)
-
-/**
- * Builds the response to a transaction, without its header. The store has one result for each operation of
- * the branch that has run, in the same order. `past` is `undefined` if the transaction has no past ranges.
- */
-const toTxnResponse = (
-  request: M.TxnRequest,
-  { results, succeeded }: TxnResult,
-  past: PastResults | undefined
-) => {
-  const branch = succeeded ? request.success : request.failure
-  return {
-    succeeded,
-    responses: branch.map((operation, index) => toOperationResponse(operation, results[index]!, past))
-  }
-}
-
-/** The casts of `result` are safe, because a result is of the same kind as its operation. */
-const toOperationResponse = (
-  operation: M.RequestOp,
-  result: OperationResult,
-  past: PastResults | undefined
-): Init<M.ResponseOp> => {
-  const { _tag, value: request } = operation.request!
-  if (_tag === "request_txn") {
-    const nested = toTxnResponse(request, result as TxnResult, past)
-    return { response: { _tag: "response_txn", value: { header: {}, ...nested } } }
-  }
-  // The header of an operation has only the revision, which every kind of result has. In etcd's API, the
-  // revision of the empty store is 1, and not 0.
-  const header = { revision: Math.max(1, (result as { readonly revision: number }).revision) }
-  switch (_tag) {
-    case "request_put": {
-      const { previous } = result as Txn.ResultOf<Txn.PutOperation>
-      const prev_kv = previous === null ? undefined : Requests.keyValueOf(previous)
-      return { response: { _tag: "response_put", value: { header, prev_kv } } }
-    }
-    case "request_delete_range": {
-      const { count, previous } = result as Txn.ResultOf<Txn.DeleteOperation>
-      const prev_kvs = previous.map(Requests.keyValueOf)
-      return { response: { _tag: "response_delete_range", value: { header, deleted: count, prev_kvs } } }
-    }
-    case "request_range": {
-      // For a past range, the store's result is only a placeholder without entries.
-      const found = past?.get(request) ?? Ranges.toFound(result as Txn.RangeResult)
-      return { response: { _tag: "response_range", value: { header, ...found } } }
-    }
-  }
-}

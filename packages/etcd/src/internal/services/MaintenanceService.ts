@@ -12,7 +12,8 @@ import * as Stream from "effect/Stream"
 import * as EtcdError from "../protocol/EtcdError.ts"
 import type { Call, Handlers } from "../server/Handlers.ts"
 import type { Access } from "./Access.ts"
-import { type Backend, idOf, ofRaft } from "./Backend.ts"
+import { type Backend, idOf } from "./Backend.ts"
+import { fromRaftError } from "./ErrorMapping.ts"
 
 /**
  * The version of etcd that this server claims to be, which is the one against which it is tested. Clients
@@ -93,7 +94,7 @@ export const make = (
       if (leader !== node.nodeId) return yield* EtcdError.notLeader
       const to = Membership.allMembers(membership).find(({ id }) => idOf(id) === targetID)?.id
       if (to === undefined || !Membership.isVoter(membership, to)) return yield* EtcdError.badTransferee
-      yield* Effect.mapError(node.transferLeadership({ to }), ofRaft)
+      yield* Effect.mapError(node.transferLeadership({ to }), fromRaftError)
       return { header: backend.clusterHeader() }
     }),
     // There is nothing to defragment: the store reuses its memory, and each snapshot replaces its files.

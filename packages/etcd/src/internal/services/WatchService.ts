@@ -27,7 +27,8 @@ import type { WatchRequest } from "../protocol/KvMessages.ts"
 import type { Handlers } from "../server/Handlers.ts"
 import type { Access } from "./Access.ts"
 import type { Backend } from "./Backend.ts"
-import { countEventBytes, Watchers } from "./Watchers.ts"
+import { countEventBytes } from "./WatchEvents.ts"
+import { Watchers } from "./Watchers.ts"
 
 /** How many requests of a stream may wait to be handled. While that many do, no more are taken from it. */
 const maxWaitingRequests = 64
