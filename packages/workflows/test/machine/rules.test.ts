@@ -2,7 +2,7 @@
 import { assert, describe, it } from "vitest"
 import { IdTaken, MessagesFull } from "../../src/internal/machine/MessageError.ts"
 import { ClusterState } from "../../src/internal/machine/ClusterState.ts"
-import type { Wanted } from "../../src/internal/machine/Messages.ts"
+import type { Wanted } from "../../src/internal/machine/Answers.ts"
 import * as EncodedMessage from "../../src/internal/storage/EncodedMessage.ts"
 import { address, chunk, exit, interrupt, request } from "../support/Messages.ts"
 import { limits, metaAt } from "../support/Meta.ts"

@@ -1,6 +1,6 @@
 /**
  * Counts the fields of a request before it is decoded, so that a request with too many can be refused.
- * `GrpcCall` uses this for protobuf, and `Gateway` for JSON.
+ * `GrpcCall` uses this for protobuf, and `GatewayCall` for JSON.
  *
  * A limit on the size is not enough. Decoding takes some microseconds for each field, and a field can be as
  * small as two bytes. So a request of 2 MiB could have a million fields, and block the node's event loop for

@@ -1,6 +1,6 @@
 /**
- * Converts the messages of the etcd API from and to JSON, for `Gateway`. It follows the protobuf descriptor
- * of a message, and uses the same form as etcd's JSON gateway:
+ * Converts the messages of the etcd API from and to JSON, for `GatewayCall`. It follows the protobuf
+ * descriptor of a message, and uses the same form as etcd's JSON gateway:
  *
  * - Bytes are in base64, 64-bit integers are strings, and enums are the names of their values.
  * - A field that has its zero value (0, `false`, or something empty) is left out.

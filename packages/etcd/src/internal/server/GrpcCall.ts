@@ -158,8 +158,8 @@ export const make = Effect.fnUntraced(function* (routes: Routes, queues: PortQue
     const queueName = queueNames.get(name)
     const queue = queueName && queues[queueName]
     const onEnd = queue?.tryStart()
-    if (onEnd === undefined && queue?.shedIfOverloaded() === true)
-      return sendStatus(stream, EtcdError.tooManyRequests)
+    const mustWait = queue !== undefined && onEnd === undefined
+    if (mustWait && queue.shedIfOverloaded()) return sendStatus(stream, EtcdError.tooManyRequests)
 
     const account = peer.openAccount()
     stream.on("close", account.close)
@@ -174,8 +174,8 @@ export const make = Effect.fnUntraced(function* (routes: Routes, queues: PortQue
     const singleRequest =
       method.kind === "Duplex" ? undefined : GrpcMessages.readOne(stream, account, maxBytesOf(method))
     const incoming = { stream, name, call, singleRequest }
-    if (queue === undefined || onEnd !== undefined) start(incoming, timeoutMillis, onEnd)
-    else startLater(queue, incoming, timeoutMillis)
+    if (mustWait) startLater(queue, incoming, timeoutMillis)
+    else start(incoming, timeoutMillis, onEnd)
   }
 })
 
@@ -234,7 +234,7 @@ const handle = (
         })
   const request = singleRequest && Effect.flatMap(singleRequest, decode)
 
-  // A unary call: one request and one response.
+  // A unary call: one request and one response. Only a duplex call has no `request`.
   if ("unary" in route)
     return Effect.flatMap(request!, (message) =>
       Effect.flatMap(route.unary(message, call), (response) => {

@@ -2,8 +2,8 @@
  * Splits a large response of etcd's `Range` into chunks of entries.
  *
  * Encoding a response blocks the node for about a millisecond per megabyte, and a range can have more than a
- * hundred megabytes. So both protocols (`GrpcCall.ts` and `Gateway.ts`) encode such a response one chunk at a
- * time, and other work can run in between.
+ * hundred megabytes. So both protocols (`GrpcCall.ts` and `GatewayCall.ts`) encode such a response one chunk
+ * at a time, and other work can run in between.
  *
  * The services also use the estimate of an entry's size from here, to count their results towards the memory
  * limit (see `Memory.ts`).

@@ -18,8 +18,7 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as SecureRandom from "effect/crypto/SecureRandom"
 import { Index } from "../machine/Index.ts"
-import { clockType, isDelayed, type Message } from "../machine/Message.ts"
-import { entityKey } from "../machine/Messages.ts"
+import { clockType, entityKey, isDelayed, type Message } from "../machine/Message.ts"
 import { Shutdown } from "./Shutdown.ts"
 
 /** As in Effect's SQL storage, a request that is still unanswered after ten minutes is read again. */

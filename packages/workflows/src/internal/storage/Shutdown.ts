@@ -7,29 +7,22 @@
  * that is shutting down and gets no answer _gives up_: it ends its pending calls, and makes no further ones.
  * To the other runners this looks like a crash. Its locks expire, and its work is replayed.
  *
- * Work that is cut short in this way is _abandoned_: it is interrupted with Effect's annotation `Abandon`.
- * That is the only failure which Effect's workflows neither retry nor store as their result.
+ * Work that is cut short in this way is _abandoned_: interrupted, so that it is neither retried nor stored as
+ * a result (see `Abandonment.ts`).
  */
 import { RaftError, specificOf } from "@effect-raft/core/RaftError"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { Monotonic } from "@effect-raft/core/unstable"
 import * as Cause from "effect/Cause"
 import type { PersistenceError } from "effect/cluster/ClusterError"
-import { Abandon } from "effect/cluster/ClusterSchema"
 import type * as MessageStorage from "effect/cluster/MessageStorage"
-import type * as Message from "effect/cluster/Message"
-import * as Reply from "effect/cluster/Reply"
 import { Sharding } from "effect/cluster/Sharding"
 import type { Snowflake } from "effect/cluster/Snowflake"
-import * as Context from "effect/Context"
+import type * as Context from "effect/Context"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
-import * as Exit from "effect/Exit"
 import * as Option from "effect/Option"
-import type * as Rpc from "effect/rpc/Rpc"
-import { CurrentAttempt } from "effect/workflow/Activity"
-import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
-import { isWorkflowType } from "../machine/Message.ts"
+import { abandonCaller, abandonWithReply, isEntityCallOfActivity, markAbandoned } from "./Abandonment.ts"
 import * as StorageCalls from "./StorageCalls.ts"
 
 /**
@@ -45,53 +38,6 @@ const replyGraceMillis = 1000
 
 /** How often a pending call checks whether the runner should give up. */
 const checkIntervalMillis = 250
-
-/**
- * Abandons the current fiber, as Effect's cluster does internally. The fiber may be in an uninterruptible
- * region, so it opens an interruptible one, in which the interruption takes effect.
- */
-const abandonFiber: Effect.Effect<never> = Effect.withFiber((fiber) => {
-  fiber.interruptUnsafe(fiber.id, Abandon.annotation)
-  return Effect.interruptible(Effect.never)
-})
-
-/**
- * If the context is that of a workflow or an activity, prepares it for being abandoned. Without `abandoned`,
- * a workflow that is ending would run its compensations. Without `suspended`, an activity would retry after
- * the interruption.
- */
-const markAbandoned = (context: Context.Context<never>): void => {
-  const instance = Context.getOrUndefined(context, WorkflowInstance)
-  if (instance === undefined) return
-  instance.abandoned = true
-  instance.suspended = true
-}
-
-/** Abandons the current fiber, and the workflow or activity that it runs, if any. */
-const abandonCaller = Effect.contextWith((context: Context.Context<never>) => {
-  markAbandoned(context)
-  return abandonFiber
-})
-
-/** Whether an activity sends this request, to an entity that is not a workflow. */
-const isEntityCallOfActivity = <R extends Rpc.Any>({
-  context,
-  envelope
-}: Message.OutgoingRequest<R>): boolean =>
-  Context.getOrUndefined(context, CurrentAttempt) !== undefined &&
-  !isWorkflowType(envelope.address.entityType)
-
-const abandonedExit = Exit.failCause(Cause.annotate(Cause.interrupt(), Abandon.annotation))
-
-/**
- * Makes up a final reply that abandons the sender of a request, and marks the sender if it is an activity.
- * The reply is not saved, so the request stays open for its entity.
- */
-const abandonWithReply = <R extends Rpc.Any>(request: Message.OutgoingRequest<R>) => {
-  if (isEntityCallOfActivity(request)) markAbandoned(request.context)
-  const { requestId } = request.envelope
-  return new Reply.WithExit<R>({ id: requestId, requestId, exit: abandonedExit })
-}
 
 /**
  * A caller that expects its reply directly from an entity in this process, and not from the state machine.
@@ -122,10 +68,8 @@ export class Shutdown {
   /** Abandons each `LocalWaiter` when the runner gives up. {@link abandonWaits} sets it. */
   private abandonLocalWaiters: Effect.Effect<void> = Effect.void
   /** When any call last succeeded, by the monotonic clock. */
-  private lastAnswerMillis = -Infinity
-  /**
-   * When `replyGraceMillis` ends, by the monotonic clock. The first poll for replies in the shutdown sets it.
-   */
+  private lastAnswerMillis: number | undefined
+  /** When `replyGraceMillis` ends, by the monotonic clock. `checkReplyGrace` sets it. */
   private replyDeadlineMillis: number | undefined
 
   /**
@@ -170,7 +114,7 @@ export class Shutdown {
   private readonly failOnGivingUp = Effect.flatMap(Monotonic.currentMillis, (sentMillis) =>
     Effect.zip(this.awaitNextCheck, Monotonic.currentMillis).pipe(
       Effect.flatMap(([isQuorumLost, nowMillis]) => {
-        const silenceMillis = nowMillis - Math.max(sentMillis, this.lastAnswerMillis)
+        const silenceMillis = nowMillis - Math.max(sentMillis, this.lastAnswerMillis ?? sentMillis)
         return isQuorumLost || silenceMillis >= maxSilenceMillis ? this.giveUpIfShuttingDown : Effect.void
       }),
       Effect.repeat({ until: () => this.hasGivenUp }),
@@ -203,20 +147,25 @@ export class Shutdown {
   )
 
   /**
+   * Returns whether the polling for replies must stop. The first check during the shutdown starts the grace
+   * period.
+   */
+  private readonly checkReplyGrace = Effect.zipWith(
+    Effect.suspend(() => this.hasBegun),
+    Monotonic.currentMillis,
+    (hasBegun, nowMillis) => {
+      if (!hasBegun) return false
+      this.replyDeadlineMillis ??= nowMillis + replyGraceMillis
+      return this.hasGivenUp || nowMillis >= this.replyDeadlineMillis
+    }
+  )
+
+  /**
    * Wraps the message storage, so that callers that wait for an entity's reply are abandoned during the
    * shutdown. The reply may never come, and they would otherwise keep running until
    * `entityTerminationTimeout`.
    */
   abandonWaits(storage: MessageStorage.MessageStorage["Service"]): MessageStorage.MessageStorage["Service"] {
-    const mustStopPolling = Effect.zipWith(
-      Effect.suspend(() => this.hasBegun),
-      Monotonic.currentMillis,
-      (hasBegun, nowMillis) => {
-        if (!hasBegun) return false
-        this.replyDeadlineMillis ??= nowMillis + replyGraceMillis
-        return this.hasGivenUp || nowMillis >= this.replyDeadlineMillis
-      }
-    )
     const localWaiters = new Set<LocalWaiter>()
     this.abandonLocalWaiters = Effect.suspend(() =>
       Effect.forEach(
@@ -256,7 +205,7 @@ export class Shutdown {
         ),
       // Effect polls this for the callers that get their replies through the state machine.
       repliesFor: (requests) =>
-        Effect.flatMap(mustStopPolling, (mustStop) =>
+        Effect.flatMap(this.checkReplyGrace, (mustStop) =>
           mustStop ? Effect.succeed(Array.from(requests, abandonWithReply)) : storage.repliesFor(requests)
         )
     }

@@ -34,7 +34,7 @@ export type ListRequest = Schema.Struct.Type<typeof ListRequest>
 /** The entity type of a workflow is this prefix, followed by the workflow's name. */
 export const workflowPrefix = "Workflow/"
 
-export const nameOf = ({ entityType }: Request): string => entityType.slice(workflowPrefix.length)
+export const workflowNameOf = ({ entityType }: Request): string => entityType.slice(workflowPrefix.length)
 
 export class WorkflowIndex {
   /**
@@ -60,7 +60,7 @@ export class WorkflowIndex {
       else this.immediate.set(id, openedMillis)
     }
     if (!isWorkflowRun(request)) return
-    const name = nameOf(request)
+    const name = workflowNameOf(request)
     const { state } = outcomeOf(request)
     const byState = this.runsByName.get(name) ?? new Map<State, SortedSet<Request>>()
     const runs = byState.get(state) ?? new SortedSet(byArrival)
@@ -81,7 +81,7 @@ export class WorkflowIndex {
       else this.immediate.delete(id)
     }
     if (!isWorkflowRun(request)) return
-    const name = nameOf(request)
+    const name = workflowNameOf(request)
     const { state } = outcomeOf(request)
     const byState = this.runsByName.get(name)!
     const runs = byState.get(state)!
