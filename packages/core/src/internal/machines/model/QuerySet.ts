@@ -5,7 +5,7 @@
  *
  * The subscriber sends a {@link SetChange} to add or remove a query, and receives a {@link Transition} when
  * answers have changed. `live/QuerySets.ts` computes the transitions in the node, and
- * `live/RemoteQuerySet.ts` carries them to a remote client.
+ * `live/QuerySetSender.ts` sends them to a remote client.
  */
 import type { SpecificReason } from "../../../RaftError.ts"
 
