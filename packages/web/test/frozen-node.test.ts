@@ -25,7 +25,8 @@ it.effect("an event stream continues at the next node", () =>
   Effect.gen(function* () {
     let attempts = 0
     const changes = () => Stream.suspend(() => (++attempts === 1 ? Stream.fail(stalled) : Stream.succeed(7)))
-    const { subscribe } = WebCalls.make({ Count: { changes } }, "Count", { success: Schema.Int }, failures)
+    const service = { Count: { changes } } as unknown as WebCalls.Service
+    const { subscribe } = WebCalls.make(service, "Count", { success: Schema.Int }, failures)
     const answers = yield* Effect.forkChild(Stream.runCollect(subscribe(Caller.web("ann"), {})))
     yield* TestClock.adjust("1 second")
     expect(yield* Fiber.join(answers)).toEqual(["7"])

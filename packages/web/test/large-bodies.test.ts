@@ -8,6 +8,7 @@ import { Effect } from "effect"
 import { HttpServerRequest } from "effect/http"
 import * as Admission from "../src/internal/Admission.ts"
 import * as HttpHandlers from "../src/internal/HttpHandlers.ts"
+import type * as WebCalls from "../src/internal/WebCalls.ts"
 
 it.effect.each([
   { bytes: 1000, status: 400, slices: 0 },
@@ -25,7 +26,8 @@ it.effect.each([
       awaitSlice: Effect.die("the queue of the subscribers"),
       awaitBodySlice: Effect.sync(() => slices++)
     })
-    const { Add } = HttpHandlers.make({ commands: { Add: {} } }, { Add: () => Effect.void }, admission)
+    const service = { Add: () => Effect.void } as unknown as WebCalls.Service
+    const { Add } = HttpHandlers.make({ commands: { Add: {} } }, service, admission)
     const headers = { "content-type": "application/json" }
     const request = new Request("http://notes/Add", { method: "POST", headers, body: "[".repeat(bytes) })
     const error = yield* Effect.flip(Add!(Caller.web(null))).pipe(

@@ -134,5 +134,9 @@ export const make = (report: Refusals.Report) => {
       Effect.fail<ApiError>({ ...Errors.make(500), outcome: "unknown" })
     )
 
-  return { failPublicly, failStates, hideDefect }
+  /** An error that the method's contract does not declare could reveal internals, just as a defect could. */
+  const hideUndeclaredError = (name: string, error: unknown): Effect.Effect<never, ApiError> =>
+    hideDefect(`${name}, whose contract lacks this error,`, error)
+
+  return { failPublicly, failStates, hideDefect, hideUndeclaredError }
 }

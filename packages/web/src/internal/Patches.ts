@@ -52,12 +52,13 @@ export interface Answer {
   readonly pieces: Pieces
   /** The total length of the pieces. Its JSON is longer by the keys and the punctuation between them. */
   readonly length: number
+  /** Caches the result of `renderWhole`. */
+  wholeText?: string
   /**
-   * Caches the results of `render`, by the previous answer, so that a patch is computed once for all sockets
-   * that had the same one. The text for sockets without a previous answer is stored under this answer
-   * itself.
+   * Caches the results of `renderChange`, by the previous answer, so that a patch is computed once for all
+   * sockets that had the same one.
    */
-  rendered?: WeakMap<Answer, string>
+  textByPrevious?: WeakMap<Answer, string>
 }
 
 /**
@@ -81,20 +82,21 @@ export const toAnswer = (json: unknown): Answer => {
  */
 export const render = (previous: Answer | undefined, answer: Answer): string => {
   if (typeof answer.pieces === "string") return `"value":${answer.pieces}`
-  answer.rendered ??= new WeakMap()
-  const base = previous ?? answer
-  const text = answer.rendered.get(base) ?? renderUncached(base, answer)
-  answer.rendered.set(base, text)
+  if (previous === undefined || previous === answer) {
+    answer.wholeText ??= renderWhole(answer)
+    return answer.wholeText
+  }
+  answer.textByPrevious ??= new WeakMap()
+  const text = answer.textByPrevious.get(previous) ?? renderChange(previous, answer)
+  answer.textByPrevious.set(previous, text)
   return text
 }
 
-/** If `base` is the answer itself, there is nothing to compare it with, and it is rendered as a whole. */
-const renderUncached = (base: Answer, { length, pieces }: Answer): string => {
-  if (pieces !== base.pieces) {
-    const patch = diff(base.pieces, pieces)
-    if (patch.length + minSaving <= length) return `"patch":${patch}`
-  }
-  return `"value":${join(pieces)}`
+const renderWhole = ({ pieces }: Answer): string => `"value":${join(pieces)}`
+
+const renderChange = (previous: Answer, answer: Answer): string => {
+  const patch = diff(previous.pieces, answer.pieces)
+  return patch.length + minSaving <= answer.length ? `"patch":${patch}` : renderWhole(answer)
 }
 
 /**

@@ -15,7 +15,7 @@ import * as Effect from "effect/Effect"
 import type { EventEmitter } from "node:events"
 import type { IncomingMessage, Server, ServerResponse } from "node:http"
 import type { Socket } from "node:net"
-import { BoundedWebSocket } from "./Connections.ts"
+import { BoundedWebSocket } from "./BoundedWebSocket.ts"
 import type * as Refusals from "./Refusals.ts"
 
 /** Runs `work` when it gets a time slice. Work runs in the order in which it was deferred. */
@@ -50,7 +50,7 @@ const isEndOfConnection = (event: EventName) => event === "end" || event === "er
  * Otherwise an ordinary query such as `/board/Cards;/changes` could pose as an event stream, and skip the
  * queue.
  */
-export const asksForEvents = ({ method, url }: IncomingMessage) =>
+export const isEventStreamRequest = ({ method, url }: IncomingMessage) =>
   method === "GET" && /^[^?;#]*\/changes(\?|$)/.test(url!)
 
 /**
@@ -58,7 +58,7 @@ export const asksForEvents = ({ method, url }: IncomingMessage) =>
  * HTTP server has to count it at once against its limit on pipelining.
  */
 const isDeferrableEventStream = (request: IncomingMessage, { socket }: ServerResponse) =>
-  socket !== null && asksForEvents(request)
+  socket !== null && isEventStreamRequest(request)
 
 /**
  * The most bytes that `ws` gets at a time. It handles all the frames in them without a break, and a frame can

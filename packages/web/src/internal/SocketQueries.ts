@@ -51,7 +51,7 @@ const alreadyOpen = Errors.make(400, `This socket already has a ${Rpcs.states} s
  * A check for `/readyz`. In a web process without a node of its own, it succeeds only if a node accepts the
  * process's client. After the cluster was restored from a backup, none does until the process is restarted.
  */
-export const probe = ({ queries = {} }: Contract, service: object, { failures }: Admission) =>
+export const probe = ({ queries = {} }: Contract, service: WebCalls.Service, { failures }: Admission) =>
   SharedQuerySets.probe(
     Object.entries(queries).map(([name, method]) => WebCalls.make(service, name, method, failures).changes)
   )
@@ -59,7 +59,11 @@ export const probe = ({ queries = {} }: Contract, service: object, { failures }:
 export type SocketQueries = ReturnType<ReturnType<typeof make>>
 
 /** Returns the function that makes the queries of a new socket. */
-export const make = ({ queries = {} }: Contract, service: object, { awaitSlice, failures }: Admission) => {
+export const make = (
+  { queries = {} }: Contract,
+  service: WebCalls.Service,
+  { awaitSlice, failures }: Admission
+) => {
   const methods = Record.map(queries, (method, name) => {
     const calls = WebCalls.make(service, name, method, failures)
     const { error, success } = Rpcs.toResults(method)

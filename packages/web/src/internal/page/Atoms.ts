@@ -18,7 +18,8 @@ import * as Schema from "effect/Schema"
 import * as AsyncResult from "effect/reactivity/AsyncResult"
 import * as Atom from "effect/reactivity/Atom"
 import * as Rpcs from "../Rpcs.ts"
-import * as Connection from "./Connection.ts"
+import * as CallErrors from "./CallErrors.ts"
+import type * as Connection from "./Connection.ts"
 import * as Lists from "./Lists.ts"
 import * as LiveQueries from "./LiveQueries.ts"
 import * as Payloads from "./Payloads.ts"
@@ -63,7 +64,7 @@ const toSocketUrl = (url: string, base: string | undefined): string => {
 
 /** The atom for a payload that is invalid. It is writable because it may stand in for the atom of a list. */
 const invalidPayloadAtom = Atom.family((message: string) =>
-  Atom.writable(() => AsyncResult.fail(Connection.makeError(400, "none", message)), constVoid)
+  Atom.writable(() => AsyncResult.fail(CallErrors.makeError(400, "none", message)), constVoid)
 )
 
 /** Checks the options, and makes the atom that holds the session and the one that replaces it. */

@@ -1,58 +1,20 @@
 /**
  * A browser page's connection to its servers. `make` keeps one WebSocket open. When that socket ends, the
- * page _moves_: after a backoff it connects to the next server in its list, and it never gives up. The first
- * part of this file has the errors and the retry rules that the page's commands and queries share.
+ * page _moves_: after a backoff it connects to the next server in its list, and it never gives up.
  *
  * - The _caller_ of a socket is the id of the user who was logged in when it was opened, or `null` for a
  *   visitor. It never changes, so a new login needs a new socket.
  * - A server ends each socket after some time. Shortly before that, the page _renews_ it: it opens another
  *   socket to the same server, and switches to that one.
  */
-import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Latch from "effect/Latch"
-import * as Predicate from "effect/Predicate"
 import type { ApiError } from "../../ApiError.ts"
+import { backOff, makeError } from "./CallErrors.ts"
 import * as OpenSocket from "./OpenSocket.ts"
-
-const isOverloaded = (error: unknown) => isApiError(error) && error.isOverloaded === true
-
-/**
- * Whether the page should move to the next server, after a call has failed `failures` times in a row with 503
- * or 504, the last time with `error`.
- *
- * At first it moves after every third failure. If three moves have not helped, it moves only after every
- * twentieth, because each move interrupts the calls that work. It is equally slow to leave an overloaded
- * server: a move repeats the login and all live queries, and the next server is likely to be as busy.
- */
-export const shouldMove = (failures: number, error: unknown) => {
-  const isLikelyToHelp = failures <= 9 && !isOverloaded(error)
-  const failuresPerMove = isLikelyToHelp ? 3 : 20
-  return failures % failuresPerMove === 0
-}
-
-/** If the page has spent this long on one server, connecting included, the backoff starts over. */
-const stableMillis = 5_000
-
-export const makeError = (status: number, outcome: ApiError["outcome"], message: string): ApiError => ({
-  _tag: "ApiError",
-  status,
-  outcome,
-  message
-})
-
-/** The error of a call that timed out or lost its socket. Callers recognize it by its identity. */
-export const noReply = makeError(504, "unknown", "No server responded in time.")
-
-export const isApiError = (error: unknown): error is ApiError => Predicate.isTagged(error, "ApiError")
-
-/** Whether to repeat a failed call. The server gives a `RaftError` 503 or 504 only if it `isRetryable`. */
-export const isRetryable = (error: unknown) => isApiError(error) && [503, 504].includes(error.status)
-
-export const isDenial = (error: unknown) => isApiError(error) && [401, 403].includes(error.status)
 
 const neverConnected = makeError(
   503,
@@ -60,53 +22,8 @@ const neverConnected = makeError(
   "The page has not reached a server yet; try again when it is connected."
 )
 
-/**
- * Returns the error of a failed call: one that the method declares, or an `ApiError`. An interruption counts
- * as `noReply`, like a broken socket, because a server that stops can end its calls that way.
- */
-export const toError = (cause: Cause.Cause<unknown>): unknown => {
-  const error = Cause.squash(cause)
-  if (Cause.hasInterruptsOnly(cause) || Predicate.isTagged(error, "RpcClientError")) return noReply
-  return Cause.hasFails(cause) ? error : toDecodeError(cause)
-}
-
-/** The error for a defect, such as a reply that the page cannot decode with its own Schemas. */
-export const toDecodeError = (cause: Cause.Cause<unknown>): ApiError => {
-  const detail = String(Cause.squash(cause))
-  return makeError(
-    500,
-    "unknown",
-    `The page may be from a different release than the server; reload it. ${detail}`
-  )
-}
-
-/**
- * Sleeps for a time that doubles with each failure, up to `maxMillis`. It is shortened by a random amount of
- * up to half, so that the pages of a stopped server do not arrive at the next one together.
- */
-export const backOff = (
-  failures: number,
-  { baseMillis, maxMillis } = { baseMillis: 100, maxMillis: 2_000 }
-) => Effect.sleep(Math.min(maxMillis, baseMillis * 2 ** failures) * (1 - Math.random() / 2))
-
-/** The pause before a call is repeated. Quick retries would multiply the load of an overloaded server. */
-export const backOffAfter = (failures: number, error: unknown) =>
-  backOff(failures, isOverloaded(error) ? { baseMillis: 1_000, maxMillis: 15_000 } : undefined)
-
-/**
- * Prepares the next attempt of a call that has failed `failures` times in a row, the last time on `socket`.
- * It either ends that socket, which moves the page to the next server, or pauses.
- */
-export const recover = (socket: OpenSocket.OpenSocket, failures: number, error: unknown) =>
-  error === noReply || shouldMove(failures, error)
-    ? Effect.asVoid(socket.ended.open)
-    : backOffAfter(failures, error)
-
-/**
- * How long a command or a one-time query is retried. This is far less than the ten minutes for which the
- * cluster remembers a command's idempotency key. A retry after that time could apply the command twice.
- */
-export const retryMillis = 120_000
+/** If the page has spent this long on one server, connecting included, the backoff starts over. */
+const stableMillis = 5_000
 
 /**
  * The pauses between checks for a new login. They grow long, because each check costs the server a handshake
@@ -150,23 +67,14 @@ interface Listeners {
   readonly isDenied: () => boolean
 }
 
-/** Makes a connection, which does nothing until its `run` is started. */
-export const make = (
-  { group, token: getToken, urls }: Target,
-  { isDenied, onCallerChange, onChange, onRenewalEnd }: Listeners
-) => {
-  /** The latest socket. It stays here after it has ended, until the next one is in use. */
-  let current: OpenSocket.OpenSocket | undefined
-  /** The caller of the first socket. It fails if each server has been tried once without success. */
-  const firstCaller = Deferred.makeUnsafe<string | null, ApiError>()
-  /** Released each time a socket is put to use, to wake the fibers in `awaitSocket`. It never stays open. */
-  const socketReady = Latch.makeUnsafe()
-  /**
-   * Open while the page should look for a new login. `checkLogin` opens it, and `awaitNewLogin` closes it.
-   */
-  const denied = Latch.makeUnsafe()
-  const isOpen = () => current !== undefined && !Latch.isOpen(current.ended)
-
+/**
+ * Makes the function that opens a socket with the page's token, and returns `undefined` if that fails.
+ *
+ * A socket that is anonymous by accident would look like a logout, and the page would drop its query results
+ * and pending commands. So if the server does not recognize the token, which may have expired, this tries
+ * once more with a refreshed one. And if `getToken` fails or times out, no socket is opened.
+ */
+const makeOpener = ({ group, token: getToken }: Target) => {
   /** The timeout for the next attempt to open a socket. Each attempt adjusts it (see `openTimeout`). */
   let timeoutMillis = openTimeout.minMillis
   const openWith = Effect.fnUntraced(function* (url: string, token: string | undefined) {
@@ -179,35 +87,45 @@ export const make = (
     return socket
   })
 
-  const fetchToken = (forceRefresh: boolean) =>
+  const fetchToken = (options: Parameters<GetToken>[0]) =>
     getToken === undefined
       ? Effect.undefined
       : Effect.timeout(
-          Effect.tryPromise(async () => (await getToken({ forceRefresh })) || undefined),
+          Effect.tryPromise(async () => (await getToken(options)) || undefined),
           tokenTimeoutMillis
         )
 
-  /**
-   * Opens a socket with the page's token. Returns `undefined` if that fails.
-   *
-   * A socket that is anonymous by accident would look like a logout, and the page would drop its query
-   * results and pending commands. So if the server does not recognize the token, which may have expired, this
-   * tries once more with a refreshed one. And if `getToken` fails or times out, no socket is opened.
-   */
-  const open = Effect.fnUntraced(
+  return Effect.fnUntraced(
     function* (url: string) {
-      const token = yield* fetchToken(false)
+      const token = yield* fetchToken({ forceRefresh: false })
       const socket = yield* openWith(url, token)
       const isTokenRejected = token !== undefined && socket !== undefined && socket.caller === null
       if (!isTokenRejected) return socket
       yield* socket.close
-      const refreshedToken = yield* fetchToken(true)
+      const refreshedToken = yield* fetchToken({ forceRefresh: true })
       return yield* openWith(url, refreshedToken)
     },
     Effect.catch((error) =>
       Effect.as(Effect.logWarning("The page could not get its token", error), undefined)
     )
   )
+}
+
+/** Makes a connection, which does nothing until its `run` is started. */
+export const make = (target: Target, { isDenied, onCallerChange, onChange, onRenewalEnd }: Listeners) => {
+  const { urls } = target
+  const open = makeOpener(target)
+  /** The latest socket. It stays here after it has ended, until the next one is in use. */
+  let current: OpenSocket.OpenSocket | undefined
+  /** The caller of the first socket. It fails if each server has been tried once without success. */
+  const firstCaller = Deferred.makeUnsafe<string | null, ApiError>()
+  /** Released each time a socket is put to use, to wake the fibers in `awaitSocket`. It never stays open. */
+  const socketReady = Latch.makeUnsafe()
+  /**
+   * Open while the page should look for a new login. `checkLogin` opens it, and `awaitNewLogin` closes it.
+   */
+  const denied = Latch.makeUnsafe()
+  const isOpen = () => current !== undefined && !Latch.isOpen(current.ended)
 
   /**
    * Completes when the page's login is no longer that of `caller`.

@@ -20,7 +20,8 @@ import * as Stream from "effect/Stream"
 import * as AsyncResult from "effect/reactivity/AsyncResult"
 import * as Patches from "../Patches.ts"
 import * as Rpcs from "../Rpcs.ts"
-import * as Connection from "./Connection.ts"
+import * as CallErrors from "./CallErrors.ts"
+import type * as Connection from "./Connection.ts"
 import type { OpenSocket } from "./OpenSocket.ts"
 import type * as View from "./View.ts"
 
@@ -77,17 +78,17 @@ const keepCalling = Effect.fnUntraced(function* (
     }
 
     let pause: Effect.Effect<void>
-    if (error === Connection.noReply) {
+    if (error === CallErrors.noReply) {
       // The call has ended without a reason. If the socket is still open, the server may have dropped this
       // query, and its states would then update only the others. So give the socket up.
       yield* socket.ended.open
-      pause = Connection.backOffAfter(retryableFailures, error)
-    } else if (Connection.isRetryable(error)) {
+      pause = CallErrors.backOffAfter(retryableFailures, error)
+    } else if (CallErrors.isRetryable(error)) {
       retryableFailures++
-      if (Connection.shouldMove(retryableFailures, error)) yield* socket.ended.open
-      pause = Connection.backOffAfter(retryableFailures, error)
+      if (CallErrors.shouldMove(retryableFailures, error)) yield* socket.ended.open
+      pause = CallErrors.backOffAfter(retryableFailures, error)
     } else {
-      pause = Connection.backOff(otherFailures, failureBackoff)
+      pause = CallErrors.backOff(otherFailures, failureBackoff)
       otherFailures++
     }
     // The end of the socket cuts the pause short. The next one may have another login, and its server another
@@ -98,7 +99,7 @@ const keepCalling = Effect.fnUntraced(function* (
 
 /** Why a call has ended. These calls should go on forever, so even a success counts as `noReply`. */
 const toError = (exit: Exit.Exit<unknown, unknown>) =>
-  Exit.isSuccess(exit) ? Connection.noReply : Connection.toError(exit.cause)
+  Exit.isSuccess(exit) ? CallErrors.noReply : CallErrors.toError(exit.cause)
 
 /**
  * Ends the call of a query, so that it is repeated, and returns the result that the query shows meanwhile.
@@ -123,7 +124,7 @@ export const make = (connection: Connection.Connection, view: View.View, decoder
     const { error: decodeError, success: decodeValue } = decoders[call.name]!
     if ("error" in result) {
       const error = decodeError(result.error)
-      if (Exit.isFailure(error)) return endCall(call, Connection.toDecodeError(error.cause))
+      if (Exit.isFailure(error)) return endCall(call, CallErrors.toDecodeError(error.cause))
       if (result.hasEnded) return endCall(call, error.value)
       // A declared error or a denial is a part of the state, and the query stays live.
       return { result: AsyncResult.fail(error.value), isOfState: true }
@@ -131,7 +132,7 @@ export const make = (connection: Connection.Connection, view: View.View, decoder
     // A result with a whole `value` is itself a valid patch.
     call.json = Patches.apply(call.json, "patch" in result ? result.patch : result)
     const answer = decodeValue(call.json)
-    if (Exit.isFailure(answer)) return endCall(call, Connection.toDecodeError(answer.cause))
+    if (Exit.isFailure(answer)) return endCall(call, CallErrors.toDecodeError(answer.cause))
     return { result: AsyncResult.success(answer.value), isOfState: true }
   }
 
@@ -162,7 +163,7 @@ export const make = (connection: Connection.Connection, view: View.View, decoder
     )
     const error = toError(exit)
     // After a retryable error, the page keeps its answers. Any other error replaces them all.
-    view.endStream(Connection.isRetryable(error) ? undefined : AsyncResult.fail(error))
+    view.endStream(CallErrors.isRetryable(error) ? undefined : AsyncResult.fail(error))
     return error
   })
 
@@ -178,8 +179,8 @@ export const make = (connection: Connection.Connection, view: View.View, decoder
     const callUntilFailure = Effect.map(Effect.exit(socket.call(name as "query", { id, input })), (exit) => {
       const error = toError(exit)
       // End the socket at once, so that no further state is shown without this query's results.
-      if (error === Connection.noReply) socket.ended.openUnsafe()
-      else view.refuse(query, AsyncResult.fail(error), Connection.isRetryable(error))
+      if (error === CallErrors.noReply) socket.ended.openUnsafe()
+      else view.refuse(query, AsyncResult.fail(error), CallErrors.isRetryable(error))
       return error
     })
     return Effect.ensuring(

@@ -12,7 +12,7 @@ import * as Schema from "effect/Schema"
 import * as SchemaIssue from "effect/SchemaIssue"
 import type { ApiError } from "../../ApiError.ts"
 import * as Rpcs from "../Rpcs.ts"
-import * as Connection from "./Connection.ts"
+import * as CallErrors from "./CallErrors.ts"
 
 export interface Codec {
   /** The names of the payload's fields. */
@@ -36,7 +36,7 @@ const sortKeys = (_key: string, value: unknown) =>
     : value
 
 const toBadRequest = (issue: SchemaIssue.Issue) =>
-  Connection.makeError(400, "none", SchemaIssue.makeFormatterDefault()(issue))
+  CallErrors.makeError(400, "none", SchemaIssue.makeFormatterDefault()(issue))
 
 const makeCodec = (input: ReturnType<typeof Rpcs.toInput>, replacer?: typeof sortKeys): Codec => {
   const json = Schema.toCodecJson(input)

@@ -17,6 +17,7 @@ import * as AsyncResult from "effect/reactivity/AsyncResult"
 import * as Atom from "effect/reactivity/Atom"
 import * as Rpcs from "../Rpcs.ts"
 import * as Commands from "./Commands.ts"
+import * as CallErrors from "./CallErrors.ts"
 import * as Connection from "./Connection.ts"
 import * as LiveQueries from "./LiveQueries.ts"
 import * as Subscriptions from "./Subscriptions.ts"
@@ -41,7 +42,7 @@ export const runBatch = (changes: () => void) => {
 }
 
 const showsDenial = ({ shown }: View.Query) =>
-  AsyncResult.isFailure(shown) && Connection.isDenial(Cause.squash(shown.cause))
+  AsyncResult.isFailure(shown) && CallErrors.isDenial(Cause.squash(shown.cause))
 
 /** Runs a one-time query. It repeats the call after a retryable error, without a time limit of its own. */
 const askWithRetries = Effect.fnUntraced(function* (
@@ -53,10 +54,10 @@ const askWithRetries = Effect.fnUntraced(function* (
     const socket = yield* connection.awaitSocket
     const exit = yield* Effect.exit(socket.call(Rpcs.toOnce(name) as "once", { input }))
     if (Exit.isSuccess(exit)) return exit.value
-    const error = Connection.toError(exit.cause)
-    if (Connection.isDenial(error)) connection.checkLogin()
-    if (!Connection.isRetryable(error)) return yield* Effect.fail(error)
-    yield* Connection.recover(socket, failures, error)
+    const error = CallErrors.toError(exit.cause)
+    if (CallErrors.isDenial(error)) connection.checkLogin()
+    if (!CallErrors.isRetryable(error)) return yield* Effect.fail(error)
+    yield* CallErrors.recover(socket, failures, error)
   }
 })
 
@@ -122,8 +123,8 @@ export const open = (target: Connection.Target, decoders: LiveQueries.Decoders, 
     commands,
     askOnce: (name: string, input: unknown) =>
       Effect.timeoutOrElse(runningQueries.withPermit(askWithRetries(connection, name, input)), {
-        duration: Connection.retryMillis,
-        orElse: () => Effect.fail(Connection.noReply)
+        duration: CallErrors.retryMillis,
+        orElse: () => Effect.fail(CallErrors.noReply)
       }),
     // The short gap while a healthy socket is being replaced does not count as an outage.
     isConnected: () => (connection.isOpen() || connection.isRenewing()) && !view.isStale(),

@@ -6,7 +6,7 @@ import * as Caller from "@effect-raft/core/Caller"
 import { makeRng, type Rng } from "@effect-raft/testing/internal/Rng"
 import { Effect, Fiber, Logger, Random, Schedule } from "effect"
 import * as TestStopwatch from "../../../../../tests/support/TestStopwatch.ts"
-import { makeKey } from "../../../src/internal/page/Commands.ts"
+import { makeUuid } from "../../../src/internal/page/Commands.ts"
 import type { Coverage } from "./Coverage.ts"
 import * as Faults from "./Faults.ts"
 import * as Model from "./Model.ts"
@@ -83,7 +83,7 @@ const simulate = Effect.fnUntraced(function* (
 
   const retry = Effect.retry({ schedule: Schedule.spaced(100), times: 100 })
   const setFlag = (flag: string, isSet: boolean) =>
-    Effect.suspend(() => retry(cluster.client.SetFlag({ flag, isSet }, { idempotencyKey: makeKey() })))
+    Effect.suspend(() => retry(cluster.client.SetFlag({ flag, isSet }, { idempotencyKey: makeUuid() })))
   const flagForAWhile = (flag: string) =>
     Effect.andThen(setFlag(flag, true), after(rng, 600, setFlag(flag, false)))
   const hideShownPost = Effect.suspend(() => {
