@@ -1,6 +1,6 @@
 /**
  * The links of the simulated network, and how they delay, lose or duplicate messages. A _link_ carries the
- * messages of one Raft group from one node to another, in one direction. `MemoryNetwork` owns the links and
+ * messages of one Raft group from one node to another, in one direction. `Links` keeps them, and `Delivery`
  * delivers the messages. `Rpc` applies the same delays and losses to the calls of a service under test.
  *
  * The random numbers for a message depend only on the network's seed, the link, and the message's number on
