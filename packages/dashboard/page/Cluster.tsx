@@ -11,7 +11,7 @@
 import type { Frame, Hello, NodeFrame } from "@effect-raft/dashboard/internal/Contract"
 import { useMemo } from "preact/hooks"
 import * as Actions from "./actions.ts"
-import { before, isCut } from "./frames.ts"
+import { frameBefore, isCut } from "./frames.ts"
 import {
   type Geometry,
   geometryOf,
@@ -22,7 +22,7 @@ import {
   Ring
 } from "./picture/Ring.tsx"
 import { colourOf, tick } from "./picture/shapes.tsx"
-import { findBrokenLinks } from "./sentences.ts"
+import { findBrokenLinks } from "./quorums.ts"
 import * as state from "./state.ts"
 
 // Sizes, in the units of the SVG.
@@ -59,7 +59,7 @@ export const Cluster = ({ frame, hello }: { readonly frame: Frame; readonly hell
   const { cut, nodes } = frame
   const ids = nodes.map(({ id }) => id)
   const geometry = geometryOf(ids, ringRadius, nodeRadius)
-  const earlier = before(state.frames.value, frame, lookBackMillis)
+  const earlier = frameBefore(state.frames.value, frame, lookBackMillis)
   const broken = [...cut, ...findBrokenLinks(hello.members, frame, earlier)]
   const canCutLinks = hello.hasFaults && !hello.hasFixedLinks
   const up = nodes.filter(({ state }) => state === "up").map(({ id }) => id)
@@ -117,7 +117,7 @@ const ClickableLinks = (props: {
  * colour of the sender's term.
  */
 const Traffic = ({ frame, geometry }: { readonly frame: Frame; readonly geometry: Geometry }) => {
-  const earlier = before(state.frames.value, frame, lookBackMillis)
+  const earlier = frameBefore(state.frames.value, frame, lookBackMillis)
   const up = new Set(frame.nodes.filter((node) => node.state === "up").map(({ id }) => id))
   return (
     <>

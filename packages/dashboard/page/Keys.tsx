@@ -7,8 +7,9 @@
  * age and term in the _frames_, the recent states of the cluster that the server has sent (see `frames.ts`).
  */
 import { leaderOf, committedMillis } from "./frames.ts"
+import { beginningOf, labelOf, textOf, type Value, valueOf } from "./kvValues.ts"
 import { colourOf } from "./picture/shapes.tsx"
-import { inShortTime } from "./sentences.ts"
+import { inShortTime } from "./format.ts"
 import { termOf } from "./squares.ts"
 import * as state from "./state.ts"
 import * as store from "./store.ts"
@@ -19,7 +20,7 @@ interface Permissions {
 }
 
 export const Keys = ({ blocker }: Permissions) => {
-  const { value: name } = store.key
+  const { value: name } = store.openKey
   return (
     <section class="store">
       <KeyList blocker={blocker} />
@@ -83,11 +84,7 @@ const KeyList = ({ blocker }: Permissions) => {
         )}
         {entries.map((entry) => (
           <li key={entry.key}>
-            <KeyRow
-              name={entry.key}
-              value={store.beginningOf(store.valueOf(entry))}
-              age={formatAge(entry.revision)}
-            />
+            <KeyRow name={entry.key} value={beginningOf(valueOf(entry))} age={formatAge(entry.revision)} />
           </li>
         ))}
       </ol>
@@ -112,10 +109,10 @@ const KeyRow = ({
 }) => (
   <button
     class="row"
-    aria-current={store.key.value === name ? "true" : undefined}
+    aria-current={store.openKey.value === name ? "true" : undefined}
     onClick={() => store.open(name)}
   >
-    <b>{store.labelOf(name)}</b>
+    <b>{labelOf(name)}</b>
     <span>{value}</span>
     <span class="soft">{age}</span>
   </button>
@@ -127,43 +124,41 @@ const KeyRow = ({
 const maxShownLength = 100_000
 
 /**
- * Says why the editor cannot change this value, or returns "" if it can. The editor shows bytes as base64 and
- * cuts off long texts, so saving what it shows would damage such a value.
+ * Says why the editor cannot change this value, or returns `undefined` if it can. The editor shows bytes as
+ * base64 and cuts off long texts, so saving what it shows would damage such a value.
  */
-const whyNotEditable = (value: store.Value): string => {
+const whyNotEditable = (value: Value): string | undefined => {
   if ("base64" in value) return "This value is not text, so it cannot be changed here."
   const { length } = value.value
   return length <= maxShownLength
-    ? ""
+    ? undefined
     : `This value has ${length.toLocaleString("en")} characters. Only the beginning is shown, so it cannot be changed here.`
 }
 
 const Editor = ({ name, blocker }: Permissions & { readonly name: string }) => {
   const { value: current } = store.current
   // The draft is what the user has entered and not saved yet. A key that does not exist starts out empty.
-  const value = store.draft.value ?? (current === undefined ? { value: "" } : store.valueOf(current))
+  const value = store.draft.value ?? (current === undefined ? { value: "" } : valueOf(current))
   const valueProblem = whyNotEditable(value)
+  const hint = blocker ?? valueProblem ?? (store.draft.value === undefined ? undefined : "Not saved yet.")
   return (
     <>
-      <h2 class="name">{store.labelOf(name)}</h2>
+      <h2 class="name">{labelOf(name)}</h2>
       <div class="one">
         <div>
           <textarea
-            aria-label={`Value of ${store.labelOf(name)}`}
+            aria-label={`Value of ${labelOf(name)}`}
             spellcheck={false}
             // The field is disabled until the key has been read. If it were only read-only, the Tab key
             // would stop here, and whatever the user typed would be lost.
             disabled={!store.isRead.value}
-            readOnly={blocker !== undefined || valueProblem !== ""}
-            value={store.textOf(value, maxShownLength)}
-            onInput={({ currentTarget }) => store.type(currentTarget.value)}
+            readOnly={blocker !== undefined || valueProblem !== undefined}
+            value={textOf(value, maxShownLength)}
+            onInput={({ currentTarget }) => store.editText(currentTarget.value)}
           />
           {blocker === undefined && <SaveControls />}
           <p class="soft" role="status">
-            {store.report.value ||
-              blocker ||
-              valueProblem ||
-              (store.draft.value !== undefined && "Not saved yet.")}
+            {store.statusText.value || hint}
           </p>
         </div>
         <Versions />
@@ -182,9 +177,9 @@ const SaveControls = () => {
       <label>
         <input
           type="checkbox"
-          checked={store.isCareful.value}
+          checked={store.isConditional.value}
           onChange={({ currentTarget }) => {
-            store.isCareful.value = currentTarget.checked
+            store.isConditional.value = currentTarget.checked
           }}
         />
         Only if it has not changed since it was read
@@ -214,15 +209,19 @@ const Versions = () => {
       <ol class="versions">
         {versions.map(({ entry, revision }) => {
           const term = leader === undefined ? undefined : termOf(leader, revision)
-          const value = entry === undefined ? undefined : store.valueOf(entry)
+          const value = entry === undefined ? undefined : valueOf(entry)
           return (
             <li key={revision} class={term === undefined ? "old" : colourOf(term)}>
               <span class="point" />
               {value === undefined ? (
                 <span class="soft">deleted</span>
               ) : (
-                <button class="link-button" title="Put it into the editor" onClick={() => store.write(value)}>
-                  {store.beginningOf(value) || "empty"}
+                <button
+                  class="link-button"
+                  title="Put it into the editor"
+                  onClick={() => store.editValue(value)}
+                >
+                  {beginningOf(value) || "empty"}
                 </button>
               )}
               <span class="soft">{formatAge(revision)}</span>

@@ -11,10 +11,12 @@
  */
 import type { Frame, Hello, Member, NodeFrame } from "@effect-raft/dashboard/internal/Contract"
 import * as Actions from "./actions.ts"
-import { commitOf } from "./frames.ts"
+import { commitOf, isUp } from "./frames.ts"
 import * as NodeDialog from "./NodeDialog.tsx"
 import { colourOf } from "./picture/shapes.tsx"
-import { describeHealth, counted, findCurrentOutage, formatCount, inShortTime } from "./sentences.ts"
+import { counted, formatCount, inShortTime } from "./format.ts"
+import { findCurrentOutage } from "./noteTexts.ts"
+import { describeHealth } from "./sentences.ts"
 import { committedSquares, type Extent, squareCount, squaresOf } from "./squares.ts"
 import * as state from "./state.ts"
 
@@ -38,8 +40,7 @@ export const Logs = ({ frame, hello }: { readonly frame: Frame; readonly hello: 
             key={node.id}
             node={node}
             member={hello.members.find(({ id }) => id === node.id)}
-            // Term 0 means that the server has never seen the node, so the length of its log is unknown.
-            behind={node.term === 0 ? 0 : commitOf(frame) - node.last}
+            behind={hasReported(node) ? commitOf(frame) - node.last : 0}
             extent={extent}
             hello={hello}
           />
@@ -48,6 +49,9 @@ export const Logs = ({ frame, hello }: { readonly frame: Frame; readonly hello: 
     </div>
   )
 }
+
+/** A node that the server has never seen has term 0, and nothing is known about its log. */
+const hasReported = ({ term }: NodeFrame): boolean => term > 0
 
 const legendOf = ({ first, size }: Extent): string =>
   `From log index ${formatCount(first + 1)}. A square is ${counted(size, "entry", "entries")}. Committed up to the bar.`
@@ -62,12 +66,11 @@ interface NodeRowProps {
 }
 
 const NodeRow = ({ behind, extent, hello, member, node }: NodeRowProps) => {
-  const { id, role, state, term } = node
-  const isUp = state === "up"
+  const { id, role, term } = node
   const healthProblem = describeHealth(node)
-  const isHealthy = isUp && healthProblem === undefined
+  const isHealthy = isUp(node) && healthProblem === undefined
   return (
-    <li class={`${colourOf(term)} ${isUp ? role : "gone"}`}>
+    <li class={`${colourOf(term)} ${isUp(node) ? role : "gone"}`}>
       <span class="lamp" aria-hidden="true" />
       <span class="owner">
         <b>{id}</b>{" "}
@@ -75,7 +78,7 @@ const NodeRow = ({ behind, extent, hello, member, node }: NodeRowProps) => {
       </span>
       <Log node={node} extent={extent} />
       <span class="indexes">
-        {node.term > 0 && (
+        {hasReported(node) && (
           <span>
             <span class="index">
               <span class="soft">commit</span> {formatCount(node.commit)}
@@ -109,7 +112,7 @@ const roleLabels = {
 
 /** Says what a node is doing, in words that follow its id, such as "leads" or "down for 3 min". */
 const describeState = (node: NodeFrame, member: Member | undefined): string => {
-  if (node.state === "up") {
+  if (isUp(node)) {
     if (member?.membership === "learner") return "learns"
     if (member?.membership === "none") return "is not a member"
     return node.role === "Follower" && node.leader === null ? "knows no leader" : roleLabels[node.role]

@@ -1,46 +1,27 @@
 /**
- * The lower part of the dashboard's cluster view: the release that each node runs, the state of the archive,
- * and a section for each state machine. That section shows its version or migrations, size, alarms, calls,
- * tables and schedule.
+ * The last part of the dashboard's cluster view: a section for each state machine, which shows its version or
+ * migrations, size, alarms, calls, tables and schedule. The _schedule_ holds a state machine's timers, jobs
+ * and crons, each of which is a scheduled _item_.
  *
- * - A _release_ is one build of the application.
- * - The _archive_ is a bucket or directory to which the cluster continuously uploads backups and its log.
- * - The _schedule_ holds a state machine's timers, jobs and crons, each of which is a scheduled _item_.
- *
- * Releases, the archive and running migrations come from the nodes' reports, which the server pushes. The
- * state machines are polled by `activity.ts`. If a poll fails, the last answer stays on the page, under a
+ * The state machines are polled by `activity.ts`. If a poll fails, the last answer stays on the page, under a
  * warning. An answer is _redacted_ if the user is not an operator: it then lacks payloads, keys and error
  * messages.
  */
 import type { ScheduledItem } from "@effect-raft/core/RaftNode"
-import type { MachineActivity, NodeFrame } from "@effect-raft/dashboard/internal/Contract"
+import type { MachineActivity } from "@effect-raft/dashboard/internal/Contract"
 import { useState } from "preact/hooks"
 import { Calls, type MachineProps, QueriesAndStatements, withWordBreaks } from "./Methods.tsx"
 import { ScheduleDialog } from "./ScheduleDialog.tsx"
 import * as state from "./state.ts"
 import * as activity from "./activity.ts"
-import {
-  almostFull,
-  asSentence,
-  counted,
-  describeMigration,
-  formatCount,
-  inShortTime,
-  inTime,
-  findBlocker
-} from "./sentences.ts"
+import { asSentence, counted, formatCount, inShortTime, inTime } from "./format.ts"
+import { almostFull, findBlocker } from "./sentences.ts"
 
-interface NodesProps {
-  readonly nodes: ReadonlyArray<NodeFrame>
-}
-
-export const Machines = ({ nodes }: NodesProps) => {
+export const Machines = () => {
   const answer = activity.answers.value.at(-1)
   const { value: problem } = activity.problem
   return (
     <>
-      {nodes.some(({ release }) => release !== undefined) && <Releases nodes={nodes} />}
-      {nodes.some(({ archive }) => archive !== undefined) && <Archive nodes={nodes} />}
       {problem !== "" && (
         <p class="stale bad">{`The state machines cannot be read: ${asSentence(problem)}`}</p>
       )}
@@ -48,79 +29,6 @@ export const Machines = ({ nodes }: NodesProps) => {
         <Machine key={machine.status.name} machine={machine} answer={answer} />
       ))}
     </>
-  )
-}
-
-/** Lists the release of each node. For a node that is not up, this is the release in its last report. */
-const Releases = ({ nodes }: NodesProps) => (
-  <section class="releases">
-    <h2>Releases</h2>
-    <ul>
-      {nodes.map(({ id, release, state }) => (
-        <li key={id}>
-          <b>{id}</b> {release === undefined ? "–" : release.label}{" "}
-          <code class="soft" title="API hash">
-            {release?.apiHash}
-          </code>
-          {state !== "up" && <span class="soft">{` (${state})`}</span>}
-        </li>
-      ))}
-    </ul>
-  </section>
-)
-
-/**
- * Lists the nodes that are running a migration, and renders nothing if none is. This uses the nodes' reports
- * rather than `activity.ts`, because the state machines may not be readable while a migration runs.
- */
-export const Migration = ({ nodes }: NodesProps) => {
-  if (!nodes.some((node) => describeMigration(node) !== undefined)) return null
-  return (
-    <section class="migration">
-      <h2>Migration</h2>
-      <ul>
-        {nodes.map((node) => {
-          const progress = describeMigration(node)
-          return progress !== undefined && <li key={node.id} class="bad">{`${node.id} ${progress}.`}</li>
-        })}
-        <li>Let it finish. A restart starts it over, and a rollback does not stop it.</li>
-      </ul>
-    </section>
-  )
-}
-
-/**
- * Says how far the archive is behind the log. Only the leader reports a lag, and it is an estimate until a
- * new leader has found out where the archive ends.
- */
-const describeLag = (lagMillis: number | undefined, isEstimated = false): string => {
-  if (lagMillis === undefined) return "There is no report from a leader."
-  if (isEstimated) return "The new leader has not read it yet, so recent writes may be missing."
-  return lagMillis === 0
-    ? "All writes are archived."
-    : `The oldest unarchived write is ${(lagMillis / 1000).toFixed(1)} s old.`
-}
-
-const Archive = ({ nodes }: NodesProps) => {
-  // During a partition two nodes can claim to lead. The newest term comes first, so that its leader is found.
-  const running = nodes.filter(({ state }) => state === "up").toSorted((a, b) => b.term - a.term)
-  const leader = running.find(({ role }) => role === "Leader")
-  // This includes nodes without an `archive`, because this section is shown only if another node has one.
-  const withProblem = running.filter(({ archive }) => archive === undefined || archive.problem !== null)
-  const wasRestoredElsewhere = running.some(({ archive }) => archive?.continuedMarker !== undefined)
-  return (
-    <section class="archive">
-      <h2>Archive</h2>
-      <ul>
-        <li>{describeLag(leader?.archive?.lagMillis ?? undefined, leader?.archive?.isLagEstimated)}</li>
-        {withProblem.map(({ archive, id }) => (
-          <li key={id} class="bad">{`${id}: ${archive?.problem ?? "it is running without an archive"}`}</li>
-        ))}
-        {wasRestoredElsewhere && (
-          <li class="bad">Another cluster has restored this cluster's history. Stop one of the two.</li>
-        )}
-      </ul>
-    </section>
   )
 }
 

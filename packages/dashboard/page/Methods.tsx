@@ -8,7 +8,7 @@
  */
 import type { Activity, MachineActivity } from "@effect-raft/dashboard/internal/Contract"
 import * as activity from "./activity.ts"
-import { counted, formatCount, inMillis } from "./sentences.ts"
+import { counted, formatCount, inMillis } from "./format.ts"
 
 export interface MachineProps {
   readonly machine: MachineActivity

@@ -17,7 +17,8 @@ import { useEffect, useRef } from "preact/hooks"
 import * as Actions from "./actions.ts"
 import { isCut, leaderOf } from "./frames.ts"
 import type { Answer } from "./request.ts"
-import { asSentence, findBlocker } from "./sentences.ts"
+import { asSentence } from "./format.ts"
+import { findBlocker } from "./sentences.ts"
 
 /** A change of the members or of the leader, which the user must confirm before it is requested. */
 interface Change {

@@ -13,11 +13,12 @@
  */
 import type { Frame, Hello } from "@effect-raft/dashboard/internal/Contract"
 import { Cluster } from "./Cluster.tsx"
+import { Archive, Migration, Releases } from "./Deployment.tsx"
 import * as Actions from "./actions.ts"
 import { leaderOf } from "./frames.ts"
 import { Keys } from "./Keys.tsx"
 import { Logs } from "./Logs.tsx"
-import { Machines, Migration } from "./Machines.tsx"
+import { Machines } from "./Machines.tsx"
 import { NodeDialog } from "./NodeDialog.tsx"
 import { Past } from "./Past.tsx"
 import { findBlocker } from "./sentences.ts"
@@ -73,7 +74,9 @@ export const Page = () => {
             <Migration nodes={frame.nodes} />
             <Past frame={frame} />
             {frame.keys !== null && <Keys blocker={findBlocker("change keys", hello)} />}
-            <Machines nodes={frame.nodes} />
+            {frame.nodes.some(({ release }) => release !== undefined) && <Releases nodes={frame.nodes} />}
+            {frame.nodes.some(({ archive }) => archive !== undefined) && <Archive nodes={frame.nodes} />}
+            <Machines />
             <NodeDialog frame={frame} hello={hello} />
           </>
         )}

@@ -13,10 +13,11 @@
 import type { Frame, Note } from "@effect-raft/dashboard/internal/Contract"
 import { signal } from "@preact/signals"
 import * as Actions from "./actions.ts"
-import { durationMillis, reignsOf, windowMillis, writesPerSecond } from "./frames.ts"
+import { latencyQuantileMillis, reignsOf, windowMillis, writesPerSecond } from "./frames.ts"
 import { colourOf } from "./picture/shapes.tsx"
 import { Plot } from "./Plot.tsx"
-import { formatCount, inMillis, inTime, ofNote } from "./sentences.ts"
+import { formatCount, inMillis, inTime } from "./format.ts"
+import { describeNote } from "./noteTexts.ts"
 import * as state from "./state.ts"
 
 /** The index of the data point under the mouse; `undefined` while the mouse is outside the plots. */
@@ -34,8 +35,8 @@ export const Past = ({ frame }: { readonly frame: Frame }) => {
   // The times are relative to the newest frame, so they are negative or 0.
   const seconds = intervals.map(({ to }) => (to.atMillis - frame.atMillis) / 1000)
   const writes = intervals.map(({ from, to }) => writesPerSecond(from, to))
-  const p99 = intervals.map(({ from, to }) => durationMillis(from, to, bounds, 0.99))
-  const p50 = intervals.map(({ from, to }) => durationMillis(from, to, bounds, 0.5))
+  const p99 = intervals.map(({ from, to }) => latencyQuantileMillis(from, to, bounds, 0.99))
+  const p50 = intervals.map(({ from, to }) => latencyQuantileMillis(from, to, bounds, 0.5))
   const hovered = hoveredIndex.value
   const hoveredSeconds = hovered === undefined ? undefined : seconds[hovered]
   return (
@@ -163,7 +164,7 @@ const Marks = ({ notes, nowMillis }: { readonly notes: ReadonlyArray<Note>; read
         // In the right half, the class `late` puts the label to the left of its mark, where there is space.
         return (
           <li key={note.atMillis} class={position > 0.5 ? "late" : ""} style={{ left: inPercent(position) }}>
-            <span>{ofNote(note)}</span>
+            <span>{describeNote(note)}</span>
           </li>
         )
       })}

@@ -1,14 +1,17 @@
 /**
  * The summary at the top of the dashboard's cluster view. Its headline says which node leads and how many
- * nodes may still fail, and the line below says what has happened last (see `sentences.ts` for both). Next to
- * them are the rate and latency of the writes of the last few seconds, and the number of keys.
+ * nodes may still fail, and the line below says what has happened last (see `sentences.ts` and
+ * `noteTexts.ts`). Next to them are the rate and latency of the writes of the last few seconds, and the
+ * number of keys.
  *
  * Until the server has sent its first _frame_, a state of the cluster, the headline shows the state of the
  * connection instead.
  */
-import { before } from "./frames.ts"
+import { frameBefore } from "./frames.ts"
 import * as state from "./state.ts"
-import { detail, headline, formatCount, inMillis } from "./sentences.ts"
+import { formatCount, inMillis } from "./format.ts"
+import { describeLatest } from "./noteTexts.ts"
+import { headline } from "./sentences.ts"
 
 export const Verdict = () => {
   const { value: hello } = state.hello
@@ -23,12 +26,12 @@ export const Verdict = () => {
   const highestBoundMillis = hello.writeBoundsMillis.at(-1) ?? Infinity
   // The headline reports some problems only if they existed a second ago too, because nodes need a moment to
   // connect, or to follow a new leader.
-  const earlier = before(state.frames.value, frame, 1_000)
+  const earlier = frameBefore(state.frames.value, frame, 1_000)
   return (
     <div class="verdict">
       <div>
         <h1 aria-live="polite">{headline(hello, frame, earlier)}</h1>
-        <p class="soft">{detail(state.notes.value, frame)}</p>
+        <p class="soft">{describeLatest(state.notes.value, frame)}</p>
       </div>
       <dl>
         <Figure name="writes per second" value={formatCount(writesPerSecond)} />

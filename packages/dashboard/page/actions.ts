@@ -13,7 +13,8 @@ import type { MembershipChange } from "@effect-raft/core/Membership"
 import { signal } from "@preact/signals"
 import { leaderOf } from "./frames.ts"
 import * as Request from "./request.ts"
-import { asSentence, votersOf } from "./sentences.ts"
+import { asSentence } from "./format.ts"
+import { votersOf } from "./quorums.ts"
 
 // The paths are repeated here, because importing values from the contract would add its large Schemas to the
 // page. The types ensure that they match.

@@ -19,7 +19,7 @@ const minSpacingMillis = 500
  * Returns the frames to keep after `frame` has arrived. It is left out if it follows the last one too
  * closely. Otherwise it is added, and the frames that have left the window are dropped.
  */
-export const keep = (kept: ReadonlyArray<Frame>, frame: Frame): ReadonlyArray<Frame> => {
+export const framesToKeep = (kept: ReadonlyArray<Frame>, frame: Frame): ReadonlyArray<Frame> => {
   // After a reconnection, a server whose clock is behind may answer. Frames that lie in its future are
   // dropped, so that the list stays in order.
   const frames = kept.filter(({ atMillis }) => atMillis <= frame.atMillis)
@@ -30,13 +30,15 @@ export const keep = (kept: ReadonlyArray<Frame>, frame: Frame): ReadonlyArray<Fr
   return [...frames.slice(Math.max(0, lastBeforeWindow)), frame]
 }
 
+export const isUp = ({ state }: NodeFrame): boolean => state === "up"
+
 /** The highest commit index that any node has reported; 0 before the first report. */
 export const commitOf = ({ nodes }: Frame): number => Math.max(0, ...nodes.map(({ commit }) => commit))
 
 /**
  * The newest of `frames` that is at least `millis` older than `frame`. If none is that old, the oldest one.
  */
-export const before = (frames: ReadonlyArray<Frame>, frame: Frame, millis: number): Frame | undefined =>
+export const frameBefore = (frames: ReadonlyArray<Frame>, frame: Frame, millis: number): Frame | undefined =>
   frames.findLast(({ atMillis }) => atMillis <= frame.atMillis - millis) ?? frames[0]
 
 /** The rate at which log entries were committed between two frames. */
@@ -56,7 +58,7 @@ export const writesPerSecond = (from: Frame, to: Frame): number => {
  * the last bucket, which has none. The estimate assumes that the writes are spread evenly within a bucket. If
  * the quantile is in the last bucket, the result is the highest bound.
  */
-export const durationMillis = (
+export const latencyQuantileMillis = (
   from: Frame,
   to: Frame,
   bounds: ReadonlyArray<number>,
@@ -138,7 +140,7 @@ const withHighestTerm = (nodes: ReadonlyArray<NodeFrame>): NodeFrame | undefined
  * can commit nothing, so the one with the highest term is chosen.
  */
 export const leaderOf = ({ nodes }: Frame): NodeFrame | undefined =>
-  withHighestTerm(nodes.filter(({ role, state }) => state === "up" && role === "Leader"))
+  withHighestTerm(nodes.filter((node) => isUp(node) && node.role === "Leader"))
 
 /**
  * Like {@link leaderOf}, but also finds a leader that sends no reports to the server, for example because the
@@ -147,9 +149,7 @@ export const leaderOf = ({ nodes }: Frame): NodeFrame | undefined =>
 export const knownLeaderOf = (frame: Frame): { readonly id: string; readonly term: number } | undefined => {
   const sendsNoReport = (id: string | null) =>
     frame.nodes.some((node) => node.id === id && node.state === "unknown")
-  const witness = withHighestTerm(
-    frame.nodes.filter(({ leader, state }) => state === "up" && sendsNoReport(leader))
-  )
+  const witness = withHighestTerm(frame.nodes.filter((node) => isUp(node) && sendsNoReport(node.leader)))
   const reportingLeader = leaderOf(frame)
   if (witness === undefined) return reportingLeader
   if (reportingLeader !== undefined && reportingLeader.term >= witness.term) return reportingLeader

@@ -36,13 +36,13 @@ const figuresWindowMillis = 3_000
 /** The recent write rate and commit latencies. The latencies are `null` if no write was measured. */
 export const figures = computed(() => {
   const to = frame.value
-  const from = to === undefined ? undefined : Frames.before(frames.value, to, figuresWindowMillis)
+  const from = to === undefined ? undefined : Frames.frameBefore(frames.value, to, figuresWindowMillis)
   if (to === undefined || from === undefined) return { writesPerSecond: 0, p50Millis: null, p99Millis: null }
   const histogramBounds = hello.value?.writeBoundsMillis ?? []
   return {
     writesPerSecond: Frames.writesPerSecond(from, to),
-    p50Millis: Frames.durationMillis(from, to, histogramBounds, 0.5),
-    p99Millis: Frames.durationMillis(from, to, histogramBounds, 0.99)
+    p50Millis: Frames.latencyQuantileMillis(from, to, histogramBounds, 0.5),
+    p99Millis: Frames.latencyQuantileMillis(from, to, histogramBounds, 0.99)
   }
 })
 
@@ -140,7 +140,7 @@ const onFrame = (next: Contract.Frame): void =>
   batch(() => {
     isLost.value = false
     frame.value = next
-    frames.value = Frames.keep(frames.value, next)
+    frames.value = Frames.framesToKeep(frames.value, next)
     // This comes last, because `figures` is computed from the two signals above.
     extent.value = Squares.extentOf(next.nodes, figures.value.writesPerSecond, extent.value.size)
   })

@@ -1,6 +1,6 @@
 /**
  * The state and the actions of the dashboard's browser for the key-value store, which `Keys.tsx` renders. It
- * has a list of keys, and an editor for one of them.
+ * has a list of keys, and an editor for one of them. `kvRequests.ts` sends its requests.
  *
  * - The _open key_ is the one in the editor.
  * - A _revision_ is the log index of a write. A {@link Version} is what the open key was after one write.
@@ -8,23 +8,28 @@
  *
  * The page polls: when a frame (the server's periodic report on the nodes) shows a new commit index, it reads
  * the list and the open key again. If a read fails, what was read before stays on the page, and a later poll
- * tries again. If a save fails, the draft is kept, and {@link report} says why.
+ * tries again. If a save fails, the draft is kept, and {@link statusText} says why.
  *
  * The user can open another key during any request. So code that follows an `await` must check that its key
  * is still open before it changes the editor's signals.
  */
 import type { JsonEntry } from "@effect-raft/kv/KvHttp"
-import type { HistoryResult, RangeResult } from "@effect-raft/kv/internal/http/RangeApi"
 import { batch, computed, effect, signal } from "@preact/signals"
 import { commitOf, knownLeaderOf } from "./frames.ts"
+import {
+  type Change,
+  type ExpectedRevision,
+  type Put,
+  type Range,
+  readHistory,
+  readKey,
+  readList,
+  sendChange
+} from "./kvRequests.ts"
+import { beginningOf, isSameValue, type Value, valueOf } from "./kvValues.ts"
 import * as Request from "./request.ts"
-import { asSentence } from "./sentences.ts"
+import { asSentence } from "./format.ts"
 import * as state from "./state.ts"
-
-type Range = typeof RangeResult.Type
-
-/** A key's value: text if it is valid UTF-8, and otherwise its bytes in base64. */
-export type Value = { readonly value: string } | { readonly base64: string }
 
 /** A key after one write or deletion. */
 export interface Version {
@@ -37,10 +42,10 @@ interface Draft {
   /** What the user has typed, or an earlier value that they have chosen. */
   readonly value: Value
   /**
-   * The revision of the value that the user means to replace; 0 if the key did not exist. It is set when the
-   * editing begins, and polling does not advance it, so that a save notices a write by someone else.
+   * The revision of the value that the user means to replace. It is set when the editing begins, and polling
+   * does not advance it, so that a save notices a write by someone else.
    */
-  readonly seenRevision: number
+  readonly seenRevision: ExpectedRevision
 }
 
 // --- The list of keys ---
@@ -52,12 +57,6 @@ export const search = signal("")
  * text fails.
  */
 export const list = signal<Range | undefined>(undefined)
-
-const maxRows = 50
-/** How many characters of a value are shown where it has only one line. */
-const previewLength = 100
-/** Enough bytes for a preview, since a character takes at most four bytes in UTF-8. */
-const maxPreviewBytes = 4 * previewLength
 
 /** Whether a request for the list is in flight. There is at most one. */
 let isReadingList = false
@@ -88,12 +87,7 @@ const poll = async (prefix: string, commit: number): Promise<void> => {
   if (lastPoll?.prefix === prefix && (lastPoll.commit === commit || startedMillis < nextPollMillis)) return
 
   isReadingList = true
-  const answer = await Request.get<Range>("/kv", {
-    prefix,
-    limit: `${maxRows}`,
-    maxValueBytes: `${maxPreviewBytes}`,
-    values: "text"
-  })
+  const answer = await readList(prefix)
   isReadingList = false
   nextPollMillis = Request.nextPollMillis(startedMillis)
   // The keys of the previous prefix must not pass for the result of the new search.
@@ -104,8 +98,8 @@ const poll = async (prefix: string, commit: number): Promise<void> => {
     list.value = answer.result
     const [first] = answer.result.entries
     // If no key is open yet, open the first one, so that a new visitor sees the editor.
-    if (key.value === undefined && first !== undefined) open(first.key)
-    else if (key.value !== undefined) void refreshVersions(key.value)
+    if (openKey.value === undefined && first !== undefined) open(first.key)
+    else if (openKey.value !== undefined) void refreshVersions(openKey.value)
   }
   // If the user typed during the request, the call for the new prefix was dropped above. Make up for it.
   if (search.value !== prefix) await poll(search.value, commit)
@@ -114,7 +108,7 @@ const poll = async (prefix: string, commit: number): Promise<void> => {
 // --- Reading the open key ---
 
 /** The name of the open key; `undefined` until one is opened. */
-export const key = signal<string | undefined>(undefined)
+export const openKey = signal<string | undefined>(undefined)
 /** The known versions of the open key, newest first. Empty if it is not read yet, or no version was found. */
 export const versions = signal<ReadonlyArray<Version>>([])
 /** The open key's current entry; `undefined` if the key does not exist or is not read yet. */
@@ -125,7 +119,7 @@ export const current = computed(() => versions.value[0]?.entry)
  */
 export const isRead = signal(false)
 /** The status line of the editor: the outcome of the last change, or why the key cannot be read. */
-export const report = signal("")
+export const statusText = signal("")
 
 const maxVersions = 7
 /** Whether the open key's change history was read. A missing key then needs no such request on each poll. */
@@ -138,14 +132,14 @@ let deletedLease: string | null = null
 
 /** Opens a key in the editor. The key need not exist. */
 export const open = (name: string): void => {
-  if (name === key.value) return
+  if (name === openKey.value) return
   isHistoryRead = false
   deletedLease = null
   batch(() => {
-    key.value = name
+    openKey.value = name
     versions.value = []
     isRead.value = false
-    report.value = ""
+    statusText.value = ""
   })
   void refreshVersions(name)
 }
@@ -159,20 +153,20 @@ const refreshVersions = async (name: string): Promise<void> => {
     // The value may be large, so first ask only for the revision.
     const probe = await readKey(name, { keysOnly: "true" })
     const isUnchanged = "entry" in probe && probe.entry?.revision === knownRevision
-    if (key.value !== name || isUnchanged) return
+    if (openKey.value !== name || isUnchanged) return
   }
 
   const found = await readKey(name)
-  if (key.value !== name) return
+  if (openKey.value !== name) return
   if ("problem" in found) {
     // The read may have failed because the cluster has lost its leader. Have a later frame try again.
     if (lastPoll !== undefined) lastPoll = { ...lastPoll, commit: undefined }
-    if (!isRead.value) report.value = `It cannot be read: ${asSentence(found.problem)}`
+    if (!isRead.value) statusText.value = `It cannot be read: ${asSentence(found.problem)}`
     return
   }
   if (!isRead.value) {
     isRead.value = true
-    report.value = ""
+    statusText.value = ""
   }
 
   if (found.entry !== undefined) await addVersionsBackTo(name, found.entry, knownRevision)
@@ -187,7 +181,7 @@ const refreshVersions = async (name: string): Promise<void> => {
 const addVersionsBackTo = async (name: string, newest: JsonEntry, knownRevision: number): Promise<void> => {
   let entry: JsonEntry | undefined = newest
   for (let count = 0; count < maxVersions; count++) {
-    if (entry === undefined || entry.revision <= knownRevision || key.value !== name) return
+    if (entry === undefined || entry.revision <= knownRevision || openKey.value !== name) return
     addVersion({ revision: entry.revision, entry })
     // `version` counts the writes since the key was created.
     if (entry.version === 1) return
@@ -201,9 +195,8 @@ const addVersionsBackTo = async (name: string, newest: JsonEntry, knownRevision:
  * so only the node's change history can tell when it was deleted, and what it was before.
  */
 const addVersionsFromHistory = async (name: string, knownRevision: number): Promise<void> => {
-  const query = { ...keyParameters("key", name), after: `${knownRevision}`, values: "text" }
-  const answer = await Request.get<typeof HistoryResult.Type>("/history", query)
-  if (key.value !== name || "problem" in answer) return
+  const answer = await readHistory(name, knownRevision)
+  if (openKey.value !== name || "problem" in answer) return
   isHistoryRead = true
   const { changes, revision } = answer.result
   for (const change of changes) addVersion({ revision: change.revision, entry: change.entry ?? undefined })
@@ -221,39 +214,14 @@ const addVersion = (version: Version): void => {
     .slice(0, maxVersions)
 }
 
-/** Reads one key. `entry` is `undefined` if it does not exist. `options` are parameters of `GET /kv`. */
-const readKey = async (
-  name: string,
-  options: Readonly<Record<string, string>> = {}
-): Promise<{ readonly entry: JsonEntry | undefined } | { readonly problem: string }> => {
-  // If the key exists, it is the first of the keys that have it as their prefix.
-  const answer = await Request.get<Range>("/kv", {
-    ...keyParameters("prefix", name),
-    limit: "1",
-    values: "text",
-    ...options
-  })
-  if ("problem" in answer) return answer
-  return { entry: answer.result.entries.find((entry) => entry.key === name) }
-}
-
-/**
- * The query parameters that pass a key as `parameter`. A key that is not UTF-8 is sent as a JSON string (see
- * {@link labelOf}), which `keys=json` tells the server.
- */
-const keyParameters = (parameter: string, name: string): Record<string, string> => ({
-  [parameter]: labelOf(name),
-  ...(name.isWellFormed() ? {} : { keys: "json" })
-})
-
 // --- Editing ---
 
 /** The drafts by key. They are kept when another key is opened, so that no typing is lost. */
 const drafts = signal<ReadonlyMap<string, Draft>>(new Map())
 /** The unsaved value of the open key; `undefined` if it has none. */
-export const draft = computed(() => drafts.value.get(key.value ?? "")?.value)
+export const draft = computed(() => drafts.value.get(openKey.value ?? "")?.value)
 /** The checkbox that makes saving and deleting conditional on the key being as the user has seen it. */
-export const isCareful = signal(true)
+export const isConditional = signal(true)
 /** Whether a save or a deletion is in progress. */
 export const isChanging = signal(false)
 
@@ -261,26 +229,26 @@ export const isChanging = signal(false)
  * Makes the text of the editor the draft. A text area turns every line ending into "\n", so if the value had
  * "\r\n", this puts them back. Otherwise a small edit would change every line of a Windows file.
  */
-export const type = (text: string): void => {
+export const editText = (text: string): void => {
   const before = draft.value ?? (current.value === undefined ? undefined : valueOf(current.value))
   const hasWindowsLineEndings = before !== undefined && "value" in before && before.value.includes("\r\n")
-  write({ value: hasWindowsLineEndings ? text.replaceAll("\n", "\r\n") : text })
+  editValue({ value: hasWindowsLineEndings ? text.replaceAll("\n", "\r\n") : text })
 }
 
 /**
  * Makes a value the draft of the open key, or drops the draft if the value is the stored one. This sends
  * nothing to the server.
  */
-export const write = (value: Value): void => {
-  const { value: name } = key
+export const editValue = (value: Value): void => {
+  const { value: name } = openKey
   if (name === undefined) return
   const { value: stored } = current
   // A change in progress is about to replace the stored value. If the user goes back to that value
   // meanwhile, it has to remain as a draft.
   const isStored = !isChanging.value && stored !== undefined && isSameValue(value, valueOf(stored))
-  const seenRevision = drafts.value.get(name)?.seenRevision ?? stored?.revision ?? 0
+  const seenRevision = drafts.value.get(name)?.seenRevision ?? stored?.revision ?? "absent"
   setDraft(name, isStored ? undefined : { value, seenRevision })
-  report.value = ""
+  statusText.value = ""
 }
 
 /** Replaces the draft of a key, or removes it if `next` is `undefined`. */
@@ -291,57 +259,74 @@ const setDraft = (name: string, next: Draft | undefined): void => {
 
 // --- Saving and deleting ---
 
-/** A value to write, and the lease to attach the key to. */
-type Put = Value & { readonly lease: string | null }
-
 /** Saves the draft of the open key, or an empty value if there is no draft. */
 export const save = (): Promise<void> => {
   // Keep the key attached to its lease. Otherwise it would no longer be deleted when its owner goes away.
   const lease = current.value === undefined ? deletedLease : current.value.lease
-  return changeOpenKey({ ...(draft.value ?? { value: "" }), lease }, "Saved.")
+  return changeOpenKey({ _tag: "Put", value: draft.value ?? { value: "" }, lease }, "Saved.")
 }
 
 export const remove = (): Promise<void> =>
-  changeOpenKey(undefined, "Deleted. To bring it back, choose an earlier value and save it.")
+  changeOpenKey({ _tag: "Delete" }, "Deleted. To bring it back, choose an earlier value and save it.")
 
-/** Writes the open key, or deletes it if `put` is `undefined`, and reports the outcome. */
-const changeOpenKey = async (put: Put | undefined, successText: string): Promise<void> => {
-  const name = key.value
+/** Writes or deletes the open key, and shows the outcome. */
+const changeOpenKey = async (change: Change, successText: string): Promise<void> => {
+  const name = openKey.value
   if (name === undefined) return
-  const isDeletion = put === undefined
+  const entryBefore = current.value
   const draftBefore = drafts.value.get(name)
-  const { lease = null, revision: currentRevision = 0 } = current.value ?? {}
-  const seenRevision = draftBefore?.seenRevision ?? currentRevision
-  // The draft may date from before the key was created, but a deletion cannot expect the key to be absent.
-  const expectedRevision = isDeletion && seenRevision === 0 ? currentRevision : seenRevision
+  const expected = isConditional.value ? expectedRevisionOf(change, draftBefore, entryBefore) : undefined
 
   isChanging.value = true
-  const answer = await sendChange(name, put, isCareful.value ? expectedRevision : undefined)
+  const answer = await sendChange(name, change, expected)
 
   if ("problem" in answer) {
     // After a conflict, read the key to show the user what it has become.
     const found = answer.isConflict === true ? await readKey(name) : undefined
     isChanging.value = false
-    if (found === undefined || "problem" in found) reportIfOpen(name, asSentence(answer.problem))
+    if (found === undefined || "problem" in found) showStatusIfOpen(name, asSentence(answer.problem))
     else onConflict(name, found.entry)
     return
   }
 
-  if (isDeletion) await addVersionsFromHistory(name, currentRevision)
+  const isDeletion = change._tag === "Delete"
+  if (isDeletion) await addVersionsFromHistory(name, entryBefore?.revision ?? 0)
   isChanging.value = false
   const { revision } = answer.result
-  // If the user has kept typing during the request, the newer text stays a draft, on top of this change.
-  const draftAfter = drafts.value.get(name)
-  const isEditedSince =
-    draftAfter !== undefined &&
-    (draftBefore === undefined || !isSameValue(draftAfter.value, draftBefore.value))
+  const keptDraft = draftToKeep(draftBefore, drafts.value.get(name), isDeletion ? "absent" : revision)
   batch(() => {
-    setDraft(name, isEditedSince ? { ...draftAfter, seenRevision: isDeletion ? 0 : revision } : undefined)
-    if (key.value !== name) return
-    report.value = isEditedSince ? "" : successText
-    deletedLease = isDeletion ? lease : null
-    if (!isDeletion) addVersion({ revision, entry: entryAfterPut(name, put, revision) })
+    setDraft(name, keptDraft)
+    if (openKey.value !== name) return
+    statusText.value = keptDraft === undefined ? successText : ""
+    deletedLease = isDeletion ? (entryBefore?.lease ?? null) : null
+    if (!isDeletion) addVersion({ revision, entry: entryAfterPut(name, change, revision) })
   })
+}
+
+/** What a conditional change expects: the key as it was when the editing began, or else as it is shown. */
+const expectedRevisionOf = (
+  change: Change,
+  unsaved: Draft | undefined,
+  shown: JsonEntry | undefined
+): ExpectedRevision => {
+  const shownRevision = shown?.revision ?? "absent"
+  const seenRevision = unsaved?.seenRevision ?? shownRevision
+  // The draft may date from before the key was created, but a deletion cannot expect the key to be absent.
+  return change._tag === "Delete" && seenRevision === "absent" ? shownRevision : seenRevision
+}
+
+/**
+ * The draft that remains after a successful change, given the drafts before and after its request. If the
+ * user has kept typing meanwhile, the newer text stays a draft, on top of the change.
+ */
+const draftToKeep = (
+  before: Draft | undefined,
+  after: Draft | undefined,
+  newRevision: ExpectedRevision
+): Draft | undefined => {
+  const isEditedSince =
+    after !== undefined && (before === undefined || !isSameValue(after.value, before.value))
+  return isEditedSince ? { ...after, seenRevision: newRevision } : undefined
 }
 
 /**
@@ -350,61 +335,22 @@ const changeOpenKey = async (put: Put | undefined, successText: string): Promise
  */
 const onConflict = (name: string, entry: JsonEntry | undefined): void => {
   const unsaved = drafts.value.get(name)
-  if (unsaved !== undefined) setDraft(name, { ...unsaved, seenRevision: entry?.revision ?? 0 })
-  if (entry !== undefined && key.value === name) addVersion({ revision: entry.revision, entry })
+  if (unsaved !== undefined) setDraft(name, { ...unsaved, seenRevision: entry?.revision ?? "absent" })
+  if (entry !== undefined && openKey.value === name) addVersion({ revision: entry.revision, entry })
   const change = entry === undefined ? "was deleted" : `is now “${beginningOf(valueOf(entry))}”`
   // The value ends the message, because right-to-left characters in it could reorder any text after it.
-  reportIfOpen(
+  showStatusIfOpen(
     name,
     `Nothing has been changed yet. Press the button again to continue, although the value ${change}`
   )
 }
 
-const reportIfOpen = (name: string, text: string): void => {
-  if (key.value === name) report.value = text
-}
-
-/**
- * Writes a key, or deletes it if `put` is `undefined`. `expectedRevision` is the revision that the key must
- * have, 0 if it must not exist, or `undefined` for an unconditional change.
- */
-const sendChange = (name: string, put: Put | undefined, expectedRevision: number | undefined) => {
-  // The key is always sent as a JSON string, because some keys, such as "..", cannot be a segment of a path.
-  const query = new URLSearchParams({ keys: "json" })
-  if (expectedRevision === 0) query.set("ifAbsent", "true")
-  else if (expectedRevision !== undefined) query.set("ifMatch", `${expectedRevision}`)
-  if (put?.lease != null) query.set("lease", put.lease)
-  const path = `/kv/${encodeURIComponent(JSON.stringify(name))}?${query.toString()}`
-  return Request.writeValue<{ readonly revision: number }>(path, put && toBytes(put))
+const showStatusIfOpen = (name: string, text: string): void => {
+  if (openKey.value === name) statusText.value = text
 }
 
 /** Derives the open key's entry after a successful write, so that the editor need not wait for a poll. */
-const entryAfterPut = (name: string, put: Put, revision: number): JsonEntry => {
+const entryAfterPut = (name: string, { lease, value }: Put, revision: number): JsonEntry => {
   const { createRevision = revision, version = 0 } = current.value ?? {}
-  return { key: name, ...put, revision, createRevision, version: version + 1 }
+  return { key: name, ...value, lease, revision, createRevision, version: version + 1 }
 }
-
-// --- Values and keys as text ---
-
-export const valueOf = ({ base64, value = "" }: JsonEntry): Value =>
-  base64 === undefined ? { value } : { base64 }
-
-const isSameValue = (one: Value, other: Value): boolean => JSON.stringify(one) === JSON.stringify(other)
-
-const toBytes = (value: Value): Uint8Array<ArrayBuffer> =>
-  "value" in value
-    ? new TextEncoder().encode(value.value)
-    : Uint8Array.from(atob(value.base64), (character) => character.charCodeAt(0))
-
-/** The first `maxLength` characters of a value. A binary value is shown in base64, and labelled as such. */
-export const textOf = (value: Value, maxLength: number): string =>
-  "value" in value ? value.value.slice(0, maxLength) : `${value.base64.slice(0, maxLength)} (base64)`
-
-/** A preview of a value, for a single line. */
-export const beginningOf = (value: Value): string => textOf(value, previewLength)
-
-/**
- * A key as the page shows it. The server represents each byte that is not UTF-8 as a lone surrogate, and
- * those all look alike in a browser. So such a key is shown as a JSON string, in which they are escaped.
- */
-export const labelOf = (name: string): string => (name.isWellFormed() ? name : JSON.stringify(name))

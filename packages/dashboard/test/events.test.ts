@@ -8,13 +8,13 @@ import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as TestClock from "effect/testing/TestClock"
 import * as Contract from "../src/internal/Contract.ts"
 import * as Events from "../src/internal/Events.ts"
-import type * as Hub from "../src/internal/Hub.ts"
 import * as Notes from "../src/internal/Notes.ts"
+import type { Picture } from "../src/internal/Picture.ts"
 import * as moments from "./support/moments.ts"
 
 const { hello } = moments
 
-const frame = (keys: number): Hub.Picture["frame"] => ({ nodes: [], keys, writes: [], links: [], cut: [] })
+const frame = (keys: number): Picture["frame"] => ({ nodes: [], keys, writes: [], links: [], cut: [] })
 
 /** The events in a text, as far as the tests look at them. */
 const eventsIn = (texts: ReadonlyArray<string>): ReadonlyArray<string> =>
@@ -138,7 +138,11 @@ describe("a page", () => {
       }
       let bytes = 0
       yield* Events.textsFor({ notes, picture }, 0, null).pipe(
-        Stream.runForEach((text) => Effect.sync(() => void (bytes += text.length))),
+        Stream.runForEach((text) =>
+          Effect.sync(() => {
+            bytes += text.length
+          })
+        ),
         Effect.forkScoped
       )
       yield* TestClock.adjust(3_000)

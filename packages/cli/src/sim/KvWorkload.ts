@@ -9,9 +9,6 @@
  *
  * A _revision_ is the log index of a write. The store's compare-and-set compares revisions, but the model's
  * compares values. The two are equivalent here, because no two requests write the same value.
- *
- * The file has four parts: choosing requests, translating them for the model, guessing the order in which
- * they took effect, and the exported workload that combines these.
  */
 import * as Linearizability from "@effect-raft/testing/Linearizability"
 import type { Rng } from "@effect-raft/testing/Faults"
@@ -19,6 +16,7 @@ import { withLeases } from "@effect-raft/testing/unstable"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { Kv } from "@effect-raft/kv/Kv"
+import * as OrderGuess from "./OrderGuess.ts"
 import * as PairRequests from "./PairRequests.ts"
 import type { Found } from "./PairRequests.ts"
 import * as Text from "./Text.ts"
@@ -28,11 +26,12 @@ import * as RaftTest from "@effect-raft/testing/RaftTest"
 
 type Call = RaftTest.Call<KvState, KvCommand>
 
-/**
- * A command, or a read. A read is a function of the state that returns `Found | null`, and its `label` is its
- * key.
- */
 type Request = Call["input"]
+
+/** A read is a function of the state that returns `Found | null`. {@link makeRead} makes all of them. */
+type Read = Exclude<Request, KvCommand>
+
+const isRead = (request: Request): request is Read => typeof request === "function"
 
 type Turn = RaftTest.Turn<KvState, KvCommand>
 
@@ -72,8 +71,8 @@ interface SuccessfulRead {
 
 /** What a client's last call has read, or `undefined` unless that call was a read and succeeded. */
 const successfulReadOf = (last: Turn["last"]): SuccessfulRead | undefined =>
-  typeof last?.input === "function" && last.outcome._tag === "Ok"
-    ? { key: last.input.label!, found: foundBy(last.outcome.output) }
+  last !== undefined && isRead(last.input) && last.outcome._tag === "Ok"
+    ? { key: keyOf(last.input), found: foundBy(last.outcome.output) }
     : undefined
 
 /**
@@ -95,6 +94,9 @@ const compareAndSet = ({ key, found }: SuccessfulRead, value: Uint8Array): Reque
 const makeRead = (key: string, read: (state: KvState) => Found | null): Request =>
   Object.assign((state: KvState) => read(state), { label: key })
 
+/** The simulator's labels are optional, but {@link makeRead} always sets one. */
+const keyOf = (read: Read): string => read.label!
+
 const find = (state: KvState, key: string): Found | null => {
   const stored = state.get(key)
   return stored === undefined ? null : { text: Text.fromBytes(stored.value), revision: stored.revision }
@@ -111,7 +113,7 @@ export const operationsOf = (history: ReadonlyArray<Call>): ReadonlyArray<Linear
   // One map serves all keys, because each log entry writes only one key, or the pair.
   const textByRevision = new Map<number, string>()
   for (const { input, outcome } of history) {
-    if (typeof input !== "function" || outcome._tag !== "Ok") continue
+    if (!isRead(input) || outcome._tag !== "Ok") continue
     const found = foundBy(outcome.output)
     if (found !== null) textByRevision.set(found.revision, found.text)
   }
@@ -128,7 +130,7 @@ const toModelInput = (
   request: Request,
   textByRevision: ReadonlyMap<number, string>
 ): Linearizability.KvInput => {
-  if (typeof request === "function") return { op: "get", key: request.label! }
+  if (isRead(request)) return { op: "get", key: keyOf(request) }
   if (request._tag === "Txn") return PairRequests.toModelInput(request, textByRevision)
   if (request._tag === "Delete") return { op: "delete", key: request.key }
   if (request._tag !== "Put") throw new Error(`this workload has no ${request._tag}`)
@@ -140,7 +142,7 @@ const toModelInput = (
 }
 
 const toModelOutput = (request: Request, answer: RaftTest.Answer): Linearizability.KvOutput => {
-  if (typeof request === "function") return foundBy(answer)?.text ?? null
+  if (isRead(request)) return foundBy(answer)?.text ?? null
   if (request._tag === "Txn") return PairRequests.toModelOutput(answer.value)
   // A `Delete` answers whether the key existed.
   if (request._tag === "Delete") return answer.value === true
@@ -148,116 +150,25 @@ const toModelOutput = (request: Request, answer: RaftTest.Answer): Linearizabili
   return !answer.isError
 }
 
-// Guessing the order
-
-/** An operation that got an answer, and where in the log it probably took effect. */
-interface OrderedOperation {
-  readonly operation: Linearizability.KvOperation
-  /** The revision that a read saw. It is 0 if the key did not exist, and for a command. */
-  readonly seenRevision: number
-  /**
-   * For a command, its log index. For a read, 0 until `positionReads` sets it. A read's position may lie
-   * between two indexes: 7.5 is after entry 7 and before entry 8.
-   */
-  position: number
-}
-
-/**
- * Guesses the order in which the answered operations took effect. If that order is valid, the checker needs
- * no search, which makes it much faster. A wrong guess does not change the verdict.
- *
- * `operations` is the result of {@link operationsOf} for `history`.
- */
-const guessOrder = (
+/** The calls that got an answer. `operations` is the result of {@link operationsOf} for `history`. */
+const answeredOf = (
   history: ReadonlyArray<Call>,
   operations: ReadonlyArray<Linearizability.KvOperation>
-): ReadonlyArray<Linearizability.KvOperation> => {
-  const answered: Array<OrderedOperation> = []
-  for (const [callIndex, { input, outcome }] of history.entries()) {
-    if (outcome._tag !== "Ok") continue
+): ReadonlyArray<OrderGuess.Answered> =>
+  history.flatMap(({ input, outcome }, callIndex): ReadonlyArray<OrderGuess.Answered> => {
+    if (outcome._tag !== "Ok") return []
     const operation = operations[callIndex]!
-    if (typeof input === "function") {
-      answered.push({ operation, seenRevision: foundBy(outcome.output)?.revision ?? 0, position: 0 })
-    } else {
-      answered.push({ operation, seenRevision: 0, position: outcome.output.index })
-    }
-  }
-  const byKey = Map.groupBy(answered, ({ operation }) => operation.input.key)
-  for (const operationsOfKey of byKey.values()) positionReads(operationsOfKey)
-  return answered
-    .sort(
-      (one, other) => one.position - other.position || one.operation.callNanos - other.operation.callNanos
-    )
-    .map(({ operation }) => operation)
-}
-
-/**
- * Sets the positions of the reads among the operations on one key, which must be in the order in which they
- * were called. Each read gets the earliest position that meets two conditions:
- *
- * - It is after the write that the read saw. If the read found nothing, it is after the start of a period in
- *   which the key was absent.
- * - It is not before any operation that had returned when the read was called. If their positions are equal,
- *   `guessOrder` puts the earlier call first.
- */
-const positionReads = (byCall: ReadonlyArray<OrderedOperation>): void => {
-  const absences = findAbsences(byCall)
-  const byReturn = byCall.toSorted((one, other) => one.operation.returnNanos - other.operation.returnNanos)
-  /** How many operations had returned before the current one was called. */
-  let returnedCount = 0
-  /** The highest position among those operations. */
-  let minPosition = 0
-  /** The index of the first absence that has not ended by `minPosition`, or else of the last one. */
-  let absenceIndex = 0
-
-  for (const current of byCall) {
-    // This loop stops at `current` at the latest, because no operation returns before it is called.
-    while (byReturn[returnedCount]!.operation.returnNanos < current.operation.callNanos) {
-      minPosition = Math.max(minPosition, byReturn[returnedCount]!.position)
-      returnedCount++
-    }
-    const isCommand = current.position > 0
-    if (isCommand) continue
-    while (absenceIndex < absences.length - 1 && absences[absenceIndex]!.to <= minPosition) absenceIndex++
-    const seenIndex = current.seenRevision > 0 ? current.seenRevision : absences[absenceIndex]!.from
-    current.position = Math.max(minPosition, seenIndex + 0.5)
-  }
-}
-
-/** A period in which a key did not exist. */
-interface Absence {
-  /** The log index of the delete that began the period, or 0 for the period before the first write. */
-  readonly from: number
-  /** The log index of the write that created the key, or infinity if there is none. */
-  to: number
-}
-
-/** The periods in which a key was absent, in order, according to the answered operations on that key. */
-const findAbsences = (operationsOfKey: ReadonlyArray<OrderedOperation>): ReadonlyArray<Absence> => {
-  const absences: Array<Absence> = [{ from: 0, to: Number.POSITIVE_INFINITY }]
-  const writesInLogOrder = operationsOfKey
-    .filter(({ operation }) => operation.input.op !== "get")
-    .sort((one, other) => one.position - other.position)
-  for (const { operation, position } of writesInLogOrder) {
-    const lastAbsence = absences.at(-1)!
-    const isAbsent = lastAbsence.to === Number.POSITIVE_INFINITY
-    if (operation.input.op === "delete") {
-      if (!isAbsent) absences.push({ from: position, to: Number.POSITIVE_INFINITY })
-      continue
-    }
-    // A compare-and-set whose condition did not hold has written nothing.
-    const wasRefused = operation.outcome._tag === "Ok" && operation.outcome.output === false
-    if (isAbsent && !wasRefused) lastAbsence.to = position
-  }
-  return absences
-}
+    return isRead(input)
+      ? [{ _tag: "Read", operation, seenRevision: foundBy(outcome.output)?.revision }]
+      : [{ _tag: "Command", operation, index: outcome.output.index }]
+  })
 
 // The workload
 
 /** Describes a violation of linearizability, or returns `undefined` if none is found. */
 const checkHistory = (history: ReadonlyArray<Call>): string | undefined => {
   const operations = operationsOf(history)
-  const order = guessOrder(history, operations)
+  const order = OrderGuess.guessOrder(answeredOf(history, operations))
   const verdict = Linearizability.check(Linearizability.KvModel, operations, { order })
   // If the search takes too long, the checker gives up without a result, and the run passes.
   return verdict._tag === "NotLinearizable"

@@ -7,7 +7,7 @@
  * page.
  */
 import type { Count, State, Summary } from "@effect-raft/workflows/RaftWorkflows"
-import { formatCount, inShortTime } from "../sentences.ts"
+import { formatCount, inShortTime } from "../format.ts"
 import * as state from "../state.ts"
 import { Runners, Storage } from "./Aside.tsx"
 import * as data from "./data.ts"

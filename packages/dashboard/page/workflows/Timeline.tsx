@@ -7,7 +7,7 @@
  */
 import type { Details } from "@effect-raft/workflows/RaftWorkflows"
 import { useSignal } from "@preact/signals"
-import { formatCount } from "../sentences.ts"
+import { formatCount } from "../format.ts"
 import * as state from "../state.ts"
 import { type Bar, barsOf } from "./bars.ts"
 import { Badge } from "./parts.tsx"

@@ -9,7 +9,7 @@ import type { Details, Page } from "@effect-raft/workflows/RaftWorkflows"
 import type { Overview } from "@effect-raft/workflows/internal/http/Api"
 import { batch, computed, effect, type Signal, signal, untracked } from "@preact/signals"
 import * as Request from "../request.ts"
-import { asSentence } from "../sentences.ts"
+import { asSentence } from "../format.ts"
 import * as state from "../state.ts"
 import * as Route from "./route.ts"
 

@@ -1,5 +1,5 @@
 /** Formats durations, sizes, dates, JSON and lists of shards for the dashboard's views of workflows. */
-import { formatCount, inMillis, inShortTime } from "../sentences.ts"
+import { formatCount, inMillis, inShortTime } from "../format.ts"
 
 /**
  * A duration, such as "120 ms", "1.5 s" or "3 min". A negative one is shown as "0 ms". That can happen when

@@ -81,8 +81,11 @@ export const make = ({ isAnyStarting, runningNodes }: Options) => {
     )
   }
 
-  /** Returns the response with which to reject a client, or `undefined` if the client is let in. */
-  const findRejection = (authorization: string | undefined) =>
+  /**
+   * Returns the response with which to reject a client, or `undefined` if the client is let in. A verdict
+   * proves that a node runs again, so it also ends the trust in `stoppedBy`.
+   */
+  const checkClient = (authorization: string | undefined) =>
     Effect.map(
       Effect.suspend(() => askNodes(authorization)),
       Option.match({
@@ -108,7 +111,7 @@ export const make = ({ isAnyStarting, runningNodes }: Options) => {
         return client
       }),
       () =>
-        findRejection(authorization).pipe(
+        checkClient(authorization).pipe(
           Effect.delay("1 second"),
           Effect.repeat({ while: (rejection) => rejection === undefined })
         ),
@@ -128,7 +131,7 @@ export const make = ({ isAnyStarting, runningNodes }: Options) => {
     Effect.gen(function* () {
       const { authorization } = (yield* HttpServerRequest).headers
       if (!isTrusted(authorization)) yield* awaitFirstNode
-      const rejection = yield* findRejection(authorization)
+      const rejection = yield* checkClient(authorization)
       if (rejection !== undefined) return rejection
 
       const response = yield* handler
@@ -152,10 +155,10 @@ export const make = ({ isAnyStarting, runningNodes }: Options) => {
  */
 const isVerdict = (status: number): boolean => status === 200 || status === 401 || status === 403
 
-const message = "Authentication is enabled, and this page needs a user with the root role"
+const needsRootMessage = "Authentication is enabled, and this page needs a user with the root role"
 
 const unauthenticated = HttpServerResponse.jsonUnsafe(
-  { error: "Unauthenticated", message, outcome: "none" } satisfies Refusal,
+  { error: "Unauthenticated", message: needsRootMessage, outcome: "none" } satisfies Refusal,
   { status: 401, headers: { "www-authenticate": 'Basic realm="effect-raft", charset="UTF-8"' } }
 )
 
@@ -169,6 +172,6 @@ const noNodeAnswers = HttpServerResponse.jsonUnsafe(
 )
 
 const denied = HttpServerResponse.jsonUnsafe(
-  { error: "PermissionDenied", message, outcome: "none" } satisfies Refusal,
+  { error: "PermissionDenied", message: needsRootMessage, outcome: "none" } satisfies Refusal,
   { status: 403 }
 )

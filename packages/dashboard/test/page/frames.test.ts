@@ -19,14 +19,14 @@ describe("the frames that a page keeps", () => {
   it("are those of two minutes, at most two in a second", () => {
     let kept: ReadonlyArray<Frame> = []
     for (let atMillis = 0; atMillis <= 300_000; atMillis += 100)
-      kept = Frames.keep(kept, frameOf(atMillis, 0))
+      kept = Frames.framesToKeep(kept, frameOf(atMillis, 0))
     assert.deepStrictEqual([kept[0]?.atMillis, kept.at(-1)?.atMillis, kept.length], [180_000, 300_000, 241])
   })
 
   it("begin anew before those of a server whose clock is ahead", () => {
     const kept = [frameOf(0, 0), frameOf(60_000, 0), frameOf(61_000, 0)]
     const frame = frameOf(30_000, 0)
-    assert.deepStrictEqual(Frames.keep(kept, frame), [frameOf(0, 0), frame])
+    assert.deepStrictEqual(Frames.framesToKeep(kept, frame), [frameOf(0, 0), frame])
   })
 
   it("tell when an entry was committed, unless it is older", () => {
@@ -46,7 +46,7 @@ it("no writes are counted from before the first report of a node", () => {
 describe("the duration of writes", () => {
   const bounds = [1, 2, 4]
   const duration = (before: ReadonlyArray<number>, after: ReadonlyArray<number>, part: number) =>
-    Frames.durationMillis(frameOf(0, 0, before), frameOf(500, 0, after), bounds, part)
+    Frames.latencyQuantileMillis(frameOf(0, 0, before), frameOf(500, 0, after), bounds, part)
 
   it("is estimated within a bucket, from the writes between two frames", () => {
     assert.strictEqual(duration([5, 0, 0, 0], [55, 50, 0, 0], 0.5), 1)

@@ -80,11 +80,11 @@ describe("a page", () => {
 
   it("leaves the ends of lines of a value as they are when something else is changed", () => {
     store.open("text")
-    store.write({ value: "a\r\nb" })
-    store.type("a\nc")
+    store.editValue({ value: "a\r\nb" })
+    store.editText("a\nc")
     assert.deepStrictEqual(store.draft.value, { value: "a\r\nc" })
-    store.write({ value: "a\nb" })
-    store.type("a\nc")
+    store.editValue({ value: "a\nb" })
+    store.editText("a\nc")
     assert.deepStrictEqual(store.draft.value, { value: "a\nc" })
   })
 

@@ -1,5 +1,8 @@
 import type { Frame, Hello, Note } from "../../src/internal/Contract.ts"
 import { assert, describe, it } from "vitest"
+import * as Format from "../../page/format.ts"
+import * as NoteTexts from "../../page/noteTexts.ts"
+import * as Quorums from "../../page/quorums.ts"
 import * as Sentences from "../../page/sentences.ts"
 import * as moments from "../support/moments.ts"
 
@@ -214,7 +217,7 @@ describe("the headline and the links", () => {
   it("gives a node that has just started a moment to connect", () => {
     const frame = frameOf(...without(3, "n2 n3"))
     const members = moments.hello.members.slice(0, 3)
-    assert.isEmpty(Sentences.findBrokenLinks(members, frame, frameOf(leads, { connected: ["n1"] }, down)))
+    assert.isEmpty(Quorums.findBrokenLinks(members, frame, frameOf(leads, { connected: ["n1"] }, down)))
   })
 
   it("promises no election if the voters that are left have no link", () => {
@@ -233,23 +236,23 @@ describe("the line under it", () => {
   it("tells the crash that has led to an election, and what it cost", () => {
     const notes: ReadonlyArray<Note> = [{ _tag: "Down", atMillis: 88_000, node: "n4" }, elected]
     assert.strictEqual(
-      Sentences.detail(notes, frameOf(leads, {})),
+      NoteTexts.describeLatest(notes, frameOf(leads, {})),
       "n4 went down 12 seconds ago. There was no leader for 41 ms."
     )
   })
 
   it("does not blame an election on a change of the members, and tells of a pause only once", () => {
     const members: Note = { _tag: "Members", atMillis: 87_000, voters: ["n1", "n2"], learners: [] }
-    assert.match(Sentences.detail([members, elected], frameOf(leads, {})), /^n2 was elected/)
+    assert.match(NoteTexts.describeLatest([members, elected], frameOf(leads, {})), /^n2 was elected/)
     const paused: ReadonlyArray<Note> = [
       { _tag: "Fault", atMillis: 90_000, fault: { _tag: "Pause", node: "n3" } },
       { _tag: "Down", atMillis: 92_500, node: "n3" }
     ]
-    assert.strictEqual(Sentences.detail(paused, frameOf(leads, {})), "n3 was paused 10 seconds ago.")
+    assert.strictEqual(NoteTexts.describeLatest(paused, frameOf(leads, {})), "n3 was paused 10 seconds ago.")
   })
 
   it("tells whether one link or the network was healed, and which nodes only learn", () => {
-    const told = (note: Note) => Sentences.ofNote(note)
+    const told = (note: Note) => NoteTexts.describeNote(note)
     const links = [
       ["n1", "n2"],
       ["n2", "n1"]
@@ -270,14 +273,14 @@ describe("the line under it", () => {
 
   it("tells the last thing that happened", () => {
     const notes: ReadonlyArray<Note> = [elected, { _tag: "Up", atMillis: 99_500, node: "n4" }]
-    assert.strictEqual(Sentences.detail(notes, frameOf(leads, {})), "n4 came up just now.")
-    assert.strictEqual(Sentences.detail([], frameOf(leads, down)), "1 of 2 nodes answer.")
+    assert.strictEqual(NoteTexts.describeLatest(notes, frameOf(leads, {})), "n4 came up just now.")
+    assert.strictEqual(NoteTexts.describeLatest([], frameOf(leads, down)), "1 of 2 nodes answer.")
   })
 })
 
 it("the duration of writes is short enough for the axis of a plot", () => {
   const durations = [0.1, 1, 12.34, 492.3, 1_000, 1_234, 10_000]
-  assert.deepStrictEqual(durations.map(Sentences.inMillis), [
+  assert.deepStrictEqual(durations.map(Format.inMillis), [
     ...["0.1 ms", "1 ms", "12 ms", "492 ms"],
     ...["1 s", "1.2 s", "10 s"]
   ])
@@ -304,6 +307,6 @@ it("an outage after which a node came up is not taken for its current one", () =
     { _tag: "Down", node: "n2", atMillis: 2 },
     { _tag: "Up", node: "n1", atMillis: 3 }
   ]
-  assert.isUndefined(Sentences.findCurrentOutage(notes, "n1"))
-  assert.strictEqual(Sentences.findCurrentOutage(notes, "n2"), notes[1])
+  assert.isUndefined(NoteTexts.findCurrentOutage(notes, "n1"))
+  assert.strictEqual(NoteTexts.findCurrentOutage(notes, "n2"), notes[1])
 })

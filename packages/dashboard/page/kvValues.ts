@@ -1,0 +1,32 @@
+/** The values and keys of the key-value store, and how the dashboard shows them as text. */
+import type { JsonEntry } from "@effect-raft/kv/KvHttp"
+
+/** A key's value: text if it is valid UTF-8, and otherwise its bytes in base64. */
+export type Value = { readonly value: string } | { readonly base64: string }
+
+/** How many characters of a value are shown where it has only one line. */
+export const previewLength = 100
+
+export const valueOf = ({ base64, value = "" }: JsonEntry): Value =>
+  base64 === undefined ? { value } : { base64 }
+
+export const isSameValue = (one: Value, other: Value): boolean =>
+  JSON.stringify(one) === JSON.stringify(other)
+
+export const toBytes = (value: Value): Uint8Array<ArrayBuffer> =>
+  "value" in value
+    ? new TextEncoder().encode(value.value)
+    : Uint8Array.from(atob(value.base64), (character) => character.charCodeAt(0))
+
+/** The first `maxLength` characters of a value. A binary value is shown in base64, and labelled as such. */
+export const textOf = (value: Value, maxLength: number): string =>
+  "value" in value ? value.value.slice(0, maxLength) : `${value.base64.slice(0, maxLength)} (base64)`
+
+/** A preview of a value, for a single line. */
+export const beginningOf = (value: Value): string => textOf(value, previewLength)
+
+/**
+ * A key as the page shows it. The server represents each byte that is not UTF-8 as a lone surrogate, and
+ * those all look alike in a browser. So such a key is shown as a JSON string, in which they are escaped.
+ */
+export const labelOf = (name: string): string => (name.isWellFormed() ? name : JSON.stringify(name))
