@@ -17,16 +17,19 @@ export type Verdict =
   /** Checking the payload has thrown `cause`, and waiting would not help. */
   | { readonly _tag: "Incompatible"; readonly cause: unknown }
 
+const runnable: Verdict = { _tag: "Runnable" }
+const postponed: Verdict = { _tag: "Postponed" }
+
 export const classify = (node: AttemptingNode, replica: ScheduledReplica, item: Item): Verdict => {
   // While members with another API are connected, one of them may understand the item better.
   const kind = item.kind === "Job" ? "job" : "command"
   const mismatch = node.releases.checkExact(replica.machine, kind, item.payload)
-  if (mismatch !== undefined) return { _tag: "Postponed" }
+  if (mismatch !== undefined) return postponed
 
   const checked = Result.try(() => checkPayload(replica, item))
-  if (Result.isSuccess(checked)) return { _tag: "Runnable" }
+  if (Result.isSuccess(checked)) return runnable
   // An `onFailure` command of a later version waits until that version is active.
-  if (item.kind === "Command" && checked.failure instanceof VersionNotActive) return { _tag: "Postponed" }
+  if (item.kind === "Command" && checked.failure instanceof VersionNotActive) return postponed
   return { _tag: "Incompatible", cause: checked.failure }
 }
 
