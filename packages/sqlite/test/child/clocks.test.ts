@@ -77,7 +77,7 @@ const start = Effect.gen(function* () {
     assert(query instanceof SlowQuery)
     return query.finish<string>({
       ask: () => {
-        if (database.continued!.giveUpAtMillis === Infinity) return Exit.succeed("without a trial")
+        if (database.earlierRuns!.giveUpAtMillis === Infinity) return Exit.succeed("without a trial")
         advance(trialMillis, cpuShare)
         return Exit.succeed("in a trial")
       },

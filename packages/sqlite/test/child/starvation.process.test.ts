@@ -54,7 +54,7 @@ const start = Effect.fnUntraced(function* (timeoutMillis: number, isChildBehind:
       assert(snapshot instanceof Database)
       isAsked.openUnsafe()
       if (snapshot === main) return Exit.fail(new QueryTooExpensive({ bound: "maxQueryRows", limit: 1 }))
-      snapshot.continued!.pending = slow
+      snapshot.earlierRuns!.pending = slow
       return Exit.void
     },
     inTimeSlice: Effect.sync,

@@ -46,7 +46,7 @@ describe("a statement of 1,000 rows", () => {
   const sum = Effect.fnUntraced(function* (stepMillis: number, stepBlocks: number, runs: QueryRuns) {
     const state = yield* withRows
     slowDown(stepMillis, stepBlocks)
-    state.continued = runs
+    state.earlierRuns = runs
     const result = Result.try(() => state.query((sql) => sql.get`SELECT total(value) FROM rows`, 250_000))
     if (runs.pending === undefined) Result.getOrThrow(result)
     return { isMoved: runs.pending !== undefined, isBlamedOnDisk: lastHandler.diskMillis > 0 }

@@ -88,7 +88,7 @@ describe("on the event loop", () => {
       }
       expectFailure((sql) => BuiltIns.queries["~SqlRead"].read(sql, { statement: sort }))
       expectFailure((sql) => expect(() => sql.execute(sort)).toThrow("nearly full"))
-      files.state.continued = new QueryRuns(false, "there is no child")
+      files.state.earlierRuns = new QueryRuns(false, "there is no child")
       expectFailure((sql) => sql.execute(sort))
     })
   )
@@ -117,7 +117,7 @@ describe("on the event loop", () => {
 
   /** Whether the statement is left to the child process. */
   const isMoved = (database: Database, text: string, runs = new QueryRuns(false)) => {
-    database.continued = runs
+    database.earlierRuns = runs
     const result = Result.try(() => database.query((sql) => sql.execute(text), Infinity))
     if (runs.pending === undefined) Result.getOrThrow(result)
     return runs.pending !== undefined

@@ -10,7 +10,7 @@ import { scrubTable } from "../sql/ScrubTable.ts"
 import { selectDropScript } from "../sql/NodeTables.ts"
 import * as ForeignKeys from "../sql/ForeignKeys.ts"
 import * as Migration from "../sql/Migration.ts"
-import { reservedNames } from "../sql/Rules.ts"
+import { reservedNameRefusal } from "../sql/Rules.ts"
 import * as Sqlite from "../sql/Sqlite.ts"
 import * as Position from "./Position.ts"
 
@@ -70,7 +70,7 @@ const checkRules = (db: DatabaseSync): void => {
   if (db.prepare("PRAGMA encoding").get()?.["encoding"] !== "UTF-8")
     throw new Error("its encoding is not UTF-8; convert it with sqlite3's .dump command")
   for (const { name } of db.prepare("SELECT name FROM sqlite_schema").all() as Array<{ name: string }>)
-    if (Catalog.isReserved(name)) throw new Error(`it has ${name}, but ${reservedNames}`)
+    if (Catalog.isReserved(name)) throw new Error(`it has ${name}, but ${reservedNameRefusal}`)
   const objects = Catalog.listObjects(db)
   if (objects.length === 0) throw new Error("it has no tables")
   // Running the schema as a migration of an empty database applies all rules for SQL to it. The line break

@@ -16,7 +16,7 @@ import * as Writer from "../child/Writer.ts"
 import * as Catalog from "../sql/Catalog.ts"
 import type { Database } from "../sql/Database.ts"
 import type * as Functions from "../sql/Functions.ts"
-import * as Rules from "../sql/Rules.ts"
+import * as SqlText from "../sql/SqlText.ts"
 import { attempt, ioFailed, toStorageError } from "./FileErrors.ts"
 import type { Generation } from "./Generation.ts"
 import * as Position from "./Position.ts"
@@ -75,7 +75,7 @@ export const finish = ({ countFrames, db, readers }: Generation): void => {
  * no script has a FROM, because the scripts can then write only the rows that their text spells out.
  */
 const isQuick = ({ db }: Database, scripts: ReadonlyArray<string>): boolean =>
-  Catalog.tablesOf(db).length === 0 && !scripts.some((script) => /\bFROM\b/i.test(Rules.mask(script)))
+  Catalog.tablesOf(db).length === 0 && !scripts.some((script) => /\bFROM\b/i.test(SqlText.mask(script)))
 
 /** Opens a writer in the node's own process, where it blocks the event loop. */
 const openInProcess = Effect.fnUntraced(function* (path: string) {

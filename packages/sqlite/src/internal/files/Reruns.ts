@@ -18,8 +18,8 @@ export interface Context {
  * statement. If it abandons the run there, it has that statement in `pending`, and the result is no answer.
  */
 export const runOn = <A>(host: QueryHost<A>, database: Database, runs: QueryRuns) => {
-  database.continued = runs
+  database.earlierRuns = runs
   const answer = host.ask(database)
-  database.continued = undefined
+  database.earlierRuns = undefined
   return answer
 }

@@ -7,18 +7,19 @@
  * views, triggers and the actions of foreign keys. SQLite's authorizer would not be enough: it does not
  * report a table of which a join uses only the columns in USING.
  *
- * `Keys` defines _key columns_, and the triggers that report their values for each written row.
+ * `Tables` defines _key columns_, and `Triggers` reports their values for each written row.
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as Catalog from "../sql/Catalog.ts"
-import * as Rules from "../sql/Rules.ts"
+import * as SqlText from "../sql/SqlText.ts"
 import * as Keys from "./Keys.ts"
 import * as Program from "./Program.ts"
 import * as Searches from "./Searches.ts"
+import * as Tables from "./Tables.ts"
 
 /** A table that a statement may write. */
 interface WrittenTable {
-  readonly table: Keys.Table
+  readonly table: Tables.Table
   /** The key columns in which the statement may remove a value without the triggers reporting it. */
   readonly unreportedColumns: ReadonlyArray<number>
 }
@@ -32,7 +33,7 @@ export const make = (db: DatabaseSync) => {
   const virtualNames = listNames("virtual").join(", ")
   // A program does not name the virtual tables that it uses. So all of them count as one table without key
   // columns, together with the shadow tables in which they store their data.
-  const anyVirtualTable: Keys.Table = {
+  const anyVirtualTable: Tables.Table = {
     id: -1,
     name: virtualNames,
     indexes: [],
@@ -40,7 +41,7 @@ export const make = (db: DatabaseSync) => {
     hasRowidAlias: false
   }
   const tablesByName = new Map([
-    ...Keys.readTables(db).map((table) => [table.name, table] as const),
+    ...Tables.readTables(db).map((table) => [table.name, table] as const),
     ...listNames("shadow").map((name) => [name, anyVirtualTable] as const)
   ])
   const btrees = readBtrees(db, tablesByName)
@@ -60,7 +61,7 @@ export const make = (db: DatabaseSync) => {
     return [...searches, { table: anyVirtualTable }, ...contentSearches.map(({ table }) => ({ table }))]
   }
 
-  const findWrittenTable = ({ opcode, p1, p2 }: Program.Instruction): Keys.Table | undefined => {
+  const findWrittenTable = ({ opcode, p1, p2 }: Program.Instruction): Tables.Table | undefined => {
     switch (opcode) {
       case "VUpdate":
         return anyVirtualTable
@@ -86,7 +87,7 @@ export const make = (db: DatabaseSync) => {
       ...definitions.filter(({ name }) => owners.includes(name.toLowerCase())).map(({ sql }) => sql)
     ]
     // With a parenthesis after it, the word is the function `replace`.
-    const mayReplace = involvedSql.some((sql) => /\bREPLACE\b(?!\s*\()/i.test(Rules.mask(sql)))
+    const mayReplace = involvedSql.some((sql) => /\bREPLACE\b(?!\s*\()/i.test(SqlText.mask(sql)))
     const namesRowid = involvedSql.some((sql) => /\b(rowid|oid|_rowid_)\b/i.test(sql))
     return tables.map((table) => ({
       table,
@@ -128,12 +129,12 @@ export const make = (db: DatabaseSync) => {
  * function returns the other key columns.
  */
 const listColumnsUnreportedByReplace = (
-  { hasRowidAlias, indexes, keys }: Keys.Table,
+  { hasRowidAlias, indexes, keys }: Tables.Table,
   namesRowid: boolean
 ) => {
   const uniqueConstraints = indexes.filter(({ isUnique }) => isUnique).map(({ declared }) => declared)
   // The rowid is unique too, but it can conflict only if the statement can choose it.
-  if (keys.has(Keys.rowid) && (hasRowidAlias || namesRowid)) uniqueConstraints.push([Keys.rowid])
+  if (keys.has(Tables.rowid) && (hasRowidAlias || namesRowid)) uniqueConstraints.push([Tables.rowid])
   const isInEveryConstraint = (column: number) =>
     uniqueConstraints.every((columns) => columns.includes(column))
   return Array.from(keys.keys()).filter((column) => !isInEveryConstraint(column))
@@ -145,7 +146,7 @@ const listColumnsUnreportedByReplace = (
  */
 const readBtrees = (
   db: DatabaseSync,
-  tablesByName: ReadonlyMap<unknown, Keys.Table>
+  tablesByName: ReadonlyMap<unknown, Tables.Table>
 ): ReadonlyMap<number, Searches.Btree> => {
   const rows = db
     .prepare("SELECT name, tbl_name AS owner, rootpage FROM sqlite_schema WHERE rootpage > 0")
@@ -157,7 +158,7 @@ const readBtrees = (
     if (table === undefined) continue
     // A table WITHOUT ROWID is stored in the index of its primary key. That index has no row of its own in
     // the schema, so its b-tree has the name of the table.
-    const btreeNameOf = (index: Keys.Index) => (namesInSchema.has(index.name) ? index.name : owner)
+    const btreeNameOf = (index: Tables.Index) => (namesInSchema.has(index.name) ? index.name : owner)
     const index = table.indexes.find((each) => btreeNameOf(each) === name)
     btrees.set(Number(rootpage), { table, index })
   }

@@ -10,7 +10,7 @@
  * any register and to read any row. These assumptions err toward running a query too often.
  */
 import type { DatabaseSync } from "node:sqlite"
-import * as Rules from "../sql/Rules.ts"
+import * as SqlText from "../sql/SqlText.ts"
 
 /** One row of the output of `EXPLAIN`: an address, an opcode, and the operands P1 to P4. */
 export interface Instruction {
@@ -30,7 +30,7 @@ export type Program = ReadonlyArray<Instruction>
  */
 export const explain = (db: DatabaseSync, text: string): Program => {
   // A statement may begin with semicolons and comments. Skip them, because "EXPLAIN ;" is a syntax error.
-  const start = Rules.mask(text).search(/[^\s;]/)
+  const start = SqlText.mask(text).search(/[^\s;]/)
   return db.prepare(`EXPLAIN ${text.slice(start)}`).all() as unknown as Program
 }
 

@@ -15,7 +15,7 @@ import type { DatabaseSync } from "node:sqlite"
 import * as Values from "../sql/Values.ts"
 import type { Write } from "../sql/Writes.ts"
 import * as Analysis from "./Analysis.ts"
-import type * as Keys from "./Keys.ts"
+import type * as Triggers from "./Triggers.ts"
 
 /**
  * Roughly the most topics for single keys that a query gets. A search that would exceed it makes the query
@@ -46,10 +46,10 @@ interface Watcher {
   readonly onChange: () => void
 }
 
-export class ReadTracker implements Keys.Listener {
+export class ReadTracker implements Triggers.Listener {
   /** The topics that the running live query has read so far, or `undefined` if none is running. */
   runningQueryTopics: Set<string> | undefined
-  readonly capture: Keys.Capture = { listener: undefined, rows: 0, checksum: 0 }
+  readonly hooks: Triggers.Hooks = { inReplay: undefined }
   /** Returns the current connection, which changes when a snapshot is installed. */
   private readonly db: () => DatabaseSync
   private readonly watchers = new Set<Watcher>()
@@ -109,13 +109,13 @@ export class ReadTracker implements Keys.Listener {
 
   /**
    * Called before the statements of a committed command run. It notifies the topics that follow from the
-   * statements alone, and sets the tracker as the listener of `capture`, so that the triggers report the
-   * keys. The caller must remove that listener after the statements.
+   * statements alone, and sets the tracker as `hooks.inReplay`, so that the triggers report the keys. The
+   * caller must clear that hook after the statements.
    */
   beforeReplay(writes: ReadonlyArray<Write>): void {
     if (this.watchers.size === 0) return
     this.reportedRows = 0
-    this.capture.listener = this
+    this.hooks.inReplay = this
     try {
       this.analysis ??= Analysis.make(this.db())
       const { writesOf } = this.analysis

@@ -10,17 +10,17 @@
  * Any other search counts as a read of the whole table. That is always safe, and only makes a live query run
  * more often. So the functions below give up at anything that they don't recognize.
  */
-import * as Keys from "./Keys.ts"
 import * as Program from "./Program.ts"
 import { asColumn, asOpen, asSeek, cursorOf, type Instruction } from "./Program.ts"
+import * as Tables from "./Tables.ts"
 
 /**
  * What a cursor can be opened on: an index, or a table with rowids, whose `index` is `undefined`. A table
  * WITHOUT ROWID is stored as the index of its primary key.
  */
 export interface Btree {
-  readonly table: Keys.Table
-  readonly index: Keys.Index | undefined
+  readonly table: Tables.Table
+  readonly index: Tables.Index | undefined
 }
 
 /** Where a searched value comes from. Placeholders count from 0. */
@@ -30,7 +30,7 @@ type Source = { readonly placeholder: number } | { readonly literal: bigint | st
 type Sources = ReadonlyArray<Source> | undefined
 
 export interface Search {
-  readonly table: Keys.Table
+  readonly table: Tables.Table
   /** If it is present, the search reads only rows whose `column` has the value of one of the `sources`. */
   readonly key?: { readonly column: number; readonly sources: ReadonlyArray<Source> }
 }
@@ -90,7 +90,7 @@ export const find = (
 }
 
 const describeSearch = (walk: Walk, search: Instruction, { index, table }: Btree): Search => {
-  const column = index?.columns[0] ?? Keys.rowid
+  const column = index?.columns[0] ?? Tables.rowid
   if (!table.keys.has(column) || !isEquality(walk, search)) return { table }
   const sources = traceRegister(walk, search, asSeek(search).keyRegister)
   return sources === undefined ? { table } : { table, key: { column, sources } }
@@ -205,7 +205,7 @@ const traceOuterRow = (walk: Walk, cursor: number, readsRowid: boolean): Sources
   if (positionings.length !== 1 || followsIndex) return undefined
   const key = walk.searches.get(positionings[0]!)?.key
   if (key === undefined) return undefined
-  const wasFoundByRowid = key.column === Keys.rowid
+  const wasFoundByRowid = key.column === Tables.rowid
   if (wasFoundByRowid !== readsRowid) return undefined
   // If an outer join finds no row, `NullRow` makes all of the cursor's columns NULL.
   const mayBeNull = listUses(walk, cursor, "NullRow").length > 0

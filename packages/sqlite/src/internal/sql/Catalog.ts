@@ -9,6 +9,7 @@
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as Rules from "./Rules.ts"
+import * as SqlText from "./SqlText.ts"
 
 /** Quotes the name of a table, a column or another object for use in SQL. */
 export const quote = (name: string): string => `"${name.replaceAll('"', '""')}"`
@@ -83,11 +84,11 @@ export const keyColumnsOf = (db: DatabaseSync, table: string): ReadonlyArray<str
  * "" for an FTS5 table that stores no text at all.
  */
 export const contentTablesOf = (db: DatabaseSync): ReadonlyArray<string> =>
-  definitionsOf(db).flatMap(({ sql }) => Rules.findContentTable(sql) ?? [])
+  definitionsOf(db).flatMap(({ sql }) => SqlText.findContentTable(sql) ?? [])
 
 /** The functions that an index or a generated column calls. */
 export const storedFunctionsOf = (db: DatabaseSync): ReadonlySet<string> =>
-  new Set(definitionsOf(db).flatMap(({ sql }) => Rules.storedFunctionsIn(sql)))
+  new Set(definitionsOf(db).flatMap(({ sql }) => SqlText.storedFunctionsIn(sql)))
 
 /**
  * One SELECT for each content table. FTS5 reads those tables with statements of its own, which we cannot see,
@@ -152,7 +153,7 @@ export const hasAutoincrement = (db: DatabaseSync, table: string): boolean => {
   // No pragma reports it, so look for the keyword. `\b` would not do, because an unquoted name may contain
   // `$` and any character beyond ASCII.
   return /(?<![\w$\u0080-\uffff])AUTOINCREMENT(?![\w$\u0080-\uffff])/i.test(
-    Rules.mask(String(definition?.["sql"]))
+    SqlText.mask(String(definition?.["sql"]))
   )
 }
 
@@ -195,7 +196,7 @@ export const guardRowids = (db: DatabaseSync): void => {
 }
 
 /**
- * Drops all temporary triggers: those of `guardRowids`, and also those of `Keys`, `Growth` and
+ * Drops all temporary triggers: those of `guardRowids`, and also those of `live/Triggers`, `Growth` and
  * `Autoincrement`.
  */
 export const dropGuards = (db: DatabaseSync): void => {

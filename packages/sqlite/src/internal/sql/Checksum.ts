@@ -3,7 +3,7 @@
  * into the log with the statement. Every node computes it again when it replays the statement, and so notices
  * if it has written different rows.
  *
- * The triggers of `live/Keys` pass each written row to `add`. Virtual tables cannot have triggers, so the
+ * The triggers of `live/Triggers` pass each written row to `add`. Virtual tables cannot have triggers, so the
  * checksum does not cover them.
  *
  * What it covers and how it is computed are part of the log's format, including all constants in this file.

@@ -12,6 +12,7 @@
 import type { DatabaseSync } from "node:sqlite"
 import * as Catalog from "./Catalog.ts"
 import * as Rules from "./Rules.ts"
+import * as SqlText from "./SqlText.ts"
 
 const parentTable = `${Rules.reservedPrefix}parent`
 const childTable = `${Rules.reservedPrefix}child`
@@ -43,7 +44,7 @@ export const install = (db: DatabaseSync, probe: Probe): void =>
  */
 export const makeCheck = (db: DatabaseSync, probe: Probe): (() => boolean) | undefined => {
   const hasDeferredKey = Catalog.definitionsOf(db).some(({ sql }) =>
-    /\bINITIALLY\s+DEFERRED\b/i.test(Rules.mask(sql))
+    /\bINITIALLY\s+DEFERRED\b/i.test(SqlText.mask(sql))
   )
   if (!hasDeferredKey) return undefined
   db.exec(`

@@ -13,11 +13,13 @@
  * depends only on the schema and the script, and not on which rows a statement really changes.
  *
  * The names of tables and columns are compared in lower case (see `foldCase`). A `masked` text has its
- * strings, quoted names and comments blanked out (see `Rules.mask`).
+ * strings, quoted names and comments blanked out (see `SqlText.mask`).
  */
 import type { DatabaseSync } from "node:sqlite"
+import type * as Authorizer from "./Authorizer.ts"
 import * as Catalog from "./Catalog.ts"
 import * as Rules from "./Rules.ts"
+import * as SqlText from "./SqlText.ts"
 import * as Sqlite from "./Sqlite.ts"
 
 /**
@@ -50,7 +52,7 @@ export interface MigrationCheck {
    * Call it before each statement runs, with its masked text and the actions that the authorizer has
    * reported.
    */
-  readonly beforeStatement: (masked: string, actions: ReadonlyArray<Rules.Action>) => void
+  readonly beforeStatement: (masked: string, actions: ReadonlyArray<Authorizer.Action>) => void
   /**
    * Throws if a table at risk has an orphan, or if any foreign key refers to columns without a unique index.
    */
@@ -90,7 +92,7 @@ export const makeMigrationCheck = (db: DatabaseSync): MigrationCheck => {
 
   return {
     beforeStatement: (masked, actions) => {
-      const keyword = Rules.keywordOf(masked)
+      const keyword = SqlText.keywordOf(masked)
       isCheckRequired ||= requiresCheck(keyword, masked)
       const writes = actions
         .flatMap((action) => toWrite(masked, action) ?? [])
@@ -137,7 +139,7 @@ interface Write {
  * The write that an action of the authorizer stands for, if any. The meaning of its three arguments depends
  * on the action (see https://sqlite.org/c3ref/c_alter_table.html).
  */
-const toWrite = (masked: string, [action, first, second, third]: Rules.Action): Write | undefined => {
+const toWrite = (masked: string, [action, first, second, third]: Authorizer.Action): Write | undefined => {
   const { constants } = Sqlite.load()
   switch (action) {
     case constants.SQLITE_INSERT:
@@ -246,7 +248,7 @@ const readSchema = (db: DatabaseSync): SchemaInfo => {
         parent: foldCase(table),
         parentColumn: to === null ? null : foldCase(to)
       })),
-    tablesWithReplace: toNames(Catalog.definitionsOf(db).filter(({ sql }) => hasReplace(Rules.mask(sql)))),
+    tablesWithReplace: toNames(Catalog.definitionsOf(db).filter(({ sql }) => hasReplace(SqlText.mask(sql)))),
     shadowTables: toNames(Catalog.tablesOf(db).filter(({ type }) => type === "shadow"))
   }
 }

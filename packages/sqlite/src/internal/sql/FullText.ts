@@ -5,6 +5,7 @@
 import type { DatabaseSync } from "node:sqlite"
 import * as Catalog from "./Catalog.ts"
 import * as Rules from "./Rules.ts"
+import * as SqlText from "./SqlText.ts"
 
 /**
  * Call this just before a rollback of statements that may have set an option of an FTS5 table, such as
@@ -19,8 +20,8 @@ export const forgetOptionsOnRollback = (db: DatabaseSync): void =>
   db.exec(`CREATE TEMP TABLE ${Rules.reservedPrefix}undone (a)`)
 
 /**
- * Matches an ORDER BY that has a single column, and captures that column. It is for a text that `Rules.mask`
- * has masked, where a quoted name is a run of `#`.
+ * Matches an ORDER BY that has a single column, and captures that column. It is for a text that
+ * `SqlText.mask` has masked, where a quoted name is a run of `#`.
  */
 const orderByOneColumn = /\bORDER\s+BY\s*([\w#.]+)(?:\s*(?:ASC|DESC)\b)?(?=\s*(?:LIMIT\b|[);]|$))/dgi
 
@@ -40,7 +41,7 @@ export const avoidOwnSort = (db: DatabaseSync, statement: string): string => {
   if (Catalog.contentTablesOf(db).length === 0 || !isSortedByFts5(db, statement)) return statement
   let rewritten = statement
   // Going from the last clause to the first keeps the offsets of the remaining ones valid.
-  for (const clause of Array.from(Rules.mask(statement).matchAll(orderByOneColumn)).toReversed()) {
+  for (const clause of Array.from(SqlText.mask(statement).matchAll(orderByOneColumn)).toReversed()) {
     const column = statement.slice(...clause.indices![1]!)
     const clauseEnd = clause.index + clause[0].length
     rewritten = `${rewritten.slice(0, clauseEnd)}, ${column}${rewritten.slice(clauseEnd)}`
@@ -60,7 +61,7 @@ const sortsByRankFlag = 0x20
 
 const isSortedByFts5 = (db: DatabaseSync, statement: string): boolean => {
   // This skips leading comments and semicolons.
-  const start = Rules.mask(statement).search(/[^\s;]/)
+  const start = SqlText.mask(statement).search(/[^\s;]/)
   const steps = db.prepare(`EXPLAIN QUERY PLAN ${statement.slice(start)}`).all()
   return steps.some(({ detail }) => {
     const flags = /VIRTUAL TABLE INDEX (\d+):/.exec(String(detail))?.[1]

@@ -7,7 +7,7 @@
  * the same triggers that the leader had when it ran the command's handler.
  */
 import type { DatabaseSync } from "node:sqlite"
-import * as Keys from "../live/Keys.ts"
+import * as Triggers from "../live/Triggers.ts"
 import * as Catalog from "./Catalog.ts"
 import * as DeferredKeys from "./DeferredKeys.ts"
 import * as Growth from "./Growth.ts"
@@ -38,7 +38,7 @@ export const create = (
   Catalog.dropGuards(db)
   Catalog.guardRowids(db)
   // These triggers add each written row to its statement's checksum, and report it to live queries.
-  Keys.createTriggers(db)
+  Triggers.create(db)
   return {
     isOverQuota,
     checkVirtualRowids: Catalog.rowidCheck(db, "virtual"),

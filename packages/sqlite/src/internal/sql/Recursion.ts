@@ -19,6 +19,7 @@
 import type { DatabaseSync } from "node:sqlite"
 import * as Catalog from "./Catalog.ts"
 import * as Rules from "./Rules.ts"
+import * as SqlText from "./SqlText.ts"
 
 /**
  * The most rows in one run of a recursion. Every node must have the same limit, because it also applies to
@@ -64,7 +65,7 @@ export const install = (db: DatabaseSync, budget?: { spend(): void; watchSpace()
  * be rewritten.
  */
 export const bound = (db: DatabaseSync, statement: string, names: ReadonlySet<string>): string => {
-  const plainNames = new Set(Array.from(names, Rules.toPlainName))
+  const plainNames = new Set(Array.from(names, SqlText.toPlainName))
   const inSchema = Catalog.definitionsOf(db).flatMap(({ sql }) => findRecursions(sql, plainNames))
   const inStatement = findRecursions(statement, plainNames)
   const isInStatement = (name: string) => inStatement.some((cte) => cte.plainName === name)
@@ -81,7 +82,7 @@ export const bound = (db: DatabaseSync, statement: string, names: ReadonlySet<st
     .reduceRight((result, { at, text }) => result.slice(0, at) + text + result.slice(at), statement)
 }
 
-type Recursion = ReturnType<typeof Rules.findCtes>[number] & {
+type Recursion = ReturnType<typeof SqlText.findCtes>[number] & {
   /**
    * UNION or UNION ALL. The added term repeats the last operator of the body, so that the recursion treats
    * duplicate rows as before.
@@ -90,7 +91,7 @@ type Recursion = ReturnType<typeof Rules.findCtes>[number] & {
 }
 
 const findRecursions = (text: string, plainNames: ReadonlySet<string>): ReadonlyArray<Recursion> =>
-  Rules.findCtes(text).flatMap((cte) => {
+  SqlText.findCtes(text).flatMap((cte) => {
     const operator = /.*\b(UNION\s+ALL|UNION)\b/is.exec(cte.outline)?.[1]
     return operator !== undefined && plainNames.has(cte.plainName) ? { ...cte, operator } : []
   })

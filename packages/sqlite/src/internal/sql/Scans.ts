@@ -7,8 +7,8 @@
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as Analysis from "../live/Analysis.ts"
-import * as Keys from "../live/Keys.ts"
 import type { Search } from "../live/Searches.ts"
+import * as Tables from "../live/Tables.ts"
 import { inMemory } from "./Database.ts"
 import * as Functions from "./Functions.ts"
 
@@ -80,7 +80,7 @@ export const findDependencies = (
 
 const describeSearch = ({ key, table }: Search): string => {
   if (key === undefined) return table.name
-  return `${table.name}.${key.column === Keys.rowid ? "rowid" : table.keys.get(key.column)}`
+  return `${table.name}.${key.column === Tables.rowid ? "rowid" : table.keys.get(key.column)}`
 }
 
 /**

@@ -9,7 +9,7 @@
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as Catalog from "./Catalog.ts"
-import * as Rules from "./Rules.ts"
+import * as SqlText from "./SqlText.ts"
 
 interface Part {
   /** Equal for equivalent parts. It is empty if the name says everything, as for a unique constraint. */
@@ -57,7 +57,7 @@ const describeTable = (db: DatabaseSync, name: string, sql: string, parts: Parts
     parts.set(part.toLowerCase(), { definition: words.filter(Boolean).join(" "), table })
   /** Runs a query whose placeholder is the table's name. */
   const select = (text: string) => db.prepare(text).all(name) as Array<Record<string, string | number | null>>
-  const masked = Rules.mask(sql)
+  const masked = SqlText.mask(sql)
 
   // The table itself is defined by the order of its columns, and by its options. STRICT is an option only
   // after the last parenthesis, because it could also be the name of a column.
@@ -103,7 +103,7 @@ const describeTable = (db: DatabaseSync, name: string, sql: string, parts: Parts
   const clauses = /\b(?:(?:CHECK|AS)\s*(?=\()|COLLATE\s+[\w#]+|ON\s+CONFLICT\s+\w+|INITIALLY\s+DEFERRED)/gi
   for (const { 0: matched, index } of masked.matchAll(clauses)) {
     const hasExpression = /^(CHECK|AS)/i.test(matched)
-    const end = hasExpression ? Rules.closingAfter(masked, index) + 1 : index + matched.length
+    const end = hasExpression ? SqlText.closingAfter(masked, index) + 1 : index + matched.length
     add(`the clause ${normalize(sql.slice(index, end))} of ${name}`)
   }
 }
