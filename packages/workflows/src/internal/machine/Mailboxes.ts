@@ -1,7 +1,7 @@
 /**
  * An index of the open requests, which are those without a final reply, by shard. `Messages` maintains it,
- * and uses it to find what the runner of a shard has to process. The index can be rebuilt from the requests,
- * so it is not stored in snapshots.
+ * and `Answers` uses it to find what the runner of a shard has to process. The index can be rebuilt from the
+ * requests, so it is not stored in snapshots.
  *
  * Delayed requests are kept sorted by their delivery time. There may be many sleeping workflows, and a runner
  * reads often, so a read must not have to scan them all.
