@@ -58,7 +58,7 @@ type Outcome =
 export type Reply = Outcome & { readonly id: number; readonly cpuMillis: number }
 
 /**
- * The id of the request that has loaded this program (see `bootstrap` in `Child.ts`). Its reply tells the
+ * The id of the request that has loaded this program (see `bootstrap` in `Spawn.ts`). Its reply tells the
  * node that the process is ready.
  */
 const loadRequestId = 1
