@@ -5,8 +5,8 @@
  * When a sort or a temporary table outgrows SQLite's cache, it _spills_ into a temporary file, and SQLite has
  * no limit on the size of those files. So the free space is watched while a query runs, and the query fails
  * if too little is left. In the child process, a thread does the watching (`child/SpaceGuard`). On the event
- * loop, `RowBudget` does it, in a SQL function that it adds to the statement. Not every loop of a statement
- * calls that function, so `findUnwatched` looks for loops that could spill unnoticed.
+ * loop, `RowBudget` does it, in a SQL function that `Metering` adds to the statement. Not every loop of a
+ * statement calls that function, so `findUnwatched` looks for loops that could spill unnoticed.
  */
 import { Overloaded, QueryTooExpensive } from "@effect-raft/core/RaftError"
 import { diskReserveBytes, freeBytesOf } from "@effect-raft/core/unstable"
