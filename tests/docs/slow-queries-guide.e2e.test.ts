@@ -38,7 +38,7 @@ scenario(
       )
 
       expect((yield* paste(guide.next())).output).toMatch(
-        /^1\. ByAuthor: .* calls 1, rows \d+\+, in child 1\n.*author = \?\n +SCAN articles$/m
+        /^1\. ByAuthor: .* calls 1, rows \d+\+, in child process 1\n.*author = \?\n +SCAN articles$/m
       )
       expect((yield* paste(guide.next())).output).toMatch(/SCAN articles[^]*300000/)
 

@@ -59,7 +59,7 @@ const describeLag = (leader: NodeFrame | undefined): string => {
   const lagMillis = leader?.archive?.lagMillis ?? null
   if (lagMillis === null) return "There is no report from a leader."
   if (leader?.archive?.isLagEstimated === true) {
-    return "The new leader has not read it yet, so recent writes may be missing."
+    return "The new leader has not read the archive yet, so recent writes may be missing."
   }
   return lagMillis === 0
     ? "All writes are archived."

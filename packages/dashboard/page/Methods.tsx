@@ -79,8 +79,8 @@ export const Calls = ({
 
 /**
  * A table of the SQL statements that have taken the most time. A slow statement can be moved to a child
- * process, and the column "in child" counts those runs. Their rows are missing from `rows`, which is then
- * shown with a "+".
+ * process, and the column "in child process" counts those runs. Their rows are missing from `rows`, which is
+ * then shown with a "+".
  */
 const Statements = ({ answer, machine: { statements, status } }: MachineProps) => (
   <div class="statements">
@@ -90,7 +90,7 @@ const Statements = ({ answer, machine: { statements, status } }: MachineProps) =
     <div class="scrolls" tabIndex={0} role="group" aria-label={`Statements of ${status.name}`}>
       <table>
         <TableHead
-          names={["method and statement", "total", "calls", "mean", "longest", "rows", "in child"]}
+          names={["method and statement", "total", "calls", "mean", "longest", "rows", "in child process"]}
         />
         <tbody>
           {statements.map(({ calls, childRuns, maxMillis, method, plan, rows, text, totalMillis }) => (

@@ -144,7 +144,7 @@ const ClusterFaults = ({ frame, hello }: { readonly frame: Frame; readonly hello
     <div class="break">
       <p class={Actions.problem.value === "" ? "soft" : "bad"} role="status">
         {Actions.problem.value ||
-          `This cluster is yours to break.${hello.hasFixedLinks ? "" : " Press a link to cut it."}`}
+          `This cluster is yours to break.${hello.hasFixedLinks ? "" : " Press a line between two nodes to cut their link."}`}
       </p>
       <button
         class="harm"

@@ -341,7 +341,7 @@ const onConflict = (name: string, entry: JsonEntry | undefined): void => {
   // The value ends the message, because right-to-left characters in it could reorder any text after it.
   showStatusIfOpen(
     name,
-    `Nothing has been changed yet. Press the button again to continue, although the value ${change}`
+    `Someone else has changed this key, so your change was not made. Press the button again to make it anyway. The value ${change}`
   )
 }
 

@@ -42,7 +42,7 @@ it.live("ends its streams and makes no further call when the server's authority 
     })
     NodeFs.copyFileSync(other.caFile, options.tls.caFile)
     yield* Queue.offer(reloads, undefined)
-    assert.include(String(yield* Effect.exit(watches.next)), "the trusted authorities have changed")
+    assert.include(String(yield* Effect.exit(watches.next)), "the trusted CAs have changed")
     assert.strictEqual((yield* Effect.flip(etcd.call("Status", {}))).code, 14)
   })
 )

@@ -227,7 +227,7 @@ describe("the setting restore", () => {
         })
       ).toMatchObject({
         mayCreate: false,
-        reason: `it is waiting for the first bootstrap member to restore ${first}`
+        reason: `it is waiting for the bootstrap member whose id sorts first to restore ${first}`
       })
     })
   )

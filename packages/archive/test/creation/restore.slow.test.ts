@@ -242,5 +242,5 @@ test("a restore logs up to which index its replay was checked", (given) =>
     }).pipe(Effect.scoped)
     const checkedIndex = yield* readCheckedIndex
     yield* given.start("new", { restore: given.history })
-    expect(given.log.join()).toContain(`digests up to index ${checkedIndex} of `)
+    expect(given.log.join()).toContain(`hashes of the state up to index ${checkedIndex} of `)
   }))

@@ -69,7 +69,7 @@ export const write = <R>(
     Effect.scoped,
     Effect.catchTags({
       BackupError: (error) =>
-        Effect.fail(fail(`The node sent an invalid backup: ${error.message}. Nothing was written`)),
+        Effect.fail(fail(`The backup is invalid: ${error.message}. Nothing was written`)),
       // Only `syncDirectory` fails with this error, so the file is complete and has its name.
       StorageError: ({ message }) => Effect.fail(fail(`${file} may not survive a power failure: ${message}`)),
       PlatformError: (error) => Effect.fail(unwritable(file, error))

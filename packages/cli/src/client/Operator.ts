@@ -110,7 +110,7 @@ const makeCatchUpReporter = () => {
     const missingBytes = bytesMissingAtLearners(status)
     totalBytes = Math.max(totalBytes, missingBytes)
     if (missingBytes === 0)
-      return Progress.report({ label: "waiting for it to load and check the state", doneBytes: 0 })
+      return Progress.report({ label: "waiting for the learner to load and check the state", doneBytes: 0 })
     return Progress.report({ label: "copying", doneBytes: totalBytes - missingBytes, totalBytes })
   }
 }

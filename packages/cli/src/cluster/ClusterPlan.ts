@@ -265,7 +265,7 @@ export const requireFreePorts = Effect.fnUntraced(function* (
  */
 export const withAnother = Effect.fnUntraced(function* (plan: ClusterPlan) {
   if (plan.nodes.length === maxNodes) {
-    return yield* fail(`A cluster on one machine can have at most ${maxNodes} nodes`)
+    return yield* fail(`A cluster on one host can have at most ${maxNodes} nodes`)
   }
   const nodeNumber = plan.nodes.length + 1
   const port = httpPort(plan.basePort, nodeNumber)

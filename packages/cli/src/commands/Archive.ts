@@ -122,7 +122,7 @@ const exportCommand = Command.make(
     ...readFlags,
     file: Argument.String("file").pipe(Argument.withDescription("The new backup; it must not exist")),
     sqlOnly: Flag.Boolean("sql-only").pipe(
-      Flag.withDescription("Export only the SQL database, and leave out the in-memory machines"),
+      Flag.withDescription("Export only the SQL database, and leave out the in-memory state machines"),
       Flag.withDefault(false)
     ),
     json: Flags.json(

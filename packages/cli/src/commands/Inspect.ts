@@ -209,7 +209,7 @@ const formatSnapshotSize = (
   if (meta?.ownFileBytes === undefined) return sizeBytes === null ? "" : `${sizeBytes} bytes`
   return stateFiles.length === 0
     ? "the state is in the application's storage engine"
-    : `${meta.ownFileBytes} bytes in the state's own files`
+    : `${meta.ownFileBytes} bytes in the database files`
 }
 
 /**
@@ -229,7 +229,7 @@ const formatRanges = (ranges: SegmentReport["entries"]): string => {
 const formatVerdict = ({ stateFiles, verdict }: InspectionReport): string => {
   switch (verdict._tag) {
     case "Empty":
-      return "empty; a node would create a new store here"
+      return "empty; a node would start here with no data"
     case "Sound":
       return stateFiles.length === 0
         ? "intact; a node can start on it"

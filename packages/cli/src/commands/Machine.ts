@@ -25,7 +25,10 @@ const remove = Command.make(
       Flag.withDescription("Show what would be deleted, and change nothing"),
       Flag.withDefault(false)
     ),
-    force: Flag.Boolean("force").pipe(Flag.withDescription("Delete the machine"), Flag.withDefault(false)),
+    force: Flag.Boolean("force").pipe(
+      Flag.withDescription("Delete the state machine"),
+      Flag.withDefault(false)
+    ),
     json: Flags.json('Print {"removed":NAME}, or with --dry-run the machine as in `status --json`')
   },
   Effect.fnUntraced(function* ({ dryRun, json, name, nodes }) {
@@ -34,7 +37,7 @@ const remove = Command.make(
     yield* Console.log(
       json
         ? JSON.stringify({ removed: name })
-        : `removed: ${name}\nnext: take it out of the application's list of machines, and restart the nodes one at a time`
+        : `removed: ${name}\nnext: take it out of the application's list of state machines, and restart the nodes one at a time`
     )
   })
 ).pipe(

@@ -150,7 +150,7 @@ export const sim = Command.make(
   Command.withDescription(
     "Run the key-value store on simulated clusters: the real code on virtual time, with faults that depend on a seed. " +
       "It checks the safety properties of the Raft paper after every step, that the clients' results are linearizable, and " +
-      "that the cluster recovers at the end. The same seed gives the same run on any machine. " +
+      "that the cluster recovers at the end. The same seed gives the same run on any host. " +
       "Exit codes: 0 all checks passed; 1 a check failed, with the seed and the shortest fault schedule; 2 wrong usage."
   ),
   Command.withShortDescription("Simulate clusters with faults")

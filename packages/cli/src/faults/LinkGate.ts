@@ -50,7 +50,7 @@ export const requireLoopback = (
     ? Effect.void
     : Effect.fail(
         misuse(
-          `${Host.formatHostPort(outside)} can be reached from other machines, which could then break this cluster. ` +
+          `${Host.formatHostPort(outside)} can be reached from other hosts, which could then break this cluster. ` +
             "Use an address such as 127.0.0.1"
         )
       )

@@ -43,8 +43,8 @@ export const readFlags = {
   modules: Flag.String("module").pipe(
     Flag.withMetavar("FILE"),
     Flag.withDescription(
-      "A module that exports the classes of the in-memory machines; it is imported, so it must not start the application. " +
-        "May be repeated. Not needed for a SQL database, the store or workflows"
+      "A module that exports the classes of the in-memory state machines; it is imported, so it must not start the application. " +
+        "May be repeated. Not needed for a SQL database, the key-value store or workflows"
     ),
     Flag.atLeast(0)
   )

@@ -35,7 +35,7 @@ export const formatSummary = ({ backups, isSpent, name, span }: Archive.HistoryS
   [
     `history: ${name} (backups: ${backups})`,
     span === null ? "  nothing can be restored, because there is no backup" : formatRange(span),
-    ...(isSpent ? ["  spent: it was restored before, so the setting restore refuses it"] : [])
+    ...(isSpent ? ["  spent: already restored once, so the setting `restore` refuses this history"] : [])
   ].join("\n")
 
 /** Describes the `ranges` of a history that can be restored, and the gaps between them. */
@@ -98,8 +98,8 @@ export const formatExport = (
     BackupFile.of(backup),
     `replayed: ${replayedEntries} entries of the history ${history}`,
     checkedIndex === undefined
-      ? "last checked index: none, because the archive has no digest for these entries"
-      : `last checked index: ${checkedIndex}, where the state's digest matches the majority's`,
+      ? "last checked index: none, because the archive has no hash of the state for these entries"
+      : `last checked index: ${checkedIndex}, where the hash of the state matches the majority's`,
     ...(omitted.length === 0
       ? []
       : [`left out: ${omitted.join(", ")}; a restored cluster will not have their data`]),

@@ -81,7 +81,7 @@ const formatAutopilot = (
     .filter((nodeId) => members.some(({ id, membership }) => id === nodeId && membership !== "learner"))
   if (autopilot !== undefined && unreachableVoters.length > 0)
     lines.push(
-      `Autopilot: waiting for ${unreachableVoters.join(", ")}, which it cannot start. If a machine is gone for good, start its node elsewhere with an empty directory. Until then, do not release or restart other nodes`
+      `Autopilot: waiting for ${unreachableVoters.join(", ")}, which it cannot start. If a host is gone for good, start its node elsewhere with an empty directory. Until then, do not deploy to or restart other nodes`
     )
   if (lines.length > 0) return [lines.join("\n")]
   if (autopilot === undefined) return []

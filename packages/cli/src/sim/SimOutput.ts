@@ -67,8 +67,8 @@ export const progressLine = (
 const formatSpeed = (summary: Summary, realMillis: number): string =>
   [
     `${formatPerSecond(summary.runs, realMillis)} runs/s`,
-    `${formatPerSecond(summary.events, realMillis)} events/s`,
-    `virtual : real ${Math.round(summary.virtualMillis / Math.max(1, realMillis))}`
+    `${formatPerSecond(summary.events, realMillis)} steps/s`,
+    `${Math.round(summary.virtualMillis / Math.max(1, realMillis))} times real time`
   ].join("  ")
 
 const formatPerSecond = (count: number, realMillis: number): string => {
@@ -109,7 +109,10 @@ export const summaryOf = (summary: Summary, realMillis: number): string => {
  *
  * `partsAtLeaders` and `partsAtFollowers` count the parts of long messages that arrive bit by bit. Those
  * names would mean nothing to a user, so they are shown as "slow links to leaders" and "slow links to
- * followers".
+ * followers". Likewise, `rush` is shown as "load spike".
  */
 const labelOf = (counterName: string): string =>
-  counterName.replace(/^partsAt/, "slowLinksTo").replaceAll(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`)
+  counterName
+    .replace(/^partsAt/, "slowLinksTo")
+    .replace(/^rush/, "loadSpike")
+    .replaceAll(/[A-Z]/g, (letter) => ` ${letter.toLowerCase()}`)

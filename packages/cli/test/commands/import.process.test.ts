@@ -51,7 +51,7 @@ scenario("an existing database is imported, and its first start names what the m
       expect(error).toMatchObject({
         _tag: "IncompatibleSchema",
         detail:
-          'the column notes.text is "TEXT NOT NULL" in the database, but "TEXT" in the machine; the table tags is only in the machine'
+          'the column notes.text is "TEXT NOT NULL" in the database, but "TEXT" in the migrations; the table tags is only in the migrations'
       })
     const running = Effect.provide(nodeAt(place!))
     yield* running(Notes.use(({ Add }) => Add({ text: "after" })))

@@ -184,7 +184,7 @@ describe("inspect", () => {
         const empty = NodePath.join(directory, "..", "empty")
         NodeFs.mkdirSync(empty)
         expect(yield* inspect(empty)).toMatchObject({ code: 0 })
-        expect((yield* inspect(empty)).text).toContain("verdict: empty; a node would create a new store here")
+        expect((yield* inspect(empty)).text).toContain("verdict: empty; a node would start here with no data")
         NodeFs.writeFileSync(NodePath.join(empty, "letter.txt"), "dear")
         const foreign = yield* inspect(empty)
         expect(foreign.code).toBe(1)

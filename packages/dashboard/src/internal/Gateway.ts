@@ -205,7 +205,8 @@ const forwardToNode = (options: {
  */
 const readOnly = refuse(403, {
   error: "ReadOnly",
-  message: "Nothing can be changed here: any other write would look like a wrong result",
+  message:
+    "This dashboard is read-only during a chaos run, because the run would report your write as a wrong result",
   outcome: "none"
 })
 

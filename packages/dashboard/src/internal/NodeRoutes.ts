@@ -165,7 +165,7 @@ const forwardOperation = (
   Effect.gen(function* () {
     const { operation = "" } = yield* HttpRouter.params
     if (!operations.includes(operation)) {
-      const message = `${leaderPath}/${prefix}${operation} does not exist; the operations are ${operations.join(" and ")}`
+      const message = `${leaderPath}/${prefix}${operation} does not exist; the operations are ${operations.join(", ")}`
       const body = { error: "NoSuchPath", message, outcome: "none" } satisfies Refusal
       return HttpServerResponse.jsonUnsafe(body, { status: 404 })
     }

@@ -184,7 +184,9 @@ it("a node that gets no reports of the others still names the leader, and shows 
   } as const
   const nodes = last.nodes.map((node) => (node.id === "n1" ? node : { ...node, ...unseen }))
   const page = await open((await serve({ frames: [{ ...last, nodes }] })).url)
-  await page.getByRole("heading", { name: "n2 leads. n2, n3, n4 and n5 send no report here." }).waitFor()
+  await page
+    .getByRole("heading", { name: "n2 leads. This server gets no status from n2, n3, n4 and n5." })
+    .waitFor()
   await page.getByRole("button", { name: /^stock\/pears/ }).waitFor()
   assert.strictEqual(await page.getByText(/behind/).count(), 0)
   assert.match(await page.title(), /^n2 leads/)
@@ -314,7 +316,7 @@ describe("a value", () => {
     await value.fill("90")
     await fetch(`${server.url}kv/"stock/pears"`, { method: "PUT", body: "95" })
     await page.getByRole("button", { name: "Save" }).click()
-    await page.getByText("the value is now “95”").waitFor()
+    await page.getByText("The value is now “95”").waitFor()
     await page.getByRole("button", { name: "Save" }).click()
     await page.getByText("Saved.").waitFor()
     assert.strictEqual(await value.inputValue(), "90")

@@ -98,12 +98,12 @@ describe("the headline", () => {
     const follower = { leader: "n2" }
     assert.strictEqual(
       headline(frameOf(follower, silent, silent)),
-      "n2 leads. n2 and n3 send no report here."
+      "n2 leads. This server gets no status from n2 and n3."
     )
-    assert.strictEqual(headline(frameOf(leads, {}, silent)), "n1 leads. n3 sends no report here.")
+    assert.strictEqual(headline(frameOf(leads, {}, silent)), "n1 leads. This server gets no status from n3.")
     assert.strictEqual(
       headline(frameOf(lost, silent, silent)),
-      "No leader is known here. n2 and n3 send no report here."
+      "This server knows no leader. This server gets no status from n2 and n3."
     )
     assert.strictEqual(
       headline(frameOf(leads, {}, {}, silent), "voter", "voter", "voter", "learner"),

@@ -17,11 +17,11 @@ it.effect.each(["n1", "n2"])(
       assert.strictEqual(yield* members, "n1 n2 n3")
       assert.strictEqual(yield* cluster.awaitLeader(), "n1")
       for (const id of first(3)) yield* cluster.drive(cluster.node(id).ready)
-      assert.include(yield* activityOf("n1"), "n3, but further reads must confirm")
+      assert.include(yield* activityOf("n1"), "n3; waiting for further checks to confirm")
       const error = yield* atLeader((node) =>
         Effect.flip(node.changeMembership({ _tag: "Remove", nodeId: "n3" }))
       )
-      assert.include(error.message, "has only just dropped n3")
+      assert.include(error.message, "n3 was among the declared members until just now")
     })
 )
 

@@ -132,7 +132,7 @@ describe("on the event loop", () => {
     Effect.gen(function* () {
       const { files } = yield* start
       expect(isMoved(files.state, text)).toBe(true)
-      const trial = new QueryRuns(false, "the child process is busy")
+      const trial = new QueryRuns(false, "the child process for slow queries is busy")
       trial.giveUpAtMillis = Number.MAX_VALUE
       expect(isMoved(files.state, text, trial)).toBe(true)
     })

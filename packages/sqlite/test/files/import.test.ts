@@ -115,13 +115,13 @@ describe("the comparison of schemas", () => {
     [
       " AUTOINCREMENT",
       "",
-      'the table p is "(id, name) autoincrement" in the database, but "(id, name)" in the machine'
+      'the table p is "(id, name) autoincrement" in the database, but "(id, name)" in the migrations'
     ],
     ["n REAL", "n TEXT", 'the column c.n is "REAL DEFAULT 1" in the database, but "TEXT DEFAULT 1"'],
-    ["UNIQUE)", "UNIQUE, age)", "the column p.age is only in the machine"],
+    ["UNIQUE)", "UNIQUE, age)", "the column p.age is only in the migrations"],
     [" UNIQUE", "", "the unique constraint on p (name) is only in the database"],
     [" COLLATE NOCASE", "", "the clause collate nocase of p is only in the database"],
-    ["n > 0", "n > 1", "the clause check (n > 1) of c is only in the machine"],
+    ["n > 0", "n > 1", "the clause check (n > 1) of c is only in the migrations"],
     ["CASCADE", "RESTRICT", 'the foreign key c (p) is "p (id) ON UPDATE NO ACTION ON DELETE CASCADE"'],
     ["CREATE INDEX", "CREATE UNIQUE INDEX", "the index by_p is"],
     ["'a'", "'A'", "the view v is"]

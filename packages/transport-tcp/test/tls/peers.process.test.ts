@@ -98,13 +98,13 @@ describe("a caller", () => {
           directory,
           { name: "b" }
         ),
-      reason: /CN=b.* has an authority in its chain that has expired/
+      reason: /CN=b.* has a CA in its chain that has expired/
     },
     {
       name: "whose authority is not valid yet",
       issue: (directory: string) =>
         new Authority("early", authority, { fromMillis: hourMillis }).issue(directory, { name: "b" }),
-      reason: /CN=b.* has an authority in its chain that is not valid yet/
+      reason: /CN=b.* has a CA in its chain that is not valid yet/
     },
     {
       name: "with a certificate of another authority",

@@ -136,7 +136,7 @@ export const make = (report: Refusals.Report) => {
 
   /** An error that the method's contract does not declare could reveal internals, just as a defect could. */
   const hideUndeclaredError = (name: string, error: unknown): Effect.Effect<never, ApiError> =>
-    hideDefect(`${name}, whose contract lacks this error,`, error)
+    hideDefect(`${name}, whose contract does not declare this error,`, error)
 
   return { failPublicly, failStates, hideDefect, hideUndeclaredError }
 }

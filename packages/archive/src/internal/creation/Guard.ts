@@ -165,7 +165,10 @@ const attempt = Effect.fnUntraced(
     if (quietSoFarMillis < quietMillis) return { reason: describeWatch(watch, quietMillis), watch }
 
     if (run === undefined)
-      return { reason: `it is waiting for the first bootstrap member to restore ${history}`, watch }
+      return {
+        reason: `it is waiting for the bootstrap member whose id sorts first to restore ${history}`,
+        watch
+      }
     report(`it is restoring ${history}`)
     // The guard must not complete after a restore, because the node would then create an empty cluster. It
     // waits until the node is closed.

@@ -67,7 +67,7 @@ const findReplayedMachines = (
     if (idsWithEntries.has(machineIdOf(name))) replayed.set(machineIdOf(name), { name, kind })
   for (const id of idsWithEntries) {
     const known = machinesById.get(id) ?? replayed.get(id)
-    replayed.set(id, known ?? { name: `the machine with the id ${id}`, kind: "Memory" })
+    replayed.set(id, known ?? { name: `the state machine with the id ${id}`, kind: "Memory" })
   }
   // In a backup, only a SQL machine has a `stateName`.
   for (const { name, stateName } of meta.machines ?? [])

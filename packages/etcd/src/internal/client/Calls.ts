@@ -85,7 +85,7 @@ const failWhenCasChange = (tlsFiles: LoadedTlsFiles | undefined): Effect.Effect<
     if (tlsFiles === undefined) return Effect.never
     const trustedCas = tlsFiles.pem().ca
     const hasChanged = Effect.sync(() => tlsFiles.pem().ca !== trustedCas).pipe(Effect.delay("1 second"))
-    const message = "the trusted authorities have changed; reopen the stream"
+    const message = "the trusted CAs have changed; reopen the stream"
     return Effect.andThen(
       Effect.repeat(hasChanged, { until: (changed) => changed }),
       Effect.fail(new EtcdError({ code: codes.Unavailable, message }))

@@ -89,7 +89,7 @@ export const make = (
         if (endpoint === undefined)
           return yield* EtcdError.own(
             "FailedPrecondition",
-            `the leader ${leader} has no known etcd API; use effect-raft member`
+            `the leader ${leader} has not announced the URL of its etcd API, so the call cannot be forwarded. Change the members with "effect-raft member" instead`
           )
         // The connection serves only this call, and `Effect.scoped` closes it.
         const client = yield* Effect.mapError(EtcdClient.make({ endpoint, tls }), ({ message }) =>

@@ -28,7 +28,7 @@ const servingStatuses = { serving: 1, notServing: 2 }
 
 const notEtcdFormat = EtcdError.own(
   "Unimplemented",
-  "the data is not in etcd's format. Use `effect-raft backup` for a copy; nodes compare their states automatically"
+  "the data is not in etcd's format. Use `effect-raft backup` instead of a snapshot. Hashes are not needed, because the nodes compare their states automatically"
 )
 
 export const make = (

@@ -38,7 +38,11 @@ export const changeAll = Effect.fnUntraced(function* (
   selector: ScheduleSelector
 ): Effect.fn.Return<number, AdminError> {
   if (action === "Cancel" && (selector.name ?? selector.machine) === undefined)
-    return yield* new AdminError({ kind: "Invalid", message: "Give a name or a machine to cancel" })
+    return yield* new AdminError({
+      kind: "Invalid",
+      message:
+        "Give the name of a command or job, or a state machine, whose failed timers and jobs should be cancelled"
+    })
   // If the application is still faulty, new items keep failing, and the pages might never run out. So
   // the loop also ends once it has seen as many items as had failed at its start.
   const failedAtStart = (yield* machines).reduce((sum, { schedule }) => sum + schedule.failed, 0)
@@ -49,7 +53,7 @@ export const changeAll = Effect.fnUntraced(function* (
   const accountForChanges = (error: AdminError): AdminError => {
     if (changedCount === 0) return error
     // Every other kind of error would tell the caller that nothing has changed.
-    const message = `at least ${changedCount} items were changed, but then: ${error.message}`
+    const message = `at least ${changedCount} scheduled items were changed, but then: ${error.message}`
     return new AdminError({ kind: "OutcomeUnknown", message })
   }
 

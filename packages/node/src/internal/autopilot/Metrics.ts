@@ -12,10 +12,10 @@ export const metrics = {
     incremental: true
   }),
   declared: Metric.gauge("raft_autopilot_declared_members", {
-    description: "Members that the autopilot's source most recently declared"
+    description: "Declared members, when the autopilot last read them"
   }),
   sourceUp: Metric.gauge("raft_autopilot_source_up", {
-    description: "1 if the last read of the autopilot's source succeeded, else 0"
+    description: "1 if the autopilot's last read of the declared members succeeded, else 0"
   }),
   defect: Metric.gauge("raft_autopilot_defect", {
     description: "1 if a defect has stopped part of the autopilot on this node, else 0"

@@ -198,7 +198,7 @@ export const veto = (
   if (answer?.members.has(stillDeclared))
     return `${stillDeclared} is declared, so the autopilot would add it again. ${advice}. To rebuild the node, stop it. ${ErrorText.ifOthersHaveLeader}, empty its directory and start it again`
   // The answer leaves the member out, but has not settled yet.
-  return `the source has only just dropped ${stillDeclared}. Wait for the autopilot, which will remove it if the next reads agree`
+  return `${stillDeclared} was among the declared members until just now. Wait for the autopilot, which will remove it if further checks confirm the change`
 }
 
 /** The ids of the members that a change would remove. */
@@ -234,7 +234,7 @@ const describeProblemWithAnswer = (status: AnyStatus, answer: Declared): string 
   const voters = membership.voters.map(({ id }) => id)
   const declared = toFollow(status, answer)
   if (declared === undefined)
-    return `it is not adding or removing members, because none of the voters ${voters.join(", ")} is declared; the source lists ${Array.from(members.keys()).join(", ")}. Check the names`
+    return `it is not adding or removing members, because none of the voters ${voters.join(", ")} is declared; the declared members are ${Array.from(members.keys()).join(", ")}. Check the names`
 
   // For example, five voters were scaled down to two, and the other three stopped before they were removed.
   const declaredVoterCount = voters.filter((id) => members.has(id)).length
@@ -243,7 +243,7 @@ const describeProblemWithAnswer = (status: AnyStatus, answer: Declared): string 
 
   const keptForNow = Array.from(declared.keys()).filter((id) => !members.has(id))
   if (role === "Leader" && keptForNow.length > 0)
-    return `the source has dropped ${keptForNow.join(", ")}, but further reads must confirm that before any member is removed`
+    return `the declared members no longer include ${keptForNow.join(", ")}; waiting for further checks to confirm this before removing any member`
   return undefined
 }
 

@@ -137,7 +137,7 @@ export const make = Effect.gen(function* () {
 
 const mustBeOpen = (route: string) =>
   new Error(
-    `${route}: the role "anyone" lets in strangers, so it needs the access "open", with which the handler calls ` +
+    `${route}: the role "anyone" lets in unauthenticated clients, so it needs the access "open", with which the handler calls ` +
       'state machines as an operator. Set that access, or use the role "reader" to have callers checked'
   )
 

@@ -131,8 +131,10 @@ export const make = Effect.fnUntraced(function* (main: Database, currentFile: Co
    * busy host.
    */
   const askWithoutBlame = <A>(host: QueryHost<A>, handler: Handler) =>
-    Effect.catchTag(askOnEventLoop(host, "the child process is behind"), "QueryTooExpensive", () =>
-      failAsStarved(handler)
+    Effect.catchTag(
+      askOnEventLoop(host, "the child process for slow queries is behind"),
+      "QueryTooExpensive",
+      () => failAsStarved(handler)
     )
 
   const describeBusyChild = () =>

@@ -101,7 +101,7 @@ export const make = ({ currentFile, main, nowMillis }: Context, oneAtATime: Sema
   }, Semaphore.withPermit(oneAtATime))
 
   const runTrial = <A>(host: QueryHost<A>, candidate: Candidate) => {
-    const runs = new QueryRuns(false, "the child process is busy")
+    const runs = new QueryRuns(false, "the child process for slow queries is busy")
     const beganMillis = stopwatch.now()
     const beganCpuMillis = cpuStopwatch.now()
     runs.giveUpAtMillis = beganMillis + maxTrialMillis

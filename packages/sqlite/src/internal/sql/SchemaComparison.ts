@@ -31,10 +31,10 @@ export const compare = (database: DatabaseSync, machine: DatabaseSync): Readonly
     if (table !== undefined && !(found.has(table) && expected.has(table))) return []
     const inDatabase = found.get(name)?.definition
     const inMachine = expected.get(name)?.definition
-    if (inDatabase === undefined) return `${name} is only in the machine`
+    if (inDatabase === undefined) return `${name} is only in the migrations`
     if (inMachine === undefined) return `${name} is only in the database`
     if (inDatabase === inMachine) return []
-    return `${name} is "${inDatabase}" in the database, but "${inMachine}" in the machine`
+    return `${name} is "${inDatabase}" in the database, but "${inMachine}" in the migrations`
   })
 }
 

@@ -75,7 +75,7 @@ const open = Effect.fnUntraced(function* <State>(
   const session: Session = { hasFlushFailed: false, exclusiveOperation: undefined }
   const recovered = yield* Effect.acquireRelease(
     Effect.suspend(() => {
-      if (!directory.hasPower) return Effect.fail(directory.error("open", "the machine lost power"))
+      if (!directory.hasPower) return Effect.fail(directory.error("open", "the host lost power"))
       return Effect.succeed(directory.beginSession(session))
     }),
     () =>

@@ -194,7 +194,7 @@ const crash = (disk: Disk, fate: Fate): void => {
   settleAll(disk, fate)
   // Unfinished snapshots are not durable.
   if (fate === "Lost") disk.snapshots.parts.clear()
-  if (disk.session !== undefined) endSession(disk, disk.session, "the machine lost power")
+  if (disk.session !== undefined) endSession(disk, disk.session, "the host lost power")
   // Wake the hanging writes, so that they fail. A new latch keeps the disk hanging for the next session.
   const oldLatch = disk.hangLatch
   disk.hangLatch = Latch.makeUnsafe(!disk.isHanging)

@@ -42,7 +42,7 @@ export const checkOf = (peer: Tls.PeerCertificate, casAtHandshake: ReadonlyArray
   return (trustedCas, nowMillis) => {
     if (nowMillis > expiresMillis) return "its certificate, or another in its chain, has expired"
     const isStillTrusted = trustAnchors.every((fingerprint) => hasFingerprint(trustedCas, fingerprint))
-    return isStillTrusted ? undefined : "its authority is no longer trusted"
+    return isStillTrusted ? undefined : "the CA that signed its certificate is no longer trusted"
   }
 }
 

@@ -65,7 +65,7 @@ export const checkPlainText = (security: Security, host: Host.Host): string | un
   if (security._tag === "Tls" || security.anywhere || isLoopback(host)) return undefined
   return (
     `${Host.formatHost(host)} is outside this host, and without encryption others could read and change the messages; ` +
-    "give this layer the option tls, or insecure: true on a trusted network (for the effect-raft command: --tls-cert or --insecure)"
+    "give this layer the option tls, or insecure: true on a trusted network (for the effect-raft CLI: --tls-cert or --insecure)"
   )
 }
 

@@ -35,7 +35,7 @@ export const limited = <A, E>(
       Effect.fail(
         new Cause.TimeoutError(
           `No answer within ${Duration.format(Duration.fromInputUnsafe(duration))}: the nodes have no quorum, or are overloaded or unreachable. ` +
-            "A client's endpoints must be the nodes' `clients` addresses"
+            "If this process is a client, check that its endpoints are the nodes' `clients` addresses"
         )
       )
   })

@@ -77,7 +77,7 @@ const describeNonCommand = ({ kind, payload }: LogEntry): string | undefined => 
       return `schedule: ${ScheduleEntry.decode(payload)._tag}`
     case Kind.Upgrade: {
       const version = UpgradeEntry.fromPayload(payload)
-      return version === UpgradeEntry.removed ? "removal of the machine" : `version ${version}`
+      return version === UpgradeEntry.removed ? "removal of the state machine" : `version ${version}`
     }
     case Kind.Migration: {
       const { change, engine } = decodeEntry(payload)

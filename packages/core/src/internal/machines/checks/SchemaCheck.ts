@@ -130,7 +130,7 @@ const describeMissing = (
   const names = missing.map((id) => known.find((name) => machineIdOf(name) === id) ?? `with the id ${id}`)
   return (
     `it has data of the state machine ${names.join(", ")}, but this node runs ${machines.map(({ name }) => name).join(", ")}. ` +
-    "The data is intact. Use a different directory, or add the machine to the node's list. To delete a machine for good, start " +
+    "The data is intact. Use a different directory, or add the state machine to the node's list. To delete a state machine for good, start " +
     "with it, and run effect-raft machine remove NAME"
   )
 }

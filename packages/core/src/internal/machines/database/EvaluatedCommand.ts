@@ -170,7 +170,7 @@ export const isStale = (
 export const decode = ({ body, caller }: Envelope.Envelope): EvaluatedCommand | undefined => {
   const reader = readMarker(body)
   const outcome = outcomes[reader.byte()]
-  if (outcome === undefined) throw new Error("an evaluated command has an unknown outcome")
+  if (outcome === undefined) throw new Error("the entry of a SQL command has an invalid outcome code")
   if (outcome === "NotEvaluated") return undefined
   // Each field advances the reader, so they must be in the stored order.
   const evaluated: EvaluatedCommand = {

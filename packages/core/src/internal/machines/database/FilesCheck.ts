@@ -79,7 +79,7 @@ export const checkImported = Effect.fnUntraced(function* (
   const { count, version } = unchecked
   const differences = yield* SnapshotRestorer.attempt(meta, () =>
     count > migrations.list.length
-      ? [`the machine has only ${migrations.list.length}`]
+      ? [`the state machine's list of migrations has only ${migrations.list.length}`]
       : migrations.compareSchema(disk.files.state, count)
   )
   if (differences.length === 0) return

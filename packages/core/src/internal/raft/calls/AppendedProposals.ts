@@ -245,7 +245,10 @@ export class AppendedProposals implements TimedCalls {
   failAll(): void {
     for (const appended of this.byIndex.takeWhile(() => true)) {
       this.answerSubmitted([appended.proposal], appended.turn.term)
-      this.failUnknown(appended, "the node stopped before the command was applied")
+      this.failUnknown(
+        appended,
+        "the node stopped before it had applied the command. The rest of the cluster may still apply it"
+      )
     }
   }
 

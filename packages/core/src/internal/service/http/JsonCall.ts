@@ -110,7 +110,10 @@ const prepare = Effect.fnUntraced(function* (machines: ReadonlyArray<MachineServ
   const [service] = matches
   if (service === undefined) return yield* toUnknownMethod(machines, candidates, request)
   if (matches.length > 1)
-    return yield* toInvalidArgument(name, `specify its machine, one of: ${matches.map(nameOf).join(", ")}`)
+    return yield* toInvalidArgument(
+      name,
+      `specify its state machine, one of: ${matches.map(nameOf).join(", ")}`
+    )
   // The service was chosen for having these Schemas, and it has a method for each of them.
   const schemas = schemasOf(service)[name]!
   const method = (service.methods as Record<string, Method>)[name]!

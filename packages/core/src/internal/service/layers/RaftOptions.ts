@@ -79,7 +79,7 @@ export const checkMachines = Effect.fnUntraced(function* (machines: ReadonlyArra
   const databases = machines.filter((machine) => machine.isDatabase).map(({ name }) => name)
   if (databases.length > 1)
     return yield* invalid(
-      `${databases.join(" and ")} each have a database, but only one machine per node can. Put their tables into one machine`
+      `${databases.join(" and ")} each have a database, but only one state machine per node can. Put their tables into one state machine`
     )
 })
 
