@@ -1,6 +1,7 @@
 /**
  * Recognizes the wrong values that an application's functions typically return, such as a Promise or an
- * Effect, and names them in error messages. `Results` and `StateChecks` build their checks from these parts.
+ * Effect, and names them in error messages. `Results` and `StateFunctions` build their checks from these
+ * parts.
  *
  * Each `where` names a function in a message, as in "the handler of Increment".
  */
