@@ -1,5 +1,8 @@
 /**
- * A `RaftTransport` over WebSocket. Each node dials each of its peers, and both ends use every connection.
+ * A `RaftTransport` over WebSocket. Each node dials each of its peers, and dials again when a connection
+ * ends. Both ends can send on a connection, whichever of them opened it.
+ *
+ * A connection begins with a `Hello` from each end, in a text frame. Raft messages follow as binary frames.
  */
 import type { Cause } from "effect"
 import { Effect, FiberMap, FiberSet, Queue, Schedule, Schema } from "effect"
@@ -7,7 +10,9 @@ import { RaftMessage, RaftTransport } from "@effect-raft/core"
 import { WebSocket, WebSocketServer } from "ws"
 
 /**
- * A text frame: the first of a connection, and one more after each `reintroduce`. Messages are binary frames.
+ * The handshake, which `reintroduce` sends again. `introduction` is a string in which a node describes
+ * itself. The transport only carries it, and the receiving node decides from it whether to accept the
+ * connection.
  */
 const Hello = Schema.fromJsonString(
   Schema.Struct({
@@ -19,52 +24,64 @@ const Hello = Schema.fromJsonString(
   })
 )
 
-/** Above this, `send` drops messages. Raft repeats what matters. */
+/** While a socket has buffered more than this, `send` drops messages. Raft sends lost messages again. */
 const maxUnsentBytes = 32 * 1024 * 1024
 
 export const make = (host: string, port: number): RaftTransport.RaftTransport["Service"] => ({
   open: Effect.fnUntraced(function* ({ attributes = {}, clusterName, groupId, handler, nodeId, peers }) {
+    /** For each peer, the sockets that have completed the handshake. */
     const connections = new Map<string, Set<WebSocket>>()
-    const attributesOf = new Map<string, Readonly<Record<string, string>>>()
+    const peerAttributes = new Map<string, Readonly<Record<string, string>>>()
+    /** Becomes false when this node starts to close. */
+    let isOpen = true
 
     const greet = (socket: WebSocket, peer: string) => {
       const introduction = handler.introduce?.(peer) ?? ""
       socket.send(Schema.encodeSync(Hello)({ clusterName, groupId, nodeId, attributes, introduction }))
     }
 
-    /** Returns the peer's id, or fails if one of the two refuses the other. */
-    const readHello = Effect.fnUntraced(function* (frame: string | Uint8Array, expected: string | undefined) {
+    /**
+     * Checks a `Hello` and returns its sender's id. Fails if the sender is unexpected, or if this node
+     * refuses it.
+     */
+    const readHello = Effect.fnUntraced(function* (
+      frame: string | Uint8Array,
+      expectedPeer: string | undefined
+    ) {
       const hello = yield* Schema.decodeUnknownEffect(Hello)(frame)
-      if (
-        hello.clusterName !== clusterName ||
-        hello.groupId !== groupId ||
-        hello.nodeId !== (expected ?? hello.nodeId)
-      )
+      const isSameGroup = hello.clusterName === clusterName && hello.groupId === groupId
+      const isExpectedPeer = expectedPeer === undefined || hello.nodeId === expectedPeer
+      if (!isSameGroup || !isExpectedPeer)
         return yield* Effect.fail(`unexpected peer ${hello.nodeId} of ${hello.clusterName}/${hello.groupId}`)
       const refusal = handler.onIntroduced?.(hello.nodeId, hello.introduction)
       if (refusal !== undefined) {
-        // Without `isAlsoConnected`, the node has now forgotten the peer, and needs a new handshake.
+        // The node now drops this peer's messages until the next handshake, so close its other connections
+        // too.
         for (const socket of connections.get(hello.nodeId) ?? []) socket.terminate()
         handler.onRefused?.(hello.nodeId, refusal.detail)
         return yield* Effect.fail(refusal.detail)
       }
-      attributesOf.set(hello.nodeId, hello.attributes)
+      peerAttributes.set(hello.nodeId, hello.attributes)
       return hello.nodeId
     })
 
     /**
-     * The fiber of one connection. `dialled` is the peer that this node expects, if it has opened the
-     * connection.
+     * Runs one connection, from the handshake until it ends. `dialedPeer` is the peer that this node has
+     * dialed, or `undefined` for an incoming connection.
      */
     const serve = Effect.fnUntraced(
-      function* (socket: WebSocket, dialled?: string) {
+      function* (socket: WebSocket, dialedPeer?: string) {
         const frames = yield* framesOf(socket)
-        if (dialled !== undefined) socket.once("open", () => greet(socket, dialled))
-        const peer = yield* readHello(yield* Effect.timeout(Queue.take(frames), "5 seconds"), dialled)
-        if (dialled === undefined) greet(socket, peer)
+
+        // The end that dialed greets first, because the other end doesn't know yet who is calling.
+        if (dialedPeer !== undefined) socket.once("open", () => greet(socket, dialedPeer))
+        const firstFrame = yield* Effect.timeout(Queue.take(frames), "5 seconds")
+        const peer = yield* readHello(firstFrame, dialedPeer)
+        if (dialedPeer === undefined) greet(socket, peer)
 
         const sockets = connections.get(peer) ?? new Set()
-        connections.set(peer, sockets.add(socket))
+        sockets.add(socket)
+        connections.set(peer, sockets)
         yield* Effect.addFinalizer(() =>
           Effect.sync(() => {
             sockets.delete(socket)
@@ -87,31 +104,39 @@ export const make = (host: string, port: number): RaftTransport.RaftTransport["S
       Effect.catch((reason) => Effect.logDebug("A connection has ended", reason))
     )
 
-    let isOpen = true
+    // Accept the connections that peers open.
     const server = yield* listen(host, port)
     const fork = yield* FiberSet.makeRuntime()
     server.on("connection", (socket) => void fork(serve(socket)))
 
+    // Keep one fiber for each peer, which dials it again and again. `setPeers` stops the fibers of peers that
+    // have left or changed their address, and starts the missing ones.
     const dialers = yield* FiberMap.make<string>()
     let addresses: typeof peers = new Map()
     const setPeers = Effect.fnUntraced(function* (next: typeof peers) {
       for (const [peer, address] of addresses)
         if (next.get(peer) !== address) yield* FiberMap.remove(dialers, peer)
-      for (const [peer, address] of (addresses = next)) {
+      addresses = next
+      for (const [peer, address] of next) {
+        if (peer === nodeId) continue
         const dial = Effect.suspend(() => serve(new WebSocket(`ws://${address}`), peer))
-        if (peer !== nodeId)
-          yield* FiberMap.run(dialers, peer, Effect.repeat(dial, Schedule.spaced("50 millis")), {
-            onlyIfMissing: true
-          })
+        const keepDialing = Effect.repeat(dial, Schedule.spaced("50 millis"))
+        yield* FiberMap.run(dialers, peer, keepDialing, { onlyIfMissing: true })
       }
     })
     yield* setPeers(peers)
-    // The last finalizer runs first, so the handler hears nothing of the connections that close with the
-    // node.
-    yield* Effect.addFinalizer(() => Effect.sync(() => void (isOpen = false)))
+
+    // Finalizers run in reverse order, so this one runs before the connections close. That keeps a node that
+    // is closing from reporting its peers as lost.
+    yield* Effect.addFinalizer(() =>
+      Effect.sync(() => {
+        isOpen = false
+      })
+    )
 
     return {
       send: (to, message) => {
+        // There can be a connection in each direction. Use the older one.
         const [socket] = connections.get(to) ?? []
         if (socket?.readyState !== WebSocket.OPEN || socket.bufferedAmount > maxUnsentBytes) return false
         socket.send(RaftMessage.encode(message))
@@ -119,7 +144,7 @@ export const make = (host: string, port: number): RaftTransport.RaftTransport["S
       },
       setPeers,
       validateAddress: (address) => (/^[^:/]+:\d+$/.test(address) ? undefined : "expected HOST:PORT"),
-      attributesOf: (peer) => attributesOf.get(peer) ?? {},
+      attributesOf: (peer) => peerAttributes.get(peer) ?? {},
       reintroduce: Effect.sync(() => {
         for (const [peer, sockets] of connections) for (const socket of sockets) greet(socket, peer)
       })
@@ -127,7 +152,10 @@ export const make = (host: string, port: number): RaftTransport.RaftTransport["S
   })
 })
 
-/** The frames that arrive. The queue ends with the socket, and the socket with the Scope. */
+/**
+ * Queues the frames that arrive. The queue ends when the socket closes, and closing the Scope closes the
+ * socket.
+ */
 const framesOf = Effect.fnUntraced(function* (socket: WebSocket) {
   const frames = yield* Queue.unbounded<string | Uint8Array, Cause.Done>()
   socket.on("message", (data: Buffer, isBinary) =>
@@ -138,6 +166,7 @@ const framesOf = Effect.fnUntraced(function* (socket: WebSocket) {
   return frames
 })
 
+/** Runs a WebSocket server until the Scope closes. */
 const listen = (host: string, port: number) =>
   Effect.acquireRelease(
     Effect.callback<WebSocketServer, RaftTransport.TransportError>((resume) => {

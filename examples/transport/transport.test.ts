@@ -6,8 +6,9 @@ import { assert, it } from "@effect/vitest"
 import { Counter } from "./Counter.ts"
 import * as WebSocketTransport from "./WebSocketTransport.ts"
 
-/** A transport on a free port, and the address at which peers reach it. */
-const site = Effect.callback<RaftTransportContract.Site>((resume) => {
+/** Makes a _site_: a transport on a free port, and the address at which peers reach it. */
+const makeSite = Effect.callback<RaftTransportContract.Site>((resume) => {
+  // Listen on port 0, so that the system picks a free port, and then release that port for the transport.
   const probe = createServer().listen(0, "127.0.0.1", () => {
     const { port } = probe.address() as AddressInfo
     const transport = WebSocketTransport.make("127.0.0.1", port)
@@ -15,11 +16,11 @@ const site = Effect.callback<RaftTransportContract.Site>((resume) => {
   })
 })
 
-for (const { name, run } of RaftTransportContract.cases(Effect.succeed(site))) it.live(name, () => run)
+for (const { name, run } of RaftTransportContract.cases(Effect.succeed(makeSite))) it.live(name, () => run)
 
 it.live("three nodes form a cluster", () =>
   Effect.gen(function* () {
-    const sites = yield* Effect.all({ n1: site, n2: site, n3: site })
+    const sites = yield* Effect.all({ n1: makeSite, n2: makeSite, n3: makeSite })
     const members = { n1: sites.n1.address, n2: sites.n2.address, n3: sites.n3.address }
     const [n1, n2] = yield* Effect.forEach(Object.entries(sites), ([nodeId, { transport }]) =>
       Counter.layer({ nodeId, members }).pipe(

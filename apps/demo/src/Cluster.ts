@@ -1,4 +1,4 @@
-/** What the story needs from a cluster. `MemoryCluster.ts` and `TcpCluster.ts` each have a layer for it. */
+/** What `Story.ts` needs from a cluster. `MemoryCluster.ts` and `TcpCluster.ts` each have a layer for it. */
 import type { Kv } from "@effect-raft/kv/Kv"
 import { Context, Data, type Effect, type Layer, type Scope } from "effect"
 import type * as Node from "./Node.ts"
@@ -8,8 +8,8 @@ export class ClusterError extends Data.TaggedError("ClusterError")<{ readonly me
 export interface RunningNode {
   readonly id: Node.Id
   /** Where the node runs, such as "process 4711". */
-  readonly place: string
-  /** The store. Reads are answered by this node, whether or not it is the leader. */
+  readonly location: string
+  /** The key-value store. Reads are answered by this node, whether or not it is the leader. */
   readonly kv: Layer.Layer<Kv>
   readonly status: Effect.Effect<{ readonly role: string; readonly term: number }>
   /** Stops the node without warning, so it cannot transfer leadership. */
@@ -24,5 +24,6 @@ export class Cluster extends Context.Service<
   }
 >()("demo/Cluster") {}
 
+/** For `Effect.mapError`: turns any error into a `ClusterError` that names the action that failed. */
 export const failedTo = (action: string) => (error: { readonly message: string }) =>
   new ClusterError({ message: `Could not ${action}: ${error.message}` })

@@ -15,7 +15,7 @@ const make = Effect.gen(function* () {
     const services = yield* Layer.buildWithScope(Layer.provide(Node.layer(id, members), memory), scope)
     return {
       id,
-      place: "this process",
+      location: "this process",
       kv: Layer.succeedContext(services),
       status: Context.get(services, RaftNode.RaftNode).status,
       kill: Scope.close(scope, Exit.die("killed"))

@@ -1,4 +1,7 @@
-/** Runs one node as a process: `node NodeProcess.ts ID DIRECTORY ADDRESS_1 ADDRESS_2 ADDRESS_3`. */
+/**
+ * Runs one node as a process: `node NodeProcess.ts ID DIRECTORY ADDRESS_1 ADDRESS_2 ADDRESS_3`.
+ * `TcpCluster.ts` starts it, and reads the node's status from its standard output, as lines of JSON.
+ */
 import { RaftNode } from "@effect-raft/core"
 import { TcpClientServer } from "@effect-raft/transport-tcp"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
@@ -17,6 +20,7 @@ const node = Node.layer(id, members).pipe(
 )
 
 const printStatuses = Effect.gen(function* () {
+  // With port 0, the system chooses the client port, so the demo has to be told which one it is.
   const clientAddress = yield* TcpClientServer.ClientAddress
   const { statusChanges } = yield* RaftNode.RaftNode
   yield* Stream.runForEach(statusChanges, ({ role, term }) =>
@@ -31,6 +35,7 @@ printStatuses.pipe(
   Effect.tapError((error) => Console.error(`${id}: ${error.message}`)),
   Effect.tapDefect(Effect.logError),
   Effect.provideService(References.MinimumLogLevel, "Error"),
+  // Standard output is reserved for the status lines.
   Effect.provideService(Logger.LogToStderr, true),
   NodeRuntime.runMain({ disableErrorReporting: true })
 )

@@ -13,10 +13,11 @@ class CheckFailed extends Data.TaggedError("CheckFailed")<{ readonly message: st
 export const tell = Effect.fnUntraced(function* (entries: Entries) {
   const nodes = yield* Effect.all([start("n1"), start("n2"), start("n3")], { concurrency: "unbounded" })
   yield* awaitLeader(nodes)
+  // Any node accepts calls, so write through one node and read from another.
   yield* write(nodes[1], entries)
   yield* check(nodes[2], entries)
 
-  // Ask again, because there may have been another election since then.
+  // Look for the leader again, because there may have been another election in the meantime.
   const leader = yield* awaitLeader(nodes)
   const survivors = nodes.filter((node) => node !== leader)
   yield* leader.kill
@@ -29,18 +30,20 @@ export const tell = Effect.fnUntraced(function* (entries: Entries) {
     [`missed-by/${leader.id}`, new TextEncoder().encode("written while it was down")]
   ])
   yield* write(successor, missed)
-  yield* narrate("", `${(yield* Clock.currentTimeMillis) - killedMillis} ms after the kill`)
+  const failoverMillis = (yield* Clock.currentTimeMillis) - killedMillis
+  yield* narrate("", `${failoverMillis} ms after the kill`)
 
   // The old leader replays its log, and the new leader sends it the entries it missed.
   const restarted = yield* start(leader.id)
-  for (const node of [...survivors, restarted]) yield* check(node, new Map([...entries, ...missed]))
+  const allEntries = new Map([...entries, ...missed])
+  for (const node of [...survivors, restarted]) yield* check(node, allEntries)
 }, Effect.scoped)
 
 const narrate = (step: string, text: string) => Console.log(`${step.padEnd(7)} ${text}`)
 
 const start = Effect.fnUntraced(function* (id: RunningNode["id"]) {
   const node = yield* Cluster.use((cluster) => cluster.start(id))
-  yield* narrate("start", `${id} runs in ${node.place}`)
+  yield* narrate("start", `${id} runs in ${node.location}`)
   return node
 })
 
@@ -51,7 +54,9 @@ const awaitLeader = Effect.fnUntraced(
   function* (nodes: ReadonlyArray<RunningNode>) {
     const statuses = yield* Effect.forEach(nodes, (node) => node.status)
     const term = Math.max(...statuses.map((status) => status.term))
-    const leader = nodes[statuses.findIndex((status) => status.role === "Leader" && status.term === term)]
+    const leaderIndex = statuses.findIndex((status) => status.role === "Leader" && status.term === term)
+    const leader = nodes[leaderIndex]
+    // The retry below polls on this failure, so the user sees its message only once the minute is over.
     if (leader === undefined)
       return yield* new CheckFailed({ message: "No leader was elected within a minute" })
     yield* narrate("leader", `${leader.id} leads in term ${term}`)
@@ -84,7 +89,10 @@ const check = (node: RunningNode, entries: Entries) =>
     yield* narrate("read", `${node.id} has ${entries.size} of ${entries.size} keys as written`)
   }).pipe(Effect.provide(node.kv))
 
+const maxShownBytes = 60
+
 /** Formats bytes as quoted text, truncated to fit on a line. */
-export const show = (bytes: Uint8Array) =>
-  JSON.stringify(new TextDecoder().decode(bytes.subarray(0, 60))) +
-  (bytes.length > 60 ? `… (${bytes.length} bytes)` : "")
+export const show = (bytes: Uint8Array) => {
+  const quoted = JSON.stringify(new TextDecoder().decode(bytes.subarray(0, maxShownBytes)))
+  return bytes.length > maxShownBytes ? `${quoted}… (${bytes.length} bytes)` : quoted
+}

@@ -8,7 +8,8 @@ import * as Input from "../src/terminal/Input.ts"
 /** One byte for each character, so that a test can also give bytes that are not UTF-8. */
 const chunk = (text: string) => Stream.make(Buffer.from(text, "latin1"))
 
-const read = (stdin: Stdio.Stdio["stdin"], isTerminal = false) =>
+/** Runs `Input.read` on this standard input, and returns the entries as an object of strings. */
+const read = (stdin: Stdio.Stdio["stdin"], { isTerminal = false } = {}) =>
   Input.read.pipe(
     Effect.map((entries) =>
       Object.fromEntries(Array.from(entries, ([key, value]) => [key, Buffer.from(value).toString("latin1")]))
@@ -20,9 +21,9 @@ it.effect.each([
   ["blank lines are skipped, and the last line needs no line feed", "a=1\n\n  \nb=2", { a: "1", b: "2" }],
   ["a value keeps equals signs and spaces, and may be empty", "a= x=y \nb=\n", { a: " x=y ", b: "" }],
   ["a line may end in carriage return and line feed", "a=1\r\nb=2\r\n", { a: "1", b: "2" }],
-  ["a key is UTF-8, and a value keeps bytes that are not", "\xc3\xa4=\xff\x00", { ä: "\xff\x00" }],
+  ["a key is decoded as UTF-8, and a value keeps its raw bytes", "\xc3\xa4=\xff\x00", { ä: "\xff\x00" }],
   ["a byte order mark is skipped", "\xef\xbb\xbf\na=1", { a: "1" }],
-  ["of a key that occurs twice, the last value counts", "a=1\na=2", { a: "2" }]
+  ["if a key occurs twice, the last value wins", "a=1\na=2", { a: "2" }]
 ] as const)("%s", ([, text, expected]) =>
   Effect.gen(function* () {
     expect(yield* read(chunk(text))).toEqual(expected)
@@ -35,7 +36,7 @@ it.effect.each([
   ["whose key is not UTF-8", "\xff=1", "is not key=value"],
   ["whose key is too long", `${"k".repeat(4_097)}=1`, "cannot be stored: a key can be at most 4096 bytes"],
   ["whose value is too large", `b=${"v".repeat(defaultMaxValueBytes + 1)}`, "cannot be stored: the value is"]
-] as const)("a line %s is refused with its number", ([, line, problem]) =>
+] as const)("a line %s is refused, and the error gives the line number", ([, line, problem]) =>
   Effect.gen(function* () {
     const error = yield* Effect.flip(read(chunk(`a=1\n\n${line}\n`)))
     expect(error.message).toContain(`Line 3 of standard input ${problem}`)
@@ -49,10 +50,15 @@ it.effect("input that never ends is refused", () =>
   })
 )
 
-it.effect("empty input, or a terminal, gives the built-in list at once", () =>
+it.effect("empty input gives the built-in list at once", () =>
   Effect.gen(function* () {
     expect(yield* read(Stream.empty)).toHaveProperty("paper/year")
-    expect(yield* read(Stream.never, true)).toHaveProperty("paper/year")
+  })
+)
+
+it.effect("if standard input is a terminal, the built-in list is used at once", () =>
+  Effect.gen(function* () {
+    expect(yield* read(Stream.never, { isTerminal: true })).toHaveProperty("paper/year")
   })
 )
 
@@ -68,10 +74,8 @@ it.effect("a pipe that is silent for two seconds gives the built-in list", () =>
 
 it.effect("once data has arrived, a pipe is read to its end, however slow it is", () =>
   Effect.gen(function* () {
-    const slow = Stream.concat(
-      chunk("a=1\nb"),
-      Stream.unwrap(Effect.as(Effect.sleep("1 minute"), chunk("=2")))
-    )
+    const lateChunk = Stream.unwrap(Effect.as(Effect.sleep("1 minute"), chunk("=2")))
+    const slow = Stream.concat(chunk("a=1\nb"), lateChunk)
     const reading = yield* Effect.forkChild(read(slow), { startImmediately: true })
     yield* TestClock.adjust("1 minute")
     expect(yield* Fiber.join(reading)).toEqual({ a: "1", b: "2" })

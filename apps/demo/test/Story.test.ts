@@ -1,4 +1,4 @@
-/** The story of `pnpm demo`, on the layers in memory and on virtual time. */
+/** The story of `pnpm demo`, on the in-memory cluster and in virtual time. */
 import { Kv, getText, putText } from "@effect-raft/kv/Kv"
 import { expect, it } from "@effect/vitest"
 import { Effect, Layer, Option } from "effect"
@@ -33,32 +33,37 @@ it.effect("nodes that are all killed and restarted find their old storage", () =
   }).pipe(Effect.provide(MemoryCluster.layer))
 )
 
-/** Tells the story on a cluster with a bug, and returns the message with which it fails. */
+/**
+ * Tells the story on a cluster with a bug, and returns the message with which it fails. `bug` is called for
+ * each node that starts, and returns the fields of the node to replace.
+ */
 const failureWith = (bug: (node: RunningNode, isRestart: boolean) => Partial<RunningNode>) =>
   Effect.gen(function* () {
     const cluster = yield* Cluster
     let starts = 0
     const start = (id: Node.Id) =>
-      Effect.map(cluster.start(id), (node) => ({ ...node, ...bug(node, ++starts > Node.ids.length) }))
-    const error = yield* Effect.flip(withTime(Effect.provideService(Story.tell(entries), Cluster, { start })))
+      Effect.map(cluster.start(id), (node) => {
+        starts += 1
+        const isRestart = starts > Node.ids.length
+        return { ...node, ...bug(node, isRestart) }
+      })
+    const story = Effect.provideService(Story.tell(entries), Cluster, { start })
+    const error = yield* Effect.flip(withTime(story))
     return error.message
   }).pipe(Effect.provide(MemoryCluster.layer))
 
-/** A node's store with another `put`. */
-const withPut = (node: RunningNode, put: (kv: Kv["Service"]) => Kv["Service"]["put"]) => ({
-  kv: Layer.provide(
-    Layer.effect(
-      Kv,
-      Kv.useSync((kv) => ({ ...kv, put: put(kv) }))
-    ),
-    node.kv
-  )
-})
+/** A bug for `failureWith`: the node's key-value store changes each key and value before it writes them. */
+const corruptWrites =
+  (corrupt: (key: string, value: Uint8Array) => [string, Uint8Array]) => (node: RunningNode) => {
+    const faultyKv = Kv.useSync((kv) => Kv.of({ ...kv, put: (key, value) => kv.put(...corrupt(key, value)) }))
+    return { kv: Layer.provide(Layer.effect(Kv, faultyKv), node.kv) }
+  }
 
 it.effect("the story fails if a write after the failover is acknowledged but lost", () =>
   Effect.gen(function* () {
-    const message = yield* failureWith((node) =>
-      withPut(node, (kv) => (key, value) => kv.put(key === "a" ? key : "elsewhere", value))
+    // Only "a" is written before the failover. The later write goes to the wrong key.
+    const message = yield* failureWith(
+      corruptWrites((key, value) => [key === "a" ? key : "elsewhere", value])
     )
     expect(message).toMatch(/^n\d has nothing for missed-by\/n1; expected "written while it was down"$/)
   })
@@ -66,15 +71,14 @@ it.effect("the story fails if a write after the failover is acknowledged but los
 
 it.effect("the story fails if a value is changed", () =>
   Effect.gen(function* () {
-    const message = yield* failureWith((node) =>
-      withPut(node, (kv) => (key) => kv.put(key, Uint8Array.of(0x32)))
-    )
+    const message = yield* failureWith(corruptWrites((key) => [key, new TextEncoder().encode("2")]))
     expect(message).toBe('n3 has "2" for a; expected "1"')
   })
 )
 
 it.effect("the story fails if only the restarted node has lost the data", () =>
   Effect.gen(function* () {
+    // `Kv.layerMemory` is a new, empty store that is not part of the cluster.
     const message = yield* failureWith((_, isRestart) => (isRestart ? { kv: Kv.layerMemory } : {}))
     expect(message).toBe('n1 has nothing for a; expected "1"')
   })

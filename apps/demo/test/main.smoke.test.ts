@@ -16,7 +16,14 @@ import {
 
 const program = `${root}/apps/demo/src/main.ts`
 
-/** Starts the demo with a temporary directory of its own, and with a proxy that does not exist. */
+/** The demo's exit code after a signal or a closed standard output. */
+const interruptedExitCode = 130
+
+/**
+ * Starts the demo with a temporary directory of its own, whose contents `files` lists. In `shell`, `"$@"` is
+ * the demo's command line. The environment names a proxy that does not exist, because the demo must reach its
+ * nodes directly even if the user has a proxy.
+ */
 const startDemo = Effect.fnUntraced(function* (
   args: ReadonlyArray<string>,
   input: string,
@@ -33,7 +40,7 @@ const startDemo = Effect.fnUntraced(function* (
 /** So many that the demo is still writing when a signal arrives. */
 const manyKeys = Array.from({ length: 100_000 }, (_, index) => `key${index}=1\n`).join("")
 
-for (const [args, place] of [
+for (const [args, nodeLocation] of [
   [[], /process \d+/],
   [["--transport", "memory"], /this process/]
 ] as const)
@@ -42,7 +49,8 @@ for (const [args, place] of [
       const demo = yield* startDemo(args, `a=1\nlargest=${"v".repeat(defaultMaxValueBytes)}\n`)
       expect(yield* demo.ended).toBe(0)
       expect(demo.stderr()).not.toContain("unexpectedly")
-      expect(demo.stdout()).toMatch(place)
+      expect(demo.stdout()).toMatch(nodeLocation)
+      // The same node leads, is killed, restarts and has all keys: the two above, and the one that it missed.
       expect(demo.stdout()).toMatch(/leader +(n\d) leads.*\nkill +\1, [^]*start +\1 [^]*read +\1 has 3 of 3/)
       expect(demo.stdout().match(/has 3 of 3 keys as written/g)).toHaveLength(3)
       expect(demo.stdout()).toMatch(/all checks passed\n.*npx -y pnpm@12 effect-raft up\n$/)
@@ -54,13 +62,13 @@ for (const [name, signal] of [
   ["Ctrl-C", "SIGINT"],
   ["a closed terminal", "SIGHUP"]
 ] as const)
-  scenario(`${name} leaves no process and no file`, () =>
+  scenario(`after ${name}, the demo leaves no process and no file behind`, () =>
     Effect.gen(function* () {
       const demo = yield* startDemo([], manyKeys)
       yield* demo.waitForOutput(/^write /m)
       expect(demo.files()).toHaveLength(1)
       demo.kill(signal)
-      expect(yield* demo.ended).toBe(130)
+      expect(yield* demo.ended).toBe(interruptedExitCode)
       expect(demo.files()).toEqual([])
     })
   )
@@ -74,7 +82,7 @@ scenario("the nodes end when the demo is killed with kill -9", () =>
   })
 )
 
-scenario("a node that somebody else kills is named at once", () =>
+scenario("if another program kills a node, the demo reports which node has exited", () =>
   Effect.gen(function* () {
     const demo = yield* startDemo([], manyKeys, 'exec "$@" 2>&1')
     const [, pid] = yield* demo.waitForOutput(/n3 runs in process (\d+)[^]*^write /m)
@@ -83,7 +91,7 @@ scenario("a node that somebody else kills is named at once", () =>
   })
 )
 
-scenario("a reader that stops after one line ends the demo, which leaves no file", () =>
+scenario("when piped into `head -1`, the demo exits and leaves no file behind", () =>
   Effect.gen(function* () {
     const demo = yield* startDemo([], manyKeys, '{ "$@"; echo "exit code $?" >&2; } | head -1')
     yield* demo.ended
@@ -92,13 +100,18 @@ scenario("a reader that stops after one line ends the demo, which leaves no file
   })
 )
 
-scenario("a bad line or a wrong transport gives exit code 2 before anything starts", () =>
+scenario("an invalid line of input gives exit code 2 before any node starts", () =>
   Effect.gen(function* () {
-    const line = yield* run([], "a=1\nnonsense\n", { program })
-    expect([line.code, line.stdout]).toEqual([2, ""])
-    expect(line.stderr).toBe('demo: Line 2 of standard input is not key=value: "nonsense"\n')
-    const flag = yield* run(["--transport", "udp"], "", { program })
-    expect([flag.code, flag.stderr]).toEqual([2, expect.stringMatching(/--transport[^]*tcp.*memory/)])
+    const { code, stdout, stderr } = yield* run([], "a=1\nnonsense\n", { program })
+    expect([code, stdout]).toEqual([2, ""])
+    expect(stderr).toBe('demo: Line 2 of standard input is not key=value: "nonsense"\n')
+  })
+)
+
+scenario("an unknown transport gives exit code 2 and lists the valid ones", () =>
+  Effect.gen(function* () {
+    const { code, stderr } = yield* run(["--transport", "udp"], "", { program })
+    expect([code, stderr]).toEqual([2, expect.stringMatching(/--transport[^]*tcp.*memory/)])
   })
 )
 

@@ -11,6 +11,7 @@ const builtIn = `paper/title=In Search of an Understandable Consensus Algorithm
 paper/authors=Diego Ongaro and John Ousterhout
 paper/year=2014`
 
+/** The three bytes that some editors put at the start of a UTF-8 file, read as Latin-1. */
 const byteOrderMark = /^\xef\xbb\xbf/
 
 const maxInputBytes = 16 * 1024 * 1024
@@ -22,18 +23,20 @@ export const read = Effect.gen(function* () {
     () => new InvalidInput({ message: "Cannot read standard input. Use a pipe or a file" })
   )
   const chunks: Array<Uint8Array> = []
-  let bytes = 0
+  let bytesRead = 0
   const readAll = Stream.runForEach(stdin, (chunk) => {
     chunks.push(chunk)
-    bytes += chunk.length
-    if (bytes <= maxInputBytes) return Effect.void
+    bytesRead += chunk.length
+    if (bytesRead <= maxInputBytes) return Effect.void
     return new InvalidInput({
       message: `Standard input is too long: at most ${maxInputBytes} bytes are allowed`
     })
   })
-  // Some callers leave a pipe open and never write to it.
-  const silence = Effect.flatMap(Effect.sleep("2 seconds"), () => (bytes === 0 ? Effect.void : Effect.never))
-  if (!(yield* stdio.stdinIsTerminal)) yield* Effect.raceFirst(readAll, silence)
+  // Some callers leave a pipe open and never write to it. Once data has arrived, wait for all of it.
+  const giveUpIfSilent = Effect.flatMap(Effect.sleep("2 seconds"), () =>
+    bytesRead === 0 ? Effect.void : Effect.never
+  )
+  if (!(yield* stdio.stdinIsTerminal)) yield* Effect.raceFirst(readAll, giveUpIfSilent)
 
   const entries = yield* parse(Buffer.concat(chunks))
   if (entries.size > 0) return entries
@@ -51,11 +54,11 @@ const parse = Effect.fnUntraced(function* (input: Buffer) {
     const refuse = (why: string) =>
       new InvalidInput({ message: `Line ${index + 1} of standard input ${why}` })
     const line = Buffer.from(text, "latin1")
-    const equals = line.indexOf("=")
-    if (equals < 1 || !isUtf8(line.subarray(0, equals)))
-      return yield* refuse(`is not key=value: ${show(line)}`)
-    const key = new TextDecoder().decode(line.subarray(0, equals))
-    const value = line.subarray(equals + 1)
+    const equalsIndex = line.indexOf("=")
+    const hasKey = equalsIndex > 0 && isUtf8(line.subarray(0, equalsIndex))
+    if (!hasKey) return yield* refuse(`is not key=value: ${show(line)}`)
+    const key = new TextDecoder().decode(line.subarray(0, equalsIndex))
+    const value = line.subarray(equalsIndex + 1)
     const problem = Key.validate(key) ?? validateSize(value)
     if (problem !== undefined) return yield* refuse(`cannot be stored: ${problem}`)
     entries.set(key, value)
