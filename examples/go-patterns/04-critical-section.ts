@@ -6,7 +6,7 @@
  *
  * Effect: other fibers run only at a `yield*`, so one assignment needs no lock. A `Semaphore` with one permit
  * is Go's mutex. It is simpler to replace the whole state in one step, because no other fiber can run in
- * between. The actor of effect-raft does this.
+ * between. In effect-raft, the fiber that owns a node's state does this.
  */
 import * as Effect from "effect/Effect"
 import * as Ref from "effect/Ref"
@@ -33,14 +33,14 @@ interface Bank {
 /** A way to move coins from Bob to Alice (a negative amount moves them back). */
 export type Transfer = (bank: Bank, coins: number) => Effect.Effect<void>
 
-/** Wrong: each half is locked, the invariant is not. */
+/** Wrong: each half is locked, but between them another fiber can take the lock and see a wrong sum. */
 export const twoSections: Transfer = Effect.fnUntraced(function* (bank, coins) {
   yield* bank.lock.withPermit(Ref.update(bank.accounts, addToBob(-coins)))
   yield* Effect.yieldNow
   yield* bank.lock.withPermit(Ref.update(bank.accounts, addToAlice(coins)))
 })
 
-/** Right: one critical section from the first broken moment to the last. */
+/** Right: the lock is held for as long as the sum is wrong. */
 export const oneSection: Transfer = (bank, coins) =>
   bank.lock.withPermit(
     Ref.update(bank.accounts, addToBob(-coins)).pipe(
@@ -51,18 +51,22 @@ export const oneSection: Transfer = (bank, coins) =>
 
 /** Right, and without a lock: one synchronous step from old state to new. */
 export const oneStep: Transfer = (bank, coins) =>
-  Ref.update(bank.accounts, (accounts) => addToAlice(coins)(addToBob(-coins)(accounts)))
+  Ref.update(bank.accounts, ({ alice, bob }) => ({ alice: alice + coins, bob: bob - coins }))
 
-/** Bob pays two coins a time, Alice one, while an auditor looks on; answers what was seen. */
+/**
+ * In each round Bob pays Alice two coins and Alice pays Bob one, while an auditor keeps reading the accounts.
+ * Returns how often the auditor saw a wrong sum, and the final balances.
+ */
 export const audit = Effect.fnUntraced(function* (transfer: Transfer) {
   const bank: Bank = { accounts: yield* Ref.make(initial), lock: yield* Semaphore.make(1) }
   const trade = (coins: number) =>
     transfer(bank, coins).pipe(Effect.andThen(Effect.yieldNow), Effect.repeat({ times: rounds - 1 }))
-  const look = bank.lock.withPermit(Ref.get(bank.accounts))
-  const lookOften = Effect.forEach(Array.from({ length: rounds * 3 }), () =>
-    Effect.tap(look, () => Effect.yieldNow)
+  const readAccounts = bank.lock.withPermit(Ref.get(bank.accounts))
+  // The auditor yields after each read, so that its reads interleave with the transfers.
+  const auditor = Effect.forEach(Array.from({ length: rounds * 3 }), () =>
+    Effect.tap(readAccounts, () => Effect.yieldNow)
   )
-  const [, , seen] = yield* Effect.all([trade(2), trade(-1), lookOften], { concurrency: "unbounded" })
+  const [, , seen] = yield* Effect.all([trade(2), trade(-1), auditor], { concurrency: "unbounded" })
   return {
     wrongTotalsSeen: seen.filter((accounts) => total(accounts) !== total(initial)).length,
     end: yield* Ref.get(bank.accounts)

@@ -5,7 +5,7 @@
  * still asking when the election is decided continue.
  *
  * Effect: every answer goes into a queue, and one fiber counts, so the counters need no lock. The requests
- * belong to a Scope that closes with the decision, which interrupts the others.
+ * belong to a Scope that closes with the decision, which interrupts those that are still unanswered.
  */
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
@@ -16,7 +16,7 @@ export interface Tally {
   readonly answered: number
 }
 
-const count = (tally: Tally, granted: boolean): Tally => ({
+const addAnswer = (tally: Tally, granted: boolean): Tally => ({
   granted: tally.granted + (granted ? 1 : 0),
   answered: tally.answered + 1
 })
@@ -32,7 +32,7 @@ export const countVotes = Effect.fnUntraced(function* (
   }
   let tally: Tally = { granted: 0, answered: 0 }
   while (tally.granted < needed && tally.answered < requests.length) {
-    tally = count(tally, yield* Queue.take(answers))
+    tally = addAnswer(tally, yield* Queue.take(answers))
   }
   return tally
 }, Effect.scoped)
@@ -41,10 +41,7 @@ export const countVotes = Effect.fnUntraced(function* (
 export const voter = (granted: boolean, latencyMillis: number): Effect.Effect<boolean> =>
   Effect.as(Effect.sleep(latencyMillis), granted)
 
-runAlone(
-  import.meta,
-  countVotes(
-    Array.from({ length: 10 }, (_, peer) => voter(peer % 3 !== 0, 50 * (peer + 1))),
-    5
-  )
-)
+/** Ten voters that answer 50 ms apart. Every third refuses, beginning with the first. */
+const voters = Array.from({ length: 10 }, (_, peer) => voter(peer % 3 !== 0, 50 * (peer + 1)))
+
+runAlone(import.meta, countVotes(voters, 5))

@@ -46,14 +46,20 @@ export const buffered = Effect.fnUntraced(function* <A>(capacity: number) {
   return channel
 })
 
-/** When each of `count` sends returned, in milliseconds, with a receiver that takes one value a second. */
+/**
+ * Sends `count` values to a receiver that takes one per second. Returns the time at which each send returned,
+ * in milliseconds since the start.
+ */
 export const sendTimes = Effect.fnUntraced(function* (channel: Channel<number>, count: number) {
   const startedAt = yield* Clock.currentTimeMillis
   yield* Effect.forkScoped(Effect.forever(Effect.delay(channel.receive, "1 second")))
-  return yield* Effect.forEach(
-    Array.from({ length: count }, (_, value) => value),
-    (value) => Effect.andThen(channel.send(value), Clock.currentTimeMillis)
-  ).pipe(Effect.map((times) => times.map((time) => time - startedAt)))
+  const times: Array<number> = []
+  for (let value = 0; value < count; value++) {
+    yield* channel.send(value)
+    const now = yield* Clock.currentTimeMillis
+    times.push(now - startedAt)
+  }
+  return times
 }, Effect.scoped)
 
 runAlone(

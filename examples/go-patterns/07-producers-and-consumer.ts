@@ -19,7 +19,10 @@ export interface Job {
 
 const queueCapacity = 2
 
-/** Makes jobs 0, 1, 2, … at a pace of its own and waits while the queue is full. */
+/**
+ * Makes jobs 0, 1, 2, … and waits while the queue is full. Producer 0 needs 100 ms per job, producer 1 needs
+ * 200 ms, and so on.
+ */
 const produce = Effect.fnUntraced(function* (jobs: Queue.Enqueue<Job>, producer: number) {
   for (let job = 0; ; job++) {
     yield* Effect.sleep(100 * (producer + 1))
@@ -27,7 +30,7 @@ const produce = Effect.fnUntraced(function* (jobs: Queue.Enqueue<Job>, producer:
   }
 })
 
-/** The first `count` jobs, in the order of their arrival; `handle` is run for one after the other. */
+/** Starts four producers and handles their first `count` jobs, one at a time. Returns those jobs in order. */
 export const consume = Effect.fnUntraced(function* (
   count: number,
   handle: (job: Job) => Effect.Effect<void>

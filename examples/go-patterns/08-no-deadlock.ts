@@ -4,9 +4,9 @@
  * Go: a goroutine that holds a lock while it waits for an answer can wait for ever: the handler of the
  * other's request needs that lock. So it unlocks before the call, and looks again at the state afterwards.
  *
- * Effect: the state belongs to an actor, which waits only for its mailbox. Another fiber sends the request,
- * and its answer comes back as a message. So a node that waits for an answer still replies. `holdingLocks`
- * shows the mistake.
+ * Effect: the state belongs to an actor: a fiber that handles the messages of a queue, its mailbox, and waits
+ * for nothing else. Another fiber sends the request, and its answer comes back as a message. So a node that
+ * waits for an answer still replies. `holdingLocks` shows the mistake.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -17,7 +17,7 @@ import { runAlone } from "./runAlone.ts"
 
 const networkDelay = Effect.sleep("10 millis")
 
-/** Neither call comes back: each waits for a lock that the other holds. */
+/** Wrong: neither call returns, because each waits for a lock that the other holds. */
 export const holdingLocks = Effect.gen(function* () {
   const lockA = yield* Semaphore.make(1)
   const lockB = yield* Semaphore.make(1)
@@ -27,8 +27,11 @@ export const holdingLocks = Effect.gen(function* () {
 }).pipe(Effect.timeoutOrElse({ duration: "1 second", orElse: () => Effect.succeed("deadlock" as const) }))
 
 type Message =
+  /** A caller wants this node to ask `peer`, and waits for `done`. */
   | { readonly _tag: "Ask"; readonly peer: Peer; readonly done: Deferred.Deferred<string> }
+  /** Another node asks this one, and waits for `answer`. */
   | { readonly _tag: "Request"; readonly answer: Deferred.Deferred<string> }
+  /** The peer has answered. `done` comes from the caller's "Ask". */
   | { readonly _tag: "Answered"; readonly text: string; readonly done: Deferred.Deferred<string> }
 
 interface Peer {
@@ -36,7 +39,7 @@ interface Peer {
   readonly mailbox: Queue.Queue<Message>
 }
 
-/** Waits outside the actor, in its own fiber. */
+/** Asks the peer, and puts its answer into our own mailbox. It waits, so the actor forks it. */
 const request = Effect.fnUntraced(function* (
   self: Peer,
   message: { readonly peer: Peer; readonly done: Deferred.Deferred<string> }
@@ -48,8 +51,8 @@ const request = Effect.fnUntraced(function* (
   yield* Queue.offer(self.mailbox, { _tag: "Answered", text, done: message.done })
 })
 
-/** One turn. Nothing in it waits. */
-const turn = (self: Peer, message: Message): Effect.Effect<unknown, never, Scope.Scope> => {
+/** Handles one message without waiting, so the actor is always ready for the next. */
+const handle = (self: Peer, message: Message): Effect.Effect<unknown, never, Scope.Scope> => {
   switch (message._tag) {
     case "Ask":
       return Effect.forkScoped(request(self, message))
@@ -63,7 +66,7 @@ const turn = (self: Peer, message: Message): Effect.Effect<unknown, never, Scope
 const startPeer = Effect.fnUntraced(function* (name: string) {
   const self: Peer = { name, mailbox: yield* Queue.bounded<Message>(16) }
   yield* Queue.take(self.mailbox).pipe(
-    Effect.flatMap((message) => turn(self, message)),
+    Effect.flatMap((message) => handle(self, message)),
     Effect.forever,
     Effect.forkScoped
   )
@@ -76,7 +79,7 @@ const ask = Effect.fnUntraced(function* (from: Peer, peer: Peer) {
   return yield* Deferred.await(done)
 })
 
-/** Both get their answer. */
+/** Right: both nodes get their answer. */
 export const actors = Effect.gen(function* () {
   const a = yield* startPeer("a")
   const b = yield* startPeer("b")

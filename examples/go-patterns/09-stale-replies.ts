@@ -15,16 +15,17 @@ import { runAlone } from "./runAlone.ts"
 export interface State {
   readonly currentTerm: number
   readonly votes: number
+  /** How many replies were ignored as stale. */
   readonly dropped: number
 }
 
 export type Event =
   /** The election timer fired. */
   | { readonly _tag: "Campaign" }
-  /** A peer answered what it was asked in `requestTerm`. */
+  /** A peer answered the vote request that was sent in `requestTerm`. */
   | { readonly _tag: "Reply"; readonly requestTerm: number; readonly granted: boolean }
 
-/** The rule. A new term begins with one's own vote; a reply of another term changes nothing. */
+/** Returns the next state. A candidate votes for itself, and drops replies to requests of another term. */
 export const step = (state: State, event: Event): State => {
   switch (event._tag) {
     case "Campaign":
@@ -35,24 +36,24 @@ export const step = (state: State, event: Event): State => {
   }
 }
 
-/** Asks a peer that answers after `latencyMillis`; the question remembers the term it was asked in. */
+/** Simulates a peer that grants its vote after `latencyMillis`. The reply carries the term of the request. */
 const requestVote = (events: Queue.Enqueue<Event>, requestTerm: number, latencyMillis: number) =>
   Effect.delay(Queue.offer(events, { _tag: "Reply", requestTerm, granted: true }), latencyMillis)
 
 /**
- * Campaigns in term 1 and, 100 ms later, in term 2. The peer is asked twice: its answer of term 1 takes
- * `latencyMillis`, that of term 2 is quick.
+ * Campaigns in term 1 and, 100 ms later, in term 2. The reply in term 1 takes `latencyMillis`, and the reply
+ * in term 2 takes 10 ms. Returns the state after both have arrived.
  */
 export const campaignTwice = Effect.fnUntraced(function* (latencyMillis: number) {
   const events = yield* Queue.bounded<Event>(16)
-  const settled = yield* Deferred.make<State>()
+  const bothReplied = yield* Deferred.make<State>()
   let state: State = { currentTerm: 0, votes: 0, dropped: 0 }
   let replies = 0
   const actor = Queue.take(events).pipe(
     Effect.flatMap((event) => {
       state = step(state, event)
       if (event._tag === "Reply") replies += 1
-      return replies === 2 ? Deferred.succeed(settled, state) : Effect.void
+      return replies === 2 ? Deferred.succeed(bothReplied, state) : Effect.void
     }),
     Effect.forever
   )
@@ -62,7 +63,7 @@ export const campaignTwice = Effect.fnUntraced(function* (latencyMillis: number)
   yield* Effect.sleep("100 millis")
   yield* Queue.offer(events, { _tag: "Campaign" })
   yield* Effect.forkScoped(requestVote(events, 2, 10))
-  return yield* Deferred.await(settled)
+  return yield* Deferred.await(bothReplied)
 }, Effect.scoped)
 
 runAlone(import.meta, Effect.all({ inTime: campaignTwice(50), late: campaignTwice(300) }))

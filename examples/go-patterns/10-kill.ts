@@ -1,8 +1,8 @@
 /**
  * Stop a node completely.
  *
- * Go: `Kill` sets a flag, and every goroutine must look at it. One that sleeps looks later, and one that
- * waits for an answer never does.
+ * Go: `Kill` sets a flag, and every goroutine must look at it. A sleeping goroutine sees it late, and one
+ * that waits for an answer may never see it.
  *
  * Effect: all fibers of a node belong to its Scope. Closing it interrupts each of them where it waits, and
  * then closes what they have opened. When `close` returns, nothing of the node is left.
@@ -15,15 +15,15 @@ import { runAlone } from "./runAlone.ts"
 
 type Log = (line: string) => void
 
-/** Says when it opens and when it closes. */
+/** A resource that logs when it is opened and closed. */
 const resource = (log: Log, name: string) =>
   Effect.acquireRelease(
     Effect.sync(() => log(`open ${name}`)),
     () => Effect.sync(() => log(`close ${name}`))
   )
 
-/** A fiber that is always in the middle of something. */
-const background = (log: Log, name: string, waiting: Effect.Effect<unknown>) =>
+/** Forks a fiber that waits, works and repeats until its Scope closes. */
+const forkLoop = (log: Log, name: string, waiting: Effect.Effect<unknown>) =>
   waiting.pipe(
     Effect.andThen(Effect.sync(() => log(`${name} works`))),
     Effect.forever,
@@ -31,15 +31,18 @@ const background = (log: Log, name: string, waiting: Effect.Effect<unknown>) =>
     Effect.forkScoped({ startImmediately: true })
   )
 
-/** A node: a store, an actor that waits at its mailbox, and a role with a timer and a pending RPC. */
+/**
+ * Starts a mock candidate: storage, an actor that waits for messages, a timer and an RPC that never returns.
+ */
 const startNode = Effect.fnUntraced(function* (log: Log) {
   yield* resource(log, "storage")
   const mailbox = yield* Queue.bounded<string>(16)
-  yield* background(log, "actor", Queue.take(mailbox))
+  yield* forkLoop(log, "actor", Queue.take(mailbox))
+  // A child Scope lets a real node stop these two when its role changes. It also closes with its parent.
   const roleScope = yield* Scope.fork(yield* Effect.scope)
   yield* Effect.gen(function* () {
-    yield* background(log, "election timer", Effect.sleep("150 millis"))
-    yield* background(log, "vote request", Effect.never)
+    yield* forkLoop(log, "election timer", Effect.sleep("150 millis"))
+    yield* forkLoop(log, "vote request", Effect.never)
   }).pipe(Scope.provide(roleScope))
 })
 

@@ -5,9 +5,10 @@
  * check and the wait.
  *
  * Effect: there is no mutex, and the runtime may preempt a fiber between its check and its `yield*`.
- * `Latch.release` wakes only fibers that already wait, so that wake-up is lost. `Latch.open` stays open:
- * close the latch, check, then wait. Only one fiber may close it. Several waiters use a `SubscriptionRef`,
- * whose changes begin with the current value.
+ * `Latch.release` wakes only fibers that already wait, so a signal in that gap is lost. `Latch.open` leaves
+ * the latch open, so close the latch, check, and then wait. This works for only one waiter, because a second
+ * could close the latch and erase the signal. Several waiters use a `SubscriptionRef`, whose changes begin
+ * with the current value.
  */
 import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"
@@ -16,6 +17,7 @@ import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import { runAlone } from "./runAlone.ts"
 
+/** A way to use a `Latch` as a condition variable. */
 export interface Cond {
   readonly waitUntil: (latch: Latch.Latch, isReady: () => boolean) => Effect.Effect<void>
   readonly signal: (latch: Latch.Latch) => Effect.Effect<unknown>
@@ -42,7 +44,8 @@ export const staysOpen: Cond = {
 }
 
 /**
- * An applier does `steps` of other work and then waits for a commit. Returns whether it missed the commit.
+ * An applier does `steps` of other work and then waits for a commit, which comes as soon as the applier waits
+ * or is preempted. Returns whether the applier missed the signal.
  */
 const missesCommit = Effect.fnUntraced(function* (cond: Cond, steps: number) {
   const committed = yield* Latch.make()
@@ -55,20 +58,24 @@ const missesCommit = Effect.fnUntraced(function* (cond: Cond, steps: number) {
   commitIndex = 1
   yield* cond.signal(committed)
   yield* Effect.sleep("100 millis")
-  return fiber.pollUnsafe() === undefined
+  const isStillWaiting = fiber.pollUnsafe() === undefined
+  return isStillWaiting
 })
 
-/** The amounts of work at which the wake-up is lost. The runtime preempts a fiber after 2,048 steps. */
+/**
+ * Returns the values of `steps` at which the signal is lost. The runtime preempts a fiber after 2,048 steps,
+ * so one value near that puts the preemption between the check and the wait.
+ */
 export const lostWakeUps = (cond: Cond) =>
   Effect.filter(Arr.range(2030, 2060), (steps) => missesCommit(cond, steps), { concurrency: "unbounded" })
 
-/** Readers wait for different indexes. Returns those that have continued when the applied index is 2. */
+/** Three readers wait for the applied index to reach 1, 2 and 3. It reaches 2, so this returns `[1, 2]`. */
 export const manyWaiters = Effect.gen(function* () {
   const applied = yield* SubscriptionRef.make(0)
   const continued: Array<number> = []
   const read = (index: number) =>
     SubscriptionRef.changes(applied).pipe(
-      Stream.takeUntil((last) => last >= index),
+      Stream.takeUntil((appliedIndex) => appliedIndex >= index),
       Stream.runDrain,
       Effect.map(() => continued.push(index))
     )

@@ -4,8 +4,9 @@
  * Go: all callers wait on one condition variable. Each `Broadcast` wakes all of them, and each checks whether
  * its index was applied or the server was killed.
  *
- * Effect: each caller has a `Deferred`, and the applier completes only that of the index. A `Deferred` keeps
- * its result, so it does not matter whether the caller already waits. It can also carry an error.
+ * Effect: each caller has a `Deferred`, and the applier completes only the one for the index that it has
+ * applied. A `Deferred` keeps its result, so it does not matter whether the caller already waits. It can also
+ * carry an error.
  */
 import * as Data from "effect/Data"
 import * as Deferred from "effect/Deferred"
@@ -18,6 +19,7 @@ export class Stopped extends Data.TaggedError("Stopped") {}
 /** Starts a counter whose commands take 10 ms each. Returns the function that adds to it. */
 export const startCounter = Effect.gen(function* () {
   const applyCh = yield* Queue.bounded<{ readonly index: number; readonly by: number }>(16)
+  // The callers that wait for a result, by the index of their command.
   const waiting = new Map<number, Deferred.Deferred<number, Stopped>>()
   let lastIndex = 0
   let total = 0
@@ -34,10 +36,13 @@ export const startCounter = Effect.gen(function* () {
 
   return Effect.fnUntraced(function* (by: number) {
     const result = yield* Deferred.make<number, Stopped>()
-    const index = ++lastIndex
+    lastIndex += 1
+    const index = lastIndex
     waiting.set(index, result)
+    // The offer returns false if the queue has been shut down.
     const isAccepted = yield* Queue.offer(applyCh, { index, by })
-    return yield* isAccepted ? Deferred.await(result) : new Stopped()
+    if (!isAccepted) return yield* new Stopped()
+    return yield* Deferred.await(result)
   })
 })
 

@@ -20,7 +20,9 @@ import { runAlone } from "./runAlone.ts"
 
 type Node = Raft.Raft["Service"]
 
-/** Tries each node in turn until one is the leader. */
+/**
+ * Starts the command on the first node that accepts it. While there is no leader, retries for five seconds.
+ */
 export const start = (nodes: ReadonlyArray<Node>, command: string) =>
   Effect.firstSuccessOf(nodes.map((raft) => raft.start(new TextEncoder().encode(command)))).pipe(
     Effect.retry({ schedule: Schedule.spaced("50 millis"), times: 100 })
@@ -39,6 +41,7 @@ export const isCommitted = Effect.fnUntraced(function* (
 
 const members = { n1: "memory:1", n2: "memory:2", n3: "memory:3" }
 
+/** Starts three nodes and one command. Returns, for each node, whether the command was committed. */
 export const program = Effect.gen(function* () {
   const nodes = yield* Effect.forEach(Object.keys(members), (nodeId) =>
     Effect.map(Layer.build(Raft.layer({ nodeId, members })), Context.get(Raft.Raft))

@@ -5,8 +5,8 @@
  * synchronization orders the two: the write "happens before" the read. Anything else is a data race.
  *
  * Effect: all fibers share one thread, so a read sees every write that ran earlier, and there are no data
- * races. You still need a `Queue`, a `Deferred` or a join to make it run earlier. Write first, then signal:
- * `Deferred.succeed` can run the waiter before it returns.
+ * races. You still need a `Queue`, a `Deferred` or a join to make the write run first. Write first, then
+ * signal: `Deferred.succeed` can run the waiter before it returns.
  */
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -17,14 +17,21 @@ import { runAlone } from "./runAlone.ts"
 /** Wrong: nothing orders the write and the read, and the forked fiber has not started. Returns 0. */
 export const unordered = Effect.gen(function* () {
   let term = 0
-  yield* Effect.forkChild(Effect.sync(() => (term = 1)))
+  const write = Effect.sync(() => {
+    term = 1
+  })
+  yield* Effect.forkChild(write)
   return term
 })
 
 /** The end of a fiber happens before `Fiber.join` returns. Returns 1. */
 export const joined = Effect.gen(function* () {
   let term = 0
-  yield* Fiber.join(yield* Effect.forkChild(Effect.sync(() => (term = 1))))
+  const write = Effect.sync(() => {
+    term = 1
+  })
+  const writer = yield* Effect.forkChild(write)
+  yield* Fiber.join(writer)
   return term
 })
 
@@ -32,7 +39,9 @@ export const joined = Effect.gen(function* () {
 export const sent = Effect.gen(function* () {
   let term = 0
   const done = yield* Queue.bounded<"done">(1)
-  const write = Effect.sync(() => (term = 1))
+  const write = Effect.sync(() => {
+    term = 1
+  })
   yield* Effect.forkChild(Effect.andThen(write, Queue.offer(done, "done")))
   yield* Queue.take(done)
   return term

@@ -1,6 +1,6 @@
 /**
- * The patterns of the lecture, each asserted: what the wrong version shows, what the right one does, and in
- * which (virtual) time.
+ * Runs each example in this folder, on a virtual clock. Where an example has a wrong and a right version,
+ * both are tested. The numbers in the titles are those of the files.
  */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, describe, it } from "@effect/vitest"
@@ -27,9 +27,10 @@ import * as Start from "./13-start-and-apply.ts"
 import * as HappensBefore from "./14-happens-before.ts"
 
 /**
- * Runs a program while the virtual clock jumps from timer to timer; answers its value and its duration. The
- * program begins at a timer too: `adjust` waits for what a timer woke, and for all that this forks, before it
- * moves on, but not for what ran before.
+ * Runs a program while the virtual clock jumps from timer to timer, and returns its value and its duration.
+ *
+ * The program is delayed by 1 ms so that a timer starts it. Before `TestClock.adjust` moves on, it waits for
+ * the fibers that a timer woke and for those that they fork, but not for fibers that were already running.
  */
 const timed = Effect.fnUntraced(function* <A, E>(program: Effect.Effect<A, E>) {
   const measured = Effect.gen(function* () {
@@ -78,7 +79,7 @@ describe("3 stop a periodic task", () => {
       const beat = Ref.update(beats, (count) => count + 1)
       const { millis } = yield* timed(Periodic.beatForFiveSeconds(beat))
       assert.strictEqual(millis, 5_000)
-      // At 0, 800, ... 4,800 ms; the clock has advanced to one minute since.
+      // Beats at 0, 800, ... 4,800 ms, and no more, although the clock has run on to one minute.
       assert.strictEqual(yield* Ref.get(beats), 7)
     })
   )
@@ -95,10 +96,11 @@ describe("4 a critical section", () => {
   it.effect.each([
     { name: "one section", transfer: CriticalSection.oneSection },
     { name: "one step", transfer: CriticalSection.oneStep }
-  ])("$name shows only right totals", ({ transfer }) =>
+  ])("with $name, the auditor never sees a wrong total", ({ transfer }) =>
     Effect.gen(function* () {
       assert.deepEqual(yield* CriticalSection.audit(transfer), {
         wrongTotalsSeen: 0,
+        // Both start with 10,000, and Alice gains one coin in each of 100 rounds.
         end: { alice: 10_100, bob: 9_900 }
       })
     })
@@ -106,6 +108,7 @@ describe("4 a critical section", () => {
 })
 
 describe("5 count votes", () => {
+  /** The voters answer in order, after 10, 20, 30, ... ms. */
   const voters = (answers: ReadonlyArray<boolean>) =>
     answers.map((granted, peer) => Votes.voter(granted, 10 * (peer + 1)))
   const yes = true
@@ -172,9 +175,10 @@ describe("7 producers and a consumer", () => {
   it.effect("a slow consumer makes the producers wait", () =>
     Effect.gen(function* () {
       const { millis, value } = yield* timed(Producers.consume(24, () => Effect.sleep("1 second")))
+      // The first job arrives after 100 ms, and then each of the 24 takes a second.
       assert.strictEqual(millis, 24_100)
-      // Left alone, producer 0 would have made half of the first 24 jobs. Waiting at a full queue, all four
-      // advance at the pace of the consumer, a quarter each.
+      // Without waiting, producer 0 would have made half of the first 24 jobs. Waiting at a full queue, all
+      // four advance at the pace of the consumer, about a quarter each.
       const ofProducer0 = value.filter(({ producer }) => producer === 0)
       assert.isAtMost(ofProducer0.length, 8)
     })
@@ -182,7 +186,7 @@ describe("7 producers and a consumer", () => {
 })
 
 describe("8 two peers that ask each other", () => {
-  it.effect("deadlock when each holds its lock over the call", () =>
+  it.effect("they deadlock if each holds its lock during the call", () =>
     Effect.gen(function* () {
       const { millis, value } = yield* timed(NoDeadlock.holdingLocks)
       assert.strictEqual(value, "deadlock")
@@ -200,7 +204,7 @@ describe("8 two peers that ask each other", () => {
 })
 
 describe("9 stale replies", () => {
-  it.effect("a reply of the term that asked for it counts", () =>
+  it.effect("a reply that arrives before the next term begins is not dropped", () =>
     Effect.gen(function* () {
       const { value } = yield* timed(StaleReplies.campaignTwice(50))
       assert.deepEqual(value, { currentTerm: 2, votes: 2, dropped: 0 })
@@ -214,11 +218,15 @@ describe("9 stale replies", () => {
     })
   )
 
-  it("the rule compares only terms, not the content of the reply", () => {
+  it("a reply is dropped because of its term, whether or not it grants the vote", () => {
     const state = { currentTerm: 4, votes: 1, dropped: 0 }
     const reply = { _tag: "Reply", granted: true } as const
     assert.strictEqual(StaleReplies.step(state, { ...reply, requestTerm: 3 }).votes, 1)
     assert.strictEqual(StaleReplies.step(state, { ...reply, requestTerm: 4 }).votes, 2)
+
+    const refusal = { _tag: "Reply", granted: false } as const
+    assert.strictEqual(StaleReplies.step(state, { ...refusal, requestTerm: 3 }).dropped, 1)
+    assert.strictEqual(StaleReplies.step(state, { ...refusal, requestTerm: 4 }).dropped, 0)
   })
 })
 
@@ -226,10 +234,10 @@ describe("10 kill", () => {
   it.effect("closing the Scope stops every fiber, then closes what was opened", () =>
     Effect.gen(function* () {
       const { value: lines } = yield* timed(Kill.killAfterAWhile)
-      const killing = lines.slice(lines.indexOf("kill"))
+      const fromKill = lines.slice(lines.indexOf("kill"))
       assert.deepEqual(lines.slice(0, 3), ["open storage", "election timer works", "kill"])
-      assert.sameMembers(killing.slice(1, 4), ["vote request stops", "election timer stops", "actor stops"])
-      assert.deepEqual(killing.slice(4), ["close storage", "killed"])
+      assert.sameMembers(fromKill.slice(1, 4), ["vote request stops", "election timer stops", "actor stops"])
+      assert.deepEqual(fromKill.slice(4), ["close storage", "killed"])
     })
   )
 
@@ -247,6 +255,7 @@ describe("11 sync.Cond as a Latch", () => {
   it.effect("a release is lost if the waiter is preempted between its check and its wait", () =>
     Effect.gen(function* () {
       const { value } = yield* timed(CondAsLatch.lostWakeUps(CondAsLatch.released))
+      // Exactly one amount of work puts the preemption into that gap.
       assert.lengthOf(value, 1)
     })
   )
@@ -258,7 +267,7 @@ describe("11 sync.Cond as a Latch", () => {
     })
   )
 
-  it.effect("a SubscriptionRef wakes the waiters whose condition holds, also those that come late", () =>
+  it.effect("waiters that subscribe after a change still continue, if their condition holds", () =>
     Effect.map(timed(CondAsLatch.manyWaiters), ({ value }) => assert.deepEqual(value, [1, 2]))
   )
 })
@@ -279,6 +288,7 @@ describe("12 sync.Cond as a Deferred", () => {
         const callers = yield* Effect.forEach([1, 10, 100], (by) =>
           Effect.forkChild(Effect.catch(add(by), ({ _tag }) => Effect.succeed(_tag)))
         )
+        // A command takes 10 ms, so only the first is applied before the Scope closes.
         yield* Effect.sleep("15 millis")
         return callers
       })
@@ -309,15 +319,18 @@ describe("13 Start and applyCh", () => {
       const deposed = yield* cluster.awaitLeader()
       const others = cluster.nodeIds.filter((nodeId) => nodeId !== deposed)
       yield* cluster.isolate(deposed)
-      // The next leader puts its no-op at the index of the first command, and its own command at that of the
-      // second.
+      // The isolated leader accepts two commands that it cannot commit.
       const lost = yield* cluster.drive(
         Effect.forEach(["a", "b"], (command) => Start.start([cluster.node(deposed)], command))
       )
+
+      // The next leader puts its no-op at the index of "a", and its own command at the index of "b".
       const leader = cluster.node(yield* cluster.awaitLeader({ among: others }))
       const kept = yield* cluster.drive(Start.start([leader], "c"))
       assert.strictEqual(kept.index, lost[1]!.index)
       assert.isTrue(yield* cluster.drive(Start.isCommitted(leader, kept)))
+
+      // Once reconnected, the old leader learns that both of its commands were replaced.
       yield* cluster.heal
       const outcomes = Effect.forEach(lost, (started) => Start.isCommitted(cluster.node(deposed), started))
       assert.deepEqual(yield* cluster.drive(outcomes), [false, false])
