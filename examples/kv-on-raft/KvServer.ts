@@ -42,15 +42,15 @@ const State = Schema.Struct({
 })
 
 /** Raft replicates bytes. Ours are JSON. */
-const bytesOf = <A>(schema: Schema.Codec<A, unknown>) => {
+const jsonCodec = <A>(schema: Schema.Codec<A, unknown>) => {
   const json = Schema.fromJsonString(Schema.toCodecJson(schema))
   return {
     encode: (value: A) => new TextEncoder().encode(Schema.encodeSync(json)(value)),
     decode: (bytes: Uint8Array) => Schema.decodeSync(json)(new TextDecoder().decode(bytes))
   }
 }
-const writeBytes = bytesOf(Write)
-const stateBytes = bytesOf(State)
+const writeCodec = jsonCodec(Write)
+const stateCodec = jsonCodec(State)
 
 const make = Effect.fnUntraced(function* (snapshotEveryEntries: number) {
   const raft = yield* Raft
@@ -58,7 +58,9 @@ const make = Effect.fnUntraced(function* (snapshotEveryEntries: number) {
   let values = new Map<string, string>()
   /** The sequence number of each client's last applied write. */
   let lastSequences = new Map<string, number>()
+  /** The log index up to which the two maps are up to date. */
   const lastApplied = yield* SubscriptionRef.make(0)
+  /** The log index of the last snapshot that this server took or received. */
   let snapshotIndex = 0
 
   const isApplied = ({ clientId, sequence }: Write) => sequence <= (lastSequences.get(clientId) ?? 0)
@@ -72,9 +74,9 @@ const make = Effect.fnUntraced(function* (snapshotEveryEntries: number) {
 
   const applyNext = Effect.gen(function* () {
     const message = yield* Queue.take(raft.applyCh)
-    if (message._tag === "Command") applyWrite(writeBytes.decode(message.command))
+    if (message._tag === "Command") applyWrite(writeCodec.decode(message.command))
     if (message._tag === "Snapshot") {
-      const state = stateBytes.decode(message.snapshot)
+      const state = stateCodec.decode(message.snapshot)
       values = new Map(state.values)
       lastSequences = new Map(state.lastSequences)
       snapshotIndex = message.index
@@ -82,10 +84,11 @@ const make = Effect.fnUntraced(function* (snapshotEveryEntries: number) {
     yield* SubscriptionRef.set(lastApplied, message.index)
 
     if (message.index - snapshotIndex >= snapshotEveryEntries) {
-      yield* raft.snapshot(message.index, stateBytes.encode({ values, lastSequences }))
+      yield* raft.snapshot(message.index, stateCodec.encode({ values, lastSequences }))
       snapshotIndex = message.index
     }
   })
+
   // A forked fiber fails silently, so we record why the loop ended.
   const stopped = yield* Deferred.make<never, RaftError>()
   yield* Effect.forever(applyNext).pipe(
@@ -107,7 +110,7 @@ const make = Effect.fnUntraced(function* (snapshotEveryEntries: number) {
     )
 
   const write = Effect.fnUntraced(function* (write: Write) {
-    const { index } = yield* raft.start(writeBytes.encode(write))
+    const { index } = yield* raft.start(writeCodec.encode(write))
     yield* awaitApplied(index)
     if (!isApplied(write)) return yield* new TryAgain({ message: "A new leader has replaced the write" })
   })

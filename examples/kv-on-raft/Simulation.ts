@@ -19,13 +19,15 @@ export const workload: RaftTest.ServiceWorkload<Linearizability.KvState, Input, 
 
   // Each written value is unique, so that the checker can tell the writes apart.
   next: ({ client, count, rng }) => {
-    const [op, key] = [rng.oneOf(["get", "get", "append", "append", "put"] as const), rng.oneOf(["a", "b"])]
+    const op = rng.oneOf(["get", "get", "append", "append", "put"] as const)
+    const key = rng.oneOf(["a", "b"])
     return op === "get" ? { op, key } : { op, key, value: `[${client}.${count}]` }
   },
 
   makeClerk: Effect.fnUntraced(function* ({ addresses, client }) {
     const network = yield* RaftTest.Network
-    const servers = (yield* Random.shuffle(addresses)).map((address) => network.connect(KvServer, address))
+    const shuffled = yield* Random.shuffle(addresses)
+    const servers = shuffled.map((address) => network.connect(KvServer, address))
     return send(makeClerk(`client ${client}`, servers))
   })
 }

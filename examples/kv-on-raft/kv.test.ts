@@ -17,8 +17,9 @@ it.effect("an append whose replies are lost is applied once, even after a power 
     for (const nodeId of cluster.nodeIds) yield* cluster.cut({ from: nodeId, to: "ann" })
     const appending = yield* Effect.forkChild(clerk.append("k", "x"))
     yield* cluster.advance("2 seconds")
-    assert.isUndefined(appending.pollUnsafe())
+    assert.isUndefined(appending.pollUnsafe(), "the append is still waiting for a reply")
 
+    // The power fails. After the restart, the nodes must still recognize the append as a duplicate.
     for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId)
     for (const nodeId of cluster.nodeIds) yield* cluster.start(nodeId)
     yield* cluster.heal

@@ -29,12 +29,15 @@ const inFiveSeconds = <A, E>(effect: Effect.Effect<A, E>) =>
 it.effect("a value survives the crash of the leader", () =>
   Effect.gen(function* () {
     const nodes = yield* Effect.forEach(Object.keys(members), startNode)
-    const clerk = makeClerk(
-      "ann",
-      nodes.map(({ server }) => server)
-    )
+    const servers = nodes.map((node) => node.server)
+    const clerk = makeClerk("ann", servers)
     yield* inFiveSeconds(clerk.put("k", "v"))
-    for (const { crash, raft } of nodes) if ((yield* raft.status).role === "Leader") yield* crash
+
+    const statuses = yield* Effect.forEach(nodes, (node) => node.raft.status)
+    const leader = nodes[statuses.findIndex((status) => status.role === "Leader")]
+    assert.isDefined(leader)
+    yield* leader.crash
+
     assert.strictEqual(yield* inFiveSeconds(clerk.get("k")), "v")
   }).pipe(Effect.provide([RaftTransport.layerMemory, RaftStorage.layerMemory]))
 )

@@ -12,11 +12,14 @@ const program = Effect.gen(function* () {
   // Only the leader accepts commands, so try each node until one of them has been elected.
   const command = new TextEncoder().encode("hello")
   const tryEach = Effect.firstSuccessOf(nodes.map((raft) => raft.start(command)))
-  yield* Console.log("started", yield* Effect.retry(Effect.delay(tryEach, "50 millis"), { times: 100 }))
+  const started = yield* tryEach.pipe(Effect.delay("50 millis"), Effect.retry({ times: 100 }))
+  yield* Console.log("started", started)
 
-  for (const raft of nodes)
-    for (const { _tag, index, term } of yield* Effect.replicateEffect(Queue.take(raft.applyCh), 2))
-      yield* Console.log(raft.nodeId, _tag, { index, term })
+  // Each node delivers two messages: the leader's first entry, and then our command.
+  for (const raft of nodes) {
+    const messages = yield* Effect.replicateEffect(Queue.take(raft.applyCh), 2)
+    for (const { _tag, index, term } of messages) yield* Console.log(raft.nodeId, _tag, { index, term })
+  }
 })
 
 await program.pipe(

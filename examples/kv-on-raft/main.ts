@@ -13,7 +13,8 @@ const startServer = (nodeId: string) =>
   )
 
 const program = Effect.gen(function* () {
-  const clerk = makeClerk("ann", yield* Effect.forEach(Object.keys(members), startServer))
+  const servers = yield* Effect.forEach(Object.keys(members), startServer)
+  const clerk = makeClerk("ann", servers)
   yield* clerk.put("greeting", "hello")
   yield* clerk.append("greeting", ", world")
   yield* Console.log(yield* clerk.get("greeting"))

@@ -6,16 +6,16 @@ import { Effect, Layer, Schema } from "effect"
 import { HttpApi, HttpApiBuilder, HttpApiEndpoint, HttpApiGroup, HttpApiSchema } from "effect/http-api"
 import { KvServer, layer, type TryAgain, Write } from "./KvServer.ts"
 
-const n = Number(process.argv[2])
+const nodeNumber = Number(process.argv[2])
 const members = { n1: "127.0.0.1:7001", n2: "127.0.0.1:7002", n3: "127.0.0.1:7003" }
 
 // The RAFT_OPTIONS environment variable can override these options, and add others.
 const options = NodeRaft.optionsFromEnv({
-  nodeId: `n${n}`,
+  nodeId: `n${nodeNumber}`,
   // Any additional node waits until it is added to the cluster.
-  ...(n <= 3 ? { members } : { join: true, address: `127.0.0.1:${7000 + n}` }),
-  directory: `data/n${n}`,
-  http: `127.0.0.1:${7100 + n}`
+  ...(nodeNumber <= 3 ? { members } : { join: true, address: `127.0.0.1:${7000 + nodeNumber}` }),
+  directory: `data/n${nodeNumber}`,
+  http: `127.0.0.1:${7100 + nodeNumber}`
 })
 const raft = NodeRaft.layerServiceConfig(options)
 
@@ -44,12 +44,12 @@ const api = HttpApi.make("kv").add(
 )
 
 /** Each line of a dump is a write that restores one key. */
-const toLine = ([key, value]: readonly [string, string], at: number) =>
-  `${JSON.stringify({ op: "put", key, value, clientId: "dump", sequence: at + 1 })}\n`
+const toLine = ([key, value]: readonly [string, string], index: number) =>
+  `${JSON.stringify({ op: "put", key, value, clientId: "dump", sequence: index + 1 })}\n`
 
-const handlers = HttpApiBuilder.group(api, "kv", (handlers) =>
+const handlers = HttpApiBuilder.group(api, "kv", (group) =>
   KvServer.useSync((server) =>
-    handlers.handleAll({
+    group.handleAll({
       get: ({ payload }) => Effect.mapError(server.get(payload.key), toHttpError),
       write: ({ payload }) => Effect.mapError(Effect.as(server.write(payload), "OK"), toHttpError),
       dump: () =>

@@ -19,12 +19,14 @@ const params = { partition: PartitionName }
 
 export const api = HttpApi.make("log").add(
   HttpApiGroup.make("log").add(
+    // Returns the message's offset, or `null` if its producer has already published a later message.
     HttpApiEndpoint.post("publish", "/:partition", {
       params,
       payload: Message,
       success: Schema.NullOr(Schema.Int),
       error: Unavailable
     }),
+    // Returns the bodies of the messages, starting at the offset `from`.
     HttpApiEndpoint.get("consume", "/:partition", {
       params,
       query: { from: Schema.Natural },

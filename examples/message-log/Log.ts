@@ -8,7 +8,10 @@ const make = Effect.gen(function* () {
   const raft = yield* OnDiskRaft
   const db = yield* Database
 
-  /** Returns the message's offset. After any error it is safe to send the same message again. */
+  /**
+   * Returns the message's offset, or `null` if its producer has already published a later message. After any
+   * error it is safe to send the same message again.
+   */
   const publish = (message: Message) =>
     Effect.map(raft.propose(toBytes(message)), (result) => JSON.parse(toText(result)) as number | null)
 
@@ -16,9 +19,13 @@ const make = Effect.gen(function* () {
   const consume = (from: number) =>
     raft.read(
       Effect.gen(function* () {
-        const end = Math.min(Number((yield* db.get("next")) ?? 0), from + 100)
+        const nextOffset = Number((yield* db.get("next")) ?? 0)
+        const end = Math.min(nextOffset, from + 100)
         const bodies: Array<string> = []
-        for (let offset = from; offset < end; offset++) bodies.push((yield* db.get(keyOf(offset)))!)
+        for (let offset = from; offset < end; offset++) {
+          const body = yield* db.get(keyOf(offset))
+          bodies.push(body!)
+        }
         return bodies
       })
     )

@@ -1,4 +1,11 @@
-/** The state machine of one partition: its messages, and the last one of each producer. */
+/**
+ * The state machine of one partition. Its database has these keys:
+ *
+ * - `message/OFFSET`: the body of a message. Offsets count from 0.
+ * - `next`: the offset that the next message will get.
+ * - `producer/NAME`: that producer's `LastMessage`, as JSON, to recognize duplicates.
+ * - `position`: a string from Raft, which says how much of its log has been applied.
+ */
 import { OnDiskStateMachine } from "@effect-raft/core/OnDiskRaft"
 import { Effect, Layer, Option, Schema, Stream } from "effect"
 import { Database, type Row } from "./Database.ts"
@@ -10,17 +17,21 @@ import { Database, type Row } from "./Database.ts"
 export const Message = Schema.Struct({ producer: Schema.String, sequence: Schema.Int, body: Schema.String })
 export type Message = typeof Message.Type
 
-/** What the database has about a producer's last message. */
-type Last = { readonly sequence: number; readonly offset: number | null }
+type LastMessage = { readonly sequence: number; readonly offset: number | null }
+const noMessageYet: LastMessage = { sequence: 0, offset: null }
 
 export const toBytes = (value: unknown) => new TextEncoder().encode(JSON.stringify(value))
 export const toText = (bytes: Uint8Array) => new TextDecoder().decode(bytes)
 const decodeMessage = Schema.decodeOption(Schema.fromJsonString(Message))
 
-/** With zeros in front, so that LevelDB keeps the messages in their order. */
+/**
+ * The key of a message. LevelDB sorts keys as text, so the offset is padded to keep the messages in order.
+ */
 export const keyOf = (offset: number) => `message/${String(offset).padStart(15, "0")}`
 
-/** A copy that lacks this line was cut off. */
+/**
+ * An export has a line of JSON for each row, and then this line. If it is missing, the export was cut off.
+ */
 const lastLine = "end"
 
 export const layer = Layer.effect(
@@ -37,8 +48,11 @@ export const layer = Layer.effect(
 
       const append = Effect.fnUntraced(function* ({ body, producer, sequence }: Message) {
         const stored = yield* get(`producer/${producer}`)
-        const last = JSON.parse(stored ?? '{"sequence":0,"offset":null}') as Last
-        if (sequence <= last.sequence) return sequence === last.sequence ? last.offset : null
+        const last = stored === undefined ? noMessageYet : (JSON.parse(stored) as LastMessage)
+        if (sequence < last.sequence) return null
+        // A duplicate gets the same answer as the original.
+        if (sequence === last.sequence) return last.offset
+
         const offset = Number((yield* get("next")) ?? 0)
         writes.set(keyOf(offset), body)
         writes.set(`producer/${producer}`, JSON.stringify({ sequence, offset }))
@@ -64,9 +78,11 @@ export const layer = Layer.effect(
     const install = Effect.fnUntraced(function* <E>(bytes: Stream.Stream<Uint8Array, E>) {
       yield* db.clear
       let isComplete = false
-      yield* Stream.runForEachArray(Stream.splitLines(Stream.decodeText(bytes)), (lines) => {
+      const allLines = Stream.splitLines(Stream.decodeText(bytes))
+      yield* Stream.runForEachArray(allLines, (lines) => {
         isComplete = lines.at(-1) === lastLine
-        return db.write(lines.filter((line) => line !== lastLine).map((line) => JSON.parse(line) as Row))
+        const rows = lines.filter((line) => line !== lastLine).map((line) => JSON.parse(line) as Row)
+        return db.write(rows)
       })
       if (!isComplete) return yield* Effect.fail("the copy is cut off")
     })

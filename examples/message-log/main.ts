@@ -1,6 +1,6 @@
 /**
  * Starts three processes, kills a leader while producers are sending, and checks that no message is lost or
- * doubled.
+ * duplicated.
  */
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as NodeServices from "@effect/platform-node/NodeServices"
@@ -10,9 +10,8 @@ import { HttpApiClient } from "effect/http-api"
 import { ChildProcess } from "effect/process"
 import { api, httpPorts, NodeId, PartitionName } from "./Api.ts"
 
-type Name = typeof PartitionName.Type
-
-const bodies = Array.makeBy(100, (at) => `message ${at + 1}`)
+/** What is sent to each partition. One call of `consume` returns at most 100 messages. */
+const bodies = Array.makeBy(100, (index) => `message ${index + 1}`)
 
 const connect = (nodeId: typeof NodeId.Type) =>
   Effect.map(HttpApiClient.make(api, { baseUrl: `http://127.0.0.1:${httpPorts[nodeId]}` }), ({ log }) => log)
@@ -33,25 +32,27 @@ const main = Effect.gen(function* () {
    * A message without an answer may have been stored. It is sent to the next node with the same number, so it
    * is stored only once.
    */
-  const produce = (partition: Name) =>
-    Effect.forEach(bodies, (body, at) => {
-      const request = { params: { partition }, payload: { producer: "demo", sequence: at + 1, body } }
+  const produce = (partition: typeof PartitionName.Type) =>
+    Effect.forEach(bodies, (body, index) => {
+      const request = { params: { partition }, payload: { producer: "demo", sequence: index + 1, body } }
       const attempts = Object.values(clients).map((client) => client.publish(request))
-      return Effect.delay(untilAnswered(Effect.firstSuccessOf(attempts)), "10 millis")
+      // The delay keeps the producers busy for long enough that the leader is killed in the middle.
+      return Effect.firstSuccessOf(attempts).pipe(untilAnswered, Effect.delay("10 millis"))
     })
   const producers = yield* Effect.forkChild(
     Effect.forEach(PartitionName.literals, produce, { concurrency: "unbounded" })
   )
 
+  // Wait until about a third of the orders are stored, and then kill the leader of that partition.
   const orders = { params: { partition: "orders" } } as const
-  yield* untilAnswered(
-    Effect.filterOrFail(clients.n1.consume({ ...orders, query: { from: 30 } }), Array.isReadonlyArrayNonEmpty)
-  )
+  const laterOrders = clients.n1.consume({ ...orders, query: { from: 30 } })
+  yield* untilAnswered(Effect.filterOrFail(laterOrders, Array.isReadonlyArrayNonEmpty))
   const { leader } = yield* clients.n1.status(orders)
   const victim = yield* Schema.decodeUnknownEffect(NodeId)(leader ?? "n1")
   yield* Console.log(`Killing ${victim}, the leader of orders, while the producers are sending`)
   yield* processes[victim].kill({ killSignal: "SIGKILL" })
 
+  // The other two nodes carry on. After its restart, the killed node must catch up with them.
   yield* Fiber.join(producers)
   yield* Console.log(`All messages are acknowledged. Restarting ${victim}`)
   yield* start(victim)

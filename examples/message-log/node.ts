@@ -20,7 +20,7 @@ import * as Partition from "./Partition.ts"
 const nodeId = Schema.decodeUnknownSync(NodeId)(process.argv[2])
 const directory = `${process.argv[3] ?? "data"}/${nodeId}`
 
-/** The group runs until the Scope closes, so a program can also open and close groups while it runs. */
+/** Starts this node's member of one partition's Raft group, which runs until the Scope closes. */
 const openPartition = Effect.fnUntraced(function* (groupId: string) {
   const context = yield* Layer.merge(Log.layer, Autopilot.layer(OnDiskRaft.OnDiskRaft)).pipe(
     Layer.provideMerge(OnDiskRaft.layer({ nodeId, members, groupId })),
@@ -34,6 +34,7 @@ const openPartition = Effect.fnUntraced(function* (groupId: string) {
 })
 
 const main = Effect.gen(function* () {
+  // A record of the open partitions, by name.
   const partitions = yield* Effect.all(
     Record.fromIterableWith(PartitionName.literals, (name) => [name, openPartition(name)])
   )
@@ -52,7 +53,8 @@ const main = Effect.gen(function* () {
         }))
     })
   )
-  yield* HttpRouter.serve(Layer.provide(HttpApiBuilder.layer(api), handlers), { disableLogger: true }).pipe(
+  const routes = Layer.provide(HttpApiBuilder.layer(api), handlers)
+  yield* HttpRouter.serve(routes, { disableLogger: true }).pipe(
     Layer.provide(NodeHttpServer.layer(createServer, { host: "127.0.0.1", port: httpPorts[nodeId] })),
     Layer.build
   )
@@ -61,4 +63,5 @@ const main = Effect.gen(function* () {
   return yield* Effect.raceAllFirst(Object.values(partitions).map(({ raft }) => raft.failure))
 })
 
-NodeRuntime.runMain(main.pipe(Effect.scoped, Effect.provide(TcpTransport.layer({ listen: members[nodeId] }))))
+const sharedTransport = TcpTransport.layer({ listen: members[nodeId] })
+NodeRuntime.runMain(main.pipe(Effect.scoped, Effect.provide(sharedTransport)))
