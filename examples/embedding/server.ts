@@ -5,7 +5,8 @@ import { Counter } from "./Counter.ts"
 import { node } from "./node.ts"
 
 const runtime = ManagedRuntime.make(node)
-// Starts the node now. An uncaught error would not end the process under every process manager.
+// Start the node now. If that fails, exit explicitly: a process manager such as pm2 catches uncaught errors,
+// and would keep the process running without a node.
 const context = await runtime.context().catch((error: Error) => {
   console.error(error.message)
   process.exit(1)
@@ -30,9 +31,9 @@ const server = createServer((_request, response) => {
 })
 server.listen(Number(process.env["PORT"] ?? 3000), "127.0.0.1", () => console.log("listening"))
 
-// Finishes the open requests, and then stops the node.
+// At shutdown, finish the open requests, and then stop the node.
 const stop = () => server.close(() => void runtime.dispose())
 process.once("SIGTERM", stop).once("SIGINT", stop)
 
-// A node that has failed stays stopped. It has logged why; the process exits, so that it can be restarted.
+// A node that fails logs the reason and stays stopped. Exit, so that the process manager restarts it.
 Effect.runFork(Effect.tapError(raft.failure, () => Effect.sync(() => process.exit(1))))

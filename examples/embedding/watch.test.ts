@@ -7,6 +7,7 @@ import { followLeader, report, whileUpToDate } from "./watch.ts"
 
 it.effect("after a failover, the other nodes are told the new leader", () =>
   Effect.gen(function* () {
+    // For each node, the last leader that `followLeader` has reported there.
     const leaders = new Map<string, string | null>()
     const app = Layer.unwrap(
       RaftNode.useSync(({ nodeId }) =>
@@ -14,15 +15,17 @@ it.effect("after a failover, the other nodes are told the new leader", () =>
       )
     )
     const cluster = yield* RaftTest.make(Counter, { size: 3, app })
-    const first = yield* cluster.awaitLeader()
-    yield* cluster.kill(first)
-    const second = yield* cluster.awaitLeader()
-    const others = cluster.nodeIds.filter((nodeId) => nodeId !== first)
-    yield* cluster.until("both know it", () => others.every((nodeId) => leaders.get(nodeId) === second))
+    const oldLeader = yield* cluster.awaitLeader()
+    yield* cluster.kill(oldLeader)
+    const newLeader = yield* cluster.awaitLeader()
+    const others = cluster.nodeIds.filter((nodeId) => nodeId !== oldLeader)
+    yield* cluster.until("both know the new leader", () =>
+      others.every((nodeId) => leaders.get(nodeId) === newLeader)
+    )
   })
 )
 
-it.effect("a follower that has missed a write reports it", () =>
+it.effect("a report on a follower includes a write that the follower missed while it was isolated", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Counter, { size: 3 })
     const leader = yield* cluster.awaitLeader()
@@ -30,16 +33,17 @@ it.effect("a follower that has missed a write reports it", () =>
     yield* cluster.isolate(follower)
     yield* cluster.at(Counter, leader).Increment({ by: 2 })
     yield* cluster.heal
-    const onFollower = report.pipe(
+    const reportOnFollower = report.pipe(
       Effect.provideService(RaftNode, cluster.node(follower)),
       Effect.provideService(Counter, cluster.at(Counter, follower))
     )
-    assert.strictEqual(yield* cluster.drive(onFollower), 2)
+    assert.strictEqual(yield* cluster.drive(reportOnFollower), 2)
   })
 )
 
 it.effect("the work of an isolated node stops, and starts again when the network heals", () =>
   Effect.gen(function* () {
+    // The ids of the nodes on which `work` is running.
     const working = new Set<string>()
     const work = RaftNode.use(({ nodeId }) =>
       Effect.sync(() => working.add(nodeId)).pipe(

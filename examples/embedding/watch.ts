@@ -12,7 +12,7 @@ export const followLeader = (onLeader: (leader: string | null) => Effect.Effect<
     )
   ).pipe(Effect.forkScoped, Layer.effectDiscard)
 
-/** Sees every write that was acknowledged before it began, on whichever node it runs. */
+/** Returns the total. On any node, it includes every write that was acknowledged before the report began. */
 export const report = Effect.gen(function* () {
   const node = yield* RaftNode
   const counter = yield* Counter

@@ -1,4 +1,4 @@
-/** The configuration of running programs. */
+/** Feature flags that running programs share. */
 import { Schema } from "effect"
 import { StateMachine } from "@effect-raft/core"
 
@@ -12,7 +12,8 @@ export class Flags extends StateMachine.Service<Flags>()("app/Flags", {
   initial: {},
   commands: {
     /**
-     * Returns the new revision. With `ifRevision`, the flag must still have that one; 0 if it must not exist.
+     * Sets a flag and returns its new revision. If `ifRevision` is given, the flag must still have that
+     * revision. A flag that does not exist has revision 0.
      */
     Set: {
       payload: { key: Schema.String, value: Schema.Json, ifRevision: Schema.optionalKey(Schema.Int) },

@@ -1,4 +1,4 @@
-/** A node with the flags. */
+/** Runs one node of the cluster that stores the flags: `node main.ts n1`. */
 import { Console, Layer } from "effect"
 import { Leadership } from "@effect-raft/core"
 import { NodeRaft } from "@effect-raft/node"
@@ -6,6 +6,7 @@ import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import { nodeId, nodeOptions } from "../nodeOptions.ts"
 import { Flags } from "./Flags.ts"
 
+// Prints which node is the leader. The flags work without this.
 const Announcer = Leadership.layer("announcer", (token) =>
   Console.log(`${nodeId} is the leader, token ${token}`)
 )

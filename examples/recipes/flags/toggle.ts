@@ -8,7 +8,8 @@ const [key = "dark-mode", ...endpoints] = process.argv.slice(2)
 
 const toggle = Effect.gen(function* () {
   const flags = yield* Flags
-  const { revision, value } = (yield* flags.state())[key] ?? { revision: 0, value: false }
+  const all = yield* flags.state()
+  const { revision, value } = all[key] ?? { revision: 0, value: false }
   yield* flags.Set({ key, value: value !== true, ifRevision: revision })
 }).pipe(Effect.retry({ while: (error) => error._tag === "Conflict" }))
 

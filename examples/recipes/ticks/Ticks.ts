@@ -1,4 +1,4 @@
-/** The last turn of a task that is repeated. */
+/** Stores the number of the last turn that the task has begun. */
 import { Schema } from "effect"
 import { StateMachine } from "@effect-raft/core"
 

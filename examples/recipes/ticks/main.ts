@@ -1,4 +1,4 @@
-/** A node. The leader does one turn of the task after the other. */
+/** Runs one node. While it is the leader, it runs the task, turn after turn. */
 import { Console, Effect, Layer } from "effect"
 import { Leadership } from "@effect-raft/core"
 import { NodeRaft } from "@effect-raft/node"
@@ -9,7 +9,8 @@ import { Ticks } from "./Ticks.ts"
 const Ticker = Leadership.layer("ticker", (token) =>
   Effect.gen(function* () {
     const ticks = yield* Ticks
-    for (let turn = (yield* ticks.state()) + 1; ; turn++) {
+    const lastTurn = yield* ticks.state()
+    for (let turn = lastTurn + 1; ; turn++) {
       yield* ticks.Begin({ turn }, { token })
       // A real program does the task here.
       yield* Console.log(`turn ${turn} of ${nodeId}, token ${token}`)
