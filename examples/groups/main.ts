@@ -1,4 +1,4 @@
-/** `node main.ts 2`: starts a process for each of two groups on each node. */
+/** `node main.ts 2` starts two groups. It runs `node.ts` once for each group and node, until Ctrl-C. */
 import { Effect } from "effect"
 import { ChildProcess } from "effect/process"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
@@ -6,11 +6,11 @@ import * as NodeServices from "@effect/platform-node/NodeServices"
 import { addressOf, nodeIds } from "./places.ts"
 
 const count = process.argv[2] ?? "1"
-const indexes = Array.from({ length: Number(count) }, (_, index) => index)
+const groupIndexes = Array.from({ length: Number(count) }, (_, index) => index)
 
 const main = Effect.gen(function* () {
   for (const nodeId of nodeIds) {
-    for (const index of indexes) {
+    for (const index of groupIndexes) {
       const args = [`${import.meta.dirname}/node.ts`, nodeId, String(index), count]
       const { pid } = yield* ChildProcess.make(process.execPath, args, {
         stdout: "inherit",

@@ -1,4 +1,6 @@
-/** `node node.ts n1 0 2`: the node n1 of the first of two groups. */
+/**
+ * `node node.ts NODE-ID GROUP-INDEX GROUP-COUNT` runs one node of one group. Example: `node node.ts n1 0 2`
+ */
 import { Effect, Layer, Schedule } from "effect"
 import { Groups } from "@effect-raft/core"
 import { Dashboard } from "@effect-raft/dashboard"
@@ -22,7 +24,8 @@ const node = NodeRaft.layer(Tally, {
   members: membersOf(index)
 })
 
-// Tells the machine which group it is. Prune is safe to repeat, so every node calls it at every start.
+// Prune tells the state machine which group it is, and after a split deletes the songs of the other groups.
+// It is safe to repeat, so every node calls it at every start.
 const prune = Tally.use((tally) => tally.Prune({ place: index, count })).pipe(
   Effect.retry({
     while: (error) => error._tag === "RaftError" && (error.isRetryable || error.outcome === "unknown"),
@@ -30,6 +33,7 @@ const prune = Tally.use((tally) => tally.Prune({ place: index, count })).pipe(
   }),
   Effect.repeat({ until: (isDone) => isDone })
 )
-NodeRuntime.runMain(
-  NodeRaft.launch(Layer.provideMerge(Dashboard.layer, node), Effect.andThen(prune, Effect.never))
-)
+
+const app = Layer.provideMerge(Dashboard.layer, node)
+const pruneAndKeepRunning = Effect.andThen(prune, Effect.never)
+NodeRuntime.runMain(NodeRaft.launch(app, pruneAndKeepRunning))

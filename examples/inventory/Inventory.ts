@@ -24,8 +24,9 @@ export class Inventory extends SqlMachine.Service<Inventory>()("app/Inventory", 
       apply: (sql, { customer, item }) => {
         const order = sql.get<{ id: number }>`
           INSERT INTO orders (customer, item, placed) VALUES (${customer}, ${item}, datetime('now')) RETURNING id`
-        const taken = sql.run`UPDATE stock SET count = count - 1 WHERE item = ${item} AND count > 0`
-        return taken === 0 ? { error: new SoldOut({ item }) } : { success: order!.id }
+        const changedRows = sql.run`UPDATE stock SET count = count - 1 WHERE item = ${item} AND count > 0`
+        if (changedRows === 0) return { error: new SoldOut({ item }) }
+        return { success: order!.id }
       }
     }
   },

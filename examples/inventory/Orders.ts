@@ -2,8 +2,12 @@ import { Schema } from "effect"
 import { SqlMachine } from "@effect-raft/sqlite"
 import * as K from "kysely"
 
-/** Without a driver, Kysely only builds statements. */
-const db = new K.Kysely<{ orders: { id: K.Generated<number>; customer: string; item: string } }>({
+interface Tables {
+  orders: { id: K.Generated<number>; customer: string; item: string }
+}
+
+/** With its dummy driver, Kysely only builds statements. */
+const db = new K.Kysely<Tables>({
   dialect: {
     createAdapter: () => new K.SqliteAdapter(),
     createDriver: () => new K.DummyDriver(),
@@ -26,13 +30,15 @@ export class Orders extends SqlMachine.Service<Orders>()("app/Orders", {
         execute(sql, db.insertInto("orders").values(order))
       }
     },
+    // Deletes a customer's orders, or only those of one item, and returns their ids.
     Forget: {
       payload: { customer: Schema.String, item: Schema.optional(Schema.String) },
       success: Schema.Array(Schema.Int),
       freesSpace: true,
       apply: (sql, { customer, item }) => {
-        const all = db.deleteFrom("orders").where("customer", "=", customer).returning("id")
-        const deleted = execute(sql, item === undefined ? all : all.where("item", "=", item))
+        let statement = db.deleteFrom("orders").where("customer", "=", customer).returning("id")
+        if (item !== undefined) statement = statement.where("item", "=", item)
+        const deleted = execute(sql, statement)
         return { success: deleted.map(({ id }) => id) }
       }
     }

@@ -16,14 +16,19 @@ class Notes extends SqlMachine.Service<Notes>()("app/Notes", {
   }
 }) {}
 
-it.effect("a release adds authors, and is rolled back", () =>
+it.effect("after a rollback, the authors are kept and the old release can still add notes", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Notes, { startWith: Deployed })
+
+    // Roll out the new release.
     for (const id of cluster.nodeIds) yield* cluster.deploy(id, Notes)
     yield* cluster.client(Notes).Add({ text: "new", author: "ann" })
+
+    // Roll back.
     for (const id of cluster.nodeIds) yield* cluster.deploy(id, Deployed)
     const leader = yield* cluster.awaitLeader()
     yield* cluster.remote(Deployed, leader).Add({ text: "old" })
+
     const sql = cluster.stateOf(Deployed, leader)
     assert.deepEqual(sql.all`SELECT author FROM notes`, [{ author: "ann" }, { author: null }])
   })

@@ -2,7 +2,7 @@ import { Effect } from "effect"
 import { assert, it } from "@effect/vitest"
 import { Inventory, SoldOut, UnknownItem } from "./Inventory.ts"
 
-it.effect("the last tea is sold once, and an unknown item is an error", () =>
+it.effect("the last tea is sold once", () =>
   Effect.gen(function* () {
     const shop = yield* Inventory
     yield* shop.Restock({ item: "tea", count: 1 })
@@ -13,9 +13,17 @@ it.effect("the last tea is sold once, and an unknown item is an error", () =>
     // Effect.flip turns the expected error into the result.
     assert.instanceOf(yield* Effect.flip(shop.Buy({ customer: "bob", item: "tea" })), SoldOut)
     assert.deepEqual(yield* shop.OrdersOf({ customer: "bob" }), [])
+  }).pipe(Effect.provide(Inventory.layerMemory))
+)
+
+it.effect("an unknown item is an error that the caller can catch", () =>
+  Effect.gen(function* () {
+    const shop = yield* Inventory
     assert.instanceOf(yield* Effect.flip(shop.StockOf({ item: "jam" })), UnknownItem)
 
-    const jam = shop.StockOf({ item: "jam" }).pipe(Effect.catchTag("UnknownItem", () => Effect.succeed(0)))
-    assert.strictEqual(yield* jam, 0)
+    const stockOrZero = shop
+      .StockOf({ item: "jam" })
+      .pipe(Effect.catchTag("UnknownItem", () => Effect.succeed(0)))
+    assert.strictEqual(yield* stockOrZero, 0)
   }).pipe(Effect.provide(Inventory.layerMemory))
 )

@@ -1,6 +1,4 @@
-/**
- * The release that runs in production, as `git show` prints it. Only the test of the next release imports it.
- */
+/** A copy of the release that runs in production. Only the test of the next release imports it. */
 import { Schema } from "effect"
 import { SqlMachine } from "@effect-raft/sqlite"
 
