@@ -5,16 +5,18 @@
 import { spawn } from "node:child_process"
 import { createLogger, createServer } from "vite"
 
-const port = Number(process.env["PORT"] ?? 3000)
-const proxy = { "^/(shop|session|servers)": { target: `http://127.0.0.1:${port + 1}`, ws: true } }
+const pagePort = Number(process.env["PORT"] ?? 3000)
+const nodePort = pagePort + 1
+const proxy = { "^/(shop|session|servers)": { target: `http://127.0.0.1:${nodePort}`, ws: true } }
+
 // The page reconnects while the node restarts, and Vite would print a stack trace for each attempt.
 const logger = createLogger("info", { allowClearScreen: false })
-const error: typeof logger.error = (message, options) => {
+const logError: typeof logger.error = (message, options) => {
   if (!/ws proxy.*ECONN(REFUSED|RESET)/s.test(message)) logger.error(message, options)
 }
 const vite = await createServer({
-  customLogger: { ...logger, error },
-  server: { host: "127.0.0.1", port, strictPort: true, proxy }
+  customLogger: { ...logger, error: logError },
+  server: { host: "127.0.0.1", port: pagePort, strictPort: true, proxy }
 })
 await vite.listen().catch((cause: Error) => {
   console.error(
@@ -26,6 +28,6 @@ vite.printUrls()
 
 const node = spawn(process.execPath, ["--watch", "--watch-preserve-output", "src/dev-node.ts"], {
   stdio: "inherit",
-  env: { ...process.env, PORT: `${port + 1}`, SERVERS: `http://127.0.0.1:${port}` }
+  env: { ...process.env, PORT: `${nodePort}`, SERVERS: `http://127.0.0.1:${pagePort}` }
 })
 process.on("exit", () => node.kill())

@@ -8,7 +8,7 @@ export default defineConfig({
   plugins: [react()],
   build: {
     outDir: "bundle/public",
-    // For your error tracker. The server does not send them.
+    // Writes source maps for your error tracker. The server does not send them to browsers.
     sourcemap: "hidden",
     rolldownOptions: { output: { codeSplitting: { groups } } }
   }

@@ -7,26 +7,32 @@ import { useEffect, useState } from "react"
 import type { NotHeld, Seat, SeatTaken } from "../src/contract.ts"
 import { buySeat, holdSeat, logIn, logOut, shop } from "./atoms.ts"
 
+/** The names of all seats, from A1 to E8. */
 const hall = ["A", "B", "C", "D", "E"].flatMap((row) =>
-  Array.from({ length: 8 }, (_, at) => `${row}${at + 1}`)
+  Array.from({ length: 8 }, (_, index) => `${row}${index + 1}`)
 )
+
+/** The ways in which a seat can look. Each key is also a class in `style.css`. */
 const labels = { free: "Free", mine: "Your hold", held: "Held", bought: "Your ticket", sold: "Sold" }
 
+/** The `Seats` query lists only seats that are taken, so `taken` is undefined for a free one. */
 const toLook = (taken: typeof Seat.Type | undefined) => {
   if (taken === undefined) return "free"
   if (taken.status === "held") return taken.isMine ? "mine" : "held"
   return taken.isMine ? "bought" : "sold"
 }
 
-const describe = (
+/** The message to show when a command for `seat` has ended. */
+const toMessage = (
   exit: Exit.Exit<unknown, SeatTaken | NotHeld | ApiError>,
   seat: string,
-  success: string
+  successMessage: string
 ) => {
-  if (Exit.isSuccess(exit)) return success
+  if (Exit.isSuccess(exit)) return successMessage
   const error = Option.getOrUndefined(Exit.findErrorOption(exit))
   if (error?._tag === "SeatTaken" || error?._tag === "NotHeld")
     return `Sorry, ${seat} is no longer available.`
+  // "none" means that the command has had no effect. After any other failure, it may have had one.
   if (error?.outcome === "none") return error.message
   return `The shop does not answer. When it is back, the plan shows whether you have ${seat}.`
 }
@@ -44,7 +50,7 @@ const useUnloadWarning = () => {
 
 export const Page = () => {
   const answer = useAtomValue(shop.live("Seats", {}))
-  // Both answers come from one state of the shop, so they always agree.
+  // The seats and the orders come from the same state of the shop, so they always agree.
   const orders = AsyncResult.getOrElse(useAtomValue(shop.live("Orders", {})), () => [])
   const isConnected = useAtomValue(shop.isConnected)
   const hold = useAtomValue(holdSeat)
@@ -66,16 +72,21 @@ export const Page = () => {
     )
   }
 
-  const seats = AsyncResult.getOrElse(answer, () => [])
-  const myHolds = seats.filter((taken) => toLook(taken) === "mine")
-  const onHold = async (seat: string) =>
-    setMessage(describe(await hold({ seat }), seat, `${seat} is yours for ten minutes.`))
+  const takenSeats = AsyncResult.getOrElse(answer, () => [])
+  const myHolds = takenSeats.filter((taken) => toLook(taken) === "mine")
+
+  const onHold = async (seat: string) => {
+    const exit = await hold({ seat })
+    setMessage(toMessage(exit, seat, `${seat} is yours for ten minutes.`))
+  }
   const onLogOut = () => reconnect(logOut).then(() => setMessage("You are now a new guest."))
   const onBuy = async () => {
-    const texts = myHolds.map(async ({ seat }) =>
-      describe(await buy({ seat }), seat, `You have ordered ${seat}.`)
-    )
-    setMessage((await Promise.all(texts)).join(" "))
+    const purchases = myHolds.map(async ({ seat }) => {
+      const exit = await buy({ seat })
+      return toMessage(exit, seat, `You have ordered ${seat}.`)
+    })
+    const messages = await Promise.all(purchases)
+    setMessage(messages.join(" "))
   }
 
   return (
@@ -87,7 +98,7 @@ export const Page = () => {
       <p id="stage">STAGE</p>
       <div id="hall" role="group" aria-label="Seats">
         {hall.map((seat) => {
-          const look = toLook(seats.find((taken) => taken.seat === seat))
+          const look = toLook(takenSeats.find((taken) => taken.seat === seat))
           return (
             <button
               key={seat}

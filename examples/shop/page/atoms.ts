@@ -4,6 +4,7 @@ import { contract } from "../src/contract.ts"
 
 // Until `/servers` has answered, the page knows only the server that it came from.
 let servers = [location.origin]
+// Selects the server for `request`: each failure moves on to the next one.
 let failures = 0
 
 /** Tries the servers in turn, because each may be down or have no leader. Stays with the one that answers. */
@@ -18,15 +19,17 @@ const request = async (method: string, path: string): Promise<Response> => {
 }
 
 const findServers = async () => {
-  const listed = (await (await request("GET", "/servers")).json()) as Array<string>
-  // The browser sends the cookie only to this host.
-  servers = [...new Set([...servers, ...listed.filter((url) => new URL(url).hostname === location.hostname)])]
+  const response = await request("GET", "/servers")
+  const listed = (await response.json()) as Array<string>
+  // The browser would not send the session cookie to a server with another host name.
+  const onThisHost = listed.filter((url) => new URL(url).hostname === location.hostname)
+  servers = [...new Set([...servers, ...onThisHost])]
 }
 
-/** Starts the session of a new guest, unless the cookie has a valid one. */
+/** Logs in as a new guest, unless the cookie already has a valid session. */
 export const logIn = () => request("PUT", "/session")
 
-/** Ends the session, and starts that of a new guest. Run it in `shop.reconnect`. */
+/** Logs out, and then in as a new guest. Pass it to `shop.reconnect`, so that the socket changes user too. */
 export const logOut = () => request("DELETE", "/session").then(logIn)
 
 // The socket is authenticated when it opens, so the cookie must be there first.
@@ -35,7 +38,8 @@ await Promise.all([findServers(), logIn()])
 export const shop = MachineAtoms.make(contract, { urls: servers.map((url) => `${url}/shop`) })
 
 // Optimistic updates: the page shows the result at once, and takes it back if the command fails.
-// They also run on newer answers, in which somebody else may have the seat.
+// While the command is pending, its update is applied again to each new answer of `Seats`. By then somebody
+// else may have the seat, so both updates check for that.
 export const holdSeat = shop.command("Hold", ({ seat }, update) =>
   update("Seats", {}, (seats) =>
     seats.some((each) => each.seat === seat) ? seats : [...seats, { seat, status: "held", isMine: true }]

@@ -1,4 +1,4 @@
-/** What each process runs beside its node: the web server, the jobs and the dashboard. */
+/** What each process runs in addition to its Raft node: the web server, the jobs and the dashboard. */
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
 import { MachineWeb, StaticFiles, WebServer } from "@effect-raft/web"
 import * as Config from "effect/Config"
@@ -16,10 +16,12 @@ const Web = Layer.unwrap(
   Effect.gen(function* () {
     const host = yield* Config.String("LISTEN_HOST").pipe(Config.withDefault("127.0.0.1"))
     const port = yield* Config.Port("PORT").pipe(Config.withDefault(3000))
-    // The web servers of all nodes. A page continues at another one when its own is gone.
+    // The public URLs of all nodes' web servers. When a page loses its server, it connects to another one.
     const servers = yield* Config.Array(Schema.String, "SERVERS").pipe(Config.withDefault([]))
+    // To a browser, 127.0.0.1 and localhost are different origins, so allow both.
     const origins = servers.flatMap((url) => [url, url.replace("127.0.0.1", "localhost")])
-    // Without a proxy, nobody watches /readyz.
+    // At shutdown, /readyz fails for this long before the server closes, so that a proxy can stop sending
+    // requests. Without a proxy, there is no reason to wait.
     const drainDelay = yield* Config.Duration("DRAIN_DELAY").pipe(Config.withDefault(0))
 
     const routes = Layer.mergeAll(

@@ -53,5 +53,6 @@ export const Jobs = Shop.layerJobs({
     if (answer === "paid") yield* shop.Settle({ orderId })
     else yield* shop.Cancel({ orderId })
   }),
+  // A job's id is the same in each attempt, so it serves as the mail's idempotency key.
   Mail: ({ orderId }, job) => Providers.use((providers) => providers.mail(orderId, job.id))
 })

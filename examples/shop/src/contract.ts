@@ -1,11 +1,13 @@
-/** What the web may call. The page imports this file, and nothing else of the server. */
+/** The commands and queries that a browser may call. This is the only file in `src` that the page imports. */
 import * as Contract from "@effect-raft/core/Contract"
 import * as Schema from "effect/Schema"
 
 export class SeatTaken extends Schema.TaggedError<SeatTaken>()("SeatTaken", {}) {}
+/** The guest has tried to buy a seat without holding it. For example, the hold has expired. */
 export class NotHeld extends Schema.TaggedError<NotHeld>()("NotHeld", {}) {}
 
 const seat = Schema.NonEmptyString.check(Schema.isMaxLength(40))
+/** How long a hold lasts. The default is the maximum, ten minutes. */
 const seconds = Schema.optionalKey(Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 600 })))
 
 /** A seat that is not free. */
@@ -27,6 +29,7 @@ export const seats = {
 }
 
 export const orders = {
+  // `Checkout` returns the id of the new order.
   commands: { Checkout: { payload: { seat }, success: Schema.Int, error: NotHeld } },
   queries: { Orders: { success: Schema.Array(Order) } }
 }

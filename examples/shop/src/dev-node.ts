@@ -1,4 +1,7 @@
-/** `npm run dev`: a single node. It starts empty after an edit that does not fit its data. */
+/**
+ * `npm run dev`: a single node. It keeps its data across restarts, but starts empty if your edited code no
+ * longer fits that data.
+ */
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as Effect from "effect/Effect"

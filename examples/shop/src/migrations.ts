@@ -1,6 +1,8 @@
 /**
- * Once a cluster has data, only append to this list. Without AUTOINCREMENT, SQLite reuses the ids of deleted
- * rows, which jobs and backups still refer to.
+ * The SQL scripts that the cluster runs once each, in order. Once it has data, only append to this list.
+ *
+ * A seat has a row in `seats` only while it is taken. `orders` uses AUTOINCREMENT, because SQLite would
+ * otherwise reuse the ids of deleted rows, which jobs and backups may still refer to.
  */
 export const migrations = [
   `CREATE TABLE sessions (guest TEXT PRIMARY KEY) STRICT;

@@ -17,21 +17,24 @@ const options = NodeRaft.optionsFromEnv({
   http: "127.0.0.1:7101",
   // A node that has lost its directory becomes a voter again by itself.
   autopilot: true,
-  // A command may take half of the election timeout. A leader that crashes is replaced sooner, because its
-  // connections close. A call must outlast an election.
+  // A SQL command may run for half of `electionTimeout`, so this gives it one second. If the leader's process
+  // crashes, the others don't wait that long, because they see its connections close.
+  // `requestTimeout` is longer than an election, so that a call can wait for the next leader.
   config: { electionTimeout: "2 seconds", requestTimeout: "6 seconds" }
 })
 
-// After the loss of all data, the nodes wait and log the value for RESTORE.
+// If ARCHIVE is set, all writes are archived at that URL. If the cluster then loses all its data, the nodes
+// wait, and log the value that you must give RESTORE to get the data back.
 const archive = Config.all({
   url: Config.String("ARCHIVE").pipe(Config.withDefault(undefined)),
   retention: Config.Duration("ARCHIVE_RETENTION").pipe(Config.withDefault(undefined)),
   restore: Config.String("RESTORE").pipe(Config.withDefault(undefined))
 }).pipe(
-  // With RESTORE alone, the node fails for lack of a URL, and does not create an empty cluster.
-  Config.map(({ url, ...rest }) =>
-    (url ?? rest.restore) === undefined ? undefined : Archive.make({ url: url ?? "", ...rest })
-  )
+  Config.map(({ url, retention, restore }) => {
+    if (url === undefined && restore === undefined) return undefined
+    // If only RESTORE is set, the empty URL makes the node fail. Otherwise it would create an empty cluster.
+    return Archive.make({ url: url ?? "", retention, restore })
+  })
 )
 
 const node = NodeRaft.layerConfig(

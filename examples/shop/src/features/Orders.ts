@@ -12,13 +12,18 @@ import { NotHeld, type Order, orders } from "../contract.ts"
 import { isGuest, serverOnly } from "./Sessions.ts"
 
 const payload = { orderId: Schema.Int }
+
+/** Not in the page's contract, so the web cannot call these. `Jobs.ts` implements the jobs. */
 const internal = {
   jobs: { Pay: { payload: { ...payload, paymentKey: Schema.String } }, Mail: { payload } },
   commands: { Settle: { payload }, Cancel: { payload } },
   queries: { IsPaying: { payload, success: Schema.Boolean } }
 }
 
-/** Returns nothing if the payment has ended before: a job can run twice. */
+/**
+ * Records the result of an order's payment, and returns the order's seat. Returns `undefined` if a result is
+ * already recorded, which is possible because a job can run twice.
+ */
 const endPayment = (sql: SqlMachine.Sql, orderId: number, status: "paid" | "failed") =>
   sql.get<{ seat: string }>`
     UPDATE orders SET status = ${status} WHERE id = ${orderId} AND status = 'paying' RETURNING seat`
@@ -31,12 +36,14 @@ export const Orders = SqlMachine.implement(Contract.merge(orders, internal), {
       const changed = sql.run`
         UPDATE seats SET status = 'paying' WHERE seat = ${seat} AND guest = ${guest} AND status = 'held'`
       if (changed === 0) return { error: new NotHeld() }
-      // The order's id won't do as a key: a restored cluster, or another one, hands it out again. And a guest
-      // who chose the key could send one that is already paid.
+      // The idempotency key for the payment provider. It can't be the order's id, because a restored cluster,
+      // or another one, uses the same ids again. And a guest who could choose it might send the key of an
+      // order that is already paid.
       const paymentKey = crypto.randomUUID()
       const { id } = sql.get<{ id: number }>`
         INSERT INTO orders (seat, guest, status, payment_key)
         VALUES (${seat}, ${guest}, 'paying', ${paymentKey}) RETURNING id`!
+      // Cancel the timer that `Hold` has set in `Seats.ts`.
       meta.cancel(`hold ${seat}`)
       meta.schedule("Pay", { orderId: id, paymentKey })
       meta.log("order placed", { annotations: { orderId: id, seat } })

@@ -12,7 +12,9 @@ const hasSession = (sql: SqlMachine.ReadSql, guest: string | null) =>
 export const isGuest = (sql: SqlMachine.ReadSql, _payload: unknown, { id, kind }: Caller) =>
   kind === "web" && hasSession(sql, id)
 
-/** Denies every web user. Timers, operators and the server's own calls skip the rule. */
+/**
+ * An `allow` that denies every web user. It is not checked for timers, operators or the server's own calls.
+ */
 export const serverOnly = () => false
 
 const payload = { guest: Schema.String }
