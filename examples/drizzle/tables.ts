@@ -11,7 +11,7 @@ export const posts = sqliteTable("posts", {
   title: text().notNull()
 })
 
-export const ofUsers = relations(users, ({ many }) => ({ posts: many(posts) }))
-export const ofPosts = relations(posts, ({ one }) => ({
+export const usersRelations = relations(users, ({ many }) => ({ posts: many(posts) }))
+export const postsRelations = relations(posts, ({ one }) => ({
   author: one(users, { fields: [posts.userId], references: [users.id] })
 }))

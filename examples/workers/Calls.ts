@@ -4,18 +4,21 @@ import { RaftError } from "@effect-raft/core/RaftError"
 
 const everySecond = Schedule.jittered(Schedule.spaced("1 second"))
 
-/** Waits until a live query has an answer for which `holds` is true. Each wait subscribes again. */
+/**
+ * Waits until a live query has an answer for which `holds` is true. Each wait subscribes again, because only
+ * a subscription's first answer is sure to be emitted.
+ */
 export const waitUntil = <A, E>(changes: Stream.Stream<A, E>, holds: (answer: A) => boolean) =>
   changes.pipe(Stream.filter(holds), Stream.runHead, Effect.map(Option.getOrThrow))
 
-/** `QueryStalled` means that a node froze during a query. Ours are fast, so they are not the cause. */
+/** `QueryStalled` means that a node froze during a query. Our queries are fast, so they didn't cause it. */
 const isTemporary = (error: unknown) =>
   error instanceof RaftError && (error.isRetryable || error.reason._tag === "QueryStalled")
 
 const warn = (error: unknown) => Effect.logWarning(String(error))
 
-/** Repeats a call through an outage of any length. It must be safe to apply twice. */
-export const persist = <A, E>(call: Effect.Effect<A, E>) =>
+/** Repeats a call through an outage of any length. The call must be safe to apply twice. */
+export const retryThroughOutages = <A, E>(call: Effect.Effect<A, E>) =>
   call.pipe(Effect.tapError(warn), Effect.retry({ while: isTemporary, schedule: everySecond }))
 
 /** Whether the nodes refuse this client, as they do for ever after a restore. */

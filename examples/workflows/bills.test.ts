@@ -8,7 +8,25 @@ import * as TestClock from "effect/testing/TestClock"
 import { WorkflowEngine } from "effect/workflow/WorkflowEngine"
 import { Bills, Office } from "./Bills.ts"
 
-it.effect("customers pay although a start fails, and get the money back if a bill cannot be sent", () => {
+/** A workflow engine whose first `execute` dies, as it would while the cluster has no leader. */
+const EngineThatDiesOnce = Layer.effect(
+  WorkflowEngine,
+  Effect.gen(function* () {
+    const engine = yield* WorkflowEngine
+    let hasDied = false
+    return WorkflowEngine.of({
+      ...engine,
+      execute: (workflow, options) =>
+        Effect.suspend(() => {
+          if (hasDied) return engine.execute(workflow, options)
+          hasDied = true
+          return Effect.die("no leader")
+        })
+    })
+  })
+).pipe(Layer.provide(ClusterWorkflowEngine.layer))
+
+it.effect("all customers are charged although the engine dies once, and an unsent bill is refunded", () => {
   const booked: Array<readonly [customer: string, cents: number]> = []
   const sent: Array<string> = []
   const office = Layer.succeed(Office, {
@@ -17,23 +35,9 @@ it.effect("customers pay although a start fails, and get the money back if a bil
     send: (customer, day) =>
       customer === "bob" ? Effect.fail("no address") : Effect.sync(() => void sent.push(day))
   })
-  let hasLeader = false
-  const engine = Layer.effect(
-    WorkflowEngine,
-    Effect.map(WorkflowEngine, (service) =>
-      WorkflowEngine.of({
-        ...service,
-        execute: (workflow, options) =>
-          Effect.suspend(() => {
-            if (hasLeader) return service.execute(workflow, options)
-            hasLeader = true
-            return Effect.die("no leader")
-          })
-      })
-    )
-  ).pipe(Layer.provide(ClusterWorkflowEngine.layer))
-  const runner = engine.pipe(Layer.provideMerge(TestRunner.layer))
+  const runner = EngineThatDiesOnce.pipe(Layer.provideMerge(TestRunner.layer))
   const program = Effect.gen(function* () {
+    // Wait for two charges, bob's refund and ann's bill.
     while (booked.length < 3 || sent.length < 1) yield* TestClock.adjust("2 seconds")
     assert.deepStrictEqual(sent, ["1970-01-01"])
     assert.deepStrictEqual(
@@ -45,5 +49,6 @@ it.effect("customers pay although a start fails, and get the money back if a bil
       ]
     )
   }).pipe(Effect.provide(Bills.pipe(Layer.provide(office), Layer.provide(runner))))
+  // The test's clock begins at midnight on 1970-01-01. Start at 05:59, a minute before the bills are due.
   return Effect.andThen(TestClock.adjust("359 minutes"), program)
 })

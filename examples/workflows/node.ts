@@ -14,7 +14,7 @@ import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 const Customer = Entity.make("Customer", [
   Rpc.make("Notify", {
     payload: { report: Schema.Int, text: Schema.String },
-    // If it is sent again, it is the same request.
+    // A second request with the same key is a duplicate, and is not processed again.
     primaryKey: ({ report }) => `${report}`
   })
 ]).annotateRpcs(ClusterSchema.Persisted, true)
@@ -23,7 +23,7 @@ const CustomerLive = Customer.toLayer({
   Notify: ({ address, payload }) => Console.log(`to ${address.entityId}: ${payload.text}`)
 })
 
-/** Answered messages are deleted after a day. Otherwise they would fill the memory at some time. */
+/** Answered messages are deleted after a day. Otherwise they would eventually fill the memory. */
 const CustomerRetention = MessageRetention.make({ entity: Customer, retention: "1 day" })
 
 /** A workflow: if its process crashes, another one continues after the last completed step. */
@@ -37,7 +37,7 @@ const ReportLive = Report.toLayer(
     const sold = yield* Activity.make({ name: "count", success: Schema.Int, execute: Effect.succeed(42) })
     const ann = (yield* Customer.client)("ann")
     const text = `report ${number}: ${sold} sold`
-    // The call fails while there is no quorum. A step that fails is not done again.
+    // Retry, because the call fails while there is no quorum, and a step that has failed is not run again.
     const notify = ann
       .Notify({ report: number, text })
       .pipe(Effect.retry(Schedule.spaced("1 second")), Effect.orDie)
@@ -49,18 +49,23 @@ const ReportLive = Report.toLayer(
 const Reports = ClusterCron.make({
   name: "reports",
   cron: Cron.parseUnsafe("*/10 * * * * *"),
-  execute: Effect.flatMap(ClusterCron.CurrentScheduledTime, ({ epochMilliseconds }) =>
-    // The start fails while there is no quorum. A job that fails is not done again.
-    Report.execute({ number: epochMilliseconds / 10_000 }, { discard: true }).pipe(
+  execute: Effect.gen(function* () {
+    // Each period of ten seconds has its own number, so a repeated run starts no second report.
+    const scheduledTime = yield* ClusterCron.CurrentScheduledTime
+    const number = scheduledTime.epochMilliseconds / 10_000
+    // Without a quorum, `execute` dies, and a cron job that has failed is not run again. `sandbox` turns the
+    // defect into an error that can be retried.
+    yield* Report.execute({ number }, { discard: true }).pipe(
       Effect.sandbox,
       Effect.retry(Schedule.spaced("1 second")),
       Effect.orDie
     )
-  )
+  })
 })
 
 const [nodeId = "n1", ...hosts] = process.argv.slice(2)
 const [n1, n2, n3] = hosts
+// This server's address: n1 has the first of the list, and so on.
 const host = hosts[Number(nodeId.slice(1)) - 1]!
 const tls = { certFile: `${nodeId}.crt`, keyFile: `${nodeId}.key`, caFile: "ca.crt" }
 
