@@ -14,8 +14,9 @@ class Counter extends StateMachine.Service<Counter>()("app/Counter", {
 it.effect("the cluster grows when more members are declared", () =>
   Effect.gen(function* () {
     let declared = ["n1", "n2", "n3"]
-    const read = Effect.sync(() => Object.fromEntries(declared.map((id) => [id, `memory:${id}`])))
-    const source = Layer.succeed(Autopilot.MemberSource, { read })
+    const addressesById = () => Object.fromEntries(declared.map((id) => [id, `memory:${id}`]))
+    const source = Layer.succeed(Autopilot.MemberSource, { read: Effect.sync(addressesById) })
+    // The spares, n4 and n5, are running, but are not members yet.
     const cluster = yield* RaftTest.make(Counter, { spares: 2, app: Autopilot.layer(RaftNode, { source }) })
     yield* cluster.client(Counter).Increment()
 
@@ -24,6 +25,6 @@ it.effect("the cluster grows when more members are declared", () =>
 
     const { membership } = yield* cluster.node("n5").status
     assert.lengthOf(membership.voters, 5)
-    assert.strictEqual(cluster.stateOf(Counter, "n5"), 1)
+    assert.strictEqual(cluster.stateOf(Counter, "n5"), 1) // the increment from before n5 joined
   })
 )

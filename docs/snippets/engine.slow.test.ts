@@ -1,3 +1,7 @@
+/**
+ * The examples of the guides `testing-a-service.md` and `own-storage-engine.md`: a ticket dispenser with a
+ * storage engine of its own, its tests, a task that runs only on the leader, and a backup.
+ */
 import { OnDiskRaft } from "@effect-raft/core"
 import { OnDiskStateMachine } from "@effect-raft/core/OnDiskRaft"
 import { Linearizability, OnDiskStateMachineContract, RaftTest } from "@effect-raft/testing"
@@ -8,7 +12,7 @@ import { Context, Effect, FileSystem, Layer, Stream } from "effect"
 const encode = (value: string | number) => new TextEncoder().encode(String(value))
 const decode = (bytes: Uint8Array | undefined) => bytes && new TextDecoder().decode(bytes)
 
-/** Hands out the numbers 1, 2, 3 and so on. */
+/** Answers each command with the next number: 1, 2, 3 and so on. */
 const engine = Layer.effect(
   OnDiskStateMachine,
   Effect.gen(function* () {
@@ -19,17 +23,19 @@ const engine = Layer.effect(
       isEmpty: Effect.map(readCount, (count) => count === 0),
       apply: Effect.fnUntraced(function* (commands, position) {
         const count = yield* readCount
-        yield* disk.write(
-          Object.entries({ count: encode(count + commands.length), position: encode(position) })
-        )
-        return commands.map((_, at) => encode(count + at + 1))
+        // One atomic write, so that a crash can't separate the count from its position.
+        yield* disk.write([
+          ["count", encode(count + commands.length)],
+          ["position", encode(position)]
+        ])
+        return commands.map((_, index) => encode(count + index + 1))
       }),
       flush: disk.flush,
       export: Effect.map(readCount, (count) => Stream.make(encode(count))),
-      install: (bytes) =>
-        Effect.flatMap(Stream.mkString(Stream.decodeText(bytes)), (count) =>
-          disk.write([["count", encode(count)]])
-        )
+      install: Effect.fnUntraced(function* (bytes) {
+        const count = yield* Stream.mkString(Stream.decodeText(bytes))
+        yield* disk.write([["count", encode(count)]])
+      })
     }
   })
 )
@@ -45,6 +51,7 @@ const service = Layer.effect(
   }))
 )
 
+// The contract suite needs at least four commands that change the state.
 const commands = Array.from({ length: 4 }, () => encode("take"))
 
 for (const { name, run } of OnDiskStateMachineContract.cases({ open: () => engine, commands })) {
@@ -63,18 +70,26 @@ it.effect("no number is handed out twice after a power failure on all nodes", ()
   })
 )
 
+// The model's state is the last number that was handed out, and the only operation is "take".
 const workload: RaftTest.ServiceWorkload<number, "take", number> = {
   model: {
     initial: 0,
     key: String,
-    step: (count, _, output) =>
-      output === Linearizability.Unknown || output === count + 1 ? count + 1 : undefined
+    step: (count, _input, output) => {
+      const isPossible = output === Linearizability.Unknown || output === count + 1
+      return isPossible ? count + 1 : undefined
+    }
   },
   next: () => "take",
+  // A clerk makes the calls of one client. This one asks the nodes in turn.
   makeClerk: ({ addresses }) =>
     RaftTest.Network.useSync(({ connect }) => {
       let requests = 0
-      return () => connect(Tickets, addresses[requests++ % addresses.length]!).take()
+      return () => {
+        const address = addresses[requests % addresses.length]!
+        requests++
+        return connect(Tickets, address).take()
+      }
     })
 }
 
@@ -97,6 +112,7 @@ const whileLeader = <E, R>(task: Effect.Effect<void, E, R>) =>
 
 it.effect("a task runs only on the leader, and moves with the leadership", () =>
   Effect.gen(function* () {
+    // The ids of the nodes on which the task is running.
     const running = new Set<string>()
     const task = OnDiskRaft.OnDiskRaft.use(({ nodeId }) =>
       Effect.sync(() => running.add(nodeId)).pipe(
@@ -104,36 +120,48 @@ it.effect("a task runs only on the leader, and moves with the leadership", () =>
         Effect.ensuring(Effect.sync(() => running.delete(nodeId)))
       )
     )
-    const cluster = yield* RaftTest.makeOnDisk(
-      engine,
-      Layer.effectDiscard(Effect.forkScoped(whileLeader(task)))
-    )
-    const first = yield* cluster.awaitLeader()
+    const taskLayer = Layer.effectDiscard(Effect.forkScoped(whileLeader(task)))
+    const cluster = yield* RaftTest.makeOnDisk(engine, taskLayer)
+
+    const firstLeader = yield* cluster.awaitLeader()
     yield* cluster.advance("1 second")
-    assert.deepStrictEqual([...running], [first])
-    const second = yield* cluster.drive(cluster.node(first).transferLeadership())
+    assert.deepStrictEqual([...running], [firstLeader])
+
+    const secondLeader = yield* cluster.drive(cluster.node(firstLeader).transferLeadership())
     yield* cluster.advance("1 second")
-    assert.deepStrictEqual([...running], [second])
+    assert.deepStrictEqual([...running], [secondLeader])
   })
 )
 
 const backUp = Effect.fnUntraced(function* (path: string) {
-  const [raft, fs] = [yield* OnDiskRaft.OnDiskRaft, yield* FileSystem.FileSystem]
-  yield* Stream.run(raft.export, fs.sink(`${path}.part`))
-  yield* Effect.scoped(Effect.flatMap(fs.open(`${path}.part`, { flag: "r+" }), (file) => file.sync))
-  yield* fs.rename(`${path}.part`, path)
+  const raft = yield* OnDiskRaft.OnDiskRaft
+  const fs = yield* FileSystem.FileSystem
+  const temporaryPath = `${path}.part`
+  yield* Stream.run(raft.export, fs.sink(temporaryPath))
+  yield* fs.open(temporaryPath, { flag: "r+" }).pipe(
+    Effect.flatMap((file) => file.sync),
+    Effect.scoped
+  )
+  yield* fs.rename(temporaryPath, path)
 })
 
 it.effect("a backup that fails leaves the previous copy as it is", () =>
   Effect.gen(function* () {
-    const [cluster, fs] = [yield* RaftTest.makeOnDisk(engine, service), yield* FileSystem.FileSystem]
-    const path = `${yield* fs.makeTempDirectoryScoped()}/orders.copy`
-    const run = cluster.drive(
-      RaftTest.holdClock(Effect.provideService(backUp(path), OnDiskRaft.OnDiskRaft, cluster.node("n1")))
+    const cluster = yield* RaftTest.makeOnDisk(engine, service)
+    const fs = yield* FileSystem.FileSystem
+    const directory = yield* fs.makeTempDirectoryScoped()
+    const path = `${directory}/orders.copy`
+    const backUpN1 = backUp(path).pipe(
+      Effect.provideService(OnDiskRaft.OnDiskRaft, cluster.node("n1")),
+      RaftTest.holdClock // because the backup writes real files
     )
-    yield* run
+    yield* cluster.drive(backUpN1)
+
+    // A node that is cut off from the others can't export.
     yield* cluster.isolate("n1")
-    assert.strictEqual((yield* Effect.flip(run))._tag, "RaftError")
+    const error = yield* Effect.flip(cluster.drive(backUpN1))
+    assert.strictEqual(error._tag, "RaftError")
+    // The first copy holds the count, which is 0 because nobody has taken a ticket.
     assert.strictEqual(yield* fs.readFileString(path), "0")
   }).pipe(Effect.provide(NodeFileSystem.layer))
 )

@@ -8,11 +8,12 @@ import { Counter } from "./Counter.ts"
 
 const nodeId = "n1"
 const members = { n1: "127.0.0.1:7001" }
+const groupCount = 2
 
 const openGroup = Effect.fnUntraced(function* (groupId: string) {
   const context = yield* Counter.layer({ nodeId, members, groupId }).pipe(
     Layer.provide([FileStorage.layer({ directory: `data/counters/${groupId}` }), NodeRaft.layerHeap]),
-    // Without this, Effect would build a layer that all groups name only once.
+    // Effect builds each layer only once. Without `fresh`, the groups would share their common layers.
     Layer.fresh,
     Layer.build
   )
@@ -20,10 +21,19 @@ const openGroup = Effect.fnUntraced(function* (groupId: string) {
 })
 
 const main = Effect.gen(function* () {
-  const groups = yield* Effect.forEach([0, 1], (index) => openGroup(Groups.idOf(index, 2)))
-  for (const key of ["Help", "Jolene", "Help"])
-    yield* Effect.log(`${key}: ${yield* groups[Groups.indexOf(key, 2)]!.counter.Increment({ by: 1 })}`)
+  const groupIds = Array.from({ length: groupCount }, (_, index) => Groups.idOf(index, groupCount))
+  const groups = yield* Effect.forEach(groupIds, (groupId) => openGroup(groupId))
+
+  // A key's hash selects its group. "Help" and "Jolene" are in different groups, so this logs 1, 1 and 2.
+  for (const key of ["Help", "Jolene", "Help"]) {
+    const { counter } = groups[Groups.indexOf(key, groupCount)]!
+    const total = yield* counter.Increment({ by: 1 })
+    yield* Effect.log(`${key}: ${total}`)
+  }
+
   // If a group fails, the process exits, so that it can be restarted.
   return yield* Effect.raceAllFirst(groups.map(({ node }) => node.failure))
 })
-NodeRuntime.runMain(main.pipe(Effect.scoped, Effect.provide(TcpTransport.layer({ listen: members[nodeId] }))))
+
+const transport = TcpTransport.layer({ listen: members[nodeId] })
+NodeRuntime.runMain(main.pipe(Effect.scoped, Effect.provide(transport)))

@@ -23,6 +23,11 @@ const node = NodeRaft.layer(ClusterMachine, {
   members: { n1: "127.0.0.1:7001" },
   directory: "data/cluster"
 })
-const cluster = Layer.provide(RaftRunner.layer({ runner: "127.0.0.1:7021" }), node)
-const program = Effect.flatMap(Greeting.execute({ name: "ann" }), Console.log)
-NodeRuntime.runMain(Effect.provide(program, Layer.provideMerge(GreetingLive, cluster)))
+// The runner executes the workflows, and stores their progress in the node. It has a port of its own.
+const runner = Layer.provide(RaftRunner.layer({ runner: "127.0.0.1:7021" }), node)
+
+const program = Effect.gen(function* () {
+  const greeting = yield* Greeting.execute({ name: "ann" })
+  yield* Console.log(greeting)
+})
+NodeRuntime.runMain(Effect.provide(program, Layer.provideMerge(GreetingLive, runner)))

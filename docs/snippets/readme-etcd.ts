@@ -9,8 +9,8 @@ const node = NodeRaft.layer(KvMachine, {
   nodeId: "n1",
   members: { n1: "127.0.0.1:7001" },
   directory: "data/etcd",
-  attributes: { etcd: "http://127.0.0.1:2379" }, // so that other nodes can list it
-  config: { maxCommandBytes }, // etcd's 1.5 MiB
+  attributes: { etcd: "http://127.0.0.1:2379" }, // the URL that other nodes report for this member
+  config: { maxCommandBytes }, // accept requests of 1.5 MiB, as etcd does
   exactlyOnce: false // etcd's clients have no sessions
 })
 const app = EtcdServer.layer({ listen: "127.0.0.1:2379" }).pipe(

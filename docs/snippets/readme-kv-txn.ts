@@ -3,7 +3,7 @@ import { Kv } from "@effect-raft/kv/Kv"
 import * as KvSchema from "@effect-raft/kv/KvSchema"
 import * as Txn from "@effect-raft/kv/Txn"
 
-/** Moves a task to another list, unless someone else has written it since it was read. */
+/** Moves a task from `open/` to `done/`. Returns false if it is missing, or changes after we have read it. */
 export const finish = (id: string) =>
   Effect.gen(function* () {
     const kv = yield* Kv

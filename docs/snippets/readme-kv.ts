@@ -8,11 +8,11 @@ import { NodeRaft } from "@effect-raft/node"
 export const node = (options: NodeRaft.Options<string>) =>
   KvHttp.layer.pipe(Layer.provideMerge(Kv.layer), Layer.provideMerge(NodeRaft.layer(KvMachine, options)))
 
-// Elsewhere: the same service, at the addresses of the nodes' option `clients`.
+// In another process: the same service. The endpoints are the addresses in the nodes' `clients` option.
 export const remote = (...endpoints: ReadonlyArray<string>) =>
   Layer.provide(Kv.layer, NodeRaft.layerClient(KvMachine, { endpoints }))
 
-// Runs with either.
+// This program runs with either layer.
 export const program = Effect.gen(function* () {
   const kv = yield* Kv
   const revision = yield* putText("greeting", "hello")

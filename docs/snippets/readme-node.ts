@@ -10,6 +10,6 @@ const node = NodeRaft.layer(Counter, {
   ...(n <= 3 ? { members } : { join: true, address: `127.0.0.1:${7000 + n}` }),
   directory: `data/n${n}`,
   http: `127.0.0.1:${7100 + n}`, // status, metrics, membership, backups
-  clients: `127.0.0.1:${7200 + n}`
+  clients: `127.0.0.1:${7200 + n}` // commands and queries from other processes
 })
 NodeRuntime.runMain(NodeRaft.launch(node))

@@ -5,7 +5,7 @@ import { FileStorage } from "@effect-raft/storage-file"
 class Starts extends StateMachine.Service<Starts>()("app/Starts", {
   state: Schema.Int,
   initial: 0,
-  commands: { Count: { success: Schema.Int, apply: (n) => ({ state: n + 1, success: n + 1 }) } }
+  commands: { Count: { success: Schema.Int, apply: (total) => ({ state: total + 1, success: total + 1 }) } }
 }) {}
 
 const node = Starts.layer({ nodeId: "n1", members: { n1: "memory:1" } }).pipe(
