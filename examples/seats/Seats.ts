@@ -9,10 +9,11 @@ export class Seats extends StateMachine.Service<Seats>()("app/Seats", {
       payload: { id: Schema.String },
       error: NotHeld,
       freesSpace: true,
-      apply: ({ seats }, { id }) =>
-        find(seats, id)?.isSold === true
-          ? { state: { seats: HashMap.remove(seats, id) } }
-          : { error: new NotHeld() }
+      apply: ({ seats }, { id }) => {
+        const seat = find(seats, id)
+        if (seat === undefined || !seat.isSold) return { error: new NotHeld() }
+        return { state: { seats: HashMap.remove(seats, id) } }
+      }
     }
   }
 }) {}

@@ -1,11 +1,12 @@
 import { HashMap, Option, Schema } from "effect"
 import { StateMachine } from "@effect-raft/core"
 
+/** A seat that is held or sold. Free seats are not stored. */
 export const Seat = Schema.Struct({ user: Schema.String, isSold: Schema.Boolean })
+type Seat = typeof Seat.Type
+
 export class SeatTaken extends Schema.TaggedError<SeatTaken>()("SeatTaken", {}) {}
 export class NotHeld extends Schema.TaggedError<NotHeld>()("NotHeld", {}) {}
-
-type Seat = typeof Seat.Type
 
 export const find = (seats: HashMap.HashMap<string, Seat>, id: string) =>
   Option.getOrUndefined(HashMap.get(seats, id))
@@ -35,7 +36,7 @@ export class SeatsV0 extends StateMachine.Service<SeatsV0>()("app/Seats", {
     },
     Release: {
       payload: { id: Schema.String },
-      freesSpace: true,
+      freesSpace: true, // may run even while the state is over its size quota
       apply: ({ seats }, { id }) => ({ state: { seats: HashMap.remove(seats, id) } })
     }
   },

@@ -12,5 +12,6 @@ const program = Effect.gen(function* () {
   yield* Console.log(`${id} is sold to ${user}`)
 }).pipe(Effect.catchTag("SeatTaken", () => Console.log(`${id} is taken`)))
 
+// The `clients` addresses of the three nodes.
 const endpoints = ["127.0.0.1:7201", "127.0.0.1:7202", "127.0.0.1:7203"]
 NodeRuntime.runMain(Effect.provide(program, NodeRaft.layerClient(Seats, { endpoints })))

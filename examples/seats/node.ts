@@ -2,13 +2,13 @@ import { NodeRaft } from "@effect-raft/node"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import { Seats } from "./Seats.ts"
 
-const n = Number(process.argv[2])
+const nodeNumber = Number(process.argv[2]) // 1, 2 or 3
 
 const node = NodeRaft.layer(Seats, {
-  nodeId: `n${n}`,
+  nodeId: `n${nodeNumber}`,
   members: { n1: "127.0.0.1:7001", n2: "127.0.0.1:7002", n3: "127.0.0.1:7003" },
-  directory: `data/n${n}`,
-  http: `127.0.0.1:${7100 + n}`,
-  clients: `127.0.0.1:${7200 + n}`
+  directory: `data/n${nodeNumber}`,
+  http: `127.0.0.1:${7100 + nodeNumber}`,
+  clients: `127.0.0.1:${7200 + nodeNumber}`
 })
 NodeRuntime.runMain(NodeRaft.launch(node))

@@ -1,31 +1,45 @@
+/**
+ * The ledger of the guide "Handle money". A transfer pays at once. A hold takes the money from the payer, and
+ * pays it only if it is captured within 15 minutes. The caller gives each payment an id, so that repeating a
+ * call never moves money twice.
+ */
 import { SqlMachine } from "@effect-raft/sqlite"
 import { Schema } from "effect"
 
+/** A different payment already has this id. */
 export class IdReused extends Schema.TaggedError<IdReused>()("IdReused", {}) {}
 
 const holdMillis = 15 * 60_000
-const id = Schema.String
 const Cents = Schema.BigInt.check(Schema.isBetweenBigInt({ minimum: 1n, maximum: 10n ** 15n }))
 const Status = Schema.Literals(["declined", "held", "paid", "expired"])
-const payment = { id, payer: id, payee: id, cents: Cents }
+const Payment = { id: Schema.String, payer: Schema.String, payee: Schema.String, cents: Cents }
+type Payment = Schema.Struct.Type<typeof Payment>
 
-type Payment = Schema.Struct.Type<typeof payment>
+/** A row of `payments`. */
 type Row = Omit<Payment, "cents"> & {
+  /** A small `bigint` comes back from the database as a `number`. */
   cents: number | bigint
   status: typeof Status.Type
+  /** When a hold expires, in milliseconds since the epoch. `null` for a transfer. */
   deadline: number | null
 }
 
 const find = (sql: SqlMachine.ReadSql, id: string) => sql.get<Row>`SELECT * FROM payments WHERE id = ${id}`
 
-/** Takes the money from the payer, unless this is a duplicate, or is declined. A transfer has no deadline. */
-const hold = (sql: SqlMachine.Sql, { cents, id, payee, payer }: Payment, deadline: number | null) => {
+/**
+ * Records a new payment, and takes the money from the payer unless the payment is declined. A duplicate
+ * changes nothing, and gets the current status of the original.
+ */
+const beginHold = (sql: SqlMachine.Sql, { cents, id, payee, payer }: Payment, deadline: number | null) => {
   const earlier = find(sql, id)
   if (earlier !== undefined) {
+    // Both are transfers, which have no deadline, or both are holds.
     const isSameKind = (earlier.deadline === null) === (deadline === null)
-    const isSame = earlier.payer === payer && earlier.payee === payee && BigInt(earlier.cents) === cents
-    return isSameKind && isSame ? { success: earlier.status } : { error: new IdReused() }
+    const hasSameParties = earlier.payer === payer && earlier.payee === payee
+    const isDuplicate = isSameKind && hasSameParties && BigInt(earlier.cents) === cents
+    return isDuplicate ? { success: earlier.status } : { error: new IdReused() }
   }
+  // This changes no row if the payer has too little money, or if either account is unknown.
   const changed = sql.run`
     UPDATE accounts SET cents = cents - ${cents}
     WHERE id = ${payer} AND cents >= ${cents} AND EXISTS (SELECT 1 FROM accounts WHERE id = ${payee})`
@@ -51,42 +65,49 @@ export class Ledger extends SqlMachine.Service<Ledger>()("app/Ledger", {
   commands: {
     // Returns whether the account is new.
     Open: {
-      payload: { id, cents: Schema.Union([Cents, Schema.Literal(0n)]) },
+      payload: { id: Schema.String, cents: Schema.Union([Cents, Schema.Literal(0n)]) },
       success: Schema.Boolean,
-      apply: (sql, { cents, id }) => ({
-        success: sql.run`INSERT INTO accounts VALUES (${id}, ${cents}) ON CONFLICT DO NOTHING` === 1
-      })
+      apply: (sql, { cents, id }) => {
+        const inserted = sql.run`INSERT INTO accounts VALUES (${id}, ${cents}) ON CONFLICT DO NOTHING`
+        return { success: inserted === 1 }
+      }
     },
+    // Begins a hold, and pays it in the same command.
     Transfer: {
-      payload: payment,
+      payload: Payment,
       success: Status,
       error: IdReused,
-      apply: (sql, given) => {
-        const result = hold(sql, given, null)
-        return result.success === "held" ? { success: endHold(sql, given.id, "paid") } : result
+      apply: (sql, payment) => {
+        const result = beginHold(sql, payment, null)
+        if (result.success !== "held") return result
+        return { success: endHold(sql, payment.id, "paid") }
       }
     },
     Hold: {
-      payload: payment,
+      payload: Payment,
       success: Status,
       error: IdReused,
-      apply: (sql, given, meta) => {
-        const result = hold(sql, given, meta.timestampMillis + holdMillis)
-        if (result.success === "held") meta.schedule("Expire", { id: given.id }, { after: holdMillis })
+      apply: (sql, payment, meta) => {
+        const result = beginHold(sql, payment, meta.timestampMillis + holdMillis)
+        if (result.success === "held") meta.schedule("Expire", { id: payment.id }, { after: holdMillis })
         return result
       }
     },
+    // Pays a hold, unless its deadline has passed. Returns the payment's status, or `null` for an unknown id.
     Capture: {
-      payload: { id },
+      payload: { id: Schema.String },
       success: Schema.NullOr(Status),
       apply: (sql, { id }, { timestampMillis }) => {
         const row = find(sql, id)
-        if (row?.status !== "held") return { success: row?.status ?? null }
-        return { success: endHold(sql, id, timestampMillis < row.deadline! ? "paid" : "expired") }
+        if (row === undefined) return { success: null }
+        if (row.status !== "held") return { success: row.status }
+        const isInTime = timestampMillis < row.deadline!
+        return { success: endHold(sql, id, isInTime ? "paid" : "expired") }
       }
     },
+    // The timer that `Hold` sets. It does nothing if `Capture` has already ended the hold.
     Expire: {
-      payload: { id },
+      payload: { id: Schema.String },
       apply: (sql, { id }) => {
         if (find(sql, id)?.status === "held") endHold(sql, id, "expired")
       }
@@ -94,10 +115,12 @@ export class Ledger extends SqlMachine.Service<Ledger>()("app/Ledger", {
   },
   queries: {
     Balance: {
-      payload: { id },
+      payload: { id: Schema.String },
       success: Schema.BigInt,
-      read: (sql, { id }) =>
-        BigInt(sql.get<Pick<Row, "cents">>`SELECT cents FROM accounts WHERE id = ${id}`?.cents ?? 0)
+      read: (sql, { id }) => {
+        const account = sql.get<{ cents: number | bigint }>`SELECT cents FROM accounts WHERE id = ${id}`
+        return BigInt(account?.cents ?? 0)
+      }
     }
   }
 }) {}

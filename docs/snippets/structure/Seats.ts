@@ -10,14 +10,16 @@ const seatMap: StateMachine.Structure<Uint8Array> = {
   snapshot: (seats) => [seats.slice()],
   restore: () => {
     const seats = new Uint8Array(seatCount)
-    let length = 0
+    let restoredCount = 0
     return {
       add: (chunk) => {
-        seats.set(chunk, length)
-        length += chunk.length
+        seats.set(chunk, restoredCount)
+        restoredCount += chunk.length
       },
       finish: () => {
-        if (length !== seatCount) throw new Error(`the snapshot has ${length} seats; expected ${seatCount}`)
+        if (restoredCount !== seatCount) {
+          throw new Error(`the snapshot has ${restoredCount} seats; expected ${seatCount}`)
+        }
         return seats
       }
     }
