@@ -4,7 +4,12 @@ import { stateV1 } from "./state.ts"
 
 export const Notices = StateMachine.implement(
   { commands: { Announce: { payload: { notice: Schema.String } } } },
-  { Announce: { allow: () => false, apply: (state, { notice }) => ({ state: { ...state, notice } }) } },
+  {
+    Announce: {
+      allow: () => false,
+      apply: (state, { notice }) => ({ state: { ...state, notice } })
+    }
+  },
   {
     state: stateV1,
     crons: { clearing: { cron: Cron.parseUnsafe("0 3 * * *"), run: "Announce", payload: { notice: "" } } }

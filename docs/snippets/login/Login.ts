@@ -9,40 +9,47 @@ export const Keys = Layer.merge(
   Layer.provide(Jwks.layerRemote({ url: "https://id.example/jwks" }), FetchHttpClient.layer),
   Layer.provide(Signature.layerWebCrypto, SecureRandom.layerWebCrypto)
 )
-const expected: Jwt.VerifyWithKeySetOptions = {
+
+const tokenRequirements: Jwt.VerifyWithKeySetOptions = {
   issuer: "https://id.example",
   audience: "your-client-id",
   algorithms: ["RS256", "ES256"],
   requiredClaims: ["exp"]
 }
 
-const badToken =
-  /^(InvalidToken|AlgorithmNotAllowed|KeyNotFound|AmbiguousKey|SignatureVerification|ClaimValidation)/
+const badTokenReasons = new Set([
+  "InvalidToken",
+  "AlgorithmNotAllowed",
+  "KeyNotFound",
+  "AmbiguousKey",
+  "SignatureVerificationFailed",
+  "ClaimValidationFailed"
+])
 
-/** The user's id, or null. Fails if the provider's keys cannot be fetched. */
+/** Returns the user's id, or null for a bad token. Dies if the provider's keys cannot be fetched. */
 const verify = (token = "") =>
-  Jwt.verifyWithKeySet(Jwt.RegisteredClaims, token, expected).pipe(
+  Jwt.verifyWithKeySet(Jwt.RegisteredClaims, token, tokenRequirements).pipe(
     Effect.map(({ claims }) => claims.sub ?? null),
     Effect.catch((error) =>
-      error._tag === "JoseError" && badToken.test(error.reason._tag)
+      error._tag === "JoseError" && badTokenReasons.has(error.reason._tag)
         ? Effect.succeed(null)
         : Effect.die(error)
     )
   )
 
-const cookie = { path: "/", httpOnly: true, secure: true, sameSite: "lax" } as const
-const setToken = (token: string) =>
-  HttpServerResponse.setCookieUnsafe(HttpServerResponse.empty(), "__Host-token", token, cookie)
+const cookieOptions = { path: "/", httpOnly: true, secure: true, sameSite: "lax" } as const
+const respondWithCookie = (token: string) =>
+  HttpServerResponse.setCookieUnsafe(HttpServerResponse.empty(), "__Host-token", token, cookieOptions)
 
-// Not POST, which a form on another site could send.
+// These routes avoid POST, because a form on another site could send that and change who is logged in.
 export const Login = HttpRouter.addAll([
   HttpRouter.route("PUT", "/session", ({ headers }) => {
     const token = headers["authorization"]?.replace(/^Bearer /, "") ?? ""
-    return Effect.map(verify(token), (id) =>
-      id === null ? HttpServerResponse.empty({ status: 401 }) : setToken(token)
+    return Effect.map(verify(token), (userId) =>
+      userId === null ? HttpServerResponse.empty({ status: 401 }) : respondWithCookie(token)
     )
   }),
-  HttpRouter.route("DELETE", "/session", Effect.succeed(setToken("")))
+  HttpRouter.route("DELETE", "/session", Effect.succeed(respondWithCookie("")))
 ])
 
 export const caller = ({ cookies }: HttpServerRequest.HttpServerRequest) =>

@@ -6,6 +6,9 @@ import { contract } from "./contract.ts"
 const isCustomer = (sql: SqlMachine.ReadSql, _payload: unknown, { id, kind }: Caller.Caller) =>
   kind === "web" && id !== null && sql.get`SELECT 1 FROM banned WHERE id = ${id}` === undefined
 
+const ownsSeat = (sql: SqlMachine.ReadSql, seat: string, caller: Caller.Caller) =>
+  sql.get`SELECT 1 FROM seats WHERE seat = ${seat} AND owner = ${caller.id}` !== undefined
+
 const Seats = SqlMachine.implement(contract, {
   Hold: {
     allow: isCustomer,
@@ -14,9 +17,7 @@ const Seats = SqlMachine.implement(contract, {
     }
   },
   Release: {
-    allow: (sql, { seat }, caller) =>
-      isCustomer(sql, {}, caller) &&
-      sql.get`SELECT 1 FROM seats WHERE seat = ${seat} AND owner = ${caller.id}` !== undefined,
+    allow: (sql, payload, caller) => isCustomer(sql, payload, caller) && ownsSeat(sql, payload.seat, caller),
     freesSpace: true,
     apply: (sql, { seat }) => {
       sql.run`DELETE FROM seats WHERE seat = ${seat}`
@@ -24,14 +25,14 @@ const Seats = SqlMachine.implement(contract, {
   },
   MySeats: {
     allow: isCustomer,
-    read: (sql, _, { caller }) =>
+    read: (sql, _payload, { caller }) =>
       sql.all<{ seat: string }>`SELECT seat FROM seats WHERE owner = ${caller.id}`.map(({ seat }) => seat)
   }
 })
 
-// Only for operators, so this is not in the contract that gets routes.
-const bans = { commands: { Ban: { payload: { id: Schema.String } } } }
-const Bans = SqlMachine.implement(bans, {
+// `Ban` is only for operators, so it is not in `contract`, whose methods all get HTTP routes.
+const bansContract = { commands: { Ban: { payload: { id: Schema.String } } } }
+const Bans = SqlMachine.implement(bansContract, {
   Ban: {
     allow: () => false,
     apply: (sql, { id }) => {

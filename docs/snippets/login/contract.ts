@@ -1,8 +1,8 @@
 import { Schema } from "effect"
 
-const payload = { seat: Schema.NonEmptyString.check(Schema.isMaxLength(40)) }
+const seatPayload = { seat: Schema.NonEmptyString.check(Schema.isMaxLength(40)) }
 
 export const contract = {
-  commands: { Hold: { payload }, Release: { payload } },
+  commands: { Hold: { payload: seatPayload }, Release: { payload: seatPayload } },
   queries: { MySeats: { success: Schema.Array(Schema.String) } }
 }

@@ -24,7 +24,8 @@ const getBooking = Effect.gen(function* () {
   const { id } = yield* HttpRouter.schemaPathParams(BookingPath)
   const shop = yield* RestShop
   const booking = yield* shop.MyBooking({ id })
-  return yield* booking === null ? respond(404, { message: "No such booking" }) : respond(200, booking)
+  if (booking === null) return yield* respond(404, { message: "No such booking" })
+  return yield* respond(200, booking)
 })
 
 export const Bookings = Layer.merge(

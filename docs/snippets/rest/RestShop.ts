@@ -5,7 +5,10 @@ import { Schema } from "effect"
 export class SeatTaken extends Schema.TaggedError<SeatTaken>()("SeatTaken", {}) {}
 
 const Booking = Schema.Struct({ id: Schema.Int, seat: Schema.String })
-const Password = Schema.Struct({ salt: Schema.String, hash: Schema.String })
+type Booking = typeof Booking.Type
+
+const HashedPassword = Schema.Struct({ salt: Schema.String, hash: Schema.String })
+type HashedPassword = typeof HashedPassword.Type
 
 const isUser = (_sql: SqlMachine.ReadSql, _payload: unknown, { id, kind }: Caller.Caller) =>
   kind === "web" && id !== null
@@ -23,7 +26,7 @@ export class RestShop extends SqlMachine.Service<RestShop>()("app/RestShop", {
       error: SeatTaken,
       allow: isUser,
       apply: (sql, { seat }, { caller }) => {
-        const booking = sql.get<typeof Booking.Type>`
+        const booking = sql.get<Booking>`
           INSERT INTO bookings (seat, owner) VALUES (${seat}, ${caller.id})
           ON CONFLICT (seat) DO NOTHING RETURNING id, seat`
         return booking === undefined ? { error: new SeatTaken() } : { success: booking }
@@ -31,7 +34,7 @@ export class RestShop extends SqlMachine.Service<RestShop>()("app/RestShop", {
     },
     // The other commands have no `allow`, so a web user cannot call them.
     AddUser: {
-      payload: { name: Schema.String, ...Password.fields },
+      payload: { name: Schema.String, ...HashedPassword.fields },
       apply: (sql, { hash, name, salt }) => {
         sql.run`INSERT INTO users VALUES (${name}, ${salt}, ${hash})`
       }
@@ -57,15 +60,13 @@ export class RestShop extends SqlMachine.Service<RestShop>()("app/RestShop", {
       success: Schema.NullOr(Booking),
       allow: isUser,
       read: (sql, { id }, { caller }) =>
-        sql.get<
-          typeof Booking.Type
-        >`SELECT id, seat FROM bookings WHERE id = ${id} AND owner = ${caller.id}` ?? null
+        sql.get<Booking>`SELECT id, seat FROM bookings WHERE id = ${id} AND owner = ${caller.id}` ?? null
     },
     PasswordOf: {
       payload: { name: Schema.String },
-      success: Schema.NullOr(Password),
+      success: Schema.NullOr(HashedPassword),
       read: (sql, { name }) =>
-        sql.get<typeof Password.Type>`SELECT salt, hash FROM users WHERE name = ${name}` ?? null
+        sql.get<HashedPassword>`SELECT salt, hash FROM users WHERE name = ${name}` ?? null
     },
     UserOf: {
       payload: { session: Schema.String },

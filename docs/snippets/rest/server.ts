@@ -14,6 +14,7 @@ const Routes = Layer.merge(
   Layer.provide(Bookings, MachineWeb.layerCaller({ caller }))
 )
 
+// `drainDelay: 0` lets the server stop at once. Behind a proxy, leave it out.
 const Web = HttpRouter.serve(Routes).pipe(Layer.provide(WebServer.layer({ port: 7300, drainDelay: 0 })))
 
 const Node = NodeRaft.layer(RestShop, {
