@@ -4,12 +4,14 @@ import { RaftTest } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
 import { Context, Effect, Layer, Queue } from "effect"
 
-/** Each node of both groups serves this. */
+/** The service under test. It runs on every node of both groups. */
 class Inbox extends Context.Service<
   Inbox,
   {
+    /** Proposes the text as a command to this node's group. */
     readonly deliver: (text: string) => Effect.Effect<void, RaftError>
-    readonly forward: (to: string, text: string) => Effect.Effect<void, RaftError>
+    /** Calls `deliver` on the node at `address`, such as "west/n1". */
+    readonly forward: (address: string, text: string) => Effect.Effect<void, RaftError>
   }
 >()("app/Inbox") {}
 
@@ -19,11 +21,14 @@ class Peers extends Context.Service<Peers, (address: string) => Inbox["Service"]
 const layerInbox = Layer.effect(
   Inbox,
   Effect.gen(function* () {
-    const [raft, peerAt] = [yield* Raft, yield* Peers]
+    const raft = yield* Raft
+    const peerAt = yield* Peers
+    // This service has no state, so its apply loop discards the committed commands.
     yield* Effect.forkScoped(Effect.forever(Queue.take(raft.applyCh)))
     return {
       deliver: (text) => Effect.asVoid(raft.start(new TextEncoder().encode(text))),
-      forward: (to, text) => Effect.andThen(Effect.log("forwarding", text), peerAt(to).deliver(text))
+      forward: (address, text) =>
+        Effect.andThen(Effect.log("forwarding", text), peerAt(address).deliver(text))
     }
   })
 )
@@ -38,13 +43,15 @@ it.effect("a message between groups may arrive although its sender gets an error
   Effect.gen(function* () {
     const east = yield* RaftTest.makeService(service, { groupId: "east", seed: "7" })
     const west = yield* RaftTest.makeService(service, { groupId: "west", beside: east })
-    const leader = yield* west.awaitLeader()
+    const westLeader = yield* west.awaitLeader()
 
-    yield* west.cut({ from: leader, to: "east/n1" })
+    yield* west.cut({ from: westLeader, to: "east/n1" })
     yield* west.note("only the reply is cut off")
     const sender = east.client("ann").connect(Inbox, "east/n1")
-    const error = yield* east.drive(Effect.flip(sender.forward(`west/${leader}`, "hello")))
+    const forwardToWest = sender.forward(`west/${westLeader}`, "hello")
+    const error = yield* east.drive(Effect.flip(forwardToWest))
 
+    // The sender can't tell what has happened, but the shared trace shows that west has applied the message.
     assert.strictEqual(error.outcome, "unknown")
     assert.match(east.trace().join("\n"), /west\/n\d .* Applied .* command=hello/)
   })

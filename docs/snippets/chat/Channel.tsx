@@ -5,12 +5,14 @@ import { type KeyboardEvent, memo, useState } from "react"
 import { deleteMessage, messages, sendMessage } from "./atoms.ts"
 import type { Message } from "./contract.ts"
 
-const Row = memo(({ message: { author, channel, id, text } }: { message: Message }) => {
+const Row = memo(({ message }: { message: Message }) => {
+  const { author, channel, id, text } = message
   const remove = useAtomValue(deleteMessage)
+  const isConfirmed = id > 0
   return (
     <li>
       {author}: {text}
-      {id > 0 && <input type="button" value="Delete" onClick={() => void remove({ channel, id })} />}
+      {isConfirmed && <input type="button" value="Delete" onClick={() => void remove({ channel, id })} />}
     </li>
   )
 })
@@ -27,7 +29,8 @@ export const Channel = ({ channel }: { channel: string }) => {
     if (key !== "Enter") return
     const text = input.value
     input.value = ""
-    if (Exit.isFailure(await send({ channel, text }))) setProblem(`We could not confirm "${text}".`)
+    const exit = await send({ channel, text })
+    if (Exit.isFailure(exit)) setProblem(`We could not confirm "${text}".`)
   }
 
   return (

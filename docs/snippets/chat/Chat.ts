@@ -8,11 +8,11 @@ const migrations = [
    CREATE VIRTUAL TABLE words USING fts5(text)`
 ]
 
-const allow = (_sql: unknown, _payload: unknown, { id }: Caller.Caller) => id !== null
+const isLoggedIn = (_sql: unknown, _payload: unknown, caller: Caller.Caller) => caller.id !== null
 
 const handlers = SqlMachine.implement(contract, {
   Send: {
-    allow,
+    allow: isLoggedIn,
     apply: (sql, { channel, text }, { caller }) => {
       const { id } = sql.get<{ id: number }>`
         INSERT INTO messages (channel, author, text) VALUES (${channel}, ${caller.id}, ${text}) RETURNING id`!
@@ -20,9 +20,12 @@ const handlers = SqlMachine.implement(contract, {
     }
   },
   Delete: {
-    allow: (sql, { channel, id }, caller) =>
-      sql.get`SELECT 1 FROM messages WHERE id = ${id} AND channel = ${channel} AND author = ${caller.id}` !==
-      undefined,
+    allow: (sql, { channel, id }, caller) => {
+      const ownMessage = sql.get`
+        SELECT 1 FROM messages WHERE id = ${id} AND channel = ${channel} AND author = ${caller.id}`
+      return ownMessage !== undefined
+    },
+    // Users can still delete messages when the quota is full.
     freesSpace: true,
     apply: (sql, { id }) => {
       sql.run`DELETE FROM messages WHERE id = ${id}`
@@ -30,7 +33,7 @@ const handlers = SqlMachine.implement(contract, {
     }
   },
   Messages: {
-    allow,
+    allow: isLoggedIn,
     // The newest message comes first, so the messages after a cursor have lower ids. LIMIT -1 is no limit.
     read: (sql, { after = Number.MAX_SAFE_INTEGER, channel, limit = -1, through = 0 }) => sql.all<Message>`
       SELECT id, channel, author, text FROM messages
@@ -38,9 +41,9 @@ const handlers = SqlMachine.implement(contract, {
       ORDER BY id DESC LIMIT ${limit}`
   },
   Search: {
-    allow,
+    allow: isLoggedIn,
     read: (sql, { text }) => {
-      // In quotes, nothing that the user types is an operator. The star also finds longer words.
+      // Quote the text, so that FTS5 reads none of it as an operator. With the star, "hel" finds "hello".
       const phrase = `"${text.replaceAll('"', '""')}"*`
       return sql.all<Message>`
         SELECT id, channel, author, messages.text FROM words JOIN messages ON id = words.rowid

@@ -9,14 +9,15 @@ export const chat = MachineAtoms.make(contract, {
 
 export const messages = chat.list("Messages", { cursor: ({ id }) => id, pageSize: 30 })
 
-// Until the server has given a message its id, it has a negative one.
+// A draft is a message that the server has not confirmed yet. Its id is negative, unlike any real id.
 let lastDraftId = 0
 
 export const sendMessage = chat.command("Send", ({ channel, text }, update) => {
-  const draft = { id: --lastDraftId, channel, author: "you", text }
-  update("Messages", { channel }, (all) => [draft, ...all])
+  lastDraftId -= 1
+  const draft = { id: lastDraftId, channel, author: "you", text }
+  update("Messages", { channel }, (rows) => [draft, ...rows])
 })
 
 export const deleteMessage = chat.command("Delete", ({ channel, id }, update) =>
-  update("Messages", { channel }, (all) => all.filter((message) => message.id !== id))
+  update("Messages", { channel }, (rows) => rows.filter((message) => message.id !== id))
 )

@@ -2,7 +2,7 @@ import { Schema } from "effect"
 
 const channel = Schema.NonEmptyString.check(Schema.isMaxLength(40))
 const text = Schema.NonEmptyString.check(Schema.isMaxLength(2000))
-const bound = Schema.optionalKey(Schema.Natural)
+const optionalNatural = Schema.optionalKey(Schema.Natural)
 
 export const Message = Schema.Struct({ id: Schema.Int, channel, author: Schema.String, text })
 export type Message = typeof Message.Type
@@ -14,7 +14,7 @@ export const contract = {
   },
   queries: {
     Messages: {
-      payload: { channel, after: bound, through: bound, limit: bound },
+      payload: { channel, after: optionalNatural, through: optionalNatural, limit: optionalNatural },
       success: Schema.Array(Message)
     },
     Search: { payload: { text }, success: Schema.Array(Message) }

@@ -1,12 +1,12 @@
 import { SqlMachine } from "@effect-raft/sqlite"
 import { contract, SeatTaken } from "./contract.ts"
 
-const Seats = SqlMachine.implement(contract, {
+const handlers = SqlMachine.implement(contract, {
   Hold: {
     allow: () => true,
     apply: (sql, { seat }) => {
-      if (sql.get`SELECT 1 FROM seats WHERE seat = ${seat}` !== undefined)
-        return { error: new SeatTaken({ seat }) }
+      const isTaken = sql.get`SELECT 1 FROM seats WHERE seat = ${seat}` !== undefined
+      if (isTaken) return { error: new SeatTaken({ seat }) }
       sql.run`INSERT INTO seats VALUES (${seat})`
       return undefined
     }
@@ -19,5 +19,5 @@ const Seats = SqlMachine.implement(contract, {
 
 export class SeatShop extends SqlMachine.Service<SeatShop>()("app/SeatShop", {
   migrations: ["CREATE TABLE seats (seat TEXT PRIMARY KEY)"],
-  ...Seats
+  ...handlers
 }) {}

@@ -9,7 +9,9 @@ export const holdWithRetries = Effect.fn(function* (seat: string) {
 
   return yield* shop.Hold({ seat }, { idempotencyKey }).pipe(
     Effect.tapErrorTag("RaftError", ({ outcome }) =>
-      Effect.sync(() => (mayBeApplied ||= outcome === "unknown"))
+      Effect.sync(() => {
+        if (outcome === "unknown") mayBeApplied = true
+      })
     ),
     Effect.retry({
       while: (error) => error._tag === "RaftError" && error.isRetryable,
