@@ -44,6 +44,12 @@ export const staysOpen: Cond = {
 }
 
 /**
+ * Gives the other fibers enough turns to finish or to wait. A sleep would not do: on a busy machine, it can
+ * end before they have run.
+ */
+const letOthersRun = Effect.repeat(Effect.yieldNow, { times: 10 })
+
+/**
  * An applier does `steps` of other work and then waits for a commit, which comes as soon as the applier waits
  * or is preempted. Returns whether the applier missed the signal.
  */
@@ -57,7 +63,7 @@ const missesCommit = Effect.fnUntraced(function* (cond: Cond, steps: number) {
   const fiber = yield* Effect.forkChild(applier, { startImmediately: true })
   commitIndex = 1
   yield* cond.signal(committed)
-  yield* Effect.sleep("100 millis")
+  yield* letOthersRun
   const isStillWaiting = fiber.pollUnsafe() === undefined
   return isStillWaiting
 })
@@ -81,7 +87,7 @@ export const manyWaiters = Effect.gen(function* () {
     )
   for (const index of [1, 2, 3]) yield* Effect.forkChild(read(index))
   yield* SubscriptionRef.set(applied, 2)
-  yield* Effect.sleep("100 millis")
+  yield* letOthersRun
   return continued
 })
 
