@@ -62,15 +62,19 @@ it.effect("a node that was down for long gets a copy, and then recognizes a dupl
     const { cluster, logAt } = yield* makeCluster("behind")
     yield* cluster.kill("n3")
     yield* cluster.awaitLeader()
+    // Bob's only message is soon compacted out of the log, so n3 can learn of it only from the copy.
+    const fromBob = { producer: "bob", sequence: 1, body: "hello" }
+    yield* cluster.drive(logAt("n1").publish(fromBob))
     for (let sequence = 1; sequence <= 20; sequence++)
       yield* cluster.drive(logAt("n1").publish(message(sequence)))
     yield* cluster.start("n3")
     yield* cluster.advance("2 seconds")
     assert.include(cluster.trace().join("\n"), ">> n3 InstallSnapshot", "the leader sends n3 a copy")
 
-    // Offsets count from 0, so message 20 has the offset 19. Sending it again must not add a message.
-    assert.strictEqual(yield* cluster.drive(logAt("n3").publish(message(20))), 19)
-    assert.deepStrictEqual(yield* cluster.drive(logAt("n3").consume(18)), ["message 19", "message 20"])
+    // Both duplicates get their original offsets, and n3 stores neither of them again.
+    assert.strictEqual(yield* cluster.drive(logAt("n3").publish(fromBob)), 0)
+    assert.strictEqual(yield* cluster.drive(logAt("n3").publish(message(20))), 20)
+    assert.deepStrictEqual(yield* cluster.drive(logAt("n3").consume(19)), ["message 19", "message 20"])
   })
 )
 
