@@ -42,7 +42,8 @@ ${body}
  */
 const patternOf = (file: string) => {
   const text = fs.readFileSync(path.join(patterns, file), "utf8")
-  const [comment = "", code = ""] = text.split(/^ \*\/\n/m, 2)
+  // Only the first comment is the explanation. Later ones belong to the code.
+  const [, comment = "", code = ""] = /^([^]*?\n) \*\/\n([^]*)/.exec(text) ?? []
   const [title = "", inGo = "", effect = ""] = comment
     .replaceAll(/^(\/\*| \*) ?\*?/gm, "")
     .trim()
