@@ -34,7 +34,6 @@ const openPartition = Effect.fnUntraced(function* (groupId: string) {
 })
 
 const main = Effect.gen(function* () {
-  // A record of the open partitions, by name.
   const partitions = yield* Effect.all(
     Record.fromIterableWith(PartitionName.literals, (name) => [name, openPartition(name)])
   )

@@ -55,8 +55,8 @@ export const make = (host: string, port: number): RaftTransport.RaftTransport["S
         return yield* Effect.fail(`unexpected peer ${hello.nodeId} of ${hello.clusterName}/${hello.groupId}`)
       const refusal = handler.onIntroduced?.(hello.nodeId, hello.introduction)
       if (refusal !== undefined) {
-        // The node now drops this peer's messages until the next handshake, so close its other connections
-        // too.
+        // Because we don't pass `isAlsoConnected`, the node now drops this peer's messages until the next
+        // handshake. So close its other connections too.
         for (const socket of connections.get(hello.nodeId) ?? []) socket.terminate()
         handler.onRefused?.(hello.nodeId, refusal.detail)
         return yield* Effect.fail(refusal.detail)
