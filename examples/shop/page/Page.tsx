@@ -22,7 +22,6 @@ const toLook = (taken: typeof Seat.Type | undefined) => {
   return taken.isMine ? "bought" : "sold"
 }
 
-/** The message to show when a command for `seat` has ended. */
 const toMessage = (
   exit: Exit.Exit<unknown, SeatTaken | NotHeld | ApiError>,
   seat: string,
