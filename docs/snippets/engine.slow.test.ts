@@ -51,7 +51,6 @@ const service = Layer.effect(
   }))
 )
 
-// The contract suite needs at least four commands that change the state.
 const commands = Array.from({ length: 4 }, () => encode("take"))
 
 for (const { name, run } of OnDiskStateMachineContract.cases({ open: () => engine, commands })) {

@@ -24,7 +24,7 @@ const main = Effect.gen(function* () {
   const groupIds = Array.from({ length: groupCount }, (_, index) => Groups.idOf(index, groupCount))
   const groups = yield* Effect.forEach(groupIds, (groupId) => openGroup(groupId))
 
-  // A key's hash selects its group. "Help" and "Jolene" are in different groups, so this logs 1, 1 and 2.
+  // "Help" and "Jolene" hash to different groups, so the first run logs 1, 1 and 2.
   for (const key of ["Help", "Jolene", "Help"]) {
     const { counter } = groups[Groups.indexOf(key, groupCount)]!
     const total = yield* counter.Increment({ by: 1 })

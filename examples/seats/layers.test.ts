@@ -7,7 +7,6 @@ import { SeatsV0 } from "./SeatsV0.ts"
 const members = { n1: "memory:1", n2: "memory:2", n3: "memory:3" }
 const memory = Layer.merge(RaftTransport.layerMemory, RaftStorage.layerMemory)
 
-/** Starts a node in a Scope of its own, which `crash` closes with a defect. */
 const start = Effect.fn(function* (nodeId: string) {
   const scope = yield* Scope.fork(yield* Effect.scope)
   const services = yield* Layer.buildWithScope(SeatsV0.layer({ nodeId, members }), scope)
