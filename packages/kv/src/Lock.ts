@@ -139,7 +139,7 @@ const reportAndLimitWait = Effect.fnUntraced(function* (
 ) {
   const key = yield* Deferred.await(holderKey)
   // The holder's value is only used to describe the holder. So if the read fails, or the holder has just
-  // left, the wait goes on with an empty description.
+  // left, the wait continues with an empty description.
   const found = yield* Effect.orElseSucceed(kv.get(key), Option.none)
   const holder = Option.match(found, { onNone: () => "", onSome: ({ value }) => decoder.decode(value) })
   if (waitMillis > 0) yield* Effect.andThen(onWait?.(holder) ?? Effect.void, Effect.sleep(waitMillis))

@@ -3,7 +3,7 @@
  * node has returned for it. {@link act} sends the user's changes.
  *
  * The page polls, and reads only what the current view shows. If a read fails, the data from before stays on
- * the page, {@link problem} says why, and the polling goes on.
+ * the page, {@link problem} says why, and the polling continues.
  */
 import type { Details, Page } from "@effect-raft/workflows/RaftWorkflows"
 import type { Overview } from "@effect-raft/workflows/internal/http/Api"

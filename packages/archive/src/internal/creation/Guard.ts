@@ -152,7 +152,7 @@ const attempt = Effect.fnUntraced(
     const refusal = findRefusal(history, owner, { histories, objects })
     if (refusal !== undefined) return { reason: `${refusal}. ${advice}` }
 
-    // The watch goes on if the history still ends at the same index. Otherwise a new one begins.
+    // The watch continues if the history still ends at the same index. Otherwise a new one begins.
     const lastIndex = Catalog.findLastIndex(histories, history)
     const isWatched = previous?.history === history
     const watch =

@@ -1,6 +1,6 @@
 /**
  * The child process's connection for slow queries. It is read-only, and sees one commit of the database while
- * the node goes on writing.
+ * the node keeps writing.
  *
  * For each query, the node (`files/ChildRuns`) calls `open`, then `compute` for each slow statement, and then
  * `close`. The query's handler stays in the node. If a function here throws, `main.ts` sends the error to the

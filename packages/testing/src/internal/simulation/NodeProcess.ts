@@ -210,7 +210,7 @@ export class NodeClock implements Clock.Clock {
     return Math.max(0, this.aheadUntilMillis - this.world.currentTimeMillisUnsafe())
   }
 
-  /** Keeps timers from firing. The time itself goes on. */
+  /** Keeps timers from firing. The time itself still passes. */
   pause(): void {
     this.timersMayFire.closeUnsafe()
   }

@@ -10,7 +10,7 @@
  *    `Holds`).
  * 3. If no timer is due either, the _moment_ is over: nothing more happens at this reading of the clock. The
  *    mover then ends the waits that are over.
- * 4. Otherwise, or if no wait has ended, it fires the next timer or goes on to a later moment (`step`).
+ * 4. Otherwise, or if no wait has ended, it fires the next timer or moves to a later moment (`step`).
  *
  * To reach a later moment, the mover sleeps on the clock, and concurrently adjusts the clock until that sleep
  * ends. While the test calls `TestClock.adjust` itself, the mover only sleeps. So the waits end at the same

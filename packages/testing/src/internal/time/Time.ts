@@ -80,7 +80,7 @@ const endMatching = (waits: Set<Wait>, nowMillis: number, matches: (wait: Wait) 
 }
 
 /**
- * Returns the result of a wait, or `undefined` if it goes on. If the condition throws, the result is a
+ * Returns the result of a wait, or `undefined` if it has not ended. If the condition throws, the result is a
  * defect, so that the waiting fiber fails and the mover does not.
  */
 const examine = ({ deadlineMillis, holds }: Wait, nowMillis: number): Effect.Effect<boolean> | undefined => {

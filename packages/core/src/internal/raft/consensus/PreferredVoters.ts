@@ -48,7 +48,8 @@ export const initial = (
 
 /**
  * Called at each heartbeat. Marks the voter as `Behind` if its round is overdue, and begins the next round if
- * the current one is complete. A late round goes on until it is complete, but does not count as a recovery.
+ * the current one is complete. A late round continues until it is complete, but does not count as a
+ * recovery.
  */
 export const advance = (state: LeaderState, voter: PreferredVoter, context: StepContext): PreferredVoter => {
   const isLate = isRoundOverdue(state, voter, context)
