@@ -23,6 +23,9 @@ type Payload<Fields extends Schema.Struct.Fields> = Schema.Struct.Type<Fields>
  */
 const done = (state: ClusterState) => ({ state })
 
+const doneOrRefused = <E extends object>(state: ClusterState, error: E | undefined) =>
+  error === undefined ? { state } : { error }
+
 export const commands = {
   /** Adds an element to a queue, unless it is a duplicate. */
   OfferElement: {
@@ -33,8 +36,7 @@ export const commands = {
       // its stored result shows that it must not run again.
       const hasResult = state.messages.withKey(offer.resultKey ?? null) !== undefined
       if (hasResult) return done(state)
-      const error = state.queues.offer(offer, meta)
-      return error === undefined ? done(state) : { error }
+      return doneOrRefused(state, state.queues.offer(offer, meta))
     }
   },
   /** Claims the next elements of a queue for a consumer. It does not wait, so it may return none. */
