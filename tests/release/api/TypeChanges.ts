@@ -85,6 +85,29 @@ const typeParametersOf = ({ declarations }: Symbol): ReadonlyArray<TypeParameter
     declarations.map((each) => (each.resolve() as InterfaceDeclaration).typeParameters).find(Boolean) ?? []
   )
 
+/** The names of a list of type parameters, in order. */
+const namesOf = (parameters: Iterable<TypeParameterDeclaration>): ReadonlyArray<string> =>
+  Array.from(parameters, ({ name }) => name.text)
+
+/**
+ * Whether the type parameter at this position has only got a new name. Users pass type arguments by position,
+ * so that breaks nobody. If either name is also in the other list, a parameter has moved instead.
+ */
+const isRenamedAt = (at: number, before: ReadonlyArray<string>, after: ReadonlyArray<string>): boolean =>
+  at < before.length && at < after.length && !after.includes(before[at]!) && !before.includes(after[at]!)
+
+/** Whether both types are type parameters, and `after` is `before` under a new name. */
+const isRenamedParameter = (before: Type, after: Type): boolean => {
+  if (!before.isTypeParameter() || !after.isTypeParameter()) return false
+  const listOf = (parameter: Type) => {
+    const owner = declarationOf(parameter.getSymbol())?.parent as InterfaceDeclaration | undefined
+    return namesOf(owner?.typeParameters ?? [])
+  }
+  const [names, successors] = [listOf(before), listOf(after)]
+  const at = names.indexOf(before.getSymbol()!.name)
+  return at !== -1 && successors[at] === after.getSymbol()!.name && isRenamedAt(at, names, successors)
+}
+
 /** A type that expands forever, such as `Omit<A<T[]>, "a">` within `A<T>`, makes ever longer paths. */
 const maxPathLength = 500
 
@@ -201,7 +224,7 @@ export const find = (
     if (before.isObjectType() && !isForeign(before) && !isForeign(after))
       return compareObjects(place, before, after)
     if (before.flags & TypeFlags.UniqueESSymbol) return
-    if (show(before) !== show(after)) reportType(place, before, after)
+    if (show(before) !== show(after) && !isRenamedParameter(before, after)) reportType(place, before, after)
     else if (before.isTypeParameter()) {
       if (isConst(before) && !isConst(after)) report(place, "is no longer const", before.getSymbol())
       compareAll(place, boundsOf(before), boundsOf(after))
@@ -289,9 +312,10 @@ export const find = (
 
   const compareTypeParameters = (place: Place, before: Symbol, after: Symbol) => {
     const [parameters, successors] = [typeParametersOf(before), typeParametersOf(after)]
-    for (const [at, { name }] of parameters.entries())
-      if (successors[at]?.name.text !== name.text)
-        report(within(place, `<${name.text}>`), "was moved or removed")
+    const [names, newNames] = [namesOf(parameters), namesOf(successors)]
+    for (const [at, name] of names.entries())
+      if (newNames[at] !== name && !isRenamedAt(at, names, newNames))
+        report(within(place, `<${name}>`), "was moved or removed")
     for (const { defaultType, name } of successors.slice(parameters.length))
       if (defaultType === undefined) report(within(place, `<${name.text}>`), "is new and required")
   }
