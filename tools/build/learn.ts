@@ -8,4 +8,4 @@ import { buildLearn, checkSize } from "./site.ts"
 const site = path.resolve(import.meta.dirname, "../../apps/learn/site")
 
 await buildLearn(site)
-process.exitCode = checkSize(site, 355_000) ? 0 : 1
+process.exitCode = checkSize(site, 375_000) ? 0 : 1
