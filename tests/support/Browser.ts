@@ -1,7 +1,10 @@
 /**
- * Tests of pages in a browser. `open` shows an address, by default of the page with the stories, in a window
- * of its own. No request may leave the page's origin, and nothing may appear on the console, which includes
- * what the Content-Security-Policy has refused.
+ * Support for tests that drive a web page in a real Chromium, through Playwright. They use the `it` of this
+ * file, whose fixture `open` loads a page.
+ *
+ * Besides its own assertions, a test fails if one of its pages throws an uncaught error, sends a request to
+ * another origin, has a request fail, or prints to the console. The last also catches violations of the
+ * Content-Security-Policy, because the browser reports them there.
  */
 import { readFileSync } from "node:fs"
 import { createRequire } from "node:module"
@@ -13,7 +16,7 @@ import * as Chromium from "../../tools/vitest/Chromium.ts"
 declare module "vitest" {
   interface ProvidedContext {
     readonly chromium: Chromium.Chromium
-    /** The page with the stories. */
+    /** The URL of the page that `effect-raft learn` serves (see apps/learn/test/browser/setup.ts). */
     readonly pageUrl: string
   }
 }
@@ -21,7 +24,10 @@ declare module "vitest" {
 const desktop = { width: 1440, height: 900 }
 export const phone = { width: 390, height: 844 }
 
-/** What a page must look good in. */
+/**
+ * The combinations of screen and color scheme in which pages are checked. `width` is a label for a test's
+ * title, and the other fields are options for `open`.
+ */
 export const looks = [
   { width: "1440", viewport: desktop, colorScheme: "light" },
   { width: "1440", viewport: desktop, colorScheme: "dark" },
@@ -29,6 +35,14 @@ export const looks = [
   { width: "390", viewport: phone, colorScheme: "dark", deviceScaleFactor: 2, hasTouch: true }
 ] as const
 
+/**
+ * Vitest's `test`, with these fixtures:
+ *
+ * - `args` are the command-line flags of Chromium.
+ * - `browser` is one Chromium for all tests of a file.
+ * - `open(address, options)` loads a page in a new browser context, which is closed after the test. A relative
+ *   address is resolved against `pageUrl`. The default screen is `desktop`.
+ */
 export const it = test
   .extend("args", { scope: "file" }, ["--disable-gpu"])
   .extend("browser", { scope: "file" }, async ({ args }, { onCleanup }) => {
@@ -38,6 +52,7 @@ export const it = test
   })
   .extend("open", async ({ browser }, { onCleanup }) => {
     const pages: Array<Page> = []
+    // Everything that has gone wrong in these pages. It is checked when the test ends.
     const errors: Array<string> = []
     onCleanup(async () => {
       for (const page of pages) await page.context().close()
@@ -50,16 +65,18 @@ export const it = test
       page.setDefaultTimeout(Chromium.timeoutMillis)
       pages.push(page)
       page.on("console", (message) => {
-        // Browsers log every error status, also that of a write whose condition has failed.
+        // The browser logs every response with an error status. But 412 is the normal answer to a conditional
+        // write whose condition doesn't hold.
         if (!message.text().includes("status of 412")) errors.push(`console: ${message.text()}`)
       })
       page.on("pageerror", (error) => errors.push(`error: ${error.message}`))
       page.on("request", (request) => {
-        if (!request.url().startsWith(`${origin}/`) && !request.url().startsWith("data:"))
-          errors.push(`request: ${request.url()}`)
+        const url = request.url()
+        const isOwn = url.startsWith(`${origin}/`) || url.startsWith("data:")
+        if (!isOwn) errors.push(`request: ${url}`)
       })
       page.on("requestfailed", (request) => {
-        // A page may end a request itself.
+        // A request that the page itself has aborted is not an error.
         if (request.failure()?.errorText !== "net::ERR_ABORTED") errors.push(`failed: ${request.url()}`)
       })
       await page.goto(href)
@@ -68,9 +85,10 @@ export const it = test
   })
 
 /**
- * Resizes the window, and waits until the page has drawn a frame of that size. Before it the plots have their
- * old width, because a `ResizeObserver` is called only as a part of a frame, after the callbacks of
- * `requestAnimationFrame`.
+ * Resizes the window, and waits until the page has drawn a frame of that size. Until then, its plots keep
+ * their old width, because they are resized by a `ResizeObserver`. Within a frame, the browser calls the
+ * observer after the callbacks of `requestAnimationFrame`, so we have to wait for the callback of a second
+ * frame.
  */
 export const resize = async (page: Page, size: ViewportSize): Promise<void> => {
   await page.setViewportSize(size)
@@ -80,27 +98,36 @@ export const resize = async (page: Page, size: ViewportSize): Promise<void> => {
   })
 }
 
-const axe = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8")
+/** The source of axe-core, an accessibility checker that runs inside the page. */
+const axeScript = readFileSync(createRequire(import.meta.url).resolve("axe-core/axe.min.js"), "utf8")
 
 /** WCAG 2.2 AA, and what axe-core recommends beyond it. */
-const rules = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"]
+const axeRuleTags = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"]
 
-/** Fails if axe-core finds anything, or if the page scrolls sideways. */
+/** Checks the page's accessibility. Fails if it scrolls sideways, or if axe-core finds a violation. */
 export const checkAccess = async (page: Page): Promise<void> => {
   const width = await page.evaluate(() => document.documentElement.scrollWidth)
   assert.strictEqual(width, page.viewportSize()?.width, "the page scrolls sideways")
-  await page.evaluate(axe)
-  const { violations } = await page.evaluate<AxeResults>(`axe.run({ runOnly: ${JSON.stringify(rules)} })`)
+  await page.evaluate(axeScript)
+  const { violations } = await page.evaluate<AxeResults>(
+    `axe.run({ runOnly: ${JSON.stringify(axeRuleTags)} })`
+  )
   assert.deepStrictEqual(
     violations.flatMap(({ id, nodes }) => nodes.map(({ html }) => `${id}: ${html}`)),
     []
   )
 }
 
-/** Moves the focus with the Tab key to the next element with this name. */
+/** The focus moves in a circle, so the search for an element needs a limit. */
+const maxTabPresses = 100
+
+/**
+ * Presses the Tab key until the focused element has `name` as its label or in its text. Fails if it reaches
+ * no such element.
+ */
 export const tabTo = async (page: Page, name: string): Promise<void> => {
   const wanted = page.locator(":focus").and(page.getByLabel(name, { exact: true }).or(page.getByText(name)))
-  for (let presses = 0; presses < 100; presses++) {
+  for (let presses = 0; presses < maxTabPresses; presses++) {
     await page.keyboard.press("Tab")
     if ((await wanted.count()) > 0) return
   }

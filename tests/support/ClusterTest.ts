@@ -1,6 +1,13 @@
 /**
- * Runs the cluster tests: each with its own clock, which starts at 0, and one seed for all randomness. A
- * failing test prints its seed and the last lines of the trace.
+ * Declares tests that run on a simulated cluster inside the test's process. Each test has its own virtual
+ * clock, which starts at 0, and draws all randomness from one seed, so it runs the same way every time.
+ *
+ * A failing test prints its seed and the last lines of the cluster's trace. Two environment variables help to
+ * investigate:
+ *
+ * - `RAFT_SEED` is put in front of each seed, which gives other runs. Otherwise the seed is the test's title,
+ *   so a new title also changes the run.
+ * - `RAFT_TRACE_LINES` is the number of lines to print.
  */
 import { it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -24,27 +31,34 @@ export type JournalCluster = TestCluster.ClusterOf<typeof Journal>
 
 const traceLines = Number(process.env["RAFT_TRACE_LINES"] ?? 40)
 
-/** Runs on a clock of its own, with random numbers from `seed`. */
+/** Runs `body` in its own Scope, on a new virtual clock, and with random numbers from `seed`. */
 export const virtually = <A, E>(seed: string, body: Effect.Effect<A, E, Scope.Scope>): Effect.Effect<A, E> =>
   body.pipe(Effect.scoped, Random.withSeed(seed), Effect.provide(layerClock))
 
+const printSeedAndTrace = (seed: string, trace: ReadonlyArray<string>) =>
+  Effect.sync(() => {
+    const lines = [...trace.slice(-traceLines), `seed: ${seed}`]
+    process.stderr.write(`${lines.join("\n")}\n`)
+  })
+
+/** Declares a test that runs `body` on the cluster that `makeCluster` starts. */
 const testOn = <Cluster extends Pick<AnyNodes<unknown>, "trace">, E>(
   name: string,
-  make: (seed: string) => Effect.Effect<Cluster, StartError, Scope.Scope>,
+  makeCluster: (seed: string) => Effect.Effect<Cluster, StartError, Scope.Scope>,
   body: (cluster: Cluster) => Effect.Effect<void, E, Scope.Scope>
 ): void => {
   const seed = `${process.env["RAFT_SEED"] ?? ""}${name}`
   it.effect(name, () =>
     virtually(
       seed,
-      Effect.flatMap(make(seed), (cluster) =>
-        Effect.onError(body(cluster), () => show(seed, cluster.trace()))
+      Effect.flatMap(makeCluster(seed), (cluster) =>
+        Effect.onError(body(cluster), () => printSeedAndTrace(seed, cluster.trace()))
       )
     )
   )
 }
 
-/** Tests on clusters of a machine. */
+/** Returns a function like {@link clusterTest}, for clusters that run the given state machine. */
 export const clusterTestOf =
   <Self, Name extends string, State, Command, Methods>(machine: Class<Self, Name, State, Command, Methods>) =>
   <E>(
@@ -54,12 +68,13 @@ export const clusterTestOf =
   ): void =>
     testOn(name, (seed) => TestCluster.make(machine, { ...options, seed }), body)
 
-/** A test on a cluster of journals. */
+/** Declares a test on a cluster that runs `Journal`, a state machine that lists what it has applied. */
 export const clusterTest = clusterTestOf(Journal)
 
 /**
- * A test on nodes that run the `Raft` service, which is `cluster.local(nodeId)`. Only `options.app` reads
- * their `applyCh`.
+ * Declares a test on nodes that run the low-level `Raft` service instead of a state machine.
+ * `cluster.local(nodeId)` is a node's service. Nothing takes the committed entries from its queue `applyCh`,
+ * unless `options.app` does.
  */
 export const serviceClusterTest = <E>(
   name: string,
@@ -67,12 +82,7 @@ export const serviceClusterTest = <E>(
   body: (cluster: ServiceCluster.ServiceCluster) => Effect.Effect<void, E, Scope.Scope>
 ): void => testOn(name, (seed) => ServiceCluster.make({ ...options, seed }), body)
 
-/** The `app` of a node that applies everything and keeps nothing. */
+/** An `app` for {@link serviceClusterTest} that takes everything from `applyCh`, and discards it. */
 export const drainApplyCh = Layer.effectDiscard(
   Raft.use(({ applyCh }) => Effect.forkScoped(Effect.forever(Queue.take(applyCh))))
 )
-
-const show = (seed: string, trace: ReadonlyArray<string>) =>
-  Effect.sync(() => {
-    process.stderr.write(`${[...trace.slice(-traceLines), `seed: ${seed}`].join("\n")}\n`)
-  })

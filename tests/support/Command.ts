@@ -1,8 +1,9 @@
 /**
- * Running the real `effect-raft` command, as a user would: its exit code, its output, its processes.
- * Everything that is started belongs to a scope and is killed with it, by its own pid.
+ * Runs the `effect-raft` CLI, or another program, as a real child process, and gives a test its output and
+ * exit code. Each process belongs to a Scope, and is killed when that closes.
  *
- * The output of the processes is collected, and `scenario` prints it when a test fails.
+ * The output of all processes also goes into a _transcript_. A test that is declared with `scenario` prints
+ * the transcript if it fails.
  */
 import * as Ports from "@effect-raft/cli/cluster/Ports"
 import { it } from "@effect/vitest"
@@ -17,39 +18,54 @@ import * as NodeOs from "node:os"
 import * as NodePath from "node:path"
 import { checked } from "./Checked.ts"
 
+/** The root of the repository. */
 export const root = NodePath.resolve(import.meta.dirname, "../..")
 
+/** The entry point of the CLI's sources. */
 export const mainModule = NodePath.join(root, "packages/cli/src/main.ts")
+
 /**
- * See tools/vitest/Bundle.ts. Tests with a `preload` get the sources, because it may replace their modules.
+ * The CLI as a single file, which starts much faster than the sources. tools/vitest/Bundle.ts builds it
+ * before the tests. In a Vitest project without that step, this is the entry point of the sources.
  */
 export const bundle = process.env["TEST_BUNDLE"] ?? mainModule
 
-/** Compiling Effect takes a third of each start. */
+/**
+ * A directory for `NODE_COMPILE_CACHE`. Without the cache, compiling Effect takes a third of a program's
+ * start.
+ */
 export const compileCache = NodePath.join(root, "node_modules/.cache/compiled")
 
-/** A running `effect-raft`. */
+/** A process that a test has started. */
 export interface Running {
   readonly pid: number
   /** What it has written so far. */
   readonly stdout: () => string
   readonly stderr: () => string
+  /** Sends a signal, unless the process has already ended. */
   readonly kill: (signal: NodeJS.Signals) => void
-  /** Its exit code, or the signal that killed it. */
+  /** Waits until the process has ended. Returns its exit code, or the name of the signal that killed it. */
   readonly ended: Effect.Effect<number | string>
-  /** Waits for text on standard output; fails if the process exits before. */
+  /**
+   * Waits until the standard output, from its beginning, has a match. Fails if the process ends without one.
+   */
   readonly waitForOutput: (pattern: RegExp) => Effect.Effect<RegExpExecArray, Error>
 }
 
+/** The result of a process that has run to its end. */
 export interface Ended {
+  /** The exit code, or the name of the signal that killed the process. */
   readonly code: number | string
   readonly stdout: string
   readonly stderr: string
 }
 
+/** What the processes have printed, and the test's notes. Each `scenario` begins with an empty one. */
 let transcript: Array<string> = []
 
-/** A test with real time and real processes. */
+/**
+ * Declares a test with the real clock, Node's services and a Scope. If it fails, it prints the transcript.
+ */
 export const scenario = <E>(
   name: string,
   test: () => Effect.Effect<void, E, Scope.Scope | NodeServices.NodeServices>,
@@ -58,7 +74,9 @@ export const scenario = <E>(
   it.live(
     name,
     () =>
-      Effect.sync(() => (transcript = [])).pipe(
+      Effect.sync(() => {
+        transcript = []
+      }).pipe(
         Effect.andThen(test()),
         Effect.scoped,
         Effect.provide(NodeServices.layer),
@@ -67,22 +85,31 @@ export const scenario = <E>(
     timeoutMillis
   )
 
-/** How the command is started, if not simply as `effect-raft`. */
+/** Changes what is started, and how. */
 export interface StartOptions {
-  /** The program, if it is not that of the sources. */
+  /** The script that Node runs. Default: the CLI. */
   readonly program?: string
-  /** The binary of Node, if it is not that of the test. */
+  /** The path of the Node binary. Default: the one that runs the test. */
   readonly node?: string
-  /** A module that is loaded before the command's own. */
+  /**
+   * A module that Node imports before the program. The CLI then runs from its sources instead of the bundle,
+   * so that this module can replace some of its modules.
+   */
   readonly preload?: string
+  /** Environment variables, in addition to those of the test's process. */
   readonly env?: Readonly<Record<string, string>>
-  /** What a shell does with the command, which is `"$@"` there. */
+  /**
+   * The `sh` script that starts the process. In it, `"$@"` is the whole command line, beginning with Node.
+   * Default: `exec "$@"`.
+   */
   readonly shell?: string
-  /** Starts a process group without a terminal, and sends signals to all of it. */
+  /** Starts a new process group without a terminal. `kill` then sends its signal to the whole group. */
   readonly detached?: boolean
 }
 
-/** Starts the command. Standard input is what is given, and then ends; without it, it is empty. */
+/**
+ * Starts the CLI, and kills it when the Scope closes. Its standard input consists of `input`, and then ends.
+ */
 export const start = (
   args: ReadonlyArray<string>,
   input = "",
@@ -97,17 +124,20 @@ export const start = (
       })
   )
 
-/** Starts a program that is not written for Node. */
+/** Starts the executable at `path` directly, without Node. */
 export const startProgram = (
   path: string,
   args: ReadonlyArray<string>,
   env: Readonly<Record<string, string>> = {},
   input = ""
 ) =>
-  // The shell gets Node and the command's module first.
+  // `shift 2` drops Node and the CLI's path, with which `launch` begins the command line.
   start(args, input, { shell: 'shift 2 && exec "$PROGRAM" "$@"', env: { ...env, PROGRAM: path } })
 
-/** Starts a program in this directory. Its path begins at the root of the repository. */
+/**
+ * Starts a script with Node, with `directory` as its working directory. The path `program` is relative to the
+ * root of the repository.
+ */
 export const startExample = (
   directory: string,
   program: string,
@@ -120,7 +150,10 @@ export const startExample = (
     env: { ...env, DIRECTORY: directory, NODE_COMPILE_CACHE: compileCache }
   })
 
-/** Runs the command to its end. The test fails if it does not read an exit code other than 0. */
+/**
+ * Runs the CLI to its end. If the exit code is not 0, the test must read `code`, or it fails (see
+ * Checked.ts).
+ */
 export const run = (
   args: ReadonlyArray<string>,
   input?: string,
@@ -134,6 +167,7 @@ export const run = (
     Effect.scoped
   )
 
+/** Spawns the process, and collects its output. The caller has to kill it. */
 const launch = (
   args: ReadonlyArray<string>,
   input: string,
@@ -146,22 +180,27 @@ const launch = (
     shell = 'exec "$@"'
   }: StartOptions
 ): Running => {
-  const before = preload === undefined ? [] : ["--import", preload]
-  const command = [node, ...before, program, ...args]
+  const nodeFlags = preload === undefined ? [] : ["--import", preload]
+  const command = [node, ...nodeFlags, program, ...args]
   const child = NodeChildProcess.spawn("sh", ["-c", shell, "sh", ...command], {
     detached,
     stdio: "pipe",
     env: { ...process.env, ...env }
   })
+  // Writing the input fails if the process exits without reading it, which it is free to do.
   child.stdin.on("error", () => undefined)
   child.stdin.end(input)
+
   const output = { stdout: "", stderr: "" }
+  // Each is called after new output, and when the process ends.
   const listeners = new Set<() => void>()
+  // Undefined until the process has ended and all of its output has been read.
   let code: number | string | undefined
   const label = `${args[0]} ${child.pid}`
   for (const stream of ["stdout", "stderr"] as const) {
     child[stream].setEncoding("utf8").on("data", (text: string) => {
       output[stream] += text
+      // Put the label in front of each line that isn't empty.
       transcript.push(text.replaceAll(/^(?=.)/gm, `${label} | `))
       for (const listener of listeners) listener()
     })
@@ -171,50 +210,57 @@ const launch = (
     transcript.push(`${label} ended: ${code}\n`)
     for (const listener of listeners) listener()
   })
-  const when = <A, E>(look: () => Effect.Effect<A, E> | undefined): Effect.Effect<A, E> =>
+
+  /** Calls `check` now and after each change, until it returns an Effect, which is then the result. */
+  const waitFor = <A, E>(check: () => Effect.Effect<A, E> | undefined): Effect.Effect<A, E> =>
     Effect.callback((resume) => {
       const listener = () => {
-        const found = look()
-        if (found === undefined) return
+        const result = check()
+        if (result === undefined) return
         listeners.delete(listener)
-        resume(found)
+        resume(result)
       }
       listeners.add(listener)
       listener()
       return Effect.sync(() => listeners.delete(listener))
     })
+
   return {
     pid: child.pid ?? 0,
     stdout: () => output.stdout,
     stderr: () => output.stderr,
     kill: (signal) => {
       if (code !== undefined) return
+      // A negative pid addresses the process group.
       if (detached && child.exitCode === null) process.kill(-child.pid!, signal)
       else child.kill(signal)
     },
-    ended: when(() => (code === undefined ? undefined : Effect.succeed(code))),
+    ended: waitFor(() => (code === undefined ? undefined : Effect.succeed(code))),
     waitForOutput: (pattern) =>
-      when(() => {
+      waitFor(() => {
         const match = pattern.exec(output.stdout)
         if (match !== null) return Effect.succeed(match)
-        return code === undefined
-          ? undefined
-          : Effect.fail(new Error(`${label} ended (${code}) without ${pattern}`))
+        if (code === undefined) return undefined
+        return Effect.fail(new Error(`${label} ended (${code}) without ${pattern}`))
       })
   }
 }
 
-/** Adds a line to the output that a failed test prints, so that a timeout shows how far the test has come. */
+/** Adds a line to the transcript, so that a test that times out shows how far it has come. */
 export const note = (text: string): Effect.Effect<void> =>
-  Effect.sync(() => void transcript.push(`test | ${text}\n`))
+  Effect.sync(() => {
+    transcript.push(`test | ${text}\n`)
+  })
+
+const pollIntervalMillis = 20
 
 /**
- * Waits until a condition holds. There is no time limit except that of the test, which then prints where it
- * has waited.
+ * Polls until a condition holds. The only time limit is that of the test. If the wait is interrupted, as by
+ * that timeout, it adds the caller's stack to the transcript, to show what the test was waiting for.
  */
 export const until = <E, R>(condition: Effect.Effect<boolean, E, R>): Effect.Effect<void, E, R> => {
   const callSite = new Error("interrupted while waiting for a condition")
-  return Effect.repeat(Effect.delay(condition, 20), { until: (holds) => holds }).pipe(
+  return Effect.repeat(Effect.delay(condition, pollIntervalMillis), { until: (holds) => holds }).pipe(
     Effect.asVoid,
     Effect.onInterrupt(() => note(String(callSite.stack)))
   )

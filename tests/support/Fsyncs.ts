@@ -1,6 +1,14 @@
 /**
- * Tells what a power failure could undo in a real directory, by standing in for Node's fsyncs. A real power
- * cut shows less, because ext4 also commits names whose directory nobody has fsynced.
+ * Tells a test which changes in a real directory a power failure could undo, so that it can check that code
+ * fsyncs its files and directories, and in which order. A real power cut would reveal fewer bugs, because
+ * ext4 also commits names whose directory nobody has fsynced.
+ *
+ * `watch` replaces Node's fsync functions with one that only records what has become durable:
+ *
+ * - The fsync of a directory remembers its entries. A name that differs from them later is not durable.
+ * - The fsync of a file sets its modification time to 0. The next write sets that time again, whoever makes it
+ *   and however coarse the system's clock is. So a file with any other time has contents that are not
+ *   durable.
  *
  * It does not see the fsyncs of SQLite itself, or those of other threads.
  */
@@ -22,10 +30,22 @@ export interface Unsynced {
   readonly written: Array<string>
 }
 
+/** What `unsynced` returns when everything is durable. */
 export const nothing: Unsynced = { created: [], removed: [], written: [] }
 
+/** The contents of one directory, by name. */
 type Entries = ReadonlyMap<string, Fs.BigIntStats>
 
+type FsyncTarget = "File" | "Directory"
+
+interface Directory {
+  /** Relative to the watched directory. */
+  readonly path: string
+  readonly inode: bigint
+  readonly entries: Entries
+}
+
+/** Lists a directory. Leaves out an entry that disappears meanwhile. */
 const readEntries = (directory: string): Entries =>
   new Map(
     Fs.readdirSync(directory).flatMap((name) => {
@@ -34,32 +54,38 @@ const readEntries = (directory: string): Entries =>
     })
   )
 
-/** A directory and all below it. */
-const readTree = (root: string, path = "."): Array<{ path: string; inode: bigint; entries: Entries }> => {
+/** Lists the directory at `path` within `root`, and all directories below it. */
+const readTree = (root: string, path = "."): Array<Directory> => {
   const entries = readEntries(join(root, path))
   const below = [...entries].flatMap(([name, stats]) =>
     stats.isDirectory() ? readTree(root, join(path, name)) : []
   )
-  return [{ path, inode: Fs.statSync(join(root, path), { bigint: true }).ino, entries }, ...below]
+  const inode = Fs.statSync(join(root, path), { bigint: true }).ino
+  return [{ path, inode, entries }, ...below]
 }
 
-/** Runs `fsync` instead of each form of it that Node has, until the Scope closes. */
+/**
+ * Replaces the synchronous, callback and promise forms of Node's `fsync` and `fdatasync` with the given
+ * function, until the Scope closes.
+ */
 const replaceFsyncs = Effect.fnUntraced(function* (fsync: (descriptor: number) => void) {
+  // Node doesn't export the class `FileHandle`, so we open some file to get at its prototype.
   const handle = yield* Effect.promise(() => Fs.promises.open(import.meta.filename))
   yield* Effect.promise(() => handle.close())
-  const later = (descriptor: number) => setImmediate(descriptor).then(fsync)
-  function ofHandle(this: typeof handle) {
-    return later(this.fd)
+  const fsyncAsync = (descriptor: number) => setImmediate(descriptor).then(fsync)
+  function fsyncHandle(this: typeof handle) {
+    return fsyncAsync(this.fd)
   }
-  const handles = Object.getPrototypeOf(handle) as typeof handle
+  const handlePrototype = Object.getPrototypeOf(handle) as typeof handle
   const spies = [
     vi.spyOn(Fs, "fsyncSync").mockImplementation(fsync),
     vi.spyOn(Fs, "fdatasyncSync").mockImplementation(fsync),
-    vi.spyOn(Fs, "fsync").mockImplementation(callbackify(later)),
-    vi.spyOn(Fs, "fdatasync").mockImplementation(callbackify(later)),
-    vi.spyOn(handles, "sync").mockImplementation(ofHandle),
-    vi.spyOn(handles, "datasync").mockImplementation(ofHandle)
+    vi.spyOn(Fs, "fsync").mockImplementation(callbackify(fsyncAsync)),
+    vi.spyOn(Fs, "fdatasync").mockImplementation(callbackify(fsyncAsync)),
+    vi.spyOn(handlePrototype, "sync").mockImplementation(fsyncHandle),
+    vi.spyOn(handlePrototype, "datasync").mockImplementation(fsyncHandle)
   ]
+  // Makes the replacements visible to modules that import these functions by name.
   syncBuiltinESMExports()
   yield* Effect.addFinalizer(() =>
     Effect.sync(() => {
@@ -75,17 +101,22 @@ const replaceFsyncs = Effect.fnUntraced(function* (fsync: (descriptor: number) =
  */
 export const watch = Effect.fnUntraced(function* (root: string, ignored?: RegExp) {
   TestRunner.getCurrentTest()?.context.skip(process.platform === "win32", "Windows cannot fsync a directory")
+  // The entries of each directory at its last fsync. The key is its inode, which survives a rename.
   const durableEntries = new Map<bigint, Entries>()
+  // What was not durable just before each fsync.
   const history: Array<Unsynced> = []
-  let failing: "File" | "Directory" | undefined
+  // Set by `failNext`, and cleared by the fsync that fails.
+  let failingTarget: FsyncTarget | undefined
 
   const unsynced = (): Unsynced => {
     const found = structuredClone(nothing)
     for (const { entries, inode, path } of readTree(root)) {
       const durable: Entries = durableEntries.get(inode) ?? new Map()
       for (const name of new Set([...entries.keys(), ...durable.keys()])) {
-        const [file, stats] = [join(path, name), entries.get(name)]
+        const file = join(path, name)
+        const stats = entries.get(name)
         if (ignored?.test(file) === true) continue
+        // A name also counts as created if it now refers to another inode, as after a rename over it.
         if (stats === undefined) found.removed.push(file)
         else if (stats.ino !== durable.get(name)?.ino) found.created.push(file)
         if (stats?.isFile() === true && stats.mtimeNs !== 0n) found.written.push(file)
@@ -97,22 +128,29 @@ export const watch = Effect.fnUntraced(function* (root: string, ignored?: RegExp
   yield* replaceFsyncs((descriptor) => {
     history.push(unsynced())
     const stats = Fs.fstatSync(descriptor, { bigint: true })
-    // The next write sets the time again, whoever makes it and however coarse the system's clock is.
-    if (stats.isFile()) Fs.futimesSync(descriptor, 0, 0)
-    else
-      for (const { entries, inode } of readTree(root))
+    const target: FsyncTarget = stats.isFile() ? "File" : "Directory"
+    if (target === "File") {
+      // A modification time of 0 marks the contents as durable.
+      Fs.futimesSync(descriptor, 0, 0)
+    } else {
+      for (const { entries, inode } of readTree(root)) {
         if (inode === stats.ino) durableEntries.set(inode, entries)
-    if (failing !== (stats.isFile() ? "File" : "Directory")) return
-    failing = undefined
+      }
+    }
+
+    if (target !== failingTarget) return
+    failingTarget = undefined
     throw Object.assign(new Error("EIO: i/o error, fsync"), { code: "EIO", syscall: "fsync" })
   })
 
   return {
     /** What a power failure could undo now. */
     unsynced,
-    /** What it could have undone just before each fsync since the last call. */
+    /** For each fsync since the previous call, what a power failure just before it could have undone. */
     takeHistory: () => history.splice(0),
-    /** The next fsync of this kind takes effect, but reports an error. */
-    failNext: (kind: "File" | "Directory") => void (failing = kind)
+    /** Makes the next fsync of a file, or of a directory, report an I/O error. It still takes effect. */
+    failNext: (target: FsyncTarget) => {
+      failingTarget = target
+    }
   }
 })

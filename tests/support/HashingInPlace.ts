@@ -1,12 +1,15 @@
 /**
- * Effect hashes a workflow's id with WebCrypto, whose threads answer in real time. On a busy host, minutes of
- * a `TestClock` could pass meanwhile. This `WebCrypto` answers at once, as the guide on workflows advises for
- * tests. A simulation doesn't need it.
+ * A `WebCrypto` that hashes on the calling thread, for tests that run workflows on a `TestClock`.
+ *
+ * Effect hashes a workflow's id with WebCrypto, which normally does that on another thread, in real time. On
+ * a busy host, a test could advance its clock by minutes before the hash arrives and the workflow starts.
+ * docs/guides/workflows/run-workflows.md gives users the same advice. A simulation doesn't need this layer.
  */
 import { WebCrypto } from "effect/crypto/WebCrypto"
 import * as Layer from "effect/Layer"
 import { createHash } from "node:crypto"
 
+/** Of `subtle`, it implements only `digest`, which is why it needs the cast. */
 export const layerHashingInPlace = Layer.succeed(WebCrypto, {
   getRandomValues: crypto.getRandomValues.bind(crypto),
   randomUUID: crypto.randomUUID.bind(crypto),

@@ -1,5 +1,7 @@
 /**
- * A client that sends exactly the given request. It normalizes no path, adds no header and decodes no answer.
+ * An HTTP client for tests of how a server on 127.0.0.1 treats unusual or malformed requests. Unlike `fetch`,
+ * it does not normalize the path or decompress the answer, and adds only the headers that HTTP itself needs,
+ * such as `Host`.
  */
 import * as Effect from "effect/Effect"
 import * as Http from "node:http"
@@ -10,19 +12,23 @@ export interface Answer {
   readonly headers: Http.IncomingHttpHeaders
   readonly bytes: Buffer
   readonly text: string
+  /** The body as JSON. It is parsed on access, so other answers throw only if a test reads this field. */
   readonly json: unknown
 }
 
+/** A request to send. */
 export interface Question {
   readonly port: number
+  /** Default: GET. */
   readonly method?: string
   readonly path: string
   readonly headers?: Record<string, string>
   readonly body?: Uint8Array | string
-  /** Sends the body without its length. */
+  /** Sends the body in chunked encoding, so that the server doesn't know its length in advance. */
   readonly chunked?: boolean
 }
 
+/** Sends one request on a new connection, and reads the whole answer. Dies if the request fails. */
 export const ask = (question: Question): Effect.Effect<Answer> =>
   Effect.callback((resume) => {
     const request = Http.request(
@@ -67,7 +73,10 @@ export const sendRaw = (port: number, bytes: Uint8Array | string): Effect.Effect
   Effect.callback((resume) => {
     const socket = Net.connect({ host: "127.0.0.1", port })
     let received = ""
-    socket.on("data", (chunk) => (received += chunk.toString("latin1")))
+    socket.on("data", (chunk) => {
+      received += chunk.toString("latin1")
+    })
+    // The server may reset the connection. "close" follows every error, and returns what has arrived.
     socket.on("error", () => undefined)
     socket.on("close", () => resume(Effect.succeed(received)))
     socket.write(bytes)

@@ -1,6 +1,7 @@
 /**
- * Runs the command line inside the test's process, with standard input and output in memory. A process takes
- * half a second to start, so only tests that need real processes start them.
+ * Runs the `effect-raft` CLI inside the test's process, with standard input and output in memory. Files and
+ * the network are real. A child process takes half a second to start, so use Command.ts only if a test needs
+ * a real process.
  */
 import * as NodeServices from "@effect/platform-node/NodeServices"
 import * as Console from "effect/Console"
@@ -17,19 +18,21 @@ import { checked } from "./Checked.ts"
 import { until } from "./Command.ts"
 import type { NodeSpec } from "./Serving.ts"
 
+/** The result of a subcommand that has run to its end. */
 export interface Ended {
+  /** The exit code that a process would have had. */
   readonly code: number
   /** Lines printed to standard output. */
   readonly outputLines: ReadonlyArray<unknown>
   /** Lines printed to standard error. */
   readonly errorLines: ReadonlyArray<unknown>
-  /** Bytes written to standard output as they are. */
+  /** What was written to standard output as raw bytes, through `Stdio`. It is not in `outputLines`. */
   readonly bytes: Buffer
 }
 
 /**
- * Runs `effect-raft` with these arguments and this standard input. The test fails if it does not read an exit
- * code other than 0.
+ * Runs `effect-raft` to its end, with these arguments and this standard input. If the exit code is not 0, the
+ * test must read `code`, or it fails (see Checked.ts).
  */
 export const run = (
   args: ReadonlyArray<string>,
@@ -64,16 +67,19 @@ export interface Node {
   readonly errorLines: Effect.Effect<ReadonlyArray<unknown>>
 }
 
-/** Runs `effect-raft serve` at a place, and waits until the node is ready. */
-export const serve = Effect.fnUntraced(function* (place: NodeSpec, flags: ReadonlyArray<string> = []) {
+/**
+ * Runs `effect-raft serve` for the node that `spec` describes, with these additional flags, and waits until
+ * the node is ready. Fails if the node fails before that.
+ */
+export const serve = Effect.fnUntraced(function* (spec: NodeSpec, flags: ReadonlyArray<string> = []) {
   const console = yield* TestConsole.make
-  const running = yield* Cli.run(["serve", ...place.flags, ...flags]).pipe(
+  const running = yield* Cli.run(["serve", ...spec.flags, ...flags]).pipe(
     Effect.provide(NodeServices.layer),
     Effect.provideService(Console.Console, console),
     Effect.forkScoped
   )
   const isReady = Effect.map(console.logLines, (lines) =>
-    lines.join("\n").includes(`node ${place.id} ready: `)
+    lines.join("\n").includes(`node ${spec.id} ready: `)
   )
   yield* Effect.raceFirst(Fiber.join(running), until(isReady))
   return { stop: Fiber.interrupt(running), errorLines: console.errorLines } satisfies Node

@@ -1,4 +1,11 @@
-/** The events of a dashboard, as its page reads them, and the requests of its buttons. */
+/**
+ * Stands in for the dashboard's page, without a browser: it reads the server-sent events that the page reads,
+ * and sends the POST requests of its buttons.
+ *
+ * There are three kinds of event (see `Contract`). A _hello_ describes the server and the members, a _frame_
+ * is the state of the cluster at one moment, and a _note_ reports something that has happened, such as an
+ * election.
+ */
 import * as Contract from "@effect-raft/dashboard/internal/Contract"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -8,14 +15,15 @@ import * as SubscriptionRef from "effect/SubscriptionRef"
 import * as HttpClient from "effect/http/HttpClient"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
 
+/** What the events have said so far: the latest hello, the latest frame, and all notes. */
 interface Seen {
   readonly hello?: Contract.Hello
   readonly frame?: Contract.Frame
   readonly notes: ReadonlyArray<Contract.Note>
 }
 
-/** What is known after an event with this name and this data. */
-const after = (seen: Seen, name: string, data: unknown): Seen => {
+/** Adds one event to what has been seen. Throws if the event does not match the contract. */
+const applyEvent = (seen: Seen, name: string, data: unknown): Seen => {
   switch (name) {
     case "hello":
       return { ...seen, hello: Schema.decodeUnknownSync(Contract.Hello)(data) }
@@ -28,21 +36,22 @@ const after = (seen: Seen, name: string, data: unknown): Seen => {
   }
 }
 
-/** Follows the events of the server at this URL until the scope closes. */
+/** Reads the events of the dashboard at this URL in the background, until the Scope closes. */
 export const open = Effect.fnUntraced(function* (url: string) {
   const seen = yield* SubscriptionRef.make<Seen>({ notes: [] })
-  let name = ""
+  // An event arrives as a line "event: <name>", followed by a line "data: <JSON>". This is the latest name.
+  let eventName = ""
   const reading = yield* HttpClient.get(url + Contract.eventsPath).pipe(
     Effect.map(({ stream }) => stream),
     Stream.unwrap,
     Stream.decodeText,
     Stream.splitLines,
     Stream.runForEach((line) => {
+      // Split at the first ": " only, because the JSON may contain more.
       const [field, value = ""] = line.split(/: (.*)/s)
-      if (field === "event") name = value
-      return field === "data"
-        ? SubscriptionRef.update(seen, (before) => after(before, name, JSON.parse(value)))
-        : Effect.void
+      if (field === "event") eventName = value
+      if (field !== "data") return Effect.void
+      return SubscriptionRef.update(seen, (before) => applyEvent(before, eventName, JSON.parse(value)))
     }),
     Effect.provide(FetchHttpClient.layer),
     Effect.forkScoped
@@ -51,7 +60,10 @@ export const open = Effect.fnUntraced(function* (url: string) {
   return {
     hello: () => now().hello,
     notes: () => now().notes,
-    /** Waits for a frame for which `find` has a result. */
+    /**
+     * Calls `find` with the latest frame and each later one, and returns its first result that is not
+     * `undefined`. Dies if the stream of events ends or fails before that.
+     */
     until: <A>(find: (frame: Contract.Frame) => A | undefined): Effect.Effect<A> =>
       SubscriptionRef.changes(seen).pipe(
         Stream.map(({ frame }) => (frame === undefined ? undefined : find(frame))),
@@ -66,18 +78,22 @@ export const open = Effect.fnUntraced(function* (url: string) {
   }
 })
 
+/** The state of the node `id` in this frame, such as "up". Undefined if the frame has no such node. */
 export const stateOf = (frame: Contract.Frame, id: string) =>
   frame.nodes.find((node) => node.id === id)?.state
 
-/** The leader of the newest term that all running nodes know. */
+/** The leader, if at least two nodes are up, and all of those agree on it and on its term. */
 export const leaderOf = ({ nodes }: Contract.Frame): string | undefined => {
   const up = nodes.filter(({ state }) => state === "up")
   const leader = up.find(({ role }) => role === "Leader")
-  const isKnown = up.every((node) => node.leader === leader?.id && node.term === leader?.term)
-  return up.length > 1 && isKnown ? leader?.id : undefined
+  const allAgree = up.every((node) => node.leader === leader?.id && node.term === leader?.term)
+  return up.length > 1 && allAgree ? leader?.id : undefined
 }
 
-/** A POST as a client or, with these headers, a page would send it. */
+/**
+ * Posts `body` as JSON text, and returns the status and the parsed answer. The caller sets all headers,
+ * including the content type, so that it can imitate the dashboard's page, another site's page, or a script.
+ */
 export const post = (url: string, headers: Record<string, string>, body: unknown) =>
   Effect.promise(async () => {
     const response = await fetch(url, { method: "POST", headers, body: JSON.stringify(body) })
