@@ -1,4 +1,8 @@
-/** Accounts that never go below zero. */
+/**
+ * A small, typical state machine for tests and benchmarks: accounts whose balances never go below zero. It
+ * has a command that always succeeds, a command with a typed error, and a query. The state maps the name of
+ * each account to its balance.
+ */
 import * as Schema from "effect/Schema"
 import * as StateMachine from "../../src/StateMachine.ts"
 

@@ -1,4 +1,7 @@
-/** A cluster in memory in which every node accepts clients, and its clients, in virtual time. */
+/**
+ * Sets up tests of remote clients. The nodes and the clients are real, but they run in one process and on
+ * virtual time, and their networks and disks are in memory. Most tests need only `clientTest`.
+ */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
@@ -23,6 +26,7 @@ export type TallyCluster = TestCluster.ClusterOf<typeof Tally>
 /** The methods of a remote client without a session, and the channel below them. */
 export type Client<Methods = Tally["Service"]> = Methods & { readonly channel: RemoteChannel.RemoteChannel }
 
+/** A remote client of a state machine. It dials with the `RaftClientTransport` in the context. */
 export const makeClient = <Methods>(
   { internals }: { readonly internals: Internals<Methods> },
   options: ClientOptions
@@ -32,10 +36,14 @@ export const makeClient = <Methods>(
     channel
   }))
 
-/** Remote access to the nodes of a cluster. */
+/**
+ * Creates remote clients of a cluster, and controls which nodes they can reach. Use its `kill` and `start`
+ * instead of the cluster's, which do not close or open a node's listener for clients.
+ */
 export interface RemoteAccess<Methods = Tally["Service"]> {
+  /** The network between the clients and the nodes. The nodes talk to each other over `cluster.network`. */
   readonly clientNetwork: MemoryClientTransport.MemoryClientTransport
-  /** A client that knows all nodes, or those given. */
+  /** A new client. It knows the addresses of all nodes, unless `options` has other `endpoints`. */
   readonly client: (
     options?: Partial<ClientOptions>
   ) => Effect.Effect<Client<Methods>, InvalidOptions, Scope.Scope>
@@ -43,22 +51,26 @@ export interface RemoteAccess<Methods = Tally["Service"]> {
   readonly close: (nodeId: NodeId) => Effect.Effect<void>
   /** Crashes the node and closes its client connections. */
   readonly kill: (nodeId: NodeId) => Effect.Effect<void>
+  /** Starts a node that is down, and lets it accept clients again. */
   readonly start: (nodeId: NodeId) => Effect.Effect<void, StartError>
 }
 
-/** 200 calls, two milliseconds apart, during which the leader crashes. Returns the outcome of each. */
+/**
+ * Makes 200 calls, two milliseconds apart, and crashes the leader after 150 ms. The calls get the texts "0"
+ * to "199". Returns the `Result` of each call, in that order.
+ */
 export const whileLeaderCrashes = <A, E>(
   cluster: TallyCluster,
   remote: RemoteAccess,
-  call: (command: string) => Effect.Effect<A, E>
+  call: (text: string) => Effect.Effect<A, E>
 ) =>
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
-    const calls = yield* Effect.forEach(
-      Array.from({ length: 200 }, (_, i) => `${i}`),
-      (command, i) =>
-        Effect.forkChild(Effect.delay(Effect.result(call(command)), i * 2), { startImmediately: true })
-    )
+    const texts = Array.from({ length: 200 }, (_, position) => `${position}`)
+    const calls = yield* Effect.forEach(texts, (text, position) => {
+      const delayedCall = Effect.delay(Effect.result(call(text)), position * 2)
+      return Effect.forkChild(delayedCall, { startImmediately: true })
+    })
     yield* cluster.advance(150)
     yield* remote.kill(leader)
     return yield* cluster.drive(
@@ -67,9 +79,13 @@ export const whileLeaderCrashes = <A, E>(
     )
   })
 
+/** The address at which a node accepts clients. */
 export const addressOf = (nodeId: NodeId) => `clients-${nodeId}`
 
-/** Tests on clusters of a machine whose nodes all accept clients. */
+/**
+ * Returns a function that defines tests, like `it.effect`. Each test gets a new cluster of this state
+ * machine, and remote access to it. The test's name is also the seed of its random numbers.
+ */
 export const clientTestOf =
   <Self, Name extends string, State, Command, Methods>(machine: Class<Self, Name, State, Command, Methods>) =>
   <E>(
@@ -82,13 +98,15 @@ export const clientTestOf =
   ): void =>
     clusterTestOf(machine)(
       name,
+      // Each node advertises its address, so that a follower can redirect a client to the leader.
       { ...options, attributesOf: (nodeId) => ({ [clientAttribute]: addressOf(nodeId) }) },
       (cluster) => Effect.flatMap(remoteAccessTo(machine, cluster), (remote) => body(cluster, remote))
     )
 
-/** A test on a cluster of tallies. */
+/** Defines a test on a cluster whose state machine is `Tally`. */
 export const clientTest = clientTestOf(Tally)
 
+/** Lets each node that is up accept clients at `addressOf(nodeId)`, until the Scope closes. */
 export const remoteAccessTo = <Methods>(
   machine: { readonly internals: Internals<Methods> },
   cluster: Nodes
@@ -96,18 +114,19 @@ export const remoteAccessTo = <Methods>(
   Effect.gen(function* () {
     const clientNetwork = yield* MemoryClientTransport.make
     const scope = yield* Effect.scope
-    const open = new Map<NodeId, Scope.Closeable>()
+    /** The Scope of each node's latest listener. Closing it ends the node's connections to clients. */
+    const listeners = new Map<NodeId, Scope.Closeable>()
 
     const listen = Effect.fnUntraced(function* (nodeId: NodeId) {
       const listener = yield* Scope.fork(scope)
-      open.set(nodeId, listener)
+      listeners.set(nodeId, listener)
       yield* Scope.provide(
         clientNetwork.listen(addressOf(nodeId), cluster.local(nodeId).clientService),
         listener
       )
     })
     const stopListening = (nodeId: NodeId) => {
-      const listener = open.get(nodeId)
+      const listener = listeners.get(nodeId)
       return listener === undefined ? Effect.void : Scope.close(listener, Exit.void)
     }
 

@@ -1,9 +1,8 @@
 /**
- * Sends messages in the name of a stopped node, so that a test can send what a real node sends only in rare
- * cases, or never.
+ * Impersonates a stopped node of a test cluster, so that a test can send messages that a real node sends only
+ * in rare cases, or never. The fake runs no Raft: it records the messages that it gets, and answers none.
  */
-import type * as Effect from "effect/Effect"
-import * as EffectModule from "effect/Effect"
+import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import * as ClusterIdentity from "../../src/internal/raft/model/ClusterIdentity.ts"
 import type { NodeId } from "../../src/internal/raft/model/NodeId.ts"
@@ -12,19 +11,24 @@ import type { TransportError } from "../../src/RaftTransport.ts"
 import type { JournalCluster } from "../../../../tests/support/ClusterTest.ts"
 
 export interface FakeNode {
+  /** Sends any message to a node, which takes it for one from the replaced node. */
   readonly send: (to: NodeId, message: RaftMessage) => void
   /** The messages that the other nodes have sent to it, oldest first. */
   readonly received: ReadonlyArray<RaftMessage>
 }
 
-/** Takes the place of `nodeId`, which must be down. */
+/**
+ * Joins the network in place of `nodeId` until the Scope closes. That node must have run, and be down now.
+ */
 export const start = (
   cluster: JournalCluster,
   nodeId: NodeId
 ): Effect.Effect<FakeNode, TransportError, Scope.Scope> => {
   const received: Array<RaftMessage> = []
   const owner = cluster.ownerOf(nodeId)
-  return EffectModule.gen(function* () {
+  return Effect.gen(function* () {
+    // An _introduction_ is what a node tells its peers about itself when they connect. The peers must
+    // recognize the member that they know, so it has the identity from the real node's disk.
     const { identity } = yield* cluster.disk.durable(owner)
     const introduction = ClusterIdentity.encodeIntroduction({
       ...identity!,
@@ -46,6 +50,9 @@ export const start = (
         onPeerLost: () => {}
       }
     })
-    return { received, send: (to, message) => void endpoint.send(to, message) }
+    const send: FakeNode["send"] = (to, message) => {
+      endpoint.send(to, message)
+    }
+    return { received, send }
   })
 }

@@ -1,16 +1,17 @@
 /**
- * The vocabulary of the 6.5840 labs on whole clusters under `TestClock`.
+ * Lets us port the tests of the Raft labs in MIT's course 6.5840 almost line by line. It keeps the names of
+ * their tester, such as `checkOneLeader`, `start`, `nCommitted` and `one`, and calls a node a _server_.
  *
- * Readers of the labs will recognize `checkOneLeader`, `start`, `nCommitted`, `one`, `disconnect`, `crash`.
- * Each server runs the public `Raft` service, and `LabService` reads its `applyCh`. A test is written as it
- * is there, with sleeps, on virtual time, and may take two minutes of it. Three things are different:
+ * Each server runs the public `Raft` service, and `LabService` reads the committed entries from its
+ * `applyCh`. A test sleeps as it does in the labs, but on virtual time, of which it may use two minutes.
+ * Three things differ from the labs:
  *
- * - a leader's first entry is a no-op, so the first command is not at index 1: `placeOf` counts commands;
- * - the labs count RPCs. Here a request and its reply are two messages, and `rpcs` counts the requests;
- * - no server is notified of one that crashes or is cut off (`notifyLost: false`), because the labs' network
- *   does not.
+ * - A leader's first entry is a no-op, so the first command is not at index 1. `placeOf` converts an index.
+ * - The labs count RPCs. Here a request and its reply are two messages, so `rpcs` counts the requests.
+ * - Our transports normally tell a node when it has lost a peer. The labs' network does not, so that is turned
+ *   off (`notifyLost: false`).
  *
- * Every step of every server is also checked against the properties of the paper's figure 3.
+ * Every step of every server is also checked against the safety properties in figure 3 of the Raft paper.
  */
 import { assert } from "@effect/vitest"
 import * as Clock from "effect/Clock"
@@ -26,17 +27,21 @@ import type { ServiceCluster } from "@effect-raft/testing/internal/cluster/Servi
 import { type ServiceClusterOptions, serviceClusterTest } from "../../../../tests/support/ClusterTest.ts"
 import * as LabService from "./LabService.ts"
 
-/** How many servers applied a command at an index, and which. */
+/** The command at a log index, if there is one, and how many servers have applied it. */
 export interface Committed {
   readonly count: number
   readonly command: string | undefined
 }
 
+/** What a test uses to control and examine its servers. */
 export interface Lab {
   readonly cluster: ServiceCluster
   readonly servers: ReadonlyArray<NodeId>
 
-  /** Waits until exactly one connected server leads the newest term, and fails if two lead one term. */
+  /**
+   * Waits until a connected server is leader, and returns the one with the newest term. Fails if two servers
+   * lead the same term, or if there is no leader within about 5 seconds.
+   */
   readonly checkOneLeader: Effect.Effect<NodeId>
   /** The term, which all connected servers must agree on. */
   readonly checkTerms: Effect.Effect<Term>
@@ -53,9 +58,13 @@ export interface Lab {
   readonly installs: () => number
   /** The size of the log on a server's disk. */
   readonly logBytes: (server: NodeId) => Effect.Effect<number>
-  /** The number of the command at an applied index, counted from 1. */
+  /** The index that an applied command would have in the labs: 1 for the first command, and so on. */
   readonly placeOf: (index: LogIndex) => number
-  /** The labs' `Start`: `undefined` where the server is not the leader. */
+  /**
+   * The labs' `Start`. It appends a command to the server's log, and returns the new entry's index and term
+   * without waiting for the commit. Returns `undefined` if the server refuses, for example because it is not
+   * the leader.
+   */
   readonly start: (server: NodeId, command: string) => Effect.Effect<EntryId | undefined>
   /** As `start`, at a server that must be the leader. */
   readonly startAtLeader: (server: NodeId, command: string) => Effect.Effect<EntryId>
@@ -68,9 +77,11 @@ export interface Lab {
     options: { readonly expectedServers: number; readonly retry: boolean }
   ) => Effect.Effect<LogIndex>
 
+  /** Cuts a server off from all others. It keeps running. */
   readonly disconnect: (server: NodeId) => void
   readonly connect: (server: NodeId) => void
   readonly isConnected: (server: NodeId) => boolean
+  /** Stops a server like a power failure, which loses the writes that it has not synced. */
   readonly crash: (server: NodeId) => Effect.Effect<void>
   /** Starts a server that is down, on what its disk holds. It stays disconnected if it was. */
   readonly restart: (server: NodeId) => Effect.Effect<void>
@@ -78,7 +89,7 @@ export interface Lab {
   /** The server `steps` after this one, in a ring. */
   readonly after: (server: NodeId, steps: number) => NodeId
 
-  /** Requests sent so far, and notices, which get no reply. */
+  /** The number of messages sent so far that are not replies. */
   readonly rpcs: () => number
   /** Bytes sent so far, replies included. */
   readonly bytes: () => number
@@ -86,7 +97,7 @@ export interface Lab {
   readonly newCommand: () => string
 }
 
-/** A test on `size` servers. */
+/** Defines a test on `options.size` servers. It also fails as soon as a check of `LabService` does. */
 export const lab = <E>(
   name: string,
   { snapshotEvery, ...options }: Omit<ServiceClusterOptions, "app" | "notifyLost"> & LabService.Options,
@@ -98,8 +109,14 @@ export const lab = <E>(
   )
 }
 
-/** The election timeout of the labs, the measure of their sleeps. */
+/** The election timeout that the labs' tests assume. They sleep for multiples of it. */
 export const labElectionTimeoutMillis = 1000
+
+/** How long `one` keeps trying, as in the labs. */
+const agreementTimeoutMillis = 10_000
+
+/** How long `one` waits for a command that a leader has accepted, before it regards it as lost. */
+const commitTimeoutMillis = 2000
 
 const make = (cluster: ServiceCluster, service: LabService.LabService): Lab => {
   const servers = cluster.nodeIds
@@ -109,16 +126,22 @@ const make = (cluster: ServiceCluster, service: LabService.LabService): Lab => {
   const isUp = cluster.isUp
   const isConnected = (server: NodeId) => !cutOff.has(server)
   const reachable = () => servers.filter((server) => isUp(server) && isConnected(server))
+  const termOf = (server: NodeId) => cluster.state(server).currentTerm
   const leaders = () => reachable().filter((server) => cluster.state(server).role._tag === "Leader")
 
   const checkOneLeader = Effect.gen(function* () {
     for (let attempt = 0; attempt < 10; attempt++) {
       yield* Effect.sleep(450 + (yield* Random.nextIntBetween(0, 100)))
-      const now = leaders()
-      const terms = now.map((server) => cluster.state(server).currentTerm)
-      assert.strictEqual(new Set(terms).size, terms.length, `two leaders in one term: ${now.join(", ")}`)
-      const newest = now[terms.indexOf(Math.max(...terms) as Term)]
-      if (newest !== undefined) return newest
+      const currentLeaders = leaders()
+      const terms = currentLeaders.map(termOf)
+      assert.strictEqual(
+        new Set(terms).size,
+        terms.length,
+        `two leaders in one term: ${currentLeaders.join(", ")}`
+      )
+      const newestTerm = Math.max(...terms)
+      const newestLeader = currentLeaders.find((server) => termOf(server) === newestTerm)
+      if (newestLeader !== undefined) return newestLeader
     }
     return assert.fail("expected one leader, got none")
   })
@@ -138,6 +161,7 @@ const make = (cluster: ServiceCluster, service: LabService.LabService): Lab => {
   const startAtLeader = (server: NodeId, command: string) =>
     Effect.map(start(server, command), (position) => position ?? assert.fail(`${server} refused ${command}`))
 
+  /** Offers a command to each reachable server in turn, until one accepts it. */
   const startAnywhere = Effect.fnUntraced(function* (command: string) {
     for (const server of reachable()) {
       const position = yield* start(server, command)
@@ -146,13 +170,13 @@ const make = (cluster: ServiceCluster, service: LabService.LabService): Lab => {
     return undefined
   })
 
-  /** Whether `command` was committed at `index`. It is not if another command was, or none for too long. */
+  /** Waits until `expectedServers` have applied `command` at `index`. Returns false after the timeout. */
   const awaitCommitted = Effect.fnUntraced(function* (
     index: LogIndex,
     command: string,
     expectedServers: number
   ) {
-    const giveUpMillis = (yield* Clock.currentTimeMillis) + 2000
+    const giveUpMillis = (yield* Clock.currentTimeMillis) + commitTimeoutMillis
     while ((yield* Clock.currentTimeMillis) < giveUpMillis) {
       const committed = nCommitted(index)
       if (committed.count >= expectedServers && committed.command === command) return true
@@ -162,7 +186,7 @@ const make = (cluster: ServiceCluster, service: LabService.LabService): Lab => {
   })
 
   const one: Lab["one"] = Effect.fnUntraced(function* (command, { expectedServers, retry }) {
-    const giveUpMillis = (yield* Clock.currentTimeMillis) + 10_000
+    const giveUpMillis = (yield* Clock.currentTimeMillis) + agreementTimeoutMillis
     while ((yield* Clock.currentTimeMillis) < giveUpMillis) {
       const position = yield* startAnywhere(command)
       if (position === undefined) {
@@ -180,7 +204,7 @@ const make = (cluster: ServiceCluster, service: LabService.LabService): Lab => {
     servers,
     checkOneLeader,
     checkTerms: Effect.sync(() => {
-      const terms = reachable().map((server) => cluster.state(server).currentTerm)
+      const terms = reachable().map(termOf)
       for (const term of terms) assert.strictEqual(term, terms[0], "servers disagree on the term")
       return terms[0]!
     }),
@@ -210,14 +234,17 @@ const make = (cluster: ServiceCluster, service: LabService.LabService): Lab => {
       Effect.suspend(() => (isUp(server) ? Effect.void : Effect.orDie(cluster.start(server)))),
     isUp,
     after: (server, steps) => servers[(servers.indexOf(server) + steps) % servers.length]!,
-    rpcs: () => requests.reduce((total, tag) => total + cluster.network.traffic({ tag }).messages, 0),
+    rpcs: () => requestTags.reduce((total, tag) => total + cluster.network.traffic({ tag }).messages, 0),
     bytes: () => cluster.network.traffic().bytes,
-    newCommand: () => `command ${++commandNumber}`
+    newCommand: () => {
+      commandNumber += 1
+      return `command ${commandNumber}`
+    }
   }
 }
 
-/** The kinds of messages that are not replies, including notices without a reply. */
-const requests = RaftMessage.members
+/** The tags of all messages that are not replies. They include the messages that expect no reply. */
+const requestTags = RaftMessage.members
   .map(({ fields }) => fields._tag.schema.literal)
   .filter((tag) => !isReply(tag))
 

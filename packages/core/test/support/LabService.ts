@@ -1,7 +1,10 @@
 /**
- * The service that the labs' tester runs on each server: it reads `applyCh`, keeps the commands, and takes
- * snapshots of them. It checks that the indexes arrive in order, and that all servers get the same entry at
- * an index.
+ * The application on each server of a `LabHarness` test, like that of the tester in MIT's 6.5840 labs. It
+ * reads the committed entries from `applyCh`, keeps their commands in a list, and takes snapshots of the
+ * list.
+ *
+ * It checks that the indexes arrive in order, that all servers get the same entry at an index, and that each
+ * restored snapshot holds exactly the commands up to its index.
  */
 import { assert } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
@@ -13,19 +16,20 @@ import { specificOf } from "../../src/RaftError.ts"
 
 export interface Options {
   /**
-   * How much a server applies between two of its snapshots: messages, or bytes of commands. Default: it takes
-   * none.
+   * How much a server applies between two of its snapshots, in entries or in bytes of commands. By default,
+   * it takes no snapshots.
    */
   readonly snapshotEvery?: { readonly entries: number } | { readonly bytes: number } | undefined
 }
 
-/** What a server has applied since its last start. Its snapshot is this value as JSON. */
+/** What a server has applied or restored since its last start. Its snapshot is this value as JSON. */
 interface State {
+  /** The log index of the last entry that the state includes. */
   index: number
   readonly commands: Array<string>
 }
 
-/** An entry of Raft's own has no command. */
+/** An entry of the log. It has no command if Raft has added it itself, like a leader's no-op. */
 interface Entry {
   readonly term: number
   readonly command: string | undefined
@@ -36,15 +40,18 @@ const decode = (bytes: Uint8Array): string => new TextDecoder().decode(bytes)
 
 export type LabService = ReturnType<typeof make>
 
+/** Creates the service for all servers of one test, so that it can compare what they apply. */
 export const make = ({ snapshotEvery }: Options) => {
-  /** The entries that any server has applied. Index 1 comes first. */
+  /** At each index, the entry that was first applied there by any server. Index 1 is at `log[0]`. */
   const log: Array<Entry> = []
   const states = new Map<string, State>()
   const failed = Deferred.makeUnsafe<never>()
   let installs = 0
 
+  /** The commands among the entries up to and including this index. */
   const commandsUpTo = (index: number) => log.slice(0, index).flatMap(({ command }) => command ?? [])
 
+  /** Checks a message from a server's `applyCh`, applies it, and returns the server's new state. */
   const applyMessage = (server: string, message: ApplyMsg): State => {
     const state = states.get(server)!
     const { index, term } = message
@@ -57,8 +64,10 @@ export const make = ({ snapshotEvery }: Options) => {
       states.set(server, restored)
       return restored
     }
+
     assert.strictEqual<number>(index, state.index + 1, `${server} applies out of order`)
     const command = message._tag === "Command" ? decode(message.command) : undefined
+    // The first server to reach an index records its entry, and every later one must have the same.
     log[index - 1] ??= { term, command }
     assert.deepStrictEqual(
       { term, command },
@@ -70,27 +79,32 @@ export const make = ({ snapshotEvery }: Options) => {
     return state
   }
 
-  const isSnapshotDue = (entries: number, bytes: number): boolean =>
-    snapshotEvery !== undefined &&
-    ("entries" in snapshotEvery ? entries >= snapshotEvery.entries : bytes >= snapshotEvery.bytes)
+  const isSnapshotDue = (entries: number, bytes: number): boolean => {
+    if (snapshotEvery === undefined) return false
+    return "entries" in snapshotEvery ? entries >= snapshotEvery.entries : bytes >= snapshotEvery.bytes
+  }
 
+  /** Applies one server's messages, and takes its snapshots, until the server stops. */
   const runApplier = Effect.fnUntraced(function* (raft: Raft["Service"]) {
-    let since = { entries: 0, bytes: 0 }
+    /** How much has been applied since the server last took or restored a snapshot. */
+    let sinceSnapshot = { entries: 0, bytes: 0 }
     while (true) {
       const message = yield* Queue.take(raft.applyCh)
       const state = applyMessage(raft.nodeId, message)
-      since.entries += 1
-      if (message._tag === "Command") since.bytes += message.command.byteLength
-      if (message._tag === "Snapshot") since = { entries: 0, bytes: 0 }
-      if (isSnapshotDue(since.entries, since.bytes)) {
+      sinceSnapshot.entries += 1
+      if (message._tag === "Command") sinceSnapshot.bytes += message.command.byteLength
+      if (message._tag === "Snapshot") sinceSnapshot = { entries: 0, bytes: 0 }
+      if (isSnapshotDue(sinceSnapshot.entries, sinceSnapshot.bytes)) {
         yield* raft.snapshot(state.index, encode(JSON.stringify(state)))
-        since = { entries: 0, bytes: 0 }
+        sinceSnapshot = { entries: 0, bytes: 0 }
       }
     }
   })
 
   return {
-    /** Built at each start of a server. */
+    /**
+     * Runs the service on a server. It is built at each start of the server, and begins with an empty state.
+     */
     layer: Layer.effectDiscard(
       Raft.use((raft) => {
         states.set(raft.nodeId, { index: 0, commands: [] })
@@ -98,6 +112,7 @@ export const make = ({ snapshotEvery }: Options) => {
           Effect.catch((error) =>
             specificOf(error.reason)._tag === "ShuttingDown" ? Effect.void : Effect.die(error)
           ),
+          // Nobody joins this fiber, so a failed assertion reaches the test only through `failed`.
           Effect.catchDefect((defect) => Deferred.die(failed, defect)),
           Effect.forkScoped
         )
@@ -105,11 +120,15 @@ export const make = ({ snapshotEvery }: Options) => {
     ),
     /** Never succeeds. Dies when a check fails, or when a node stops by itself. */
     failed: Deferred.await(failed),
-    /** A server that is down keeps the state that it had. */
+    /** What a server has applied. One that is down keeps the state that it had. */
     stateOf: (server: string): Readonly<State> => states.get(server) ?? { index: 0, commands: [] },
+    /** The command at an index. It is `undefined` if no server has applied one there. */
     commandAt: (index: number): string | undefined => log[index - 1]?.command,
     commandsUpTo,
-    /** How often a snapshot has replaced a state that was not empty. Such a snapshot is a leader's. */
+    /**
+     * How often a snapshot has replaced a state that was not empty. Such a snapshot must come from a leader,
+     * because a server restores its own only when it starts.
+     */
     installs: () => installs
   }
 }

@@ -1,6 +1,8 @@
 /**
- * Sessions without a cluster: one state machine with its session table in memory. The test sets the log's
- * clock and may make calls fail.
+ * Lets a test use real sessions without a cluster. A session sends _records_ (`Open`, `Command`, `KeepAlive`
+ * and `Close`) over a channel. The channel here turns each record into a log entry, and applies it at once to
+ * one real state machine and its session table. The test sets the entries' timestamps, and may make calls
+ * fail.
  */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
@@ -17,17 +19,26 @@ import type { Machine } from "../../src/internal/machines/definition/Machine.ts"
 import { Kind } from "../../src/internal/machines/model/EntryKinds.ts"
 
 export interface Options {
+  /** The limits of each session. In a cluster, they come from the node's configuration. */
   readonly limits: SessionLimits
   /** The timestamp of log entries. Default: always 0. */
   readonly nowMillis?: () => number
-  /** The error of a call before its command is applied; `undefined` lets it be applied. */
+  /** Return an error to fail a call without applying its record, as if the request was lost. */
   readonly failBefore?: (record: SessionRecord.SessionRecord) => RaftError | undefined
-  /** The error of a call after its command was applied. */
+  /** Return an error to fail a call whose record has been applied, as if the reply was lost. */
   readonly failAfter?: (record: SessionRecord.SessionRecord) => RaftError | undefined
 }
 
+/** One attempt to send a record and get its answer. */
 type Attempt = Effect.Effect<SessionRecord.SessionAnswer, RaftError>
 
+/** High enough that no test is refused a session. */
+const maxSessions = 4096
+
+/**
+ * Returns the `channel` on which to open sessions, the `records` that have been applied, and `view`, which
+ * reads the current state. `view` assumes that the state is a list of texts, like that of `Journal`.
+ */
 export const make = (machine: Machine, { failAfter, failBefore, limits, nowMillis }: Options) => {
   const replicas = new Replicas([machine])
   const replica = replicas.all[0]!
@@ -37,19 +48,22 @@ export const make = (machine: Machine, { failAfter, failBefore, limits, nowMilli
   const channel: Session.NodeChannel = {
     sendRecord: (request) =>
       Effect.suspend((): Attempt => {
-        const record = request._tag === "Open" ? { ...request, limits, maxSessions: 4096 } : request
-        const before = failBefore?.(record)
-        if (before !== undefined) return Effect.fail(before)
+        // Like a node, add the limits to a request that opens a session.
+        const record = request._tag === "Open" ? { ...request, limits, maxSessions } : request
+        const errorBefore = failBefore?.(record)
+        if (errorBefore !== undefined) return Effect.fail(errorBefore)
+        records.push(record)
         const reply = replicas.routeEntry({
-          index: LogIndex.make(records.push(record)),
+          index: LogIndex.make(records.length),
           term: Term.make(1),
           kind: Kind.Session,
           machine: machine.id,
           timestampMillis: nowMillis?.() ?? 0,
           payload: SessionRecord.encode(record)
         })
-        const after = failAfter?.(record)
-        return after === undefined ? Effect.succeed(toSessionAnswer({ reply })) : Effect.fail(after)
+        const errorAfter = failAfter?.(record)
+        if (errorAfter !== undefined) return Effect.fail(errorAfter)
+        return Effect.succeed(toSessionAnswer({ reply }))
       }),
     sendCommand: () => unused,
     query: () => unused,
@@ -58,7 +72,10 @@ export const make = (machine: Machine, { failAfter, failBefore, limits, nowMilli
   return { channel, view: () => replica.view().state as ReadonlyArray<string>, records }
 }
 
-/** Changes what the channel does with the records of one kind. */
+/**
+ * Returns a channel that treats the records with this tag differently. `change` gets the attempt that would
+ * send the record, which it may delay, repeat or replace.
+ */
 export const intercept = <Tag extends SessionRecord.Request["_tag"]>(
   channel: Session.NodeChannel,
   tag: Tag,
@@ -71,7 +88,10 @@ export const intercept = <Tag extends SessionRecord.Request["_tag"]>(
   }
 })
 
-/** Opens a session whose `append` sends the command of a `Journal`. */
+/**
+ * Opens one session, and adds the method `append`. That sends the command `Append` of a `Journal` exactly
+ * once, and returns the new number of texts.
+ */
 export const openSession = (...args: Parameters<typeof Session.open>) =>
   Effect.map(Session.open(...args), (session) => ({
     ...session,
@@ -80,7 +100,8 @@ export const openSession = (...args: Parameters<typeof Session.open>) =>
   }))
 
 /**
- * Wraps the channel in a session, and returns the function that sends the command of a `Journal` through it.
+ * Returns a function like the `append` of `openSession`. But it uses `Session.make`, which opens a session
+ * with the first command, and replaces the session when it has expired.
  */
 export const makeProposer = (...args: Parameters<typeof Session.make>) =>
   Effect.map(

@@ -1,4 +1,7 @@
-/** Clusters of the `Raft` service whose `applyCh` the test reads itself. */
+/**
+ * Clusters for the tests of the low-level `Raft` service, on virtual time. The nodes have no state machine.
+ * Each delivers its committed entries and its snapshots to the queue `applyCh`, which the test reads itself.
+ */
 import * as ServiceCluster from "@effect-raft/testing/internal/cluster/ServiceCluster"
 import type * as TestNodes from "@effect-raft/testing/internal/cluster/TestNodes"
 import * as Effect from "effect/Effect"
@@ -8,24 +11,38 @@ import type { RaftError } from "../../src/RaftError.ts"
 
 export const bytes = (text: string): Uint8Array => new TextEncoder().encode(text)
 
-/** Such as "2 a" for a command, "1" for an entry of Raft's own, and "5 snapshot abc". */
+const textOf = (encoded: Uint8Array): string => new TextDecoder().decode(encoded)
+
+/**
+ * Describes a message by its index and its contents: "2 a" for the command "a", "5 snapshot abc" for a
+ * snapshot, and just "1" for an entry that Raft has added itself, like a leader's no-op.
+ */
 export const describeMessage = (message: ApplyMsg): string => {
-  const text = (of: Uint8Array) => new TextDecoder().decode(of)
-  if (message._tag === "Internal") return `${message.index}`
-  return `${message.index} ${message._tag === "Command" ? text(message.command) : `snapshot ${text(message.snapshot)}`}`
+  switch (message._tag) {
+    case "Internal":
+      return `${message.index}`
+    case "Command":
+      return `${message.index} ${textOf(message.command)}`
+    case "Snapshot":
+      return `${message.index} snapshot ${textOf(message.snapshot)}`
+  }
 }
 
+/** Runs a call that must fail, and returns the reason of its error. */
 export const reasonOf = <A>(call: Effect.Effect<A, RaftError>) =>
   Effect.map(Effect.flip(call), ({ reason }) => reason)
 
-/** Starts three nodes, and waits for their leader. All functions advance the time. */
+/**
+ * Starts a cluster, by default of three nodes, and waits for its leader. In the result, `takeUpTo`,
+ * `readUpTo` and `propose` advance the virtual time until they have finished.
+ */
 export const startCluster = Effect.fnUntraced(function* (options: Partial<TestNodes.Options> = {}) {
   const cluster = yield* ServiceCluster.make({ size: 3, seed: "service", ...options })
   const { drive, local } = cluster
   const leader = yield* cluster.awaitLeader()
   const [follower, other] = cluster.nodeIds.filter((nodeId) => nodeId !== leader) as [string, string]
 
-  /** Reads a node's `applyCh` up to an index. */
+  /** Takes messages from a node's `applyCh` until one has reached `index`, and returns them all. */
   const takeUpTo = Effect.fnUntraced(
     function* (nodeId: string, index: number) {
       const messages: Array<ApplyMsg> = []
@@ -39,16 +56,20 @@ export const startCluster = Effect.fnUntraced(function* (options: Partial<TestNo
     ...cluster,
     leader,
     follower,
+    /** The second follower. */
     other,
     takeUpTo,
+    /** Like `takeUpTo`, but it returns the messages as `describeMessage` writes them. */
     readUpTo: (nodeId: string, index: number) =>
       Effect.map(takeUpTo(nodeId, index), (messages) => messages.map(describeMessage)),
-    /** Starts commands at a node, and returns the position of the last one. */
+    /**
+     * Appends commands to a leader's log, and returns the last one's index and term. It waits for no commit.
+     */
     propose: (nodeId: string, ...commands: ReadonlyArray<string>) =>
       drive(Effect.forEach(commands, (command) => local(nodeId).start(bytes(command)))).pipe(
         Effect.map((positions) => positions.at(-1)!)
       ),
-    /** Reads and drops everything, like a service that keeps up. */
+    /** Forks a fiber that discards all messages of a node's `applyCh`, like an application that keeps up. */
     drain: (nodeId: string) => Effect.forkChild(Effect.forever(Queue.take(local(nodeId).applyCh)))
   }
 })

@@ -1,10 +1,16 @@
 /**
- * Simulated runs in which every node restarts with a new version, among the usual faults. The simulator fails
- * a run in which a node stops with `HistoryChanged` or `StateDiverged`, or is not checked in the end.
+ * Simulates _rollouts_: runs in which one node after another restarts with a new version of the state
+ * machine, while the simulator injects its usual random faults.
+ *
+ * Nodes compare digests of their states with those that they have recorded earlier, and with those of their
+ * peers. A correct upgrade must not make these checks raise a false alarm. The simulator fails a run in which
+ * a node stops with `HistoryChanged` or `StateDiverged`, or in which a node's state has not been checked by
+ * the end.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
+import type { Nodes } from "@effect-raft/testing/internal/cluster/Nodes"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import type { Plan, ScheduledFault } from "@effect-raft/testing/internal/simulation/Plan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
@@ -14,12 +20,14 @@ import * as StateMachine from "../../src/StateMachine.ts"
 
 const payload = { by: Schema.Int }
 
+/** The old version of the default state machine. */
 class SumV0 extends StateMachine.Service<SumV0>()("test/Sum", {
   state: Schema.Int,
   initial: 0,
   commands: { Add: { payload, apply: (sum, { by }) => ({ state: sum + by }) } }
 }) {}
 
+/** The new version has another state, and `Add` computes another sum, because it charges a fee of 1. */
 class Sum extends StateMachine.Service<Sum>()("test/Sum", {
   previous: SumV0,
   state: Schema.Struct({ sum: Schema.Int, fees: Schema.Int }),
@@ -29,19 +37,23 @@ class Sum extends StateMachine.Service<Sum>()("test/Sum", {
   }
 }) {}
 
-const sums = RaftTest.workload(Sum, { next: ({ rng }) => ({ _tag: "Add", by: rng.within([1, 100]) }) })
+const sumWorkload = RaftTest.workload(Sum, { next: ({ rng }) => ({ _tag: "Add", by: rng.within([1, 100]) }) })
 
+/** Draws a run of six seconds with random faults, and adds a rolling restart and a backup to it. */
 const drawPlan = (seed: number): Plan => {
   const plan = DrawPlan.draw(`rollout ${seed}`, {
     durationMillis: 6_000,
     operationsPerSecond: 20,
     clients: 2
   })
-  const restarts = Array.from({ length: plan.size + (plan.spares ?? 0) }, (_, at): ScheduledFault => ({
-    atMillis: 1_000 + 400 * at,
+  // With `rollsOut`, a node gets the new version at its first restart. These restarts do not overlap.
+  const nodeCount = plan.size + (plan.spares ?? 0)
+  const restarts = Array.from({ length: nodeCount }, (_, position): ScheduledFault => ({
+    atMillis: 1_000 + 400 * position,
     forMillis: 200,
-    fault: { _tag: "Restart", node: NodeId.make(`n${at + 1}`) }
+    fault: { _tag: "Restart", node: NodeId.make(`n${position + 1}`) }
   }))
+  // If the backup is completed, the simulator checks it by restoring it after the run.
   const backup: ScheduledFault = {
     atMillis: 5_000,
     forMillis: 500,
@@ -50,25 +62,35 @@ const drawPlan = (seed: number): Plan => {
   return { ...plan, rollsOut: true, faults: [...plan.faults, ...restarts, backup] }
 }
 
-/** Returns how often the runs have reached each situation that could raise a false alarm. */
+/**
+ * Simulates one rollout for each seed, and asserts that none fails. Returns how often the runs have reached
+ * each situation that could raise a false alarm, so that a test can check that it has covered them all.
+ */
 export const run = (
   seeds: ReadonlyArray<number>,
-  { machine, workload }: RaftTest.WorkloadFor<StateMachine.Any> = sums
+  { machine, workload }: RaftTest.WorkloadFor<StateMachine.Any> = sumWorkload
 ) => {
   const seen = { recoveries: 0, snapshotsInstalled: 0, backupsRestored: 0, upgrades: 0 }
+  /**
+   * The simulator runs this as a final check, after the cluster has recovered. It only counts, so it returns
+   * `undefined`, which means that it has found no error.
+   */
+  const countUpgrades = (cluster: Nodes) =>
+    Effect.sync(() => {
+      // Versions start at 0, so the highest version is the number of upgrades.
+      const versions = cluster.nodeIds.map((nodeId) => cluster.hosted(nodeId).replica.version())
+      seen.upgrades += Math.max(...versions)
+      return undefined
+    })
+
   for (const seed of seeds) {
+    // The casts are needed because the type of the caller's state machine is not known here.
     const { counters, failure } = Simulation.run(
       machine as typeof Sum,
       workload as never,
       drawPlan(seed),
       {},
-      (cluster) =>
-        Effect.succeed(
-          Effect.sync(() => {
-            seen.upgrades += Math.max(...cluster.nodeIds.map((id) => cluster.hosted(id).replica.version()))
-            return undefined
-          })
-        )
+      (cluster) => Effect.succeed(countUpgrades(cluster))
     )
     assert.isUndefined(failure?.message, `seed ${seed}`)
     for (const name of ["recoveries", "snapshotsInstalled", "backupsRestored"] as const)

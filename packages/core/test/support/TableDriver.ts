@@ -1,5 +1,9 @@
 /**
- * A table of sessions with a machine that only counts, driven entry by entry: `at` is the time in the log.
+ * Applies log entries to a real `SessionTable`, one at a time and without a node. The driver plays the part
+ * of the replica, with a fake state machine that only counts its commands.
+ *
+ * A _record_ is what an entry says to the table: `Open`, `Command`, `KeepAlive` or `Close`. The parameter
+ * `atMillis` is the timestamp of the entry. The table has no other clock.
  */
 import type { ApplyMeta } from "../../src/internal/machines/model/ApplyMeta.ts"
 import type { LogEntry } from "../../src/internal/raft/model/LogEntry.ts"
@@ -11,12 +15,15 @@ import * as SessionRecord from "../../src/internal/machines/sessions/SessionReco
 import { SessionTable } from "../../src/internal/machines/sessions/SessionTable.ts"
 import { Kind } from "../../src/internal/machines/model/EntryKinds.ts"
 
+/** The limits of a session, unless a test opens it with others. They are small, so they are easy to reach. */
 export const limits: SessionLimits = { timeoutMillis: 1_000, maxReplies: 3, maxReplyBytes: 100 }
 
 export class TableDriver {
+  /** The table under test. `restart` replaces it. */
   table = new SessionTable()
-  /** How many commands the machine has applied. */
+  /** How many commands the fake state machine has applied. A duplicate must not increase it. */
   applied = 0
+  /** The index and the times of the entry that was last passed to `passTo`. */
   private last: ApplyMeta = {
     index: LogIndex.zero,
     term: Term.make(1),
@@ -25,17 +32,18 @@ export class TableDriver {
     uptimeMillis: 0,
     machineVersion: 0
   }
+  /** The index of the entry that `entry` has last created. */
   private index = 0
-  /** Bytes of every answer of the machine. */
+  /** The size of each reply of the fake state machine. */
   private readonly replyBytes: number
 
   constructor(replyBytes = 2) {
     this.replyBytes = replyBytes
   }
 
-  /** The entry that comes next. */
+  /** Creates the next entry of the log, without applying it. */
   entry(
-    at: number,
+    atMillis: number,
     record: SessionRecord.SessionRecord | undefined,
     kind: LogEntry["kind"] = Kind.Session
   ): LogEntry {
@@ -45,68 +53,84 @@ export class TableDriver {
       term: Term.make(1),
       kind,
       machine: 1,
-      timestampMillis: at,
+      timestampMillis: atMillis,
       payload: record === undefined ? new Uint8Array(0) : SessionRecord.encode(record)
     }
   }
 
-  apply(at: number, record: SessionRecord.SessionRecord): SessionAnswer {
-    return this.applyEntry(this.entry(at, record))
+  /** Applies a record as the next entry, and returns the table's answer. */
+  apply(atMillis: number, record: SessionRecord.SessionRecord): SessionAnswer {
+    return this.applyEntry(this.entry(atMillis, record))
   }
 
-  /** Time passes until an entry. A no-op begins a leader's term, which here keeps its number. */
+  /**
+   * Advances the table's time to that of an entry, and returns the `meta` with which to apply the entry.
+   *
+   * A no-op is the first entry of a new leader. The table recognizes a new term by `termStartMillis`, so the
+   * term's number can stay 1. `uptimeMillis`, the clock by which sessions expire, skips the gap between
+   * terms.
+   */
   passTo({ index, kind, term, timestampMillis }: LogEntry): ApplyMeta {
-    const termStartMillis = kind === "NoOp" ? timestampMillis : this.last.termStartMillis
-    const uptimeMillis =
-      this.last.uptimeMillis + (kind === "NoOp" ? 0 : timestampMillis - this.last.timestampMillis)
+    const beginsTerm = kind === "NoOp"
+    const termStartMillis = beginsTerm ? timestampMillis : this.last.termStartMillis
+    const elapsedMillis = beginsTerm ? 0 : timestampMillis - this.last.timestampMillis
+    const uptimeMillis = this.last.uptimeMillis + elapsedMillis
     const meta = { index, term, timestampMillis, termStartMillis, uptimeMillis, machineVersion: 0 }
     this.table.passTime(this.last, meta)
     this.last = meta
     return meta
   }
 
+  /** Applies an entry that holds a record, and returns the table's answer. */
   applyEntry(entry: LogEntry): SessionAnswer {
     const record = SessionRecord.decode(entry.payload)
     const meta = this.passTo(entry)
     if (record._tag !== "Command") return this.table.applyRecord(record, meta)
     this.table.renew(record, meta)
-    const verdict = this.table.findAnswer(record, meta)
-    if (verdict !== undefined) return verdict
+    // The table has an answer if the command must not run, for example because it is a duplicate.
+    const answer = this.table.findAnswer(record, meta)
+    if (answer !== undefined) return answer
     this.applied += 1
-    // A first byte of 0 makes it a success.
-    return this.table.recordReply(record, meta, new Uint8Array(this.replyBytes).fill(this.applied, 1))
+    // The first byte stays 0, which marks a success. The others hold the count, to tell the replies apart.
+    const reply = new Uint8Array(this.replyBytes).fill(this.applied, 1)
+    return this.table.recordReply(record, meta, reply)
   }
 
-  /** A plain command is applied. */
-  plain(at: number): void {
-    this.passTo(this.entry(at, undefined, "Command"))
+  /** Applies a command that belongs to no session. For the table, that only lets time pass. */
+  plain(atMillis: number): void {
+    this.passTo(this.entry(atMillis, undefined, "Command"))
   }
 
-  /** A leader's first entry is applied. */
-  newTerm(at: number): void {
-    this.passTo(this.entry(at, undefined, "NoOp"))
+  /** Applies the first entry of a new leader. */
+  newTerm(atMillis: number): void {
+    this.passTo(this.entry(atMillis, undefined, "NoOp"))
   }
 
+  /** Asks for a new session. The answer may be a refusal. */
   open(
-    at: number,
+    atMillis: number,
     options: { readonly maxSessions?: number; readonly limits?: SessionLimits } = {}
   ): SessionAnswer {
-    return this.apply(at, {
+    return this.apply(atMillis, {
       _tag: "Open",
       limits: options.limits ?? limits,
       maxSessions: options.maxSessions ?? 10
     })
   }
 
-  /** Opens a session that must not be refused. */
-  opened(at: number, options?: Parameters<TableDriver["open"]>[1]): SessionId {
-    const answer = this.open(at, options)
+  /** Opens a session and returns its id. Throws if the table refuses. */
+  opened(atMillis: number, options?: Parameters<TableDriver["open"]>[1]): SessionId {
+    const answer = this.open(atMillis, options)
     if (answer._tag !== "Opened") throw new Error(`not opened: ${answer._tag}`)
     return answer.session
   }
 
-  command(at: number, session: SessionId, sequence: number, acknowledgedBelow = 0): SessionAnswer {
-    return this.apply(at, {
+  /**
+   * Applies a command of a session. `sequence` is its number within the session. With `acknowledgedBelow`,
+   * the client declares that it no longer needs the replies to the commands with lower numbers.
+   */
+  command(atMillis: number, session: SessionId, sequence: number, acknowledgedBelow = 0): SessionAnswer {
+    return this.apply(atMillis, {
       _tag: "Command",
       session,
       sequence,
@@ -115,11 +139,12 @@ export class TableDriver {
     })
   }
 
-  keepAlive(at: number, session: SessionId, acknowledgedBelow = 0): SessionAnswer {
-    return this.apply(at, { _tag: "KeepAlive", session, acknowledgedBelow })
+  /** Renews a session without a command. */
+  keepAlive(atMillis: number, session: SessionId, acknowledgedBelow = 0): SessionAnswer {
+    return this.apply(atMillis, { _tag: "KeepAlive", session, acknowledgedBelow })
   }
 
-  /** Like a node that restarts from a snapshot of the current state. */
+  /** Replaces the table with one that is restored from its snapshot, as in a node that restarts. */
   restart(): void {
     const section = this.table.toSection()
     this.table = new SessionTable()

@@ -1,4 +1,4 @@
-/** The state machine of the client tests: it counts, and has queries. */
+/** The state machine for the tests of remote clients: a list of texts, with queries that count them. */
 import * as Schema from "effect/Schema"
 import * as StateMachine from "../../src/StateMachine.ts"
 
@@ -8,17 +8,18 @@ export class Tally extends StateMachine.Service<Tally>()("test/Tally", {
   commands: {
     Append: {
       payload: { text: Schema.String.check(Schema.isMaxLength(20_000)) },
-      /** The number of commands, including this one. */
+      /** The number of texts in the list, including this one. */
       success: Schema.Int,
-      apply: (all, { text }) => ({ state: [...all, text], success: all.length + 1 })
+      apply: (texts, { text }) => ({ state: [...texts, text], success: texts.length + 1 })
     }
   },
   queries: {
-    Count: { success: Schema.Int, read: (all) => all.length },
+    Count: { success: Schema.Int, read: (texts) => texts.length },
+    /** How often this text has been appended. A command that was applied twice shows up here. */
     Times: {
       payload: { text: Schema.String },
       success: Schema.Int,
-      read: (all, { text }) => all.filter((other) => other === text).length
+      read: (texts, { text }) => texts.filter((other) => other === text).length
     }
   }
 }) {}
