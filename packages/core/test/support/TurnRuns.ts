@@ -1,8 +1,13 @@
 /**
- * Simulates clusters in which the leader runs a task, and every node has a subscriber to a live query.
+ * Simulated runs that test `Leadership.run`, fencing tokens and live queries under faults, for
+ * `leadership-turns.slow.test.ts`. The nodes are real; their clocks, network and disks are simulated.
  *
- * The task counts turns with a fencing token. A turn must be applied in the term of its token, and the
- * answers of one subscription must only move forward.
+ * On the leader, a task keeps sending the command `Take` with its fencing token, which is the term of its
+ * leadership. Each `Take` that succeeds is a _turn_. In addition, every node has a subscriber to a live query
+ * whose answer only grows. Besides the simulator's own properties, a run checks these two:
+ *
+ * - Each turn is applied in the term of its token, so a deposed leader can't take one.
+ * - Within one subscription, each answer is greater than the one before.
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -16,14 +21,19 @@ import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation
 import type { Workload } from "@effect-raft/testing/internal/simulation/Workload"
 import { RaftNode } from "../../src/RaftNode.ts"
 
+const Turn = Schema.Struct({
+  /** The fencing token of the task that has taken the turn. */
+  token: Schema.Int,
+  /** The term in which the command was applied. */
+  term: Schema.Int
+})
+
+/** Records the turns, and counts the pings of the simulator's clients. */
 class Turns extends StateMachine.Service<Turns>()("test/Turns", {
-  state: Schema.Struct({
-    /** The token of each turn, and the term in which it was applied. */
-    turns: Schema.Array(Schema.Struct({ token: Schema.Int, term: Schema.Int })),
-    pings: Schema.Int
-  }),
+  state: Schema.Struct({ turns: Schema.Array(Turn), pings: Schema.Int }),
   initial: { turns: [], pings: 0 },
   commands: {
+    // Takes the turn with this number, counted from 0, but only if it is the next one.
     Take: {
       payload: { turn: Schema.Int, token: Schema.Int },
       success: Schema.Boolean,
@@ -37,79 +47,112 @@ class Turns extends StateMachine.Service<Turns>()("test/Turns", {
       apply: ({ pings, turns }) => ({ state: { turns, pings: pings + 1 } })
     }
   },
+  // Every change of the state increases `Count`.
   queries: { Count: { success: Schema.Int, read: ({ pings, turns }) => pings + turns.length } }
 }) {}
 
 type TurnCluster = ClusterOf<typeof Turns>
 
-/** What happened in a run. */
+/** Totals over all runs, with which a test checks that the runs have exercised what they are meant to. */
 export interface Seen {
+  /** The turns that were applied. */
   turns: number
+  /** How often the leader's task was started. */
   leaders: number
+  /** The `Take` commands that were refused because their token was stale. */
   refusedTokens: number
+  /** The answers that the subscribers have received. */
   answers: number
 }
 
+/** What the subscribers of one run have observed. */
+interface Observed {
+  /** The longest list of turns that a subscriber has read on any node. */
+  turns: ReadonlyArray<typeof Turn.Type>
+  /** Describes the first violation of a property. */
+  problem: string | undefined
+}
+
+const turnIntervalMillis = 30
+const restartTaskAfterMillis = 100
+const resubscribeAfterMillis = 20
+
+/** The simulator's own clients only send pings, which give the live query new answers. */
 const workload: Workload<StateMachine.StateOf<typeof Turns>, StateMachine.CommandOf<typeof Turns>> = {
   next: ({ client, count }) => ({ _tag: "Ping", text: `${client}.${count}` })
 }
 
-const alongside =
+/** The leader's task. It tries to take the next turn again and again, until it is interrupted. */
+const takeTurns = (machine: Turns["Service"], token: number, runScope: Scope.Scope, seen: Seen) => {
+  // The command is forked into the run's Scope, so it continues after the task was interrupted, as a request
+  // to another system would. It may therefore arrive when its token is already stale.
+  const forkTake = (turn: number) =>
+    machine.Take({ turn, token }, { token }).pipe(
+      Effect.catch(({ reason }) =>
+        Effect.sync(() => {
+          if (reason._tag === "StaleToken") seen.refusedTokens += 1
+        })
+      ),
+      Effect.forkIn(runScope)
+    )
+  return Effect.gen(function* () {
+    seen.leaders += 1
+    while (true) {
+      const state = yield* machine.state({ consistency: "stale" })
+      yield* forkTake(state.turns.length)
+      yield* Effect.sleep(turnIntervalMillis)
+    }
+  })
+}
+
+/** One subscription to `Count`. It checks that the answers increase, and reads the turns after each one. */
+const subscribe = (machine: Turns["Service"], nodeId: string, observed: Observed, seen: Seen) =>
+  Effect.suspend(() => {
+    let previous = -1
+    return Stream.runForEach(machine.Count.changes(), (count) =>
+      Effect.gen(function* () {
+        seen.answers += 1
+        if (count <= previous) observed.problem ??= `the answer ${count} on ${nodeId} came after ${previous}`
+        previous = count
+        const state = yield* machine.state({ consistency: "stale" })
+        if (state.turns.length > observed.turns.length) observed.turns = state.turns
+      })
+    )
+  })
+
+/** Forks `effect`, and runs it again whenever it has ended, as it does when a fault stops its node. */
+const keepRunning = <A, E, R>(effect: Effect.Effect<A, E, R>, pauseMillis: number) =>
+  effect.pipe(Effect.exit, Effect.andThen(Effect.sleep(pauseMillis)), Effect.forever, Effect.forkScoped)
+
+/**
+ * Starts the task and a subscriber on every node. The result is a check, which the simulator runs after the
+ * cluster has recovered from the faults. It returns a description of a violation, or `undefined`.
+ */
+const startTasksAndSubscribers =
   (seen: Seen) =>
   (cluster: TurnCluster): Effect.Effect<Effect.Effect<string | undefined>, never, Scope.Scope> =>
     Effect.gen(function* () {
-      const scope = yield* Effect.scope
-      let problem: string | undefined
-      let last: ReadonlyArray<{ readonly token: number; readonly term: number }> = []
+      const runScope = yield* Effect.scope
+      const observed: Observed = { turns: [], problem: undefined }
 
       for (const nodeId of cluster.nodeIds) {
-        const turns = yield* cluster.connect(nodeId)
-
-        // A turn continues after the task was interrupted, as a request to another system would. So it may
-        // come too late.
-        const take = (turn: number, token: number) =>
-          turns.Take({ turn, token }, { token }).pipe(
-            Effect.catch(({ reason }) =>
-              Effect.sync(() => {
-                if (reason._tag === "StaleToken") seen.refusedTokens += 1
-              })
-            ),
-            Effect.forkIn(scope)
+        const machine = yield* cluster.connect(nodeId)
+        // The node is looked up anew each time, because a restart replaces it.
+        const takeTurnsWhileLeader = Effect.suspend(() =>
+          Leadership.run((token) => takeTurns(machine, token, runScope, seen)).pipe(
+            Effect.provideService(RaftNode, cluster.node(nodeId))
           )
-        const task = (token: number) =>
-          Effect.gen(function* () {
-            seen.leaders += 1
-            while (true) {
-              const state = yield* turns.state({ consistency: "stale" })
-              yield* take(state.turns.length, token)
-              yield* Effect.sleep(30)
-            }
-          })
-        // A node is restarted by the faults, and then its task too.
-        yield* Effect.suspend(() =>
-          Leadership.run(task).pipe(Effect.provideService(RaftNode, cluster.node(nodeId)))
-        ).pipe(Effect.exit, Effect.andThen(Effect.sleep(100)), Effect.forever, Effect.forkScoped)
-
-        yield* Effect.suspend(() => {
-          let previous = -1
-          return Stream.runForEach(turns.Count.changes(), (count) =>
-            Effect.gen(function* () {
-              seen.answers += 1
-              if (count <= previous) problem ??= `the answer ${count} on ${nodeId} came after ${previous}`
-              previous = count
-              const state = yield* turns.state({ consistency: "stale" })
-              if (state.turns.length > last.length) last = state.turns
-            })
-          )
-        }).pipe(Effect.exit, Effect.andThen(Effect.sleep(20)), Effect.forever, Effect.forkScoped)
+        )
+        yield* keepRunning(takeTurnsWhileLeader, restartTaskAfterMillis)
+        yield* keepRunning(subscribe(machine, nodeId, observed, seen), resubscribeAfterMillis)
       }
 
       return Effect.sync(() => {
-        seen.turns += last.length
-        const stale = last.find(({ term, token }) => term !== token)
+        seen.turns += observed.turns.length
+        const stale = observed.turns.find(({ term, token }) => term !== token)
         if (stale !== undefined)
-          problem ??= `a turn with token ${stale.token} was applied in term ${stale.term}`
-        return problem
+          observed.problem ??= `a turn with token ${stale.token} was applied in term ${stale.term}`
+        return observed.problem
       })
     })
 
@@ -118,7 +161,7 @@ export const run = (seeds: { readonly first: number; readonly last: number }): S
   const seen: Seen = { turns: 0, leaders: 0, refusedTokens: 0, answers: 0 }
   for (let seed = seeds.first; seed <= seeds.last; seed++) {
     const plan = DrawPlan.draw(String(seed), { durationMillis: 4_000 })
-    const { failure } = Simulation.run(Turns, workload, plan, {}, alongside(seen))
+    const { failure } = Simulation.run(Turns, workload, plan, {}, startTasksAndSubscribers(seen))
     if (failure !== undefined)
       throw new Error(`seed ${seed}: ${failure.property}: ${failure.message}`, { cause: failure })
   }

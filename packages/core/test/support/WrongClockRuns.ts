@@ -1,12 +1,16 @@
 /**
- * Simulates clusters with timers whose wall clocks are wrong by up to a year, besides the other faults of
- * each seed.
+ * Simulated runs in which the nodes' wall clocks are wrong by up to a year, in addition to the other faults
+ * that each seed selects. `wrong-clocks.test.ts` uses them. The state machines, from the fixture `Alarms`,
+ * schedule timers.
  */
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import * as Alarms from "../../../../tests/support/fixtures/Alarms.ts"
 
-/** Throws if a property does not hold, for example if the cluster elects no leader in the end. */
+/**
+ * Runs one simulation for each seed. Throws if one of the simulator's properties does not hold, for example
+ * if the cluster elects no leader in the end.
+ */
 export const run = (seeds: { readonly first: number; readonly last: number }): void => {
   for (let seed = seeds.first; seed <= seeds.last; seed++) {
     const plan = DrawPlan.draw(`clocks ${seed}`, {

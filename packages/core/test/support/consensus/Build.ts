@@ -1,4 +1,13 @@
-/** Short constructors for messages and joint memberships, in addition to those of the scripts. */
+/**
+ * Short constructors for the messages between peers, and for joint memberships, for tests of the consensus
+ * rules. They take plain numbers instead of branded ones, and fill in the fields that most tests don't care
+ * about. `RaftMessage.ts` explains each field.
+ *
+ * This module also exports everything from `@effect-raft/scripted/Build`, which constructs logs, snapshots
+ * and settings, and it follows the same notation. A `Place` is the index and the term of an entry. A list of
+ * entries is written as the list of their terms, so `[1, 1, 2]` has three entries. A node's _store_ is its
+ * data directory, and `storeOf` gives that store's id.
+ */
 import * as LogEntry from "../../../src/internal/raft/model/LogEntry.ts"
 import type { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
 import type * as Membership from "../../../src/internal/raft/model/Membership.ts"
@@ -19,10 +28,11 @@ export const joint = (options: {
   learners: []
 })
 
-/** The terms of some blocks' entries. */
-export const termsOf = (of: ReadonlyArray<LogEntry.EntryBlock>): Array<number> =>
-  of.flatMap((block) => LogEntry.entries(block).map((entry): number => entry.term))
+/** The term of each entry in these blocks, in order. */
+export const termsOf = (entryBlocks: ReadonlyArray<LogEntry.EntryBlock>): Array<number> =>
+  entryBlocks.flatMap((block) => LogEntry.entries(block).map((entry): number => entry.term))
 
+/** `term` is the term that the sender would begin, and `last` is the last entry of its log. */
 export const preVote = (options: { readonly term: number; readonly last: Place }): RaftMessage.PreVote => ({
   _tag: "PreVote",
   term: options.term as Term,
@@ -31,6 +41,7 @@ export const preVote = (options: { readonly term: number; readonly last: Place }
   lastLogTerm: options.last.term as Term
 })
 
+/** `term` is the current term of the replying node, and `requestedTerm` is the term of the `PreVote`. */
 export const preVoteReply = (options: {
   readonly term: number
   readonly requestedTerm: number
@@ -42,6 +53,7 @@ export const preVoteReply = (options: {
   granted: options.granted
 })
 
+/** `last` is the last entry of the candidate's log. The store id is always that of n1, whoever sends it. */
 export const requestVote = (options: {
   readonly term: number
   readonly last: Place
@@ -56,7 +68,10 @@ export const requestVote = (options: {
   leadershipTransfer: options.leadershipTransfer ?? false
 })
 
-/** It names the store of n1 twice. `Subject.receives` puts in that of the sender. */
+/**
+ * A reply to a vote request. The store ids of both the candidate and the voter are that of n1, the node under
+ * test. When that node gets the reply through `Subject.receives`, the voter's is replaced with the sender's.
+ */
 export const voteReply = (options: {
   readonly term: number
   readonly granted: boolean
@@ -68,13 +83,15 @@ export const voteReply = (options: {
   granted: options.granted
 })
 
-/** An append of entries of the given terms after `prev`; without entries it is a heartbeat. */
+/** Appends entries after the entry `prev`. Without entries, it is a heartbeat. */
 export const appendEntries = (options: {
   readonly term: number
   readonly prev: Place
+  /** The term of each new entry. The entries are commands. */
   readonly entries?: ReadonlyArray<number>
-  /** Instead of `entries`. */
+  /** Encoded entries to send instead of `entries`, for example a configuration. */
   readonly blocks?: ReadonlyArray<LogEntry.EntryBlock>
+  /** The leader's commit index. */
   readonly commit?: number
   readonly round?: number
 }): RaftMessage.AppendEntries => ({
@@ -88,6 +105,7 @@ export const appendEntries = (options: {
   round: options.round ?? 0
 })
 
+/** Tells a follower that has acknowledged the whole log about a new commit index. */
 export const commitNotice = (options: {
   readonly term: number
   readonly commit: number
@@ -97,10 +115,13 @@ export const commitNotice = (options: {
   leaderCommit: options.commit as LogIndex
 })
 
+/** A follower's reply to an append: its log is durable and matches the leader's up to the index `match`. */
 export const accepted = (options: {
   readonly term: number
   readonly match: number
+  /** The last index that the follower has applied. */
   readonly applied?: number
+  /** Whether it has so many unapplied entries that it wants no more for now. */
   readonly isFull?: boolean
   readonly round?: number
 }): RaftMessage.AppendEntriesAccepted => ({
@@ -113,9 +134,15 @@ export const accepted = (options: {
   round: options.round ?? 0
 })
 
+/** A follower's reply to an append whose previous entry it does not have. */
 export const rejected = (options: {
   readonly term: number
+  /** The `prevLogIndex` of the rejected append. */
   readonly prev: number
+  /**
+   * The follower's term at `prev`, with the first uncommitted index that has this term. If its log is too
+   * short, the term is 0, and the index is the one after its last entry.
+   */
   readonly conflict: Place
   readonly round?: number
 }): RaftMessage.AppendEntriesRejected => ({
@@ -127,8 +154,10 @@ export const rejected = (options: {
   round: options.round ?? 0
 })
 
+/** Rejects a request from an earlier term. `term` is the current term of the rejecting node. */
 export const staleTerm = (term: number): RaftMessage.StaleTerm => ({ _tag: "StaleTerm", term: term as Term })
 
+/** A follower asks the leader for the index that it must apply before it answers a linearizable read. */
 export const readIndex = (options: {
   readonly term: number
   readonly requestId: number
@@ -149,13 +178,19 @@ export const readIndexReply = (options: {
   readIndex: options.readIndex as LogIndex
 })
 
-/** A chunk of a snapshot that ends at `last`, by default its first byte. */
+/**
+ * A chunk of a snapshot that covers the log up to the entry `last`. By default, the snapshot has ten bytes,
+ * and the chunk is the first of them.
+ */
 export const installSnapshot = (options: {
   readonly term: number
   readonly last: Place
+  /** The size of the whole snapshot. */
   readonly sizeBytes?: number
   readonly offset?: number
+  /** The size of this chunk. */
   readonly bytes?: number
+  /** The node that has taken the snapshot, by default n2. Its name is part of the snapshot's id. */
   readonly by?: string
 }): RaftMessage.InstallSnapshot => {
   const { sizeBytes = 10, offset = 0 } = options
@@ -169,6 +204,10 @@ export const installSnapshot = (options: {
   }
 }
 
+/**
+ * A follower's reply to a chunk. `offset` is that of the next byte that it needs. `match` is 0 until it has
+ * installed the snapshot, and then the snapshot's last index.
+ */
 export const installReply = (options: {
   readonly term: number
   readonly snapshotId: string

@@ -1,25 +1,33 @@
 /**
- * A state machine with leases: clients acquire, renew and release resources, and a lease ends without a
- * renewal.
+ * The state machine with which `LeaseRuns` tests `StateMachine.hasLeaseEnded`. Clients acquire, renew and
+ * release leases on named resources, and a lease that is not renewed expires.
+ *
+ * Every command replies with the holder of its resource after the command, or with `null` if the resource is
+ * free. From these replies, `LeaseWorkload` works out how long each lease has lasted.
  */
 import * as Schema from "effect/Schema"
 import * as StateMachine from "../../../src/StateMachine.ts"
 
-/** `holder` is new for each acquisition, so a late copy of a command has no effect on a later lease. */
-const asked = { resource: Schema.String, holder: Schema.String }
+/**
+ * The fields that all commands have. Clients invent a new `holder` for each acquisition, so a delayed
+ * duplicate of a command has no effect on a later lease.
+ */
+const resourceAndHolder = { resource: Schema.String, holder: Schema.String }
 
 const Lease = Schema.Struct({
   holder: Schema.String,
+  /** The `meta.uptimeMillis` of the command that has granted or last renewed the lease. */
   renewedMillis: Schema.Finite,
   ttlMillis: Schema.Int
 })
 type Lease = typeof Lease.Type
 
+/** The lease of each resource. An expired one stays until the next command for its resource. */
 export type State = Readonly<Record<string, Lease>>
 
 /**
- * Replaces the lease of a resource, which `change` sees only if it has not ended. Replies with the holder
- * after that.
+ * Replaces the lease of a resource with the result of `change`, and replies with the new holder. `undefined`
+ * stands for a free resource, and `change` also gets it in place of a lease that has expired.
  */
 const update = (
   leases: State,
@@ -27,23 +35,24 @@ const update = (
   meta: StateMachine.ApplyMeta,
   change: (current: Lease | undefined) => Lease | undefined
 ) => {
-  const { [resource]: known, ...others } = leases
-  const next = change(known === undefined || StateMachine.hasLeaseEnded(known, meta) ? undefined : known)
+  const { [resource]: stored, ...others } = leases
+  const isHeld = stored !== undefined && !StateMachine.hasLeaseEnded(stored, meta)
+  const next = change(isHeld ? stored : undefined)
   return {
     state: next === undefined ? others : { ...others, [resource]: next },
     success: next?.holder ?? null
   }
 }
 
-const success = Schema.NullOr(Schema.String)
+const HolderOrNull = Schema.NullOr(Schema.String)
 
 export class Leases extends StateMachine.Service<Leases>()("test/Leases", {
   state: Schema.Record(Schema.String, Lease),
   initial: {},
   commands: {
     Acquire: {
-      payload: { ...asked, ttlMillis: Schema.Int },
-      success,
+      payload: { ...resourceAndHolder, ttlMillis: Schema.Int },
+      success: HolderOrNull,
       apply: (leases, { holder, resource, ttlMillis }, meta) =>
         update(
           leases,
@@ -53,16 +62,16 @@ export class Leases extends StateMachine.Service<Leases>()("test/Leases", {
         )
     },
     Renew: {
-      payload: asked,
-      success,
+      payload: resourceAndHolder,
+      success: HolderOrNull,
       apply: (leases, { holder, resource }, meta) =>
         update(leases, resource, meta, (current) =>
           current?.holder === holder ? { ...current, renewedMillis: meta.uptimeMillis } : current
         )
     },
     Release: {
-      payload: asked,
-      success,
+      payload: resourceAndHolder,
+      success: HolderOrNull,
       apply: (leases, { holder, resource }, meta) =>
         update(leases, resource, meta, (current) => (current?.holder === holder ? undefined : current))
     }
