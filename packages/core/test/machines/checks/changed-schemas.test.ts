@@ -1,4 +1,11 @@
-/** A Schema that is changed without a new version. */
+/**
+ * Tests that a node notices when a Schema of its state machine was changed without a new version, which would
+ * make it misread its log and its snapshots.
+ *
+ * Nodes store and exchange the _signature_ of their Schemas: a map from the path of each part of a Schema to
+ * a few words that describe the part. The first tests run test clusters, in which `cluster.deploy` restarts a
+ * node with another definition. The last group tests the signatures themselves.
+ */
 import * as Faults from "@effect-raft/testing/Faults"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, describe, it } from "@effect/vitest"
@@ -13,10 +20,14 @@ import * as Signature from "../../../src/internal/machines/model/Signature.ts"
 
 type Fields = Record<string, Schema.Codec<unknown, unknown>>
 
-const seat = { user: Schema.String, sold: Schema.Boolean }
+const seatFields = { user: Schema.String, sold: Schema.Boolean }
 
-const define = ({
-  fields = seat,
+/**
+ * Defines version 0 of a state machine, with the given `fields` of a seat and `payload` of `Hold`. Each
+ * `Hold` adds one seat, whatever its payload.
+ */
+const defineSeats = ({
+  fields = seatFields,
   payload = { id: Schema.String }
 }: { fields?: Fields; payload?: Fields } = {}) =>
   StateMachine.Service<never>()("test/Seats", {
@@ -32,14 +43,17 @@ const define = ({
     }
   })
 
-const Seats = define()
-const WithPrice = define({ fields: { ...seat, price: Schema.optionalKey(Schema.Int) } })
+const Seats = defineSeats()
+const WithPrice = defineSeats({ fields: { ...seatFields, price: Schema.optionalKey(Schema.Int) } })
 
-describe("a node with only a log", () => {
+describe("a node that has a log but no snapshot yet", () => {
   for (const [detail, changed] of [
     ["state.seats[value].price was added", WithPrice],
-    ["state.seats[value].sold was removed", define({ fields: { user: Schema.String } })],
-    ["commands.Hold.payload.id was String, and is now Number isInt", define({ payload: { id: Schema.Int } })]
+    ["state.seats[value].sold was removed", defineSeats({ fields: { user: Schema.String } })],
+    [
+      "commands.Hold.payload.id was String, and is now Number isInt",
+      defineSeats({ payload: { id: Schema.Int } })
+    ]
   ] as const)
     it.effect(`does not start if ${detail}, and starts again with the previous binary`, () =>
       Effect.gen(function* () {
@@ -56,25 +70,29 @@ describe("a node with only a log", () => {
     )
 })
 
-it.effect("a node with other annotations and another order of fields has the same digests as its peers", () =>
-  Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Seats, { config: { consistencyCheckInterval: "100 millis" } })
-    yield* cluster.client(Seats).Hold({ id: "1" })
-    yield* cluster.deploy(
-      "n1",
-      define({ fields: { sold: seat.sold, user: seat.user.annotate({ title: "User" }) } })
-    )
-    yield* Effect.replicateEffect(
-      Effect.andThen(cluster.client(Seats).Hold({ id: "1" }), cluster.advance("200 millis")),
-      5
-    )
-    assert.strictEqual(HashMap.size((yield* cluster.at(Seats, "n1").state()).seats), 6)
-  })
+it.effect(
+  "a node whose Schema differs only in annotations and field order keeps running with its peers",
+  () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Seats, { config: { consistencyCheckInterval: "100 millis" } })
+      yield* cluster.client(Seats).Hold({ id: "1" })
+      yield* cluster.deploy(
+        "n1",
+        defineSeats({ fields: { sold: seatFields.sold, user: seatFields.user.annotate({ title: "User" }) } })
+      )
+      // Meanwhile the nodes compare the digests (hashes) of their states. If those of n1 differed, it would
+      // stop.
+      yield* Effect.replicateEffect(
+        Effect.andThen(cluster.client(Seats).Hold({ id: "1" }), cluster.advance("200 millis")),
+        5
+      )
+      assert.strictEqual(HashMap.size((yield* cluster.at(Seats, "n1").state()).seats), 6)
+    })
 )
 
-it.effect("a version may change until the group has switched to it", () =>
+it.effect("the Schema of a new version may change until the group has switched to that version", () =>
   Effect.gen(function* () {
-    const next = (state: Schema.Codec<unknown, unknown>) =>
+    const version1With = (state: Schema.Codec<unknown, unknown>) =>
       StateMachine.Service<never>()("test/Seats", {
         previous: Seats,
         without: ["Hold"],
@@ -82,19 +100,24 @@ it.effect("a version may change until the group has switched to it", () =>
         migrate: () => 0,
         commands: { Nothing: { apply: (same) => ({ state: same }) } }
       })
-    const cluster = yield* RaftTest.make(next(Schema.Int), { startWith: Seats })
+    const cluster = yield* RaftTest.make(version1With(Schema.Int), { startWith: Seats })
     yield* cluster.awaitLeader()
-    yield* cluster.deploy("n1", next(Schema.Finite))
-    for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, next(Schema.Int))
-    yield* cluster.at(next(Schema.Int), "n1").Nothing()
-    assert.deepInclude(yield* Effect.flip(cluster.deploy("n1", next(Schema.Finite))), {
+
+    // While the other nodes have only version 0, n1 may try one Schema for version 1, and then another.
+    yield* cluster.deploy("n1", version1With(Schema.Finite))
+    // Once all nodes have version 1, the group switches to it, and its command can run.
+    for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, version1With(Schema.Int))
+    yield* cluster.at(version1With(Schema.Int), "n1").Nothing()
+
+    // From now on, its Schema is fixed.
+    assert.deepInclude(yield* Effect.flip(cluster.deploy("n1", version1With(Schema.Finite))), {
       _tag: "IncompatibleSchema",
       version: 1
     })
   })
 )
 
-it.effect("a store without signatures, as after the restore of a backup, is checked by its snapshot", () =>
+it.effect("if a store has no signatures, as after a restore, its snapshot reveals a changed Schema", () =>
   Effect.gen(function* () {
     const disk = Faults.makeMemoryDisk()
     const cluster = yield* RaftTest.make(Seats, { size: 1, disk, config: { snapshotEveryEntries: 1 } })
@@ -102,6 +125,8 @@ it.effect("a store without signatures, as after the restore of a backup, is chec
     yield* cluster.advance("1 second")
     const { clusterName, groupId, nodeId } = yield* cluster.node("n1").status
     yield* cluster.stop("n1")
+
+    // The signatures are in the field `machines` of the store's identity record. Remove that field.
     yield* Effect.scoped(
       Effect.flatMap(disk.storage.open({ clusterName, groupId, nodeId }), ({ recovered, saveIdentity }) =>
         saveIdentity({
@@ -123,6 +148,8 @@ it.effect("a store whose identity has invalid signatures is reported as damaged"
     yield* cluster.client(Seats).Hold({ id: "1" })
     const { clusterName, groupId, nodeId } = yield* cluster.node("n1").status
     yield* cluster.stop("n1")
+
+    // Replace the signatures in the store's identity record with a value of the wrong type.
     yield* Effect.scoped(
       Effect.flatMap(disk.storage.open({ clusterName, groupId, nodeId }), ({ recovered, saveIdentity }) =>
         saveIdentity({ ...recovered.identity!, machines: [{ name: "test/Seats", signatures: 7 }] })
@@ -133,10 +160,11 @@ it.effect("a store whose identity has invalid signatures is reported as damaged"
   })
 )
 
-it.effect("an empty node with other Schemas is refused by its peers", () =>
+it.effect("a new node with different Schemas is refused by the leader", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Seats, { spares: 1 })
     const leader = cluster.node(yield* cluster.awaitLeader())
+    // The spare n4 is not a member yet, so it has no data that could keep it from starting.
     yield* cluster.deploy("n4", WithPrice)
     yield* cluster.drive(leader.changeMembership({ _tag: "AddLearner", nodeId: "n4", address: "memory:n4" }))
     yield* cluster.advance("1 second")
@@ -146,54 +174,67 @@ it.effect("an empty node with other Schemas is refused by its peers", () =>
 )
 
 describe("the signature of a Schema", () => {
-  const differs = (a: Schema.Top, b: Schema.Top) =>
+  /**
+   * The path at which two Schemas differ, or `undefined` if their signatures are equal. Its root is `value`.
+   */
+  const differenceOf = (a: Schema.Top, b: Schema.Top) =>
     Signature.difference(SchemaSignature.of({ value: a }), SchemaSignature.of({ value: b }))?.path
-  const [A, B] = [Schema.TaggedStruct("A", { a: Schema.Int }), Schema.TaggedStruct("B", {})]
+  const A = Schema.TaggedStruct("A", { a: Schema.Int })
+  const B = Schema.TaggedStruct("B", {})
+  /** A recursive Schema. Each call creates a new object. */
   const tree = (leaf: Schema.Top) => {
     const Tree: Schema.Top = Schema.Struct({ leaf, children: Schema.Array(Schema.suspend(() => Tree)) })
     return Tree
   }
+  /** A class with one field. Each call creates a new class. */
   const classOf = (id: Schema.Top) => Schema.Class<object>("Item")({ id }) as Schema.Top
 
-  it("ignores the order of a union's members, brands and the identity of Schemas", () => {
-    assert.isUndefined(differs(Schema.Union([A, B]), Schema.Union([B, A])))
-    assert.isUndefined(differs(Schema.Literals(["a", "b"]), Schema.Literals(["b", "a"])))
-    assert.isUndefined(differs(Schema.String, Schema.String.pipe(Schema.brand("Id"))))
-    assert.isUndefined(differs(tree(Schema.Int), tree(Schema.Int)))
-    assert.isUndefined(differs(classOf(Schema.Int), classOf(Schema.Int)))
+  it("ignores brands, the order of a union's members, and whether two Schemas are the same object", () => {
+    assert.isUndefined(differenceOf(Schema.Union([A, B]), Schema.Union([B, A])))
+    assert.isUndefined(differenceOf(Schema.Literals(["a", "b"]), Schema.Literals(["b", "a"])))
+    assert.isUndefined(differenceOf(Schema.String, Schema.String.pipe(Schema.brand("Id"))))
+    assert.isUndefined(differenceOf(tree(Schema.Int), tree(Schema.Int)))
+    assert.isUndefined(differenceOf(classOf(Schema.Int), classOf(Schema.Int)))
   })
 
-  it("has members, checks, optionality, encodings and the fields of classes", () => {
+  it("changes with union members, checks, optionality, encodings, and fields of recursive Schemas and classes", () => {
     const atMost = (length: number) => Schema.String.check(Schema.isMaxLength(length))
-    assert.strictEqual(differs(Schema.Literals(["a", "b"]), Schema.Literals(["a", "b", "c"])), 'value("c")')
-    assert.strictEqual(differs(atMost(3), atMost(4)), "value")
     assert.strictEqual(
-      differs(Schema.Struct({ a: Schema.Int }), Schema.Struct({ a: Schema.optionalKey(Schema.Int) })),
+      differenceOf(Schema.Literals(["a", "b"]), Schema.Literals(["a", "b", "c"])),
+      'value("c")'
+    )
+    assert.strictEqual(differenceOf(atMost(3), atMost(4)), "value")
+    assert.strictEqual(
+      differenceOf(Schema.Struct({ a: Schema.Int }), Schema.Struct({ a: Schema.optionalKey(Schema.Int) })),
       "value.a"
     )
-    assert.strictEqual(differs(Schema.Finite, Schema.FiniteFromString), "value")
-    assert.strictEqual(differs(tree(Schema.Int), tree(Schema.String)), "value.leaf")
-    assert.strictEqual(differs(classOf(Schema.Int), classOf(Schema.String)), "value.id")
+    assert.strictEqual(differenceOf(Schema.Finite, Schema.FiniteFromString), "value")
+    assert.strictEqual(differenceOf(tree(Schema.Int), tree(Schema.String)), "value.leaf")
+    assert.strictEqual(differenceOf(classOf(Schema.Int), classOf(Schema.String)), "value.id")
   })
 
-  it("ignores the order of members with any tag, and an annotation of a recursive Schema", () => {
-    const [C, D] = [
-      Schema.Struct({ kind: Schema.Literal("c") }),
-      Schema.Struct({ kind: Schema.Literal("d") })
-    ]
-    assert.isUndefined(differs(Schema.Union([C, D]), Schema.Union([D, C])))
-    assert.isUndefined(differs(tree(Schema.Int), tree(Schema.Int).annotate({ title: "Tree" })))
+  it("ignores the order of union members whose discriminant is not named _tag", () => {
+    const C = Schema.Struct({ kind: Schema.Literal("c") })
+    const D = Schema.Struct({ kind: Schema.Literal("d") })
+    assert.isUndefined(differenceOf(Schema.Union([C, D]), Schema.Union([D, C])))
   })
 
-  it("has field ids, the types of literals, oneOf and the content of a JSON string", () => {
+  it("ignores an annotation of a recursive Schema", () => {
+    assert.isUndefined(differenceOf(tree(Schema.Int), tree(Schema.Int).annotate({ title: "Tree" })))
+  })
+
+  it("changes with field ids, the types of literals, oneOf and the content of a JSON string", () => {
     const withId = (id: number) => Schema.Struct({ a: Schema.Int.pipe(SchemaBinary.fieldId(id)) })
-    assert.strictEqual(differs(withId(1), withId(2)), "value.a")
-    assert.strictEqual(differs(Schema.Literal(1), Schema.Literal(1n)), "value")
-    assert.strictEqual(differs(Schema.Union([A, B]), Schema.Union([A, B], { mode: "oneOf" })), "value")
-    assert.isDefined(differs(Schema.fromJsonString(A), Schema.fromJsonString(B)))
+    assert.strictEqual(differenceOf(withId(1), withId(2)), "value.a")
+    assert.strictEqual(differenceOf(Schema.Literal(1), Schema.Literal(1n)), "value")
+    assert.strictEqual(differenceOf(Schema.Union([A, B]), Schema.Union([A, B], { mode: "oneOf" })), "value")
+    assert.isDefined(differenceOf(Schema.fromJsonString(A), Schema.fromJsonString(B)))
   })
 
   it("stays small for mutually recursive Schemas, whatever the order of their fields", () => {
+    /**
+     * Structs that each have a field for every Struct, itself included. The fields come in the given order.
+     */
     const graph = (order: ReadonlyArray<number>) => {
       const nodes: ReadonlyArray<Schema.Top> = order.map(() =>
         Schema.Struct(Object.fromEntries(order.map((n) => [`to${n}`, Schema.suspend(() => nodes[n]!)])))
@@ -201,12 +242,14 @@ describe("the signature of a Schema", () => {
       return nodes[0]!
     }
     const order = [0, 1, 2, 3, 4, 5, 6]
+    // The 7 Structs have 49 fields. A signature that followed every path through them would have thousands.
     assert.isBelow(Object.keys(SchemaSignature.of({ value: graph(order) })).length, 100)
-    assert.isUndefined(differs(graph(order), graph(order.toReversed())))
+    assert.isUndefined(differenceOf(graph(order), graph(order.toReversed())))
   })
 
-  // Stores contain these words. If an update of Effect changes them, nodes refuse their data.
-  it("is stable", () => {
+  // Nodes have these words on their disks. If an update of Effect changed them, nodes would refuse their
+  // data.
+  it("keeps the exact paths and words that nodes have stored", () => {
     const state = Schema.Struct({
       at: Schema.Date,
       ids: Schema.HashSet(Schema.Natural),

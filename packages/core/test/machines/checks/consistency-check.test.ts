@@ -1,12 +1,18 @@
 /**
- * Members whose states differ at the same index detect it, and the one that differs from the majority stops.
+ * Tests how a node finds out whether its state differs from that of its peers. No cluster runs here: the node
+ * is always n1, and the tests supply its applied entries and its peers' messages. The first part tests the
+ * pure functions of `DigestComparison`, and the second the `ConsistencyCheck` that uses them.
+ *
+ * - A _digest_ is a hash of a state machine's state. Here it is a small number, and that of n1 is always 1.
+ * - A _report_ has the digests of one peer after one log entry. All digests for that entry form a _round_.
+ * - A node is _checked_ once it has passed the comparison at its start, and _unchecked_ before.
+ * - A state is _confirmed_ if a majority has it, and _outvoted_ if a majority shares a different one.
  */
 import * as Build from "@effect-raft/scripted/Build"
 import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
-import * as Logger from "effect/Logger"
 import * as Metric from "effect/Metric"
 import * as TestClock from "effect/testing/TestClock"
 import * as MachineMetrics from "../../../src/internal/machines/model/MachineMetrics.ts"
@@ -18,165 +24,238 @@ import * as Term from "../../../src/internal/raft/model/Term.ts"
 import * as ConsistencyCheck from "../../../src/internal/machines/checks/ConsistencyCheck.ts"
 import * as DigestComparison from "../../../src/internal/machines/checks/DigestComparison.ts"
 import { Kind } from "../../../src/internal/machines/model/EntryKinds.ts"
+import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 
-const [n1, n2, n3] = ["n1", "n2", "n3"].map((id) => NodeId.make(id)) as [NodeId, NodeId, NodeId]
+const n1 = NodeId.make("n1")
+const n2 = NodeId.make("n2")
+const n3 = NodeId.make("n3")
+
+/** The voters n1, n2 and so on, each with the store (the data directory) that the membership names. */
 const votersOf = (count: number) => ({ membership: Build.membership({ voters: count }), stores: new Map() })
-const three = votersOf(3)
-const withEmptied = (nodeId: NodeId) => ({ ...three, stores: new Map([[nodeId, Build.storeOf(nodeId, 1)]]) })
-const at = (index: number) => LogIndex.plus(LogIndex.zero, index)
+const threeVoters = votersOf(3)
+/** Three voters, of which `nodeId` has lost its data and runs with a new store. */
+const withNewStoreAt = (nodeId: NodeId) => ({
+  ...threeVoters,
+  stores: new Map([[nodeId, Build.storeOf(nodeId, 1)]])
+})
+
+const logIndex = (index: number) => LogIndex.plus(LogIndex.zero, index)
+
+/** The digests of a node with two state machines. Only those of "Bank" vary. */
 const digestsOf = (digest: number) => [
   { machine: "Same", digest: 0 },
   { machine: "Bank", digest }
 ]
+/** The report of a peer that has passed its start check. */
 const checked = (digest: number) => ({ digests: digestsOf(digest), isChecked: true })
+/** The report of a peer that has just started. */
 const unchecked = (digest: number) => ({ digests: digestsOf(digest), isChecked: false })
-/** The reports of n2, n3 and so on. */
+/** Assigns the reports to n2, n3 and so on. */
 const reportsOf = (reports: ReadonlyArray<DigestComparison.Report>) =>
   new Map(reports.map((report, position) => [NodeId.make(`n${position + 2}`), report]))
 
-describe("a node with the digest 1", () => {
-  const compare = (digests: ReadonlyArray<number>, among = three) =>
-    DigestComparison.compare(n1, digestsOf(1), reportsOf(digests.map(checked)), among)
+describe("a running node with the digest 1", () => {
+  /** Compares the state of n1 with the digests of checked peers: n2, n3 and so on. */
+  const compare = (peerDigests: ReadonlyArray<number>, voters = threeVoters) =>
+    DigestComparison.compare(n1, digestsOf(1), reportsOf(peerDigests.map(checked)), voters)
 
   it("is confirmed by a majority, although one member differs", () => {
-    const found = {
+    const expected = {
       agreeing: [n2],
       differing: [n3],
       machine: "Bank",
       isConfirmed: true,
       outvotedBy: undefined
     }
-    assert.deepStrictEqual(compare([1, 2]), found)
+    assert.deepStrictEqual(compare([1, 2]), expected)
     assert.isFalse(compare([]).isConfirmed)
   })
 
-  it("is outvoted only by an equal majority", () => {
+  it("is outvoted only by a majority whose members agree with each other", () => {
     assert.deepStrictEqual(compare([2, 2]).outvotedBy, [n2, n3])
     assert.deepStrictEqual(compare([2, 2, 3, 2], votersOf(5)).outvotedBy, [n2, n3, NodeId.make("n5")])
     assert.isUndefined(compare([2, 3]).outvotedBy, "three states")
     assert.isUndefined(compare([2], votersOf(2)).outvotedBy, "two members")
   })
 
-  it("is neither outvoted nor confirmed by a voter's id on a different store", () => {
-    assert.isUndefined(compare([2, 2], withEmptied(n3)).outvotedBy)
-    assert.isFalse(compare([2, 1], withEmptied(n3)).isConfirmed)
+  it("is neither outvoted nor confirmed with the help of a voter that runs with a new store", () => {
+    assert.isUndefined(compare([2, 2], withNewStoreAt(n3)).outvotedBy)
+    assert.isFalse(compare([2, 1], withNewStoreAt(n3)).isConfirmed)
   })
 
-  it("passes its start on a different store only when a majority of the voters agrees", () => {
-    const judge = (...reports: ReadonlyArray<DigestComparison.Report>) =>
-      DigestComparison.judgeStart(n1, digestsOf(1), reportsOf(reports), withEmptied(n1), true)?.isSame
-    assert.isUndefined(judge(checked(1)), "the silence of the third is no evidence")
-    assert.isFalse(judge(checked(1), checked(2)))
-    assert.isTrue(judge(checked(1), checked(1)))
-  })
-
-  it("does not compare a machine of which a peer has no digest", () => {
-    assert.isUndefined(DigestComparison.findDifference(digestsOf(1), digestsOf(2).slice(0, 1)))
-  })
-
-  it.each([
-    ["a checked member makes a majority with it", [checked(1)], false, true],
-    ["that holds although the third differs", [checked(1), checked(2)], false, true],
-    ["a checked member differs, and the third may still answer", [checked(2)], false, undefined],
-    ["a checked member differs, and the third is silent", [checked(2)], true, false],
-    ["all have started with the same state", [unchecked(1), unchecked(1)], false, true],
-    ["two have started, and the third may still answer", [unchecked(1)], false, undefined],
-    ["two have started, and the third is silent", [unchecked(1)], true, true],
-    ["two have started with the same edit, and the third has not", [unchecked(1), checked(2)], false, false],
-    ["all have started, and one differs", [unchecked(1), unchecked(2)], false, true],
-    ["all have started with different states", [unchecked(2), unchecked(3)], false, false],
-    ["nobody answers", [], true, undefined]
-  ])("at its start: %s", (_, reports, isOver, isSame) => {
-    const verdict = DigestComparison.judgeStart(n1, digestsOf(1), reportsOf(reports), three, isOver)
-    assert.strictEqual(verdict?.isSame, isSame)
-  })
-
-  it("at its start fails as soon as it is outvoted, and ignores learners", () => {
-    const judge = (reports: ReadonlyArray<DigestComparison.Report>, voters: number) =>
-      DigestComparison.judgeStart(n1, digestsOf(1), reportsOf(reports), votersOf(voters), false)?.isSame
-    assert.isFalse(judge([unchecked(2), unchecked(2), unchecked(2)], 5))
-    assert.isTrue(judge([unchecked(1), checked(2)], 2))
+  it("does not compare a state machine of which a peer has no digest", () => {
+    const withoutBank = digestsOf(2).slice(0, 1)
+    assert.isUndefined(DigestComparison.findDifference(digestsOf(1), withoutBank))
   })
 })
 
-/** Lets the check finish its current work. */
+describe("a starting node with the digest 1", () => {
+  /** What n1 concludes from the reports. `hasTimedOut` says that it no longer waits for the missing ones. */
+  const judge = (
+    reports: ReadonlyArray<DigestComparison.Report>,
+    { hasTimedOut = false, voters = threeVoters } = {}
+  ) => {
+    const verdict = DigestComparison.judgeStart(n1, digestsOf(1), reportsOf(reports), voters, hasTimedOut)
+    if (verdict === undefined) return "waits"
+    return verdict.isSame ? "passes" : "fails"
+  }
+  const beforeTimeout = { hasTimedOut: false }
+  const afterTimeout = { hasTimedOut: true }
+
+  it.each([
+    ["passes", "a checked peer makes a majority with it", [checked(1)], beforeTimeout],
+    [
+      "passes",
+      "a checked peer agrees, although the third node differs",
+      [checked(1), checked(2)],
+      beforeTimeout
+    ],
+    ["waits", "a checked peer differs, and the third node may still answer", [checked(2)], beforeTimeout],
+    ["fails", "a checked peer differs, and the third node is silent", [checked(2)], afterTimeout],
+    ["passes", "both peers are unchecked, and agree", [unchecked(1), unchecked(1)], beforeTimeout],
+    ["waits", "an unchecked peer agrees, and the third node may still answer", [unchecked(1)], beforeTimeout],
+    ["passes", "an unchecked peer agrees, and the third node is silent", [unchecked(1)], afterTimeout],
+    [
+      "fails",
+      "an unchecked peer agrees, but a checked one differs",
+      [unchecked(1), checked(2)],
+      beforeTimeout
+    ],
+    ["passes", "both peers are unchecked, and only one differs", [unchecked(1), unchecked(2)], beforeTimeout],
+    ["fails", "both peers are unchecked, and all states differ", [unchecked(2), unchecked(3)], beforeTimeout],
+    ["waits", "nobody answers", [], afterTimeout]
+  ])("%s if %s", (expected, _, reports, options) => {
+    assert.strictEqual(judge(reports, options), expected)
+  })
+
+  it("needs a majority of the voters without itself if it runs with a new store", () => {
+    const options = { hasTimedOut: true, voters: withNewStoreAt(n1) }
+    assert.strictEqual(judge([checked(1)], options), "waits", "the silence of the third is no evidence")
+    assert.strictEqual(judge([checked(1), checked(2)], options), "fails")
+    assert.strictEqual(judge([checked(1), checked(1)], options), "passes")
+  })
+
+  it("fails as soon as it is outvoted, although a voter has not answered yet", () => {
+    assert.strictEqual(judge([unchecked(2), unchecked(2), unchecked(2)], { voters: votersOf(5) }), "fails")
+  })
+
+  it("ignores the report of a peer that is not a voter", () => {
+    // Only n1 and n2 are voters, so the checked n3 cannot overrule them.
+    assert.strictEqual(judge([unchecked(1), checked(2)], { voters: votersOf(2) }), "passes")
+  })
+})
+
+/** Lets the check finish its current work, without advancing the clock. */
 const settle = Effect.repeat(Effect.yieldNow, { times: 20 })
 
-const start = Effect.fnUntraced(function* (options: Partial<ConsistencyCheck.Options> = {}) {
-  const [sent, confirmed]: [Array<number>, Array<number>] = [[], []]
+interface AppliedEntry {
+  readonly index: number
+  readonly timestampMillis: number
+  readonly kind?: EntryKind
+  readonly steps?: Steps
+}
+
+const electionTimeoutMillis = 500
+
+/**
+ * Runs the `ConsistencyCheck` of n1, a checked node among three voters. A round begins at the first entry in
+ * each second of the log's timestamps, and at each `Check` entry.
+ */
+const startCheck = Effect.fnUntraced(function* (options: Partial<ConsistencyCheck.Options> = {}) {
+  const sentIndexes: Array<number> = []
+  const confirmedIndexes: Array<number> = []
   const check = yield* ConsistencyCheck.make({
     nowMillis: () => 0,
     self: n1,
     intervalMillis: 1000,
-    electionTimeoutMillis: 500,
+    electionTimeoutMillis,
     onPeerOutvoted: () => {},
     setDiverged: () => {},
     requestCheck: () => {},
     isDatabase: () => false,
     comparePlatform: () => ({}),
     replayedIndex: 0,
-    voters: () => three,
+    voters: () => threeVoters,
     isChecked: () => true,
-    broadcast: ({ index }) => void sent.push(index),
-    onConfirmed: ({ index }) => void confirmed.push(index),
+    broadcast: ({ index }) => {
+      sentIndexes.push(index)
+    },
+    onConfirmed: ({ index }) => {
+      confirmedIndexes.push(index)
+    },
     ...options
   })
   return {
     check,
-    sent,
-    confirmed,
-    run: yield* Effect.forkChild(Effect.flip(check.run), { startImmediately: true }),
-    apply: (index: number, timestampMillis: number, steps: Steps = () => 1, kind: EntryKind = "Command") =>
-      check.onApplied({ index: at(index), term: Term.zero, kind, timestampMillis }, () => [
+    /** The indexes of the rounds for which n1 has sent its digests to its peers. */
+    sentIndexes,
+    /** The indexes of the rounds that have confirmed the state of n1. */
+    confirmedIndexes,
+    /** A fiber that ends with the check's error when n1 is outvoted. */
+    failure: yield* Effect.forkChild(Effect.flip(check.run), { startImmediately: true }),
+    /**
+     * Tells the check that n1 has applied an entry. If that begins a round, the check calls `steps` until it
+     * returns the digest.
+     */
+    apply: ({ index, kind = "Command", steps = () => 1, timestampMillis }: AppliedEntry) =>
+      check.onApplied({ index: logIndex(index), term: Term.zero, kind, timestampMillis }, () => [
         { machine: "Bank", steps }
       ]),
+    /** Delivers a peer's report for the round at `index`, and lets the check act on it. */
     receive: (from: NodeId, index: number, report: DigestComparison.Report) =>
       Effect.suspend(() => {
-        check.onReport(from, { ...report, index: at(index) })
+        check.onReport(from, { ...report, index: logIndex(index) })
         return settle
       })
   }
 })
 
-it.effect("after a suspicion a node asks for a check until a later round confirms its state", () =>
-  Effect.gen(function* () {
-    const clock = yield* Clock.Clock
-    let requests = 0
-    const { apply, check, receive } = yield* start({
-      nowMillis: () => clock.currentTimeMillisUnsafe(),
-      requestCheck: () => requests++
+it.effect(
+  "a node whose state is suspected asks for a Check entry until a later round confirms the state",
+  () =>
+    Effect.gen(function* () {
+      const clock = yield* Clock.Clock
+      let requests = 0
+      const { apply, check, receive } = yield* startCheck({
+        nowMillis: () => clock.currentTimeMillisUnsafe(),
+        requestCheck: () => requests++
+      })
+
+      // A suspicion arises if a database has a different result for an entry than the leader had. Two of them
+      // cause one request, which is repeated after an election timeout.
+      for (const index of [4, 5]) {
+        check.onSuspicion(index)
+        yield* settle
+      }
+      assert.strictEqual(requests, 1)
+      yield* TestClock.adjust(electionTimeoutMillis)
+      assert.strictEqual(requests, 2)
+
+      // The requested entry arrives, and n2 confirms the state.
+      apply({ index: 6, timestampMillis: 0, kind: Kind.Check })
+      yield* receive(n2, 6, checked(1))
+      yield* TestClock.adjust("1 minute")
+      assert.strictEqual(requests, 2)
     })
-    for (const index of [4, 5]) {
-      check.onSuspicion(index)
-      yield* settle
-    }
-    assert.strictEqual(requests, 1)
-    yield* TestClock.adjust(500)
-    assert.strictEqual(requests, 2)
-    apply(6, 0, () => 1, Kind.Check)
-    yield* receive(n2, 6, checked(1))
-    yield* TestClock.adjust("1 minute")
-    assert.strictEqual(requests, 2)
-  })
 )
 
-it.effect("a single member with another state is logged by name and counted, once", () =>
+it.effect("a single peer with a different state is logged by name and counted, only once", () =>
   Effect.gen(function* () {
-    const lines: Array<string> = []
-    const logger = Logger.make(({ message }) => void lines.push(String(message)))
-    const { apply, confirmed, receive } = yield* Effect.provide(start(), Logger.layer([logger]))
-    apply(6, 2000)
+    const logs = LogCapture.make()
+    const { apply, confirmedIndexes, receive } = yield* Effect.provide(startCheck(), logs.layer)
+    apply({ index: 6, timestampMillis: 2000 })
     yield* receive(n3, 6, checked(2))
-    assert.isEmpty(confirmed)
+    assert.isEmpty(confirmedIndexes)
     yield* receive(n2, 6, checked(1))
-    assert.deepStrictEqual(confirmed, [6])
-    assert.lengthOf(lines, 1)
+    assert.deepStrictEqual(confirmedIndexes, [6])
+    assert.lengthOf(logs.lines, 1)
     assert.match(
-      lines[0]!,
+      logs.lines[0]!,
       /^At index 6 the state of Bank on n3 differs from the state on n1: .* Do not stop or roll back/
     )
     assert.strictEqual((yield* Metric.value(MachineMetrics.stateDifferences)).count, 1)
   }).pipe(
+    // With a registry of its own, the counter does not include the differences of other tests.
     Effect.provideServiceEffect(
       Metric.MetricRegistry,
       Effect.sync(() => new Map())
@@ -186,27 +265,36 @@ it.effect("a single member with another state is logged by name and counted, onc
 
 it.effect("a member that lags by many intervals still compares its state", () =>
   Effect.gen(function* () {
-    const { apply, confirmed, receive } = yield* start()
+    const { apply, confirmedIndexes, receive } = yield* startCheck()
+    // n2 reports on one entry per interval, and n1 applies each entry 20 intervals later.
     const lag = 20
     for (let index = 1; index <= 2 * lag; index++) {
-      if (index > lag) apply(index - lag, index * 1000)
+      if (index > lag) apply({ index: index - lag, timestampMillis: index * 1000 })
       yield* settle
       yield* receive(n2, index, checked(1))
     }
-    assert.deepStrictEqual(confirmed, [1, 13])
+    // A node keeps a peer's latest 8 reports, and also the first one that it has yet to reach. That is 1 at
+    // first. When n1 gets there, the latest 8 are 13 to 20, so 13 is next.
+    assert.deepStrictEqual(confirmedIndexes, [1, 13])
   })
 )
 
-it.effect("other fibers run between two portions of a digest", () =>
+it.effect("other fibers run between two steps of the computation of a digest", () =>
   Effect.gen(function* () {
-    let portions = 0
-    ;(yield* start()).apply(6, 2000, () => (++portions === 3 ? 1 : undefined))
-    const seen: Array<number> = []
-    while (portions < 3) {
-      yield* Effect.yieldNow
-      seen.push(portions)
+    let stepCount = 0
+    const finishInThreeSteps: Steps = () => {
+      stepCount += 1
+      return stepCount === 3 ? 1 : undefined
     }
-    assert.include(seen, 2)
+    const { apply } = yield* startCheck()
+    apply({ index: 6, timestampMillis: 2000, steps: finishInThreeSteps })
+
+    const observedCounts: Array<number> = []
+    while (stepCount < 3) {
+      yield* Effect.yieldNow
+      observedCounts.push(stepCount)
+    }
+    assert.include(observedCounts, 2)
   })
 )
 
@@ -214,49 +302,61 @@ it.effect(
   "digests are computed at the first entry of an interval and at a Check entry, but not in a replay",
   () =>
     Effect.gen(function* () {
-      const { apply, check, sent } = yield* start({ replayedIndex: 2 })
+      // The node has restored a snapshot from the first interval, and replays its log up to index 2.
+      const { apply, check, sentIndexes } = yield* startCheck({ replayedIndex: 2 })
       check.onRestored(900)
-      for (const [index, time, kind] of [
-        [2, 950, Kind.Check],
-        [3, 950, "Command"],
-        [4, 1100, "Command"],
-        [5, 1900, "Command"],
-        [6, 2000, "Command"],
-        [7, 2000, Kind.Check]
-      ] as const) {
-        apply(index, time, undefined, kind)
+      const entries: ReadonlyArray<AppliedEntry> = [
+        { index: 2, timestampMillis: 950, kind: Kind.Check }, // replayed
+        { index: 3, timestampMillis: 950 },
+        { index: 4, timestampMillis: 1100 }, // first of its interval
+        { index: 5, timestampMillis: 1900 },
+        { index: 6, timestampMillis: 2000 }, // first of its interval
+        { index: 7, timestampMillis: 2000, kind: Kind.Check }
+      ]
+      for (const entry of entries) {
+        apply(entry)
         yield* settle
       }
-      assert.deepStrictEqual(sent, [4, 6, 7])
+      assert.deepStrictEqual(sentIndexes, [4, 6, 7])
     })
 )
 
 it.effect("a majority stops a node only with checked digests of the same index", () =>
   Effect.gen(function* () {
-    const { apply, receive, run } = yield* start()
-    apply(6, 2000)
+    const { apply, failure, receive } = yield* startCheck()
+    apply({ index: 6, timestampMillis: 2000 })
     yield* receive(n2, 6, checked(7))
+
+    // Neither of these reports makes a majority with n2: one is for another index, and one is unchecked.
     yield* receive(n3, 5, checked(7))
     yield* receive(n3, 6, unchecked(7))
-    assert.isUndefined(run.pollUnsafe())
+    assert.isUndefined(failure.pollUnsafe())
+
     yield* receive(n3, 6, checked(7))
-    const diverged = yield* Fiber.join(run)
-    assert.deepInclude(diverged, { _tag: "StateDiverged", machine: "Bank", index: at(6), others: [n2, n3] })
+    const diverged = yield* Fiber.join(failure)
+    assert.deepInclude(diverged, {
+      _tag: "StateDiverged",
+      machine: "Bank",
+      index: logIndex(6),
+      others: [n2, n3]
+    })
   })
 )
 
-it.effect("after a slow portion of a digest, the node has three times as long for other work", () =>
+it.effect("after a slow step of a digest, the node has three times as long for other work", () =>
   Effect.gen(function* () {
-    let portions = 0
-    const { apply } = yield* start({ nowMillis: () => 100 * portions })
-    apply(3, 1000, () => {
-      portions += 1
-    })
+    // By the node's clock, each step takes 100 ms, so the pause after it must be 300 ms.
+    let stepCount = 0
+    const { apply } = yield* startCheck({ nowMillis: () => 100 * stepCount })
+    const neverFinish: Steps = () => {
+      stepCount += 1
+    }
+    apply({ index: 3, timestampMillis: 1000, steps: neverFinish })
     yield* settle
     yield* TestClock.adjust(299)
-    assert.strictEqual(portions, 1)
+    assert.strictEqual(stepCount, 1)
     yield* TestClock.adjust(1)
-    assert.strictEqual(portions, 2)
+    assert.strictEqual(stepCount, 2)
   })
 )
 
@@ -266,7 +366,7 @@ it.effect(
     Effect.gen(function* () {
       const clock = yield* Clock.Clock
       const seen = { isDiverged: false, requests: 0 }
-      const { apply, receive } = yield* start({
+      const { apply, receive } = yield* startCheck({
         nowMillis: () => clock.currentTimeMillisUnsafe(),
         setDiverged: (isDiverged) => {
           seen.isDiverged = isDiverged
@@ -275,18 +375,22 @@ it.effect(
           seen.requests += 1
         }
       })
-      apply(5, 1000)
+
+      // A learner's different state does not put that of n1 in doubt.
+      apply({ index: 5, timestampMillis: 1000 })
       yield* receive(NodeId.make("learner"), 5, checked(2))
       yield* TestClock.adjust("2 seconds")
       assert.isFalse(seen.isDiverged, "only a learner differs")
 
-      apply(6, 2000)
+      // A voter differs, and the third is silent. A node in this situation asks for a round once a minute.
+      apply({ index: 6, timestampMillis: 2000 })
       yield* receive(n3, 6, checked(2))
       assert.isFalse(seen.isDiverged, "n2 may still answer")
       yield* TestClock.adjust("70 seconds")
       assert.deepStrictEqual(seen, { isDiverged: true, requests: 1 })
 
-      apply(7, 3000)
+      // A later round confirms the state, and the requests end.
+      apply({ index: 7, timestampMillis: 3000 })
       yield* receive(n2, 7, checked(1))
       yield* TestClock.adjust("70 seconds")
       assert.deepStrictEqual(seen, { isDiverged: false, requests: 1 })

@@ -1,4 +1,13 @@
-/** What a node may do with snapshots before it has passed its start check. */
+/**
+ * Tests what a restarted node may do with snapshots before it has passed its _start check_, in which it
+ * compares the digests (hashes) of its state with those of its peers. See docs/decisions/start-check.md.
+ *
+ * Normally a node saves nothing until it has passed, because its state may be wrong. But a follower whose log
+ * would outgrow its memory takes an _early snapshot_, which must not spread to other nodes without need.
+ *
+ * Each test runs a test cluster of three nodes. To keep n3 from passing, it drops the digests that are sent
+ * to n3. A node that has not passed is _unchecked_.
+ */
 import { assert, it, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -16,8 +25,16 @@ class Tally extends StateMachine.Service<Tally>()("test/Tally", {
   commands: { Add: { payload: { text: Schema.String }, apply: (count) => ({ state: count + 1 }) } }
 }) {}
 
-const [n1, n2, n3] = [NodeId.make("n1"), NodeId.make("n2"), NodeId.make("n3")] as const
+const n1 = NodeId.make("n1")
+const n2 = NodeId.make("n2")
+const n3 = NodeId.make("n3")
+
+/** The payload of every command, which makes each log entry about 1000 bytes large. */
 const text = "x".repeat(1000)
+/**
+ * A snapshot is due after about four commands. The log before a snapshot is not kept, so a node that falls
+ * behind needs the leader's snapshot.
+ */
 const config = {
   snapshotEveryBytes: 4000,
   maxUncommittedBytes: 5000,
@@ -25,8 +42,12 @@ const config = {
   maxRetainedBytes: 1
 }
 
-/** n1 leads. n3 has restarted and saved early, and its check has no verdict until `pass`. */
+/**
+ * Starts a cluster in which n1 leads, and n3 has restarted and taken an early snapshot. n3 cannot pass its
+ * start check until the test runs `allowPassing`.
+ */
 const setUp = Effect.gen(function* () {
+  // While `mayWrite` is closed, n3 cannot begin to write a snapshot.
   const disk = MemoryDisk.make()
   const mayWrite = Latch.makeUnsafe(true)
   const open: typeof disk.storage.open = (owner) =>
@@ -41,10 +62,12 @@ const setUp = Effect.gen(function* () {
     config,
     disk: { ...disk, storage: { open } }
   })
+
   const elect = (to: NodeId) =>
     Effect.flatMap(cluster.awaitLeader(), (leader) =>
       leader === to ? Effect.void : cluster.drive(cluster.node(leader).transferLeadership({ to }))
     )
+  /** Applies `count` commands, 100 ms apart. */
   const add = Effect.fnUntraced(function* (count: number) {
     for (let i = 0; i < count; i++) {
       yield* cluster.at(n1).Add({ text })
@@ -53,82 +76,101 @@ const setUp = Effect.gen(function* () {
   })
   const restart = (nodeId: NodeId) =>
     Effect.andThen(cluster.kill(nodeId), cluster.drive(cluster.start(nodeId)))
-  const savedIndex = (nodeId: NodeId) => cluster.state(nodeId).snapshot?.lastIndex ?? 0
+  const snapshotIndex = (nodeId: NodeId) => cluster.state(nodeId).snapshot?.lastIndex ?? 0
 
-  // Digests travel in these messages. Each node restarts, to get an endpoint that can lose them.
-  let isHeld = false
-  const pass = Effect.sync(() => void (isHeld = false))
-  const connect = cluster.network.transport.open
+  // Digests travel in an `ApplicationMessage`. Endpoints that are opened from now on can drop those for n3.
+  let dropsDigests = false
+  const allowPassing = Effect.sync(() => {
+    dropsDigests = false
+  })
+  const openEndpoint = cluster.network.transport.open
   vi.spyOn(cluster.network.transport, "open").mockImplementation((options) =>
-    Effect.map(connect(options), (endpoint) => ({
+    Effect.map(openEndpoint(options), (endpoint) => ({
       ...endpoint,
-      send: (to, message) =>
-        (isHeld && to === n3 && message._tag === "ApplicationMessage") || endpoint.send(to, message)
+      send: (to, message) => {
+        const isDropped = dropsDigests && to === n3 && message._tag === "ApplicationMessage"
+        // The sender is told that a dropped message was sent.
+        return isDropped || endpoint.send(to, message)
+      }
     }))
   )
+
+  // Restart n1 and n2, so that they get such endpoints, and give them time to pass their own start checks.
   yield* add(1)
   for (const nodeId of [n1, n2]) yield* restart(nodeId)
   yield* cluster.advance("10 seconds")
   yield* elect(n1)
-  isHeld = true
+
+  // Restart n3, and give it enough entries for a snapshot. A snapshot's id begins with the node that took it.
+  dropsDigests = true
   yield* restart(n3)
   yield* add(8)
   assert.match(cluster.state(n3).snapshot!.id, /^n3-/)
-  return { add, cluster, elect, mayWrite, pass, restart, savedIndex }
+  return { add, cluster, elect, mayWrite, allowPassing, restart, snapshotIndex }
 })
 
-it.effect("a follower with a slow snapshot takes no more entries until it is written", () =>
+it.effect("an unchecked follower whose snapshot is slow takes no more entries until it has written it", () =>
   Effect.gen(function* () {
     const { add, cluster, mayWrite } = yield* setUp
     yield* mayWrite.close
     yield* add(25)
     const heldBytes = Unapplied.bytes(cluster.state(n3), LogIndex.zero)
     yield* mayWrite.open
+    // Of the 25 entries, n3 may hold what makes a snapshot due, plus a margin for those that were under way.
     assert.isBelow(heldBytes, config.snapshotEveryBytes + config.maxUncommittedBytes + 3 * text.length)
+
+    // Without n2, a command is committed only if n3 takes entries again.
     yield* cluster.kill(n2)
     yield* add(1)
   })
 )
 
-it.effect("a node that answers reads is not ready until it has passed", () =>
+it.effect("a node that has caught up is not ready until it has passed its start check", () =>
   Effect.gen(function* () {
-    const { cluster, pass } = yield* setUp
+    const { cluster, allowPassing } = yield* setUp
     const { catchUp, ready } = cluster.raftNode(n3)
     yield* cluster.drive(catchUp)
     assert.include((yield* cluster.drive(Effect.flip(ready))).message, "This node is not ready")
-    yield* pass
+    yield* allowPassing
     yield* cluster.advance("5 seconds")
     yield* cluster.drive(ready)
   })
 )
 
-it.effect("a leader takes no snapshot until it has passed", () =>
+it.effect("a leader takes no snapshot until it has passed its start check", () =>
   Effect.gen(function* () {
-    const { add, cluster, elect, pass, savedIndex } = yield* setUp
+    const { add, cluster, elect, allowPassing, snapshotIndex } = yield* setUp
     yield* elect(n3)
-    const before = savedIndex(n3)
+    const before = snapshotIndex(n3)
     yield* add(10)
-    assert.strictEqual(savedIndex(n3), before)
-    yield* pass
-    yield* cluster.until("n3 has a new snapshot", () => savedIndex(n3) > before)
+    assert.strictEqual(snapshotIndex(n3), before)
+    yield* allowPassing
+    yield* cluster.until("n3 has a new snapshot", () => snapshotIndex(n3) > before)
   })
 )
 
 it.effect.each(["it has passed", "the quorum needs the receiver"])(
   "a restarted leader withholds its early snapshot until %s",
-  (end) =>
+  (condition) =>
     Effect.gen(function* () {
-      const { add, cluster, elect, pass, restart, savedIndex } = yield* setUp
+      const { add, cluster, elect, allowPassing, restart, snapshotIndex } = yield* setUp
+      // n2 falls so far behind that it needs a snapshot. n3 restarts with an early one, and becomes the
+      // leader.
       yield* cluster.kill(n2)
       yield* add(12)
       yield* restart(n3)
       yield* add(1)
       yield* elect(n3)
+
+      // n2 returns, and gets no snapshot. The wait is longer than the request timeout after which a leader
+      // without a quorum would send it.
       yield* cluster.drive(cluster.start(n2))
       yield* cluster.advance(2 * cluster.state(n3).config.requestTimeoutMillis)
-      const earlyIndex = savedIndex(n3)
+      const earlyIndex = snapshotIndex(n3)
       assert.isBelow(cluster.appliedIndex(n2), earlyIndex)
-      yield* end === "it has passed" ? pass : cluster.kill(n1)
+
+      if (condition === "it has passed") yield* allowPassing
+      else yield* cluster.kill(n1)
       yield* cluster.until("n2 has the snapshot", () => cluster.appliedIndex(n2) >= earlyIndex)
     })
 )

@@ -1,4 +1,10 @@
-/** A version whose state only gains top-level fields, and a handler that calls the one that it replaces. */
+/**
+ * Tests what a new version of a state machine inherits if its state only gains top-level fields.
+ *
+ * Such a version keeps the handlers, queries and `allow` rules of the previous one, and they see only the old
+ * fields. A handler that it replaces gets the previous handler as its fourth argument. After any other change
+ * of the state, neither is possible.
+ */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import * as Cause from "effect/Cause"
@@ -12,8 +18,10 @@ const define = StateMachine.Service<never>()
 
 class Negative extends Schema.TaggedError<Negative>()("Negative", {}) {}
 
+/** The fields of the state in version 0. */
 const fields = { total: Schema.Int, note: Schema.optionalKey(Schema.String) }
 const payload = { by: Schema.Int }
+/** An `allow` rule that denies the call if it is shown a field of a later version. */
 const hasOnlyOldFields = (state: object) => Object.keys(state).every((field) => field in fields)
 
 const V0 = define(name, {
@@ -31,8 +39,9 @@ const V0 = define(name, {
         by < 0 ? { error: new Negative() } : { state: { total: total + by }, success: total + by }
     },
     Nothing: { apply: (state) => ({ state }) },
-    Smuggle: { apply: (state) => ({ state: { ...state, calls: -1 } as typeof state }) },
-    Broken: { apply: () => ({ state: 5 as never }) }
+    // It tries to set a field that only the next version has.
+    SetNewField: { apply: (state) => ({ state: { ...state, calls: -1 } as typeof state }) },
+    ReturnNumber: { apply: () => ({ state: 5 as never }) }
   },
   queries: {
     Fields: {
@@ -43,12 +52,17 @@ const V0 = define(name, {
   }
 })
 
+/** Adds the field `calls`, which no handler may change from its first value 7, and inherits everything. */
 const V1 = define(name, {
   previous: V0,
   state: Schema.Struct({ calls: Schema.Int, ...fields }),
   migrate: (state) => ({ ...state, calls: 7 })
 })
 
+/**
+ * Adds the field `last`. Its `Add` stores the amount there, and calls the previous handler with twice as
+ * much.
+ */
 const V2 = define(name, {
   previous: V1,
   state: Schema.Struct({ ...fields, calls: Schema.Int, last: Schema.Int }),
@@ -64,16 +78,20 @@ const V2 = define(name, {
   }
 })
 
-it.effect("the old fields come only from an inherited handler, and the new ones from the state before", () =>
-  Effect.gen(function* () {
-    const machine = yield* V1
-    yield* machine.Smuggle()
-    assert.deepStrictEqual(yield* machine.state(), { total: 0, note: "first", calls: 7 })
-    assert.strictEqual(yield* machine.Add({ by: 2 }), 2)
-    assert.instanceOf(yield* Effect.flip(machine.Add({ by: -1 })), Negative)
-    assert.include((yield* Effect.flip(machine.Broken())).message, "Put the whole next state there")
-    assert.deepStrictEqual(yield* machine.state(), { total: 2, calls: 7 })
-  }).pipe(Effect.provide(V1.layerMemory))
+it.effect(
+  "an inherited handler determines the old fields, and can neither change nor lose the new ones",
+  () =>
+    Effect.gen(function* () {
+      const machine = yield* V1
+      yield* machine.SetNewField()
+      assert.deepStrictEqual(yield* machine.state(), { total: 0, note: "first", calls: 7 })
+
+      // `Add` returns only `total`, which removes `note` and keeps `calls`. The two failures change nothing.
+      assert.strictEqual(yield* machine.Add({ by: 2 }), 2)
+      assert.instanceOf(yield* Effect.flip(machine.Add({ by: -1 })), Negative)
+      assert.include((yield* Effect.flip(machine.ReturnNumber())).message, "Put the whole next state there")
+      assert.deepStrictEqual(yield* machine.state(), { total: 2, calls: 7 })
+    }).pipe(Effect.provide(V1.layerMemory))
 )
 
 it.effect("inherited queries and rules see only the old fields", () =>
@@ -82,19 +100,22 @@ it.effect("inherited queries and rules see only the old fields", () =>
     yield* cluster.advance("2 seconds")
     const asUser = Effect.provideService(Caller.Current, Caller.web("ann"))
     const remote = cluster.remote(V1, "n1")
+    // These calls are allowed only if `hasOnlyOldFields` holds for the state that the rules get.
     assert.deepStrictEqual(yield* asUser(remote.Fields()), ["total", "note"])
     assert.strictEqual(yield* asUser(remote.Add({ by: 1 })), 1)
     assert.deepStrictEqual(yield* remote.state(), { total: 1, calls: 7 })
   })
 )
 
-it("an inherited handler that changes nothing returns the same state", () => {
+it("an inherited handler that changes nothing returns the same state object", () => {
   const state = { total: 0, calls: 0, last: 0 }
   const { apply } = V2.internals.machine.definition.commands["Nothing"]!
-  assert.strictEqual(apply(state, {}, undefined as never).state, state)
+  const unusedMeta = undefined as never
+  assert.strictEqual(apply(state, {}, unusedMeta).state, state)
 })
 
 it.effect("a handler calls the previous one across several versions, with and without new fields", () => {
+  // This version adds no field.
   const V3 = define(name, {
     previous: V2,
     commands: {
@@ -109,37 +130,64 @@ it.effect("a handler calls the previous one across several versions, with and wi
   })
   return Effect.gen(function* () {
     const machine = yield* V3
+    // V3 turns the amount 2 into 3, V2 stores that in `last` and doubles it, and V0 adds the 6.
     assert.strictEqual(yield* machine.Add({ by: 2 }), 6)
     assert.instanceOf(yield* Effect.flip(machine.Add({ by: -5 })), Negative)
     assert.deepStrictEqual(yield* machine.state(), { total: 6, calls: 7, last: 3 })
   }).pipe(Effect.provide(V3.layerMemory))
 })
 
-it.effect("if the states are classes, each handler gets an instance of its own", () => {
-  class Old extends Schema.Class<Old>("Old")({ total: Schema.Int }) {
-    double() {
-      return new Old({ total: 2 * this.total })
+it.effect(
+  "if the states are classes, an inherited handler gets the old class, and the state keeps the new one",
+  () => {
+    class Old extends Schema.Class<Old>("Old")({ total: Schema.Int }) {
+      double() {
+        return new Old({ total: 2 * this.total })
+      }
     }
+    class New extends Schema.Class<New>("New")({ total: Schema.Int, calls: Schema.Int }) {}
+    const previous = define(name, {
+      state: Old,
+      initial: new Old({ total: 1 }),
+      commands: { Double: { apply: (state) => ({ state: state.double() }) } }
+    })
+    const Next = define(name, { previous, state: New, migrate: ({ total }) => new New({ total, calls: 7 }) })
+    return Next.use((machine) => Effect.andThen(machine.Double(), machine.state())).pipe(
+      Effect.map((state) => {
+        assert.deepStrictEqual(state, new New({ total: 2, calls: 7 }))
+        assert.instanceOf(state, New)
+      }),
+      Effect.provide(Next.layerMemory)
+    )
   }
-  class New extends Schema.Class<New>("New")({ total: Schema.Int, calls: Schema.Int }) {}
-  const previous = define(name, {
-    state: Old,
-    initial: new Old({ total: 1 }),
-    commands: { Double: { apply: (state) => ({ state: state.double() }) } }
-  })
-  const Next = define(name, { previous, state: New, migrate: ({ total }) => new New({ total, calls: 7 }) })
-  return Next.use((machine) => Effect.andThen(machine.Double(), machine.state())).pipe(
-    Effect.map((state) => assert.deepStrictEqual(state, new New({ total: 2, calls: 7 }))),
-    Effect.provide(Next.layerMemory)
-  )
-})
+)
 
 type Mutable = { total: number; note?: string }
 
+// A handler must not change its state in place, and `layerMemory` reports one that does. An old handler gets
+// a copy with only the old fields, which must not hide that bug.
 it.effect.each<readonly [string, (state: Mutable) => object]>([
-  ["sets a field", (state) => (state.total++, { state })],
-  ["deletes a field", (state) => (delete state.note, { state })],
-  ["sets a field and fails", (state) => (state.total++, { error: new Negative() })]
+  [
+    "sets a field",
+    (state) => {
+      state.total++
+      return { state }
+    }
+  ],
+  [
+    "deletes a field",
+    (state) => {
+      delete state.note
+      return { state }
+    }
+  ],
+  [
+    "sets a field and fails",
+    (state) => {
+      state.total++
+      return { error: new Negative() }
+    }
+  ]
 ])("an inherited or previous handler that %s in place is reported", ([, mutate]) =>
   Effect.gen(function* () {
     const apply = (state: Mutable) => mutate(state) as { readonly state: Mutable }
@@ -152,7 +200,12 @@ it.effect.each<readonly [string, (state: Mutable) => object]>([
       previous,
       state: Schema.Struct({ ...fields, calls: Schema.Int }),
       migrate: (state) => ({ ...state, calls: 0 }),
-      commands: { Replaced: { error: Negative, apply: (state, none, meta, old) => old(state, none, meta) } }
+      commands: {
+        Replaced: {
+          error: Negative,
+          apply: (state, noPayload, meta, previousHandler) => previousHandler(state, noPayload, meta)
+        }
+      }
     })
     for (const tag of ["Inherited", "Replaced"] as const) {
       const call = Next.use((machine) => machine[tag]()).pipe(Effect.provide(Next.layerMemory))
@@ -162,10 +215,15 @@ it.effect.each<readonly [string, (state: Mutable) => object]>([
   })
 )
 
+/** Each call creates a new class with the same name and fields. */
 const makeItem = () => Schema.Class<object>("Item")({ id: Schema.Int }) as Schema.Top
 const Item = makeItem()
 const oldFields = { count: Schema.Int, items: Schema.Array(Item) }
-const defineAfterItems = (definition: object) => () =>
+/**
+ * Returns a function for `assert.throws`, which defines the successor of a version with `oldFields` and the
+ * command `Touch`. The casts let it pass definitions that the types would refuse.
+ */
+const defineSuccessor = (definition: object) => () =>
   define(name, {
     previous: define(name, {
       state: Schema.Struct(oldFields),
@@ -176,17 +234,34 @@ const defineAfterItems = (definition: object) => () =>
     ...definition
   } as never)
 
-it.each<readonly [message: string, state: Schema.Top]>([
-  ["state.count has a different Schema", Schema.Struct({ ...oldFields, count: Schema.Finite })],
-  ["state.count has a different Schema", Schema.Struct({ items: oldFields.items })],
-  ["state.items[] has a different Schema", Schema.Struct({ ...oldFields, items: Schema.Array(makeItem()) })],
-  ["state has a different Schema", Schema.Struct(oldFields).check(Schema.makeFilter(() => true))],
-  ["is not a Schema.Struct or Schema.Class", Schema.NullOr(Schema.Struct(oldFields))]
-])("after any other change, no handler is inherited or can be called: %s", (message, state) => {
-  assert.throws(defineAfterItems({ state }), "would lose Touch")
-  assert.throws(defineAfterItems({ state }), message)
+it.each<readonly [change: string, message: string, state: Schema.Top]>([
+  [
+    "a field changes its Schema",
+    "state.count has a different Schema",
+    Schema.Struct({ ...oldFields, count: Schema.Finite })
+  ],
+  ["a field is removed", "state.count has a different Schema", Schema.Struct({ items: oldFields.items })],
+  [
+    "a class is replaced by an equal one",
+    "state.items[] has a different Schema",
+    Schema.Struct({ ...oldFields, items: Schema.Array(makeItem()) })
+  ],
+  [
+    "the state gains a check",
+    "state has a different Schema",
+    Schema.Struct(oldFields).check(Schema.makeFilter(() => true))
+  ],
+  [
+    "the state becomes a union",
+    "is not a Schema.Struct or Schema.Class",
+    Schema.NullOr(Schema.Struct(oldFields))
+  ]
+])("if %s, a version can neither inherit nor call the previous handler", (_, message, state) => {
+  assert.throws(defineSuccessor({ state }), "would lose Touch")
+  assert.throws(defineSuccessor({ state }), message)
+
   const Touch = {
     apply: (_state: object, _payload: object, _meta: object, previous: () => object) => previous()
   }
-  assert.throws(defineAfterItems({ state, commands: { Touch } }), "fourth argument, but there is none")
+  assert.throws(defineSuccessor({ state, commands: { Touch } }), "fourth argument, but there is none")
 })

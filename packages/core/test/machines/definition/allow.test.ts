@@ -1,4 +1,16 @@
-/** A state machine with a Schema and `allow`, called on behalf of clients. */
+/**
+ * Tests who may call a state machine: its `allow` rules, the roles of certificates, and the owners of
+ * sessions.
+ *
+ * - An _operator_ is a client that passes the rule `allow.operate`, and may do everything. Any other caller
+ *   needs the `allow` rule of the method.
+ * - A client's certificate may have a _role_. A command needs the role `writer`, unless it names another.
+ * - A _session_ keeps a client's replies for retries. Its _owner_ is the caller that has opened it. A _record_
+ *   is an encoded request within a session.
+ *
+ * Tests that forge requests pass them directly to a node's client service. Others call a test cluster as an
+ * application would, or call the functions of `Authorization.ts` without a node.
+ */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
@@ -23,7 +35,10 @@ import { standalone } from "../../../../../tests/support/fixtures/Standalone.ts"
 import { sessionCall } from "../../../src/internal/machines/model/Handler.ts"
 import { authorize, checkProposal } from "../../../src/internal/machines/definition/Authorization.ts"
 
-/** The owner may do everything, and others may read their own note. */
+/**
+ * Its `owner` is the operator. Others may write and read their own note, and open a session if they have an
+ * id.
+ */
 class Notes extends StateMachine.Service<Notes>()("test/Notes", {
   state: Schema.Struct({ owner: Schema.String, notes: Schema.Record(Schema.String, Schema.String) }),
   initial: { owner: "ann", notes: {} },
@@ -49,8 +64,10 @@ class Notes extends StateMachine.Service<Notes>()("test/Notes", {
   }
 }) {}
 
-const as = (name: string) => Effect.provideService(Caller.Current, { kind: "client", id: name })
+/** Makes the calls of an effect on behalf of the client `name`. */
+const asClient = (name: string) => Effect.provideService(Caller.Current, { kind: "client", id: name })
 
+/** Runs a call, and returns false if access is denied. Any other error fails the test. */
 const isAllowed = (call: Effect.Effect<unknown, RaftError>): Effect.Effect<boolean, RaftError> =>
   Effect.matchEffect(call, {
     onSuccess: () => Effect.succeed(true),
@@ -58,42 +75,54 @@ const isAllowed = (call: Effect.Effect<unknown, RaftError>): Effect.Effect<boole
       specificOf(error.reason)._tag === "AccessDenied" ? Effect.succeed(false) : Effect.fail(error)
   })
 
-it.effect("a caller who may not do everything can use single methods, but not the whole state", () =>
+it.effect("only the operator may use every method and the whole state, and only until she hands over", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Notes)
     const leader = yield* cluster.awaitLeader()
-    const nodeId = cluster.nodeIds.find((id) => id !== leader)!
-    const notes = cluster.at(Notes, nodeId)
-    const callsOf = (name: string) =>
-      cluster.drive(
-        Effect.forEach(
-          [
-            notes.Write({ user: "bob", text: "hello" }),
-            notes.Read({ user: "bob" }),
-            Stream.runHead(notes.Read.changes({ user: "bob" })),
-            notes.HandOver({ to: "ann" }),
-            notes.state(),
-            cluster.node(nodeId).requireOperator({ kind: "client", id: name })
-          ],
-          isAllowed
-        ).pipe(as(name))
-      )
-    assert.deepStrictEqual(yield* callsOf("ann"), [true, true, true, true, true, true])
-    assert.deepStrictEqual(yield* callsOf("bob"), [true, true, true, false, false, false])
-    assert.notInclude(yield* callsOf("eve"), true)
+    const follower = cluster.nodeIds.find((id) => id !== leader)!
+    const notes = cluster.at(Notes, follower)
 
-    const followed = yield* Effect.forkChild(
-      as("ann")(isAllowed(Stream.runDrain(notes.Read.changes({ user: "bob" })))),
-      {
-        startImmediately: true
-      }
-    )
+    /** Tries each kind of call on behalf of a client, and says which were allowed. */
+    const permissionsOf = (name: string) =>
+      cluster.drive(
+        Effect.all({
+          write: isAllowed(notes.Write({ user: "bob", text: "hello" })),
+          read: isAllowed(notes.Read({ user: "bob" })),
+          subscribe: isAllowed(Stream.runHead(notes.Read.changes({ user: "bob" }))),
+          handOver: isAllowed(notes.HandOver({ to: "ann" })),
+          wholeState: isAllowed(notes.state()),
+          operate: isAllowed(cluster.node(follower).requireOperator({ kind: "client", id: name }))
+        }).pipe(asClient(name))
+      )
+
+    // Ann is the operator, the note is Bob's, and Eve has no rights.
+    const onBobsNote = { write: true, read: true, subscribe: true }
+    assert.deepStrictEqual(yield* permissionsOf("ann"), {
+      ...onBobsNote,
+      handOver: true,
+      wholeState: true,
+      operate: true
+    })
+    assert.deepStrictEqual(yield* permissionsOf("bob"), {
+      ...onBobsNote,
+      handOver: false,
+      wholeState: false,
+      operate: false
+    })
+    assert.notInclude(Object.values(yield* permissionsOf("eve")), true)
+
+    // When Ann is no longer the operator, her running subscription to Bob's note ends with a denial.
+    const subscribeAsAnn = asClient("ann")(isAllowed(Stream.runDrain(notes.Read.changes({ user: "bob" }))))
+    const subscription = yield* Effect.forkChild(subscribeAsAnn, { startImmediately: true })
     yield* cluster.drive(notes.HandOver({ to: "bob" }))
-    assert.isFalse(yield* cluster.drive(Fiber.join(followed)))
+    assert.isFalse(yield* cluster.drive(Fiber.join(subscription)))
   })
 )
 
-/** Runs a test at the leader, and through a follower that forwards. */
+/**
+ * Defines a test twice: with the client service of a sole leader, and with that of a follower.
+ * `afterRedirect` makes the follower forward requests to the leader, instead of redirecting the client.
+ */
 const accessTest = <Self, Name extends string, State, Command, Methods, E>(
   machine: StateMachine.Class<Self, Name, State, Command, Methods>,
   title: string,
@@ -109,29 +138,44 @@ const accessTest = <Self, Name extends string, State, Command, Methods, E>(
     )
 }
 
+/** Sends one request on a new connection of `caller`, and waits for the answer. */
+const sendRequest = Effect.fnUntraced(function* (
+  to: {
+    readonly cluster: Nodes
+    readonly clientService: RaftClientService["Service"]
+    readonly machineName: string
+  },
+  caller: Caller.Caller,
+  request: ClientRequest
+) {
+  const answered = yield* Deferred.make<ClientAnswer>()
+  const answer = (given: ClientAnswer) => Deferred.doneUnsafe(answered, Effect.succeed(given))
+  to.clientService.accept({ machineName: to.machineName, caller, answer }).take([request])
+  return yield* to.cluster.drive(Deferred.await(answered))
+})
+
 accessTest(Notes, "a session serves only the caller that has opened it", (cluster, clientService) =>
   Effect.gen(function* () {
+    /** Returns the session's answer to a request of the client `id`, or the reason why the request failed. */
     const send = Effect.fnUntraced(function* (id: string | null, request: ClientRequest) {
-      const answered = yield* Deferred.make<ClientAnswer>()
-      clientService
-        .accept({
-          machineName: Notes.key,
-          caller: { kind: "client", id },
-          answer: (answer) => Deferred.doneUnsafe(answered, Effect.succeed(answer))
-        })
-        .take([request])
-      const answer = yield* cluster.drive(Deferred.await(answered))
+      const answer = yield* sendRequest(
+        { cluster, clientService, machineName: Notes.key },
+        { kind: "client", id },
+        request
+      )
       if (answer._tag === "Done") return SessionRecord.answerCodec.decode(answer.bytes)
       return answer._tag === "Failed" ? answer.reason : assert.fail(answer._tag)
     })
-    const tagFor = (id: string, record: Uint8Array) =>
+    const outcomeOf = (id: string, record: Uint8Array) =>
       Effect.map(send(id, { _tag: "Session", id: 1, record }), ({ _tag }) => _tag)
 
+    // `allow.session` refuses a client without an id, and admits Bob.
     assert.strictEqual((yield* send(null, { _tag: "OpenSession", id: 1 }))._tag, "AccessDenied")
     const opened = yield* send("bob", { _tag: "OpenSession", id: 1 })
     assert(opened._tag === "Opened")
     const { session } = opened
-    const write = (user: string) =>
+    /** The session's first command, which writes the note of `user`. */
+    const writeNoteOf = (user: string) =>
       SessionRecord.encode({
         _tag: "Command",
         session,
@@ -142,20 +186,28 @@ accessTest(Notes, "a session serves only the caller that has opened it", (cluste
         )
       })
     const close = SessionRecord.encode({ _tag: "Close", session })
-    assert.strictEqual(yield* tagFor("bob", write("eve")), "AccessDenied")
-    assert.strictEqual(yield* tagFor("bob", write("bob")), "Applied")
-    // Otherwise she would get Bob's kept reply.
-    assert.strictEqual(yield* tagFor("eve", write("eve")), "Expired")
-    assert.strictEqual(yield* tagFor("eve", close), "Expired")
-    for (const record of [write("bob"), close])
+
+    // The rule of `Write` applies within a session too.
+    assert.strictEqual(yield* outcomeOf("bob", writeNoteOf("eve")), "AccessDenied")
+    assert.strictEqual(yield* outcomeOf("bob", writeNoteOf("bob")), "Applied")
+
+    // To Eve, the session does not exist. Otherwise she would get the reply that it keeps for Bob.
+    assert.strictEqual(yield* outcomeOf("eve", writeNoteOf("eve")), "Expired")
+    assert.strictEqual(yield* outcomeOf("eve", close), "Expired")
+
+    // Nor can she name Bob as the owner in the record, which only the receiving node may do.
+    for (const record of [writeNoteOf("bob"), close])
       assert.strictEqual(
-        yield* tagFor("eve", Envelope.addOwner(record, { kind: "client", id: "bob" })),
+        yield* outcomeOf("eve", Envelope.addOwner(record, { kind: "client", id: "bob" })),
         "InvalidCommand"
       )
-    assert.strictEqual(yield* tagFor("bob", close), "Done")
+
+    // The session is still open for Bob.
+    assert.strictEqual(yield* outcomeOf("bob", close), "Done")
   })
 )
 
+/** Has no `allow` rules, but its command needs a certificate with the role `operator`. */
 class Switch extends StateMachine.Service<Switch>()("test/Switch", {
   state: Schema.Boolean,
   initial: false,
@@ -169,6 +221,8 @@ accessTest(
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const command = Switch.internals.machine.command.encode({ _tag: "Flip" })
+
+      // Three clients without an id propose the command. The last one has no role either.
       const answers: Array<string> = []
       for (const role of ["writer", "operator", undefined] as const)
         clientService
@@ -180,10 +234,13 @@ accessTest(
           .take([{ _tag: "Propose", id: 1, command }])
       yield* cluster.advance(100)
       assert.sameMembers(answers, ["writer Failed", "operator Done", "undefined Done"])
+
+      // The last client's entry consists of the command alone, without a header that names a caller.
       assert.deepStrictEqual(Array.from(cluster.applied(leader).at(-1)!.payload), Array.from(command))
     })
 )
 
+// Three alternatives for the next version of `Switch`.
 class FixedSwitch extends StateMachine.Service<FixedSwitch>()("test/Switch", {
   previous: Switch,
   commands: { Flip: { apply: () => ({ state: true }) } }
@@ -201,11 +258,12 @@ class OpenSwitch extends StateMachine.Service<OpenSwitch>()("test/Switch", {
 }) {}
 
 it.each([
-  ["defines it again", FixedSwitch, "Forbidden"],
-  ["drops it, but is not active yet", NoSwitch, "Forbidden"],
-  ["names another role", OpenSwitch, undefined]
-])("a writer calls the command of an operator, and the next version %s", (_, { internals }, expected) => {
+  ["is forbidden if the next version redefines it without a role", FixedSwitch, "Forbidden"],
+  ["is forbidden if the next version drops it, but is not active yet", NoSwitch, "Forbidden"],
+  ["is allowed if the next version names the role writer", OpenSwitch, undefined]
+])("a writer's call of a command for operators %s", (_, { internals }, expected) => {
   const { machine } = internals
+  // The client has the old version. `standalone` gives the initial state of a state machine without a node.
   const flip = () => machine.command.decode(Switch.internals.machine.command.encode({ _tag: "Flip" }))
   const denial = checkProposal(
     machine,
@@ -216,6 +274,7 @@ it.each([
   assert.strictEqual<string | undefined>(denial?._tag, expected)
 })
 
+/** No client is an operator, and everybody may post. */
 class Board extends StateMachine.Service<Board>()("test/Board", {
   state: Schema.Int,
   initial: 0,
@@ -223,23 +282,22 @@ class Board extends StateMachine.Service<Board>()("test/Board", {
   commands: { Post: { allow: () => true, apply: (count) => ({ state: count + 1 }) } }
 }) {}
 
-it("a client that may not forward web users cannot read their idempotency keys", () => {
+// A retry skips the method's rule and gets the reply that is kept under its idempotency key. Eve must not get
+// Ann's reply in this way.
+it("a client that is not an operator cannot call on behalf of a web user, even in a retry", () => {
   const { machine } = Board.internals
   const forged = { kind: "web", id: "ann", via: { kind: "client", id: "eve" } } as const
-  const denial = checkProposal(
-    machine,
-    standalone(machine).view(),
-    forged,
-    () => ({ _tag: "Post" }),
-    () => true
-  )
+  const getCall = () => ({ _tag: "Post" })
+  const isRetry = () => true
+  const denial = checkProposal(machine, standalone(machine).view(), forged, getCall, isRetry)
   assert.strictEqual(denial?._tag, "AccessDenied")
 })
 
 /**
- * Asks `authorize` for each kind of call, with rules that lack the checks the compiler wraps them in.
+ * Returns what `authorize` decides for each kind of call, if every rule returns `verdict`. The rules are put
+ * directly into the finished definition, so they lack the wrappers that normally check their results.
  */
-const authorizeUnchecked = (verdict: unknown) => {
+const authorizeEachCall = (verdict: unknown) => {
   const { machine } = Notes.internals
   const { commands } = machine.definition
   const rule = () => verdict as boolean
@@ -248,22 +306,25 @@ const authorizeUnchecked = (verdict: unknown) => {
     allow: { operate: rule, session: rule },
     commands: { ...commands, Write: { ...commands["Write"]!, allow: rule } }
   }
-  const at = standalone(machine).view().current
-  return [undefined, sessionCall, { _tag: "HandOver" }, { _tag: "Write" }].map((call) =>
-    authorize({ ...machine, definition }, at, { kind: "client", id: "eve" }, () => call)
+  const currentState = standalone(machine).view().current
+  // No call (which only an operator passes), a session, a command without a rule, and a command with one.
+  const calls = [undefined, sessionCall, { _tag: "HandOver" }, { _tag: "Write" }]
+  return calls.map((call) =>
+    authorize({ ...machine, definition }, currentState, { kind: "client", id: "eve" }, () => call)
   )
 }
 
 it("a rule that returns anything other than true denies, even if nothing has checked its result", () => {
   for (const verdict of [false, undefined, 1, "yes", Promise.resolve(false), { kind: "operator", id: null }])
-    for (const authorized of authorizeUnchecked(verdict)) assert.instanceOf(authorized, AccessDenied)
+    for (const authorized of authorizeEachCall(verdict)) assert.instanceOf(authorized, AccessDenied)
 })
 
 it("the caller gets the AccessDenied that a rule returns", () => {
   const denial = new AccessDenied({ kind: "PermissionDenied", detail: "banned" })
-  for (const authorized of authorizeUnchecked(denial)) assert.strictEqual<unknown>(authorized, denial)
+  for (const authorized of authorizeEachCall(denial)) assert.strictEqual<unknown>(authorized, denial)
 })
 
+/** Version 1 of `Board`, which changes the payload of `Post` and adds a query. */
 class NextBoard extends StateMachine.Service<NextBoard>()("test/Board", {
   previous: Board,
   commands: {
@@ -276,22 +337,25 @@ class NextBoard extends StateMachine.Service<NextBoard>()("test/Board", {
   queries: { Count: { success: Schema.Int, read: (count) => count } }
 }) {}
 
-it.effect("before the switch, a caller of a new or changed method gets VersionNotActive, not a denial", () =>
-  Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(NextBoard, { size: 1, config: { maxMachineVersion: 0 } })
-    const board = cluster.at(NextBoard, "n1")
-    const calls: ReadonlyArray<Effect.Effect<unknown, RaftError>> = [
-      board.Post({ text: "" }),
-      board.Count(),
-      Stream.runHead(board.Count.changes())
-    ]
-    for (const call of calls) {
-      const { reason } = yield* Effect.flip(
-        Effect.provideService(call, Caller.Current, { kind: "client", id: "bob" })
-      )
-      assert.strictEqual(specificOf(reason)._tag, "VersionNotActive")
-    }
-  })
+it.effect(
+  "until its version is active, a new or changed method fails with VersionNotActive, not with a denial",
+  () =>
+    Effect.gen(function* () {
+      // The option keeps the group at version 0.
+      const cluster = yield* RaftTest.make(NextBoard, { size: 1, config: { maxMachineVersion: 0 } })
+      const board = cluster.at(NextBoard, "n1")
+      const calls: ReadonlyArray<Effect.Effect<unknown, RaftError>> = [
+        board.Post({ text: "" }),
+        board.Count(),
+        Stream.runHead(board.Count.changes())
+      ]
+      for (const call of calls) {
+        const { reason } = yield* Effect.flip(
+          Effect.provideService(call, Caller.Current, { kind: "client", id: "bob" })
+        )
+        assert.strictEqual(specificOf(reason)._tag, "VersionNotActive")
+      }
+    })
 )
 
 accessTest(
@@ -299,17 +363,14 @@ accessTest(
   "an anonymous client cannot close a session by naming its owner",
   (cluster, clientService) =>
     Effect.gen(function* () {
-      const send = Effect.fnUntraced(function* (id: string | null, request: ClientRequest) {
-        const answered = yield* Deferred.make<ClientAnswer>()
-        const answer = (given: ClientAnswer) => Deferred.doneUnsafe(answered, Effect.succeed(given))
-        clientService
-          .accept({ machineName: Switch.key, caller: { kind: "client", id }, answer })
-          .take([request])
-        return yield* cluster.drive(Deferred.await(answered))
-      })
-      const first = yield* send("bob", { _tag: "OpenSession", id: 1 })
-      const opened = first._tag === "Done" ? SessionRecord.answerCodec.decode(first.bytes) : first
+      const send = (id: string | null, request: ClientRequest) =>
+        sendRequest({ cluster, clientService, machineName: Switch.key }, { kind: "client", id }, request)
+      const answer = yield* send("bob", { _tag: "OpenSession", id: 1 })
+      const opened = answer._tag === "Done" ? SessionRecord.answerCodec.decode(answer.bytes) : answer
       assert(opened._tag === "Opened")
+
+      // Without `allow` rules, a node adds no owner to the record of an anonymous client. So it must refuse a
+      // record that already has one.
       const close = SessionRecord.encode({ _tag: "Close", session: opened.session })
       const record = Envelope.addOwner(close, { kind: "client", id: "bob" })
       const forged = yield* send(null, { _tag: "Session", id: 1, record })
@@ -317,24 +378,28 @@ accessTest(
     })
 )
 
-const sessionOwners: ReadonlyArray<readonly [string, Caller.Caller, Caller.Caller]> = [
+/** Pairs of callers that a session must not confuse. */
+const sessionOwners: ReadonlyArray<readonly [title: string, intruder: Caller.Caller, owner: Caller.Caller]> =
   [
-    "a writer without a name cannot use the session of a node",
-    { kind: "client", id: null, role: "writer" },
-    { kind: "client", id: "n1", role: "node" }
-  ],
-  [
-    "a web user cannot use the session of a client with the same id",
-    Caller.web("bob"),
-    { kind: "client", id: "bob" }
+    [
+      "a writer without a name cannot use the session of a node",
+      { kind: "client", id: null, role: "writer" },
+      { kind: "client", id: "n1", role: "node" }
+    ],
+    [
+      "a web user cannot use the session of a client with the same id",
+      Caller.web("bob"),
+      { kind: "client", id: "bob" }
+    ]
   ]
-]
 
+/** A hand-written codec that passes on every key that a client has sent. */
 const json = {
   encode: (payload: object) => new TextEncoder().encode(JSON.stringify(payload)),
   decode: (bytes: Uint8Array) => JSON.parse(new TextDecoder().decode(bytes)) as { readonly text: string }
 }
 
+/** Everybody may call `Post`, whose payload is encoded by `json`. */
 class Wall extends StateMachine.Service<Wall>()("test/Wall", {
   state: Schema.String,
   initial: "",
@@ -349,16 +414,13 @@ class Wall extends StateMachine.Service<Wall>()("test/Wall", {
   }
 }) {}
 
-const post = Wall.internals.machine.command.encode(Object.assign({ _tag: "Post" }, { text: "hello" }))
+const encodedPost = Wall.internals.machine.command.encode(Object.assign({ _tag: "Post" }, { text: "hello" }))
 
 for (const [title, intruder, owner] of sessionOwners)
   accessTest(Wall, title, (cluster, clientService) =>
     Effect.gen(function* () {
       const send = Effect.fnUntraced(function* (caller: Caller.Caller, request: ClientRequest) {
-        const answered = yield* Deferred.make<ClientAnswer>()
-        const answer = (given: ClientAnswer) => Deferred.doneUnsafe(answered, Effect.succeed(given))
-        clientService.accept({ machineName: Wall.key, caller, answer }).take([request])
-        const done = yield* cluster.drive(Deferred.await(answered))
+        const done = yield* sendRequest({ cluster, clientService, machineName: Wall.key }, caller, request)
         assert(done._tag === "Done")
         return SessionRecord.answerCodec.decode(done.bytes)
       })
@@ -369,7 +431,7 @@ for (const [title, intruder, owner] of sessionOwners)
         session: opened.session,
         sequence: 1,
         acknowledgedBelow: 0,
-        command: post
+        command: encodedPost
       })
       assert.strictEqual((yield* send(intruder, { _tag: "Session", id: 1, record }))._tag, "Expired")
       assert.strictEqual((yield* send(owner, { _tag: "Session", id: 1, record }))._tag, "Applied")
@@ -377,10 +439,12 @@ for (const [title, intruder, owner] of sessionOwners)
   )
 
 it.each([Caller.web("eve"), undefined])(
-  "a hand-written codec cannot replace the method or the caller %j",
+  "keys that a hand-written codec returns replace neither the method nor the caller (%j)",
   (caller) => {
     const forged = json.encode({ text: "hello", _tag: "Clear", "~caller": { kind: "client", id: "boss" } })
-    const body = Uint8Array.from([...post.subarray(0, 4), ...forged])
+    // An encoded command begins with the four bytes that identify its method.
+    const methodId = encodedPost.subarray(0, 4)
+    const body = Uint8Array.from([...methodId, ...forged])
     assert.deepStrictEqual<object>(Wall.internals.machine.command.decode(Envelope.encode({ caller, body })), {
       _tag: "Post",
       text: "hello",

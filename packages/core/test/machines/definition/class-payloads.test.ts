@@ -1,6 +1,10 @@
 /**
- * A `Schema.Class` as a payload, and Schemas that compile but cannot work. `@effect-raft/web` has a SQL
- * machine with a contract.
+ * Tests a `Schema.Class` as the payload of a method: whatever a caller passes, the state machine's functions
+ * must get an instance of the class. The last tests are about Schemas that pass the type check, but cannot
+ * work.
+ *
+ * The state machines here keep their state in memory. `@effect-raft/web` tests class payloads for a SQL
+ * machine.
  */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
@@ -16,6 +20,10 @@ import * as StateMachine from "../../../src/StateMachine.ts"
 const name = "test/Classes"
 const define = StateMachine.Service<never>()
 
+/**
+ * A payload with a default, a check across its fields, and a getter. Only an instance has `cents`, so a
+ * correct number of cents proves that a function got an instance.
+ */
 class Amount extends Schema.Class<Amount>("Amount")(
   Schema.Struct({
     euros: Schema.Int,
@@ -27,8 +35,10 @@ class Amount extends Schema.Class<Amount>("Amount")(
   }
 }
 
+/** Denies a plain object, whose `cents` is undefined. */
 const allow = (_state: unknown, amount: Amount) => amount.cents < 1000
 
+/** Its state is a total in cents. It uses `Amount` for a job, a cron, two commands and a query. */
 class Till extends StateMachine.Service<Till>()(name, {
   state: Schema.Int,
   initial: 0,
@@ -53,16 +63,18 @@ class Till extends StateMachine.Service<Till>()(name, {
 it.effect("callers pass an instance or its fields, and handlers and rules get an instance", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Till, { size: 1 })
+    const asWebUser = Effect.provideService(Caller.Current, Caller.web("ann"))
+
+    // Each of the two clients adds 400 and 100 cents. The rules run only for the calls of the web user.
     for (const till of [cluster.client(Till), cluster.remote(Till, "n1")]) {
       yield* till.Add(new Amount({ euros: 2, times: 2 }))
-      yield* Effect.provideService(till.Add({ euros: 1 }), Caller.Current, Caller.web("ann"))
+      yield* asWebUser(till.Add({ euros: 1 }))
       assert.include((yield* Effect.flip(till.Add({ euros: 1, times: 2 }))).message, "too little")
     }
+
+    // A query and a live query add their amounts to the total of 1000 cents.
     const till = cluster.client(Till)
-    assert.strictEqual(
-      yield* Effect.provideService(till.Plus({ euros: 1 }), Caller.Current, Caller.web("ann")),
-      1100
-    )
+    assert.strictEqual(yield* asWebUser(till.Plus({ euros: 1 })), 1100)
     const answers = Stream.runCollect(Stream.take(till.Plus.changes(new Amount({ euros: 2 })), 1))
     assert.deepStrictEqual(yield* cluster.drive(answers), [1200])
   })
@@ -81,6 +93,7 @@ it.effect("a scheduled command and a job get an instance", () =>
 
 it.effect("a stream and a hand-written codec get an instance", () => {
   const Prices = define(name, {
+    // Only a state with hand-written snapshots can have streams. This one is empty.
     state: { snapshot: (_: object) => [], restore: () => ({ add: () => {}, finish: () => ({}) }) },
     initial: () => ({}),
     streams: {
@@ -97,19 +110,14 @@ it.effect("a stream and a hand-written codec get an instance", () => {
       }
     }
   })
-  return Prices.use(({ Cents }) =>
-    Stream.runCollect(
-      Stream.take(
-        Cents(() => ({ euros: 2 })),
-        1
-      )
-    )
-  ).pipe(
-    Effect.map((items) => assert.deepStrictEqual(items, [200])),
-    Effect.provide(Prices.layerMemory)
-  )
+  return Effect.gen(function* () {
+    const prices = yield* Prices
+    const cents = prices.Cents(() => ({ euros: 2 }))
+    assert.deepStrictEqual(yield* Stream.runCollect(Stream.take(cents, 1)), [200])
+  }).pipe(Effect.provide(Prices.layerMemory))
 })
 
+/** Defines a state machine whose only command `Do` has the given `payload`, `success` or `error`. */
 const withCommand = (schemas: object) =>
   define(name, {
     state: Schema.Int,
@@ -117,7 +125,8 @@ const withCommand = (schemas: object) =>
     commands: { Do: { ...schemas, apply: (state) => ({ state }) } }
   })
 
-it("a Struct can become a class without a new version", () =>
+// A node compares the signatures of its Schemas with the stored ones, and refuses its data if they differ.
+it("a payload can change from a Struct to a class without a new version", () =>
   assert.deepStrictEqual(
     withCommand({ payload: Schema.Class<object>("Do")({ by: Schema.Int }) }).internals.machine.signatures(),
     withCommand({ payload: { by: Schema.Int } }).internals.machine.signatures()
@@ -132,14 +141,19 @@ it.each<readonly [message: string, payload: unknown]>([
   assert.throws(() => withCommand({ payload }), message)
 )
 
+/** A union of Structs without a tag that tells them apart, which the binary format cannot encode. */
 const untagged = Schema.Union([Schema.Struct({ a: Schema.Int }), Schema.Struct({ b: Schema.Int })])
 
-it.effect.each<readonly [part: string, schemas: object]>([
-  ["payload", { payload: { value: Schema.Array(untagged) } }],
-  ["success", { success: Schema.Struct({ [Symbol.for("by")]: Schema.Int }) }],
-  ["success", { success: Schema.instanceOf(WeakMap) }],
-  ["error", { error: Schema.suspend(() => untagged) }]
-])("a node does not start with a Schema that has no binary encoding: %#", ([part, schemas]) =>
+it.effect.each<readonly [part: string, problem: string, schemas: object]>([
+  ["payload", "contains an untagged union", { payload: { value: Schema.Array(untagged) } }],
+  [
+    "success",
+    "has a field named by a symbol",
+    { success: Schema.Struct({ [Symbol.for("by")]: Schema.Int }) }
+  ],
+  ["success", "is a class without an encoding", { success: Schema.instanceOf(WeakMap) }],
+  ["error", "is a suspended untagged union", { error: Schema.suspend(() => untagged) }]
+])("a node does not start if the %s of a command %s", ([part, , schemas]) =>
   Effect.map(Effect.exit(Effect.scoped(Layer.build(withCommand(schemas).layerMemory))), (exit) =>
     assert.include(String(exit), `the ${part} of "Do" cannot be encoded`)
   )
