@@ -1,6 +1,12 @@
 /**
- * Methods that only gain errors and optional fields, with old and new callers and nodes, before and after the
- * switch.
+ * Tests _compatible_ changes of a method, in which the next version of a state machine only adds errors and
+ * optional fields. Old and new callers can then use old and new nodes, in any combination.
+ *
+ * The _switch_ is the log entry at which a cluster moves to the next version. Before it, even a node with the
+ * new binary runs the old version. Each call names the earliest version that understands it, and a node
+ * refuses the call with `VersionNotActive` if the cluster has not reached that version.
+ *
+ * The first tests use a real node in a test cluster. The others ask the codecs which version a call needs.
  */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, describe, it } from "@effect/vitest"
@@ -22,9 +28,11 @@ class Banned extends Schema.TaggedError<Banned>()("Banned", {}) {}
 const name = "test/Compatible"
 const define = StateMachine.Service<never>()
 const amount = Schema.Int
+/** The optional field that a later version adds, in most of these tests. */
 const note = Schema.optional(Schema.String)
 const isAnn = (_state: number, _payload: object, { id }: Caller.Caller) => id === "ann"
 
+/** An auction, whose state is the best bid. Of all web users, only Ann may call it. */
 const V0 = define(name, {
   state: Schema.Int,
   initial: 0,
@@ -40,6 +48,10 @@ const V0 = define(name, {
   queries: { Best: { success: Schema.Int, allow: isAnn, read: (best) => best } }
 })
 
+/** `V1` bans this bid and `V0` accepts it, so it shows which handler has run, without setting a new field. */
+const bannedAmount = 13
+
+/** Both methods gain the field `note` and the error `Banned`, and every web user may call them. */
 const V1 = define(name, {
   previous: V0,
   commands: {
@@ -48,7 +60,9 @@ const V1 = define(name, {
       error: Schema.Union([Banned, TooLow]),
       allow: () => true,
       apply: (best, bid, meta, previous) =>
-        bid.amount === 13 || bid.note === "rude" ? { error: new Banned() } : previous(best, bid, meta)
+        bid.amount === bannedAmount || bid.note === "rude"
+          ? { error: new Banned() }
+          : previous(best, bid, meta)
     }
   },
   queries: {
@@ -62,10 +76,16 @@ const V1 = define(name, {
   }
 })
 
-const as = (user: string) => Effect.provideService(Caller.Current, Caller.web(user))
+/** Makes a call on behalf of a web user. Only such calls are subject to the `allow` rules above. */
+const asUser = (user: string) => Effect.provideService(Caller.Current, Caller.web(user))
 
-/** The tag of a declared error, or of the specific reason of a `RaftError`. */
-const errorOf = <A, E extends { readonly _tag: string }>(call: Effect.Effect<A, E>) =>
+/** Keeps a cluster from switching to version 1. */
+const stayAtVersion0 = { maxMachineVersion: 0 }
+
+/**
+ * Runs a call that must fail. Returns the tag of its declared error, or of its `RaftError`'s specific reason.
+ */
+const errorTagOf = <A, E extends { readonly _tag: string }>(call: Effect.Effect<A, E>) =>
   Effect.map(
     Effect.flip(call),
     (error) => (error instanceof RaftError ? specificOf(error.reason) : error)._tag
@@ -75,79 +95,102 @@ describe.each([
   ["old", V0],
   ["new", V1]
 ])("before the switch, with the %s binary", (_, startWith) => {
-  const start = RaftTest.make(V1, { size: 1, config: { maxMachineVersion: 0 }, startWith })
+  const startCluster = RaftTest.make(V1, { size: 1, config: stayAtVersion0, startWith })
 
-  it.effect("the old handler and the old allow serve old and new callers", () =>
+  it.effect("the old handlers and the old allow rules serve old and new callers", () =>
     Effect.gen(function* () {
-      const cluster = yield* start
+      const cluster = yield* startCluster
       const callers = [cluster.remote(V0, "n1"), cluster.remote(V1, "n1"), cluster.at(V1, "n1")]
-      for (const [at, caller] of callers.entries()) {
-        const best = 13 + at
-        yield* as("ann")(caller.Bid({ amount: best, note: undefined }))
+      for (const [position, caller] of callers.entries()) {
+        // Each caller outbids the one before it. A field that is `undefined` does not count as set.
+        const best = bannedAmount + position
+        yield* asUser("ann")(caller.Bid({ amount: best, note: undefined }))
         assert.deepStrictEqual(
           yield* Effect.flip(caller.Bid({ amount: 1 })),
           new TooLow({ atLeast: best + 1 })
         )
-        assert.strictEqual(yield* as("ann")(caller.Best()), best)
+
+        // Ann reads the best bid with a query and with a live query.
+        assert.strictEqual(yield* asUser("ann")(caller.Best()), best)
         const answers = Stream.runCollect(Stream.take(caller.Best.changes(), 1))
-        assert.deepStrictEqual(yield* cluster.drive(as("ann")(answers)), [best])
-        assert.strictEqual(yield* errorOf(as("bob")(caller.Bid({ amount: 99 }))), "AccessDenied")
-        assert.strictEqual(yield* errorOf(as("bob")(caller.Best())), "AccessDenied")
+        assert.deepStrictEqual(yield* cluster.drive(asUser("ann")(answers)), [best])
+
+        // Only the new rules would admit Bob.
+        assert.strictEqual(yield* errorTagOf(asUser("bob")(caller.Bid({ amount: 99 }))), "AccessDenied")
+        assert.strictEqual(yield* errorTagOf(asUser("bob")(caller.Best())), "AccessDenied")
       }
     })
   )
 
   it.effect("a call that sets a new field fails with VersionNotActive, and has no effect", () =>
     Effect.gen(function* () {
-      const cluster = yield* start
+      const cluster = yield* startCluster
       const remote = cluster.remote(V1, "n1")
       const bid = remote.Bid({ amount: 5, note: "" })
-      for (const call of [bid, as("ann")(bid), Effect.asVoid(as("ann")(remote.Best({ note: "" })))])
-        assert.strictEqual(yield* errorOf(call), "VersionNotActive")
+      for (const call of [bid, asUser("ann")(bid), Effect.asVoid(asUser("ann")(remote.Best({ note: "" })))])
+        assert.strictEqual(yield* errorTagOf(call), "VersionNotActive")
       assert.strictEqual(yield* remote.Best(), 0)
     })
   )
 })
 
-it.effect("after the switch, the new handlers serve old and new callers", () =>
+it.effect("after the switch, the new handlers and the new allow rules serve old and new callers", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(V1, { size: 1 })
-    const [old, next] = [cluster.remote(V0, "n1"), cluster.remote(V1, "n1")]
-    // The first call of a new cluster waits for the switch.
-    assert.strictEqual(yield* errorOf(next.Bid({ amount: 5, note: "rude" })), "Banned")
-    assert.strictEqual(yield* errorOf(next.Bid({ amount: 13 })), "Banned")
-    assert.strictEqual(yield* errorOf(as("bob")(next.Best({ note: "rude" }))), "Banned")
-    yield* as("bob")(old.Bid({ amount: 5 }))
-    assert.strictEqual(yield* as("bob")(old.Best()), 5)
-    assert.deepStrictEqual(yield* Effect.flip(old.Bid({ amount: 1 })), new TooLow({ atLeast: 6 }))
-    const unknown = yield* Effect.flip(old.Bid({ amount: 13 }))
-    assert.deepNestedInclude(unknown, { "reason._tag": "InvalidReply", outcome: "none" })
-    assert.include(unknown.message, "the node's release declares an error that this client does not know")
-    assert.notInclude(unknown.message, "field")
+    const oldCaller = cluster.remote(V0, "n1")
+    const newCaller = cluster.remote(V1, "n1")
+
+    // A new caller can use the new field, and gets the new error. (The first call of a new cluster waits for
+    // the switch.)
+    assert.strictEqual(yield* errorTagOf(newCaller.Bid({ amount: 5, note: "rude" })), "Banned")
+    assert.strictEqual(yield* errorTagOf(newCaller.Bid({ amount: bannedAmount })), "Banned")
+    assert.strictEqual(yield* errorTagOf(asUser("bob")(newCaller.Best({ note: "rude" }))), "Banned")
+
+    // An old caller is subject to the new rules, and still decodes the error that it knows.
+    yield* asUser("bob")(oldCaller.Bid({ amount: 5 }))
+    assert.strictEqual(yield* asUser("bob")(oldCaller.Best()), 5)
+    assert.deepStrictEqual(yield* Effect.flip(oldCaller.Bid({ amount: 1 })), new TooLow({ atLeast: 6 }))
+
+    // An old caller cannot decode `Banned`, and is told why.
+    const undecodable = yield* Effect.flip(oldCaller.Bid({ amount: bannedAmount }))
+    assert.deepNestedInclude(undecodable, { "reason._tag": "InvalidReply", outcome: "none" })
+    assert.include(undecodable.message, "the node's release declares an error that this client does not know")
+    assert.notInclude(undecodable.message, "field")
   })
 )
 
-it.effect("old and new callers decode an error that was kept before the switch", () =>
-  Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(V1, { size: 1, startWith: V0 })
-    const bid = (machine: typeof V0 | typeof V1) =>
-      (cluster.remote(machine, "n1") as (typeof V1)["Service"])
-        .Bid({ amount: 0 }, { idempotencyKey: "key" })
-        .pipe(as("ann"), Effect.flip)
-    yield* bid(V0)
-    yield* cluster.deploy("n1", V1)
-    yield* cluster.client(V1).Bid({ amount: 5, note: "" })
-    for (const machine of [V0, V1]) assert.deepStrictEqual(yield* bid(machine), new TooLow({ atLeast: 1 }))
-  })
+it.effect(
+  "after the switch, old and new callers decode an error that an idempotency key kept before it",
+  () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(V1, { size: 1, startWith: V0 })
+      const bidTooLowWithKey = (callerVersion: typeof V0 | typeof V1) =>
+        (cluster.remote(callerVersion, "n1") as (typeof V1)["Service"])
+          .Bid({ amount: 0 }, { idempotencyKey: "key" })
+          .pipe(asUser("ann"), Effect.flip)
+      yield* bidTooLowWithKey(V0)
+
+      // This bid sets the new field, so it succeeds only after the switch.
+      yield* cluster.deploy("n1", V1)
+      yield* cluster.client(V1).Bid({ amount: 5, note: "" })
+
+      // The reply is the kept one. If the handler ran again, it would ask for at least 6.
+      for (const callerVersion of [V0, V1])
+        assert.deepStrictEqual(yield* bidTooLowWithKey(callerVersion), new TooLow({ atLeast: 1 }))
+    })
 )
 
-it.each<readonly [string, Schema.Codec<unknown, unknown>, unknown]>([
+// --- which version a call needs -----------------------------------------------------------------------
+
+type AnyCodec = Schema.Codec<unknown, unknown>
+
+it.each<readonly [kind: string, error: AnyCodec, value: unknown]>([
   ["a tagged error", TooLow, new TooLow({ atLeast: 1 })],
   ["a string", Schema.String, "low"],
   ["literals", Schema.Literals(["low", "late"]), "late"],
   ["a Struct without a tag", Schema.Struct({ amount }), { amount: 1 }],
   ["any value", Schema.Unknown, { amount: 1 }]
-])("%s has the same bytes alone and in a union", (_, error, value) => {
+])("an error keeps its bytes when the method gains another error: %s", (_, error, value) => {
   const exit = { isError: true, value }
   const alone = ReplyCodec.make({ error }, Codecs.binary)
   const inUnion = ReplyCodec.make({ error: Schema.Union([Banned, error]) }, Codecs.binary)
@@ -155,126 +198,161 @@ it.each<readonly [string, Schema.Codec<unknown, unknown>, unknown]>([
   assert.deepStrictEqual(alone.decode(inUnion.encode(exit)), exit)
 })
 
-/** The version that a caller names, if the method has had these Schemas. */
-const findVersion = (history: ReadonlyArray<AnySchemas>, payload: object) => {
-  const variants = history.reduce(
-    (before, schemas, version) => Variants.next("query", before, version, { Get: schemas }),
-    Variants.next("query", undefined, 0, {})
-  )
+/**
+ * Returns the version that a call of a query with this payload names. `schemasByVersion` has the Schemas of
+ * that query in version 0, version 1, and so on. After a compatible change, the result is still 0, unless the
+ * payload sets a new field.
+ */
+const findNeededVersion = (schemasByVersion: ReadonlyArray<AnySchemas>, payload: object) => {
+  let variants = Variants.next("query", undefined, 0, {})
+  for (const [version, schemas] of schemasByVersion.entries())
+    variants = Variants.next("query", variants, version, { Get: schemas })
   const codec = Codecs.makeCallCodec(
     name,
     "query",
-    { first: 0, last: history.length - 1 },
+    { first: 0, last: schemasByVersion.length - 1 },
     variants,
     Codecs.binary
   )
   return codec.findFirstVersion({ _tag: "Get", ...payload })
 }
 
-it("a call names the first version that has all of its fields", () => {
-  const history = [{}, { payload: { note } }, { payload: { note } }, { payload: { note, more: note } }]
-  const calls = [{}, { note: "" }, { more: "" }, { note: "", more: undefined }]
-  assert.deepStrictEqual(
-    calls.map((call) => findVersion(history, call)),
-    [0, 1, 3, 1]
-  )
+it("a call names the first version that has all the fields that it sets", () => {
+  // Version 1 adds `note`, version 2 adds nothing, and version 3 adds `more`.
+  const schemasByVersion = [
+    {},
+    { payload: { note } },
+    { payload: { note } },
+    { payload: { note, more: note } }
+  ]
+  assert.strictEqual(findNeededVersion(schemasByVersion, {}), 0)
+  assert.strictEqual(findNeededVersion(schemasByVersion, { note: "" }), 1)
+  assert.strictEqual(findNeededVersion(schemasByVersion, { more: "" }), 3)
+  assert.strictEqual(findNeededVersion(schemasByVersion, { note: "", more: undefined }), 1)
 })
 
 it.each<
-  readonly [
-    string,
-    (item: Schema.Codec<unknown, unknown>) => Schema.Codec<unknown, unknown>,
-    (item: object) => unknown
-  ]
+  readonly [container: string, wrapSchema: (item: AnyCodec) => AnyCodec, wrapValue: (item: object) => unknown]
 >([
   ["a Struct", (item) => item, (item) => item],
   ["an array", Schema.Array, (item) => [{ amount: 2 }, item, item]],
   ["a JSON string", Schema.fromJsonString, (item) => item]
-])("a new field inside %s is noticed", (_, wrap, toValue) => {
-  const history = [{ amount }, { amount, note }].map((fields) => ({
-    payload: { value: wrap(Schema.Struct(fields as { amount: typeof amount })) }
+])("a call needs the new version only if it sets the new field inside %s", (_, wrapSchema, wrapValue) => {
+  const schemasByVersion = [{ amount }, { amount, note }].map((fields) => ({
+    payload: { value: wrapSchema(Schema.Struct(fields as { amount: typeof amount })) }
   }))
-  assert.strictEqual(findVersion(history, { value: toValue({ amount: 1 }) }), 0)
-  assert.strictEqual(findVersion(history, { value: toValue({ amount: 1, note: undefined }) }), 0)
-  assert.strictEqual(findVersion(history, { value: toValue({ amount: 1, note: "" }) }), 1)
+  assert.strictEqual(findNeededVersion(schemasByVersion, { value: wrapValue({ amount: 1 }) }), 0)
+  assert.strictEqual(
+    findNeededVersion(schemasByVersion, { value: wrapValue({ amount: 1, note: undefined }) }),
+    0
+  )
+  assert.strictEqual(findNeededVersion(schemasByVersion, { value: wrapValue({ amount: 1, note: "" }) }), 1)
 })
 
-it("a new field that is null is set", () => {
-  const history = [{}, { payload: { note: Schema.optional(Schema.NullOr(Schema.String)) } }]
-  assert.strictEqual(findVersion(history, { note: null }), 1)
+it("a call that sets a new field to null needs the new version", () => {
+  const schemasByVersion = [{}, { payload: { note: Schema.optional(Schema.NullOr(Schema.String)) } }]
+  assert.strictEqual(findNeededVersion(schemasByVersion, { note: null }), 1)
 })
 
 const withDefault = Schema.String.pipe(Schema.withDecodingDefaultKey(Effect.succeed("none")))
 const inJson = (fields: Schema.Struct.Fields) => ({ bid: Schema.fromJsonString(Schema.Struct(fields)) })
 const inArray = (fields: Schema.Struct.Fields) => ({ bids: Schema.Array(Schema.Struct(fields)) })
 
-describe.each([
-  ["old", 0],
-  ["new", 1]
-])("before the switch, the %s binary serves calls that set no new field", (_, binary) => {
-  it.effect.each([
-    {
-      change: "a field with a decoding default",
-      payloads: [{ amount }, { amount, note: withDefault }],
-      unset: [{ amount: 1 }, { amount: 1, note: "none" }],
-      set: { amount: 1, note: "" }
-    },
-    {
-      change: "a JSON string with reordered fields",
-      payloads: [inJson({ amount, lot: amount }), inJson({ lot: amount, amount, note })],
-      unset: [{ bid: { amount: 1, lot: 2 } }, { bid: { amount: 1, lot: 2 } }],
-      set: { bid: { amount: 1, lot: 2, note: "" } }
-    },
-    {
-      change: "a nested field that is undefined",
-      payloads: [inArray({ amount }), inArray({ amount, note })],
-      unset: [{ bids: [{ amount: 1 }] }, { bids: [1, 2].map((by) => ({ amount: by, note: undefined })) }],
-      set: { bids: [{ amount: 1, note: "" }] }
-    }
-  ])("$change", ({ payloads, set, unset }) =>
-    Effect.gen(function* () {
-      const commandsWith = (payload: unknown) => ({
-        Bid: { payload: payload as {}, apply: (count: number) => ({ state: count + 1 }) }
-      })
-      const Old = define(name, { state: Schema.Int, initial: 0, commands: commandsWith(payloads[0]) })
-      const New = define(name, { previous: Old, commands: commandsWith(payloads[1]) })
-      const startWith = binary === 0 ? Old : New
-      const cluster = yield* RaftTest.make(New, { size: 1, config: { maxMachineVersion: 0 }, startWith })
-      yield* cluster.remote(Old, "n1").Bid(unset[0])
-      yield* cluster.remote(New, "n1").Bid(unset[1])
-      assert.strictEqual(yield* errorOf(cluster.remote(New, "n1").Bid(set)), "VersionNotActive")
-      assert.strictEqual(yield* cluster.remote(Old, "n1").state(), 2)
-    })
-  )
-})
+// A new field that is `undefined`, or has its decoding default, does not count as set.
+describe.each(["old", "new"])(
+  "before the switch, the %s binary serves only calls that set no new field",
+  (binary) => {
+    it.effect.each([
+      {
+        change: "a field with a decoding default",
+        oldFields: { amount },
+        newFields: { amount, note: withDefault },
+        oldCall: { amount: 1 },
+        newCallWithoutNote: { amount: 1, note: "none" },
+        newCallWithNote: { amount: 1, note: "" }
+      },
+      {
+        change: "a JSON string with reordered fields",
+        oldFields: inJson({ amount, lot: amount }),
+        newFields: inJson({ lot: amount, amount, note }),
+        oldCall: { bid: { amount: 1, lot: 2 } },
+        newCallWithoutNote: { bid: { amount: 1, lot: 2 } },
+        newCallWithNote: { bid: { amount: 1, lot: 2, note: "" } }
+      },
+      {
+        change: "a nested field that is undefined",
+        oldFields: inArray({ amount }),
+        newFields: inArray({ amount, note }),
+        oldCall: { bids: [{ amount: 1 }] },
+        newCallWithoutNote: { bids: [1, 2].map((by) => ({ amount: by, note: undefined })) },
+        newCallWithNote: { bids: [{ amount: 1, note: "" }] }
+      }
+    ])("$change", ({ newCallWithNote, newCallWithoutNote, newFields, oldCall, oldFields }) =>
+      Effect.gen(function* () {
+        // The state counts the calls that were applied.
+        const commandsWith = (payload: unknown) => ({
+          Bid: { payload: payload as {}, apply: (count: number) => ({ state: count + 1 }) }
+        })
+        const Old = define(name, { state: Schema.Int, initial: 0, commands: commandsWith(oldFields) })
+        const New = define(name, { previous: Old, commands: commandsWith(newFields) })
+        const startWith = binary === "old" ? Old : New
+        const cluster = yield* RaftTest.make(New, { size: 1, config: stayAtVersion0, startWith })
 
-it.each([29, 30, 31])(
-  "rows with %i fields gain one: the change is compatible if old bytes can be read",
-  (count) => {
-    const names = Array.from({ length: count }, (_, at) => `field${at}`)
-    const fields = Object.fromEntries(names.map((field) => [field, amount]))
-    const row = Object.fromEntries(names.map((field) => [field, 1]))
-    const [before, after] = [fields, { ...fields, note }].map((each) =>
-      Schema.Struct({ bids: Schema.Array(Schema.Struct(each as Record<string, Schema.Codec<unknown>>)) })
+        yield* cluster.remote(Old, "n1").Bid(oldCall)
+        yield* cluster.remote(New, "n1").Bid(newCallWithoutNote)
+        assert.strictEqual(
+          yield* errorTagOf(cluster.remote(New, "n1").Bid(newCallWithNote)),
+          "VersionNotActive"
+        )
+        assert.strictEqual(yield* cluster.remote(Old, "n1").state(), 2)
+      })
     )
-    const exit = { isError: false, value: { bids: [row, row] } }
-    const bytes = ReplyCodec.make({ success: before! }, Codecs.binary).encode(exit)
-    const read = Result.try(() => ReplyCodec.make({ success: after! }, Codecs.binary).decode(bytes))
-    const isReadable = Result.isSuccess(read)
-    assert.strictEqual(isReadable, count !== 30)
-    assert.strictEqual(
-      findVersion([{ payload: before! }, { payload: after! }], exit.value),
-      isReadable ? 0 : 1
-    )
-    assert.strictEqual(findVersion([{ success: before! }, { success: after! }], {}), isReadable ? 0 : 1)
-    assert.strictEqual(Variants.hasCompatibleSuccess({ success: before! }, { success: after! }), isReadable)
   }
 )
 
-const Defect = Schema.Defect()
-type Errors = ReadonlyArray<Schema.Codec<unknown, unknown>>
+/**
+ * Effect's binary encoding has one layout for the Structs in an array if they have up to this many fields,
+ * and another if they have more. So even an optional field is an incompatible change if it crosses this
+ * limit.
+ */
+const maxRowFields = 30
 
-it.each<readonly [string, version: number, before: Errors, after: Errors]>([
+it.each([maxRowFields - 1, maxRowFields, maxRowFields + 1])(
+  "Structs with %i fields in an array gain one: that is compatible exactly if old bytes stay readable",
+  (fieldCount) => {
+    const names = Array.from({ length: fieldCount }, (_, at) => `field${at}`)
+    const fields = Object.fromEntries(names.map((field) => [field, amount]))
+    const row = Object.fromEntries(names.map((field) => [field, 1]))
+    const rowsOf = (rowFields: object) =>
+      Schema.Struct({ bids: Schema.Array(Schema.Struct(rowFields as Record<string, Schema.Codec<unknown>>)) })
+    const before = rowsOf(fields)
+    const after = rowsOf({ ...fields, note })
+
+    // Find out whether the new Schema can really read what the old one writes.
+    const reply = { isError: false, value: { bids: [row, row] } }
+    const bytes = ReplyCodec.make({ success: before }, Codecs.binary).encode(reply)
+    const read = Result.try(() => ReplyCodec.make({ success: after }, Codecs.binary).decode(bytes))
+    const isReadable = Result.isSuccess(read)
+    assert.strictEqual(isReadable, fieldCount !== maxRowFields)
+
+    // The library must come to the same result from the Schemas, for a payload and for a success.
+    const neededVersion = isReadable ? 0 : 1
+    assert.strictEqual(
+      findNeededVersion([{ payload: before }, { payload: after }], reply.value),
+      neededVersion
+    )
+    assert.strictEqual(findNeededVersion([{ success: before }, { success: after }], {}), neededVersion)
+    assert.strictEqual(Variants.hasCompatibleSuccess({ success: before }, { success: after }), isReadable)
+  }
+)
+
+/** An error Schema that matches any value, so it overlaps with every other error. */
+const Defect = Schema.Defect()
+type Errors = ReadonlyArray<AnyCodec>
+
+// A union handles a value with the first member that matches it. So a change of the errors is compatible only
+// if the members that may match an existing error stay the same, and in the same order.
+it.each<readonly [change: string, neededVersion: number, before: Errors, after: Errors]>([
   ["a Defect before a tagged error", 1, [Banned], [Defect, Banned]],
   ["a string beside any value", 1, [Schema.Unknown], [Schema.Unknown, Schema.String]],
   ["a Struct with a field of a tagged error", 1, [TooLow], [Schema.Struct({ atLeast: amount }), TooLow]],
@@ -297,49 +375,51 @@ it.each<readonly [string, version: number, before: Errors, after: Errors]>([
   ["an error that is listed twice", 0, [Banned], [Banned, Schema.Union([TooLow, Banned])]],
   ["a tagged error beside a string", 0, [Schema.String], [Banned, Schema.String]],
   ["a tagged error beside a Struct", 0, [Schema.Struct({ amount })], [Banned, Schema.Struct({ amount })]]
-])("with %s, a method needs version %i", (_, version, before, after) =>
-  assert.strictEqual(
-    findVersion(
-      [before, after].map((errors) => ({ error: Schema.Union(errors) })),
-      {}
-    ),
-    version
-  )
-)
+])("if the new errors have %s, a call needs version %i", (_, neededVersion, before, after) => {
+  const schemasByVersion = [{ error: Schema.Union(before) }, { error: Schema.Union(after) }]
+  assert.strictEqual(findNeededVersion(schemasByVersion, {}), neededVersion)
+})
 
+/**
+ * Stands for a hand-written codec. Only its presence matters, because its bytes are unknown to the library.
+ */
 const codec = { encode: () => new Uint8Array(), decode: () => ({}) }
 const success = Schema.Struct({ amount })
 
-it.each<readonly [string, AnySchemas, AnySchemas, version: number]>([
-  ["an optional field of the success", { success }, { success: Schema.Struct({ amount, note }) }, 0],
-  ["an optional class", {}, { payload: { error: Schema.optionalKey(TooLow) } }, 0],
+type Change = readonly [change: string, before: AnySchemas, after: AnySchemas]
+
+it.each<Change>([
+  ["an optional field of the success", { success }, { success: Schema.Struct({ amount, note }) }],
+  ["an optional field that is a class", {}, { payload: { error: Schema.optionalKey(TooLow) } }],
   [
     "an error beside a nested union",
     { error: Schema.Literals(["a"]) },
-    { error: Schema.Union([Schema.Literals(["a", "b"]), Banned]) },
-    0
-  ],
-  ["a required field", {}, { payload: { amount } }, 1],
-  ["a different success", { success }, { success: amount }, 1],
-  ["a lost error", { error: Schema.Union([TooLow, Banned]) }, { error: TooLow }, 1],
+    { error: Schema.Union([Schema.Literals(["a", "b"]), Banned]) }
+  ]
+])("a call still names the old version after a compatible change: %s", (_, before, after) =>
+  assert.strictEqual(findNeededVersion([before, after], {}), 0)
+)
+
+it.each<Change>([
+  ["a required field", {}, { payload: { amount } }],
+  ["a different success", { success }, { success: amount }],
+  ["a lost error", { error: Schema.Union([TooLow, Banned]) }, { error: TooLow }],
   [
     "a changed error",
     { error: TooLow },
-    { error: Schema.TaggedStruct("TooLow", { atLeast: Schema.String }) },
-    1
+    { error: Schema.TaggedStruct("TooLow", { atLeast: Schema.String }) }
   ],
   [
-    "a field behind a codec",
+    "a field in a payload with a hand-written codec",
     { codecs: { payload: codec } },
-    { payload: { note }, codecs: { payload: codec } },
-    1
+    { payload: { note }, codecs: { payload: codec } }
   ],
+  // Without an error, the answers of such a query lack the byte that tells a success from an error.
   [
-    "the first error beside a codec",
+    "the first error of a query whose success has a hand-written codec",
     { codecs: { success: codec } },
-    { error: TooLow, codecs: { success: codec } },
-    1
+    { error: TooLow, codecs: { success: codec } }
   ]
-])("the version that a query needs after a change: %s", (_, before, after, version) =>
-  assert.strictEqual(findVersion([before, after], {}), version)
+])("a call needs the new version after an incompatible change: %s", (_, before, after) =>
+  assert.strictEqual(findNeededVersion([before, after], {}), 1)
 )

@@ -1,4 +1,10 @@
-/** What a version inherits. mistakes.process.test.ts has what the compiler says about it. */
+/**
+ * Tests what a version of a state machine inherits from its `previous` one, and that a definition throws if
+ * it would lose something by accident. Only the first test runs a machine; the others examine definitions.
+ *
+ * Many definitions here are cast to `never`, as if nothing had checked their types.
+ * `mistakes.process.test.ts` tests what the compiler says about such definitions.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Cron from "effect/Cron"
 import * as Effect from "effect/Effect"
@@ -8,8 +14,11 @@ import * as Contract from "../../../src/Contract.ts"
 import { AccessDenied } from "../../../src/RaftError.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 
+// --- state, methods and `without` ---------------------------------------------------------------------
+
 const payload = { amount: Schema.Int }
 
+/** An account with one of each part that can be inherited: commands, a query, a job and an `allow` rule. */
 class V0 extends StateMachine.Service<V0>()("test/Account", {
   state: Schema.Struct({ balance: Schema.Int }),
   initial: { balance: 0 },
@@ -22,6 +31,7 @@ class V0 extends StateMachine.Service<V0>()("test/Account", {
   queries: { Balance: { success: Schema.Int, read: ({ balance }) => balance } }
 }) {}
 
+/** Replaces only `Deposit`, which now takes a fee of 1, and schedules an inherited command and job. */
 class V1 extends StateMachine.Service<V1>()("test/Account", {
   previous: V0,
   commands: {
@@ -36,6 +46,7 @@ class V1 extends StateMachine.Service<V1>()("test/Account", {
   }
 }) {}
 
+/** Replaces nothing. Its migration adds 100 to the balance. */
 class V2 extends StateMachine.Service<V2>()("test/Account", {
   previous: V1,
   migrate: ({ balance }) => ({ balance: balance + 100 })
@@ -45,25 +56,29 @@ it.effect("a version keeps the state, commands, queries and jobs that it does no
   Effect.gen(function* () {
     const account = yield* V2
     yield* account.Deposit({ amount: 11 })
-    assert.strictEqual(yield* account.Balance(), 110)
+    assert.strictEqual(yield* account.Balance(), 100 + 11 - 1)
+
+    // The balance is doubled twice: by the timer that `Deposit` has scheduled, and by a call.
     yield* TestClock.adjust("1 minute")
     yield* account.Double()
-    assert.deepStrictEqual(yield* account.state(), { balance: 440 })
+    assert.deepStrictEqual(yield* account.state(), { balance: 110 * 2 * 2 })
     assert.isTrue(V2.internals.machine.definition.allow !== undefined)
   }).pipe(Effect.provide(V2.layerMemory))
 )
 
-it("without drops what it names, also for later versions", () => {
+it("the parts that a version lists in `without` are missing from the next version too", () => {
   const define = StateMachine.Service<never>()
   const previous = define("test/Account", {
     previous: V0,
     without: ["Double", "Balance", "allow"]
   })
-  const { allow, commands, jobs, queries } = define("test/Account", { previous }).internals.machine.definition
+  const next = define("test/Account", { previous })
+  const { allow, commands, jobs, queries } = next.internals.machine.definition
   assert.hasAllKeys({ ...commands, ...jobs, ...queries }, ["Deposit", "Mail"])
   assert.isUndefined(allow)
 })
 
+/** A version whose state has another shape, so the handlers of `V0` do not fit it. */
 const newState = { previous: V0, state: Schema.Int, migrate: () => 0 }
 
 it.each<readonly [message: string, definition: object]>([
@@ -75,12 +90,19 @@ it.each<readonly [message: string, definition: object]>([
   ['without is "Double", but must list', { previous: V0, without: "Double" }],
   ["without needs a previous version", { state: Schema.Int, initial: 0, without: [] }],
   ['"Double" names more than one', { previous: V0, queries: { Double: { read: () => 0 } } }]
-])("a wrong version throws in JavaScript too: %s", (message, definition) =>
+])("an invalid version throws when it is defined: %s", (message, definition) =>
   assert.throws(() => StateMachine.Service()("test/Account", definition as never), message)
 )
 
+// --- jobs ---------------------------------------------------------------------------------------------
+
 const to = Schema.Literals(["ann", "bob"])
 const withMail = (fields: Schema.Struct.Fields) => ({ jobs: { Mail: { payload: fields } } })
+
+/**
+ * Defines the version after one that has the job `Mail`, with the payload `{ to }`. Such jobs may still be
+ * scheduled when the cluster moves to the next version, so that version must be able to run them.
+ */
 const defineAfterMail = (definition: object) => {
   const define = StateMachine.Service<never>()
   const previous = define("test/Mailer", {
@@ -101,8 +123,10 @@ it.each<readonly [message: string, definition: object]>([
   assert.throws(() => defineAfterMail(definition), message)
 )
 
-it("a version may add an optional field to a job, also one with required parts", () =>
+it("a version may add an optional field to a job, even a Struct with required fields", () =>
   assert.doesNotThrow(() => defineAfterMail(withMail({ to, copy: Schema.optional(Schema.Struct({ to })) }))))
+
+// --- features, crons and options ----------------------------------------------------------------------
 
 const defineClub = (definition: object) => StateMachine.Service<never>()("test/Club", definition as never)
 const state = Schema.Struct({ count: Schema.Int })
@@ -110,6 +134,12 @@ const allow = () => true
 const apply = (current: typeof state.Type) => ({ state: current })
 const cron = Cron.parseUnsafe("* * * * *")
 const Count = { success: Schema.Int, read: () => 0 }
+
+/**
+ * A _feature_: methods, jobs and crons with their handlers, which a definition includes by spreading it.
+ * `Purge` and `Mail` set options, so that the tests can see whether those are inherited. A cron's _label_ is
+ * its key in `crons`.
+ */
 const Billing = StateMachine.implement(
   { commands: { Bill: {}, Purge: {} }, queries: { Count: { success: Schema.Int } }, jobs: { Mail: {} } },
   {
@@ -120,15 +150,20 @@ const Billing = StateMachine.implement(
   },
   { state, crons: { billing: { cron, run: "Bill" }, mail: { cron, run: "Mail" } } }
 )
+
+/** Version 0 in the remaining tests. */
 const Club = defineClub({
   state,
   initial: { count: 0 },
   allow: { operate: allow, session: allow },
   ...Billing
 })
+
+/** Defines the version after `Club`, or the one after `definition.previous` if that is set. */
 const afterClub = (definition: object) => defineClub({ previous: Club, ...definition })
-/** A new feature whose cron has the same label as that of `Billing`. */
-const withSameLabel = (run: string, payload?: object) =>
+
+/** Makes another feature, with the command `Tidy` and a nightly cron that is also labelled "billing". */
+const featureWithBillingCron = (run: string, payload?: object) =>
   StateMachine.implement(
     { commands: { Tidy: { payload: { days: Schema.Int } } } },
     { Tidy: { allow, apply } },
@@ -137,26 +172,32 @@ const withSameLabel = (run: string, payload?: object) =>
       crons: { billing: { cron: Cron.parseUnsafe("0 3 * * *"), run, ...(payload && { payload }) } as never }
     }
   )
-const tidy = withSameLabel("Tidy", { days: 1 })
+const Tidying = featureWithBillingCron("Tidy", { days: 1 })
 
-it.each<readonly [string, object, ReadonlyArray<string>]>([
+// Each expected cron is written as its label, followed by the command or job that it runs.
+it.each<readonly [change: string, definition: object, expectedCrons: ReadonlyArray<string>]>([
   ["adds one", { crons: { purge: { cron, run: "Purge" } } }, ["billing Bill", "mail Mail", "purge Purge"]],
   ["replaces one", { crons: { billing: { cron, run: "Purge" } } }, ["billing Purge", "mail Mail"]],
-  ["has a feature that changes the time of one", withSameLabel("Bill"), ["billing Bill", "mail Mail"]],
+  [
+    "has a feature that changes the time of one",
+    featureWithBillingCron("Bill"),
+    ["billing Bill", "mail Mail"]
+  ],
   [
     "drops one, and has a feature with its label",
-    { without: ["Bill"], ...tidy },
+    { without: ["Bill"], ...Tidying },
     ["mail Mail", "billing Tidy"]
   ],
   ["drops the command of one", { without: ["Bill"] }, ["mail Mail"]]
-])("the other crons remain when a version %s", (_, definition, expected) =>
+])("the other crons remain when a version %s", (_, definition, expectedCrons) => {
+  const { crons } = afterClub(definition).internals.machine
   assert.deepEqual(
-    afterClub(definition).internals.machine.crons.map(({ label, name }) => `${label} ${name}`),
-    expected
+    crons.map(({ label, name }) => `${label} ${name}`),
+    expectedCrons
   )
-)
+})
 
-it("a command, a job and allow keep the options that a version leaves out", () => {
+it("a command, a job and `allow` that are defined again inherit the options that they leave out", () => {
   const { definition } = afterClub({
     allow: { operate: allow },
     commands: { Purge: { allow, apply, renewsLease: false } },
@@ -167,24 +208,28 @@ it("a command, a job and allow keep the options that a version leaves out", () =
   assert.isFunction(definition.allow?.session)
 })
 
-const larger = Schema.Struct({ ...state.fields, note: Schema.optional(Schema.String) })
+const largerState = Schema.Struct({ ...state.fields, note: Schema.optional(Schema.String) })
 const migrate = (before: unknown) => before
 
 it.each<readonly [message: string, definition: object]>([
-  ["would end the inherited cron of that name, which runs Bill", tidy],
+  // A feature's cron has the label of an inherited one, but runs another command or has another payload.
+  ["would end the inherited cron of that name, which runs Bill", Tidying],
   [
     "would end the inherited cron of that name, which runs Tidy",
-    { previous: afterClub({ without: ["Bill"], ...tidy }), ...withSameLabel("Tidy", { days: 7 }) }
+    { previous: afterClub({ without: ["Bill"], ...Tidying }), ...featureWithBillingCron("Tidy", { days: 7 }) }
   ],
+  // An access rule is missing.
   ["Bill is defined again without the allow rule", { commands: { Bill: { apply } } }],
   ["Count is defined again without the allow rule", { queries: { Count } }],
   [
     "would lose allow.session",
     { state: Schema.Int, migrate, allow: { operate: allow }, without: ["Bill", "Purge", "Count"] }
   ],
-  ["Bill was implemented for a different state", { state: larger, migrate, ...Contract.merge(Billing) }],
-  ["list only the new ones", { previous: afterClub({ state: larger, migrate }), ...Billing }],
-  ["Pass the same Schema", { previous: undefined, state: larger, initial: { count: 0 }, ...Billing }],
+  // `Billing` is used with a larger state, whose new field its handlers could erase.
+  ["Bill was implemented for a different state", { state: largerState, migrate, ...Contract.merge(Billing) }],
+  ["list only the new ones", { previous: afterClub({ state: largerState, migrate }), ...Billing }],
+  ["Pass the same Schema", { previous: undefined, state: largerState, initial: { count: 0 }, ...Billing }],
+  // Version 2 lists `Billing` again, which would undo what version 1 has changed.
   [
     "bring back the billing that version 1",
     { previous: afterClub({ crons: { billing: { cron, run: "Purge" } } }), ...Billing }
@@ -203,4 +248,7 @@ it.each<readonly [message: string, definition: object]>([
 )
 
 it("a feature may be listed again while neither it nor the state has changed", () =>
-  assert.doesNotThrow(() => afterClub({ previous: afterClub(Billing), ...Billing })))
+  assert.doesNotThrow(() => {
+    const version1 = afterClub(Billing)
+    afterClub({ previous: version1, ...Billing })
+  }))

@@ -1,4 +1,10 @@
-/** Values that the types of a state machine allow, but that no node could read later. */
+/**
+ * Tests what happens with values that the types of a state machine allow, but that a node could not encode or
+ * decode. Such a value must stay out of the log and the snapshots, because every node would fail to read it.
+ * The last tests are about handlers that throw or overflow the stack.
+ *
+ * The tests use real nodes, in a test cluster or in `layerMemory`.
+ */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -17,12 +23,17 @@ interface List {
 const List: Schema.Codec<List> = Schema.Struct({
   next: Schema.NullOr(Schema.suspend((): Schema.Codec<List> => List))
 })
+
 const nested = (levels: number): List => {
   let list: List = { next: null }
   for (let i = 0; i < levels; i++) list = { next: list }
   return list
 }
 
+/** More than the 512 levels of nesting that Effect's binary decoder reads. */
+const tooManyLevels = 600
+
+/** Has a command for each kind of invalid value. `Add` counts its calls, and `Nest` deepens the state. */
 class Values extends StateMachine.Service<Values>()("test/Values", {
   state: Schema.Struct({ count: Schema.Int, list: List, last: Schema.Unknown }),
   initial: { count: 0, list: { next: null }, last: null },
@@ -48,7 +59,11 @@ type Call = readonly [
 ]
 
 const undecodableCalls: ReadonlyArray<Call> = [
-  ["a value that is nested too deeply", (values, options) => values.Set({ list: nested(600) }, options)],
+  [
+    "a value that is nested too deeply",
+    (values, options) => values.Set({ list: nested(tooManyLevels) }, options)
+  ],
+  // UTF-8 cannot represent half of a surrogate pair, so both keys become the replacement character.
   [
     "different keys with the same bytes",
     (values, options) => values.Put({ record: { "\ud83d": 1, "\ud83c": 2 } }, options)
@@ -56,42 +71,56 @@ const undecodableCalls: ReadonlyArray<Call> = [
   ["a field of the wrong type", (values, options) => values.Keep({ id: 1 as never }, options)]
 ]
 
+/** A fencing token is a term, so it must be a positive integer. */
 const invalidCalls: ReadonlyArray<Call> = [
-  ["a token that is not a whole number", (values, options) => values.Add({}, { ...options, token: 1.5 })],
-  ["the token 0", (values, options) => values.Add({}, { ...options, token: 0 })],
+  [
+    "a fencing token that is not a whole number",
+    (values, options) => values.Add({}, { ...options, token: 1.5 })
+  ],
+  ["the fencing token 0", (values, options) => values.Add({}, { ...options, token: 0 })],
   ...undecodableCalls
 ]
 
 describe("a command that no node could read later", () => {
-  it.effect.each(invalidCalls)("is rejected before the log on every path: %s", ([what, call]) =>
-    Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(Values, { size: 3, seed: "1" })
-      const leader = yield* cluster.awaitLeader()
-      const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      const paths = {
-        leader: cluster.at(Values, leader),
-        follower: cluster.at(Values, follower),
-        client: cluster.client(Values),
-        remote: cluster.remote(Values, follower)
-      }
-      const lastIndex = Effect.map(cluster.node(leader).status, (status) => status.lastIndex)
-      // Opens the sessions, which adds entries.
-      for (const values of Object.values(paths)) yield* cluster.drive(values.Add({}, { exactlyOnce: true }))
-      const before = yield* lastIndex
-      for (const [path, values] of Object.entries(paths)) {
-        for (const exactlyOnce of [true, false]) {
-          const error = yield* cluster.drive(Effect.flip(call(values, { exactlyOnce })))
-          const expected = what.includes("token") ? "InvalidArgument" : "InvalidCommand"
-          assert.strictEqual(specificOf(error.reason)._tag, expected, `${path}, exactlyOnce: ${exactlyOnce}`)
+  it.effect.each(invalidCalls)(
+    "is rejected before it enters the log, however it is sent: %s",
+    ([what, call]) =>
+      Effect.gen(function* () {
+        const cluster = yield* RaftTest.make(Values, { size: 3, seed: "1" })
+        const leader = yield* cluster.awaitLeader()
+        const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+        const paths = {
+          leader: cluster.at(Values, leader),
+          follower: cluster.at(Values, follower),
+          client: cluster.client(Values),
+          remote: cluster.remote(Values, follower)
         }
-      }
-      assert.strictEqual(yield* lastIndex, before)
-      yield* cluster.client(Values).Add()
-      assert.strictEqual((yield* cluster.client(Values).state()).count, 5)
-    })
+        const lastIndex = Effect.map(cluster.node(leader).status, (status) => status.lastIndex)
+
+        // The first call on each path may open a session, which adds an entry. Get that out of the way.
+        for (const values of Object.values(paths)) yield* cluster.drive(values.Add({}, { exactlyOnce: true }))
+        const lastIndexBefore = yield* lastIndex
+
+        const expectedReason = what.includes("token") ? "InvalidArgument" : "InvalidCommand"
+        for (const [path, values] of Object.entries(paths)) {
+          for (const exactlyOnce of [true, false]) {
+            const error = yield* cluster.drive(Effect.flip(call(values, { exactlyOnce })))
+            assert.strictEqual(
+              specificOf(error.reason)._tag,
+              expectedReason,
+              `${path}, exactlyOnce: ${exactlyOnce}`
+            )
+          }
+        }
+        assert.strictEqual(yield* lastIndex, lastIndexBefore)
+
+        // The cluster still works. It has applied an `Add` for each of the four paths, and now a fifth.
+        yield* cluster.client(Values).Add()
+        assert.strictEqual((yield* cluster.client(Values).state()).count, 5)
+      })
   )
 
-  it.effect.each(undecodableCalls)("is rejected in memory too: %s", ([, call]) =>
+  it.effect.each(undecodableCalls)("is rejected by layerMemory too: %s", ([, call]) =>
     Effect.gen(function* () {
       const error = yield* Effect.flip(call(yield* Values, {}))
       assert.strictEqual(specificOf(error.reason)._tag, "InvalidCommand")
@@ -99,16 +128,18 @@ describe("a command that no node could read later", () => {
   )
 })
 
+/** `Halve` declares an integer as its reply, but halving 3 again and again never gives one. */
 class Halves extends StateMachine.Service<Halves>()("test/Halves", {
   state: Schema.Finite,
   initial: 3,
   commands: { Halve: { success: Schema.Int, apply: (state) => ({ state: state / 2, success: state / 2 }) } }
 }) {}
 
-it.effect("a reply that does not match its schema fails on each node, also without a session", () =>
+it.effect("a call at any node fails, although it was applied, if its reply does not match the Schema", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Halves, { size: 3, seed: "1" })
     yield* cluster.awaitLeader()
+    // Calls through `at` have no session, so nothing needs to encode the reply in order to keep it.
     for (const nodeId of cluster.nodeIds) {
       const error = yield* cluster.drive(Effect.flip(cluster.at(Halves, nodeId).Halve()))
       assert.deepInclude(error.reason, { _tag: "CommandFailed", isApplied: true })
@@ -121,16 +152,18 @@ describe("a state machine", () => {
     it.effect("writes no snapshot that it could not read, and keeps its log instead", () =>
       Effect.gen(function* () {
         const config = { snapshotEveryEntries: 100, snapshotTrailingEntries: 0 }
-        // Without the checks of `RaftTest`, which would report the command.
+        // `RaftTest.make` would fail the test at the command that makes the state invalid, so it isn't used.
         const cluster = yield* TestCluster.make(Values, { size: 1, seed: "1", config })
-        for (let i = 0; i < 600; i++) yield* cluster.at().Nest()
+        for (let i = 0; i < tooManyLevels; i++) yield* cluster.at().Nest()
         yield* cluster.at().Add()
+
+        // The node can come back with this state only by replaying its log.
         yield* cluster.restart(cluster.nodeIds[0]!)
         assert.deepInclude(yield* cluster.read((state) => state), { count: 1 })
       })
     )
 
-  it.effect("gets the payload with its defaults, and nothing else", () =>
+  it.effect("passes a handler the payload with its defaults filled in, and without any other field", () =>
     Effect.gen(function* () {
       const values = yield* Values
       yield* values.Keep({ id: "a" })
@@ -138,7 +171,7 @@ describe("a state machine", () => {
     }).pipe(Effect.provide(Values.layerMemory))
   )
 
-  it.effect("ends its live queries when its node stops", () =>
+  it.effect("fails its live queries when its node is killed", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Values, { size: 3, seed: "1" })
       const [n1] = cluster.nodeIds
@@ -150,26 +183,7 @@ describe("a state machine", () => {
   )
 })
 
-class First extends StateMachine.Service<First>()("test/Versions", {
-  state: Schema.String,
-  initial: "old",
-  commands: {}
-}) {}
-
-class Versions extends StateMachine.Service<Versions>()("test/Versions", {
-  state: Schema.String,
-  previous: First,
-  migrate: () => "new",
-  commands: {
-    Append: { apply: (text) => ({ state: `${text}!` }) },
-    Fail: {
-      apply: () => {
-        throw new Error("a mistake")
-      }
-    }
-  }
-}) {}
-
+/** Both of its handlers overflow the stack. */
 class Recursive extends StateMachine.Service<Recursive>()("test/Recursive", {
   state: Schema.Int,
   initial: 0,
@@ -180,7 +194,7 @@ class Recursive extends StateMachine.Service<Recursive>()("test/Recursive", {
         return { state: descend(state) }
       }
     },
-    /** The stack ends within `meta.schedule`. */
+    /** Overflows inside the library's `meta.schedule`, which calls the getter. */
     Plan: {
       apply: (state, _, meta) => {
         const descend = (depth: number): number => descend(depth + 1) + 1
@@ -201,10 +215,11 @@ it.effect.each(["Descend", "Plan"] as const)(
   (command) =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Recursive, { size: 1, seed: "1" })
-      const [only] = cluster.nodeIds
+      const [nodeId] = cluster.nodeIds
       yield* cluster.expectFailure("MachineFailure")
-      yield* Effect.ignore(cluster.at(Recursive, only!)[command]())
-      const { message } = yield* Effect.flip(cluster.node(only!).failure)
+      yield* Effect.ignore(cluster.at(Recursive, nodeId!)[command]())
+
+      const { message } = yield* Effect.flip(cluster.node(nodeId!).failure)
       assert.match(
         message,
         new RegExp(`the handler of ${command} ran out of stack .* other nodes may have applied the command`)
@@ -213,12 +228,34 @@ it.effect.each(["Descend", "Plan"] as const)(
     })
 )
 
-it.effect("without a cluster a state machine has its newest version, and reports errors like a node", () =>
-  Effect.gen(function* () {
-    const versions = yield* Versions
-    yield* versions.Append()
-    const error = yield* Effect.flip(versions.Fail())
-    assert.strictEqual(error.reason._tag, "CommandFailed")
-    assert.strictEqual(yield* versions.state(), "new!")
-  }).pipe(Effect.provide(Versions.layerMemory))
+class FirstVersion extends StateMachine.Service<FirstVersion>()("test/Versions", {
+  state: Schema.String,
+  initial: "old",
+  commands: {}
+}) {}
+
+class NewestVersion extends StateMachine.Service<NewestVersion>()("test/Versions", {
+  state: Schema.String,
+  previous: FirstVersion,
+  migrate: () => "new",
+  commands: {
+    Append: { apply: (text) => ({ state: `${text}!` }) },
+    Fail: {
+      apply: () => {
+        throw new Error("a mistake")
+      }
+    }
+  }
+}) {}
+
+it.effect(
+  "layerMemory runs the newest version, and fails a command whose handler throws as a node does",
+  () =>
+    Effect.gen(function* () {
+      const machine = yield* NewestVersion
+      yield* machine.Append()
+      const error = yield* Effect.flip(machine.Fail())
+      assert.strictEqual(error.reason._tag, "CommandFailed")
+      assert.strictEqual(yield* machine.state(), "new!")
+    }).pipe(Effect.provide(NewestVersion.layerMemory))
 )

@@ -1,4 +1,8 @@
-/** What the compiler and the editor say about the definition of a state machine. */
+/**
+ * Tests what the compiler and an editor show to someone who defines or calls a state machine. Both tests run
+ * the real `tsc` on `support/mistakes/mistakes.ts`, a file that is full of deliberate type errors: the first
+ * as a compiler, and the second as a language server.
+ */
 import { type ChildProcess, execFile, spawn } from "node:child_process"
 import { readFileSync } from "node:fs"
 import { resolve } from "node:path"
@@ -8,25 +12,30 @@ import { assert, describe, it } from "vitest"
 const compiler = resolve(import.meta.dirname, "../../../../../node_modules/.bin/tsc")
 const project = resolve(import.meta.dirname, "../../support/mistakes")
 
-/** Each error with its indented explanation, by the line of the file. */
-const errorsOf = (): Promise<ReadonlyArray<readonly [line: number, message: string]>> =>
+const mistakesFile = resolve(project, "mistakes.ts")
+const mistakesText = readFileSync(mistakesFile, "utf8")
+
+/** Matches `(line,column): error TS1234: message`, with the indented lines that explain the message. */
+const compilerError = /\((\d+),\d+\): error TS\d+: (.*(?:\n .*)*)/g
+
+/** Compiles the project, and returns its errors in the order of their lines. */
+const listCompilerErrors = (): Promise<ReadonlyArray<{ readonly line: number; readonly message: string }>> =>
   new Promise((done) => {
+    // The compiler is expected to fail, so only its output matters.
     execFile(compiler, ["-p", project, "--pretty", "false"], (_error, output) => {
-      done(
-        Array.from(output.matchAll(/\((\d+),\d+\): error TS\d+: (.*(?:\n .*)*)/g), ([, line, message]) => [
-          Number(line),
-          message!
-        ])
-      )
+      const matches = output.matchAll(compilerError)
+      done(Array.from(matches, ([, line, message]) => ({ line: Number(line), message: message! })))
     })
   })
 
-describe("a mistake in a definition or a call", () => {
-  const lines = readFileSync(resolve(project, "mistakes.ts"), "utf8").split("\n")
-  const lineWith = (text: string) => lines.findIndex((line) => line.includes(text)) + 1
+/** The number of the first line of `mistakes.ts` that contains `text`, counted from 1. */
+const lineWith = (text: string) => mistakesText.split("\n").findIndex((line) => line.includes(text)) + 1
 
-  it("is reported once, at its line, with the reason", async () => {
-    const expected: ReadonlyArray<readonly [at: string, message: RegExp]> = [
+describe("a mistake in a definition or a call", () => {
+  it("is reported by the compiler once, at its line, with the reason", async () => {
+    // One row for each mistake, in the order of the file. The text is only there to find the mistake's line.
+    // Names such as `AddItsSchemaToTheMethodAsError` are types that exist to put advice into these messages.
+    const expected: ReadonlyArray<readonly [textInLine: string, message: RegExp]> = [
       ["wrong reply", /^Type 'string' is not assignable to type 'number'/],
       ["no reply", /\n +Property 'success' is missing in type '\{ readonly state: number; \}'/],
       ["no handler", /^Type '\{ payload: .* is not assignable/],
@@ -65,37 +74,42 @@ describe("a mistake in a definition or a call", () => {
       ['amount: "1"', /^Type 'string' is not assignable to type 'number'/],
       ["export const total", /^Type 'Effect<void, RaftError, Bank>' is not assignable/]
     ]
-    const errors = await errorsOf()
+    const errors = await listCompilerErrors()
     assert.deepStrictEqual(
-      errors.map(([line]) => line),
+      errors.map(({ line }) => line),
       expected.map(([text]) => lineWith(text))
     )
-    errors.forEach(([, message], i) => assert.match(message, expected[i]![1]))
+    for (const [position, [, pattern]] of expected.entries()) assert.match(errors[position]!.message, pattern)
   })
 })
 
-describe("the definition of a method", () => {
-  it("is its command with the handler", async () => {
-    const file = resolve(project, "mistakes.ts")
-    const text = readFileSync(file, "utf8")
+describe('"go to definition" on the call of a method', () => {
+  it("leads to the command in the state machine's definition", async () => {
     const server = spawn(compiler, ["--lsp", "--stdio"], { stdio: ["pipe", "pipe", "ignore"] })
     try {
+      // Open the file, as an editor would.
       const client = new LanguageClient(server)
       const root = pathToFileURL(project).href
       await client.request("initialize", { processId: null, rootUri: root, capabilities: {} })
       client.notify("initialized", {})
-      const textDocument = { uri: pathToFileURL(file).href, languageId: "typescript", version: 1, text }
+      const uri = pathToFileURL(mistakesFile).href
+      const textDocument = { uri, languageId: "typescript", version: 1, text: mistakesText }
       client.notify("textDocument/didOpen", { textDocument })
-      const before = text.slice(0, text.indexOf("Deposit"))
-      const position = {
-        line: before.split("\n").length - 1,
-        character: before.length - before.lastIndexOf("\n")
-      }
+
+      // Put the cursor after the "D" of the first `bank.Deposit`. The protocol counts from 0.
+      const linesBefore = mistakesText.slice(0, mistakesText.indexOf("Deposit")).split("\n")
+      const position = { line: linesBefore.length - 1, character: linesBefore.at(-1)!.length + 1 }
       const found = await client.request("textDocument/definition", { textDocument, position })
-      const [place] = [found].flat() as ReadonlyArray<Place>
-      const bank = readFileSync(resolve(import.meta.dirname, "../../support/Bank.ts"), "utf8").split("\n")
-      assert.match(place!.uri ?? place!.targetUri!, /support\/Bank\.ts$/)
-      assert.match(bank[(place!.range ?? place!.targetSelectionRange!).start.line]!, /^ +Deposit: \{$/)
+
+      // The server may answer with one target or with a list.
+      const [target] = [found].flat() as ReadonlyArray<LocationOrLink>
+      const targetUri = target!.uri ?? target!.targetUri!
+      const targetRange = target!.range ?? target!.targetSelectionRange!
+      const bankLines = readFileSync(resolve(import.meta.dirname, "../../support/Bank.ts"), "utf8").split(
+        "\n"
+      )
+      assert.match(targetUri, /support\/Bank\.ts$/)
+      assert.match(bankLines[targetRange.start.line]!, /^ +Deposit: \{$/)
     } finally {
       server.kill()
     }
@@ -106,18 +120,20 @@ interface Range {
   readonly start: { readonly line: number }
 }
 
-/** A location or a link to one. */
-interface Place {
+/** The protocol's `Location` has the first two of these fields, and its `LocationLink` has the other two. */
+interface LocationOrLink {
   readonly uri?: string
   readonly range?: Range
   readonly targetUri?: string
   readonly targetSelectionRange?: Range
 }
 
-/** The part of the Language Server Protocol that this test needs. */
+/** A client for the part of the Language Server Protocol that this test needs. */
 class LanguageClient {
   private readonly server: ChildProcess
+  /** The callbacks of the requests, by their ids. */
   private readonly pending = new Map<number, (result: unknown) => void>()
+  /** The server's output that has not been parsed yet. */
   private received = Buffer.alloc(0)
   private nextId = 1
 
@@ -146,23 +162,27 @@ class LanguageClient {
     this.server.stdin!.write(`Content-Length: ${Buffer.byteLength(body)}\r\n\r\n${body}`)
   }
 
+  /** Handles each complete message in `received`. A message is a header, an empty line and a JSON body. */
   private readMessages(): void {
+    const separator = "\r\n\r\n"
     while (true) {
-      const headerEnd = this.received.indexOf("\r\n\r\n")
+      const headerEnd = this.received.indexOf(separator)
       if (headerEnd === -1) return
-      const bytes = Number(/Content-Length: (\d+)/i.exec(this.received.toString("latin1", 0, headerEnd))![1])
-      const bodyEnd = headerEnd + 4 + bytes
+      const header = this.received.toString("latin1", 0, headerEnd)
+      const bodyStart = headerEnd + separator.length
+      const bodyEnd = bodyStart + Number(/Content-Length: (\d+)/i.exec(header)![1])
       if (this.received.length < bodyEnd) return
-      const message = JSON.parse(this.received.toString("utf8", headerEnd + 4, bodyEnd)) as {
+      const message = JSON.parse(this.received.toString("utf8", bodyStart, bodyEnd)) as {
         readonly id?: number
         readonly method?: string
         readonly result?: unknown
       }
       this.received = this.received.subarray(bodyEnd)
-      // The server asks for its configuration; it gets none.
-      if (message.method !== undefined && message.id !== undefined)
-        this.send({ id: message.id, result: null })
-      else if (message.id !== undefined) this.pending.get(message.id)?.(message.result)
+      // A message without an id is a notification, which needs no answer.
+      if (message.id === undefined) continue
+      // A message with a method is a request, as when the server asks for its configuration. It gets none.
+      if (message.method !== undefined) this.send({ id: message.id, result: null })
+      else this.pending.get(message.id)?.(message.result)
     }
   }
 }

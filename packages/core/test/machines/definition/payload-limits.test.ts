@@ -1,4 +1,12 @@
-/** Values whose cost is not bounded by their size, at each way into a state machine. */
+/**
+ * Tests the limits on payloads that are small in bytes but costly to process: deep nesting, very long
+ * numbers, repeated strings, and items that take no bytes. `PayloadLimits.ts` and `Varints.ts` explain the
+ * dangers.
+ *
+ * A limit must hold on every way into a state machine, so the tests use its methods, the binary decoder of a
+ * node, the HTTP routes and `JsonCall`. All of these are real; HTTP requests go to a handler in this
+ * process.
+ */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { describe, expect, it } from "@effect/vitest"
 import { BigDecimal, Chunk, Duration, Effect, HashMap, Layer, Option, Redacted, Schema, Stream } from "effect"
@@ -19,6 +27,9 @@ type Tree = ReadonlyArray<Tree>
 const Tree: Schema.Codec<Tree> = Schema.Array(Schema.suspend(() => Tree))
 class Price extends Schema.Class<Price>("Price")({ cents: Schema.BigIntFromString }) {}
 
+/**
+ * One field for each kind of Schema that the limits must handle. A test sets only the fields that it needs.
+ */
 const payload = {
   json: Schema.optionalKey(Schema.Json),
   unknown: Schema.optionalKey(Schema.Unknown),
@@ -41,10 +52,22 @@ const payload = {
 const Payload = Schema.Struct(payload)
 type Payload = typeof Payload.Type
 
+// The limits, as in `PayloadLimits.ts`.
+const maxDepth = 100
+const maxDigits = 1000
+
+/** Deep enough to overflow the stack of code that recurses into the value. */
+const overflowingDepth = 20_000
+
+/** The JSON text of `depth` arrays inside each other. */
 const brackets = (depth: number) => "[".repeat(depth) + "]".repeat(depth)
 const nested = (depth: number) => JSON.parse(brackets(depth)) as Tree
+/** The largest number with this many digits. */
 const nines = (digits: number) => 10n ** BigInt(digits) - 1n
 
+/**
+ * `Put` stores its payload as the state, `PutLater` schedules a `Put` that is too deep, and `Ask` is a query.
+ */
 class Store extends StateMachine.Service<Store>()("test/Store", {
   state: Payload,
   initial: {},
@@ -52,7 +75,7 @@ class Store extends StateMachine.Service<Store>()("test/Store", {
     Put: { payload, allow: () => true, apply: (_, state) => ({ state }) },
     PutLater: {
       apply: (state, _, meta) => {
-        meta.schedule("Put", { tree: nested(20_000) })
+        meta.schedule("Put", { tree: nested(overflowingDepth) })
         return { state }
       }
     }
@@ -60,22 +83,25 @@ class Store extends StateMachine.Service<Store>()("test/Store", {
   queries: { Ask: { payload, success: Schema.Boolean, allow: () => true, read: () => true } }
 }) {}
 const { machine } = Store.internals
-const { command, query } = machine
+const { command: commandCodec, query: queryCodec } = machine
 
 const tooDeep = "a value may be nested at most 100 levels deep"
 const tooLong = "a number may have at most 1000 digits"
 
+/** The methods that get HTTP routes. */
 const contract = { commands: { Put: { payload } }, queries: { Ask: { payload, success: Schema.Boolean } } }
 
 const Api = HttpApi.make("test").add(MachineHttp.group("store", contract))
 
 /**
- * Sends one field as JSON text to the routes and to `JsonCall`, and expects each to refuse it with this
- * problem.
+ * Sends a payload with one field, whose value is the JSON text `json`, on each way that takes JSON. Expects
+ * each to refuse it with a message that contains `problem`.
  */
 const expectJsonRefused = Effect.fnUntraced(function* (field: string, json: string, problem: string) {
   const store = yield* Store
   const methods: object = store
+
+  // The HTTP routes of the command, the query and the live query.
   const handlers = Layer.provide(
     MachineWeb.layerGroup(Api, "store", contract, Store, { caller: () => Effect.succeed(Caller.web(null)) }),
     Layer.succeed(Store, store)
@@ -84,7 +110,8 @@ const expectJsonRefused = Effect.fnUntraced(function* (field: string, json: stri
   const handle = HttpEffect.toWebHandler(yield* HttpRouter.toHttpEffect(routes))
   const body = `{"${field}":${json}}`
   // In a URL, a field that is always a string has no quotes.
-  const search = `${field}=${encodeURIComponent(json.startsWith('"') ? (JSON.parse(json) as string) : json)}`
+  const valueInUrl = json.startsWith('"') ? (JSON.parse(json) as string) : json
+  const search = `${field}=${encodeURIComponent(valueInUrl)}`
   for (const request of [
     new Request("http://test/store/Put", {
       method: "POST",
@@ -100,6 +127,8 @@ const expectJsonRefused = Effect.fnUntraced(function* (field: string, json: stri
     expect(error.field).toContain(field)
     expect(error.message).toContain(problem)
   }
+
+  // `JsonCall` calls a method by its name, with a JSON payload. It needs only these parts of a node.
   for (const name of ["Put", "Ask"]) {
     const request = { name, payload: JSON.parse(body) as Schema.JsonObject }
     const node = { owner: { nodeId: "n1" }, releases: { apisDiffer: () => false } }
@@ -108,43 +137,54 @@ const expectJsonRefused = Effect.fnUntraced(function* (field: string, json: stri
   }
 }, Effect.provide(Store.layerMemory))
 
-/** Each makes a value that exceeds its limit by `excess`. */
-const cases: ReadonlyArray<readonly [keyof Payload, string, (excess: number) => unknown]> = [
-  ["json", tooDeep, (excess) => ({ a: nested(99 + excess) })],
-  ["unknown", tooDeep, (excess) => nested(100 + excess)],
-  ["tree", tooDeep, (excess) => nested(100 + excess)],
-  ["embedded", tooDeep, (excess) => nested(100 + excess)],
-  ["integer", tooLong, (excess) => nines(1000) + BigInt(excess)],
-  ["option", tooLong, (excess) => Option.some(-nines(1000 + excess))],
-  ["map", tooLong, (excess) => new Map([["a", nines(1000 + excess)]])],
-  ["hashMap", tooLong, (excess) => HashMap.make(["a", Chunk.of(nines(1000 + excess))])],
-  ["secret", tooLong, (excess) => [Redacted.make(nines(1000 + excess))]],
-  ["price", tooLong, (excess) => new Price({ cents: nines(1000 + excess) })],
-  ["decimal", tooLong, (excess) => BigDecimal.make(1n, -1000 - excess)],
-  ["duration", tooLong, (excess) => Duration.nanos(nines(1000 + excess))]
+/** `make(0)` is a value of the field that is exactly at the limit, and `make(1)` is just beyond it. */
+const cases: ReadonlyArray<
+  readonly [field: keyof Payload, problem: string, make: (excess: number) => unknown]
+> = [
+  // The surrounding object is a level too.
+  ["json", tooDeep, (excess) => ({ a: nested(maxDepth - 1 + excess) })],
+  ["unknown", tooDeep, (excess) => nested(maxDepth + excess)],
+  ["tree", tooDeep, (excess) => nested(maxDepth + excess)],
+  ["embedded", tooDeep, (excess) => nested(maxDepth + excess)],
+  ["integer", tooLong, (excess) => nines(maxDigits) + BigInt(excess)],
+  ["option", tooLong, (excess) => Option.some(-nines(maxDigits + excess))],
+  ["map", tooLong, (excess) => new Map([["a", nines(maxDigits + excess)]])],
+  ["hashMap", tooLong, (excess) => HashMap.make(["a", Chunk.of(nines(maxDigits + excess))])],
+  ["secret", tooLong, (excess) => [Redacted.make(nines(maxDigits + excess))]],
+  ["price", tooLong, (excess) => new Price({ cents: nines(maxDigits + excess) })],
+  // The scale counts as digits: this is 1e1000, and then 1e1001.
+  ["decimal", tooLong, (excess) => BigDecimal.make(1n, -maxDigits - excess)],
+  ["duration", tooLong, (excess) => Duration.nanos(nines(maxDigits + excess))]
 ]
 
 describe.each(cases)("the field %s", (field, problem, make) => {
-  const [atLimit, beyond] = [{ [field]: make(0) }, { [field]: make(1) }]
+  const atLimit = { [field]: make(0) }
+  const beyond = { [field]: make(1) }
   const toJson = (value: Payload) =>
     Schema.encodeSync(Schema.toCodecJson(Payload))(value) as Schema.JsonObject
 
-  it.effect("at its limit is applied and can be sent as state, and beyond it the methods refuse it", () =>
-    Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(Store, { size: 1, seed: "1" })
-      const store = cluster.remote(Store, yield* cluster.awaitLeader())
-      yield* store.Put(atLimit)
-      for (const call of [store.Put(beyond), store.Ask(beyond), Stream.runDrain(store.Ask.changes(beyond))]) {
-        const { message, outcome } = yield* Effect.flip(Effect.asVoid<unknown, RaftError, never>(call))
-        expect([message, outcome]).toEqual([expect.stringContaining(`${field}: ${problem}`), "none"])
-      }
-      expect(toJson(yield* store.state())).toEqual(toJson(atLimit))
-    })
+  it.effect(
+    "is stored and read back at its limit, and beyond it is refused by commands, queries and live queries",
+    () =>
+      Effect.gen(function* () {
+        const cluster = yield* RaftTest.make(Store, { size: 1, seed: "1" })
+        const store = cluster.remote(Store, yield* cluster.awaitLeader())
+        yield* store.Put(atLimit)
+        for (const call of [
+          store.Put(beyond),
+          store.Ask(beyond),
+          Stream.runDrain(store.Ask.changes(beyond))
+        ]) {
+          const { message, outcome } = yield* Effect.flip(Effect.asVoid<unknown, RaftError, never>(call))
+          expect([message, outcome]).toEqual([expect.stringContaining(`${field}: ${problem}`), "none"])
+        }
+        expect(toJson(yield* store.state())).toEqual(toJson(atLimit))
+      })
   )
 
-  it("beyond its limit is refused by the node if the client has not checked it", () => {
-    expect(() => command.decode(command.encode({ _tag: "Put", ...beyond }))).toThrow(problem)
-    expect(() => query.decode(query.encode({ _tag: "Ask", ...beyond }))).toThrow(problem)
+  it("beyond its limit is refused by the node's decoder, in case a client has not checked it", () => {
+    expect(() => commandCodec.decode(commandCodec.encode({ _tag: "Put", ...beyond }))).toThrow(problem)
+    expect(() => queryCodec.decode(queryCodec.encode({ _tag: "Ask", ...beyond }))).toThrow(problem)
   })
 
   it.effect("beyond its limit is refused as JSON", () =>
@@ -154,54 +194,72 @@ describe.each(cases)("the field %s", (field, problem, make) => {
 
 describe("a value that would overflow the stack", () => {
   it.effect.each(["json", "tree", "embedded"])("is refused as JSON in the field %s", (field) =>
-    expectJsonRefused(field, field === "embedded" ? `"${brackets(20_000)}"` : brackets(20_000), tooDeep)
+    expectJsonRefused(
+      field,
+      field === "embedded" ? `"${brackets(overflowingDepth)}"` : brackets(overflowingDepth),
+      tooDeep
+    )
   )
 
   it.effect("is refused by a method and by `meta.schedule`, and the node goes on", () =>
     Effect.gen(function* () {
       const store = yield* Store
-      expect((yield* Effect.flip(store.Put({ tree: nested(20_000) }))).message).toContain(tooDeep)
+      expect((yield* Effect.flip(store.Put({ tree: nested(overflowingDepth) }))).message).toContain(tooDeep)
       expect((yield* Effect.flip(store.PutLater())).message).toContain(tooDeep)
       yield* store.Put({})
     }).pipe(Effect.provide(Store.layerMemory))
   )
 })
 
-/** These numbers are malformed at their end, so a decoder that read them would report that instead. */
+// Each number here is malformed at its end. A decoder that read all of it would report that, and not
+// `tooLong`.
 describe("a long number is refused before it is read", () => {
-  const text = `${"9".repeat(5000)}/0`
-  const forge = <A>(schema: Schema.Codec<A>, value: A) =>
+  const longFractionOverZero = `${"9".repeat(5000)}/0`
+
+  /** In a varint, each byte with the high bit set says that another byte follows. So these never end. */
+  const endlessVarint = (length: number) => new Uint8Array(length).fill(0xff)
+
+  /** An encoded command begins with the id of its method. */
+  const methodIdBytes = 4
+
+  /** Makes a `Put` whose payload is encoded with another Schema, to get bytes that no client would send. */
+  const forgePut = <A>(schema: Schema.Codec<A>, value: A) =>
     Uint8Array.of(
-      ...command.encode({ _tag: "Put" }).subarray(0, 4),
+      ...commandCodec.encode({ _tag: "Put" }).subarray(0, methodIdBytes),
       ...BinaryCodec.fromSchema(schema).encode(value)
     )
 
   it.each(["integer", "decimal", "counts"])("as a varint in the field %s", (field) => {
-    const endless = new Uint8Array(5000).fill(0xff)
-    if (field === "counts") endless[0] = 1
-    const bytes = forge(Schema.Struct({ [field]: Schema.Uint8Array }), { [field]: endless })
-    expect(() => command.decode(bytes)).toThrow(tooLong)
+    const fieldBytes = endlessVarint(5000)
+    // `counts` is an array, which begins with the number of its items.
+    if (field === "counts") fieldBytes[0] = 1
+    const bytes = forgePut(Schema.Struct({ [field]: Schema.Uint8Array }), { [field]: fieldBytes })
+    expect(() => commandCodec.decode(bytes)).toThrow(tooLong)
   })
 
   it("as a varint in the request for a stream", () => {
     const { decode, encode } = RemoteStreams.request
-    // The frame ends with the index. Its new length is 4096, in two bytes.
-    const bytes = new Uint8Array(2 + 4096).fill(0xff)
-    bytes.set([0x80, 0x20, ...encode({ _tag: "State", index: 1 }).subarray(1, -1)])
+    // A valid request begins with its length, and ends with the index. Each of those takes one byte here.
+    const withoutLengthAndIndex = encode({ _tag: "State", index: 1 }).subarray(1, -1)
+    // The forged request has the length 4096, and its index fills all the remaining bytes.
+    const varintOf4096 = [0x80, 0x20]
+    const bytes = endlessVarint(varintOf4096.length + 4096)
+    bytes.set([...varintOf4096, ...withoutLengthAndIndex])
     expect(() => decode(bytes)).toThrow(tooLong)
   })
 
   it("as text in the binary encoding", () => {
-    const bytes = forge(Schema.Struct({ fraction: Schema.String }), { fraction: text })
-    expect(() => command.decode(bytes)).toThrow(tooLong)
+    const bytes = forgePut(Schema.Struct({ fraction: Schema.String }), { fraction: longFractionOverZero })
+    expect(() => commandCodec.decode(bytes)).toThrow(tooLong)
   })
 
   it.effect.each(["fraction", "decimal"])("as JSON in the field %s", (field) =>
-    expectJsonRefused(field, `"${text}"`, tooLong)
+    expectJsonRefused(field, `"${longFractionOverZero}"`, tooLong)
   )
 })
 
 it("text, bytes and floats that look like a long varint are decoded unchanged", () => {
+  // Like a varint, these values are encoded as bytes that have the high bit set.
   const put = {
     _tag: "Put",
     rows: [
@@ -210,22 +268,25 @@ it("text, bytes and floats that look like a long varint are decoded unchanged", 
     ],
     bytes: new Uint8Array(5000).fill(0xff),
     floats: Array.from({ length: 500 }, () => -5 / 3),
-    integer: -nines(1000)
+    integer: -nines(maxDigits)
   }
-  expect(command.decode(command.encode(put))).toEqual(put)
+  expect(commandCodec.decode(commandCodec.encode(put))).toEqual(put)
 })
 
 it("a small command that repeats a string is refused if it stands for too much text", () => {
+  // The encoding has the string once, and then refers to it. The limit on repeated text is 16 Mi characters,
+  // or about 1024 of these rows.
   const row = { text: "a".repeat(16 * 1024) }
-  const encode = (length: number) => {
-    const put = { _tag: "Put", rows: Array.from({ length }, () => row) }
-    return command.encode(put)
+  const encodeRows = (count: number) => {
+    const put = { _tag: "Put", rows: Array.from({ length: count }, () => row) }
+    return commandCodec.encode(put)
   }
-  expect(command.decode(encode(1000))).toHaveProperty("rows.length", 1000)
-  expect(encode(1100).byteLength).toBeLessThan(32 * 1024)
-  expect(() => command.decode(encode(1100))).toThrow("rows: repeated strings may have at most")
+  expect(commandCodec.decode(encodeRows(1000))).toHaveProperty("rows.length", 1000)
+  expect(encodeRows(1100).byteLength).toBeLessThan(32 * 1024)
+  expect(() => commandCodec.decode(encodeRows(1100))).toThrow("rows: repeated strings may have at most")
 })
 
+// Such a collection is encoded as only its length, so a few bytes could stand for millions of items.
 it.each<readonly [string, Schema.Codec<unknown, unknown>]>([
   ["an array", Schema.Array(Schema.Null)],
   ["a nested array", Schema.Array(Schema.NonEmptyArray(Schema.Undefined))],
@@ -239,13 +300,14 @@ it.each<readonly [string, Schema.Codec<unknown, unknown>]>([
       initial: 0,
       commands: { Put: { payload: { items }, apply: (state) => ({ state }) } }
     }) {}
+    // A suspended Schema is only examined when it is first used, so the definition alone may not throw.
     const codec = Nulls.internals.machine.command
     const put = { _tag: "Put", items: [] }
     codec.decode(codec.encode(put))
   }).toThrow("a collection of only Null")
 })
 
-it("a payload whose Schema cannot nest or hold a bigint has no check, and keeps its Schema", () => {
+it("a payload that cannot exceed any limit gets no check, and its Schema is left as it is", () => {
   const { ast, fields } = Schema.Struct({
     by: Schema.Int,
     tags: Schema.Array(Schema.String),

@@ -1,4 +1,10 @@
-/** What the handler that a version replaces sees of the payload that is passed to it. */
+/**
+ * When a version replaces a command, the new handler can call the one that it replaces, as `previous`. These
+ * tests check that the previous handler gets a payload of its own Schema, without new fields or classes. If
+ * it stored those in the state, a snapshot would drop them, and the nodes' states would differ.
+ *
+ * The first two tests run a machine in `layerMemory`, and the others call the converter directly.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as HashMap from "effect/HashMap"
@@ -14,14 +20,19 @@ const id = Schema.String.check(Schema.isMaxLength(3))
 const note = Schema.optional(Schema.String)
 
 class Item extends Schema.Class<Item>("Item")({ id }) {}
+/** A later version of `Item`, with a new field. */
 class NotedItem extends Schema.Class<NotedItem>("NotedItem")({ id, note }) {}
+/** Has the same name and fields as `Item`, but is another class. */
+class RedeclaredItem extends Schema.Class<RedeclaredItem>("Item")({ id }) {}
 
+/** `Add` stores its payload in the state as it is. */
 const V0 = define(name, {
   state: Schema.Array(Schema.Struct({ id })),
   initial: [],
   commands: { Add: { payload: { id }, apply: (items, item) => ({ state: [...items, item] }) } }
 })
 
+/** `Add` also accepts a note and a longer id, and passes its whole payload on to the handler of `V0`. */
 const V1 = define(name, {
   previous: V0,
   commands: {
@@ -53,14 +64,41 @@ it.effect("a payload that the previous Schema refuses fails the command, and lea
   }).pipe(Effect.provide(V1.layerMemory))
 )
 
-type Plain = Schema.Codec<unknown, unknown>
+type AnyCodec = Schema.Codec<unknown, unknown>
 
-const treeOf = (item: Plain): Plain => {
-  const tree: Plain = Schema.Struct({ item, children: Schema.Array(Schema.suspend(() => tree)) })
+const treeOf = (item: AnyCodec): AnyCodec => {
+  const tree: AnyCodec = Schema.Struct({ item, children: Schema.Array(Schema.suspend(() => tree)) })
   return tree
 }
 
-it.each<readonly [string, (item: Plain) => Plain, (item: object) => unknown]>([
+/**
+ * How the Schema of an item changes, the item that the new handler passes on, and what the previous one gets.
+ */
+const itemChanges = [
+  {
+    earlier: Schema.Struct({ id }),
+    later: Schema.Struct({ id, note }),
+    given: { id: "a", note: "new" },
+    expected: { id: "a" }
+  },
+  { earlier: Schema.Struct({}), later: Schema.Struct({ note }), given: { note: "new" }, expected: {} },
+  {
+    earlier: Item,
+    later: NotedItem,
+    given: new NotedItem({ id: "a", note: "new" }),
+    expected: new Item({ id: "a" })
+  },
+  {
+    earlier: Item,
+    later: RedeclaredItem,
+    given: new RedeclaredItem({ id: "a" }),
+    expected: new Item({ id: "a" })
+  }
+]
+
+it.each<
+  readonly [container: string, wrapSchema: (item: AnyCodec) => AnyCodec, wrapValue: (item: object) => unknown]
+>([
   ["a field", (item) => item, (item) => item],
   [
     "an optional field",
@@ -73,34 +111,30 @@ it.each<readonly [string, (item: Plain) => Plain, (item: object) => unknown]>([
   ["a HashMap", (item) => Schema.HashMap(id, item), (item) => HashMap.make(["a", item])],
   ["a JSON string", Schema.fromJsonString, (item) => item],
   ["a tree", treeOf, (item) => ({ item, children: [{ item, children: [] }] })]
-])("in %s, the previous handler gets its own fields and classes", (_, wrap, toValue) => {
-  const noted = { id: "a", note: "new" }
-  class Twin extends Schema.Class<Twin>("Item")({ id }) {}
-  for (const [earlier, later, given, expected] of [
-    [Schema.Struct({ id }), Schema.Struct({ id, note }), noted, { id: "a" }],
-    [Schema.Struct({}), Schema.Struct({ note }), { note: "new" }, {}],
-    [Item, NotedItem, new NotedItem(noted), new Item({ id: "a" })],
-    [Item, Twin, new Twin({ id: "a" }), new Item({ id: "a" })]
-  ] as const) {
-    const convert = PreviousPayload.makeConverter(
-      "Add",
-      { payload: { value: wrap(earlier) } },
-      { payload: { value: wrap(later) } }
-    )
-    const converted = convert({ value: toValue(given) })
-    // Unlike `assert`, Node also compares prototypes.
-    deepStrictEqual(converted, { value: toValue(expected) })
+])(
+  "an item in %s reaches the previous handler with the previous fields and class",
+  (_, wrapSchema, wrapValue) => {
+    for (const { earlier, expected, given, later } of itemChanges) {
+      const convert = PreviousPayload.makeConverter(
+        "Add",
+        { payload: { value: wrapSchema(earlier) } },
+        { payload: { value: wrapSchema(later) } }
+      )
+      const converted = convert({ value: wrapValue(given) })
+      // Unlike Vitest's `assert`, Node's also compares prototypes.
+      deepStrictEqual(converted, { value: wrapValue(expected) })
+    }
   }
+)
+
+it("a previous handler without a payload gets no fields", () => {
+  const convert = PreviousPayload.makeConverter("Add", {}, { payload: { note } })
+  assert.deepStrictEqual(convert({ note: "new" }), {})
 })
 
-it("a previous handler without a payload gets no fields", () =>
-  assert.deepStrictEqual(
-    PreviousPayload.makeConverter("Add", {}, { payload: { note } })({ note: "new" }),
-    {}
-  ))
-
-it("an unchanged payload is not copied", () => {
+it("a payload is not copied if both versions have equal Schemas", () => {
   const payload = { items: [new Item({ id: "a" })] }
   const makeSchemas = () => ({ payload: { items: Schema.Array(Item) } })
-  assert.strictEqual(PreviousPayload.makeConverter("Add", makeSchemas(), makeSchemas())(payload), payload)
+  const convert = PreviousPayload.makeConverter("Add", makeSchemas(), makeSchemas())
+  assert.strictEqual(convert(payload), payload)
 })

@@ -1,4 +1,8 @@
-/** What a machine with a mutable structure can define: streams, its own codecs and its own digest. */
+/**
+ * Tests a state machine whose state is a `Structure`: a mutable object that writes and restores its own
+ * snapshots. Only such a machine can define streams. This one also has a hand-written codec for its command.
+ * It runs on real nodes, in `layerMemory` or in a test cluster.
+ */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { assert, describe, it } from "@effect/vitest"
@@ -10,21 +14,25 @@ import * as BinaryCodec from "../../../src/BinaryCodec.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import { specificOf } from "../../../src/RaftError.ts"
 
-interface Lines {
-  all: Array<string>
+interface ChatState {
+  lines: Array<string>
+  /** The `onReady` callback of each open stream. These belong to this node, and are not in a snapshot. */
   readonly readers: Set<() => void>
 }
 
-const all = BinaryCodec.fromSchema(Schema.Array(Schema.String))
+const linesCodec = BinaryCodec.fromSchema(Schema.Array(Schema.String))
 
-const structure: StateMachine.Structure<Lines> = {
-  snapshot: (state) => [all.encode(state.all)],
+const structure: StateMachine.Structure<ChatState> = {
+  snapshot: (state) => [linesCodec.encode(state.lines)],
   restore: () => {
-    const chunks: Array<number> = []
+    const bytes: Array<number> = []
     return {
-      add: (chunk) => void chunks.push(...chunk),
+      add: (chunk) => {
+        bytes.push(...chunk)
+      },
+      // Restores into the current state, so that its open streams continue.
       finish: (current) => {
-        current.all = [...all.decode(Uint8Array.from(chunks))]
+        current.lines = [...linesCodec.decode(Uint8Array.from(bytes))]
         for (const onReady of current.readers) onReady()
         return current
       }
@@ -32,15 +40,17 @@ const structure: StateMachine.Structure<Lines> = {
   }
 }
 
+/** `Say` appends a line. The stream `Lines` has all lines from a given position, including future ones. */
 class Chat extends StateMachine.Service<Chat>()("test/Chat", {
   state: structure,
-  initial: () => ({ all: [], readers: new Set<() => void>() }),
+  initial: () => ({ lines: [], readers: new Set<() => void>() }),
   commands: {
     Say: {
       payload: { line: Schema.String },
       codecs: {
         payload: {
           encode: ({ line }) => new TextEncoder().encode(line),
+          // This refuses some of what `encode` writes, on purpose.
           decode: (bytes) => {
             if (bytes.includes(0)) throw new Error("a line has no zero byte")
             return { line: new TextDecoder().decode(bytes) }
@@ -48,34 +58,42 @@ class Chat extends StateMachine.Service<Chat>()("test/Chat", {
         }
       },
       apply: (state, { line }) => {
-        state.all.push(line)
+        state.lines.push(line)
         for (const onReady of state.readers) onReady()
         return { state }
       }
     }
   },
-  queries: { Count: { success: Schema.Int, read: (state) => state.all.length } },
+  queries: { Count: { success: Schema.Int, read: (state) => state.lines.length } },
   streams: {
     Lines: {
       payload: { from: Schema.Natural },
       success: Schema.String,
       open: (state, { from }, onReady) => {
-        let next = from
+        let position = from
         state.readers.add(onReady)
         return {
-          next: () => (next < state.all.length ? state.all[next++] : undefined),
-          close: () => void state.readers.delete(onReady)
+          next: () => {
+            if (position >= state.lines.length) return undefined
+            const line = state.lines[position]
+            position += 1
+            return line
+          },
+          close: () => {
+            state.readers.delete(onReady)
+          }
         }
       }
     }
   }
 }) {}
 
+/** Reads `count` lines from the beginning of the stream, and then closes it. */
 const firstLines = (chat: Chat["Service"], count: number) =>
   chat.Lines(() => ({ from: 0 })).pipe(Stream.take(count), Stream.runCollect)
 
 describe("a stream", () => {
-  it.effect("has the items before and after it began, in memory", () =>
+  it.effect("delivers the items from before it was opened, and those that follow", () =>
     Effect.gen(function* () {
       const chat = yield* Chat
       yield* chat.Say({ line: "a" })
@@ -85,7 +103,7 @@ describe("a stream", () => {
     }).pipe(Effect.provide(Chat.layerMemory))
   )
 
-  it.effect("continues when its node installs a snapshot, and closes its cursor at the end", () =>
+  it.effect("continues when its node installs a snapshot, and is closed when its reader is done", () =>
     Effect.gen(function* () {
       const config = { snapshotEveryEntries: 2, snapshotTrailingEntries: 0 }
       const cluster = yield* RaftTest.make(Chat, { config })
@@ -93,9 +111,12 @@ describe("a stream", () => {
       const behind = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
       const reading = yield* Effect.forkChild(firstLines(cluster.at(Chat, behind), 4))
       yield* cluster.advance("200 millis")
+
+      // The leader compacts its log while the reader's node is cut off.
       yield* cluster.isolate(behind)
       for (const line of "abcd") yield* cluster.at(Chat, leader).Say({ line })
       yield* cluster.advance("300 millis")
+
       yield* cluster.heal
       assert.deepStrictEqual(yield* cluster.drive(Fiber.join(reading)), ["a", "b", "c", "d"])
       assert.isTrue(cluster.trace().some((line) => line.includes("InstallSnapshot")))
@@ -106,11 +127,12 @@ describe("a stream", () => {
   it.effect("with an invalid payload fails with InvalidQuery", () =>
     Effect.gen(function* () {
       const lines = (yield* Chat).Lines(() => ({ from: -1 }))
-      assert.strictEqual(specificOf((yield* Effect.flip(Stream.runDrain(lines))).reason)._tag, "InvalidQuery")
+      const error = yield* Effect.flip(Stream.runDrain(lines))
+      assert.strictEqual(specificOf(error.reason)._tag, "InvalidQuery")
     }).pipe(Effect.provide(Chat.layerMemory))
   )
 
-  it("is refused for a state with a Schema", () => {
+  it("cannot be defined for a state with a Schema", () => {
     const open = () => ({ next: () => undefined, close: () => undefined })
     const define = () =>
       StateMachine.Service<never>()("test/Plain", {
@@ -123,40 +145,46 @@ describe("a stream", () => {
   })
 })
 
-describe("a codec of a command", () => {
+describe("a hand-written codec of a command", () => {
   it.effect("that cannot decode its own bytes keeps the command out of the log", () =>
     Effect.gen(function* () {
+      // If the command entered the log, the nodes would stop when they apply it, which fails the test.
       const client = (yield* RaftTest.make(Chat)).client(Chat)
-      assert.include((yield* Effect.flip(client.Say({ line: "a\0" }))).message, "no zero byte")
+      const error = yield* Effect.flip(client.Say({ line: "a\0" }))
+      assert.include(error.message, "no zero byte")
       assert.strictEqual(yield* client.Count(), 0)
     })
   )
 })
 
+// The methods of a machine encode their calls, and send the bytes to a node through a `Channel`.
 describe("the channel of a node", () => {
   it.effect("carries commands, queries and streams, and refuses other bytes", () =>
     Effect.gen(function* () {
       const cluster = yield* TestCluster.make(Chat, { size: 3, seed: "1" })
       const leader = yield* cluster.awaitLeader()
-      const channel = cluster.channel(cluster.nodeIds.find((nodeId) => nodeId !== leader)!)
+      const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+      const channel = cluster.channel(follower)
+
       const chat = Chat.internals.makeMethods(channel)
       yield* cluster.drive(chat.Say({ line: "a" }))
       assert.strictEqual(yield* cluster.drive(chat.Count()), 1)
       assert.deepStrictEqual(yield* cluster.drive(firstLines(chat, 1)), ["a"])
+
       const noise = Uint8Array.of(1, 2, 3, 4, 5)
-      assert.match(
-        (yield* Effect.flip(channel.sendCommand(noise))).message,
-        /no such command.*expected one of: Say/
-      )
-      assert.match((yield* Effect.flip(cluster.drive(channel.query(noise)))).message, /no such query/)
+      const commandError = yield* Effect.flip(channel.sendCommand(noise))
+      assert.match(commandError.message, /no such command.*expected one of: Say/)
+      const queryError = yield* Effect.flip(cluster.drive(channel.query(noise)))
+      assert.match(queryError.message, /no such query/)
     })
   )
 
-  it.effect("rejects a command whose fencing token is stale, also without exactlyOnce", () =>
+  it.effect("rejects a command whose fencing token is not the current term, even without a session", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Chat)
       const leader = yield* cluster.awaitLeader()
       const { term } = yield* cluster.node(leader).status
+      // Neither of these two uses a session, as `cluster.client` would.
       for (const chat of [cluster.at(Chat, leader), cluster.remote(Chat, leader)]) {
         const { reason } = yield* Effect.flip(chat.Say({ line: "late" }, { token: term + 1 }))
         assert.strictEqual(reason._tag, "StaleToken")

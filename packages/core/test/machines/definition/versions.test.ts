@@ -1,12 +1,17 @@
 /**
- * Versions of a `StateMachine` side by side. replica/machine-version.slow.test.ts has the rules for the
- * switch itself.
+ * Tests nodes and clients that have different versions of a state machine.
+ *
+ * The _switch_ is the log entry at which all nodes move to a new version, and migrate their state. Before it,
+ * a node with the new binary must behave exactly like one with the old binary.
+ * `replica/machine-version.slow.test.ts` tests when the switch happens.
+ *
+ * Most tests use real nodes in a test cluster. There, `startWith` is the binary with which the nodes start,
+ * `deploy` restarts a node with another binary, and `remote(V0, …)` is a client that has only `V0`.
  */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { simulateSeed } from "@effect-raft/testing/unstable"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
 import type { RaftNode } from "../../../src/RaftNode.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
@@ -17,10 +22,12 @@ import * as ProposalCheck from "../../../src/internal/machines/replica/ProposalC
 import { Replicas } from "../../../src/internal/machines/replica/Replicas.ts"
 import { specificOf } from "../../../src/RaftError.ts"
 import { Kind } from "../../../src/internal/machines/model/EntryKinds.ts"
+import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 class Negative extends Schema.TaggedError<Negative>()("Negative", {}) {}
 
+/** A counter that refuses to add a negative number. */
 class V0 extends StateMachine.Service<V0>()("test/Versions", {
   state: Schema.Int,
   initial: 0,
@@ -38,9 +45,13 @@ class V0 extends StateMachine.Service<V0>()("test/Versions", {
   queries: { Total: { success: Schema.Int, read: (total) => total } }
 }) {}
 
+/** Counts the calls of `migrate` in `V1`. The test that reads it resets it first. */
 let migrations = 0
 
-/** `Add` has a new handler, `Set` a new field, `Clear` is gone and `Note` is new. */
+/**
+ * The state gains a note, which shows what has last written it. `Add` now accepts negative numbers, `Set` has
+ * a new optional field, `Clear` is gone, and `Note` and `LastNote` are new.
+ */
 class V1 extends StateMachine.Service<V1>()("test/Versions", {
   previous: V0,
   without: ["Clear"],
@@ -68,6 +79,7 @@ class V1 extends StateMachine.Service<V1>()("test/Versions", {
   }
 }) {}
 
+/** Drops all earlier methods. Its state is a list that begins with the total and the note of `V1`. */
 class V2 extends StateMachine.Service<V2>()("test/Versions", {
   previous: V1,
   without: ["Add", "Set", "Note", "Total", "LastNote"],
@@ -76,70 +88,80 @@ class V2 extends StateMachine.Service<V2>()("test/Versions", {
   commands: { Push: { apply: (lines) => ({ state: [...lines, "pushed"] }) } }
 }) {}
 
-const held = { maxMachineVersion: 0 }
+/** Keeps a cluster from switching, whatever binaries its nodes have. */
+const stayAtVersion0 = { maxMachineVersion: 0 }
 
+/** The version that is active on a node, which may be older than the newest one in its binary. */
 const versionOf = (node: Pick<RaftNode["Service"], "status">) =>
   Effect.map(node.status, ({ machines }) => machines[0]!.version)
 
 describe("before the switch", () => {
-  it.effect("a new binary runs the previous handlers, and presents the migrated state", () =>
-    Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(V1, { size: 1, config: held })
-      const client = cluster.client(V1)
-      assert.strictEqual(yield* client.Add({ by: 2 }), 2)
-      assert.instanceOf(yield* Effect.flip(client.Add({ by: -1 })), Negative)
-      migrations = 0
-      assert.strictEqual(yield* client.Total(), 2)
-      assert.strictEqual(migrations, 0)
-      assert.strictEqual(yield* client.LastNote(), "migrated")
-      assert.deepStrictEqual(yield* client.state(), { total: 2, note: "migrated" })
-      assert.strictEqual(
-        yield* cluster.machineNode(V1, "n1").read(({ note }) => note, { consistency: "stale" }),
-        "migrated"
-      )
-      assert.strictEqual(migrations, 1)
-    })
+  it.effect(
+    "a new binary runs the previous handlers, and migrates a copy of the state for the reads that need it",
+    () =>
+      Effect.gen(function* () {
+        const cluster = yield* RaftTest.make(V1, { size: 1, config: stayAtVersion0 })
+        const client = cluster.client(V1)
+        assert.strictEqual(yield* client.Add({ by: 2 }), 2)
+        assert.instanceOf(yield* Effect.flip(client.Add({ by: -1 })), Negative)
+
+        // Version 0 has this query, so it needs no migration.
+        migrations = 0
+        assert.strictEqual(yield* client.Total(), 2)
+        assert.strictEqual(migrations, 0)
+
+        // These three reads need the state of version 1, and share one migration.
+        assert.strictEqual(yield* client.LastNote(), "migrated")
+        assert.deepStrictEqual(yield* client.state(), { total: 2, note: "migrated" })
+        assert.strictEqual(
+          yield* cluster.machineNode(V1, "n1").read(({ note }) => note, { consistency: "stale" }),
+          "migrated"
+        )
+        assert.strictEqual(migrations, 1)
+      })
   )
 
   for (const startWith of [V0, V1])
-    it.effect(`new commands and fields are refused by ${startWith.name}, also from a remote client`, () =>
-      Effect.gen(function* () {
-        const cluster = yield* RaftTest.make(V1, { size: 1, config: held, startWith })
-        const remote = cluster.remote(V1, "n1")
-        for (const call of [
-          cluster.client(V1).Note({ note: "" }),
-          cluster.at(V1, "n1").Set({ to: 1, note: "" }),
-          cluster.drive(remote.Set({ to: 1, note: "" }))
-        ])
-          assert.deepInclude(
-            yield* Effect.map(Effect.flip(call), (error) =>
-              error._tag === "RaftError" ? specificOf(error.reason) : error
-            ),
-            {
-              _tag: "VersionNotActive",
-              needed: 1,
-              current: 0
-            }
-          )
-        assert.strictEqual(yield* cluster.drive(remote.Add({ by: 1 })), 1)
-        assert.deepStrictEqual(yield* cluster.drive(remote.state()), { total: 1, note: "migrated" })
-      })
+    it.effect(
+      `a node with the binary ${startWith.name} refuses new commands and fields, but serves the rest`,
+      () =>
+        Effect.gen(function* () {
+          const cluster = yield* RaftTest.make(V1, { size: 1, config: stayAtVersion0, startWith })
+          const remote = cluster.remote(V1, "n1")
+          const callsThatNeedVersion1 = [
+            cluster.client(V1).Note({ note: "" }),
+            cluster.at(V1, "n1").Set({ to: 1, note: "" }),
+            cluster.drive(remote.Set({ to: 1, note: "" }))
+          ]
+          for (const call of callsThatNeedVersion1) {
+            const error = yield* Effect.flip(call)
+            const reason = error._tag === "RaftError" ? specificOf(error.reason) : error
+            assert.deepInclude(reason, { _tag: "VersionNotActive", needed: 1, current: 0 })
+          }
+
+          assert.strictEqual(yield* cluster.drive(remote.Add({ by: 1 })), 1)
+          assert.deepStrictEqual(yield* cluster.drive(remote.state()), { total: 1, note: "migrated" })
+        })
     )
 
   if (includesSlow)
     it.effect("mixed binaries agree on digests and exchange snapshots, and all can be rolled back", () =>
       Effect.gen(function* () {
         const config = {
-          ...held,
+          ...stayAtVersion0,
           consistencyCheckInterval: "200 millis",
           snapshotEveryEntries: 5,
           snapshotTrailingEntries: 0
         } as const
+        // The test cluster fails the test if the digests of two nodes differ.
         const cluster = yield* RaftTest.make(V1, { config, startWith: V0 })
+        const writesPerDeploy = 12
         const write = Effect.replicateEffect(
           Effect.andThen(cluster.client(V1).Add({ by: 1 }), cluster.advance("50 millis")),
-          12
+          writesPerDeploy
         )
+
+        // Upgrade each node, and then roll each back. A node misses so many writes that it needs a snapshot.
         for (const machine of [V1, V0])
           for (const nodeId of cluster.nodeIds) {
             yield* cluster.stop(nodeId)
@@ -147,8 +169,10 @@ describe("before the switch", () => {
             yield* cluster.deploy(nodeId, machine)
             yield* cluster.advance("1 second")
           }
+
+        const total = 2 * cluster.nodeIds.length * writesPerDeploy
         for (const nodeId of cluster.nodeIds) {
-          assert.deepStrictEqual(cluster.stateOf(V1, nodeId), { total: 72, note: "migrated" })
+          assert.deepStrictEqual(cluster.stateOf(V1, nodeId), { total, note: "migrated" })
           assert.strictEqual(yield* versionOf(cluster.node(nodeId)), 0)
         }
         assert.include(cluster.trace().join("\n"), "InstallSnapshot")
@@ -165,26 +189,32 @@ describe("after the switch", () => {
     })
   )
 
-  it.effect("a binary skips a version, and replays a log from before the switch", () =>
-    Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(V2, { size: 1, startWith: V0 })
-      yield* cluster.remote(V0, "n1").Add({ by: 7 })
-      yield* cluster.deploy("n1", V2)
-      yield* cluster.client(V2).Push()
-      yield* cluster.restart("n1")
-      assert.deepStrictEqual(yield* cluster.client(V2).state(), ["7", "migrated", "pushed"])
-    })
+  it.effect(
+    "a node goes from version 0 straight to 2, and after a restart replays its log across the switch",
+    () =>
+      Effect.gen(function* () {
+        const cluster = yield* RaftTest.make(V2, { size: 1, startWith: V0 })
+        yield* cluster.remote(V0, "n1").Add({ by: 7 })
+        yield* cluster.deploy("n1", V2)
+        yield* cluster.client(V2).Push()
+        yield* cluster.restart("n1")
+        assert.deepStrictEqual(yield* cluster.client(V2).state(), ["7", "migrated", "pushed"])
+      })
   )
 
-  it.effect("an old client's commands go to the new handlers if these accept the payload", () =>
+  it.effect("an old client's commands go to the new handlers, and a dropped command is refused", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(V1, { size: 1 })
+      // This command needs version 1, so the switch has happened when it returns.
       yield* cluster.client(V1).Note({ note: "" })
+
+      // Only the new handlers write a note, and accept a negative number.
       const old = cluster.remote(V0, "n1")
       yield* cluster.drive(old.Set({ to: 5 }))
       assert.deepStrictEqual(cluster.stateOf(V1, "n1"), { total: 5, note: "set" })
       assert.strictEqual(yield* cluster.drive(old.Add({ by: -1 })), 4)
       assert.strictEqual(yield* cluster.drive(old.Total()), 4)
+
       const error = yield* Effect.flip(cluster.drive(old.Clear()))
       assert.propertyVal(error, "outcome", "none")
       assert.include(error.message, "does not accept the command Clear of version 0; upgrade the client")
@@ -193,58 +223,66 @@ describe("after the switch", () => {
 
   for (const machine of [V1, V2])
     it.effect(
-      `a command that version 1 lacks is rejected before the log by every node of ${machine.name}`,
+      `at version 1, every node with the binary ${machine.name} keeps a dropped command out of the log`,
       () =>
         Effect.gen(function* () {
           const cluster = yield* RaftTest.make(machine as typeof V1, { config: { maxMachineVersion: 1 } })
-          const lastIndex = Effect.map(
-            cluster.node(yield* cluster.awaitLeader()).status,
-            (status) => status.lastIndex
-          )
+          const leader = cluster.node(yield* cluster.awaitLeader())
+          const lastIndex = Effect.map(leader.status, (status) => status.lastIndex)
+          // Wait for the switch to version 1.
           yield* cluster.advance("2 seconds")
-          const before = yield* lastIndex
+          const lastIndexBefore = yield* lastIndex
+
           for (const nodeId of cluster.nodeIds) {
             const error = yield* Effect.flip(cluster.remote(V0, nodeId).Clear())
             assert.deepNestedInclude(error, { "reason.cause._tag": "InvalidCommand", outcome: "none" })
             assert.include(error.message, "version 1 of test/Versions does not accept the command Clear")
           }
-          assert.strictEqual(yield* lastIndex, before)
+          assert.strictEqual(yield* lastIndex, lastIndexBefore)
         })
     )
 
-  it("the bytes of such a command are rejected too, and fail if they are in the log already", () => {
+  it("a dropped command is rejected as a proposal, and fails if it is already in the log", () => {
+    // There is no node here. `Replicas` applies log entries, and `ProposalCheck` decides what may enter the
+    // log.
     const { machine } = V1.internals
     const payload = V0.internals.machine.command.encode({ _tag: "Clear" })
     const replicas = new Replicas([machine])
     const check = ProposalCheck.make("n1", MachineConfig.make({}), replicas)
     const proposal = { kind: "Command", machine: machine.id, payload } as const
+
+    // The check returns the proposal while version 0 is active, and an error after the switch.
     assert.propertyVal(check(proposal), "kind", "Command")
     replicas.all[0]!.upgrade(replicas.clock, 1)
     assert.propertyVal(check(proposal), "_tag", "InvalidCommand")
+
     const entry = { index: 1, term: 1, timestampMillis: 0, ...proposal } as LogEntry
     assert.deepInclude(replicas.routeEntry(entry), { _tag: "CommandFailed", isApplied: false })
   })
 
   it.effect("every node has logged the switch once", () => {
-    const lines: Array<string> = []
+    const logs = LogCapture.make()
     return Effect.gen(function* () {
       const cluster = yield* RaftTest.make(V2)
       yield* cluster.advance("5 seconds")
-      assert.lengthOf(
-        lines.filter((line) => line.endsWith("has switched to version 2")),
-        3
+      const switches = logs.entries.filter(({ text }) => text.endsWith("has switched to version 2"))
+      assert.lengthOf(switches, 3)
+      assert.sameMembers(
+        switches.map(({ annotations }) => annotations["nodeId"]),
+        [...cluster.nodeIds]
       )
-    }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => lines.push(String(message)))])))
+    }).pipe(Effect.provide(logs.layer))
   })
 })
 
-describe("a command with another filter in the next version", () => {
-  const commandsWith = (accepts: (n: number) => boolean) => ({
+describe("a command whose Schema has a different filter in the next version", () => {
+  const commandsWith = (accepts: (by: number) => boolean) => ({
     Add: {
       payload: { by: Schema.Int.check(Schema.makeFilter(accepts)) },
       apply: (total: number, { by }: { readonly by: number }) => ({ state: total + by })
     }
   })
+  // Only `Old` accepts adding 1, and only `New` accepts adding 2.
   class Old extends StateMachine.Service<Old>()("test/Filters", {
     state: Schema.Int,
     initial: 0,
@@ -255,7 +293,7 @@ describe("a command with another filter in the next version", () => {
     commands: commandsWith((by) => by !== 1)
   }) {}
 
-  it.effect("is replayed with the Schema of its version", () =>
+  it.effect("is replayed with the Schema of the version that first applied it", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(New, { size: 1, startWith: Old })
       yield* cluster.remote(Old, "n1").Add({ by: 1 })
@@ -266,20 +304,20 @@ describe("a command with another filter in the next version", () => {
 
   it.effect("is refused before the switch if the previous version cannot decode it", () =>
     Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(New, { size: 1, config: held })
+      const cluster = yield* RaftTest.make(New, { size: 1, config: stayAtVersion0 })
       yield* cluster.awaitLeader()
-      for (const methods of [cluster.client(New), cluster.at(New, "n1")])
-        assert.strictEqual(
-          specificOf((yield* Effect.flip(methods.Add({ by: 2 }))).reason)._tag,
-          "InvalidCommand"
-        )
+      for (const methods of [cluster.client(New), cluster.at(New, "n1")]) {
+        const error = yield* Effect.flip(methods.Add({ by: 2 }))
+        assert.strictEqual(specificOf(error.reason)._tag, "InvalidCommand")
+      }
     })
   )
 
-  it("fails, and does not stop the node, if it follows the switch in the log", () => {
-    const replica = new Replicas([New.internals.machine])
+  it("fails without stopping the node if it follows the switch in the log, and the new filter refuses it", () => {
+    // `routeEntry` applies a log entry and returns its result. It would throw to stop the node.
+    const replicas = new Replicas([New.internals.machine])
     const apply = (index: number, kind: LogEntry["kind"], payload: Uint8Array) =>
-      replica.routeEntry({
+      replicas.routeEntry({
         index,
         term: 1,
         timestampMillis: 0,
@@ -288,62 +326,101 @@ describe("a command with another filter in the next version", () => {
         payload
       } as LogEntry)
     apply(1, Kind.Upgrade, UpgradeEntry.toPayload(1))
+
     const command: StateMachine.CommandOf<typeof Old> = { _tag: "Add", by: 1 }
     assert.deepInclude(apply(2, "Command", Old.internals.machine.command.encode(command)), {
       _tag: "CommandFailed",
       isApplied: false
     })
-    // A deleted version may have had this command.
-    assert.propertyVal(apply(3, "Command", new Uint8Array(4)), "_tag", "CommandFailed")
+
+    // The same goes for a command that this binary does not know, because a version whose class has been
+    // deleted may have had it. A command begins with four bytes that identify its method.
+    const unknownCommand = new Uint8Array(4)
+    assert.propertyVal(apply(3, "Command", unknownCommand), "_tag", "CommandFailed")
   })
+})
+
+/** Describes a mutable state whose snapshot is its JSON. */
+const jsonStructure = <State>(): StateMachine.Structure<State> => ({
+  snapshot: (state) => [new TextEncoder().encode(JSON.stringify(state))],
+  restore: () => {
+    let text = ""
+    return {
+      add: (chunk) => {
+        text += new TextDecoder().decode(chunk)
+      },
+      finish: () => JSON.parse(text) as State
+    }
+  }
 })
 
 it.effect("a Structure is migrated, and restored from a snapshot of either version", () =>
   Effect.gen(function* () {
-    const structure = <State>(): StateMachine.Structure<State> => ({
-      snapshot: (state) => [new TextEncoder().encode(JSON.stringify(state))],
-      restore: () => {
-        let text = ""
-        return {
-          add: (chunk) => void (text += new TextDecoder().decode(chunk)),
-          finish: () => JSON.parse(text) as State
+    // Both versions count the calls of `Push`: the old one with an array, and the new one with a number.
+    class Old extends StateMachine.Service<Old>()("test/Structure", {
+      state: jsonStructure<Array<number>>(),
+      initial: () => [],
+      commands: {
+        Push: {
+          success: Schema.Int,
+          apply: (state) => {
+            state.push(0)
+            return { state, success: state.length }
+          }
         }
       }
-    })
-    class Old extends StateMachine.Service<Old>()("test/Structure", {
-      state: structure<Array<number>>(),
-      initial: () => [],
-      commands: { Push: { success: Schema.Int, apply: (state) => ({ state, success: state.push(0) }) } }
     }) {}
     class New extends StateMachine.Service<New>()("test/Structure", {
       previous: Old,
-      state: structure<{ count: number }>(),
+      state: jsonStructure<{ count: number }>(),
       migrate: ({ length }) => ({ count: length }),
-      commands: { Push: { success: Schema.Int, apply: (state) => ({ state, success: ++state.count }) } }
+      commands: {
+        Push: {
+          success: Schema.Int,
+          apply: (state) => {
+            state.count += 1
+            return { state, success: state.count }
+          }
+        }
+      }
     }) {}
     const config = { snapshotEveryEntries: 2, snapshotTrailingEntries: 0 }
     const cluster = yield* RaftTest.make(New, { size: 1, config, startWith: Old })
-    for (const count of [4, 8, 12]) {
+
+    // Each round pushes four times, which causes a snapshot, and restarts the node with the new binary.
+    for (const { count, snapshotVersion } of [
+      { count: 4, snapshotVersion: 0 },
+      { count: 8, snapshotVersion: 1 },
+      { count: 12, snapshotVersion: 1 }
+    ]) {
       yield* Effect.replicateEffect(cluster.client(New).Push(), 4)
       assert.deepStrictEqual(cluster.stateOf(New, "n1"), { count })
+      // `oldestVersion` is the version at which a restart begins.
+      const { machines } = yield* cluster.node("n1").status
+      assert.strictEqual(machines[0]!.oldestVersion, snapshotVersion)
       yield* cluster.deploy("n1", New)
       yield* cluster.advance("1 second")
     }
+    const restores = cluster.trace().filter((line) => line.includes("Restored"))
+    assert.lengthOf(restores, 3)
     assert.strictEqual(yield* versionOf(cluster.node("n1")), 1)
   })
 )
 
 if (includesSlow)
   it("a simulation runs the newest version", () => {
+    // Each simulated client alternates between reading the first line and `Push`, which only `V2` has.
     const firstLine = (lines: ReadonlyArray<string>) => lines[0]
     const next = ({ last }: { readonly last?: { readonly input: unknown } | undefined }) =>
       last?.input === firstLine ? ({ _tag: "Push" } as const) : firstLine
-    const { failure, history } = simulateSeed(V2, RaftTest.workload(V2, { next }), 1, {
+    const seed = 1
+    const { failure, history } = simulateSeed(V2, RaftTest.workload(V2, { next }), seed, {
       duration: "3 seconds",
       faults: "none",
       size: 3
     })
     assert.isUndefined(failure)
+    // A read returns the total 0 that the migration has made the first line, and `Push` returns nothing.
     const answers = history.flatMap(({ outcome }) => (outcome._tag === "Ok" ? [outcome.output.value] : []))
     assert.sameMembers([...new Set(answers)], ["0", undefined])
   })
@@ -355,15 +432,17 @@ it("a version with a different name than the previous one is refused", () => {
   )
 })
 
-it("a command names the first version that understands it, in a format that logs contain", () => {
-  const headerOf = (command: StateMachine.CommandOf<typeof V1>, bytes: number) =>
-    Buffer.from(V1.internals.machine.command.encode(command)).toString("hex", 0, bytes)
-  assert.deepStrictEqual(
-    [
-      headerOf({ _tag: "Add", by: 1 }, 4),
-      headerOf({ _tag: "Set", to: 1 }, 4),
-      headerOf({ _tag: "Set", to: 1, note: "" }, 12)
-    ],
-    ["14aac39d", "a39eb128", "1e4521d401000000a39eb128"]
-  )
+it("a command's header names the first version that understands it, in bytes that must never change", () => {
+  // Existing logs contain these headers. Each part is a little-endian word, in hex (see `Codecs.ts`).
+  const idOfAdd = "14aac39d"
+  const idOfSet = "a39eb128"
+  const versionMarker = "1e4521d4"
+  const version1 = "01000000"
+  const firstBytesOf = (command: StateMachine.CommandOf<typeof V1>, count: number) =>
+    Buffer.from(V1.internals.machine.command.encode(command)).toString("hex", 0, count)
+
+  // A command that version 0 understands has only the id of its method.
+  assert.strictEqual(firstBytesOf({ _tag: "Add", by: 1 }, 4), idOfAdd)
+  assert.strictEqual(firstBytesOf({ _tag: "Set", to: 1 }, 4), idOfSet)
+  assert.strictEqual(firstBytesOf({ _tag: "Set", to: 1, note: "" }, 12), versionMarker + version1 + idOfSet)
 })

@@ -1,4 +1,8 @@
-/** The spans of methods and commands, with a tracer and without one. */
+/**
+ * Tests the tracing spans of a state machine's calls, and how a follower passes its caller's span on to the
+ * leader. The first group uses real nodes in a test cluster. The second uses only a follower's `Forwarding`,
+ * with stubs for the rest of the node.
+ */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
@@ -14,8 +18,8 @@ import type { Term } from "../../../src/internal/raft/model/Term.ts"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { Bank } from "../../support/Bank.ts"
 
-/** A tracer that keeps its spans, and a function that shows those of one name. */
-const recording = () => {
+/** Returns a tracer that adds each new span to `spans`. `named` selects the spans with one name. */
+const makeRecordingTracer = () => {
   const spans: Array<Tracer.Span> = []
   const tracer = Tracer.make({
     span: (options) => {
@@ -27,50 +31,57 @@ const recording = () => {
   return { spans, tracer, named: (name: string) => spans.filter((span) => span.name === name) }
 }
 
-const parentOf = ({ parent }: Tracer.Span) => Option.getOrUndefined(parent)?.spanId
+const parentIdOf = ({ parent }: Tracer.Span) => Option.getOrUndefined(parent)?.spanId
 
 describe("the spans of a state machine", () => {
-  it.effect("a command at a follower is one trace with the span of the leader that applies it", () => {
-    const { named, spans, tracer } = recording()
-    return Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "1" })
-      const leader = yield* cluster.awaitLeader()
-      const follower = cluster.nodeIds.find((id) => id !== leader)!
-      yield* cluster.at(Bank, follower).Deposit({ to: "ann", amount: 3 }).pipe(Effect.withSpan("caller"))
+  it.effect(
+    "a command at a follower has a span there and a child span at the leader, in the caller's trace",
+    () => {
+      const { named, spans, tracer } = makeRecordingTracer()
+      return Effect.gen(function* () {
+        const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "1" })
+        const leader = yield* cluster.awaitLeader()
+        const follower = cluster.nodeIds.find((id) => id !== leader)!
+        yield* cluster.at(Bank, follower).Deposit({ to: "ann", amount: 3 }).pipe(Effect.withSpan("caller"))
 
-      const [caller] = named("caller")
-      const [method] = named("Bank.Deposit")
-      const [applied] = named("Bank.apply")
-      assert.strictEqual(spans.length, 3)
-      assert.deepStrictEqual(
-        spans.map(({ traceId }) => traceId),
-        spans.map(() => caller!.traceId)
-      )
-      assert.strictEqual(parentOf(method!), caller!.spanId)
-      assert.strictEqual(parentOf(applied!), method!.spanId)
-      assert.deepStrictEqual(Object.fromEntries(method!.attributes), {
-        "raft.group": "default",
-        "raft.node": follower,
-        "raft.outcome": "applied"
-      })
-      assert.strictEqual(applied!.attributes.get("raft.node"), leader)
-      assert.isTrue(spans.every(({ status }) => status._tag === "Ended"))
-    }).pipe(Effect.withTracer(tracer))
-  })
+        const [caller] = named("caller")
+        const [method] = named("Bank.Deposit")
+        const [applied] = named("Bank.apply")
+        assert.strictEqual(spans.length, 3)
+        assert.deepStrictEqual(
+          spans.map(({ traceId }) => traceId),
+          spans.map(() => caller!.traceId)
+        )
+        assert.strictEqual(parentIdOf(method!), caller!.spanId)
+        assert.strictEqual(parentIdOf(applied!), method!.spanId)
+        assert.deepStrictEqual(Object.fromEntries(method!.attributes), {
+          "raft.group": "default",
+          "raft.node": follower,
+          "raft.outcome": "applied"
+        })
+        assert.strictEqual(applied!.attributes.get("raft.node"), leader)
+        assert.isTrue(spans.every(({ status }) => status._tag === "Ended"))
+      }).pipe(Effect.withTracer(tracer))
+    }
+  )
 
-  it.effect("a command that the state machine refuses was applied, and a query has no outcome", () => {
-    const { named, tracer } = recording()
-    return Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "2" })
-      yield* Effect.flip(cluster.client(Bank).Transfer({ from: "ann", to: "bob", amount: 7 }))
-      yield* cluster.client(Bank).Balance({ of: "ann" })
-      assert.strictEqual(named("Bank.Transfer")[0]!.attributes.get("raft.outcome"), "applied")
-      assert.isUndefined(named("Bank.Balance")[0]!.attributes.get("raft.outcome"))
-    }).pipe(Effect.withTracer(tracer))
-  })
+  it.effect(
+    "a command that fails with its declared error has the outcome applied, and a query has no outcome",
+    () => {
+      const { named, tracer } = makeRecordingTracer()
+      return Effect.gen(function* () {
+        const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "2" })
+        // Ann has no money, so the handler returns `InsufficientFunds`.
+        yield* Effect.flip(cluster.client(Bank).Transfer({ from: "ann", to: "bob", amount: 7 }))
+        yield* cluster.client(Bank).Balance({ of: "ann" })
+        assert.strictEqual(named("Bank.Transfer")[0]!.attributes.get("raft.outcome"), "applied")
+        assert.isUndefined(named("Bank.Balance")[0]!.attributes.get("raft.outcome"))
+      }).pipe(Effect.withTracer(tracer))
+    }
+  )
 
-  it.effect("a command without a leader has the outcome of its error", () => {
-    const { named, tracer } = recording()
+  it.effect("a command that fails for lack of a quorum has the outcome of its error", () => {
+    const { named, tracer } = makeRecordingTracer()
     return Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "3" })
       const [n1, ...others] = cluster.nodeIds
@@ -80,8 +91,11 @@ describe("the spans of a state machine", () => {
       assert.strictEqual(named("Bank.Deposit")[0]!.attributes.get("raft.outcome"), error.outcome)
     }).pipe(Effect.withTracer(tracer))
   })
+})
 
-  const forwarded = Effect.gen(function* () {
+describe("a command that a follower forwards to the leader", () => {
+  /** Forwards a command from within a span named "caller", and returns the message for the leader. */
+  const forwardCommand = Effect.gen(function* () {
     const sent: Array<RaftMessage> = []
     const follower = Forwarding.make({
       nowMillis: () => 0,
@@ -99,6 +113,7 @@ describe("the spans of a state machine", () => {
       isMember: () => true,
       runFork: () => undefined,
       explainWait: (reason) => reason,
+      // Reports that the message could not be sent, so that `forward` fails instead of waiting for an answer.
       send: (_to, message) => {
         sent.push(message)
         return false
@@ -114,20 +129,26 @@ describe("the spans of a state machine", () => {
     return sent[0] as ForwardProposal
   }).pipe(Effect.withSpan("caller"))
 
-  it.effect("without a tracer, a forwarded command has no span", () =>
+  it.effect("has no traceParent if the application has no tracer", () =>
     Effect.gen(function* () {
-      assert.notProperty(yield* forwarded, "traceParent")
+      assert.notProperty(yield* forwardCommand, "traceParent")
     })
   )
 
-  it.effect("a forwarded command has the ids of its caller's span, and whether it is sampled", () => {
-    const { spans, tracer } = recording()
+  it.effect("has a traceParent with the ids of its caller's span, and whether it is sampled", () => {
+    const { spans, tracer } = makeRecordingTracer()
     return Effect.gen(function* () {
-      const { traceParent } = yield* forwarded
+      const { traceParent } = yield* forwardCommand
       const { sampled, spanId, traceId } = Spans.fromTraceParent(traceParent)!
       assert.deepInclude(spans[0], { sampled, spanId, traceId })
-      assert.isFalse(Spans.fromTraceParent(`${traceParent!.slice(0, -1)}0`)!.sampled)
-      assert.isUndefined(Spans.fromTraceParent("00-1-2-01"))
+
+      // The last digit of a W3C `traceparent` says whether the trace is sampled.
+      const unsampled = `${traceParent!.slice(0, -1)}0`
+      assert.isFalse(Spans.fromTraceParent(unsampled)!.sampled)
     }).pipe(Effect.withTracer(tracer))
   })
+})
+
+it("a traceParent whose ids are too short is ignored", () => {
+  assert.isUndefined(Spans.fromTraceParent("00-1-2-01"))
 })

@@ -1,10 +1,15 @@
 /**
- * A large state in nodes and remote clients. Work is counted: each check of a value takes 1/100 ms of the
- * node's clock.
+ * Tests that a large state is encoded, sent and decoded in small steps, so that it never blocks the event
+ * loop of a node or a remote client, and that a handler which does block is logged. The nodes are real, with
+ * storage and transports in memory.
+ *
+ * Work is counted instead of timed, so the results do not depend on the speed of the host. One _unit_ of work
+ * is one check of a value against the state's Schema, which happens whenever that value is encoded or
+ * decoded.
  */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
-import { Clock, Effect, Fiber, HashMap, Layer, Logger, Schema, Stream } from "effect"
+import { Clock, Effect, Fiber, HashMap, Layer, Schema, Stream } from "effect"
 import * as RaftStorage from "../../../src/RaftStorage.ts"
 import * as RaftTransport from "../../../src/RaftTransport.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
@@ -15,18 +20,36 @@ import { stepUnits } from "../../../src/internal/machines/state/WorkUnits.ts"
 import * as MemoryClientTransport from "../../../src/internal/service/ports/MemoryClientTransport.ts"
 import { RaftClientTransport } from "../../../src/internal/service/ports/RaftClientTransport.ts"
 import { RaftNode } from "../../../src/RaftNode.ts"
+import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import { standalone } from "../../../../../tests/support/fixtures/Standalone.ts"
 
-const size = 4 * stepUnits
+/** The number of entries in a large state. The library handles about `stepUnits` values in one step. */
+const largeSize = 4 * stepUnits
 
-let work = 0
-const spend = <A>(millis: number, result: A): A => {
-  work += 100 * millis
-  return result
+/** The units of work so far, in all tests of this file. */
+let workUnits = 0
+
+/** On a clock from `withWorkAsTime`, this many units take one millisecond. */
+const unitsPerMilli = 100
+
+/** Pretends to block the event loop. */
+const blockFor = (millis: number): void => {
+  workUnits += unitsPerMilli * millis
 }
 
+/** An integer whose check accepts every value, and counts one unit of work. */
+const CountedInt = Schema.Int.check(
+  Schema.makeFilter(() => {
+    workUnits += 1
+    return true
+  })
+)
+
+/**
+ * `Fill` replaces the state with `count` entries, and `Set` changes one. `Wait` and `Size` pretend to block.
+ */
 class Big extends StateMachine.Service<Big>()("test/Big", {
-  state: Schema.HashMap(Schema.Int, Schema.Int.check(Schema.makeFilter(() => ++work > 0))),
+  state: Schema.HashMap(Schema.Int, CountedInt),
   initial: HashMap.empty(),
   commands: {
     Fill: {
@@ -39,14 +62,33 @@ class Big extends StateMachine.Service<Big>()("test/Big", {
       payload: { key: Schema.Int },
       apply: (state, { key }) => ({ state: HashMap.set(state, key, -1) })
     },
-    Wait: { payload: { millis: Schema.Int }, apply: (state, { millis }) => spend(millis, { state }) }
+    Wait: {
+      payload: { millis: Schema.Int },
+      apply: (state, { millis }) => {
+        blockFor(millis)
+        return { state }
+      }
+    }
   },
-  queries: { Size: { success: Schema.Int, read: (state) => spend(200, HashMap.size(state)) } }
+  queries: {
+    Size: {
+      success: Schema.Int,
+      read: (state) => {
+        blockFor(200)
+        return HashMap.size(state)
+      }
+    }
+  }
 }) {}
 
-const withWork = (clock: Clock.Clock): Clock.Clock =>
+const nanosPerUnit = BigInt(1_000_000 / unitsPerMilli)
+
+/**
+ * Returns a clock whose monotonic time is that of `clock`, plus the time that the counted work stands for.
+ */
+const withWorkAsTime = (clock: Clock.Clock): Clock.Clock =>
   Object.assign(Object.create(clock) as Clock.Clock, {
-    monotonicTimeNanosUnsafe: () => clock.monotonicTimeNanosUnsafe() + BigInt(work) * 10_000n
+    monotonicTimeNanosUnsafe: () => clock.monotonicTimeNanosUnsafe() + BigInt(workUnits) * nanosPerUnit
   })
 
 const oneNode = Big.layer({
@@ -56,20 +98,28 @@ const oneNode = Big.layer({
   config: { requestTimeout: "1 minute" }
 }).pipe(Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory]))
 
-/** Runs `effect`, and fails if one tick of the event loop does the work of more than a few steps. */
+/**
+ * Runs `effect`, which must process a whole large state. Fails if a single tick of the event loop does the
+ * work for all of it.
+ */
 const inSmallTicks = Effect.fnUntraced(function* <A, E, R>(effect: Effect.Effect<A, E, R>) {
-  const [began, fiber] = [work, yield* Effect.forkChild(effect)]
+  const unitsAtStart = workUnits
+  const fiber = yield* Effect.forkChild(effect)
   while (fiber.pollUnsafe() === undefined) {
-    const before = work
+    const unitsBeforeTick = workUnits
     yield* Effect.yieldNow
-    assert.isBelow(work - before, size)
+    assert.isBelow(workUnits - unitsBeforeTick, largeSize)
   }
   const result = yield* Fiber.join(fiber)
-  assert.isAtLeast(work - began, size)
+  // If the work had not been counted, the assertion above would prove nothing.
+  assert.isAtLeast(workUnits - unitsAtStart, largeSize)
   return result
 })
 
-/** The channel of a remote client of the only node. */
+/**
+ * Connects to `oneNode` as a remote client. `makeMethods` turns the resulting channel into the methods of
+ * `Big`.
+ */
 const remoteChannel = Effect.gen(function* () {
   const { listen, transport } = yield* MemoryClientTransport.make
   yield* listen("n1", (yield* RaftNode)["~clientService"])
@@ -80,16 +130,18 @@ const remoteChannel = Effect.gen(function* () {
   )
 })
 
-it.live("neither the node nor the client blocks for state() or a backup", () =>
+it.live("state() and a backup of a large state block the event loop of neither the node nor the client", () =>
   Effect.gen(function* () {
     const client = Big.internals.makeMethods(yield* remoteChannel)
-    yield* client.Fill({ count: size })
-    assert.strictEqual(HashMap.size(yield* inSmallTicks(client.state())), size)
-    yield* inSmallTicks(Stream.runDrain((yield* (yield* RaftNode).backup).bytes))
-  }).pipe(Effect.provide(oneNode), Effect.updateService(Clock.Clock, withWork))
+    yield* client.Fill({ count: largeSize })
+    assert.strictEqual(HashMap.size(yield* inSmallTicks(client.state())), largeSize)
+    const node = yield* RaftNode
+    const backup = yield* node.backup
+    yield* inSmallTicks(Stream.runDrain(backup.bytes))
+  }).pipe(Effect.provide(oneNode), Effect.updateService(Clock.Clock, withWorkAsTime))
 )
 
-it.effect("a snapshot is taken, sent and restored, and the digests agree", () =>
+it.effect("a node that was down catches up from a snapshot of several steps, and the digests agree", () =>
   Effect.gen(function* () {
     const config = {
       snapshotEveryEntries: 5,
@@ -97,39 +149,49 @@ it.effect("a snapshot is taken, sent and restored, and the digests agree", () =>
       consistencyCheckInterval: "1 second"
     } as const
     const cluster = yield* RaftTest.make(Big, { size: 3, seed: "1", config })
+
+    // While n3 is down, the others apply enough commands to take a snapshot and compact their logs.
     yield* cluster.stop("n3")
     yield* cluster.client(Big).Fill({ count: stepUnits })
     for (let key = 0; key < 8; key++) yield* cluster.client(Big).Set({ key })
     yield* cluster.advance("1 second")
+
     yield* cluster.start("n3")
     yield* cluster.advance("2 seconds")
+    assert.include(cluster.trace().join("\n"), "InstallSnapshot")
+
+    // n3 applies a new key on top of the restored state. The test cluster fails the test if digests differ.
     yield* cluster.client(Big).Set({ key: -1 })
     yield* cluster.advance("1 second")
-    assert.strictEqual(
-      HashMap.size(yield* cluster.at(Big, "n3").state({ consistency: "stale" })),
-      stepUnits + 1
-    )
+    const stateOfN3 = yield* cluster.at(Big, "n3").state({ consistency: "stale" })
+    assert.strictEqual(HashMap.size(stateOfN3), stepUnits + 1)
   })
 )
 
-it.live("a client whose connection breaks within a state gets a whole one from the next node", () =>
-  Effect.gen(function* () {
-    const [big, channel] = [yield* Big, yield* remoteChannel]
-    yield* big.Fill({ count: size })
-    const subscribe: typeof channel.subscribe = (options) =>
-      Stream.concat(
-        Stream.take(channel.subscribe(options), 2),
-        Stream.unwrap(Effect.as(big.Fill({ count: stepUnits }), channel.subscribe(options)))
-      )
-    const state = yield* Big.internals.makeMethods({ ...channel, subscribe }).state()
-    assert.strictEqual(HashMap.size(state), stepUnits)
-  }).pipe(Effect.provide(oneNode))
+it.live(
+  "a client whose connection breaks in the middle of a state drops that part, and gets a whole new state",
+  () =>
+    Effect.gen(function* () {
+      const big = yield* Big
+      const channel = yield* remoteChannel
+      yield* big.Fill({ count: largeSize })
+      // Imitates a reconnection: the first subscription ends after two pieces of the state. Then the state is
+      // replaced with a smaller one, and a second subscription sends that from its beginning.
+      const subscribe: typeof channel.subscribe = (options) => {
+        const interrupted = Stream.take(channel.subscribe(options), 2)
+        const afterReconnect = Stream.unwrap(
+          Effect.as(big.Fill({ count: stepUnits }), channel.subscribe(options))
+        )
+        return Stream.concat(interrupted, afterReconnect)
+      }
+      const state = yield* Big.internals.makeMethods({ ...channel, subscribe }).state()
+      assert.strictEqual(HashMap.size(state), stepUnits)
+    }).pipe(Effect.provide(oneNode))
 )
 
-const { machine } = Big.internals
-
-const startCopy = () => {
-  const instance = standalone(machine)
+/** Returns a state of `Big` without a node around it, which has applied one `Fill` at log index 1. */
+const makeFilledInstance = () => {
+  const instance = standalone(Big.internals.machine)
   const meta = {
     index: 1,
     term: 1,
@@ -142,43 +204,55 @@ const startCopy = () => {
   return instance
 }
 
+/** Takes and decodes the pieces of the state that a subscription has ready. */
 const drain = (next: () => Uint8Array | undefined) => {
   const items = []
   for (let bytes = next(); bytes !== undefined; bytes = next()) items.push(RemoteState.item.decode(bytes))
   return items
 }
 
-it("a node that is behind sends the state when it has reached the entry, also one without a change", () => {
-  const instance = startCopy()
+it("a node sends the state once it has applied the requested entry, even one that changes nothing", () => {
+  const instance = makeFilledInstance()
   let isReady = false
   const request = RemoteStreams.request.encode({ _tag: "State", index: 2 })
   const { next } = instance.subscribe(request, () => {
     isReady = true
   })
   assert.isUndefined(next())
+
+  // `reach` notes that an entry was applied, without changing the state.
   instance.view().reach(2)
   assert.isTrue(isReady)
   assert.isTrue(drain(next).at(-1)?.isLast)
 })
 
+/** The name of the handler that a warning blames for a stall of at least 100 ms, if it is such a warning. */
+const blamedHandlerOf = (warning: string) =>
+  /^test.Big: (\w+) blocked the event loop for \d{3,} ms/.exec(warning)?.[1]
+
 it.live("a handler that blocks for a fifth of the election timeout is logged by name, once a minute", () => {
-  const warnings: Array<string> = []
-  const logger = Logger.make(({ logLevel, message }) => logLevel === "Warn" && warnings.push(String(message)))
+  // The default election timeout is 500 ms.
+  const slowMillis = 100
+  const logs = LogCapture.make()
   return Effect.gen(function* () {
     const big = yield* Big
-    for (const millis of [0, 100, 100]) yield* big.Wait({ millis })
+    // Of these three, only the second is logged: the first is fast, and the third is in the same minute.
+    for (const millis of [0, slowMillis, slowMillis]) yield* big.Wait({ millis })
+    // Another handler has a limit of its own.
     yield* big.Size()
-    work += 100 * 60_000
-    yield* big.Wait({ millis: 100 })
+    // Let a minute pass outside any handler. Then `Wait` is logged again.
+    blockFor(60_000)
+    yield* big.Wait({ millis: slowMillis })
+
+    // Warnings are logged by a fiber of their own.
     yield* Effect.yieldNow
-    assert.deepStrictEqual(
-      warnings.flatMap(
-        (warning) => /^test.Big: (\w+) blocked the event loop for \d{3,} ms/.exec(warning)?.slice(1) ?? []
-      ),
-      ["Wait", "Size", "Wait"]
-    )
+    const blamed = logs
+      .linesAt("Warn")
+      .map(blamedHandlerOf)
+      .filter((name) => name !== undefined)
+    assert.deepStrictEqual(blamed, ["Wait", "Size", "Wait"])
   }).pipe(
-    Effect.provide(Layer.provide(oneNode, Logger.layer([logger]))),
-    Effect.updateService(Clock.Clock, withWork)
+    Effect.provide(Layer.provide(oneNode, logs.layer)),
+    Effect.updateService(Clock.Clock, withWorkAsTime)
   )
 })
