@@ -1,6 +1,9 @@
 /**
- * What subscribers of a query's `changes` share. `@effect-raft/sqlite` has the property test, for both kinds
- * of state.
+ * Tests what the subscribers of a live query (a query's `changes`) share: its runs, its encoded answer, and
+ * the linearizable read that precedes their first answer.
+ *
+ * Most tests run real nodes on virtual time. `sql/live-queries.slow.test.ts` in `@effect-raft/sqlite` has the
+ * property test, for both in-memory and SQL state.
  */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
@@ -19,6 +22,7 @@ import * as FirstAnswers from "../../../src/internal/machines/live/FirstAnswers.
 import * as RemoteStreams from "../../../src/internal/machines/live/RemoteStreams.ts"
 import { standalone } from "../../../../../tests/support/fixtures/Standalone.ts"
 
+/** How often the handler of `Count` has run since `start`. */
 let runs = 0
 
 const definition = {
@@ -31,6 +35,9 @@ const definition = {
     }
   },
   queries: {
+    /**
+     * The total in whole units. With a unit above 1, the state can change while the answer stays the same.
+     */
     Count: {
       payload: { unit: Schema.Int },
       success: Schema.Int,
@@ -43,19 +50,31 @@ const definition = {
 }
 
 class Counter extends StateMachine.Service<Counter>()("test/Counter", definition) {}
+/** A second state machine on the same node, whose commands leave the state of `Counter` as it is. */
 class Other extends StateMachine.Service<Other>()("test/Other", definition) {}
 
+/** Starts a single node with both state machines. */
 const start = Effect.gen(function* () {
   const cluster = yield* RaftTest.make([Counter, Other], { size: 1 })
+  /** Applies a command, and gives the subscribers time to react. */
   const add = (by: number, machine: typeof Counter | typeof Other = Counter) =>
     Effect.andThen(cluster.client(machine).Add({ by }), cluster.advance(10))
+  // The first command waits until the node is ready.
   yield* add(0)
-  /** One subscriber in the node and one remote client. After each answer they wait for `consume`. */
+  /**
+   * Subscribes to `Count` twice, in the node's process and as a remote client. Returns a growing list of
+   * answers for each of the two. After each answer, they wait for `consume`.
+   */
   const follow = (unit: number, consume: Effect.Effect<void> = Effect.void) =>
     Effect.forEach([cluster.at(Counter, "n1"), cluster.remote(Counter, "n1")], ({ Count }) => {
       const seen: Array<number> = []
       return Count.changes({ unit }).pipe(
-        Stream.runForEach((count) => Effect.suspend(() => (seen.push(count), consume))),
+        Stream.runForEach((count) =>
+          Effect.suspend(() => {
+            seen.push(count)
+            return consume
+          })
+        ),
         Effect.forkScoped,
         Effect.as(seen)
       )
@@ -71,19 +90,26 @@ it.effect(
       const { add, follow } = yield* start
       yield* Effect.scoped(
         Effect.gen(function* () {
+          // Four subscribers share the first run. Commands that leave the state as it is cause no other.
           const seen = [...(yield* follow(2)), ...(yield* follow(2))]
           yield* add(0)
           yield* add(1, Other)
           assert.strictEqual(runs, 1)
+
+          // Each change causes one run, but only the second changes the answer, which is in units of 2.
           yield* add(1)
           yield* add(1)
           assert.strictEqual(runs, 3)
           for (const answers of seen) assert.deepStrictEqual(answers, [0, 1])
         })
       )
-      // The answer is still current, so only a node that has dropped it runs the query again.
+
+      // All have left. The answer is still current, so a run for new subscribers shows that the node has
+      // dropped it.
       yield* Effect.scoped(follow(2))
       assert.strictEqual(runs, 4)
+
+      // Those have left too, so a change causes no run.
       yield* add(1)
       assert.strictEqual(runs, 4)
     })
@@ -93,7 +119,8 @@ it.effect("a slow subscriber gets the latest answer, and the others get each one
   Effect.gen(function* () {
     const { add, cluster, follow } = yield* start
     const mayContinue = yield* Latch.make()
-    const [slow, fast] = [yield* follow(1, mayContinue.await), yield* follow(1)]
+    const slow = yield* follow(1, mayContinue.await)
+    const fast = yield* follow(1)
     yield* Effect.replicateEffect(add(1), 3)
     for (const answers of fast) assert.deepStrictEqual(answers, [0, 1, 2, 3])
     yield* mayContinue.open
@@ -104,11 +131,13 @@ it.effect("a slow subscriber gets the latest answer, and the others get each one
 
 it("an answer is encoded once for all remote subscribers", () => {
   const { machine } = Counter.internals
+  // The state machine's state without a node around it.
   const instance = standalone(machine)
   const query = machine.query.encode({ _tag: "Count", unit: 1 } as never)
   const request = RemoteStreams.request.encode({ _tag: "Answers", query })
   const item = instance.subscribe(request, constVoid).next()
   assert.isDefined(item)
+  // A second subscriber gets the very same array, and not just equal bytes.
   assert.strictEqual(instance.subscribe(request, constVoid).next(), item)
 })
 
@@ -117,36 +146,55 @@ it.effect("the first answers at a follower that is behind include an acknowledge
     const cluster = yield* RaftTest.make(Counter)
     const leader = yield* cluster.awaitLeader()
     const follower = cluster.nodeIds.find((id) => id !== leader)!
-    for (const [before, { Count }] of [
-      cluster.at(Counter, follower),
-      cluster.remote(Counter, follower)
-    ].entries()) {
+    const clients = [cluster.at(Counter, follower), cluster.remote(Counter, follower)]
+    // Each round adds 1, so its index is also the total before it.
+    for (const [totalBefore, { Count }] of clients.entries()) {
+      // The follower misses a write.
       yield* cluster.cut({ from: leader, to: follower })
       yield* cluster.drive(cluster.at(Counter, leader).Add({ by: 1 }))
-      const first = Stream.runCollect(Stream.take(Count.changes({ unit: 1 }), 1))
-      const all = yield* Effect.forkChild(Effect.replicateEffect(first, 20, { concurrency: "unbounded" }))
+
+      // Twenty subscribers arrive while it is still behind.
+      const takeFirstAnswer = Stream.runCollect(Stream.take(Count.changes({ unit: 1 }), 1))
+      const subscribers = yield* Effect.forkChild(
+        Effect.replicateEffect(takeFirstAnswer, 20, { concurrency: "unbounded" })
+      )
       yield* cluster.advance(50)
-      assert.strictEqual(cluster.stateOf(Counter, follower), before)
+      assert.strictEqual(cluster.stateOf(Counter, follower), totalBefore)
+
       yield* cluster.heal
-      assert.deepStrictEqual(new Set((yield* cluster.drive(Fiber.join(all))).flat()), new Set([before + 1]))
+      const firstAnswers = (yield* cluster.drive(Fiber.join(subscribers))).flat()
+      assert.deepStrictEqual(new Set(firstAnswers), new Set([totalBefore + 1]))
     }
   })
 )
 
-it.effect("subscriptions share a read, but not one that began before them, and fail if theirs does", () =>
-  Effect.gen(function* () {
-    const reads = yield* Queue.unbounded<void, NoLeader>()
-    const afterBarrier = FirstAnswers.make(Queue.take(reads), yield* FiberSet.makeRuntime())
-    const open = () => afterBarrier({ next: () => 1, close: constVoid }, constVoid)
-    const early = open()
-    yield* Effect.yieldNow
-    const late = Array.from({ length: 5000 }, open)
-    yield* Effect.andThen(Queue.offer(reads, undefined), TestClock.adjust(1))
-    assert.deepStrictEqual([early.next(), late[0]!.next()], [1, undefined])
-    yield* Effect.andThen(Queue.offer(reads, undefined), TestClock.adjust(1))
-    assert.isTrue(late.every(({ next }) => next() === 1))
-    const failing = open()
-    yield* Effect.andThen(Queue.fail(reads, new NoLeader({ waitedMillis: 1 })), TestClock.adjust(1))
-    assert.throws(failing.next, "No leader")
-  })
+it.effect(
+  "subscriptions that arrive during a linearizable read share the next one, and fail if their read fails",
+  () =>
+    Effect.gen(function* () {
+      // A read lasts until the test puts its result into this queue.
+      const readResults = yield* Queue.unbounded<void, NoLeader>()
+      const afterBarrier = FirstAnswers.make(Queue.take(readResults), yield* FiberSet.makeRuntime())
+      const completeRead = Effect.andThen(Queue.offer(readResults, undefined), TestClock.adjust(1))
+      // A subscription's `next` returns `undefined` until its read has succeeded, and then `answer`.
+      const answer = 1
+      const subscribe = () => afterBarrier({ next: () => answer, close: constVoid }, constVoid)
+
+      // The first read begins for `early`, so it does not count for the subscriptions that arrive during it.
+      const early = subscribe()
+      yield* Effect.yieldNow
+      const late = Array.from({ length: 5000 }, subscribe)
+      yield* completeRead
+      assert.strictEqual(early.next(), answer)
+      assert.isUndefined(late[0]!.next())
+
+      // One more read is enough for all of them.
+      yield* completeRead
+      assert.isTrue(late.every(({ next }) => next() === answer))
+
+      // The third read fails.
+      const failing = subscribe()
+      yield* Effect.andThen(Queue.fail(readResults, new NoLeader({ waitedMillis: 1 })), TestClock.adjust(1))
+      assert.throws(failing.next, "No leader")
+    })
 )

@@ -1,4 +1,15 @@
-/** One query set on a state that the test changes by hand, with a clock that only the queries advance. */
+/**
+ * Tests how a node computes a _query set_: the live queries of one web page, whose results must all come from
+ * the same state. The subscriber gets _transitions_, each with the results that have changed.
+ *
+ * Each call of the set's `next` is one synchronous _step_, which runs outdated queries. A step normally
+ * begins no further query after a _time slice_ of 5 ms. If writes keep undoing its work, the set takes _long
+ * steps_, and if even those are too short, its most expensive queries fail. A query that counts as slow runs
+ * only in a _slot_, which is the set's turn to run such queries.
+ *
+ * The sets and their live queries are real, but there is no node. The test changes the state by hand, and
+ * only the queries advance the clock, each by the cost that its payload names.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
@@ -13,26 +24,44 @@ import { AppliedState } from "../../../src/internal/machines/model/AppliedState.
 import type { Transition } from "../../../src/internal/machines/model/QuerySet.ts"
 import { specificOf } from "../../../src/RaftError.ts"
 
+/**
+ * The limit of a long step. It is checked between queries, so the most expensive one, which is last, does not
+ * count.
+ */
 const maxStepMillis = 100
-const banned = 13
+/** In this state, the query's `allow` rule denies every caller. */
+const deniedState = 13
+/** A query with this cost throws. */
+const throwingCost = -1
 
-const start = ({ cpuShare = 1, commitIndex = 0, slowMillis = Infinity } = {}) => {
+interface Options {
+  /** The share of the elapsed time in which the node had the CPU. Below a quarter, the node is _starved_. */
+  readonly cpuShare?: number
+  readonly commitIndex?: number
+  /** A query whose last run took at least this long needs a slot. By default none does. */
+  readonly slowMillis?: number
+}
+
+/** Sets up a state machine whose state is a number, at first 0, and whose query `Get` returns that number. */
+const start = ({ cpuShare = 1, commitIndex = 0, slowMillis = Infinity }: Options = {}) => {
   let nowMillis = 0
   let isInSlot = false
-  const runsAt: Array<number> = []
+  /** The state that each run of a query has read. */
+  const statesRead: Array<number> = []
   class Counter extends StateMachine.Service<Counter>()("test/Counter", {
     state: Schema.Int,
     initial: 0,
     commands: { Set: { apply: (state) => ({ state }) } },
     queries: {
       Get: {
+        // Queries with equal payloads share their runs, so `id` keeps those of one set apart.
         payload: { id: Schema.Int, costMillis: Schema.Int },
         success: Schema.Int,
-        allow: (state) => state !== banned,
+        allow: (state) => state !== deniedState,
         read: (state, { costMillis }) => {
-          if (costMillis < 0) throw new Error("a mistake")
+          if (costMillis === throwingCost) throw new Error("a mistake")
           nowMillis += costMillis
-          runsAt.push(state)
+          statesRead.push(state)
           return state
         }
       }
@@ -67,35 +96,50 @@ const start = ({ cpuShare = 1, commitIndex = 0, slowMillis = Infinity } = {}) =>
     cpuMillis: () => cpuShare * nowMillis,
     maxStepMillis
   })
+  /** Applies a log entry that sets the state, by default to a value that it has not had before. */
   const write = (state = (applied.state as number) + 1000) => applied.change(state, applied.index + 1)
 
-  const open = (costs: ReadonlyArray<number>, after = 0) => {
-    const set = openSet(after, Caller.web("ann"), constVoid)
+  /**
+   * Opens a set with one query for each cost, in milliseconds. `seenIndex` is the log index of the latest
+   * state that the subscriber has seen.
+   */
+  const open = (costs: ReadonlyArray<number>, seenIndex = 0) => {
+    const set = openSet(seenIndex, Caller.web("ann"), constVoid)
     for (const [id, costMillis] of costs.entries())
       set.change({ _tag: "Add", id, query: machine.query.encode({ _tag: "Get", id, costMillis } as never) })
-    const describe = ({ results }: Transition) =>
+
+    /**
+     * For each query: its answer, the tag of its failure, or `undefined` if the transition has no result for
+     * it. ", stays" follows the tag if the query remains in the set.
+     */
+    const listResults = ({ results }: Transition) =>
       costs.map((_, id) => {
         const result = results.get(id)
-        if (result === undefined || result instanceof Uint8Array)
-          return result && machine.decodeAnswer("Get", result).value
-        return `${specificOf(result.reason)._tag}${result.hasEnded ? "" : ", stays"}`
+        if (result === undefined) return undefined
+        if (result instanceof Uint8Array) return machine.decodeAnswer("Get", result).value
+        const tag = specificOf(result.reason)._tag
+        return result.hasEnded ? tag : `${tag}, stays`
       })
-    /** Calls `next` until it has a transition, and `between` before each call. */
-    const take = (between = constVoid) => {
+
+    /**
+     * Takes steps until one returns a transition. `take(write)` simulates continuous writes, with one before
+     * each step. `longestMillis` is the duration of the longest step.
+     */
+    const take = (beforeStep = constVoid) => {
       let longestMillis = 0
       for (let steps = 1; steps < 1_000; steps++) {
-        between()
+        beforeStep()
         const beganMillis = nowMillis
         const transition = set.next()
         longestMillis = Math.max(longestMillis, nowMillis - beganMillis)
         if (transition !== undefined)
-          return { transition, results: describe(transition), steps, longestMillis }
+          return { transition, results: listResults(transition), steps, longestMillis }
       }
-      return assert.fail("the set has starved")
+      return assert.fail("the set never returns a transition")
     }
     return { set, take }
   }
-  return { applied, inSlot, liveQueries, open, runsAt, write }
+  return { applied, inSlot, liveQueries, open, statesRead, write }
 }
 
 it("queries that take several time slices come from one state, although a write falls between two slices", () => {
@@ -105,109 +149,134 @@ it("queries that take several time slices come from one state, although a write 
   write(1)
   const { longestMillis, results } = take()
   assert.deepEqual(results, [1, 1, 1, 1, 1, 1])
+  // The second query of a step ends after the time slice.
   assert.equal(longestMillis, 8)
 })
 
 it("without writes, queries that are too slow for one step all get their answer", () => {
   const { longestMillis, results } = start().open([90, 90, 90, 90]).take()
-  assert.deepEqual([results, longestMillis], [[0, 0, 0, 0], 90])
+  assert.deepEqual(results, [0, 0, 0, 0])
+  assert.equal(longestMillis, 90)
 })
 
-it("under continuous writes, a set that fits into one step gets a state", () => {
+it("under continuous writes, a set that fits into one long step gets the latest state", () => {
   const { applied, open, write } = start()
+  // The last query begins after 90 ms, which is within `maxStepMillis`.
   const { take } = open([30, 30, 30, 30])
   for (let round = 0; round < 3; round++) {
     const { results, transition } = take(write)
-    assert.deepEqual([results, transition.index], [Array(4).fill(applied.state), applied.index])
+    assert.deepEqual(results, Array(4).fill(applied.state))
+    assert.equal(transition.index, applied.index)
   }
 })
 
 it("under continuous writes, only the most expensive queries fail, and only in the set that is too slow", () => {
   const { applied, open, write } = start()
+  // A long step has time to begin the queries of 10, 60 and 70 ms, but no more.
   const { longestMillis, results, transition } = open([60, 90, 10, 80, 70]).take(write)
-  const [now, failed] = [applied.state, "QueryTooExpensive"]
-  assert.deepEqual(results, [now, failed, now, failed, now])
+  const latest = applied.state
+  assert.deepEqual(results, [latest, "QueryTooExpensive", latest, "QueryTooExpensive", latest])
   assert.isAtMost(longestMillis, maxStepMillis + 90)
   assert.include(
     JSON.stringify(transition.results.get(1)),
     '"bound":"liveQueriesTime","limit":100,"method":"Get"'
   )
-  // The same query, with fewer others.
+
+  // The query of 90 ms is answered in a set with fewer others.
   assert.deepEqual(open([60, 90]).take(write).results, [applied.state, applied.state])
 })
 
-it("a set with hundreds of slow queries neither starves nor blocks for long", () => {
+it("under continuous writes, a set of hundreds of expensive queries answers those that fit into one long step", () => {
   const { open, write } = start()
   const { longestMillis, results } = open(Array(256).fill(20)).take(write)
-  assert.lengthOf(
-    results.filter((result) => typeof result === "number"),
-    6
-  )
+  // Five queries use up `maxStepMillis`, and a sixth may still begin.
+  const answers = results.filter((result) => typeof result === "number")
+  assert.lengthOf(answers, 6)
   assert.isAtMost(longestMillis, maxStepMillis + 20)
 })
 
 it("a set that waits for a slot gets a whole state, although its slow query has meanwhile run for another set", () => {
   const { inSlot, open, write } = start({ slowMillis: 20 })
-  const [waiting, other] = [open([0, 20]), open([0, 20])]
+  // The sets have equal queries, and so share their runs.
+  const waiting = open([0, 20])
+  const other = open([0, 20])
   inSlot(waiting.take)
   inSlot(other.take)
+
+  // After a write, `waiting` needs a slot, but `other` gets one first.
   write(1)
   assert.isUndefined(waiting.set.next())
   assert.deepEqual(inSlot(other.take).results, [1, 1])
   assert.deepEqual(inSlot(waiting.take).results, [1, 1])
 })
 
-it("a set takes 1,024 queries, and refuses further ones alone", () => {
+it("a set answers 1,024 queries, and refuses only the one beyond that limit", () => {
   const { results } = start().open(Array(1025).fill(0)).take()
   assert.deepEqual(results.slice(-2), [0, "Overloaded"])
 })
 
-it("on a starved node, the set tries for longer, and then its query fails retryably", () => {
-  const take = (cpuShare: number) => {
+it("a set that runs out of time for lack of CPU tries for longer, and then fails its query with a retryable error", () => {
+  const takeWithCpuShare = (cpuShare: number) => {
     const { open, write } = start({ cpuShare })
+    // The first two queries exceed `maxStepMillis`, so the third must fail.
     return open([60, 70, 80]).take(write)
   }
-  const [starved, busy] = [take(0.1), take(1)]
-  assert.deepEqual([starved.results[2], busy.results[2]], ["Overloaded", "QueryTooExpensive"])
-  assert.equal(starved.steps, busy.steps + 2)
+  const starved = takeWithCpuShare(0.1)
+  const notStarved = takeWithCpuShare(1)
+  assert.equal(starved.results[2], "Overloaded")
+  assert.equal(notStarved.results[2], "QueryTooExpensive")
+  // A starved set tries three long steps instead of one.
+  assert.equal(starved.steps, notStarved.steps + 2)
 })
 
-it("an exception ends its query alone", () => {
+it("a query that throws leaves the set, and the other query continues", () => {
   const { open, write } = start()
-  const { take } = open([0, -1])
+  const { take } = open([0, throwingCost])
   assert.deepEqual(take().results, [0, "InvalidQuery"])
   write(1)
   assert.deepEqual(take().results, [1, undefined])
 })
 
-it.effect("a denial is a part of the state, and the query does not run while it lasts", () =>
-  Effect.gen(function* () {
-    const { liveQueries, open, runsAt, write } = start()
-    yield* Effect.forkScoped(liveQueries.run(Effect.sync))
-    const { set, take } = open([0])
-    const writeAndRunAhead = (state: number) =>
-      Effect.andThen(
-        Effect.sync(() => write(state)),
-        Effect.replicateEffect(Effect.yieldNow, 5)
-      )
-    take()
-    yield* writeAndRunAhead(1)
-    assert.deepEqual(runsAt, [0, 1])
-    take()
-    yield* writeAndRunAhead(banned)
-    assert.deepEqual(take().results, ["AccessDenied, stays"])
-    yield* writeAndRunAhead(banned)
-    assert.isUndefined(set.next())
-    yield* writeAndRunAhead(1)
-    assert.deepEqual(take().results, [1])
-    assert.deepEqual(runsAt, [0, 1, 1])
-  })
+it.effect(
+  "a denied query stays in the set without running, and is answered again when the state allows it",
+  () =>
+    Effect.gen(function* () {
+      const { liveQueries, open, statesRead, write } = start()
+      // As in a node, this fiber runs outdated queries in the background, before a set asks for them.
+      yield* Effect.forkScoped(liveQueries.run(Effect.sync))
+      const { set, take } = open([0])
+      const writeAndYield = (state: number) =>
+        Effect.andThen(
+          Effect.sync(() => write(state)),
+          Effect.replicateEffect(Effect.yieldNow, 5)
+        )
+
+      // While the caller is allowed, a write makes the query run in the background.
+      take()
+      yield* writeAndYield(1)
+      assert.deepEqual(statesRead, [0, 1])
+      take()
+
+      // The denial is reported once.
+      yield* writeAndYield(deniedState)
+      assert.deepEqual(take().results, ["AccessDenied, stays"])
+      yield* writeAndYield(deniedState)
+      assert.isUndefined(set.next())
+
+      // The caller is allowed again. No run has read the denied state.
+      yield* writeAndYield(1)
+      assert.deepEqual(take().results, [1])
+      assert.deepEqual(statesRead, [0, 1, 1])
+    })
 )
 
-it("a node that has not applied what the subscriber has seen refuses it, unless that index is from another history", () => {
+it("a node refuses a subscriber that has seen a newer state, unless that state's index is not even committed", () => {
+  // The node has committed index 2, but applied only index 1.
   const { open, write } = start({ commitIndex: 2 })
   write(1)
-  assert.throws(() => open([0], 2).take(), "it has applied index 1")
-  assert.equal(open([0], 1).take().transition.index, 1)
-  assert.equal(open([0], 3).take().transition.index, 1)
+  const takeAfterSeeing = (seenIndex: number) => open([0], seenIndex).take()
+  assert.throws(() => takeAfterSeeing(2), "it has applied index 1")
+  assert.equal(takeAfterSeeing(1).transition.index, 1)
+  // Index 3 must come from another log, such as the one before a backup was restored.
+  assert.equal(takeAfterSeeing(3).transition.index, 1)
 })

@@ -1,6 +1,10 @@
 /**
- * Raft carries the machines' messages, snapshot sections and identity fields unread, so the machines must
- * validate them.
+ * The Raft layer carries some data for the state machines without understanding it: their messages to peers,
+ * and their fields in a snapshot's metadata. These tests check that invalid data of that kind is refused, and
+ * stops no node.
+ *
+ * The cluster tests run real nodes on virtual time, and inject forged messages into the simulated network.
+ * `clusterTest` uses the title as the seed.
  */
 import * as Build from "@effect-raft/scripted/Build"
 import { assert, it } from "@effect/vitest"
@@ -14,17 +18,23 @@ import { sample } from "../../../../../tools/vitest/Scale.ts"
 clusterTest("a member's message that the machines cannot decode is dropped", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
-    const from = cluster.nodeIds.find((id) => id !== leader)!
-    const valid = PeerMessage.encode({ _tag: "RequestCheck" })
+    const follower = cluster.nodeIds.find((id) => id !== leader)!
     const { currentTerm: term } = cluster.state(leader)
-    for (const payload of [new Uint8Array(0), valid.subarray(0, -1), new Uint8Array(100).fill(255)])
-      cluster.network.inject(from, leader, { _tag: "ApplicationMessage", term, payload })
+    const empty = new Uint8Array(0)
+    const truncated = PeerMessage.encode({ _tag: "RequestCheck" }).subarray(0, -1)
+    const garbage = new Uint8Array(100).fill(255)
+    for (const payload of [empty, truncated, garbage])
+      cluster.network.inject(follower, leader, { _tag: "ApplicationMessage", term, payload })
     yield* cluster.advance("100 millis")
     assert.isUndefined(cluster.local(leader).running.stopped())
   })
 )
 
-it("a snapshot with a field that could not be stored is a malformed message", () => {
+it("a snapshot whose metadata has an infinite number, which JSON cannot store, is a malformed message", () => {
+  /**
+   * Encodes a snapshot with an extra field, overwrites the five characters of that field's JSON value `"abc"`
+   * with `json`, and returns the tag of what is decoded.
+   */
   const decodeWith = (json: string) => {
     const snapshot = { ...Build.snapshot({ index: 10, term: 1 }), field: "abc" }
     const message = {
@@ -40,28 +50,39 @@ it("a snapshot with a field that could not be stored is a malformed message", ()
     bytes.write(json, bytes.indexOf('"abc"'))
     return MessageCodec.decode(bytes)._tag
   }
-  assert.deepStrictEqual(["1e100", "1e999"].map(decodeWith), ["InstallSnapshot", "MalformedMessage"])
+  assert.strictEqual(decodeWith("1e100"), "InstallSnapshot")
+  // `JSON.parse` reads this as `Infinity`.
+  assert.strictEqual(decodeWith("1e999"), "MalformedMessage")
 })
 
+/** The last index of the forged snapshot, far beyond the cluster's log. */
+const snapshotIndex = 1000
+
+/**
+ * A valid _section_, which describes one state machine's part of a snapshot. The sizes are those of its
+ * _tables_: its sessions and its schedule.
+ */
 const section = { name: "test/Journal", version: 0, sessionBytes: 0, scheduleBytes: 0 }
 
-for (const [what, fields] of sample(
-  Object.entries({
-    "sections that are no list": { machines: "none" },
-    "a section without a version": { machines: [{ name: "test/Journal" }] },
-    "tables that are larger than the snapshot": { machines: [{ ...section, sessionBytes: 1000 }] },
-    "an upgrade after its last entry": { machines: [{ ...section, upgradeIndex: 1001 }] },
-    "a removal after its last entry": { removed: [{ name: "test/Old", index: 1001 }] },
-    "obsolete entries after its last one": { obsoleteIndex: LogIndex.make(1001) }
-  })
-))
+/** Fields that make the metadata of the forged snapshot invalid. Its data is a single byte. */
+const invalidFields = {
+  "sections that are no list": { machines: "none" },
+  "a section without a version": { machines: [{ name: "test/Journal" }] },
+  "tables that are larger than the snapshot": { machines: [{ ...section, sessionBytes: 1000 }] },
+  "an upgrade after its last entry": { machines: [{ ...section, upgradeIndex: snapshotIndex + 1 }] },
+  "a removal after its last entry": { removed: [{ name: "test/Old", index: snapshotIndex + 1 }] },
+  "obsolete entries after its last one": { obsoleteIndex: LogIndex.make(snapshotIndex + 1) }
+}
+
+// `sample` leaves out some cases in a quick run.
+for (const [what, fields] of sample(Object.entries(invalidFields)))
   clusterTest(`a leader's snapshot with ${what} is not installed`, { size: 3 }, (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       yield* cluster.at().Append({ text: "a" })
       const follower = cluster.nodeIds.find((id) => id !== leader)!
       const { currentTerm: term, membership } = cluster.state(leader)
-      const snapshot = { ...Build.snapshot({ index: 1000, term }, { membership }), ...fields }
+      const snapshot = { ...Build.snapshot({ index: snapshotIndex, term }, { membership }), ...fields }
       const data = new Uint8Array(1)
       cluster.network.inject(leader, follower, {
         _tag: "InstallSnapshot",
@@ -72,7 +93,7 @@ for (const [what, fields] of sample(
         data
       })
       yield* cluster.advance("100 millis")
-      assert.isBelow(cluster.state(follower).commitIndex, 1000)
+      assert.isBelow(cluster.state(follower).commitIndex, snapshotIndex)
       assert.isUndefined(cluster.local(follower).running.stopped())
     })
   )

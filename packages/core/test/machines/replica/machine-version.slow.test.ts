@@ -1,23 +1,28 @@
 /**
- * A rolling upgrade of the state machine: nodes get the new binary one after the other, the group continues
- * with the old version meanwhile, and all copies switch at one index of the log.
+ * Tests the rolling upgrade of a state machine. The nodes get the new binary one after the other, while the
+ * group continues with the old version. Once every member supports the new version, all _switch_ to it at one
+ * index of the log.
+ *
+ * The tests run real nodes on virtual time. A _program_ stands for a node's binary: it is the class of the
+ * newest version that the node supports. The state is a list that records the upgrade: "a@0" is the text "a",
+ * appended under version 0, and "0->1" is added by the migration to version 1.
  */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { virtually } from "../../../../../tests/support/ClusterTest.ts"
+import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import * as ReplicaStatus from "../../../src/internal/machines/replica/ReplicaStatus.ts"
 import { specificOf } from "../../../src/RaftError.ts"
 
 const state = Schema.Array(Schema.String)
 type Texts = typeof state.Type
 
-/** Each command is kept with the version that was in force; a migration adds an item. */
+/** Appends the text together with the active version, and replies with what it has appended. */
 const Append = {
   payload: { text: Schema.String },
   success: Schema.String,
@@ -31,33 +36,37 @@ const migrateTo =
   (version: number) =>
   (texts: Texts): Texts => [...texts, `${version - 1}->${version}`]
 
-class Old extends StateMachine.Service<Old>()("test/Versioned", { ...common, initial: [] }) {}
-class New extends StateMachine.Service<New>()("test/Versioned", {
+class V0 extends StateMachine.Service<V0>()("test/Versioned", { ...common, initial: [] }) {}
+class V1 extends StateMachine.Service<V1>()("test/Versioned", {
   ...common,
-  previous: Old,
+  previous: V0,
   migrate: migrateTo(1)
 }) {}
-class Newer extends StateMachine.Service<Newer>()("test/Versioned", {
+class V2 extends StateMachine.Service<V2>()("test/Versioned", {
   ...common,
-  previous: New,
+  previous: V1,
   migrate: migrateTo(2)
 }) {}
-class Newest extends StateMachine.Service<Newest>()("test/Versioned", {
+class V3 extends StateMachine.Service<V3>()("test/Versioned", {
   ...common,
-  previous: Newer,
+  previous: V2,
   migrate: migrateTo(3)
 }) {}
 
 type Program = TestCluster.Version
-type VersionedCluster = TestCluster.ClusterOf<typeof Old>
+type VersionedCluster = TestCluster.ClusterOf<typeof V0>
 
 interface Rolling {
   readonly cluster: VersionedCluster
-  /** Restarts a node with another process. */
+  /** Starts or restarts a node with this program. */
   readonly install: (nodeId: NodeId, program: Program) => Effect.Effect<void>
 }
 
-const rolling = (
+/**
+ * Defines a test on a cluster whose nodes all begin with `options.program`. The title is also the seed. With
+ * `startDown`, the test starts the nodes itself.
+ */
+const rollingTest = (
   name: string,
   options: Omit<TestCluster.Options, "seed"> & { readonly program: Program },
   body: (rolling: Rolling) => Effect.Effect<void, unknown, Scope.Scope>
@@ -69,7 +78,7 @@ const rolling = (
         const programs = new Map<NodeId, Program>()
         const { program, ...rest } = options
         const programOf = (nodeId: NodeId) => programs.get(nodeId) ?? program
-        const cluster = yield* TestCluster.make(Old, { ...rest, seed: name }, programOf)
+        const cluster = yield* TestCluster.make(V0, { ...rest, seed: name }, programOf)
         const install = (nodeId: NodeId, next: Program) =>
           Effect.suspend(() => {
             programs.set(nodeId, next)
@@ -80,37 +89,44 @@ const rolling = (
     )
   )
 
+/** The version that is active on each node. */
 const versions = (cluster: VersionedCluster) =>
   Effect.forEach(cluster.nodeIds, (nodeId) =>
     Effect.map(cluster.node(nodeId).status, ({ machines }) => machines[0]!.version)
   )
 
-/** As the node has it, in whichever version. */
+/** Reads the state at one node, whichever version that node runs. */
 const readState = (cluster: VersionedCluster, nodeId: NodeId) =>
   cluster.drive(
     cluster
       .hosted(nodeId)
       .channel.local()
-      .read((history) => history.state as Texts)
+      .read((applied) => applied.state as Texts)
   )
 
 const states = (cluster: VersionedCluster) =>
   Effect.forEach(cluster.nodeIds, (nodeId) => readState(cluster, nodeId))
 
-rolling(
+rollingTest(
   "the group switches to the new version at one index when the last member has the new program",
-  { size: 3, program: Old },
+  { size: 3, program: V0 },
   ({ cluster, install }) =>
     Effect.gen(function* () {
       yield* cluster.awaitLeader()
       yield* cluster.at().Append({ text: "a" })
-      for (const [i, nodeId] of cluster.nodeIds.entries()) {
+
+      // Until the last node has the new program, commands run under version 0.
+      for (const [position, nodeId] of cluster.nodeIds.entries()) {
         assert.deepStrictEqual(yield* versions(cluster), [0, 0, 0])
-        yield* install(nodeId, New)
+        yield* install(nodeId, V1)
         yield* cluster.awaitLeader()
         yield* cluster.advance("300 millis")
-        if (i < 2) assert.strictEqual(yield* cluster.at().Append({ text: `during ${i}` }), `during ${i}@0`)
+        const isLast = position === cluster.nodeIds.length - 1
+        const text = `during ${position}`
+        if (!isLast) assert.strictEqual(yield* cluster.at().Append({ text }), `${text}@0`)
       }
+
+      // The group switches, and every node has the migration between the same two commands.
       yield* cluster.advance("3 seconds")
       assert.deepStrictEqual(yield* versions(cluster), [1, 1, 1])
       assert.strictEqual(yield* cluster.at().Append({ text: "after" }), "after@1")
@@ -120,9 +136,9 @@ rolling(
     })
 )
 
-rolling(
+rollingTest(
   "the group does not switch before all members have reported their version",
-  { size: 3, program: New, startDown: true },
+  { size: 3, program: V1, startDown: true },
   ({ cluster }) =>
     Effect.gen(function* () {
       const [first, second, third] = cluster.nodeIds
@@ -131,6 +147,7 @@ rolling(
       yield* cluster.awaitLeader()
       yield* cluster.advance("5 seconds")
       assert.strictEqual(yield* cluster.at().Append({ text: "a" }), "a@0")
+
       yield* cluster.start(third!)
       yield* cluster.advance("3 seconds")
       assert.deepStrictEqual(yield* versions(cluster), [1, 1, 1])
@@ -138,9 +155,9 @@ rolling(
     })
 )
 
-rolling(
+rollingTest(
   "the group switches once to the highest version that all members support",
-  { size: 3, program: Newest },
+  { size: 3, program: V3 },
   ({ cluster, install }) =>
     Effect.gen(function* () {
       yield* cluster.awaitLeader()
@@ -148,21 +165,23 @@ rolling(
       assert.deepStrictEqual(yield* versions(cluster), [3, 3, 3])
       const [state] = yield* states(cluster)
       assert.deepStrictEqual(state, ["0->1", "1->2", "2->3"])
-      for (const nodeId of cluster.nodeIds) yield* install(nodeId, Newest)
+
+      // A restart of all nodes does not add the migrations again.
+      for (const nodeId of cluster.nodeIds) yield* install(nodeId, V3)
       yield* cluster.awaitLeader()
       yield* cluster.advance("3 seconds")
       assert.strictEqual(yield* cluster.at().Append({ text: "x" }), "x@3")
-      assert.deepStrictEqual((yield* states(cluster))[0], ["0->1", "1->2", "2->3", "x@3"], "once")
+      assert.deepStrictEqual((yield* states(cluster))[0], ["0->1", "1->2", "2->3", "x@3"])
     })
 )
 
-rolling(
+rollingTest(
   "the group uses version 1 while two members support version 3 and one only version 1",
-  { size: 3, program: Newest, startDown: true },
+  { size: 3, program: V3, startDown: true },
   ({ cluster, install }) =>
     Effect.gen(function* () {
       const [first, second, third] = cluster.nodeIds
-      yield* install(first!, New)
+      yield* install(first!, V1)
       yield* cluster.start(second!)
       yield* cluster.start(third!)
       yield* cluster.awaitLeader()
@@ -171,7 +190,9 @@ rolling(
       // The leader proposes the highest version that all members support, whichever binary the leader has.
       assert.strictEqual(highest, 1)
       assert.strictEqual(yield* cluster.at().Append({ text: "x" }), "x@1")
-      yield* install(first!, Newest)
+
+      // Once the last member supports version 3 too, the group switches to it.
+      yield* install(first!, V3)
       yield* cluster.advance("5 seconds")
       assert.deepStrictEqual(yield* versions(cluster), [3, 3, 3])
       for (const state of yield* states(cluster))
@@ -179,24 +200,33 @@ rolling(
     })
 )
 
-for (const snapshotEveryEntries of [1_000_000, 3]) {
-  const from = snapshotEveryEntries === 3 ? "a snapshot" : "the log"
-  rolling(
+// The node finds the switch either in its log, or in a snapshot that has replaced that part of the log.
+for (const { from, snapshotEveryEntries } of [
+  { from: "the log", snapshotEveryEntries: 1_000_000 },
+  { from: "a snapshot", snapshotEveryEntries: 3 }
+]) {
+  rollingTest(
     `a node that is restarted with an older program stops with BinaryTooOld, from ${from}`,
-    { size: 3, program: New, config: { snapshotEveryEntries, snapshotTrailingEntries: 0 } },
+    { size: 3, program: V1, config: { snapshotEveryEntries, snapshotTrailingEntries: 0 } },
     ({ cluster, install }) =>
       Effect.gen(function* () {
         yield* cluster.awaitLeader()
         yield* cluster.advance("3 seconds")
+        // The group is at version 1 by now. These are enough entries for a snapshot after the switch, if one
+        // is due.
         for (let i = 0; i < 8; i++) yield* cluster.at().Append({ text: `${i}` })
         yield* cluster.advance("1 second")
+
+        // One node is rolled back to a program that has only version 0.
         const [first] = cluster.nodeIds
         yield* cluster.expectFailure("BinaryTooOld", first)
-        yield* install(first!, Old)
+        yield* install(first!, V0)
         const error = yield* cluster.drive(Effect.flip(cluster.node(first!).failure))
         assert.deepInclude(specificOf(error.reason), { _tag: "BinaryTooOld", version: 1, supported: 0 })
         assert.match(error.message, /with a binary that has version 1; its data is intact/)
-        yield* install(first!, New)
+
+        // With the new program again, it has the same state as its peer.
+        yield* install(first!, V1)
         yield* cluster.advance("1 second")
         assert.deepStrictEqual(yield* versions(cluster), [1, 1, 1])
         const [one, other] = yield* states(cluster)
@@ -206,11 +236,13 @@ for (const snapshotEveryEntries of [1_000_000, 3]) {
   )
 }
 
-rolling(
+rollingTest(
   "a new leader completes the switch if the old one crashes",
-  { size: 3, program: New },
-  ({ cluster }) =>
+  { size: 3, program: V1 },
+  ({ cluster, install }) =>
     Effect.gen(function* () {
+      // The first leader switches to version 1 as soon as it is elected, so this crash comes right after a
+      // switch.
       const leader = yield* cluster.awaitLeader()
       yield* cluster.kill(leader)
       yield* cluster.awaitLeader()
@@ -219,43 +251,75 @@ rolling(
       yield* cluster.advance("3 seconds")
       assert.deepStrictEqual(yield* versions(cluster), [1, 1, 1])
       for (const state of yield* states(cluster)) assert.deepStrictEqual(state, ["0->1"])
+
+      // The second crash comes in the middle of a switch. The first call of `migrate` is the leader's trial
+      // on a copy of the state, just before it proposes the switch. From then on, that leader is cut off.
+      let interrupted: NodeId | undefined
+      class V2WithCut extends StateMachine.Service<V2WithCut>()("test/Versioned", {
+        ...common,
+        previous: V1,
+        migrate: (texts) => {
+          if (interrupted === undefined) {
+            interrupted = cluster.leaders()[0]!
+            cluster.network.pause(cluster.addressOf(interrupted))
+          }
+          return migrateTo(2)(texts)
+        }
+      }) {}
+      for (const nodeId of cluster.nodeIds) yield* install(nodeId, V2WithCut)
+      yield* cluster.until("a leader has begun the switch", () => interrupted !== undefined)
+      yield* cluster.kill(interrupted!)
+      for (const nodeId of cluster.nodeIds) assert.strictEqual(cluster.hosted(nodeId).replica.version(), 1)
+
+      // Another node is elected, and the old leader comes back as its follower.
+      yield* cluster.awaitLeader()
+      cluster.network.resume(cluster.addressOf(interrupted!))
+      yield* cluster.start(interrupted!)
+      yield* cluster.advance("3 seconds")
+      assert.deepStrictEqual(yield* versions(cluster), [2, 2, 2])
+      for (const state of yield* states(cluster)) assert.deepStrictEqual(state, ["0->1", "1->2"])
     })
 )
 
+/** A version 1 that only adds a command. */
 class WithNewCommand extends StateMachine.Service<WithNewCommand>()("test/Versioned", {
-  previous: Old,
+  previous: V0,
   commands: { Novel: Append }
 }) {}
 
-rolling(
+rollingTest(
   "a command of the next version is refused until all members support it",
-  { size: 3, program: Old },
+  { size: 3, program: V0 },
   ({ cluster, install }) =>
     Effect.gen(function* () {
       const [first, ...others] = cluster.nodeIds
       yield* install(first!, WithNewCommand)
       yield* cluster.awaitLeader()
+      // A client that already has the new class calls the one node that has it too.
       const novel = WithNewCommand.internals.makeMethods(cluster.channel(first!)).Novel({ text: "new" })
       const error = yield* Effect.flip(cluster.drive(novel))
       assert.nestedPropertyVal(error, "reason.cause._tag", "VersionNotActive")
+
       for (const nodeId of others) yield* install(nodeId, WithNewCommand)
       yield* cluster.advance("3 seconds")
       assert.strictEqual(yield* cluster.drive(novel), "new@1")
     })
 )
 
+/** A version 1 whose `migrate` works only on the empty initial state. */
 class Throwing extends StateMachine.Service<Throwing>()("test/Versioned", {
   ...common,
-  previous: Old,
+  previous: V0,
   migrate: (texts) => {
     if (texts.length > 0) throw new Error("a mistake")
     return texts
   }
 }) {}
 
+/** A version 1 whose `migrate` puts a number into the list of strings. */
 class Unencodable extends StateMachine.Service<Unencodable>()("test/Versioned", {
   ...common,
-  previous: Old,
+  previous: V0,
   migrate: () => [1 as never]
 }) {}
 
@@ -263,20 +327,24 @@ for (const [what, faulty] of [
   ["throws", Throwing],
   ["returns a state that does not match the schema", Unencodable]
 ] as const) {
-  rolling(
+  rollingTest(
     `an upgrade that ${what} is not made, so the previous binary and a correct one still run`,
-    { size: 3, program: Old },
+    { size: 3, program: V0 },
     ({ cluster, install }) =>
       Effect.gen(function* () {
         yield* cluster.expectFailure("the upgrade to version 1 failed")
         yield* cluster.awaitLeader()
         yield* cluster.at().Append({ text: "a" })
-        for (const program of [faulty, Old]) {
+
+        // The group stays at version 0 with the faulty program, and after a rollback.
+        for (const program of [faulty, V0]) {
           for (const nodeId of cluster.nodeIds) yield* install(nodeId, program)
           yield* cluster.advance("3 seconds")
           assert.strictEqual(yield* cluster.at().Append({ text: "b" }), "b@0")
         }
-        for (const nodeId of cluster.nodeIds) yield* install(nodeId, New)
+
+        // A correct version 1 then becomes active.
+        for (const nodeId of cluster.nodeIds) yield* install(nodeId, V1)
         yield* cluster.advance("3 seconds")
         assert.deepStrictEqual(yield* readState(cluster, cluster.nodeIds[0]!), ["a@0", "b@0", "b@0", "0->1"])
       })
@@ -284,12 +352,11 @@ for (const [what, faulty] of [
 }
 
 it.effect(
-  "a switch that waits for a member that is down names it in the status, and once in each log",
+  "while the switch waits for a member that is down, the status names that member, and each running node logs it once",
   () => {
-    const lines: Array<string> = []
-    const logger = Logger.make(({ message }) => void lines.push(String(message)))
+    const logs = LogCapture.make()
     const test = Effect.gen(function* () {
-      const cluster = yield* TestCluster.make(New, { size: 3, seed: "1", startDown: true })
+      const cluster = yield* TestCluster.make(V1, { size: 3, seed: "1", startDown: true })
       const [first, second, third] = cluster.nodeIds
       const pending = () => {
         const { node, replica } = cluster.hosted(first!)
@@ -299,13 +366,14 @@ it.effect(
       yield* cluster.start(second!)
       yield* cluster.advance("10 seconds")
       assert.deepStrictEqual(pending(), { version: 1, waitingFor: [third!] })
+
       yield* cluster.start(third!)
       yield* cluster.advance("3 seconds")
       assert.isUndefined(pending())
-      const waits = lines.filter((line) => line.includes("is waiting for"))
+      const waits = logs.lines.filter((line) => line.includes("is waiting for"))
       assert.lengthOf(waits, 2)
       assert.include(waits[0], "Version 1 of the state machine test/Versioned is waiting for n3.")
     })
-    return virtually("1", Effect.provide(test, Logger.layer([logger])))
+    return virtually("1", Effect.provide(test, logs.layer))
   }
 )

@@ -1,16 +1,29 @@
-/** The quota of states in memory, with a heap whose size the test sets. */
+/**
+ * Tests the memory quota of in-memory state machines. When the leader's heap reaches the quota, it raises an
+ * _alarm_ through the log. Commands then fail unless they have `freesSpace`, until the leader clears the
+ * alarm.
+ *
+ * The tests run three real nodes on virtual time. They share a fake heap, whose use the test sets.
+ */
 import { RaftTest } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
 import type { RaftConfig } from "../../../src/RaftConfig.ts"
 import type { RaftError } from "../../../src/RaftError.ts"
 import { Heap } from "../../../src/RaftNode.ts"
 import * as Signature from "../../../src/internal/machines/model/Signature.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
+import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
+const heapLimitBytes = 1000
+/**
+ * The default is 40 % of the heap's limit if the states are large, and `Unbounded` always counts as large.
+ */
+const defaultQuotaBytes = 400
+
+/** Its state is the number of notes. */
 class Notes extends StateMachine.Service<Notes>()("test/Notes", {
   state: Schema.Int,
   initial: 0,
@@ -22,6 +35,7 @@ class Notes extends StateMachine.Service<Notes>()("test/Notes", {
         return { state }
       }
     },
+    /** Schedules itself twice, so its timers would multiply forever. */
     Double: {
       apply: (state, _, meta) => {
         for (const after of ["30 seconds", "31 seconds"] as const) meta.schedule("Double", {}, { after })
@@ -32,6 +46,7 @@ class Notes extends StateMachine.Service<Notes>()("test/Notes", {
   }
 }) {}
 
+/** A state machine with a mutable state, whose command `Touch` does nothing. */
 const defineStructure = (hasOwnQuota: boolean) => ({
   state: {
     hasOwnQuota,
@@ -41,30 +56,43 @@ const defineStructure = (hasOwnQuota: boolean) => ({
   initial: () => ({}),
   commands: { Touch: { apply: (state: object) => ({ state }) } }
 })
+/** The memory quota applies to it. */
 class Unbounded extends StateMachine.Service<Unbounded>()("test/Unbounded", defineStructure(false)) {}
+/** It claims to limit its own size, so the memory quota does not apply to it. */
 class Bounded extends StateMachine.Service<Bounded>()("test/Bounded", defineStructure(true)) {}
 
+/** Starts the cluster. A node has the fake heap only if it is started or restarted inside `withHeap`. */
 const start = Effect.fnUntraced(function* (config: RaftConfig) {
-  const heap = { usedBytes: 0, garbageBytes: 0, unmeasuredBytes: 0 }
+  const heap = {
+    usedBytes: 0,
+    /** Counts as used until the node requests a garbage collection. */
+    garbageBytes: 0,
+    /** Allocated since the last collection, so only the upper bound `allocatedBytes` includes it. */
+    unmeasuredBytes: 0
+  }
   const withHeap = Effect.provideService(Heap, {
-    limitBytes: 1000,
+    limitBytes: heapLimitBytes,
     usedBytes: () => heap.usedBytes + heap.garbageBytes,
     allocatedBytes: () => heap.usedBytes + heap.garbageBytes + heap.unmeasuredBytes,
-    requestCollection: Effect.sync(() => void (heap.garbageBytes = 0))
+    requestCollection: Effect.sync(() => {
+      heap.garbageBytes = 0
+    })
   })
   const cluster = yield* withHeap(RaftTest.make([Notes, Unbounded, Bounded], { config }))
   const notes = cluster.client(Notes)
+  /** Adds one note, which must succeed, and then lets the nodes find that the heap has this size. */
   const growTo = Effect.fnUntraced(function* (bytes: number) {
     yield* cluster.advance("1 second")
     yield* notes.Add()
     heap.usedBytes = bytes
-    // A node measures after an entry.
+    // A node measures its heap only after it has applied an entry.
     yield* cluster.client(Bounded).Touch()
     yield* cluster.advance("1 second")
   })
   return { cluster, growTo, heap, notes, withHeap }
 })
 
+/** Asserts that the call fails because of the memory quota, without any effect. */
 const assertRejected = (call: Effect.Effect<void, RaftError>) =>
   Effect.map(Effect.flip(call), (error) =>
     assert.nestedInclude(error, {
@@ -75,60 +103,77 @@ const assertRejected = (call: Effect.Effect<void, RaftError>) =>
   )
 
 if (includesSlow)
-  it.effect("over the quota, commands fail also after a restart, while reads, timers and deletes go on", () =>
-    Effect.gen(function* () {
-      const { cluster, growTo, heap, notes, withHeap } = yield* start({ snapshotEveryEntries: 2 })
-      yield* notes.AddLater()
-      yield* growTo(399)
-      yield* growTo(400)
-      yield* assertRejected(notes.Add())
-      for (const nodeId of cluster.nodeIds) yield* withHeap(cluster.restart(nodeId))
-      for (const nodeId of cluster.nodeIds) yield* assertRejected(cluster.at(Notes, nodeId).Add())
-      assert.strictEqual(yield* notes.state(), 2)
-      assert.isTrue((yield* cluster.node("n1").status).machines[0]!.isOverQuota)
-      yield* cluster.advance("30 seconds")
-      assert.strictEqual(yield* notes.state(), 3)
+  it.effect(
+    "over the quota, commands fail even after a restart, while reads, timers and deletes still work",
+    () =>
+      Effect.gen(function* () {
+        const { cluster, growTo, heap, notes, withHeap } = yield* start({ snapshotEveryEntries: 2 })
 
-      yield* notes.Clear()
-      yield* cluster.advance("1 second")
-      // No further entry is needed for the node to collect, and to end the alarm.
-      Object.assign(heap, { usedBytes: 0, garbageBytes: 400 })
-      yield* cluster.advance("1 second")
-      yield* notes.Add()
-      assert.strictEqual(yield* notes.state(), 1)
-    })
+        // Schedule a timer, and reach the quota with two notes.
+        yield* notes.AddLater()
+        yield* growTo(defaultQuotaBytes - 1)
+        yield* growTo(defaultQuotaBytes)
+        yield* assertRejected(notes.Add())
+
+        // The alarm survives a restart of all nodes, and the state can still be read.
+        for (const nodeId of cluster.nodeIds) yield* withHeap(cluster.restart(nodeId))
+        for (const nodeId of cluster.nodeIds) yield* assertRejected(cluster.at(Notes, nodeId).Add())
+        assert.strictEqual(yield* notes.state(), 2)
+        assert.isTrue((yield* cluster.node("n1").status).machines[0]!.isOverQuota)
+
+        // The timer adds a third note in spite of the alarm.
+        yield* cluster.advance("30 seconds")
+        assert.strictEqual(yield* notes.state(), 3)
+
+        // A delete is accepted, and turns the notes into garbage.
+        yield* notes.Clear()
+        yield* cluster.advance("1 second")
+        // The node must request a collection and clear the alarm without waiting for another entry.
+        Object.assign(heap, { usedBytes: 0, garbageBytes: defaultQuotaBytes })
+        yield* cluster.advance("1 second")
+        yield* notes.Add()
+        assert.strictEqual(yield* notes.state(), 1)
+      })
   )
 
 if (includesSlow)
-  it.effect("over the quota, a timer that would multiply is failed", () =>
+  it.effect("over the quota, a timer that schedules two more timers fails", () =>
     Effect.gen(function* () {
       const { cluster, growTo, notes } = yield* start({})
       yield* cluster.expectFailure("a timer may schedule only one more")
       yield* notes.Double()
-      yield* growTo(400)
+      yield* growTo(defaultQuotaBytes)
       yield* cluster.advance("35 seconds")
+      // Both timers of the first `Double` have become due.
       const items = yield* cluster.node("n1").scheduled({ state: "Failed" })
       assert.lengthOf(items, 2)
       assert.include(items[0]!.lastError, "over its quota")
     })
   )
 
-it.effect("a leader that has not yet measured its state keeps the alarm until there is space", () =>
-  Effect.gen(function* () {
-    const { cluster, growTo, heap, notes, withHeap } = yield* start({})
-    yield* growTo(400)
-    Object.assign(heap, { usedBytes: 0, unmeasuredBytes: 400 })
-    for (const nodeId of cluster.nodeIds) yield* withHeap(cluster.restart(nodeId))
-    yield* cluster.advance("5 seconds")
-    yield* assertRejected(notes.Add())
-    yield* cluster.advance("1 second")
-    heap.unmeasuredBytes = 0
-    yield* cluster.advance("1 second")
-    yield* notes.Add()
-  })
+it.effect(
+  "after a restart, the leader keeps the alarm until even the upper bound of its heap is below the quota",
+  () =>
+    Effect.gen(function* () {
+      const { cluster, growTo, heap, notes, withHeap } = yield* start({})
+      yield* growTo(defaultQuotaBytes)
+
+      // In a new process, the last garbage collection may date from before the state was loaded.
+      Object.assign(heap, { usedBytes: 0, unmeasuredBytes: defaultQuotaBytes })
+      for (const nodeId of cluster.nodeIds) yield* withHeap(cluster.restart(nodeId))
+      yield* cluster.advance("5 seconds")
+      yield* assertRejected(notes.Add())
+
+      yield* cluster.advance("1 second")
+      heap.unmeasuredBytes = 0
+      yield* cluster.advance("1 second")
+      yield* notes.Add()
+    })
 )
 
-it("freesSpace is part of the signature, because a replay depends on it", () => {
+// A signature describes a version's definition, so that a node notices when it was edited without a new
+// version.
+it("changing freesSpace changes the signature, because a replay of the log depends on that flag", () => {
   const [before, after] = [false, true].map((freesSpace) => {
     class Edited extends StateMachine.Service<Edited>()("test/Edited", {
       state: Schema.Int,
@@ -143,8 +188,9 @@ it("freesSpace is part of the signature, because a replay depends on it", () => 
 it.effect("nodes that cannot measure their heap clear the alarm that they find in their data", () =>
   Effect.gen(function* () {
     const { cluster, growTo, notes } = yield* start({})
-    yield* growTo(400)
+    yield* growTo(defaultQuotaBytes)
     yield* assertRejected(notes.Add())
+    // Without `withHeap`, the nodes have no `Heap` service.
     for (const nodeId of cluster.nodeIds) yield* cluster.restart(nodeId)
     yield* cluster.advance("5 seconds")
     yield* notes.Add()
@@ -152,23 +198,25 @@ it.effect("nodes that cannot measure their heap clear the alarm that they find i
 )
 
 it.effect(
-  "each node warns once, and then the alarm stops all machines that have no quota of their own",
+  "each node warns once near the quota, and at the quota only a state machine with its own quota accepts commands",
   () => {
-    const lines: Array<string> = []
+    const logs = LogCapture.make()
     return Effect.gen(function* () {
       const { cluster, growTo } = yield* start({ memoryQuotaBytes: 100 })
+
+      // Each of the three nodes warns at 80 %, and not again at 90 %. Commands still work.
       yield* growTo(80)
       yield* growTo(90)
-      assert.lengthOf(
-        lines.filter((line) => line.includes("memoryQuotaBytes")),
-        3
-      )
+      const warnings = logs.lines.filter((line) => line.includes("memoryQuotaBytes"))
+      assert.lengthOf(warnings, 3)
       assert.strictEqual((yield* cluster.node("n1").status).machines[0]!.usage?.["memoryQuotaBytes"], 0.9)
       yield* cluster.client(Unbounded).Touch()
+
+      // The quota is reached.
       yield* growTo(100)
-      assert.include(lines.join(), "has reached its quota (memoryQuotaBytes) on the leader")
+      assert.include(logs.lines.join(), "has reached its quota (memoryQuotaBytes) on the leader")
       yield* assertRejected(cluster.client(Unbounded).Touch())
       yield* cluster.client(Bounded).Touch()
-    }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => void lines.push(String(message)))])))
+    }).pipe(Effect.provide(logs.layer))
   }
 )

@@ -1,8 +1,15 @@
+/**
+ * Tests the warnings about work that blocks a node's event loop. `SlowSteps` reports a single _step_, which
+ * is one synchronous piece of work such as a handler. `CallerLoad` finds out whose calls keep an overloaded
+ * process busy.
+ *
+ * A slow step goes to the log, and is also reported as a _problem_, which the dashboard shows. There is no
+ * node here: the clock and the list of problems are fakes.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Logger from "effect/Logger"
-import * as References from "effect/References"
 import * as Schema from "effect/Schema"
 import * as TestClock from "effect/testing/TestClock"
 import * as Caller from "../../../src/Caller.ts"
@@ -13,6 +20,7 @@ import * as Replica from "../../../src/internal/machines/replica/Replica.ts"
 import * as SlowSteps from "../../../src/internal/machines/replica/SlowSteps.ts"
 import * as Problems from "../../../src/internal/util/Problems.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
+import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 
 class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   state: Schema.Int,
@@ -22,52 +30,72 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
 }) {}
 const { machine } = Counter.internals
 
-/** Each step takes `stepMillis()`, and the limit is 100 ms. */
-const make = ({ stepMillis = (): number => 200, withoutCpuWait = (millis: number) => millis } = {}) => {
-  const warnings: Array<string> = []
-  const callers: Array<unknown> = []
+/** A step is slow from a fifth of this on, which is 100 ms. */
+const electionTimeoutMillis = 500
+
+interface Options {
+  /** How long each step takes. By default, every step is slow. */
+  readonly stepMillis?: () => number
+  /** How long a step of `millis` would have taken if the process had never had to wait for a CPU. */
+  readonly withoutCpuWait?: (millis: number) => number
+}
+
+/** `time(name, step)` runs and times a step. `warnings` and `problems` grow as steps are reported. */
+const make = ({ stepMillis = () => 200, withoutCpuWait = (millis) => millis }: Options = {}) => {
+  const logs = LogCapture.make()
   const problems: Array<Problems.Problem> = []
-  const logger = Logger.make(({ fiber, message }) => {
-    warnings.push(String(message))
-    callers.push(fiber.getRef(References.CurrentLogAnnotations)["caller"])
-  })
+  /** Makes an Effect report to `logs` and `problems`. */
   const provide = (effect: Effect.Effect<void>) =>
     effect.pipe(
-      Effect.provideService(Logger.CurrentLoggers, new Set([logger])),
+      Effect.provideService(Logger.CurrentLoggers, new Set([logs.logger])),
       Effect.provideService(Problems.Current, {
-        add: (it) => problems.push(it),
+        add: (problem) => problems.push(problem),
         current: () => [],
         withoutCpuWait
       })
     )
+  // The clock is read before and after a step, and each reading advances it.
   let nowMillis = 0
-  const { time } = SlowSteps.make(
-    500,
-    () => (nowMillis += stepMillis()),
-    (effect) => Effect.runSync(provide(effect))
+  const readClock = () => {
+    nowMillis += stepMillis()
+    return nowMillis
+  }
+  const { time } = SlowSteps.make(electionTimeoutMillis, readClock, (effect) =>
+    Effect.runSync(provide(effect))
   )
-  const ask = (meta: { readonly caller: Caller.Caller }) =>
+  /** Runs the handler of `Get` for a caller, as one step. */
+  const runQuery = (meta: { readonly caller: Caller.Caller }) =>
     time("a read", () => machine.runQuery(0, { _tag: "Get" }, meta))
-  return { ask, callers, problems, provide, time, warnings }
+  /** The annotation `caller` of each warning so far. */
+  const loggedCallers = () => logs.entries.map(({ annotations }) => annotations["caller"])
+  return { loggedCallers, problems, provide, runQuery, time, warnings: logs.lines }
 }
 
 it("the warning about a slow step advises less work only if the step is the application's", () => {
   const { time, warnings } = make()
+
+  // The library chooses the size of a digest step.
   const backend = Replica.makeBackend(SlowSteps.timed(machine, time))
   backend.digest()
-  time("a cold read", () => (lastHandler.diskMillis += 150))
-  time("a read", () => {})
   assert.match(warnings[0]!, /^test.Counter: a digest step blocked .* more CPU time, .* very large Record/)
+
+  // This step records that it has spent most of its 200 ms waiting for the disk.
+  time("a cold read", () => {
+    lastHandler.diskMillis += 150
+  })
   assert.match(warnings[1]!, /^a cold read blocked .*: it was reading rows from the disk/)
+
+  time("a read", () => {})
   assert.match(warnings[2]!, /^a read blocked .*: do less work in it, or raise electionTimeout$/)
 })
 
-it("the log names the caller of a slow handler once, and each report leaves it out", () => {
-  const { ask, callers, problems, time } = make()
-  ask({ caller: Caller.web("alice") })
-  ask({ caller: Caller.web("alice") })
+it("a handler that is slow twice is logged once with its caller, and reported twice as a problem without the caller", () => {
+  const { loggedCallers, problems, runQuery, time } = make()
+  runQuery({ caller: Caller.web("alice") })
+  runQuery({ caller: Caller.web("alice") })
+  // A later step must not inherit the handler's name or caller.
   time("a step without a handler", () => {})
-  assert.deepStrictEqual(callers, ["web:alice", undefined])
+  assert.deepStrictEqual(loggedCallers(), ["web:alice", undefined])
   assert.deepStrictEqual(
     problems.map(({ topic }) => topic),
     ["test/Counter: Get", "test/Counter: Get", "a step without a handler"]
@@ -75,46 +103,52 @@ it("the log names the caller of a slow handler once, and each report leaves it o
   assert.notInclude(JSON.stringify(problems), "alice")
 })
 
-it("a single step is shown only if it has lasted for an election timeout", () => {
-  const mustRecur = [499, 500].map((millis) => {
+it("a slow step must recur to count as a problem, unless it has lasted for an election timeout", () => {
+  const problemAfter = (millis: number) => {
     const { problems, time } = make({ stepMillis: () => millis })
     time("a read", () => {})
-    return problems[0]!.mustRecur
-  })
-  assert.deepStrictEqual(mustRecur, [true, false])
+    return problems[0]!
+  }
+  assert.isTrue(problemAfter(electionTimeoutMillis - 1).mustRecur)
+  assert.isFalse(problemAfter(electionTimeoutMillis).mustRecur)
 })
 
-it("the caller of a shared live query is not read", () => {
-  const { ask, callers } = make()
-  ask({
+it("the warning about a live query that subscribers share does not read the caller", () => {
+  const { loggedCallers, runQuery } = make()
+  // In a shared run, `caller` is a getter. Reading it makes the query run separately for each caller.
+  runQuery({
     get caller(): never {
       return assert.fail("reading it would end the sharing")
     }
   })
-  assert.deepStrictEqual(callers, [undefined])
+  assert.deepStrictEqual(loggedCallers(), [undefined])
 })
 
 it("a step is blamed only if it would have been slow with enough CPU time", () => {
-  for (const [ownMillis, count] of [
-    [99, 0],
-    [100, 1]
-  ] as const) {
+  for (const { ownMillis, reports } of [
+    { ownMillis: 99, reports: 0 },
+    { ownMillis: 100, reports: 1 }
+  ]) {
     const { problems, time, warnings } = make({ withoutCpuWait: () => ownMillis })
     time("a read", () => {})
-    assert.deepStrictEqual([warnings.length, problems.length], [count, count])
+    assert.lengthOf(warnings, reports)
+    assert.lengthOf(problems, reports)
   }
 })
 
 it.effect("the busiest caller is the one whose calls take longest, and is measured only on demand", () =>
   Effect.gen(function* () {
     let millis = 50
-    const { ask, provide, warnings } = make({ stepMillis: () => millis })
-    ask({ caller: Caller.web("earlier") })
+    const { runQuery, provide, warnings } = make({ stepMillis: () => millis })
+    // This call comes before the measurement, and must not count.
+    runQuery({ caller: Caller.web("earlier") })
+
+    // During the measured second, one caller makes ten calls of 1 ms, and another one call of 30 ms.
     const measuring = yield* Effect.forkChild(provide(CallerLoad.logBusiest), { startImmediately: true })
     millis = 1
-    for (let call = 0; call < 10; call++) ask({ caller: Caller.web("many") })
+    for (let call = 0; call < 10; call++) runQuery({ caller: Caller.web("many") })
     millis = 30
-    ask({ caller: Caller.web("expensive") })
+    runQuery({ caller: Caller.web("expensive") })
     yield* TestClock.adjust("1 second")
     yield* Fiber.join(measuring)
     assert.deepStrictEqual(warnings, [
@@ -124,18 +158,22 @@ it.effect("the busiest caller is the one whose calls take longest, and is measur
   })
 )
 
+// Receiving a command is charged with 0.1 ms, and less than 25 ms in all is not considered a load.
 it.effect.each([
-  { count: 500, said: /^Calls took 50 ms .* 100 % came from web:alice$/ },
-  { count: 10, said: /^Calls took 1 ms of the last second, so the load has ended or is elsewhere/ }
-])("a node that only receives commands blames their caller only for many: $count", ({ count, said }) =>
-  Effect.gen(function* () {
-    const { provide, warnings } = make()
-    const measuring = yield* Effect.forkChild(provide(CallerLoad.logBusiest), { startImmediately: true })
-    const applied = Replica.make(machine).view()
-    for (let call = 0; call < count; call++)
-      Authorization.checkProposal(machine, applied, Caller.web("alice"), () => ({ _tag: "Get" }))
-    yield* TestClock.adjust("1 second")
-    yield* Fiber.join(measuring)
-    assert.match(warnings.join(), said)
-  })
+  { count: 500, expectedWarning: /^Calls took 50 ms .* 100 % came from web:alice$/ },
+  { count: 10, expectedWarning: /^Calls took 1 ms of the last second, so the load has ended or is elsewhere/ }
+])(
+  "a node that receives $count commands without running them blames their caller only if that is a real load",
+  ({ count, expectedWarning }) =>
+    Effect.gen(function* () {
+      const { provide, warnings } = make()
+      const measuring = yield* Effect.forkChild(provide(CallerLoad.logBusiest), { startImmediately: true })
+      const applied = Replica.make(machine).view()
+      // A node makes this check for each command that it receives.
+      for (let call = 0; call < count; call++)
+        Authorization.checkProposal(machine, applied, Caller.web("alice"), () => ({ _tag: "Get" }))
+      yield* TestClock.adjust("1 second")
+      yield* Fiber.join(measuring)
+      assert.match(warnings.join(), expectedWarning)
+    })
 )

@@ -1,14 +1,21 @@
-/** When the leader tries an upgrade on a copy of the state, and when it doesn't. */
+/**
+ * Tests the _trial_ of an upgrade. The _switch_ to a new version of a state machine cannot be undone, so the
+ * leader first runs that version's `migrate` on a copy of the state. If the trial fails or the heap has no
+ * space for it, the group stays at its version, and the leader checks again a minute later.
+ *
+ * Most tests run real nodes on virtual time, some with a fake heap. Those that use `TestCluster` deploy a
+ * version by assigning it to `program`, which a node reads at each start.
+ */
 import { RaftTest } from "@effect-raft/testing"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { identity } from "effect/Function"
 import * as HashSet from "effect/HashSet"
-import * as Logger from "effect/Logger"
 import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
 import { virtually } from "../../../../../tests/support/ClusterTest.ts"
+import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import { Heap } from "../../../src/RaftNode.ts"
 import * as Versions from "../../../src/internal/machines/definition/Versions.ts"
 import * as TrialMemory from "../../../src/internal/machines/replica/TrialMemory.ts"
@@ -17,7 +24,7 @@ import * as StateMachine from "../../../src/StateMachine.ts"
 
 const megabyte = 1_000_000
 
-/** A state whose size the test sets. */
+/** Version 0 of a state machine whose state is one string. The test sets its size. */
 const defineText = (name: string) =>
   StateMachine.Service<"Text">()(name, {
     state: Schema.String,
@@ -31,18 +38,20 @@ const defineText = (name: string) =>
   })
 const Text = defineText("test/Text")
 
+/** A version 1 with a `migrate`, which needs a trial. */
 const Migrated = StateMachine.Service<"Text">()("test/Text", {
   previous: Text,
   migrate: (text) => text.slice(0, 1)
 })
 
+/** A version 1 that only adds a command. It _keeps the state_, and so needs no trial. */
 const WithSameState = StateMachine.Service<"Text">()("test/Text", {
   previous: Text,
   commands: { Clear: { apply: () => ({ state: "" }) } }
 })
 
 /** A heap with a limit of 100 MB. The test sets `liveBytes`, and `garbageBytes`, which a collection frees. */
-const makeHeap = (usedMegabytes: number, isLimitEnforced = true) => {
+const makeHeap = (usedMegabytes: number, { isLimitEnforced = true } = {}) => {
   const heap = {
     liveBytes: usedMegabytes * megabyte,
     garbageBytes: 0,
@@ -57,11 +66,14 @@ const makeHeap = (usedMegabytes: number, isLimitEnforced = true) => {
   return heap
 }
 
-/** The quota's alarm is a different subject, so the quota is the whole heap. */
+/** These tests are not about the memory quota, so it is set to the whole heap. */
 const config = { memoryQuotaBytes: 100 * megabyte }
 
-/** Deploys `next` on a single node, and waits for longer than the leader waits for a garbage collection. */
-const release = Effect.fnUntraced(function* (
+/**
+ * Starts a single node with a state of this size, and deploys `next`. It then waits for longer than the 30
+ * seconds that the leader waits for a garbage collection. `status` reads the state machine's status.
+ */
+const deployOnHeap = Effect.fnUntraced(function* (
   next: typeof Migrated | typeof WithSameState,
   stateMegabytes: number,
   heap: Heap["Service"]
@@ -77,16 +89,18 @@ const release = Effect.fnUntraced(function* (
 
 describe("the memory for a trial", () => {
   it.effect(
-    "while two further states don't fit, the status says so, and the upgrade follows when they do",
+    "while the heap has no space for a trial, the status says so, and the upgrade follows once it has",
     () =>
       Effect.gen(function* () {
-        // 61 MB and twice 20 MB are just above the limit.
+        // A trial needs twice the 20 MB of the state: for the copy, and for the result of `migrate`. With 61
+        // MB in use, that is just above the limit.
         const heap = makeHeap(61)
-        const { cluster, status } = yield* release(Migrated, 20, heap)
+        const { cluster, status } = yield* deployOnHeap(Migrated, 20, heap)
         const waiting = yield* status
         assert.strictEqual(waiting.version, 0)
         assert.match(waiting.failedUpgrade?.error ?? "", /too little free space .* larger heap/)
 
+        // Now it just fits, which the leader finds at its next check.
         heap.liveBytes = 59 * megabyte
         yield* cluster.advance("60 seconds")
         const upgraded = yield* status
@@ -95,14 +109,25 @@ describe("the memory for a trial", () => {
       })
   )
 
+  // A state of up to 16 MiB counts as small.
   it.effect.each([
-    ["the state is small", Migrated, 10, makeHeap(95)],
-    ["the runtime does not enforce the limit", Migrated, 20, makeHeap(95, false)],
-    ["the new version keeps the state", WithSameState, 20, makeHeap(95)],
-    ["most of it is garbage", Migrated, 20, Object.assign(makeHeap(30), { garbageBytes: 65 * megabyte })]
-  ] as const)("a nearly full heap does not stop an upgrade if $0", ([, next, stateMegabytes, heap]) =>
+    { why: "the state is small", next: Migrated, stateMegabytes: 10, heap: makeHeap(95) },
+    {
+      why: "the runtime does not enforce the limit",
+      next: Migrated,
+      stateMegabytes: 20,
+      heap: makeHeap(95, { isLimitEnforced: false })
+    },
+    { why: "the new version keeps the state", next: WithSameState, stateMegabytes: 20, heap: makeHeap(95) },
+    {
+      why: "most of it is garbage",
+      next: Migrated,
+      stateMegabytes: 20,
+      heap: Object.assign(makeHeap(30), { garbageBytes: 65 * megabyte })
+    }
+  ])("a nearly full heap does not stop an upgrade if $why", ({ heap, next, stateMegabytes }) =>
     Effect.gen(function* () {
-      const { status } = yield* release(next, stateMegabytes, heap)
+      const { status } = yield* deployOnHeap(next, stateMegabytes, heap)
       assert.strictEqual((yield* status).version, 1)
     })
   )
@@ -138,6 +163,8 @@ describe("the memory for a trial", () => {
           machines.map(({ version }) => version),
           [1, 1]
         )
+        // If the trials overlapped, both would measure before either migrates, and count on the same free
+        // space.
         assert.deepStrictEqual(events.slice(0, 2), ["measure", "migrate"])
       })
   )
@@ -146,6 +173,7 @@ describe("the memory for a trial", () => {
 describe("the estimate of a state's memory", () => {
   const count = 100_000
   const listOf = <A>(make: (index: number) => A) => Array.from({ length: count }, (_, index) => make(index))
+  /** A string with the length of a UUID. */
   const uuid = (index: number) => String(index).padStart(36, "0")
 
   // The last column has the bytes for each element, as measured in the heap of Node 26.
@@ -165,7 +193,7 @@ describe("the estimate of a state's memory", () => {
 })
 
 it.effect(
-  "while a pending timer delays the switch, no trial runs, and a later trial sees the later state",
+  "no trial runs while a pending timer blocks the upgrade, and the trial afterwards sees the state of that time",
   () =>
     Effect.gen(function* () {
       const Mails = StateMachine.Service<"Mails">()("test/Mails", {
@@ -186,6 +214,7 @@ it.effect(
         }
       })
       let migrations = 0
+      // Version 1 lacks the command of the timer, and its `migrate` throws for an address without "@".
       const Domains = StateMachine.Service<"Mails">()("test/Mails", {
         previous: Mails,
         without: ["Plan", "Remind"],
@@ -195,17 +224,21 @@ it.effect(
         }
       })
       let program: TestCluster.Version = Mails
-      // With this timeout, a node would remember a trial for longer than the pause after a refusal.
+      // A node remembers a passed trial for 20 election timeouts. With this timeout, a trial that had run too
+      // early would still count at the next check, a minute later.
       const config = { electionTimeoutMillis: 5000 }
       const options = { size: 1, seed: "pending", isDeterministic: false, config }
       const cluster = yield* TestCluster.make(Mails, options, () => program)
       yield* cluster.awaitLeader({ within: "1 minute" })
+
+      // Version 1 is deployed while the timer is pending.
       yield* cluster.at("n1").Plan()
       program = Domains
       yield* cluster.restart("n1")
       yield* cluster.advance("20 seconds")
       assert.strictEqual(migrations, 0)
 
+      // The state becomes one that `migrate` cannot handle. After the timer has run, the trial finds that.
       yield* cluster.at("n1").Add({ mail: "no domain" })
       yield* cluster.expectFailure("the upgrade to version 1 failed")
       yield* cluster.advance("1 minute")
@@ -216,6 +249,7 @@ it.effect(
 )
 
 describe("the log of a trial", () => {
+  /** `Add` accepts fractions, which make the state invalid. */
   const Blocks = StateMachine.Service<"Blocks">()("test/Blocks", {
     state: Schema.Int,
     initial: 0,
@@ -226,7 +260,7 @@ describe("the log of a trial", () => {
 
   /** Adds `by` to the state, deploys a version with `migrate`, and returns the lines about the upgrade. */
   const logOfRelease = (by: number, migrate: (blocks: number) => number) => {
-    const lines: Array<string> = []
+    const logs = LogCapture.make()
     return Effect.gen(function* () {
       const Next = StateMachine.Service<"Blocks">()("test/Blocks", { previous: Blocks, migrate })
       let program: TestCluster.Version = Blocks
@@ -237,12 +271,13 @@ describe("the log of a trial", () => {
       program = Next
       yield* cluster.restart("n1")
       yield* cluster.advance("5 seconds")
-      return lines.filter((line) => line.includes("the upgrade"))
-    }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => lines.push(String(message)))])))
+      return logs.lines.filter((line) => line.includes("the upgrade"))
+    }).pipe(Effect.provide(logs.layer))
   }
 
   it.effect("shows its start, and advises to roll all nodes back if migrate returns an invalid state", () =>
     Effect.gen(function* () {
+      // The state 1 is valid, but `migrate` makes it 0.5.
       const [start, failure] = yield* logOfRelease(1, (blocks) => blocks / 2)
       assert.strictEqual(start, "Trying the upgrade of test/Blocks to version 1 on a copy of the state")
       assert.include(failure, "Roll all nodes back")
@@ -252,6 +287,7 @@ describe("the log of a trial", () => {
 
   it.effect("blames the current state if that is invalid, and says how to repair it", () =>
     Effect.gen(function* () {
+      // The state 0.5 is invalid, so it cannot be copied, although `migrate` would repair it.
       const lines = yield* logOfRelease(0.5, Math.ceil)
       assert.match(
         lines.at(-1)!,
@@ -261,54 +297,60 @@ describe("the log of a trial", () => {
   )
 })
 
-it.effect("after a failed trial and a rollback of all nodes, a correction with another Schema switches", () =>
-  Effect.gen(function* () {
-    const Faulty = StateMachine.Service<"Text">()("test/Text", {
-      previous: Text,
-      state: Schema.Int,
-      migrate: () => 0.5,
-      without: ["Resize"]
+it.effect(
+  "after a failed trial and a rollback of all nodes, a corrected version 1 with another Schema becomes active",
+  () =>
+    Effect.gen(function* () {
+      const Faulty = StateMachine.Service<"Text">()("test/Text", {
+        previous: Text,
+        state: Schema.Int,
+        migrate: () => 0.5,
+        without: ["Resize"]
+      })
+      const Corrected = StateMachine.Service<"Text">()("test/Text", {
+        previous: Text,
+        state: Schema.Struct({ length: Schema.Int }),
+        migrate: ({ length }) => ({ length }),
+        without: ["Resize"]
+      })
+      let program: TestCluster.Version = Text
+      const options = { size: 3, seed: "correction", isDeterministic: false }
+      const cluster = yield* TestCluster.make(Corrected, options, () => program)
+      yield* cluster.awaitLeader()
+      yield* cluster.expectFailure("the upgrade to version 1 failed")
+      for (const next of [Faulty, Text, Corrected]) {
+        program = next
+        for (const nodeId of cluster.nodeIds) yield* cluster.restart(nodeId)
+        yield* cluster.advance("5 seconds")
+      }
+      assert.strictEqual((yield* cluster.node("n1").status).machines[0]!.version, 1)
     })
-    const Corrected = StateMachine.Service<"Text">()("test/Text", {
-      previous: Text,
-      state: Schema.Struct({ length: Schema.Int }),
-      migrate: ({ length }) => ({ length }),
-      without: ["Resize"]
-    })
-    let program: TestCluster.Version = Text
-    const options = { size: 3, seed: "correction", isDeterministic: false }
-    const cluster = yield* TestCluster.make(Corrected, options, () => program)
-    yield* cluster.awaitLeader()
-    yield* cluster.expectFailure("the upgrade to version 1 failed")
-    for (program of [Faulty, Text, Corrected]) {
-      for (const nodeId of cluster.nodeIds) yield* cluster.restart(nodeId)
-      yield* cluster.advance("5 seconds")
-    }
-    assert.strictEqual((yield* cluster.node("n1").status).machines[0]!.version, 1)
-  })
 )
 
 describe("a version that keeps the state", () => {
-  it.effect("is not said to have a migration when RaftTest finds an invalid state at the switch", () =>
-    Effect.gen(function* () {
-      // This stands for an invalid state that the checks have skipped, as they may for a large one.
-      let isValid = true
-      const First = StateMachine.Service<"Flag">()("test/Flag", {
-        state: Schema.Int.check(Schema.makeFilter(() => isValid)),
-        initial: 0,
-        commands: { Add: { apply: (count) => ({ state: count + 1 }) } }
+  it.effect(
+    "makes RaftTest blame the earlier state, and not a migration, if the state is invalid at the switch",
+    () =>
+      Effect.gen(function* () {
+        // The Schema rejects every state once this is false. That stands for an invalid state that RaftTest's
+        // checks after each command have skipped, as they may for a large one.
+        let isValid = true
+        const First = StateMachine.Service<"Flag">()("test/Flag", {
+          state: Schema.Int.check(Schema.makeFilter(() => isValid)),
+          initial: 0,
+          commands: { Add: { apply: (count) => ({ state: count + 1 }) } }
+        })
+        const Second = StateMachine.Service<"Flag">()("test/Flag", { previous: First })
+        const rehearsal = Effect.gen(function* () {
+          const cluster = yield* RaftTest.make(Second, { startWith: First, size: 2 })
+          yield* cluster.deploy("n1", Second)
+          yield* cluster.deploy("n2", Second)
+          isValid = false
+          yield* cluster.advance("5 seconds")
+        })
+        const exit = yield* Effect.exit(Effect.scoped(rehearsal))
+        assert.include(String(exit), "the Schema rejects the state before the switch to version 1")
       })
-      const Second = StateMachine.Service<"Flag">()("test/Flag", { previous: First })
-      const rehearsal = Effect.gen(function* () {
-        const cluster = yield* RaftTest.make(Second, { startWith: First, size: 2 })
-        yield* cluster.deploy("n1", Second)
-        yield* cluster.deploy("n2", Second)
-        isValid = false
-        yield* cluster.advance("5 seconds")
-      })
-      const exit = yield* Effect.exit(Effect.scoped(rehearsal))
-      assert.include(String(exit), "the Schema rejects the state before the switch to version 1")
-    })
   )
 
   it.effect(
@@ -336,29 +378,37 @@ describe("a version that keeps the state", () => {
       })
   )
 
-  it("is not one with a stricter Schema, nor one that is reached by skipping a version with a migrate", () => {
+  it("is not one with a stricter Schema", () => {
     class Stricter extends StateMachine.Service<Stricter>()("test/Text", {
       previous: Text,
       state: Schema.String.check(Schema.isMaxLength(1)),
       migrate: identity,
       without: ["Resize"]
     }) {}
-    class Later extends StateMachine.Service<Later>()("test/Text", { previous: Migrated }) {}
     assert.isFalse(Versions.keepsState(Stricter.internals.machine, 0, 1))
-    assert.isFalse(Versions.keepsState(Later.internals.machine, 0, 2))
-    assert.isTrue(Versions.keepsState(Later.internals.machine, 1, 2))
+  })
+
+  it("counts as such only if the upgrade to it skips no version with a migrate", () => {
+    // Version 1 has a `migrate`, and version 2 changes nothing.
+    class V2 extends StateMachine.Service<V2>()("test/Text", { previous: Migrated }) {}
+    assert.isFalse(Versions.keepsState(V2.internals.machine, 0, 2))
+    assert.isTrue(Versions.keepsState(V2.internals.machine, 1, 2))
   })
 })
 
+// A trial that outlasts the election timeout deposes the leader before it can propose the upgrade. So a node
+// remembers that its trial has passed, and proposes at once when it leads again.
 it.effect.each([3, 5])(
-  "a migrate that deposes each leader of %i nodes runs in one trial on each node at most, and the group switches",
+  "if migrate is so slow that it deposes the leader, each of %i nodes tries it at most once, and the group switches",
   (size) =>
+    // `virtually` gives the test a virtual clock of its own, and takes the seed.
     virtually(
       `slow migrate ${size}`,
       Effect.gen(function* () {
         // Virtual time can't pass inside `migrate`. Instead, its node is cut off for as long as it would
         // block.
         const blockedNodes = yield* Queue.unbounded<NodeId>()
+        /** How often `migrate` has run on each node. */
         const runs = new Map<NodeId, number>()
         const withSlowMigrate = (nodeId: NodeId) =>
           StateMachine.Service<"Text">()("test/Text", {
@@ -376,6 +426,7 @@ it.effect.each([3, 5])(
           { size, seed: `${size}`, isDeterministic: false },
           (nodeId) => programs.get(nodeId) ?? Text
         )
+        // Each `migrate` blocks its node for two seconds.
         const resumeLater = (nodeId: NodeId) =>
           Effect.sync(() => cluster.network.resume(cluster.addressOf(nodeId))).pipe(
             Effect.delay("2 seconds"),
