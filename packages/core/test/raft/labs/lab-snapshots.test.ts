@@ -1,7 +1,10 @@
 /**
- * Snapshots: scenarios of the 6.5840 labs (part 3D). The service takes a snapshot every ten entries, and Raft
- * keeps no trailing entries, so that a server that misses a few entries needs a snapshot. Commands are about
- * twenty bytes long, as in the labs.
+ * The snapshot tests of the Raft labs in MIT's course 6.5840 (part 3D).
+ *
+ * `LabHarness` runs real nodes, which the labs call _servers_, on a simulated network and simulated disks, in
+ * virtual time. Its `lab.one(command, options)` gets one command committed, and fails unless
+ * `expectedServers` servers apply it within 10 seconds. The _service_ on each server keeps a list of the
+ * applied commands, and takes snapshots of it. A log's _base_ is the last entry that has been compacted.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -11,46 +14,63 @@ import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { lab, type Lab, next } from "../../support/LabHarness.ts"
 
-/** The labs' interval between snapshots, in entries, and their bound on the log, in bytes. */
-const interval = 10
+/** As in the labs, the service takes a snapshot every ten entries. */
+const entriesPerSnapshot = 10
+
+/** The labs' bound on a server's log. It suits commands of about twenty bytes, like those used here. */
 const maxLogBytes = 2000
 
+/**
+ * Raft keeps no entries before a snapshot, so a server that misses only a few entries already needs one. The
+ * chunks are small, so that a snapshot takes several messages.
+ */
 const snapshotting = {
   size: 3,
-  snapshotEvery: { entries: interval },
+  snapshotEvery: { entries: entriesPerSnapshot },
   config: { snapshotTrailingEntries: 0, snapshotChunkBytes: 100 }
 }
 
 const roundCount = scaled(30, 3)
 
-const everywhere = { expectedServers: 3, retry: true }
-const withoutOne = { expectedServers: 2, retry: true }
+// Options for `lab.one`.
+const onAllServers = { expectedServers: 3, retry: true }
+const onTwoServers = { expectedServers: 2, retry: true }
 
-const checkLogs = (lab: Lab) =>
+const assertLogsAreSmall = (lab: Lab) =>
   Effect.forEach(lab.servers, (server) =>
     Effect.map(lab.logBytes(server), (bytes) =>
       assert.isBelow(bytes, maxLogBytes, `${server} holds ${bytes} bytes of log`)
     )
   )
 
-/** Half to one and a half intervals of commands: sometimes enough for a snapshot, sometimes for two. */
-const startSome = (lab: Lab, server: NodeId) =>
+/**
+ * Offers 5 to 15 commands to a server, without waiting for their commit. That is sometimes enough for a
+ * snapshot, and sometimes for two. A server that is not the leader refuses them.
+ */
+const startSomeCommands = (lab: Lab, server: NodeId) =>
   Effect.gen(function* () {
-    const count = yield* Random.nextIntBetween(interval / 2, interval + interval / 2)
+    const count = yield* Random.nextIntBetween(0.5 * entriesPerSnapshot, 1.5 * entriesPerSnapshot)
     for (let i = 0; i < count; i++) yield* lab.start(server, lab.newCommand())
   })
 
-/** All services have the same state, also those that were restored from snapshots. */
-const checkStates = (lab: Lab) =>
+/**
+ * Commits one more command, and asserts that every service then has all commands, even if it was restored
+ * from a snapshot.
+ */
+const assertEqualStates = (lab: Lab) =>
   Effect.gen(function* () {
-    const index = yield* lab.one(lab.newCommand(), everywhere)
+    const index = yield* lab.one(lab.newCommand(), onAllServers)
     const [first, ...others] = lab.servers.map(lab.commands)
+    // `placeOf` counts the commands up to an index.
     assert.strictEqual(first?.length, lab.placeOf(index))
     for (const other of others) assert.deepStrictEqual(other, first)
   })
 
-/** Rounds in which one server is gone while the others take snapshots, and must then catch up. */
-const rounds = (
+/**
+ * Runs rounds in which one server is absent while the others take snapshots, and must then catch up. That
+ * server is the leader in every third round, and otherwise a follower.
+ */
+const runAbsences = (
   lab: Lab,
   options: {
     readonly leave: (server: NodeId) => Effect.Effect<void>
@@ -58,60 +78,66 @@ const rounds = (
   }
 ) =>
   Effect.gen(function* () {
-    yield* lab.one(lab.newCommand(), everywhere)
+    yield* lab.one(lab.newCommand(), onAllServers)
     let leader = yield* lab.checkOneLeader
     for (let round = 0; round < roundCount; round++) {
-      const isLeaderGone = round % 3 === 1
-      const [victim, sender] = isLeaderGone ? [leader, lab.after(leader, 1)] : [lab.after(leader, 1), leader]
-      yield* options.leave(victim)
-      yield* lab.one(lab.newCommand(), withoutOne)
-      yield* startSome(lab, sender)
-      yield* lab.one(lab.newCommand(), withoutOne)
-      yield* checkLogs(lab)
-      yield* options.comeBack(victim)
-      yield* lab.one(lab.newCommand(), everywhere)
+      const isLeaderAbsent = round % 3 === 1
+      const follower = lab.after(leader, 1)
+      const absent = isLeaderAbsent ? leader : follower
+      const present = isLeaderAbsent ? follower : leader
+
+      yield* options.leave(absent)
+      yield* lab.one(lab.newCommand(), onTwoServers)
+      yield* startSomeCommands(lab, present)
+      yield* lab.one(lab.newCommand(), onTwoServers)
+      yield* assertLogsAreSmall(lab)
+
+      yield* options.comeBack(absent)
+      yield* lab.one(lab.newCommand(), onAllServers)
       leader = yield* lab.checkOneLeader
     }
-    yield* checkStates(lab)
+    yield* assertEqualStates(lab)
   })
 
-const disconnecting = (lab: Lab) =>
-  rounds(lab, {
+const runDisconnections = (lab: Lab) =>
+  runAbsences(lab, {
     leave: (server) => Effect.sync(() => lab.disconnect(server)),
     comeBack: (server) => Effect.sync(() => lab.connect(server))
   })
 
-const crashing = (lab: Lab) => rounds(lab, { leave: lab.crash, comeBack: lab.restart })
+const runCrashes = (lab: Lab) => runAbsences(lab, { leave: lab.crash, comeBack: lab.restart })
 
 lab("the stored log stays small with a snapshot every ten entries", snapshotting, (lab) =>
   Effect.gen(function* () {
-    yield* lab.one(lab.newCommand(), everywhere)
+    yield* lab.one(lab.newCommand(), onAllServers)
     const leader = yield* lab.checkOneLeader
     for (let round = 0; round < roundCount; round++) {
-      yield* startSome(lab, leader)
-      yield* lab.one(lab.newCommand(), everywhere)
-      yield* checkLogs(lab)
+      yield* startSomeCommands(lab, leader)
+      yield* lab.one(lab.newCommand(), onAllServers)
+      yield* assertLogsAreSmall(lab)
     }
+    // Each round has added more than five entries, nearly all of which must have been compacted.
     for (const server of lab.servers) assert.isAbove(lab.cluster.state(server).log.base.index, roundCount * 5)
-    yield* checkStates(lab)
+    yield* assertEqualStates(lab)
   })
 )
 
-for (const [kind, network] of [
+for (const [networkKind, network] of [
   ["reliable", LinkFaults.reliable],
   ["unreliable", LinkFaults.unreliable]
 ] as const) {
-  for (const [what, play] of [
-    ["an isolated follower", disconnecting],
-    ["a crashed follower", crashing]
+  for (const [who, runRounds] of [
+    ["an isolated follower", runDisconnections],
+    ["a crashed follower", runCrashes]
   ] as const) {
     lab(
-      `${what} catches up with a snapshot on a network that is ${kind}`,
+      `${who} catches up with a snapshot on a network that is ${networkKind}`,
       { ...snapshotting, network },
       (lab) =>
         Effect.gen(function* () {
-          yield* play(lab)
-          // Without installed snapshots the test would show nothing.
+          yield* runRounds(lab)
+          // A server does not need the leader's snapshot in every round. But the test would show nothing
+          // unless that has happened in a fair share of them.
           assert.isAbove(lab.installs(), roundCount / 6)
         })
     )
@@ -120,22 +146,23 @@ for (const [kind, network] of [
 
 lab("no index decreases when all servers crash", snapshotting, (lab) =>
   Effect.gen(function* () {
-    yield* lab.one(lab.newCommand(), everywhere)
+    yield* lab.one(lab.newCommand(), onAllServers)
     for (let round = 0; round < 5; round++) {
-      yield* startSome(lab, yield* lab.checkOneLeader)
-      const before = yield* lab.one(lab.newCommand(), everywhere)
+      yield* startSomeCommands(lab, yield* lab.checkOneLeader)
+      const indexBeforeCrash = yield* lab.one(lab.newCommand(), onAllServers)
       yield* Effect.forEach(lab.servers, lab.crash)
       yield* Effect.forEach(lab.servers, lab.restart)
       for (const server of lab.servers) {
         const { log, commitIndex, snapshot } = lab.cluster.state(server)
-        assert.isAtLeast(log.lastIndex, before)
+        assert.isAtLeast(log.lastIndex, indexBeforeCrash)
         // The log on disk also says how far it was committed, which may be after the snapshot.
         assert.isAtLeast(commitIndex, snapshot?.lastIndex ?? 0)
         assert.isAtMost(commitIndex, log.lastIndex)
       }
-      assert.isAtLeast(yield* lab.one(lab.newCommand(), everywhere), next(before))
+      const indexAfterCrash = yield* lab.one(lab.newCommand(), onAllServers)
+      assert.isAtLeast(indexAfterCrash, next(indexBeforeCrash))
     }
-    yield* checkStates(lab)
+    yield* assertEqualStates(lab)
   })
 )
 
@@ -145,21 +172,30 @@ lab("a snapshot survives two restarts of all servers with a small write in betwe
       Effect.forEach(lab.servers, lab.crash),
       Effect.forEach(lab.servers, lab.restart)
     )
-    yield* lab.one(lab.newCommand(), everywhere)
-    for (let count = 0; count < interval + 2; count++) yield* lab.one(lab.newCommand(), everywhere)
+    yield* lab.one(lab.newCommand(), onAllServers)
+    // These commands are enough for a snapshot.
+    const commandCount = entriesPerSnapshot + 2
+    for (let count = 0; count < commandCount; count++) yield* lab.one(lab.newCommand(), onAllServers)
     yield* restartAll
-    // One entry, which makes every server save, and save less than a snapshot's worth.
-    yield* lab.one(lab.newCommand(), everywhere)
+
+    // This command makes every server write to its disk, which must not lose the existing snapshot.
+    yield* lab.one(lab.newCommand(), onAllServers)
     yield* restartAll
-    yield* lab.one(lab.newCommand(), everywhere)
+
+    yield* lab.one(lab.newCommand(), onAllServers)
     for (const server of lab.servers) {
-      assert.strictEqual(lab.commands(server).length, interval + 5)
-      assert.isAtLeast(lab.cluster.state(server).log.base.index, interval)
+      // There was one more command at the beginning, and one after each restart.
+      assert.strictEqual(lab.commands(server).length, commandCount + 3)
+      assert.isAtLeast(lab.cluster.state(server).log.base.index, entriesPerSnapshot)
     }
-    yield* checkStates(lab)
+    yield* assertEqualStates(lab)
   })
 )
 
+/**
+ * The limit on the log in the next test. Half of it is for the commands since the last snapshot, and half for
+ * the trailing entries, which Raft keeps although a snapshot covers them.
+ */
 const limitBytes = 1000
 
 lab(
@@ -167,23 +203,24 @@ lab(
   {
     size: 3,
     network: LinkFaults.unreliable,
-    // The log has a header for each command, which the service does not count.
+    // The log can exceed the limit, because each entry has a header, which the service does not count.
     snapshotEvery: { bytes: limitBytes / 2 },
     config: { snapshotTrailingBytes: limitBytes / 2, snapshotChunkBytes: 200 }
   },
   (lab) =>
     Effect.gen(function* () {
-      let largest = 0
+      let largestLogBytes = 0
       for (let count = 0; count < scaled(150, 60); count++) {
-        yield* lab.one(`${lab.newCommand()} ${"x".repeat(count % 60)}`, everywhere)
+        yield* lab.one(`${lab.newCommand()} ${"x".repeat(count % 60)}`, onAllServers)
         for (const bytes of yield* Effect.forEach(lab.servers, lab.logBytes)) {
-          largest = Math.max(largest, bytes)
+          largestLogBytes = Math.max(largestLogBytes, bytes)
           assert.isAtMost(bytes, 2 * limitBytes)
         }
       }
-      // The log came close to the bound, and a window of entries stays before the snapshot.
-      assert.isAbove(largest, limitBytes)
+
+      // The bound is not trivially met: a log has exceeded half of it, and no log is empty at the end.
+      assert.isAbove(largestLogBytes, limitBytes)
       for (const bytes of yield* Effect.forEach(lab.servers, lab.logBytes)) assert.isAbove(bytes, 0)
-      yield* checkStates(lab)
+      yield* assertEqualStates(lab)
     })
 )

@@ -1,6 +1,9 @@
 /**
- * `Raft.layer` in layers of one's own, while the `TestClock` stands still, and beside nodes with state
- * machines.
+ * Tests `Raft.layer` as an application builds it: with the public in-memory storage and transport, and
+ * without the test kit's clusters. The `TestClock` stands still unless a test adjusts it.
+ *
+ * `Raft.layer` gives the user's own _service_ a replicated log of bytes. The last tests mix such nodes with
+ * nodes that run a state machine, for which they use `Journal`.
  */
 import { assert, it } from "@effect/vitest"
 import * as Context from "effect/Context"
@@ -13,171 +16,235 @@ import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
 import { Journal } from "../../../../../tests/support/fixtures/Journal.ts"
+import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import * as Raft from "../../../src/Raft.ts"
 import { RaftNode } from "../../../src/RaftNode.ts"
 import * as RaftStorage from "../../../src/RaftStorage.ts"
 import * as RaftTransport from "../../../src/RaftTransport.ts"
 import { bytes, describeMessage } from "../../support/RaftServices.ts"
-import { withLog } from "../../support/Tasks.ts"
 
 const members = { n1: "1", n2: "2", n3: "3" }
-const alone = { nodeId: "n1", members: { n1: "1" } }
+const singleNode = { nodeId: "n1", members: { n1: "1" } }
 const inMemory = Effect.provide([RaftStorage.layerMemory, RaftTransport.layerMemory])
 
-const start = Effect.fnUntraced(function* (options: Raft.Options) {
+/** Starts a node in a Scope of its own. Returns its `Raft` service, and `stop`, which closes that Scope. */
+const startNode = Effect.fnUntraced(function* (options: Raft.Options) {
   const scope = yield* Scope.fork(yield* Effect.scope)
   const raft = Context.get(yield* Layer.buildWithScope(Raft.layer(options), scope), Raft.Raft)
   return { ...raft, stop: Scope.close(scope, Exit.void) }
 })
 
-const startThree = Effect.gen(function* () {
-  const nodes = yield* Effect.forEach(Object.keys(members), (nodeId) => start({ nodeId, members }))
+const startThreeNodes = Effect.gen(function* () {
+  const nodes = yield* Effect.forEach(Object.keys(members), (nodeId) => startNode({ nodeId, members }))
+  // `readIndex` waits until there is a leader.
   yield* nodes[0]!.readIndex
   const { leader } = yield* nodes[0]!.status
-  const others = nodes.filter(({ nodeId }) => nodeId !== leader)
-  return { leader: nodes.find(({ nodeId }) => nodeId === leader)!, others }
+  const followers = nodes.filter(({ nodeId }) => nodeId !== leader)
+  return { leader: nodes.find(({ nodeId }) => nodeId === leader)!, followers }
 })
 
-const read = ({ applyCh }: Raft.Raft["Service"], count: number) =>
+/**
+ * Takes `count` messages from a node's `applyCh`, as texts: "2 a" is the command "a" at index 2, and "1" is a
+ * leader's no-op at index 1.
+ */
+const readMessages = ({ applyCh }: Raft.Raft["Service"], count: number) =>
   Effect.replicateEffect(Effect.map(Queue.take(applyCh), describeMessage), count)
 
+/** Keeps the metrics of other tests, whose nodes have the same ids, out of this one. */
+const withOwnMetrics = <A, E, R>(test: Effect.Effect<A, E, R>) =>
+  Effect.provideService(test, Metric.MetricRegistry, new Map())
+
+/** The count of a node's counter or histogram. `outcome` selects a series by the attribute of that name. */
+const countOf = (nodeId: string, metricId: string, outcome?: string) =>
+  Effect.map(Metric.snapshot, (metrics) => {
+    const { state } = metrics.find(
+      ({ attributes, id }) =>
+        id === metricId && attributes?.["node"] === nodeId && attributes["outcome"] === outcome
+    )!
+    return "count" in state ? state.count : undefined
+  })
+
 it.effect(
-  "three nodes elect a leader, replicate and close without a timer, and a leader that stops transfers leadership",
-  withLog((lines) =>
-    Effect.gen(function* () {
-      const { leader, others } = yield* startThree
+  "while no time passes, three nodes elect a leader, replicate a command, and replace a leader that stops",
+  () => {
+    const logs = LogCapture.make()
+    return Effect.gen(function* () {
+      const { leader, followers } = yield* startThreeNodes
       yield* leader.start(bytes("a"))
-      assert.deepEqual(yield* read(others[0]!, 2), ["1", "2 a"])
-      yield* leader.stop
-      assert.include(lines.join(), "it has transferred its leadership")
-      assert.strictEqual(yield* others[0]!.readIndex, 3)
-      assert.strictEqual((yield* Stream.runCollect(leader.statusChanges))[0]?.role, "Shutdown")
-    }).pipe(Effect.scoped, inMemory)
-  )
-)
+      assert.deepEqual(yield* readMessages(followers[0]!, 2), ["1", "2 a"])
 
-it.effect("status, members, leadership and metrics have the names that typed nodes use", () =>
-  Effect.gen(function* () {
-    const { leader, others } = yield* startThree
-    const to = others[0]!.nodeId
-    assert.strictEqual(yield* leader.transferLeadership({ to }), to)
-    yield* others[0]!.readIndex
-    yield* others[0]!.changeMembership({ _tag: "Remove", nodeId: leader.nodeId })
-    const status = yield* others[0]!.status
-    assert.deepInclude(status, { nodeId: to, role: "Leader", leader: to })
-    assert(status.membership._tag === "Simple")
-    assert.lengthOf(status.membership.voters, 2)
-    const metrics = (yield* Metric.snapshot).filter(({ attributes }) => attributes?.["node"] === to)
-    assert.deepEqual(metrics.find(({ id }) => id.endsWith("commit_index"))?.state, {
-      value: status.commitIndex
-    })
-  }).pipe(Effect.scoped, inMemory, Effect.provideService(Metric.MetricRegistry, new Map()))
+      yield* leader.stop
+      assert.include(logs.lines.join(), "it has transferred its leadership")
+      // Index 3 is the no-op of the new leader.
+      assert.strictEqual(yield* followers[0]!.readIndex, 3)
+      const [statusAfterStop] = yield* Stream.runCollect(leader.statusChanges)
+      assert.strictEqual(statusAfterStop?.role, "Shutdown")
+    }).pipe(Effect.scoped, inMemory, Effect.provide(logs.layer))
+  }
 )
 
 it.effect(
-  "the metrics count each command that was started: as applied, as refused, or as lost from sight",
+  "after a transfer of leadership and the removal of a member, the status and the metrics are up to date",
   () =>
     Effect.gen(function* () {
-      const { leader, others } = yield* startThree
-      const countOf = (id: string, outcome?: string) =>
-        Effect.map(Metric.snapshot, (all) => {
-          const { state } = all.find(
-            ({ attributes, ...metric }) =>
-              metric.id === id && attributes?.["node"] === leader.nodeId && attributes["outcome"] === outcome
-          )!
-          return "count" in state ? state.count : undefined
-        })
-      const outcomes = Effect.forEach(["applied", "none", "unknown"], (outcome) =>
-        countOf("raft_proposals_total", outcome)
-      )
-      yield* Effect.forkChild(Effect.forever(Queue.take(leader.applyCh)))
-      yield* Effect.replicateEffect(leader.start(bytes("a")), 5)
-      yield* TestClock.adjust("1 second")
-      assert.deepEqual(yield* outcomes, [5, 0, 0])
-      assert.strictEqual(yield* countOf("raft_proposal_duration_seconds"), 5)
+      const { leader, followers } = yield* startThreeNodes
+      const successor = followers[0]!
+      const { nodeId } = successor
+      assert.strictEqual(yield* leader.transferLeadership({ to: nodeId }), nodeId)
+      // A new leader must commit an entry of its term before it may change the membership.
+      yield* successor.readIndex
+      yield* successor.changeMembership({ _tag: "Remove", nodeId: leader.nodeId })
 
-      for (const { stop } of others) yield* stop
-      yield* leader.start(bytes("b"))
-      yield* TestClock.adjust("5 seconds")
-      yield* Effect.flip(leader.start(bytes("c")))
-      assert.deepEqual(yield* outcomes, [5, 1, 1])
-    }).pipe(Effect.scoped, inMemory, Effect.provideService(Metric.MetricRegistry, new Map()))
+      const status = yield* successor.status
+      assert.deepInclude(status, { nodeId, role: "Leader", leader: nodeId })
+      assert(status.membership._tag === "Simple")
+      assert.lengthOf(status.membership.voters, 2)
+
+      const metrics = (yield* Metric.snapshot).filter(({ attributes }) => attributes?.["node"] === nodeId)
+      const commitIndexGauge = metrics.find(({ id }) => id.endsWith("commit_index"))
+      assert.deepEqual(commitIndexGauge?.state, { value: status.commitIndex })
+    }).pipe(Effect.scoped, inMemory, withOwnMetrics)
 )
 
-it.effect("a second cluster with the same node ids is told to set a groupId, and then runs", () =>
+it.effect("the metrics count each call of start by its outcome: applied, none or unknown", () =>
   Effect.gen(function* () {
-    yield* start(alone)
-    const onOwnStorage = Effect.provide(start(alone), RaftStorage.layerMemory, { local: true })
-    for (const second of [start(alone), onOwnStorage])
-      assert.include((yield* Effect.flip(second)).message, "give a second cluster its own groupId")
-    assert.strictEqual(yield* (yield* start({ ...alone, groupId: "second" })).readIndex, 1)
+    const { leader, followers } = yield* startThreeNodes
+    const countWith = (outcome: string) => countOf(leader.nodeId, "raft_proposals_total", outcome)
+    const outcomes = Effect.all({
+      applied: countWith("applied"),
+      none: countWith("none"),
+      unknown: countWith("unknown")
+    })
+
+    // Five commands are committed, and the leader's service reads them.
+    yield* Effect.forkChild(Effect.forever(Queue.take(leader.applyCh)))
+    yield* Effect.replicateEffect(leader.start(bytes("a")), 5)
+    yield* TestClock.adjust("1 second")
+    assert.deepEqual(yield* outcomes, { applied: 5, none: 0, unknown: 0 })
+    assert.strictEqual(yield* countOf(leader.nodeId, "raft_proposal_duration_seconds"), 5)
+
+    // Without followers, the leader appends "b", but steps down before it knows the outcome. It then refuses
+    // "c".
+    for (const { stop } of followers) yield* stop
+    yield* leader.start(bytes("b"))
+    yield* TestClock.adjust("5 seconds")
+    yield* Effect.flip(leader.start(bytes("c")))
+    assert.deepEqual(yield* outcomes, { applied: 5, none: 1, unknown: 1 })
+  }).pipe(Effect.scoped, inMemory, withOwnMetrics)
+)
+
+it.effect("a second cluster with the same node ids is told to set a groupId, and runs once it has one", () =>
+  Effect.gen(function* () {
+    yield* startNode(singleNode)
+
+    // With a storage of its own, the second node still shares the transport with the first.
+    const onSameStorage = startNode(singleNode)
+    const onOwnStorage = Effect.provide(startNode(singleNode), RaftStorage.layerMemory, { local: true })
+    for (const startSecond of [onSameStorage, onOwnStorage]) {
+      const error = yield* Effect.flip(startSecond)
+      assert.include(error.message, "give a second cluster its own groupId")
+    }
+
+    const second = yield* startNode({ ...singleNode, groupId: "second" })
+    assert.strictEqual(yield* second.readIndex, 1)
   }).pipe(inMemory)
 )
 
-it.effect("a setting of state machines is refused instead of being ignored", () =>
+it.effect("an option that applies only to state machines is refused instead of being ignored", () =>
   Effect.gen(function* () {
-    const { message } = yield* Effect.flip(start({ ...alone, config: { snapshotEveryEntries: 10 } as never }))
+    const { message } = yield* Effect.flip(
+      startNode({ ...singleNode, config: { snapshotEveryEntries: 10 } as never })
+    )
     assert.match(message, /^config.snapshotEveryEntries: unknown option; .*xpected one of: electionTimeout, /)
-    assert.match(
-      (yield* Effect.flip(start({ nodeId: "n4", members }))).message,
-      /^members: n4 is not one of them/
-    )
   }).pipe(inMemory)
 )
 
-it.effect("the store of a node with state machines is refused, and keeps its data", () =>
+it.effect("a node whose id is not among the members is refused", () =>
   Effect.gen(function* () {
-    const append = Effect.provide(
-      Journal.use(({ Append }) => Append({ text: "a" })),
-      Journal.layer(alone)
-    )
-    yield* append
-    const error = yield* Effect.flip(start(alone))
-    assert.strictEqual(error._tag, "InvalidOptions")
-    assert.match(
-      error.message,
-      /^directory: it contains data from state machines \(.*Journal\).* The data is intact/
-    )
-    const running = yield* Effect.forkChild(append)
-    yield* TestClock.adjust("2 seconds")
-    assert.deepEqual(running.pollUnsafe(), Exit.succeed(1))
-  }).pipe(inMemory)
-)
-
-it.effect("a node with state machines refuses the store of the service, which keeps its data", () =>
-  Effect.gen(function* () {
-    const first = yield* start(alone)
-    yield* first.readIndex
-    yield* first.start(bytes("a"))
-    yield* read(first, 2)
-    yield* first.stop
-    const error = yield* Effect.flip(Layer.build(Journal.layer(alone)))
-    assert.strictEqual(error._tag, "InvalidOptions")
-    assert.match(error.message, /^directory: it has the log of a service on Raft\.layer.* The data is intact/)
-    const again = yield* start(alone)
-    yield* TestClock.adjust("2 seconds")
-    assert.deepEqual(yield* read(again, 2), ["1", "2 a"])
+    const { message } = yield* Effect.flip(startNode({ nodeId: "n4", members }))
+    assert.match(message, /^members: n4 is not one of them/)
   }).pipe(inMemory)
 )
 
 it.effect(
-  "a peer with state machines is refused, both ends log that once, and both keep running",
-  withLog((lines) =>
+  "Raft.layer refuses a store that a node with state machines has written, and leaves its data intact",
+  () =>
     Effect.gen(function* () {
-      const { leader } = yield* startThree
-      const typed = Context.get(yield* Layer.build(Journal.layer({ nodeId: "n4", join: true })), RaftNode)
+      // Starts a node with a state machine, sends it one command, and stops it.
+      const appendToJournal = Effect.provide(
+        Journal.use(({ Append }) => Append({ text: "a" })),
+        Journal.layer(singleNode)
+      )
+      yield* appendToJournal
+
+      const error = yield* Effect.flip(startNode(singleNode))
+      assert.strictEqual(error._tag, "InvalidOptions")
+      assert.match(
+        error.message,
+        /^directory: it contains data from state machines \(.*Journal\).* The data is intact/
+      )
+
+      // `Append` returns the number of earlier commands, so 1 shows that the first one is still there.
+      const running = yield* Effect.forkChild(appendToJournal)
+      yield* TestClock.adjust("2 seconds")
+      assert.deepEqual(running.pollUnsafe(), Exit.succeed(1))
+    }).pipe(inMemory)
+)
+
+it.effect(
+  "a node with state machines refuses a store that Raft.layer has written, and leaves its data intact",
+  () =>
+    Effect.gen(function* () {
+      const first = yield* startNode(singleNode)
+      yield* first.readIndex
+      yield* first.start(bytes("a"))
+      yield* readMessages(first, 2)
+      yield* first.stop
+
+      const error = yield* Effect.flip(Layer.build(Journal.layer(singleNode)))
+      assert.strictEqual(error._tag, "InvalidOptions")
+      assert.match(
+        error.message,
+        /^directory: it has the log of a service on Raft\.layer.* The data is intact/
+      )
+
+      const restarted = yield* startNode(singleNode)
+      yield* TestClock.adjust("2 seconds")
+      assert.deepEqual(yield* readMessages(restarted, 2), ["1", "2 a"])
+    }).pipe(inMemory)
+)
+
+it.effect(
+  "if a node with state machines is added to the cluster, it and the leader each log one refusal, and keep running",
+  () => {
+    const logs = LogCapture.make()
+    return Effect.gen(function* () {
+      const { leader } = yield* startThreeNodes
+      const journalNode = Context.get(
+        yield* Layer.build(Journal.layer({ nodeId: "n4", join: true })),
+        RaftNode
+      )
       yield* leader.changeMembership({ _tag: "AddLearner", nodeId: "n4", address: "4" })
       yield* TestClock.adjust("5 seconds")
 
       const reason = `node ${leader.nodeId} runs its own service on Raft.layer, but node n4 runs the state machine`
-      assert.lengthOf(
-        lines.filter((line) => line.includes(reason)),
-        2
+      const refusals = logs.entries.filter(({ text }) => text.includes(reason))
+      assert.lengthOf(refusals, 2)
+      assert.sameMembers(
+        refusals.map(({ annotations }) => annotations["nodeId"]),
+        [leader.nodeId, "n4"]
       )
       assert.include((yield* leader.status).refusals[0]?.reason, reason)
-      assert.deepInclude(yield* typed.status, { role: "Follower", clusterId: null, lastIndex: 0 as never })
+
+      // n4 has received nothing, and the cluster still commits commands.
+      assert.deepInclude(yield* journalNode.status, {
+        role: "Follower",
+        clusterId: null,
+        lastIndex: 0 as never
+      })
       const { index } = yield* leader.start(bytes("a"))
-      assert.strictEqual((yield* read(leader, index)).at(-1), `${index} a`)
-    }).pipe(inMemory)
-  )
+      const messages = yield* readMessages(leader, index)
+      assert.strictEqual(messages.at(-1), `${index} a`)
+    }).pipe(inMemory, Effect.provide(logs.layer))
+  }
 )

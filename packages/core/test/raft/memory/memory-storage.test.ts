@@ -1,8 +1,16 @@
 /**
- * The stores in memory: both meet the contract of `RaftStorage`, and the simulated disk also crashes, hangs,
- * fails and slows down on request.
+ * Tests the two in-memory implementations of `RaftStorage`. `MemoryStorage` is the library's own.
+ * `MemoryDisk` is the test kit's simulated disk, which also crashes, hangs, fails and slows down on request.
+ * Both must pass the contract suite that every `RaftStorage` must pass.
+ *
+ * The batches that the tests write are built with these helpers:
+ *
+ * - `block(firstIndex, term, count = 1)` is a run of log entries, and `append(block)` a batch that appends
+ *   them.
+ * - `vote(term, votedFor)` stores a term and a vote.
+ * - `beginAfter(index, term)` compacts the log up to that entry.
  */
-import type { LogStore } from "@effect-raft/core/RaftStorage"
+import type { LogStore, StoreOwner } from "@effect-raft/core/RaftStorage"
 import { emptyState } from "../../../src/internal/raft/ports/StoredState.ts"
 import * as MemoryStorage from "../../../src/internal/raft/memory/MemoryStorage.ts"
 import { ClusterName, defaultGroup, NodeId } from "../../../src/internal/raft/model/NodeId.ts"
@@ -24,6 +32,14 @@ import * as Layer from "effect/Layer"
 import * as TestClock from "effect/testing/TestClock"
 import { sample } from "../../../../../tools/vitest/Scale.ts"
 
+/** The node whose store the tests open. */
+const owner = { clusterName: ClusterName.make("test"), groupId: defaultGroup, nodeId: NodeId.make("n1") }
+
+/** The number of log entries that a store found when it was opened. */
+const recoveredEntryCount = (store: Pick<LogStore, "recovered">) =>
+  StorageModel.ofRecovered(store.recovered).entries.length
+
+// `homes: "Many"` tells the suite that the storage keeps a separate store for each owner.
 describe("MemoryStorage keeps the contract: it", () => {
   for (const { name, run } of sample(RaftStorageContract.cases({ homes: "Many" }))) {
     it.effect(name, () => Effect.provide(run, Layer.fresh(MemoryStorage.layer)))
@@ -31,21 +47,16 @@ describe("MemoryStorage keeps the contract: it", () => {
 })
 
 describe("MemoryDisk keeps the contract: it", () => {
-  const losePower = (owner: typeof home) => MemoryDisk.MemoryDisk.use((disk) => disk.crash(owner))
+  const losePower = (victim: StoreOwner) => MemoryDisk.MemoryDisk.use((disk) => disk.crash(victim))
   for (const { name, run } of sample(RaftStorageContract.cases({ homes: "Many", losePower }))) {
     it.effect(name, () => Effect.provide(run, Layer.fresh(MemoryDisk.layer)))
   }
 })
 
-const home = { clusterName: ClusterName.make("test"), groupId: defaultGroup, nodeId: NodeId.make("n1") }
-
-const lengthOf = (store: Pick<LogStore, "recovered">) =>
-  StorageModel.ofRecovered(store.recovered).entries.length
-
 describe("MemoryStorage", () => {
   it.effect("keeps a snapshot intact if its writer reuses a Node Buffer", () =>
     Effect.gen(function* () {
-      const store = yield* MemoryStorage.make().open(home)
+      const store = yield* MemoryStorage.make().open(owner)
       const snapshot = snapshotOf(5, { sizeBytes: 1000 })
       const writer = yield* store.snapshots.writer({ meta: snapshot.meta, purpose: "Take" })
       const chunk = Buffer.from(snapshot.bytes)
@@ -56,11 +67,11 @@ describe("MemoryStorage", () => {
     })
   )
 
-  it.effect("refuses a write through a closed store, although its data has been opened again", () =>
+  it.effect("refuses a write through a closed store, even after the same store has been opened again", () =>
     Effect.gen(function* () {
       const storage = MemoryStorage.make()
-      const closed = yield* Effect.scoped(storage.open(home))
-      const reopened = yield* storage.open(home)
+      const closed = yield* Effect.scoped(storage.open(owner))
+      const reopened = yield* storage.open(owner)
       assert.strictEqual((yield* Effect.flip(closed.write(append(block(1, 1))))).reason._tag, "IoFailed")
       yield* reopened.write(append(block(1, 1)))
     })
@@ -71,52 +82,53 @@ describe("MemoryDisk", () => {
   it.effect("loses the write in flight at a crash, and fails it", () =>
     Effect.gen(function* () {
       const disk = MemoryDisk.make()
-      const store = yield* disk.storage.open(home)
+      const store = yield* disk.storage.open(owner)
       yield* store.write(append(block(1, 1)))
-      yield* disk.hang(home)
+      yield* disk.hang(owner)
       const writing = yield* Effect.forkChild(Effect.flip(store.write(append(block(2, 1)))), {
         startImmediately: true
       })
-      yield* disk.crash(home)
+      yield* disk.crash(owner)
       assert.strictEqual((yield* Fiber.join(writing)).reason._tag, "IoFailed")
-      assert.strictEqual(lengthOf(yield* disk.storage.open(home)), 1)
+      assert.strictEqual(recoveredEntryCount(yield* disk.storage.open(owner)), 1)
     })
   )
 
   it.effect("keeps the write in flight at a crash if the test requests it", () =>
     Effect.gen(function* () {
       const disk = MemoryDisk.make()
-      const store = yield* disk.storage.open(home)
-      yield* disk.hang(home)
+      const store = yield* disk.storage.open(owner)
+      yield* disk.hang(owner)
       const writing = yield* Effect.forkChild(Effect.flip(store.write(append(block(1, 1, 3)))), {
         startImmediately: true
       })
-      yield* disk.crash(home, "Kept")
+      yield* disk.crash(owner, "Kept")
       assert.strictEqual((yield* Fiber.join(writing)).reason._tag, "IoFailed")
-      assert.strictEqual(lengthOf(yield* disk.storage.open(home)), 3)
+      assert.strictEqual(recoveredEntryCount(yield* disk.storage.open(owner)), 3)
     })
   )
 
-  it.effect("a hanging write waits for the release, and is not durable before", () =>
+  it.effect("makes a write durable and acknowledges it only when a hang has ended", () =>
     Effect.gen(function* () {
       const disk = MemoryDisk.make()
-      const store = yield* disk.storage.open(home)
-      yield* disk.hang(home)
+      const store = yield* disk.storage.open(owner)
+      yield* disk.hang(owner)
       const writing = yield* Effect.forkChild(store.write(vote(1, "n1")), { startImmediately: true })
-      assert.strictEqual((yield* disk.durable(home)).hardState.currentTerm, 0)
-      assert.strictEqual(yield* disk.acknowledgedWrites(home), 0)
-      yield* disk.release(home)
+      assert.strictEqual((yield* disk.durable(owner)).hardState.currentTerm, 0)
+      assert.strictEqual(yield* disk.acknowledgedWrites(owner), 0)
+
+      yield* disk.release(owner)
       yield* Fiber.join(writing)
-      assert.strictEqual((yield* disk.durable(home)).hardState.currentTerm, 1)
-      assert.strictEqual(yield* disk.acknowledgedWrites(home), 1)
+      assert.strictEqual((yield* disk.durable(owner)).hardState.currentTerm, 1)
+      assert.strictEqual(yield* disk.acknowledgedWrites(owner), 1)
     })
   )
 
-  it.effect("a slow write sleeps on the Clock", () =>
+  it.effect("delays a write by its latency, as measured by the Clock", () =>
     Effect.gen(function* () {
       const disk = MemoryDisk.make()
-      const store = yield* disk.storage.open(home)
-      yield* disk.setWriteLatency(home, 50)
+      const store = yield* disk.storage.open(owner)
+      yield* disk.setWriteLatency(owner, 50)
       const writing = yield* Effect.forkChild(store.write(append(block(1, 1))), { startImmediately: true })
       yield* TestClock.adjust(49)
       assert.isUndefined(writing.pollUnsafe())
@@ -128,29 +140,29 @@ describe("MemoryDisk", () => {
   it.effect("accepts no write after a failed one until it is opened again", () =>
     Effect.gen(function* () {
       const disk = MemoryDisk.make()
-      yield* disk.failNextWrite(home)
+      yield* disk.failNextWrite(owner)
       yield* Effect.scoped(
         Effect.gen(function* () {
-          const store = yield* disk.storage.open(home)
+          const store = yield* disk.storage.open(owner)
           const first = yield* Effect.flip(store.write(append(block(1, 1))))
           const second = yield* Effect.flip(store.write(append(block(1, 1))))
           assert.strictEqual(first.reason._tag, "IoFailed")
           assert.deepStrictEqual(second.reason, first.reason)
         })
       )
-      const reopened = yield* disk.storage.open(home)
-      assert.strictEqual(lengthOf(reopened), 0)
+      const reopened = yield* disk.storage.open(owner)
+      assert.strictEqual(recoveredEntryCount(reopened), 0)
       yield* reopened.write(append(block(1, 1)))
     })
   )
 
-  it.effect("accepts no write after an interrupted one, which is on the disk nevertheless", () =>
+  it.effect("accepts no write after an interrupted one, and keeps the data of the interrupted one", () =>
     Effect.gen(function* () {
       const disk = MemoryDisk.make()
       yield* Effect.scoped(
         Effect.gen(function* () {
-          const store = yield* disk.storage.open(home)
-          yield* disk.hang(home)
+          const store = yield* disk.storage.open(owner)
+          yield* disk.hang(owner)
           const writing = yield* Effect.forkChild(store.write(append(block(1, 1))), {
             startImmediately: true
           })
@@ -158,71 +170,79 @@ describe("MemoryDisk", () => {
           assert.strictEqual((yield* Effect.flip(store.write(append(block(2, 1))))).reason._tag, "IoFailed")
         })
       )
-      assert.strictEqual(lengthOf(yield* disk.storage.open(home)), 1)
+      assert.strictEqual(recoveredEntryCount(yield* disk.storage.open(owner)), 1)
     })
   )
 
+  /** A snapshot that covers the log up to index 5. */
   const snapshot = snapshotOf(5, { sizeBytes: 1000 })
 
-  /** Writes a snapshot, and starts its commit while the disk hangs. */
+  /** Writes a snapshot, and starts its commit while the disk hangs. Returns the fiber of the commit. */
   const startCommit = Effect.fnUntraced(function* (disk: MemoryDisk.MemoryDisk["Service"], store: LogStore) {
     const writer = yield* store.snapshots.writer({ meta: snapshot.meta, purpose: "Receive" })
     yield* writeChunks(writer, snapshot.bytes)
-    yield* disk.hang(home)
+    yield* disk.hang(owner)
     return yield* Effect.forkChild(Effect.exit(writer.commit), { startImmediately: true })
   })
 
+  // A crash's _fate_ says what happens to unfinished writes: "Lost" is a power failure, and "Kept" is a crash
+  // of the process alone.
   for (const fate of ["Lost", "Kept"] as const) {
     it.effect(
-      `the commit of a snapshot during a crash fails, and the snapshot is ${fate.toLowerCase()}`,
+      `fails the commit of a snapshot at a crash, and the snapshot is ${fate.toLowerCase()} if the fate is ${fate}`,
       () =>
         Effect.gen(function* () {
           const disk = MemoryDisk.make()
-          const committing = yield* startCommit(disk, yield* disk.storage.open(home))
-          assert.isUndefined((yield* disk.durable(home)).snapshot)
-          yield* disk.crash(home, fate)
+          const committing = yield* startCommit(disk, yield* disk.storage.open(owner))
+          assert.isUndefined((yield* disk.durable(owner)).snapshot)
+          yield* disk.crash(owner, fate)
           assert.isTrue(Exit.isFailure(yield* Fiber.join(committing)))
-          const { recovered } = yield* disk.storage.open(home)
+          const { recovered } = yield* disk.storage.open(owner)
           assert.deepStrictEqual(recovered.snapshot, fate === "Kept" ? snapshot.meta : undefined)
         })
     )
 
-    it.effect(`a part of a snapshot is ${fate.toLowerCase()} in a crash`, () =>
-      Effect.gen(function* () {
-        const disk = MemoryDisk.make()
-        const options = { meta: snapshot.meta, purpose: "Receive", resume: true } as const
-        const first = yield* disk.storage.open(home)
-        yield* writeChunks(yield* first.snapshots.writer(options), snapshot.bytes, { until: 600 })
-        yield* disk.crash(home, fate)
-        const second = yield* disk.storage.open(home)
-        const writer = yield* second.snapshots.writer(options)
-        assert.strictEqual(writer.offset(), fate === "Kept" ? 600 : 0)
-      })
+    it.effect(
+      `resumes a partly received snapshot ${fate === "Kept" ? "where it stopped" : "from the beginning"} after a crash with the fate ${fate}`,
+      () =>
+        Effect.gen(function* () {
+          const disk = MemoryDisk.make()
+          const options = { meta: snapshot.meta, purpose: "Receive", resume: true } as const
+          const receivedBytes = 600
+          const store = yield* disk.storage.open(owner)
+          yield* writeChunks(yield* store.snapshots.writer(options), snapshot.bytes, { until: receivedBytes })
+          yield* disk.crash(owner, fate)
+
+          const reopened = yield* disk.storage.open(owner)
+          const writer = yield* reopened.snapshots.writer(options)
+          assert.strictEqual(writer.offset(), fate === "Kept" ? receivedBytes : 0)
+        })
     )
   }
 
-  it.effect("a hanging commit waits for the release, and later writes succeed", () =>
+  it.effect("commits a snapshot only when a hang has ended, and then accepts writes", () =>
     Effect.gen(function* () {
       const disk = MemoryDisk.make()
-      const store = yield* disk.storage.open(home)
+      const store = yield* disk.storage.open(owner)
       const committing = yield* startCommit(disk, store)
       assert.isUndefined(committing.pollUnsafe())
-      yield* disk.release(home)
+      yield* disk.release(owner)
       assert.isTrue(Exit.isSuccess(yield* Fiber.join(committing)))
-      assert.deepStrictEqual((yield* disk.durable(home)).snapshot, snapshot.meta)
+      assert.deepStrictEqual((yield* disk.durable(owner)).snapshot, snapshot.meta)
       yield* store.write(beginAfter(5, 1))
     })
   )
 
-  it.effect("a failed commit of a snapshot does not end the store", () =>
+  it.effect("keeps the previous snapshot if a commit fails, and still accepts writes and snapshots", () =>
     Effect.gen(function* () {
       const disk = MemoryDisk.make()
-      const store = yield* disk.storage.open(home)
+      const store = yield* disk.storage.open(owner)
       const previous = snapshotOf(2)
       yield* takeSnapshot(store, previous)
-      yield* disk.failNextWrite(home)
+      yield* disk.failNextWrite(owner)
       assert.strictEqual((yield* Effect.flip(takeSnapshot(store, snapshot))).reason._tag, "IoFailed")
       yield* expectNewest(store, previous)
+
       yield* store.write(append(block(1, 1)))
       yield* takeSnapshot(store, snapshot)
       yield* expectNewest(store, snapshot)
@@ -232,10 +252,10 @@ describe("MemoryDisk", () => {
   it.effect("is empty after a wipe", () =>
     Effect.gen(function* () {
       const disk = MemoryDisk.make()
-      const store = yield* disk.storage.open(home)
+      const store = yield* disk.storage.open(owner)
       yield* store.write(vote(4, "n2", block(1, 4)))
-      yield* disk.wipe(home)
-      const { recovered } = yield* disk.storage.open(home)
+      yield* disk.wipe(owner)
+      const { recovered } = yield* disk.storage.open(owner)
       assert.deepStrictEqual(recovered, {
         ...emptyState(),
         snapshot: undefined,

@@ -1,6 +1,12 @@
 /**
- * Durable before visible (paper, section 5: "servers respond to RPCs only after updating stable storage"),
- * and what continues while a disk hangs.
+ * Tests that a node makes a vote or an entry durable before it tells anybody of it (paper, section 5:
+ * "servers respond to RPCs only after updating stable storage"), and what continues to work while a disk
+ * hangs or after it has failed.
+ *
+ * The nodes are real, and run on a simulated network and simulated disks, in virtual time. The election
+ * timeout is 500 ms, and the heartbeat interval is 100 ms. The state machine is `Journal`, a list of texts,
+ * whose `Append` returns the number of earlier commands. A call through `cluster.at` lets time pass until it
+ * ends. One through `cluster.methods` does not, so a test forks it, or passes it to `cluster.drive`.
  */
 import { storeOf } from "@effect-raft/scripted/Build"
 import { assert } from "@effect/vitest"
@@ -15,24 +21,27 @@ import { clusterTest, type JournalCluster } from "../../../../../tests/support/C
 import * as FakeNode from "../../support/FakeNode.ts"
 import { specificOf } from "../../../src/RaftError.ts"
 
-const hang = (cluster: JournalCluster, ...nodeIds: ReadonlyArray<NodeId>) =>
+/** Makes the writes of these nodes wait until `releaseDisks`. */
+const hangDisks = (cluster: JournalCluster, ...nodeIds: ReadonlyArray<NodeId>) =>
   Effect.forEach(nodeIds, (nodeId) => cluster.disk.hang(cluster.ownerOf(nodeId)), { discard: true })
 
-const release = (cluster: JournalCluster, ...nodeIds: ReadonlyArray<NodeId>) =>
+const releaseDisks = (cluster: JournalCluster, ...nodeIds: ReadonlyArray<NodeId>) =>
   Effect.forEach(nodeIds, (nodeId) => cluster.disk.release(cluster.ownerOf(nodeId)), { discard: true })
 
-const durableIndex = (cluster: JournalCluster, nodeId: NodeId) =>
+const lastIndexOnDisk = (cluster: JournalCluster, nodeId: NodeId) =>
   Effect.map(cluster.disk.durable(cluster.ownerOf(nodeId)), ({ blocks }) => {
     const last = blocks[blocks.length - 1]
     return last === undefined ? LogIndex.zero : LogEntry.lastIndex(last)
   })
 
-const elect = (cluster: JournalCluster) =>
+/** Waits until a cluster of three has a leader, and returns it with its two followers. */
+const awaitRoles = (cluster: JournalCluster) =>
   Effect.map(cluster.awaitLeader(), (leader) => ({
     leader,
     followers: cluster.nodeIds.filter((nodeId) => nodeId !== leader) as [NodeId, NodeId]
   }))
 
+// The _fate_ of a crash says whether the unfinished write of the vote is lost, or still reaches the disk.
 for (const fate of ["Lost", "Kept"] satisfies ReadonlyArray<Fate>) {
   clusterTest(
     `a voter that crashes between granting a vote and its fsync does not vote twice (write ${fate})`,
@@ -40,21 +49,28 @@ for (const fate of ["Lost", "Kept"] satisfies ReadonlyArray<Fate>) {
     (cluster) =>
       Effect.gen(function* () {
         const [candidate, voter, other] = cluster.nodeIds as [NodeId, NodeId, NodeId]
+
+        // `candidate` has a head start of more than an election timeout, so it campaigns before `voter` does.
         yield* cluster.start(candidate)
         yield* cluster.advance("600 millis")
         yield* cluster.start(voter)
-        yield* hang(cluster, voter)
+        yield* hangDisks(cluster, voter)
         yield* cluster.until("the vote is decided", () => cluster.state(voter).votedFor === candidate)
         const { currentTerm } = cluster.state(voter)
 
+        // The vote is not durable, so it must not be sent.
         yield* cluster.advance("300 millis")
         assert.strictEqual(cluster.network.traffic({ from: voter, tag: "RequestVoteReply" }).messages, 0)
         assert.notStrictEqual(cluster.state(candidate).role._tag, "Leader")
 
+        // The voter crashes, and restarts.
         yield* cluster.kill(candidate)
         yield* cluster.kill(voter, fate)
-        yield* release(cluster, voter)
+        yield* releaseDisks(cluster, voter)
         yield* cluster.start(voter)
+
+        // The test impersonates the third node, and asks for a vote in the same term, with a longer log. The
+        // store id is arbitrary.
         const fake = yield* FakeNode.start(cluster, other)
         fake.send(voter, {
           _tag: "RequestVote",
@@ -66,7 +82,9 @@ for (const fate of ["Lost", "Kept"] satisfies ReadonlyArray<Fate>) {
           leadershipTransfer: false
         })
         yield* cluster.advance("10 millis")
-        // A vote that was not sent and was lost may be given again; one that is on disk may not.
+
+        // If the first vote was lost, nobody has learned of it, so the voter may vote again. If it is on
+        // disk, the voter must refuse.
         const replies = fake.received.filter((message) => message._tag === "RequestVoteReply")
         assert.deepStrictEqual(replies, [
           {
@@ -88,13 +106,15 @@ clusterTest(
     Effect.gen(function* () {
       const [candidate, voter] = cluster.nodeIds as [NodeId, NodeId]
       yield* cluster.start(candidate)
-      yield* hang(cluster, candidate)
+      yield* hangDisks(cluster, candidate)
+      // With this head start, it campaigns before `voter` does. The pre-vote needs no write.
       yield* cluster.advance("600 millis")
       yield* cluster.start(voter)
       yield* cluster.until("it is a candidate", () => cluster.state(candidate).role._tag === "Candidate")
       yield* cluster.advance("200 millis")
       assert.strictEqual(cluster.network.traffic({ tag: "RequestVote" }).messages, 0)
-      yield* release(cluster, candidate)
+
+      yield* releaseDisks(cluster, candidate)
       yield* cluster.awaitLeader()
     })
 )
@@ -102,7 +122,7 @@ clusterTest(
 clusterTest("a single node reports no success before the entry is durable", { size: 1 }, (cluster) =>
   Effect.gen(function* () {
     const only = yield* cluster.awaitLeader()
-    yield* hang(cluster, only)
+    yield* hangDisks(cluster, only)
     const call = yield* Effect.forkChild(cluster.methods(only).Append({ text: "x" }), {
       startImmediately: true
     })
@@ -112,9 +132,10 @@ clusterTest("a single node reports no success before the entry is durable", { si
       cluster.applied(only).filter((entry) => entry.kind === "Command"),
       []
     )
-    yield* release(cluster, only)
+
+    yield* releaseDisks(cluster, only)
     assert.strictEqual(yield* cluster.drive(Fiber.join(call)), 0)
-    assert.strictEqual(yield* durableIndex(cluster, only), cluster.state(only).log.lastIndex)
+    assert.strictEqual(yield* lastIndexOnDisk(cluster, only), cluster.state(only).log.lastIndex)
   })
 )
 
@@ -122,22 +143,25 @@ for (const leaderHangs of [true, false]) {
   const disks = leaderHangs ? "the leader's disk and a follower's" : "both followers' disks"
   clusterTest(`three nodes report no success while ${disks} hang`, { size: 3 }, (cluster) =>
     Effect.gen(function* () {
-      const { leader, followers } = yield* elect(cluster)
+      const { leader, followers } = yield* awaitRoles(cluster)
       yield* cluster.at(leader).Append({ text: "before" })
-      const [first, second] = leaderHangs ? [leader, followers[0]] : followers
-      yield* hang(cluster, first, second)
+      const [stillHanging, releasedFirst] = leaderHangs ? [leader, followers[0]] : followers
+      yield* hangDisks(cluster, stillHanging, releasedFirst)
       const call = yield* Effect.forkChild(cluster.methods(leader).Append({ text: "x" }), {
         startImmediately: true
       })
       yield* cluster.advance("400 millis")
       assert.isUndefined(call.pollUnsafe())
 
-      yield* release(cluster, second)
+      // A second working disk makes a majority, so the command succeeds with its entry on exactly two disks.
+      yield* releaseDisks(cluster, releasedFirst)
       assert.strictEqual(yield* cluster.drive(Fiber.join(call), { within: "50 millis" }), 1)
-      const durable = yield* Effect.forEach(cluster.nodeIds, (nodeId) => durableIndex(cluster, nodeId))
+      const indexesOnDisk = yield* Effect.forEach(cluster.nodeIds, (nodeId) =>
+        lastIndexOnDisk(cluster, nodeId)
+      )
       const { lastIndex } = cluster.state(leader).log
-      assert.strictEqual(durable.filter((index) => index === lastIndex).length, 2)
-      yield* release(cluster, first)
+      assert.strictEqual(indexesOnDisk.filter((index) => index === lastIndex).length, 2)
+      yield* releaseDisks(cluster, stillHanging)
     })
   )
 }
@@ -147,11 +171,11 @@ clusterTest(
   { size: 3 },
   (cluster) =>
     Effect.gen(function* () {
-      const { leader, followers } = yield* elect(cluster)
-      yield* hang(cluster, leader)
+      const { leader, followers } = yield* awaitRoles(cluster)
+      yield* hangDisks(cluster, leader)
       const call = cluster.methods(leader).Append({ text: "x" })
       assert.strictEqual(yield* cluster.drive(call, { within: "50 millis" }), 0)
-      assert.isBelow(yield* durableIndex(cluster, leader), cluster.state(leader).log.lastIndex)
+      assert.isBelow(yield* lastIndexOnDisk(cluster, leader), cluster.state(leader).log.lastIndex)
 
       // The leader's copy is lost; the command is not.
       yield* cluster.kill(leader, "Lost")
@@ -162,52 +186,55 @@ clusterTest(
 
 clusterTest("a follower answers heartbeats while its disk hangs", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
-    const { leader, followers } = yield* elect(cluster)
+    const { leader, followers } = yield* awaitRoles(cluster)
     const { currentTerm } = cluster.state(leader)
-    const [slow, quick] = followers
-    yield* hang(cluster, slow)
+    const [slow, healthy] = followers
+    yield* hangDisks(cluster, slow)
     yield* cluster.at(leader).Append({ text: "x" })
-    yield* cluster.kill(quick)
-    // Only the slow follower is left to answer the leader's heartbeats.
+    yield* cluster.kill(healthy)
+
+    // Only the slow follower is left to answer heartbeats. Without its answers, the leader would step down.
     yield* cluster.advance("3 seconds")
     assert.deepStrictEqual(cluster.leaders(), [leader])
     assert.strictEqual(cluster.state(slow).currentTerm, currentTerm)
     assert.strictEqual(cluster.state(slow).role._tag, "Follower")
 
+    // A command needs the slow follower's disk, so it waits until the hang ends.
     const call = yield* Effect.forkChild(cluster.methods(leader).Append({ text: "y" }), {
       startImmediately: true
     })
     yield* cluster.advance("100 millis")
     assert.isUndefined(call.pollUnsafe())
-    yield* release(cluster, slow)
+    yield* releaseDisks(cluster, slow)
     assert.strictEqual(yield* cluster.drive(Fiber.join(call), { within: "200 millis" }), 1)
   })
 )
 
 clusterTest("a leader sends heartbeats while its disk hangs", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
-    const { leader } = yield* elect(cluster)
-    yield* hang(cluster, leader)
+    const { leader } = yield* awaitRoles(cluster)
+    yield* hangDisks(cluster, leader)
     yield* Effect.forkChild(cluster.methods(leader).Append({ text: "x" }), { startImmediately: true })
     yield* cluster.advance("20 millis")
     cluster.network.resetTraffic()
     yield* cluster.advance("400 millis")
+    // In 400 ms, each of the two followers gets four heartbeats.
     assert.isAtLeast(cluster.network.traffic({ from: leader, tag: "AppendEntries" }).messages, 8)
     assert.deepStrictEqual(cluster.leaders(), [leader])
-    yield* release(cluster, leader)
+    yield* releaseDisks(cluster, leader)
   })
 )
 
 clusterTest("a follower whose disk failed stops, and the others continue", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
-    const { leader, followers } = yield* elect(cluster)
+    const { leader, followers } = yield* awaitRoles(cluster)
     yield* cluster.disk.failNextWrite(cluster.ownerOf(followers[0]))
     yield* cluster.at(leader).Append({ text: "x" })
     const failure = yield* cluster.drive(Effect.flip(cluster.node(followers[0]).failure))
     assert.strictEqual(specificOf(failure.reason)._tag, "StorageFailure")
     assert.strictEqual(yield* cluster.at(leader).Append({ text: "y" }), 1)
 
-    // On a disk that works again it catches up.
+    // Only one write has failed, so after a restart the follower catches up.
     yield* cluster.restart(followers[0])
     const commands = () => cluster.applied(followers[0]).filter(({ kind }) => kind === "Command")
     yield* cluster.until("it catches up", () => commands().length === 2)

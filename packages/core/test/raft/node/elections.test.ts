@@ -1,5 +1,11 @@
 /**
- * Elections with network faults: nodes that return with a high term, and links that work in one direction.
+ * Tests elections under network faults: nodes that return with a high term or an old log, links that work in
+ * only one direction, and the scenario in figure 8 of the Raft paper.
+ *
+ * The nodes are real, and run on a simulated network and simulated disks, in virtual time. The election
+ * timeout is 500 ms, and the heartbeat interval is 100 ms. Except in the last test, the state machine is
+ * `Journal`, a list of texts, whose `Append` returns the number of earlier commands. A `FakeNode` lets a test
+ * send any message in the name of a stopped node.
  */
 import { storeOf } from "@effect-raft/scripted/Build"
 import { assert } from "@effect/vitest"
@@ -26,8 +32,12 @@ const othersThan = (cluster: JournalCluster, node: NodeId) =>
 
 const terms = (cluster: JournalCluster) => cluster.nodeIds.map((nodeId) => cluster.state(nodeId).currentTerm)
 
-/** Writes succeed, one each second, under one leader in one term. */
-const staysStable = (cluster: JournalCluster, leader: NodeId, seconds: number) =>
+/** Whether every node has applied as many entries as `leader`. */
+const haveAllCaughtUp = (cluster: JournalCluster, leader: NodeId) =>
+  cluster.nodeIds.every((nodeId) => cluster.applied(nodeId).length === cluster.applied(leader).length)
+
+/** Writes a command each second, and asserts that `leader` still leads in the same term afterwards. */
+const assertStableFor = (cluster: JournalCluster, leader: NodeId, seconds: number) =>
   Effect.gen(function* () {
     const { currentTerm } = cluster.state(leader)
     for (let second = 0; second < seconds; second++) {
@@ -42,12 +52,12 @@ clusterTest("a node that returns from a long partition does not depose the leade
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
     const [away] = othersThan(cluster, leader)
-    const before = terms(cluster)
+    const termsBefore = terms(cluster)
     cluster.network.isolate(away)
-    yield* staysStable(cluster, leader, 10)
+    yield* assertStableFor(cluster, leader, 10)
     cluster.network.rejoin(away)
-    yield* staysStable(cluster, leader, 3)
-    assert.deepStrictEqual(terms(cluster), before)
+    yield* assertStableFor(cluster, leader, 3)
+    assert.deepStrictEqual(terms(cluster), termsBefore)
     assert.strictEqual(cluster.applied(away).length, cluster.applied(leader).length)
   })
 )
@@ -56,29 +66,31 @@ clusterTest("a very high term does not depose a healthy leader", { size: 3 }, (c
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
     const [gone, follower] = othersThan(cluster, leader)
-    const before = terms(cluster)
+    const termsBefore = terms(cluster)
     yield* cluster.stop(gone)
     const fake = yield* FakeNode.start(cluster, gone)
-    const last = { lastLogIndex: LogIndex.plus(LogIndex.zero, 1e6), lastLogTerm: 999_999 as Term }
+
+    // The fake asks for pre-votes and votes with a far newer term and log, and an arbitrary store id. Nodes
+    // must ignore a candidate while they have a working leader (thesis, section 4.2.3).
+    const newerLog = { lastLogIndex: LogIndex.plus(LogIndex.zero, 1e6), lastLogTerm: 999_999 as Term }
     for (const to of [leader, follower]) {
-      fake.send(to, { _tag: "PreVote", term: 1_000_000 as Term, wallMillis: 0, ...last })
+      fake.send(to, { _tag: "PreVote", term: 1_000_000 as Term, wallMillis: 0, ...newerLog })
       fake.send(to, {
         _tag: "RequestVote",
         candidateStoreId: storeOf("n9"),
         term: 1_000_000 as Term,
         wallMillis: 0,
-        ...last,
+        ...newerLog,
         leadershipTransfer: false
       })
     }
-    yield* staysStable(cluster, leader, 2)
-    assert.deepStrictEqual(terms(cluster), before)
-    assert.deepStrictEqual(
-      fake.received.filter(
-        (message) => message._tag.endsWith("VoteReply") && "granted" in message && message.granted
-      ),
-      []
+
+    yield* assertStableFor(cluster, leader, 2)
+    assert.deepStrictEqual(terms(cluster), termsBefore)
+    const grantedVotes = fake.received.filter(
+      (message) => (message._tag === "PreVoteReply" || message._tag === "RequestVoteReply") && message.granted
     )
+    assert.deepStrictEqual(grantedVotes, [])
   })
 )
 
@@ -88,7 +100,8 @@ clusterTest("a node with a very high term rejoins, and the others make progress"
     const [away] = othersThan(cluster, leader)
     yield* cluster.at(leader).Append({ text: "before" })
     yield* cluster.stop(away)
-    // As a node without PreVote might have left it behind.
+
+    // Put a high term on its disk, as many failed elections without pre-votes would.
     yield* Effect.scoped(
       Effect.flatMap(cluster.disk.storage.open(cluster.ownerOf(away)), (store) =>
         store.write({ hardState: { currentTerm: 1000 as Term, votedFor: null }, blocks: [] })
@@ -96,11 +109,11 @@ clusterTest("a node with a very high term rejoins, and the others make progress"
     )
     yield* cluster.start(away)
     yield* cluster.advance("5 seconds")
-    const now = yield* cluster.awaitLeader({ within: "1 second" })
-    assert.strictEqual(yield* cluster.at(now).Append({ text: "after" }), 1)
-    yield* cluster.until("it catches up", () =>
-      cluster.nodeIds.every((nodeId) => cluster.applied(nodeId).length === cluster.applied(now).length)
-    )
+
+    // The high term may have caused an election, but by now the cluster must work again.
+    const nextLeader = yield* cluster.awaitLeader({ within: "1 second" })
+    assert.strictEqual(yield* cluster.at(nextLeader).Append({ text: "after" }), 1)
+    yield* cluster.until("it catches up", () => haveAllCaughtUp(cluster, nextLeader))
     assert.strictEqual(new Set(terms(cluster)).size, 1)
   })
 )
@@ -111,14 +124,15 @@ clusterTest("a pre-vote changes neither term nor vote, and writes nothing", { si
     const [alone] = othersThan(cluster, leader)
     const owner = cluster.ownerOf(alone)
     const { currentTerm, votedFor } = cluster.state(alone)
-    const writes = yield* cluster.disk.acknowledgedWrites(owner)
+    const writesBefore = yield* cluster.disk.acknowledgedWrites(owner)
+
     cluster.network.isolate(alone)
     yield* cluster.until("it is a pre-candidate", () => cluster.state(alone).role._tag === "PreCandidate")
     yield* cluster.advance("10 seconds")
     assert.strictEqual(cluster.state(alone).role._tag, "PreCandidate")
     assert.strictEqual(cluster.state(alone).currentTerm, currentTerm)
     assert.strictEqual(cluster.state(alone).votedFor, votedFor)
-    assert.strictEqual(yield* cluster.disk.acknowledgedWrites(owner), writes)
+    assert.strictEqual(yield* cluster.disk.acknowledgedWrites(owner), writesBefore)
   })
 )
 
@@ -127,24 +141,31 @@ clusterTest("a granted pre-vote is not counted as a vote", { size: 3, startDown:
     const [candidate, other] = cluster.nodeIds as [NodeId, NodeId]
     yield* cluster.start(candidate)
     const fake = yield* FakeNode.start(cluster, other)
-    const grant = () => {
+    /**
+     * Grants pre-votes for the node's next term, which a pre-candidate asks for, and for its current term,
+     * which a candidate could mistake for a vote.
+     */
+    const grantPreVotes = () => {
       const { currentTerm } = cluster.state(candidate)
       for (const requestedTerm of [currentTerm, TermModule.next(currentTerm)]) {
         fake.send(candidate, { _tag: "PreVoteReply", term: currentTerm, requestedTerm, granted: true })
       }
     }
     yield* cluster.until("it is a candidate", () => {
-      grant()
+      grantPreVotes()
       return cluster.state(candidate).role._tag === "Candidate"
     })
+
+    // The candidate now lacks just one vote, and gets only more pre-votes.
     for (let i = 0; i < 20; i++) {
-      grant()
+      grantPreVotes()
       yield* cluster.advance("10 millis")
     }
     assert.notStrictEqual(cluster.state(candidate).role._tag, "Leader")
   })
 )
 
+/** The ways in which the links between `node` and the two `others` can fail in one direction. */
 const oneWayLinks: ReadonlyArray<{
   readonly what: string
   readonly cut: (network: MemoryNetwork, node: NodeId, others: ReadonlyArray<NodeId>) => void
@@ -168,32 +189,31 @@ const oneWayLinks: ReadonlyArray<{
 ]
 
 for (const { what, cut } of sample(oneWayLinks)) {
-  for (const owner of ["leader", "follower"]) {
-    clusterTest(`a ${owner} that ${what} causes no livelock and no growing terms`, { size: 3 }, (cluster) =>
+  for (const role of ["leader", "follower"]) {
+    clusterTest(`a ${role} that ${what} causes no livelock and no growing terms`, { size: 3 }, (cluster) =>
       Effect.gen(function* () {
-        const first = yield* cluster.awaitLeader()
-        const faulty = owner === "leader" ? first : othersThan(cluster, first)[0]
+        const firstLeader = yield* cluster.awaitLeader()
+        const faulty = role === "leader" ? firstLeader : othersThan(cluster, firstLeader)[0]
         cut(cluster.network, faulty, othersThan(cluster, faulty))
         yield* cluster.advance("5 seconds")
 
-        // The current leader remains leader.
+        // The fault may have caused a few elections. From now on, the leader must stay, and no term may grow.
         const leader = yield* cluster.awaitLeader({ within: "1 second" })
-        const settled = Math.max(...terms(cluster))
-        assert.isAtMost(settled, cluster.state(leader).currentTerm)
-        assert.isAtMost(settled, 4)
-        yield* staysStable(cluster, leader, 10)
-        assert.isAtMost(Math.max(...terms(cluster)), settled)
+        const highestTerm = Math.max(...terms(cluster))
+        assert.isAtMost(highestTerm, cluster.state(leader).currentTerm)
+        assert.isAtMost(highestTerm, 4)
+        yield* assertStableFor(cluster, leader, 10)
+        assert.isAtMost(Math.max(...terms(cluster)), highestTerm)
 
         cluster.network.heal()
-        yield* cluster.until("all catch up", () =>
-          cluster.nodeIds.every((nodeId) => cluster.applied(nodeId).length === cluster.applied(leader).length)
-        )
+        yield* cluster.until("all catch up", () => haveAllCaughtUp(cluster, leader))
       })
     )
   }
 }
 
 for (const preVote of [true, false]) {
+  // The rounds differ because a test's title, which has the round's number, is its seed.
   for (let round = 1; round <= scaled(5); round++) {
     clusterTest(
       `a candidate with an old log${preVote ? "" : " and a higher term"} does not prevent an election (preVote: ${preVote}, ${round})`,
@@ -202,12 +222,19 @@ for (const preVote of [true, false]) {
         Effect.gen(function* () {
           const leader = yield* cluster.awaitLeader()
           const [stale, upToDate] = othersThan(cluster, leader)
+
+          // Without pre-votes, the isolated node raises its term with each election that it starts.
           cluster.network.isolate(stale)
           yield* cluster.advance("10 seconds")
           const { currentTerm } = cluster.state(leader)
-          assert.strictEqual(cluster.state(stale).currentTerm > currentTerm, !preVote)
+          const hasHigherTerm = cluster.state(stale).currentTerm > currentTerm
+          assert.strictEqual(hasHigherTerm, !preVote)
+
+          // It misses a command. The other follower applies two entries: the leader's no-op and the command.
           yield* cluster.at(leader).Append({ text: "x" })
           yield* cluster.until("it is everywhere else", () => cluster.applied(upToDate).length === 2)
+
+          // Only `upToDate` can win now, and it needs the vote of `stale`.
           yield* cluster.kill(leader)
           cluster.network.rejoin(stale)
           yield* cluster.awaitLeader({ among: [upToDate], within: "4 seconds" })
@@ -221,21 +248,27 @@ clusterTest("clients of an isolated leader get an error after an election timeou
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
     cluster.network.isolate(leader)
-    // An election timeout (500 ms) without a quorum, detected at the next heartbeat (100 ms).
+    // The leader steps down after an election timeout (500 ms) without a quorum, which it detects at its next
+    // heartbeat (100 ms).
     const error = yield* cluster.drive(Effect.flip(cluster.methods(leader).Append({ text: "x" })), {
       within: "605 millis"
     })
     assert.strictEqual(error.reason._tag, "OutcomeUnknown")
-    // Unlike a method, the node's own `propose` does not wait for the next leader.
-    const next = yield* Effect.flip(
+
+    // It refuses further commands. A method of the state machine would wait for the next leader, so this
+    // calls the node's internal `propose`.
+    const refusal = yield* Effect.flip(
       cluster.local(leader).running.propose({ kind: "Command", payload: encodeText("y") })
     )
-    assert.strictEqual(next._tag, "NotLeader")
+    assert.strictEqual(refusal._tag, "NotLeader")
   })
 )
 
-/** A cluster of five in which the test chooses the leader: the node that is started before the others. */
-const electFirst = (cluster: ServiceCluster, first: NodeId, ...others: ReadonlyArray<NodeId>) =>
+/**
+ * Makes `first` the leader. It kills all nodes, heals the network, and starts `first`. Only when that node is
+ * campaigning does it start the `others`, which vote for it. The remaining nodes stay down.
+ */
+const restartAndElect = (cluster: ServiceCluster, first: NodeId, ...others: ReadonlyArray<NodeId>) =>
   Effect.gen(function* () {
     yield* Effect.forEach(cluster.nodeIds, (nodeId) => cluster.kill(nodeId))
     // Messages in transit are lost.
@@ -250,6 +283,9 @@ const electFirst = (cluster: ServiceCluster, first: NodeId, ...others: ReadonlyA
     yield* cluster.until(`${first} leads`, () => cluster.state(first).role._tag === "Leader")
   })
 
+// Figure 8 of the Raft paper shows that an entry of an earlier term can still be overwritten when a majority
+// has it. The phases (a) to (e) are the figure's, and its servers S1 to S5 are the nodes n1 to n5. The two
+// runs differ in the ending, which is (d) or (e).
 for (const successor of ["n1", "n5"] as const) {
   serviceClusterTest(
     `figure 8: an entry of an old term is not committed by counting replicas (then ${successor} leads)`,
@@ -257,8 +293,9 @@ for (const successor of ["n1", "n5"] as const) {
       size: 5,
       startDown: true,
       notifyLost: false,
+      // The nodes have no state machine, and their committed entries are discarded.
       app: drainApplyCh,
-      // Slow enough to cut a link between two messages; one entry a message.
+      // Messages are slow enough that the test can cut a link between two of them.
       network: {
         requestDelayMillis: [20, 20],
         replyDelayMillis: [20, 20],
@@ -270,6 +307,7 @@ for (const successor of ["n1", "n5"] as const) {
         holdTimeMillis: [0, 0],
         inOrder: true
       },
+      // Each message has only one entry, so an old entry can reach a follower without the new leader's no-op.
       config: { maxAppendBytes: 1 }
     },
     (cluster) =>
@@ -280,7 +318,7 @@ for (const successor of ["n1", "n5"] as const) {
           cluster.applied(nodeId).filter((entry) => entry.kind === "Command")
 
         // (a) S1 leads and gets its entry to S2 only.
-        yield* electFirst(cluster, s1, s2, s3, s4, s5)
+        yield* restartAndElect(cluster, s1, s2, s3, s4, s5)
         yield* cluster.until("the no-op is everywhere", () =>
           cluster.nodeIds.every((nodeId) => cluster.state(nodeId).commitIndex === 1)
         )
@@ -288,20 +326,23 @@ for (const successor of ["n1", "n5"] as const) {
         const { index, term } = yield* cluster.local(s1).start(Uint8Array.of(1))
         yield* cluster.until("S2 has it", () => lastIndex(s2) === index)
 
-        // (b) S5 is elected by S3 and S4, and has its own entry there, which reaches no other node.
-        yield* electFirst(cluster, s5, s3, s4)
+        // (b) S5 is elected by S3 and S4, and appends its no-op at the same index, which reaches no other
+        // node.
+        yield* restartAndElect(cluster, s5, s3, s4)
         cluster.network.isolate(s5)
         assert.strictEqual(lastIndex(s5), index)
         assert.isAbove(cluster.state(s5).log.lastTerm, term)
 
         // (c) S1 is elected again and brings its old entry to a majority.
-        yield* electFirst(cluster, s1, s2, s3)
+        yield* restartAndElect(cluster, s1, s2, s3)
         const matchIndex = (nodeId: NodeId) => {
           const { role } = cluster.state(s1)
           return role._tag === "Leader" ? role.progress.get(nodeId)?.matchIndex : undefined
         }
         yield* cluster.until("S3 has it too", () => matchIndex(s3) === index)
         assert.isAtLeast(matchIndex(s2) ?? 0, index)
+        // S1's new no-op must not reach S3. Three of five nodes then have the old entry, but none may regard
+        // it as committed.
         cluster.network.cut({ from: s1, to: s3 })
         yield* cluster.advance("200 millis")
         for (const nodeId of [s1, s2, s3]) {
@@ -310,8 +351,8 @@ for (const successor of ["n1", "n5"] as const) {
         }
 
         if (successor === "n5") {
-          // (d) S5 wins with S3 and S4, and overwrites it.
-          yield* electFirst(cluster, s5, s3, s4)
+          // (d) S5 wins with S3 and S4, and overwrites the old entry.
+          yield* restartAndElect(cluster, s5, s3, s4)
           yield* cluster.until("S5 commits", () => cluster.state(s3).commitIndex > index)
           assert.deepStrictEqual(commands(s3), [])
         } else {
@@ -319,6 +360,8 @@ for (const successor of ["n1", "n5"] as const) {
           cluster.network.heal()
           yield* cluster.until("S1 commits", () => commands(s3).length === 1)
         }
+
+        // Finally, all nodes return, and must reach the same result as S3.
         yield* Effect.forEach(cluster.nodeIds, (nodeId) =>
           cluster.isUp(nodeId) ? Effect.void : cluster.start(nodeId)
         )

@@ -1,6 +1,10 @@
 /**
- * How soon a started cluster has a leader, and that a node that restarts alone does not disturb the others
- * (`raft/consensus/FirstElection`).
+ * Tests that nodes which start together elect a leader without waiting for an election timeout, and that
+ * nodes which restart in a running cluster do not disturb it. The rules are in
+ * `raft/consensus/FirstElection`.
+ *
+ * The nodes are real, and run on a simulated network and simulated disks, in virtual time. Their state
+ * machine is `Journal`, a list of texts. `cluster.kill(nodeId, "Lost")` simulates a power failure.
  */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
@@ -14,16 +18,23 @@ import * as MemoryDisk from "@effect-raft/testing/internal/disk/MemoryDisk"
 import { clusterTest, type JournalCluster } from "../../../../../tests/support/ClusterTest.ts"
 import { Journal } from "../../../../../tests/support/fixtures/Journal.ts"
 
+/** The election timeout is long, so that a leader that appears soon cannot be the result of a timeout. */
 const config = { heartbeatIntervalMillis: 50, electionTimeoutMillis: 2_000 }
 
 /**
- * Enough for a heartbeat interval, the others' turns, an election and a first commit, but not for an election
- * timeout.
+ * How soon there must be a leader. Starting nodes campaign one after the other, a fraction of a heartbeat
+ * interval apart. This is enough for that, an election and a first commit, but not for an election timeout.
  */
 const within = "150 millis"
 
 const followersOf = (cluster: JournalCluster, leader: NodeId) =>
   cluster.nodeIds.filter((nodeId) => nodeId !== leader)
+
+/** Asserts that no node has asked for a pre-vote or a vote since the last `resetTraffic`. */
+const assertNoVoteRequests = (cluster: JournalCluster) => {
+  assert.strictEqual(cluster.network.traffic({ tag: "PreVote" }).messages, 0)
+  assert.strictEqual(cluster.network.traffic({ tag: "RequestVote" }).messages, 0)
+}
 
 for (const size of [2, 3, 5]) {
   clusterTest(`${size} nodes that start together elect a leader within 150 ms`, { size, config }, (cluster) =>
@@ -47,7 +58,7 @@ for (const size of [2, 3, 5]) {
 if (includesSlow)
   it.effect("five busy nodes that restart at about the same time do not split the vote", () =>
     Effect.gen(function* () {
-      // A process that is still starting reads its messages late.
+      // The delays stand for processes that are busy starting, and read their messages late.
       const network = { requestDelay: [1, 100], replyDelay: [1, 100], inOrder: true } as const
       const cluster = yield* RaftTest.make(Journal, { size: 5, network })
       yield* cluster.awaitLeader()
@@ -59,7 +70,7 @@ if (includesSlow)
           yield* cluster.advance(yield* Random.nextIntBetween(0, 60))
           yield* cluster.start(nodeId)
         }
-        // Less than an election timeout, which a split vote would cost.
+        // This cluster has the default election timeout of 500 ms, which a split vote would cost.
         yield* cluster.awaitLeader({ within: "490 millis" })
       }
     }).pipe(Random.withSeed(1))
@@ -80,6 +91,7 @@ clusterTest("a majority does not wait for stopped nodes", { size: 5, config }, (
   Effect.gen(function* () {
     yield* cluster.at().Append({ text: "a" })
     for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId, "Lost")
+    // Three of the five nodes return.
     for (const nodeId of cluster.nodeIds.slice(2)) yield* cluster.start(nodeId)
     yield* cluster.awaitLeader({ within })
   })
@@ -90,9 +102,10 @@ clusterTest("fewer nodes than a majority send no vote requests", { size: 5, conf
     yield* cluster.at().Append({ text: "a" })
     for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId, "Lost")
     cluster.network.resetTraffic()
+    // Two of the five nodes return.
     for (const nodeId of cluster.nodeIds.slice(3)) yield* cluster.start(nodeId)
     yield* cluster.advance("1 second")
-    assert.strictEqual(cluster.network.traffic({ tag: "PreVote" }).messages, 0)
+    assertNoVoteRequests(cluster)
   })
 )
 
@@ -109,7 +122,7 @@ clusterTest(
         cluster.network.resetTraffic()
         yield* cluster.start(nodeId)
         yield* cluster.advance("3 seconds")
-        assert.strictEqual(cluster.network.traffic({ tag: "PreVote" }).messages, 0)
+        assertNoVoteRequests(cluster)
         assert.strictEqual(cluster.state(leader).currentTerm, currentTerm)
       }
     })
@@ -132,8 +145,8 @@ clusterTest(
     })
 )
 
-/** Reading the snapshot of any other node takes 80 ms. */
-const readFastAt = (fast: string): FaultyDisk => {
+/** Disks on which the node `fast` reads its snapshot at once, while every other node needs 80 ms. */
+const disksFastOnlyAt = (fast: string): FaultyDisk => {
   const disk = MemoryDisk.make()
   const open: RaftStorage["Service"]["open"] = (owner) =>
     Effect.map(disk.storage.open(owner), (store) => {
@@ -144,13 +157,14 @@ const readFastAt = (fast: string): FaultyDisk => {
   return { ...disk, storage: { open } }
 }
 
+// A starting node campaigns early only once it has loaded its snapshot.
 for (const fast of ["n1", "n2", "n3"]) {
   clusterTest(
     `after a restart of all nodes, ${fast} leads if it has read its snapshot first`,
     {
       size: 3,
       config: { ...config, snapshotEveryEntries: 2, snapshotTrailingEntries: 0 },
-      disk: readFastAt(fast)
+      disk: disksFastOnlyAt(fast)
     },
     (cluster) =>
       Effect.gen(function* () {

@@ -1,4 +1,12 @@
-/** Leadership transfer in clusters (thesis, section 3.10). */
+/**
+ * Tests the transfer of leadership (Ongaro's thesis, section 3.10), both on request and when a leader is
+ * closed. The leader stops accepting commands, lets the target catch up, and tells it to start an election.
+ *
+ * The nodes are real, and run on a simulated network and simulated disks, in virtual time. The election
+ * timeout is 500 ms, and the heartbeat interval is 100 ms. Most tests use the state machine `Journal`, a list
+ * of texts. A call through `cluster.at` lets time pass until it ends. One through `cluster.methods` does not,
+ * so a test forks it, or passes it to `cluster.drive`.
+ */
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -20,12 +28,13 @@ clusterTest(
       yield* cluster.at().Append({ text: "before" })
       for (const to of othersOf(cluster, leader)) {
         const from = yield* cluster.awaitLeader()
-        const next = yield* cluster.drive(cluster.node(from).transferLeadership({ to }), {
+        const nextLeader = yield* cluster.drive(cluster.node(from).transferLeadership({ to }), {
           within: "100 millis"
         })
-        assert.strictEqual(next, to)
+        assert.strictEqual(nextLeader, to)
         yield* cluster.at(from).Append({ text: `led by ${to}` })
       }
+      // There was one command at the beginning, and one after each of the four transfers.
       assert.lengthOf(yield* cluster.read((journal) => journal), 5)
     })
 )
@@ -37,19 +46,18 @@ if (includesSlow)
     (cluster) =>
       Effect.gen(function* () {
         const leader = yield* cluster.awaitLeader()
-        const busy = yield* Effect.forkChild(
-          Effect.forEach(
-            Array.from({ length: 200 }, (_, i) => `${i}`),
-            (command) =>
-              Effect.andThen(cluster.methods(cluster.nodeIds[0]!).Append({ text: command }), Effect.sleep(1))
-          ),
-          { startImmediately: true }
-        )
+        // A caller sends one command per millisecond, and the transfer comes in the middle of that.
+        const texts = Array.from({ length: 200 }, (_, i) => `${i}`)
+        const appendAndPause = (text: string) =>
+          Effect.andThen(cluster.methods(cluster.nodeIds[0]!).Append({ text }), Effect.sleep(1))
+        const caller = yield* Effect.forkChild(Effect.forEach(texts, appendAndPause), {
+          startImmediately: true
+        })
         yield* cluster.advance("50 millis")
-        const next = yield* cluster.drive(cluster.node(leader).transferLeadership())
-        assert.notStrictEqual(next, leader)
-        yield* cluster.drive(Fiber.join(busy))
-        assert.lengthOf(yield* cluster.read((journal) => journal), 200)
+        const nextLeader = yield* cluster.drive(cluster.node(leader).transferLeadership())
+        assert.notStrictEqual(nextLeader, leader)
+        yield* cluster.drive(Fiber.join(caller))
+        assert.lengthOf(yield* cluster.read((journal) => journal), texts.length)
       })
   )
 
@@ -59,31 +67,38 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      const [dead] = othersOf(cluster, leader)
+      const [dead, alive] = othersOf(cluster, leader)
       yield* cluster.kill(dead!)
-      const handing = yield* Effect.forkChild(
+      const transfer = yield* Effect.forkChild(
         Effect.result(cluster.node(leader).transferLeadership({ to: dead! })),
         { startImmediately: true }
       )
       yield* cluster.advance("20 millis")
       assert.strictEqual((yield* cluster.node(leader).status).transferTo, dead)
-      const second = yield* cluster.drive(
-        Effect.flip(cluster.node(leader).transferLeadership({ to: othersOf(cluster, leader)[1]! }))
+
+      // While that transfer is under way, another one is refused, and a command waits.
+      const refusal = yield* cluster.drive(
+        Effect.flip(cluster.node(leader).transferLeadership({ to: alive! }))
       )
       assert.deepStrictEqual(
-        [second.reason._tag, second.outcome, second.isRetryable],
+        [refusal.reason._tag, refusal.outcome, refusal.isRetryable],
         ["TransferFailed", "none", true]
       )
-      const waiting = yield* Effect.forkChild(cluster.methods(leader).Append({ text: "meanwhile" }), {
+      const command = yield* Effect.forkChild(cluster.methods(leader).Append({ text: "meanwhile" }), {
         startImmediately: true
       })
-      const outcome = yield* cluster.drive(Fiber.join(handing), { within: "500 millis" })
+
+      // The leader gives up, and then accepts the command.
+      const outcome = yield* cluster.drive(Fiber.join(transfer), { within: "500 millis" })
       assert.isTrue(Result.isFailure(outcome) && outcome.failure.reason._tag === "TransferFailed")
-      yield* cluster.drive(Fiber.join(waiting), { within: "50 millis" })
+      yield* cluster.drive(Fiber.join(command), { within: "50 millis" })
       assert.deepStrictEqual(cluster.leaders(), [leader])
     })
 )
 
+// On slow disks, the target needs long to store its vote. If the leader gave up the transfer meanwhile, it
+// would accept commands again and then be deposed. Those commands would fail, because without a session they
+// cannot safely be retried. The four times begin the transfer at different points of a write.
 if (includesSlow)
   for (const startMillis of [1000, 1111, 1222, 1333])
     clusterTest(
@@ -96,22 +111,32 @@ if (includesSlow)
         const leader = yield* cluster.awaitLeader()
         for (const nodeId of cluster.nodeIds)
           yield* cluster.disk.setWriteLatency(cluster.ownerOf(nodeId), 200)
+
+        // The callers start 6 ms apart, and each pauses for 100 ms before each of its commands.
+        const callerCount = 16
+        const commandsPerCaller = 6
         const write = Effect.delay(cluster.methods(leader).Append({ text: "x" }), 100)
-        const caller = (at: number) => Effect.delay(Effect.replicateEffect(write, 6), 6 * at)
+        const runCaller = (callerNumber: number) =>
+          Effect.delay(Effect.replicateEffect(write, commandsPerCaller), 6 * callerNumber)
+        const callerNumbers = Array.from({ length: callerCount }, (_, callerNumber) => callerNumber)
         const callers = yield* Effect.forkChild(
-          Effect.forEach(Array.from({ length: 16 }), (_, at) => caller(at), { concurrency: "unbounded" })
+          Effect.forEach(callerNumbers, runCaller, { concurrency: "unbounded" })
         )
+
         yield* cluster.advance(startMillis)
         yield* cluster.drive(cluster.node(leader).transferLeadership({ to: othersOf(cluster, leader)[0]! }))
         yield* cluster.drive(Fiber.join(callers), { within: "10 seconds" })
-        assert.lengthOf(yield* cluster.read((journal) => journal), 96)
+        assert.lengthOf(yield* cluster.read((journal) => journal), callerCount * commandsPerCaller)
       })
     )
 
+// These nodes run the low-level `Raft` service. Its `start` appends a command, and does not wait for a
+// transfer to end. Its error `NotLeader` names the target as the leader.
 serviceClusterTest("start during a transfer fails with the target of the transfer", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
     const [dead] = othersOf(cluster, leader)
+    // The target is down, so that the transfer is still under way when `start` is called.
     yield* cluster.kill(dead!)
     yield* Effect.forkChild(Effect.exit(cluster.local(leader).transferLeadership({ to: dead! })), {
       startImmediately: true
@@ -146,8 +171,8 @@ clusterTest(
       const leader = yield* cluster.awaitLeader()
       yield* cluster.at(leader).Append({ text: "before" })
       yield* cluster.stop(leader)
-      const next = yield* cluster.awaitLeader({ within: "20 millis", among: othersOf(cluster, leader) })
-      yield* cluster.at(next).Append({ text: "after" })
+      const nextLeader = yield* cluster.awaitLeader({ within: "20 millis", among: othersOf(cluster, leader) })
+      yield* cluster.at(nextLeader).Append({ text: "after" })
     })
 )
 
@@ -155,6 +180,7 @@ clusterTest("an isolated leader closes within an election timeout", { size: 3 },
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
     cluster.network.isolate(leader)
+    // It tries to transfer its leadership first, and must give that up.
     yield* cluster.drive(cluster.stop(leader), { within: "505 millis" })
   })
 )
@@ -171,8 +197,7 @@ clusterTest("a follower refuses a transfer and names the leader", { size: 3 }, (
     const leader = yield* cluster.awaitLeader()
     const [other] = othersOf(cluster, leader)
     const error = yield* Effect.flip(cluster.drive(cluster.node(other!).transferLeadership()))
-    assert.isTrue(
-      error._tag === "RaftError" && error.reason._tag === "NotLeader" && error.reason.leader === leader
-    )
+    assert(error._tag === "RaftError")
+    assert.deepInclude(error.reason, { _tag: "NotLeader", leader })
   })
 )
