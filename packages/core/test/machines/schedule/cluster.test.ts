@@ -1,28 +1,36 @@
-/** Timers and jobs while leaders fail, clocks are wrong, and the machine gets a new version. */
+/**
+ * Tests timers and jobs, together called _items_, while leaders fail and while a state machine gets a new
+ * version. The nodes are real, and `RaftTest` simulates their network, disks and time.
+ *
+ * In the state machine `Orders`, `Plan` schedules a timer that records its name and time in the state, and
+ * `Send` schedules a `Mail` job.
+ */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
+import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import { Orders } from "../../support/Orders.ts"
 import { sample } from "../../../../../tools/vitest/Scale.ts"
 
+/** `layerJobs` needs a handler for each job of `Orders`, but no test schedules this one. */
 const Pay = () => Effect.void
 
 it.effect.each(sample([0, 1, 2, 3, 5, 8]))(
   "a timer runs exactly once if its leader is killed %i ms after it is due",
-  (delay) =>
+  (killDelayMillis) =>
     Effect.gen(function* () {
+      // Each message takes 1 to 3 ms, so the cases kill the leader at different steps of committing the
+      // timer.
       const cluster = yield* RaftTest.make(Orders, {
         network: { requestDelay: [1, 3], replyDelay: [1, 3] }
       })
       const orders = cluster.client(Orders)
       const dueMillis = yield* orders.Plan({ name: "a", after: 1_000 })
       const leader = yield* cluster.awaitLeader()
-      yield* cluster.advance(
-        dueMillis + delay - (yield* Effect.clockWith((clock) => clock.currentTimeMillis))
-      )
+      const nowMillis = yield* Effect.clockWith((clock) => clock.currentTimeMillis)
+      yield* cluster.advance(dueMillis + killDelayMillis - nowMillis)
       yield* cluster.kill(leader)
       yield* cluster.advance("3 seconds")
       yield* cluster.start(leader)
@@ -51,51 +59,61 @@ it.effect(
   () =>
     Effect.gen(function* () {
       const events: Array<string> = []
-      const Mail = (_: unknown, { id }: { id: string }) =>
-        events.push(`begun ${id}`) === 1
-          ? Effect.onInterrupt(Effect.never, () => Effect.sync(() => events.push("interrupted")))
-          : Effect.void
+      // The first run lasts until it is interrupted. Any later one succeeds at once.
+      const Mail = (_: unknown, { id }: { id: string }) => {
+        const isFirstRun = events.length === 0
+        events.push(`begun ${id}`)
+        if (!isFirstRun) return Effect.void
+        return Effect.onInterrupt(Effect.never, () => Effect.sync(() => events.push("interrupted")))
+      }
       const cluster = yield* RaftTest.make(Orders, { app: Orders.layerJobs({ Pay, Mail }) })
       yield* cluster.client(Orders).Send({ to: ["ann"] })
       yield* cluster.until("the job has begun", () => events.length > 0)
       yield* cluster.isolate(yield* cluster.awaitLeader())
       yield* cluster.advance("5 seconds")
       yield* cluster.heal
-      // A later leader does not run it again.
+
+      // The job has succeeded on the second leader, so a third one must not run it again.
       yield* cluster.kill(yield* cluster.awaitLeader())
       yield* cluster.advance("5 seconds")
-      assert.sameMembers(events, [events[0], "interrupted", events[0]])
+      const begunWithFirstId = events[0]
+      assert.sameMembers(events, [begunWithFirstId, "interrupted", begunWithFirstId])
       assert.isEmpty(yield* cluster.node(yield* cluster.awaitLeader()).scheduled())
     })
 )
 
-const plan = {
+/** A command that schedules `Ring` for an hour later. */
+const planRing = {
   apply: (state: number, _: unknown, meta: StateMachine.CommandMeta<{ readonly _tag: "Ring" }>) => {
     meta.schedule("Ring", {}, { after: "1 hour" })
     return { state }
   }
 }
 
-class V0 extends StateMachine.Service<V0>()("test/Bell", {
+/** Version 0 of a state machine, in which `Ring` adds 1 to the state. */
+class Bell extends StateMachine.Service<Bell>()("test/Bell", {
   state: Schema.Int,
   initial: 0,
-  commands: { Plan: plan, Ring: { apply: (state) => ({ state: state + 1 }) } }
+  commands: { Plan: planRing, Ring: { apply: (state) => ({ state: state + 1 }) } }
 }) {}
 
+/** A version 1 of `Bell` in which `Ring` has a new, optional field, and adds 100. */
 class Louder extends StateMachine.Service<Louder>()("test/Bell", {
-  previous: V0,
+  previous: Bell,
   commands: {
     Ring: { payload: { times: Schema.optional(Schema.Int) }, apply: (state) => ({ state: state + 100 }) }
   }
 }) {}
 
+/** Another version 1 of `Bell`, which has no `Ring`, and so could not run a pending one. */
 class Silent extends StateMachine.Service<Silent>()("test/Bell", {
-  previous: V0,
+  previous: Bell,
   without: ["Plan", "Ring"],
   commands: { Nothing: { apply: (state) => ({ state }) } }
 }) {}
 
-const slow = {
+/** With few heartbeats, a long stretch of simulated time costs little. */
+const longTimeouts = {
   electionTimeout: "20 seconds",
   heartbeatInterval: "10 seconds",
   requestTimeout: "2 minutes"
@@ -103,33 +121,48 @@ const slow = {
 
 it.effect("a command that an earlier version has scheduled runs with the handler of the current one", () =>
   Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Louder, { size: 1, startWith: V0, config: slow, trace: false })
-    yield* cluster.remote(V0, "n1").Plan()
+    const cluster = yield* RaftTest.make(Louder, {
+      size: 1,
+      startWith: Bell,
+      config: longTimeouts,
+      trace: false
+    })
+    yield* cluster.remote(Bell, "n1").Plan()
     yield* cluster.deploy("n1", Louder)
     yield* cluster.advance("61 minutes")
     assert.strictEqual(cluster.stateOf(Louder, "n1"), 100)
   })
 )
 
-it.effect("a version that could not run a scheduled item waits until that is cancelled", () => {
-  const lines: Array<string> = []
-  return Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Silent, { size: 1, startWith: V0, config: slow, trace: false })
-    const version = Effect.suspend(() =>
-      Effect.map(cluster.machineNode(Silent, "n1").status, (status) => status.version)
-    )
-    yield* cluster.remote(V0, "n1").Plan()
-    yield* cluster.deploy("n1", Silent)
-    yield* cluster.advance("10 seconds")
-    const [item] = yield* cluster.node("n1").scheduled()
-    assert.strictEqual(yield* version, 0)
-    assert.include(lines.join("\n"), `the scheduled item ${item!.id} would be unable to run`)
-    yield* cluster.drive(cluster.node("n1").cancelScheduled(item!.id))
-    yield* cluster.advance("1 minute")
-    assert.strictEqual(yield* version, 1)
-  }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => lines.push(String(message)))])))
-})
+it.effect(
+  "an upgrade to a version that could not run a pending timer waits until the timer is cancelled",
+  () => {
+    const logs = LogCapture.make()
+    return Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Silent, {
+        size: 1,
+        startWith: Bell,
+        config: longTimeouts,
+        trace: false
+      })
+      const readActiveVersion = Effect.suspend(() =>
+        Effect.map(cluster.machineNode(Silent, "n1").status, (status) => status.version)
+      )
+      yield* cluster.remote(Bell, "n1").Plan()
+      yield* cluster.deploy("n1", Silent)
+      yield* cluster.advance("10 seconds")
+      const [item] = yield* cluster.node("n1").scheduled()
+      assert.strictEqual(yield* readActiveVersion, 0)
+      assert.include(logs.lines.join("\n"), `the scheduled item ${item!.id} would be unable to run`)
 
+      yield* cluster.drive(cluster.node("n1").cancelScheduled(item!.id))
+      yield* cluster.advance("1 minute")
+      assert.strictEqual(yield* readActiveVersion, 1)
+    }).pipe(Effect.provide(logs.layer))
+  }
+)
+
+/** Version 0 of a state machine whose job has no `onFailure`. */
 class Careless extends StateMachine.Service<Careless>()("test/Post", {
   state: Schema.Int,
   initial: 0,
@@ -144,6 +177,7 @@ class Careless extends StateMachine.Service<Careless>()("test/Post", {
   }
 }) {}
 
+/** Version 1 gives the job an `onFailure`. That is the command `Count`, which version 0 does not have. */
 class Careful extends StateMachine.Service<Careful>()("test/Post", {
   previous: Careless,
   jobs: { Mail: { maxAttempts: 1, onFailure: "Count" } },
@@ -151,26 +185,32 @@ class Careful extends StateMachine.Service<Careful>()("test/Post", {
 }) {}
 
 it.effect(
-  "an onFailure of a version that is not active waits for the upgrade, also under an old leader",
+  "an onFailure command that only the next version has waits for the upgrade, even if a node of the old release leads",
   () =>
     Effect.gen(function* () {
       const app = Careful.layerJobs({ Mail: () => Effect.fail("refused") })
       const cluster = yield* RaftTest.make(Careful, { startWith: Careless, app })
-      const lead = Effect.fnUntraced(function* (nodeId: string) {
+      const makeLeader = Effect.fnUntraced(function* (nodeId: string) {
         const leader = yield* cluster.awaitLeader()
         if (leader !== nodeId) yield* cluster.drive(cluster.node(leader).transferLeadership({ to: nodeId }))
         yield* cluster.advance("2 seconds")
       })
+
+      // Only n1 has the new release, so version 0 stays active. The job fails on n1, which schedules `Count`.
       yield* cluster.deploy("n1", Careful)
-      yield* lead("n1")
+      yield* makeLeader("n1")
       yield* cluster.remote(Careless, "n1").Send()
       yield* cluster.advance("2 seconds")
-      yield* lead("n2")
+
+      // n2 does not know `Count`, and must leave it pending instead of marking it as failed.
+      yield* makeLeader("n2")
       const items = yield* cluster.node("n2").scheduled()
       assert.sameMembers(
         items.map(({ name, state }) => `${name} ${state}`),
         ["Mail Failed", "Count Pending"]
       )
+
+      // Once all nodes have the new release, version 1 becomes active, and `Count` runs.
       for (const nodeId of ["n2", "n3"]) yield* cluster.deploy(nodeId, Careful)
       yield* cluster.advance("5 seconds")
       assert.strictEqual(cluster.stateOf(Careful, "n1"), 1)

@@ -1,4 +1,18 @@
-/** How attempts are counted while leaders crash, transfer leadership, or are cut off. */
+/**
+ * Tests how the attempts of a job are counted while leaders crash, transfer leadership, or are cut off. The
+ * three nodes are real, and `RaftTest` simulates their network, disks and time. The job is that of `Tasks`:
+ * it has three attempts and a first backoff of 4 seconds, and its `onFailure` command adds "name: error" to
+ * the state.
+ *
+ * The expected runs follow from these rules (see `schedule/Attempts.ts`):
+ *
+ * - An ordinary attempt starts without a log entry. If its leader is lost, the next one repeats it under the
+ *   same number, but _records_ that start in the log.
+ * - A leader _reports_ the end of each attempt with an entry. If a new leader finds a recorded start, and gets
+ *   no report within an election timeout, it counts that attempt as a _crash_. A late report takes the crash
+ *   back.
+ * - After two crashes in a row, a job runs _alone_: while no other job runs. A third crash marks it as failed.
+ */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -7,76 +21,108 @@ import { describeLastError } from "../../../src/internal/machines/schedule/LastE
 import { PermanentFailure } from "../../../src/StateMachine.ts"
 import { makeJobs, Tasks, withLog, type Work } from "../../support/Tasks.ts"
 
+/** A job's last error if nobody has reported the end of its attempt. */
 const crashError = describeLastError({ code: "Crashed" })
+/** A job's last error if its node has reported that it lost the leadership during the attempt. */
 const deposedError = describeLastError({ code: "Deposed" })
 
+/**
+ * Starts a cluster whose jobs run `work`, schedules a job for each name, and lets those begin. In the growing
+ * list `runs`, "a 2" is the second attempt of the job "a".
+ */
 const start = Effect.fnUntraced(function* (names: ReadonlyArray<string>, work: Work) {
   const { layer, runs } = makeJobs(work)
   const cluster = yield* RaftTest.make(Tasks, { app: layer })
   yield* cluster.client(Tasks).Add({ names })
   yield* cluster.advance(50)
-  const leader = Effect.map(cluster.awaitLeader(), cluster.node)
-  const crash = Effect.flatMap(cluster.awaitLeader(), (id) =>
+  const leaderNode = Effect.map(cluster.awaitLeader(), cluster.node)
+  /** Kills the current leader, and starts it again at once. */
+  const crashLeader = Effect.flatMap(cluster.awaitLeader(), (id) =>
     Effect.andThen(cluster.kill(id), cluster.start(id))
   )
-  return { cluster, crash, leader, runs, items: Effect.flatMap(leader, (node) => node.scheduled()) }
+  const listItems = Effect.flatMap(leaderNode, (node) => node.scheduled())
+  return { cluster, crashLeader, leaderNode, runs, listItems }
 })
 
-it.effect("the next leader continues the count and the backoff, and onFailure runs once", () =>
-  Effect.gen(function* () {
-    const { cluster, crash, runs } = yield* start(["a"], () => Effect.fail("refused"))
-    yield* Effect.andThen(crash, cluster.advance("2 seconds"))
-    assert.deepEqual(runs, ["a 1"])
-    for (let round = 0; round < 3; round++) yield* Effect.andThen(crash, cluster.advance("6 seconds"))
-    assert.deepEqual([runs, yield* cluster.client(Tasks).state()], [["a 1", "a 2", "a 3"], ["a: refused"]])
-  })
+it.effect(
+  "after a crash, the next leader continues a failing job's attempts and backoff, and onFailure runs once",
+  () =>
+    Effect.gen(function* () {
+      const { cluster, crashLeader, runs } = yield* start(["a"], () => Effect.fail("refused"))
+      yield* crashLeader
+      yield* cluster.advance("2 seconds")
+      assert.deepEqual(runs, ["a 1"], "the backoff is not over yet")
+
+      for (let round = 0; round < 3; round++) {
+        yield* crashLeader
+        yield* cluster.advance("6 seconds")
+      }
+      assert.deepEqual(runs, ["a 1", "a 2", "a 3"])
+      assert.deepEqual(yield* cluster.client(Tasks).state(), ["a: refused"])
+    })
 )
 
 it.effect(
-  "a job that crashes every leader runs alone at last, and is failed without its neighbours",
+  "a job that crashes every leader finally runs alone and is marked as failed, and the other jobs succeed",
   withLog((lines) =>
     Effect.gen(function* () {
-      const { cluster, crash, items, runs } = yield* start(["a", "bad", "b"], () => Effect.sleep("1 second"))
+      const { cluster, crashLeader, listItems, runs } = yield* start(["a", "bad", "b"], () =>
+        Effect.sleep("1 second")
+      )
       const badRuns = () => runs.filter((run) => run.startsWith("bad"))
+      // The first crash is not counted, because that start is not recorded. Three more fail the job.
       for (const count of [1, 2, 3, 4]) {
         yield* cluster.until("the bad job runs", () => badRuns().length === count)
-        yield* crash
+        yield* crashLeader
       }
       yield* cluster.advance("6 seconds")
       assert.deepEqual(badRuns(), ["bad 1", "bad 1", "bad 2", "bad 3"])
       assert.deepEqual(yield* cluster.client(Tasks).state(), [`bad: ${crashError}`])
-      expect(yield* items).toMatchObject([{ key: "bad", attempts: 3 }])
-      assert.include(lines.join("\n"), `the job Work (${(yield* items)[0]!.id}) is starting alone`)
+      expect(yield* listItems).toMatchObject([{ key: "bad", attempts: 3 }])
+      assert.include(lines.join("\n"), `the job Work (${(yield* listItems)[0]!.id}) is starting alone`)
     })
   )
 )
 
-/** Cuts off the leader until another one is elected, and for `lateBy` after that. No process ends. */
+/**
+ * Cuts off the leader until another one is elected, and for `lateByMillis` after that. No process ends, so
+ * the old leader can then report its attempt.
+ */
 const depose = Effect.fnUntraced(function* (
   cluster: Effect.Success<ReturnType<typeof start>>["cluster"],
-  lateBy: number
+  lateByMillis: number
 ) {
   const leader = yield* cluster.awaitLeader()
   yield* cluster.isolate(leader)
   yield* cluster.awaitLeader({ among: cluster.nodeIds.filter((id) => id !== leader) })
-  yield* Effect.andThen(cluster.advance(lateBy), cluster.heal)
+  yield* cluster.advance(lateByMillis)
+  yield* cluster.heal
 })
 
 it.effect.each([0, 3_000])(
-  "elections that a leader reports %d ms late are no crashes, but use up the attempts",
-  (lateBy) =>
+  "a job whose leaders are deposed and report that %d ms late uses up its attempts, but never runs alone",
+  (lateByMillis) =>
     withLog((lines) =>
       Effect.gen(function* () {
-        const { cluster, items, runs } = yield* start(["a"], () => Effect.never)
+        const { cluster, listItems, runs } = yield* start(["a"], () => Effect.never)
         for (let round = 0; round < 5; round++) {
-          expect(yield* items).toMatchObject([round < 4 ? { state: "Running" } : {}])
-          yield* Effect.andThen(depose(cluster, lateBy), cluster.advance("10 seconds"))
+          // Before the last round, the job is still in the schedule, but may already have failed.
+          const expectedItem = round < 4 ? { state: "Running" } : {}
+          expect(yield* listItems).toMatchObject([expectedItem])
+          yield* depose(cluster, lateByMillis)
+          yield* cluster.advance("10 seconds")
         }
-        // After a late report of the last attempt, the next one is already under way.
-        assert.deepEqual(runs, ["a 1", "a 1", "a 2", "a 3", ...(lateBy > 0 ? ["a 4"] : [])])
-        assert.deepEqual(yield* cluster.client(Tasks).state(), [
-          `a: ${lateBy > 0 ? crashError : deposedError}`
-        ])
+
+        const failures = yield* cluster.client(Tasks).state()
+        if (lateByMillis === 0) {
+          assert.deepEqual(runs, ["a 1", "a 1", "a 2", "a 3"])
+          assert.deepEqual(failures, [`a: ${deposedError}`])
+        } else {
+          // When the report of the last attempt arrives, the next leader has already begun a fourth. The
+          // leader after that gets no report in time, and marks the job as failed.
+          assert.deepEqual(runs, ["a 1", "a 1", "a 2", "a 3", "a 4"])
+          assert.deepEqual(failures, [`a: ${crashError}`])
+        }
         assert.notInclude(lines.join("\n"), "alone")
       })
     )()
@@ -84,29 +130,44 @@ it.effect.each([0, 3_000])(
 
 it.effect("a late report takes back only its own crash, and the later ones still fail the job", () =>
   Effect.gen(function* () {
-    const { cluster, crash, items, runs } = yield* start(["a"], () => Effect.never)
-    yield* Effect.andThen(crash, cluster.advance("2 seconds"))
-    yield* Effect.andThen(depose(cluster, 3_000), cluster.advance("3 seconds"))
-    expect(yield* items).toMatchObject([{ state: "Running", attempts: 1, lastError: deposedError }])
-    for (let round = 0; round < 3; round++) yield* Effect.andThen(crash, cluster.advance("3 seconds"))
+    const { cluster, crashLeader, listItems, runs } = yield* start(["a"], () => Effect.never)
+    // After a first crash, the start of attempt 1 is recorded.
+    yield* crashLeader
+    yield* cluster.advance("2 seconds")
+
+    // The next leader counts attempt 1 as a crash, and begins attempt 2. Then the late report arrives.
+    yield* depose(cluster, 3_000)
+    yield* cluster.advance("3 seconds")
+    expect(yield* listItems).toMatchObject([{ state: "Running", attempts: 1, lastError: deposedError }])
+
+    // Attempts 2, 3 and 4 are three crashes in a row.
+    for (let round = 0; round < 3; round++) {
+      yield* crashLeader
+      yield* cluster.advance("3 seconds")
+    }
     assert.deepEqual(runs, ["a 1", "a 1", "a 2", "a 3", "a 4"])
-    expect(yield* items).toMatchObject([{ state: "Failed", lastError: crashError }])
+    expect(yield* listItems).toMatchObject([{ state: "Failed", lastError: crashError }])
   })
 )
 
 it.effect("the leader lists a job as running from its start to its end", () =>
   Effect.gen(function* () {
-    const { cluster, leader } = yield* start(["slow", "failing"], (name) =>
+    const { cluster, leaderNode } = yield* start(["slow", "failing"], (name) =>
       name === "slow"
         ? Effect.andThen(Effect.sleep("1 second"), Effect.fail("refused"))
         : Effect.fail("refused")
     )
-    const node = yield* leader
+    const node = yield* leaderNode
     const list = (state: "Pending" | "Running") =>
       Effect.map(node.scheduled({ state }), (items) => items.map((item) => `${item.key} ${item.state}`))
+    // The filter "Pending" includes running jobs. The job "failing" is waiting for its backoff.
     assert.deepEqual(yield* list("Pending"), ["slow Running", "failing Pending"])
     assert.deepEqual(yield* list("Running"), ["slow Running"])
-    assert.isEmpty(yield* node.scheduled({ state: "Running", name: "Ring" }))
+    assert.isEmpty(
+      yield* node.scheduled({ state: "Running", name: "Ring" }),
+      "a filter by name still applies"
+    )
+
     yield* cluster.advance("1 second")
     assert.isEmpty(yield* list("Running"))
   })
@@ -114,24 +175,27 @@ it.effect("the leader lists a job as running from its start to its end", () =>
 
 it.effect("a leadership transfer does not count as an attempt", () =>
   Effect.gen(function* () {
-    const { cluster, leader, runs } = yield* start(["a"], () => Effect.never)
+    const { cluster, leaderNode, runs } = yield* start(["a"], () => Effect.never)
     for (let round = 0; round < 4; round++) {
-      yield* cluster.drive((yield* leader).transferLeadership())
+      yield* cluster.drive((yield* leaderNode).transferLeadership())
       yield* cluster.advance("2 seconds")
     }
     assert.deepEqual(runs, ["a 1", "a 1", "a 1", "a 1", "a 1"])
   })
 )
 
-it.effect("a success is recorded although its node has lost the leadership", () =>
+it.effect("a job that succeeds on a leader that is cut off leaves the schedule once that node is back", () =>
   Effect.gen(function* () {
+    // The first run succeeds when the latch opens. The next leader's run begins after that, and never ends.
     const mayEnd = yield* Latch.make()
-    const { cluster, items } = yield* start(["a"], () => (mayEnd.isOpen() ? Effect.never : mayEnd.await))
+    const { cluster, listItems } = yield* start(["a"], () => (mayEnd.isOpen() ? Effect.never : mayEnd.await))
     yield* cluster.isolate(yield* cluster.awaitLeader())
-    yield* Effect.andThen(mayEnd.open, cluster.advance("3 seconds"))
-    assert.lengthOf(yield* items, 1)
-    yield* Effect.andThen(cluster.heal, cluster.advance("3 seconds"))
-    assert.isEmpty(yield* items)
+    yield* mayEnd.open
+    yield* cluster.advance("3 seconds")
+    assert.lengthOf(yield* listItems, 1)
+    yield* cluster.heal
+    yield* cluster.advance("3 seconds")
+    assert.isEmpty(yield* listItems)
   })
 )
 
@@ -140,71 +204,90 @@ it.effect(
   withLog((lines) =>
     Effect.gen(function* () {
       const names = Array.from({ length: 50 }, (_, at) => String(at))
-      const { cluster, crash, items } = yield* start(names, () => Effect.sleep(200))
-      yield* Effect.andThen(crash, cluster.advance("5 seconds"))
-      assert.isEmpty(yield* items)
-      assert.lengthOf(
-        lines.filter((line) => line.includes("may have been running")),
-        16
-      )
+      const { cluster, crashLeader, listItems } = yield* start(names, () => Effect.sleep(200))
+      yield* crashLeader
+      yield* cluster.advance("5 seconds")
+      assert.isEmpty(yield* listItems)
+      // Each recorded start is logged. The old leader can have been running only as many of the 50 jobs as
+      // the default concurrency allows.
+      const defaultConcurrency = 16
+      const recordedStarts = lines.filter((line) => line.includes("may have been running"))
+      assert.lengthOf(recordedStarts, defaultConcurrency)
     })
   )
 )
 
-/** After three crashes "a" runs alone for 5 seconds, and "b" waits for its turn. */
-const startSuspects = Effect.gen(function* () {
+/** The jobs "a" and "b" run together under each of three leaders. */
+const runsBeforeAlone = 6
+
+/**
+ * Crashes three leaders while the jobs "a" and "b" run, so that both must run alone. When this returns, "a"
+ * has begun its run of 5 seconds, and "b" is waiting for its turn.
+ */
+const startWithJobsThatRunAlone = Effect.gen(function* () {
   const started = yield* start(["a", "b"], () => Effect.sleep("5 seconds"))
-  for (const count of [4, 6, 7]) {
-    yield* started.crash
-    yield* started.cluster.until("the jobs run", () => started.runs.length === count)
+  // The second and the third leader each add two runs, and the fourth only that of "a".
+  for (const runCount of [4, 6, 7]) {
+    yield* started.crashLeader
+    yield* started.cluster.until("the jobs run", () => started.runs.length === runCount)
   }
   return started
 })
 
-it.effect("a pause holds a job that already waits for its turn", () =>
+it.effect("a pause holds back a job that is already waiting to run alone", () =>
   Effect.gen(function* () {
-    const { cluster, leader, runs } = yield* startSuspects
-    yield* cluster.drive((yield* leader).pauseSchedule())
+    const { cluster, leaderNode, runs } = yield* startWithJobsThatRunAlone
+    yield* cluster.drive((yield* leaderNode).pauseSchedule())
     yield* cluster.advance("7 seconds")
-    assert.deepEqual(runs.slice(6), ["a 3"])
-    yield* cluster.drive((yield* leader).resumeSchedule())
+    assert.deepEqual(runs.slice(runsBeforeAlone), ["a 3"])
+    yield* cluster.drive((yield* leaderNode).resumeSchedule())
     yield* cluster.advance("1 second")
-    assert.deepEqual(runs.slice(6), ["a 3", "b 3"])
+    assert.deepEqual(runs.slice(runsBeforeAlone), ["a 3", "b 3"])
   })
 )
 
-it.effect("a drain does not start a job that already waits for its turn", () =>
+it.effect("a node that drains its jobs does not start one that is already waiting to run alone", () =>
   Effect.gen(function* () {
-    const { cluster, leader, runs } = yield* startSuspects
+    const { cluster, leaderNode, runs } = yield* startWithJobsThatRunAlone
     yield* cluster.advance("1 second")
-    yield* cluster.drive((yield* leader).drainJobs)
-    assert.deepEqual(runs.slice(6), ["a 3"])
+    yield* cluster.drive((yield* leaderNode).drainJobs)
+    assert.deepEqual(runs.slice(runsBeforeAlone), ["a 3"])
   })
 )
 
 it.effect("a failure that is reported after an operator's retry does not fail the job again", () =>
   Effect.gen(function* () {
     const mayFail = yield* Latch.make()
-    const { cluster, items, leader } = yield* start(["a"], () =>
+    const { cluster, listItems, leaderNode } = yield* start(["a"], () =>
       Effect.andThen(mayFail.await, Effect.fail(new PermanentFailure({ message: "refused" })))
     )
+
+    // The job fails on the leader that is cut off, whose report cannot arrive. It also fails on the next
+    // leader, which marks it as failed and runs its onFailure.
     yield* cluster.isolate(yield* cluster.awaitLeader())
-    yield* Effect.andThen(mayFail.open, cluster.advance("3 seconds"))
+    yield* mayFail.open
+    yield* cluster.advance("3 seconds")
+
+    // An operator retries the job, and that run does not end.
     yield* mayFail.close
-    yield* cluster.drive((yield* leader).retryScheduled((yield* items)[0]!.id))
-    yield* Effect.andThen(cluster.heal, cluster.advance("8 seconds"))
+    yield* cluster.drive((yield* leaderNode).retryScheduled((yield* listItems)[0]!.id))
+
+    // The first leader's report arrives, and must be ignored.
+    yield* cluster.heal
+    yield* cluster.advance("8 seconds")
     assert.deepEqual(yield* cluster.client(Tasks).state(), ["a: refused"])
-    expect(yield* items).toMatchObject([{ state: "Running" }])
+    expect(yield* listItems).toMatchObject([{ state: "Running" }])
   })
 )
 
 it.effect(
-  "closing a node lets a job finish, and names a slow one without counting an attempt",
+  "a leader that stops lets a quick job finish, and interrupts and logs a slow one without counting the attempt",
   withLog((lines) =>
     Effect.gen(function* () {
-      const { cluster, items, runs } = yield* start(["quick", "slow"], (name) =>
+      const { cluster, listItems, runs } = yield* start(["quick", "slow"], (name) =>
         name === "slow" ? Effect.never : Effect.sleep("1 second")
       )
+      // The first restart interrupts an attempt whose start is not recorded, and the second a recorded one.
       for (let round = 0; round < 2; round++) {
         yield* cluster.restart(yield* cluster.awaitLeader())
         yield* cluster.advance("2 seconds")
@@ -212,7 +295,7 @@ it.effect(
       assert.deepEqual(runs, ["quick 1", "slow 1", "slow 1", "slow 1"])
       assert.include(
         lines.join("\n"),
-        `(${(yield* items)[0]!.id}) was interrupted after the grace period of 5 s`
+        `(${(yield* listItems)[0]!.id}) was interrupted after the grace period of 5 s`
       )
     })
   )
@@ -220,38 +303,41 @@ it.effect(
 
 it.effect("a job that is cancelled while it waits to run alone holds up no other", () =>
   Effect.gen(function* () {
-    const { cluster, crash, items, leader, runs } = yield* start(["a"], () => Effect.never)
+    const { cluster, crashLeader, listItems, leaderNode, runs } = yield* start(["a"], () => Effect.never)
+    // After three crashes, the job "a" must run alone.
     for (const count of [2, 3]) {
-      yield* crash
+      yield* crashLeader
       yield* cluster.until("the job runs", () => runs.length === count)
     }
-    yield* crash
-    const suspect = (yield* items)[0]!
+    yield* crashLeader
+    const jobA = (yield* listItems)[0]!
+
+    // "long" begins while the new leader is still waiting for a report about "a", and never ends. Then "a"
+    // waits for "long" to end, and "new" waits behind "a". The first three runs are those of "a".
     for (const name of ["long", "new"]) {
       yield* cluster.client(Tasks).Add({ names: [name] })
       yield* cluster.advance("2 seconds")
     }
     assert.deepEqual(runs.slice(3), ["long 1"])
-    yield* cluster.drive((yield* leader).cancelScheduled(suspect.id))
+
+    yield* cluster.drive((yield* leaderNode).cancelScheduled(jobA.id))
     yield* cluster.advance(100)
     assert.deepEqual(runs.slice(3), ["long 1", "new 1"])
   })
 )
 
 it.effect(
-  "each leader logs that its schedule is paused, and when that ends",
+  "a pause of the schedule is logged by each leader, and so is its end",
   withLog((lines) =>
     Effect.gen(function* () {
-      const { cluster, crash, leader } = yield* start(["a"], () => Effect.never)
-      yield* cluster.drive((yield* leader).pauseSchedule({ name: "Work" }))
-      yield* Effect.andThen(crash, cluster.advance("3 seconds"))
-      yield* cluster.drive((yield* leader).resumeSchedule())
+      const { cluster, crashLeader, leaderNode } = yield* start(["a"], () => Effect.never)
+      yield* cluster.drive((yield* leaderNode).pauseSchedule({ name: "Work" }))
+      yield* crashLeader
+      yield* cluster.advance("3 seconds")
+      yield* cluster.drive((yield* leaderNode).resumeSchedule())
       yield* cluster.advance(10)
-      expect(lines.join("\n").match(/(?<=the schedule is )[\w ]+/g)).toEqual([
-        "paused for Work",
-        "paused for Work",
-        "no longer paused"
-      ])
+      const loggedStates = lines.join("\n").match(/(?<=the schedule is )[\w ]+/g)
+      expect(loggedStates).toEqual(["paused for Work", "paused for Work", "no longer paused"])
     })
   )
 )

@@ -1,4 +1,8 @@
-/** Over the memory quota, the items that fail keep only the beginning of their errors. */
+/**
+ * Tests that a timer or job that fails while its node is over the memory quota keeps only the beginning of
+ * its error, so that many failures take little further memory. The node is real, and the size of its heap is
+ * fake.
+ */
 import { RaftTest } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -9,6 +13,7 @@ import * as StateMachine from "../../../src/StateMachine.ts"
 
 const longError = `no such plan ${"x".repeat(300)}`
 
+/** `Plan` schedules a timer and a job, which both fail with `longError` 5 seconds later. */
 class Billing extends StateMachine.Service<Billing>()("test/Billing", {
   state: Schema.Int,
   initial: 0,
@@ -32,7 +37,7 @@ class Billing extends StateMachine.Service<Billing>()("test/Billing", {
 const memoryQuotaBytes = 400
 
 /** Lets a timer and a job fail while the heap has this size, and returns the errors that they keep. */
-const failAt = Effect.fnUntraced(
+const failWithHeapOf = Effect.fnUntraced(
   function* (heapBytes: number) {
     let currentBytes = 0
     const usedBytes = () => currentBytes
@@ -55,15 +60,17 @@ const failAt = Effect.fnUntraced(
 
 it.effect("below the quota, a failed timer and a failed job keep their whole errors", () =>
   Effect.gen(function* () {
-    for (const error of yield* failAt(0)) assert.include(error, longError)
+    for (const error of yield* failWithHeapOf(0)) assert.include(error, longError)
   })
 )
 
-it.effect("over the quota, they keep 60 characters, and three dots show that the rest is missing", () =>
-  Effect.gen(function* () {
-    for (const error of yield* failAt(memoryQuotaBytes)) {
-      assert.match(error, /^.{60}\.{3}$/)
-      assert.include(error, "no such plan")
-    }
-  })
+it.effect(
+  "over the quota, a failed timer and a failed job keep 60 characters of their errors, and three dots",
+  () =>
+    Effect.gen(function* () {
+      for (const error of yield* failWithHeapOf(memoryQuotaBytes)) {
+        assert.match(error, /^.{60}\.{3}$/)
+        assert.include(error, "no such plan")
+      }
+    })
 )

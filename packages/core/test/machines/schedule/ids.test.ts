@@ -1,3 +1,10 @@
+/**
+ * Tests that the id of a job does not depend on what else its command cancels, or schedules under another
+ * name. A job uses its id as an idempotency key, so it must get the same one when an edited handler replays
+ * the log.
+ *
+ * The test calls the `Planner`, which implements `meta.schedule` and `meta.cancel`, as a handler would.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 import type { ApplyMeta } from "../../../src/internal/machines/model/ApplyMeta.ts"
@@ -15,23 +22,29 @@ class Orders extends StateMachine.Service<Orders>()("test/Orders", {
 it("a job keeps its id when an edited handler first cancels an item or schedules another job", () => {
   const table = new ScheduleTable()
   const planner = new Planner(Orders.internals.machine, table)
+  /**
+   * Replays the same entry with a handler that calls `edit`, and then schedules two `Pay` jobs. Returns their
+   * ids.
+   */
   const payTwiceAfter = (edit: () => void) => {
-    planner.begin({ index: 7, timestampMillis: 1000, machineVersion: 0 } as ApplyMeta, false)
+    const bypassesQuota = false
+    planner.begin({ index: 7, timestampMillis: 1000, machineVersion: 0 } as ApplyMeta, bypassesQuota)
     edit()
     const keys = ["first", "second"]
     for (const key of keys) planner.schedule("Pay", {}, { key })
-    planner.end(true)
+    const hasSucceeded = true
+    planner.end(hasSucceeded)
     return keys.map((key) => table.withKey(key)!.id)
   }
-  const ids = payTwiceAfter(() => {})
-  assert.notStrictEqual(ids[0], ids[1])
-  assert.deepStrictEqual(
-    payTwiceAfter(() => planner.cancel("reminder")),
-    ids
-  )
-  assert.deepStrictEqual(
-    payTwiceAfter(() => planner.schedule("Mail", {})),
-    ids
-  )
+
+  const originalIds = payTwiceAfter(() => {})
+  assert.notStrictEqual(originalIds[0], originalIds[1])
+
+  const idsAfterCancel = payTwiceAfter(() => planner.cancel("reminder"))
+  assert.deepStrictEqual(idsAfterCancel, originalIds)
+
+  const idsAfterMail = payTwiceAfter(() => planner.schedule("Mail", {}))
+  assert.deepStrictEqual(idsAfterMail, originalIds)
+  // Each replay has replaced the two `Pay` jobs through their keys. The third item is the `Mail` job.
   assert.strictEqual(table.size, 3)
 })

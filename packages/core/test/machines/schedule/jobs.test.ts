@@ -1,15 +1,25 @@
+/**
+ * Tests how a single node runs jobs: retries, concurrency, cancellation, and the layer that provides the
+ * handlers.
+ *
+ * The node is real and in memory, and the clock is a `TestClock`. In the state machine `Orders`, the command
+ * `Send` schedules a `Mail` job for each recipient, with the recipient as its key. Each test supplies the
+ * job's handler. The job has the default options: a first backoff of 1 second, and a timeout of 5 minutes.
+ */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
-import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
 import * as TestClock from "effect/testing/TestClock"
+import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import { RaftNode } from "../../../src/RaftNode.ts"
 import { Orders } from "../../support/Orders.ts"
 
-const schedule = Orders.Node.use((node) => Effect.map(node.status, (status) => status.schedule))
+/** The summary of the schedule in the node's status. */
+const readSchedule = Orders.Node.use((node) => Effect.map(node.status, (status) => status.schedule))
+/** `layerJobs` needs a handler for each job of `Orders`, but no test schedules this one. */
 const Pay = () => Effect.void
 const inMemory = Effect.provide(Orders.layerMemory)
 
@@ -19,7 +29,8 @@ it.effect("a job runs once if it succeeds, with its payload, and leaves the sche
     yield* Layer.build(Orders.layerJobs({ Pay, Mail: ({ to }) => Effect.sync(() => sent.push(to)) }))
     yield* Orders.use((orders) => orders.Send({ to: ["ann", "bob"] }))
     yield* TestClock.adjust("1 hour")
-    assert.deepEqual([sent, (yield* schedule).count], [["ann", "bob"], 0])
+    assert.deepEqual(sent, ["ann", "bob"])
+    assert.strictEqual((yield* readSchedule).count, 0)
   }).pipe(inMemory)
 )
 
@@ -41,27 +52,42 @@ it.effect.each([
       yield* Layer.build(Orders.layerJobs({ Pay, Mail }))
       yield* Orders.use((orders) => orders.Send({ to: ["ann"] }))
       yield* TestClock.adjust("300 seconds")
-      const shares = attempts.slice(1).map(({ second }, at) => (second - attempts[at]!.second) / 2 ** at)
-      for (const share of shares) assert.closeTo(share, 0.875, 0.13)
-      assert.isBelow(Math.min(...shares), 0.99)
+
+      // The full backoffs are 1, 2, 4, … seconds, so nine attempts fit into that time. Jitter shortens each
+      // backoff by up to a quarter, which leaves between 0.75 and 1 of it.
+      const backoffFractions: Array<number> = []
+      for (let retry = 1; retry < attempts.length; retry++) {
+        const waitedSeconds = attempts[retry]!.second - attempts[retry - 1]!.second
+        const fullBackoffSeconds = 2 ** (retry - 1)
+        backoffFractions.push(waitedSeconds / fullBackoffSeconds)
+      }
+      for (const fraction of backoffFractions) assert.closeTo(fraction, 0.875, 0.13)
+      assert.isBelow(Math.min(...backoffFractions), 0.99, "at least one backoff has jitter")
       assert.deepEqual(
         attempts.map(({ attempt }) => attempt),
         [1, 2, 3, 4, 5, 6, 7, 8, 9]
       )
+
+      // An operator sees one item, with the last error and with the id that all attempts have had.
       const [item] = yield* (yield* RaftNode).scheduled()
       assert.deepInclude(item, { name: "Mail", kind: "Job", attempts: 9, lastError: "no route" })
       assert.deepEqual(new Set(attempts.map(({ id }) => id)), new Set([item!.id]))
 
+      // The next attempt succeeds, and leaves nothing behind in the status.
       isBroken = false
       yield* TestClock.adjust("5 minutes")
-      assert.deepInclude(yield* schedule, {
+      assert.deepInclude(yield* readSchedule, {
         count: 0,
         bytes: 0,
         failed: 0,
         failingJobs: 0,
         oldestOverdue: null
       })
-    }).pipe(inMemory, how === "fails" ? Effect.asVoid : RaftTest.expectFailure("no route"))
+    }).pipe(
+      inMemory,
+      // A defect in a handler fails the test unless it is expected. An ordinary failure does not.
+      how === "fails" ? Effect.asVoid : RaftTest.expectFailure("no route")
+    )
 )
 
 it.effect(
@@ -90,12 +116,16 @@ it.effect(
 it.effect("a job whose backoff ends while its timed-out attempt is still cleaning up runs again", () =>
   Effect.gen(function* () {
     let attempts = 0
-    const Mail = () =>
-      ++attempts === 1 ? Effect.ensuring(Effect.never, Effect.sleep("2 seconds")) : Effect.void
+    // The first attempt times out. Its finalizer then takes 2 seconds, which is longer than the backoff.
+    const Mail = () => {
+      attempts += 1
+      return attempts === 1 ? Effect.ensuring(Effect.never, Effect.sleep("2 seconds")) : Effect.void
+    }
     yield* Layer.build(Orders.layerJobs({ Pay, Mail }))
     yield* Orders.use((orders) => orders.Send({ to: ["ann"] }))
     yield* TestClock.adjust("1 hour")
-    assert.deepEqual([attempts, (yield* schedule).count], [2, 0])
+    assert.strictEqual(attempts, 2)
+    assert.strictEqual((yield* readSchedule).count, 0)
   }).pipe(inMemory)
 )
 
@@ -118,20 +148,23 @@ it.effect.each([
 it.effect("jobs that keep failing do not hold up later ones, and an operator can cancel them", () =>
   Effect.gen(function* () {
     const calls: Array<string> = []
-    const Mail = ({ to }: { to: string }) => (
-      calls.push(to),
-      to === "bad" ? Effect.fail("bounced") : Effect.void
-    )
+    const Mail = ({ to }: { to: string }) => {
+      calls.push(to)
+      return to === "bad" ? Effect.fail("bounced") : Effect.void
+    }
     yield* Layer.build(Orders.layerJobs({ Pay, Mail }, { concurrency: 1 }))
     yield* Orders.use((orders) => orders.Send({ to: ["bad", "good"] }))
     yield* TestClock.adjust(500)
-    assert.isTrue(yield* (yield* RaftNode).cancelScheduled((yield* schedule).mostFailed!.id))
+    // The job "bad" is now waiting for its first backoff.
+    const node = yield* RaftNode
+    const { mostFailed } = yield* readSchedule
+    assert.isTrue(yield* node.cancelScheduled(mostFailed!.id))
     yield* TestClock.adjust("1 hour")
     assert.deepEqual(calls, ["bad", "good"])
   }).pipe(inMemory)
 )
 
-it.effect("a job that succeeds after it has left the schedule proposes nothing", () =>
+it.effect("a job that is cancelled while it runs adds no entry to the log afterwards", () =>
   Effect.gen(function* () {
     const node = yield* RaftNode
     yield* Layer.build(Orders.layerJobs({ Pay, Mail: () => Effect.sleep("1 second") }))
@@ -148,44 +181,51 @@ it.effect("without layerJobs a job waits and shows as overdue, and runs once the
   Effect.gen(function* () {
     yield* Orders.use((orders) => orders.Send({ to: ["ann"] }))
     yield* TestClock.adjust("1 minute")
-    assert.deepInclude(yield* schedule, { count: 1, overdueMillis: 60_000 })
+    assert.deepInclude(yield* readSchedule, { count: 1, overdueMillis: 60_000 })
     yield* Layer.build(Orders.layerJobs({ Pay, Mail: () => Effect.void }))
     yield* TestClock.adjust(1)
-    assert.strictEqual((yield* schedule).count, 0)
+    assert.strictEqual((yield* readSchedule).count, 0)
   }).pipe(inMemory)
 )
 
 it.effect.each([true, false])(
-  "the leader warns once of a forgotten layerJobs (forgotten: %s)",
-  (isForgotten) =>
-    Effect.gen(function* () {
-      const lines: Array<string> = []
+  "the leader warns once if layerJobs is forgotten, but not if it comes 5 seconds late (forgotten: %s)",
+  (isForgotten) => {
+    const logs = LogCapture.make()
+    return Effect.gen(function* () {
       yield* Effect.gen(function* () {
         yield* Orders.use((orders) => orders.Send({ to: ["ann", "bob"] }))
         yield* TestClock.adjust("5 seconds")
         if (!isForgotten) yield* Layer.build(Orders.layerJobs({ Pay, Mail: () => Effect.never }))
         yield* TestClock.adjust("1 hour")
-      }).pipe(
-        inMemory,
-        Effect.provide(Logger.layer([Logger.make(({ message }) => lines.push(String(message)))]))
-      )
-      assert.lengthOf(
-        lines.filter((line) => line.includes("Provide the machine's layerJobs")),
-        isForgotten ? 1 : 0
-      )
+      }).pipe(inMemory, Effect.provide(logs.layer))
+      const warnings = logs.lines.filter((line) => line.includes("Provide the machine's layerJobs"))
+      assert.lengthOf(warnings, isForgotten ? 1 : 0)
     })
+  }
 )
 
-it.effect("a missing or misspelt handler does not compile, and fails the layer", () =>
-  Effect.gen(function* () {
-    const messageOf = (layer: unknown) =>
-      Effect.map(Effect.flip(Layer.build(layer as Layer.Layer<never, Error>)), ({ message }) => message)
-    // @ts-expect-error Mail has no handler
-    assert.include(yield* messageOf(Orders.layerJobs({ Pay })), "the job Mail has no handler")
-    // @ts-expect-error there is no such job
-    assert.include(yield* messageOf(Orders.layerJobs({ Pay, Mail: Pay, Male: Pay })), "there is no job Male")
-    assert.include(yield* messageOf(Orders.layerJobs({ Pay, Mail: Pay }, { concurrency: 0 })), "concurrency")
-    yield* Layer.build(Orders.layerJobs({ Pay, Mail: Pay }))
-    assert.include(yield* messageOf(Orders.layerJobs({ Pay, Mail: Pay })), "is already running the jobs")
-  }).pipe(inMemory)
+/** Builds a layer that must fail, and returns the message of its error. */
+const errorOf = (layer: unknown) =>
+  Effect.map(Effect.flip(Layer.build(layer as Layer.Layer<never, Error>)), ({ message }) => message)
+
+const succeed = () => Effect.void
+
+it.effect(
+  "layerJobs fails for a missing or misspelt handler, for a concurrency of 0, and if it is built twice",
+  () =>
+    Effect.gen(function* () {
+      // @ts-expect-error Mail has no handler
+      const incomplete = Orders.layerJobs({ Pay })
+      assert.include(yield* errorOf(incomplete), "the job Mail has no handler")
+      // @ts-expect-error there is no such job
+      const misspelt = Orders.layerJobs({ Pay, Mail: succeed, Male: succeed })
+      assert.include(yield* errorOf(misspelt), "there is no job Male")
+      const handlers = { Pay, Mail: succeed }
+      assert.include(yield* errorOf(Orders.layerJobs(handlers, { concurrency: 0 })), "concurrency")
+
+      // After those failures, a valid layer can still be built, but only one.
+      yield* Layer.build(Orders.layerJobs(handlers))
+      assert.include(yield* errorOf(Orders.layerJobs(handlers)), "is already running the jobs")
+    }).pipe(inMemory)
 )

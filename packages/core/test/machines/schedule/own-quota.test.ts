@@ -1,15 +1,20 @@
-/** The 8 MiB that the schedule may hold if its machine has `hasOwnQuota`. */
+/**
+ * Tests the schedule of a state machine that has `hasOwnQuota`. No quota of the node covers such a schedule,
+ * so it has a fixed limit of 8 MiB. Its _share_ is the fraction of that limit that is used. The tests run one
+ * real node in simulated time.
+ */
 import { RaftTest } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
+import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 
 /** With this payload, 139 timers fit into the schedule, but not together with their errors. */
 const text = "x".repeat(60_000)
 
-/** Starts a machine whose timers each schedule their successor, and throw while `world.isBroken`. */
+/** Starts a state machine whose timers each schedule their successor, and throw while `world.isBroken`. */
 const start = Effect.fnUntraced(function* () {
   const world = { isBroken: false }
   class Billing extends StateMachine.Service<Billing>()("test/Billing", {
@@ -43,17 +48,18 @@ const start = Effect.fnUntraced(function* () {
 })
 
 it.effect("the log and the status warn before the schedule is full", () => {
-  const lines: Array<string> = []
+  const logs = LogCapture.make()
   return Effect.gen(function* () {
     const { billing, readShare } = yield* start()
-    // These take 82 % of 8 MiB.
+    // 115 timers take 82 % of 8 MiB, and a node warns from 80 % on.
     for (let count = 0; count < 115; count++) yield* billing.Subscribe()
     assert.closeTo((yield* readShare)!, 0.82, 0.01)
-    assert.match(lines.join("\n"), /test\/Billing uses 8\d % of its limit "schedule"/)
+    assert.match(logs.lines.join("\n"), /test\/Billing uses 8\d % of its limit "schedule"/)
 
+    // Add timers until one is refused.
     yield* Effect.repeat(Effect.isSuccess(billing.Subscribe()), { while: (isAccepted) => isAccepted })
     assert.closeTo((yield* readShare)!, 1, 0.01)
-  }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => void lines.push(String(message)))])))
+  }).pipe(Effect.provide(logs.layer))
 })
 
 it.effect("timers whose errors have filled the schedule run only if they are retried during a pause", () =>
@@ -61,6 +67,8 @@ it.effect("timers whose errors have filled the schedule run only if they are ret
     const { billing, cluster, node, readShare, world } = yield* start()
     const listFailed = node.scheduled({ state: "Failed", limit: 1000 })
     yield* cluster.expectFailure("no such plan")
+
+    // Fill the schedule, and let all timers fail. Their errors take it over its limit.
     const timerCount = 139
     for (let count = 0; count < timerCount; count++) yield* billing.Subscribe()
     world.isBroken = true
@@ -75,17 +83,17 @@ it.effect("timers whose errors have filled the schedule run only if they are ret
     yield* cluster.advance("1 second")
     assert.lengthOf(yield* listFailed, timerCount)
 
+    // A retry clears the error of its timer. During a pause, all errors are cleared before any timer runs.
     yield* node.pauseSchedule({ name: "Renew" })
     for (const { id } of failed) yield* node.retryScheduled(id)
     yield* node.resumeSchedule()
     yield* cluster.advance("1 second")
     assert.isEmpty(yield* listFailed)
+
+    // Every timer has run, so only their successors are pending.
     const pending = yield* node.scheduled({ state: "Pending", limit: 1000 })
     assert.lengthOf(pending, timerCount)
-    for (const { id } of failed)
-      assert.notInclude(
-        pending.map((item) => item.id),
-        id
-      )
+    const pendingIds = pending.map(({ id }) => id)
+    for (const { id } of failed) assert.notInclude(pendingIds, id)
   }).pipe(Effect.provide(Logger.layer([])))
 )

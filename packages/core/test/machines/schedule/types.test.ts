@@ -1,3 +1,7 @@
+/**
+ * Tests the types of `meta.schedule`, of `layerJobs`, and of the layers for several state machines. The
+ * compiler makes these checks, so a failure shows in the type check, and not when the tests run.
+ */
 import { expectTypeOf, it } from "vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -7,6 +11,10 @@ import type * as RaftNode from "../../../src/RaftNode.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import { Orders } from "../../support/Orders.ts"
 
+/**
+ * The handler of `Deposit` is itself a test: it may schedule any command or job, but only with valid
+ * arguments.
+ */
 class Bank extends StateMachine.Service<Bank>()("test/Bank", {
   state: Schema.Int,
   initial: 0,
@@ -37,11 +45,12 @@ class Bank extends StateMachine.Service<Bank>()("test/Bank", {
   queries: { Balance: { success: Schema.Int, read: (total) => total } }
 }) {}
 
+/** A service that a job's handler needs. */
 class Mailer extends Context.Service<Mailer, { readonly send: (to: string) => Effect.Effect<void> }>()(
   "Mailer"
 ) {}
 
-it("the layer of the jobs needs the node and what the handlers need, except a Scope", () => {
+it("layerJobs needs the node and what the handlers need, except a Scope", () => {
   const jobs = Bank.layerJobs({
     Notify: ({ to }) => Mailer.use((mailer) => mailer.send(to)),
     Audit: () => Effect.scope
@@ -49,11 +58,14 @@ it("the layer of the jobs needs the node and what the handlers need, except a Sc
   expectTypeOf<Layer.Services<typeof jobs>>().toEqualTypeOf<RaftNode.Of<Bank> | Mailer>()
 })
 
-it("a list provides each machine, its Node, and one RaftNode; a client only the machines", () => {
+it("layerMemory for a list provides each state machine, its Node, and one RaftNode", () => {
   const node = StateMachine.layerMemory([Bank, Orders])
   expectTypeOf<Layer.Success<typeof node>>().toEqualTypeOf<
     Bank | Orders | RaftNode.Of<Bank> | RaftNode.Of<Orders> | RaftNode.RaftNode
   >()
+})
+
+it("layerClient for a list provides only the state machines", () => {
   const client = StateMachine.layerClient([Bank, Orders], { endpoints: [] })
   expectTypeOf<Layer.Success<typeof client>>().toEqualTypeOf<Bank | Orders>()
 })

@@ -1,10 +1,18 @@
-/** What timers and operators see of wall clocks that are wrong by a year. */
+/**
+ * Tests what timers and operators see when wall clocks are wrong by a year. The nodes are real, and their
+ * network, disks and clocks are simulated. A test makes wall clocks jump, while the monotonic clocks keep
+ * running normally.
+ *
+ * Timers follow the _log's time_, from which entries get their timestamps. It never goes back, and jumps
+ * ahead to the leader's wall clock only when a term begins. Within a term, it approaches that clock at 0.5 to
+ * 1.1 times the normal rate (see `Timestamps.ts` and `ClockSkew.ts`).
+ */
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { NodeClock } from "@effect-raft/testing/internal/simulation/NodeProcess"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Logger from "effect/Logger"
 import * as Metric from "effect/Metric"
+import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import { includesSlow, scaled } from "../../../../../tools/vitest/Scale.ts"
 import type { NodeId } from "../../../src/Identity.ts"
 import { Orders } from "../../support/Orders.ts"
@@ -12,7 +20,10 @@ import * as WrongClockRuns from "../../support/WrongClockRuns.ts"
 
 const yearSeconds = 365 * 86_400
 
-/** A cluster with a timer of 30 days. */
+/**
+ * Starts a cluster with the timer "trial", which is due in 30 days, so it fires if the log's time jumps by a
+ * year. `follower` and `otherFollower` exist only if the cluster is large enough.
+ */
 const start = Effect.fnUntraced(function* (size: number) {
   const clocks = new Map<NodeId, NodeClock>()
   const cluster = yield* TestCluster.make(Orders, {
@@ -26,51 +37,61 @@ const start = Effect.fnUntraced(function* (size: number) {
   const leader = yield* cluster.awaitLeader()
   yield* cluster.at(leader).Plan({ name: "trial", after: 30 * 86_400_000 })
   yield* cluster.advance("1 second")
-  const [first, second] = cluster.nodeIds.filter((nodeId) => nodeId !== leader)
-  const jump = (nodeId: NodeId, years: number) => clocks.get(nodeId)!.jump(years * yearSeconds * 1000)
-  return { cluster, leader, first: first!, second: second!, jump }
+  const [follower, otherFollower] = cluster.nodeIds.filter((nodeId) => nodeId !== leader)
+  /** Moves the wall clock of a node. */
+  const jumpYears = (nodeId: NodeId, years: number) => clocks.get(nodeId)!.jump(years * yearSeconds * 1000)
+  return { cluster, leader, follower: follower!, otherFollower: otherFollower!, jumpYears }
 })
 
+/** The current value of a node's gauge. */
 const readGauge = (name: string, node: NodeId) =>
   Effect.map(Metric.snapshot, (series) => {
     const { state } = series.find(({ attributes, id }) => id === name && attributes?.["node"] === node)!
     return "value" in state ? Number(state.value) : Number.NaN
   })
 
-/** Runs a test with its own metrics, and a function that counts lines of the nodes' logs. */
-const observed =
+/** Gives a test its own metrics, and a function that counts the matching lines in the logs of all nodes. */
+const withLogsAndMetrics =
   <A, E, R>(body: (countLines: (pattern: RegExp) => number) => Effect.Effect<A, E, R>) =>
   () => {
-    const lines: Array<string> = []
-    return body((pattern) => lines.filter((line) => pattern.test(line)).length).pipe(
-      Effect.provide(Logger.layer([Logger.make(({ message }) => lines.push(String(message)))])),
+    const logs = LogCapture.make()
+    const countLines = (pattern: RegExp) => logs.lines.filter((line) => pattern.test(line)).length
+    return body(countLines).pipe(
+      Effect.provide(logs.layer),
       Effect.provideService(Metric.MetricRegistry, new Map())
     )
   }
 
 it.effect(
-  "a node whose clock is ahead says so, gets no transfer, loses the election, and fires no timer",
-  observed(
+  "a follower whose clock is ahead warns about it, cannot become the leader, and fires no timer",
+  withLogsAndMetrics(
     Effect.fnUntraced(function* (countLines) {
-      const { cluster, first, jump, leader, second } = yield* start(3)
-      jump(first, 1)
+      const { cluster, follower, jumpYears, leader, otherFollower } = yield* start(3)
+
+      // The follower warns, and its metrics show the skew, but do not count the timer as overdue.
+      jumpYears(follower, 1)
       yield* cluster.advance("5 seconds")
       assert.strictEqual(countLines(/The time is wrong/), 1)
       assert.strictEqual(countLines(/its clock is 36.* ahead of its peers/), 1)
-      assert.closeTo(yield* readGauge("raft_clock_skew_seconds", first), yearSeconds, 1)
-      assert.strictEqual(yield* readGauge("raft_schedule_overdue_seconds", first), 0)
+      assert.closeTo(yield* readGauge("raft_clock_skew_seconds", follower), yearSeconds, 1)
+      assert.strictEqual(yield* readGauge("raft_schedule_overdue_seconds", follower), 0)
+
+      // The leader refuses to transfer its leadership to that follower.
       const refusal = yield* cluster.drive(
-        Effect.flip(cluster.node(leader).transferLeadership({ to: first }))
+        Effect.flip(cluster.node(leader).transferLeadership({ to: follower }))
       )
       assert.include(refusal.message, "its clock is far ahead")
 
+      // The other follower refuses to vote for it, and wins the election itself.
       yield* cluster.kill(leader)
-      assert.strictEqual(yield* cluster.awaitLeader(), second)
+      assert.strictEqual(yield* cluster.awaitLeader(), otherFollower)
       assert.strictEqual(countLines(/refuses to vote/), 1)
-      jump(first, -1)
+
+      // Once the clock is corrected, no harm remains.
+      jumpYears(follower, -1)
       yield* cluster.advance("1 second")
-      assert.deepEqual(yield* cluster.at(second).Fired(), [])
-      assert.deepInclude((yield* cluster.node(first).status).health, {
+      assert.deepEqual(yield* cluster.at(otherFollower).Fired(), [])
+      assert.deepInclude((yield* cluster.node(follower).status).health, {
         clockSkewSeconds: 0,
         logAheadSeconds: 0
       })
@@ -79,31 +100,34 @@ it.effect(
 )
 
 it.effect(
-  "a voter gives in, with a warning, if only the node whose clock is ahead has the whole log",
-  observed(
+  "a node whose clock is ahead is elected after a wait, with a warning, if no other node has the whole log",
+  withLogsAndMetrics(
     Effect.fnUntraced(function* (countLines) {
-      const { cluster, first, jump, leader, second } = yield* start(3)
-      jump(first, 1)
-      yield* cluster.kill(second)
+      const { cluster, follower, jumpYears, leader, otherFollower } = yield* start(3)
+      jumpYears(follower, 1)
+      // The other follower misses an entry, so it cannot win the election once the leader is gone.
+      yield* cluster.kill(otherFollower)
       yield* cluster.at(leader).Fire({ name: "missed" })
       yield* cluster.kill(leader)
-      yield* cluster.start(second)
+      yield* cluster.start(otherFollower)
+
+      // It refuses its vote for ten election timeouts, and then gives in.
       yield* cluster.advance("4 seconds")
       assert.deepEqual(cluster.leaders(), [])
       yield* cluster.advance("4 seconds")
-      assert.deepEqual(cluster.leaders(), [first])
+      assert.deepEqual(cluster.leaders(), [follower])
       assert.strictEqual(countLines(/voting for it anyway/), 1)
     })
   )
 )
 
 it.effect(
-  "a cluster that was off for a year starts without a warning, and fires its timers",
-  observed(
+  "a cluster that was off for a year starts without a warning about clocks, and fires its timers",
+  withLogsAndMetrics(
     Effect.fnUntraced(function* (countLines) {
-      const { cluster, jump, leader } = yield* start(3)
+      const { cluster, jumpYears, leader } = yield* start(3)
       for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId)
-      for (const nodeId of cluster.nodeIds) jump(nodeId, 1)
+      for (const nodeId of cluster.nodeIds) jumpYears(nodeId, 1)
       for (const nodeId of cluster.nodeIds) yield* cluster.start(nodeId)
       yield* cluster.advance("4 seconds")
       assert.deepEqual(yield* cluster.at(leader).Fired(), ["trial"])
@@ -113,14 +137,17 @@ it.effect(
 )
 
 it.effect(
-  "a single node whose log is ahead says so, and measures an overdue job by the log's time",
-  observed(
+  "a single node warns if the log's time is ahead of its clock, and measures an overdue job by the log's time",
+  withLogsAndMetrics(
     Effect.fnUntraced(function* (countLines) {
-      const { cluster, jump, leader } = yield* start(1)
-      jump(leader, 1)
+      const { cluster, jumpYears, leader } = yield* start(1)
+      // A term begins while the clock is wrong, so the log's time stays ahead after the clock is corrected.
+      jumpYears(leader, 1)
       yield* cluster.restart(leader)
       yield* cluster.awaitLeader()
-      jump(leader, -1)
+      jumpYears(leader, -1)
+
+      // This job has no handler, so it becomes overdue. In 8 seconds, the log's time advances by only 4.
       yield* cluster.at(leader).Send({ to: ["ann"] })
       yield* cluster.advance("8 seconds")
       assert.strictEqual(countLines(/the log's time is 364d .* ahead of the clock/), 1)
@@ -132,18 +159,19 @@ it.effect(
 
 for (const size of [1, 3])
   it.effect(
-    `after all clocks of ${size} jump ahead, the leader says that the log is behind, and a new term corrects it`,
-    observed(
+    `if all clocks in a cluster of ${size} jump ahead, the leader warns that the log's time is behind, and a new term corrects it`,
+    withLogsAndMetrics(
       Effect.fnUntraced(function* (countLines) {
-        const { cluster, first, jump, leader } = yield* start(size)
-        for (const nodeId of cluster.nodeIds) jump(nodeId, 1)
+        const { cluster, follower, jumpYears, leader } = yield* start(size)
+        for (const nodeId of cluster.nodeIds) jumpYears(nodeId, 1)
         yield* cluster.advance("8 seconds")
         assert.strictEqual(countLines(/the log's time is 364d .* behind the clock/), 1)
         assert.closeTo(yield* readGauge("raft_log_ahead_seconds", leader), -yearSeconds, 2)
         assert.deepEqual(yield* cluster.at(leader).Fired(), [])
 
+        // With a new term, the log's time jumps to the clocks, and the timer fires.
         if (size === 1) yield* cluster.restart(leader)
-        else yield* cluster.drive(cluster.node(leader).transferLeadership({ to: first }))
+        else yield* cluster.drive(cluster.node(leader).transferLeadership({ to: follower }))
         const next = yield* cluster.awaitLeader()
         yield* cluster.advance("1 second")
         assert.strictEqual((yield* cluster.node(next).status).health.logAheadSeconds, 0)
@@ -158,11 +186,12 @@ if (includesSlow)
 
 it.effect("a stopping leader of two voters transfers leadership, even if its last entry is a day old", () =>
   Effect.gen(function* () {
-    const { cluster, first, jump, leader } = yield* start(2)
-    for (const nodeId of cluster.nodeIds) jump(nodeId, 1 / 365)
+    const { cluster, follower, jumpYears, leader } = yield* start(2)
+    for (const nodeId of cluster.nodeIds) jumpYears(nodeId, 1 / 365)
     yield* cluster.advance("1 second")
-    const before = yield* cluster.node(first).status
+    const before = yield* cluster.node(follower).status
     yield* cluster.stop(leader)
-    assert.strictEqual((yield* cluster.node(first).status).term, before.term + 1)
+    // The transfer makes the follower begin an election at once, which raises its term.
+    assert.strictEqual((yield* cluster.node(follower).status).term, before.term + 1)
   })
 )

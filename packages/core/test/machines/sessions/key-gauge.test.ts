@@ -1,4 +1,12 @@
-/** The gauge that tells operators how near the callers of a machine are to having their keys refused. */
+/**
+ * Tests `KeyTable.usedShare`, the gauge that tells operators how near the callers of a state machine are to
+ * having their idempotency keys refused. The tests use a real table, without a node.
+ *
+ * The keys of each caller, with their replies, may take a limited space, its _share_. A caller is a _native
+ * client_ (`kind: "client"`) or a _web user_. Once the table is half full, it accepts keys only from _light_
+ * callers, which use very little. The gauge is 1 when a native client has used its share, or when the table
+ * is half full. Keys expire after ten minutes.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Bytes from "effect/Bytes"
 import type { Caller } from "../../../src/Caller.ts"
@@ -8,12 +16,16 @@ import { metaAt } from "../../../../../tests/support/fixtures/Meta.ts"
 
 const billing: Caller = { kind: "client", id: "billing" }
 const shipping: Caller = { kind: "client", id: "shipping" }
+/** All anonymous web users count as one caller. */
 const visitor: Caller = { kind: "web", id: null }
 
 const minuteMillis = 60_000
 const halfTableBytes = inMemory.tableBytes / 2
 
-/** Sends a command with a new key, as the applier does, and returns whether the table accepted it. */
+/**
+ * Sends a command with a new key, as the applier does, and returns whether the table accepted it.
+ * `uptimeMillis` is the time of the command.
+ */
 const send = (table: KeyTable, caller: Caller, replyBytes: number, uptimeMillis = 0): boolean => {
   const call = IdempotencyKey.toCall({ key: crypto.randomUUID(), digest: 1 }, caller)
   if (table.findReply(call) !== undefined) return false
@@ -47,6 +59,7 @@ it("the gauge falls when the busiest client's keys expire, and then follows anot
   assert.closeTo(table.usedShare, 1 / 2, 0.001)
   send(table, shipping, inMemory.clientBytes / 8, 5 * minuteMillis)
 
+  // The key of billing expires. The gauge looks at the share of shipping only at its next call.
   table.expire(10 * minuteMillis)
   assert.isAtMost(table.usedShare, 1 / 8)
   send(table, shipping, inMemory.clientBytes / 8, 10 * minuteMillis)
@@ -69,16 +82,19 @@ it("a node that has restored a snapshot shows a full share as soon as it refuses
 it("a restore forgets the busiest client of the keys that it replaces", () => {
   const table = new KeyTable()
   send(table, billing, inMemory.clientBytes / 2)
+  // Without arguments, this restores an empty table.
   table.restore()
   assert.strictEqual(table.usedShare, 0)
 })
 
 it("two busy clients lock out the anonymous visitors but no light user, and the gauge shows it", () => {
   const table = new KeyTable()
+  // The visitors use too much to count as light. One busy client leaves the table less than half full.
   send(table, visitor, inMemory.lightCallerBytes)
   sendUntilRefused(table, billing)
   assert.isTrue(send(table, visitor, 10))
 
+  // The second busy client fills it to the half.
   sendUntilRefused(table, shipping)
   assert.isFalse(send(table, visitor, 10))
   assert.isTrue(send(table, { kind: "web", id: "ann" }, 10))

@@ -1,6 +1,12 @@
 /**
- * The table of idempotency keys, and the digest of a call. `@effect-raft/sqlite` tests clusters of both kinds
- * of machine.
+ * Tests the table of idempotency keys without a node, and the _digest_, a hash that tells a retry from
+ * another call with the same key. `@effect-raft/sqlite` tests keys in clusters, with both kinds of state
+ * machine.
+ *
+ * The table keeps each key with the reply to its first call for ten minutes. The keys of one caller may take
+ * only its _share_: 1 MiB for a web user, and 24 MiB for a native client. The table holds 64 MiB. Once it is
+ * half full, it accepts keys only from _light_ callers, which use less than 4 KiB, and keeps only replies of
+ * up to 1 KiB.
  */
 import { expect, it } from "@effect/vitest"
 import * as Bytes from "effect/Bytes"
@@ -15,9 +21,15 @@ import { metaAt } from "../../../../../tests/support/fixtures/Meta.ts"
 import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 const mebibyte = 1024 * 1024
+const minuteMillis = 60_000
+const retentionMillis = 10 * minuteMillis
 const replies = ReplyCodec.make({}, Codecs.binary)
 
-/** "new", "repeated", or why the call fails. */
+/**
+ * Sends the command of a web user through the table, as a replica does, at the time `uptimeMillis`. Returns
+ * "new" if the command runs, in which case `reply` is its reply. Returns "repeated" if the call gets an
+ * earlier reply, and otherwise the reason why it fails.
+ */
 const send = (
   table: KeyTable,
   owner: string,
@@ -26,13 +38,16 @@ const send = (
   uptimeMillis = 0
 ) => {
   const call = IdempotencyKey.toCall({ key: `${key}`, digest: 1 }, { kind: "web", id: owner })
-  const verdict = table.findReply(call)
-  if (verdict !== undefined)
-    return (replies.decode(verdict).value as RaftError | undefined)?.reason ?? "repeated"
-  table.recordReply(call, { ...metaAt(1), uptimeMillis }, reply)
-  return "new"
+  const answer = table.findReply(call)
+  if (answer === undefined) {
+    table.recordReply(call, { ...metaAt(1), uptimeMillis }, reply)
+    return "new"
+  }
+  const error = replies.decode(answer).value as RaftError | undefined
+  return error?.reason ?? "repeated"
 }
 
+/** Restores a snapshot of `source` into `table`, and checks that the snapshot has the size that it states. */
 const restoreFrom = (source: KeyTable, table = new KeyTable()): KeyTable => {
   const { chunks, totals } = source.snapshot()
   const saved = Bytes.concat(Array.from(chunks))
@@ -45,65 +60,98 @@ const restoreFrom = (source: KeyTable, table = new KeyTable()): KeyTable => {
 if (includesSlow)
   it("the upper half of the table is for light callers and small replies, and a full table evicts nothing", () => {
     const table = new KeyTable()
+    let lightUserCount = 0
+    const fillWithLightUsers = (untilBytes: number) => {
+      while (table.bytes < untilBytes) {
+        send(table, `light${lightUserCount}`, 0)
+        lightUserCount += 1
+      }
+    }
+
+    // Heavy users fill almost half of the table, each within its share, and light users fill the rest of that
+    // half.
     for (let user = 0; user < 33; user++) send(table, `heavy${user}`, 0, new Uint8Array(1_000_000))
-    let user = 0
-    while (table.bytes < 32 * mebibyte) send(table, `light${user++}`, 0)
+    fillWithLightUsers(32 * mebibyte)
     expect(send(table, "heavy0", 1)).toMatchObject({ bound: "idempotencyKeys", limit: 32 * mebibyte })
+
+    // A light user's command runs. But its reply is one byte too large to be kept, so a retry gets an error.
     expect(send(table, "ann", 0, new Uint8Array(1025))).toBe("new")
     expect(send(table, "ann", 0)).toMatchObject({ _tag: "CommandFailed", isApplied: true })
-    while (table.bytes < 64 * mebibyte) send(table, `light${user++}`, 0)
+
+    // A full table refuses even a new user, and still has the oldest keys.
+    fillWithLightUsers(64 * mebibyte)
     expect(send(table, "bob", 0)).toMatchObject({ bound: "idempotencyKeys", limit: 64 * mebibyte })
-    expect([send(table, "heavy0", 0), send(table, "light0", 0)]).toEqual(["repeated", "repeated"])
+    expect(send(table, "heavy0", 0)).toBe("repeated")
+    expect(send(table, "light0", 0)).toBe("repeated")
   })
 
-it("keys expire after ten minutes, a bounded number at each entry", () => {
+it("keys expire after ten minutes, but only a bounded number of them are removed at once", () => {
   const table = new KeyTable()
+  // One call of `expire` removes at most 256 keys, so these need two.
   for (let key = 0; key < 300; key++) send(table, "ann", key)
-  table.expire(599_999)
+  table.expire(retentionMillis - 1)
   expect(send(table, "ann", 0)).toBe("repeated")
-  table.expire(600_000)
+  table.expire(retentionMillis)
   expect(send(table, "ann", 299)).toBe("repeated")
-  table.expire(600_000)
-  expect([table.bytes, table.snapshot().totals]).toEqual([0, undefined])
+  table.expire(retentionMillis)
+  expect(table.bytes).toBe(0)
+  expect(table.snapshot().totals).toBeUndefined()
 })
 
 it("each key expires ten minutes after its own call, also on a node that has restored a snapshot", () => {
   const table = new KeyTable()
-  for (const minute of [0, 5]) send(table, "ann", minute, new Uint8Array(1), minute * 60_000)
-  expect(table.nextExpiryMillis).toBeLessThanOrEqual(600_000)
-  table.expire(899_000)
+  // Key 0 is used at minute 0, and key 5 at minute 5.
+  for (const minute of [0, 5]) send(table, "ann", minute, new Uint8Array(1), minute * minuteMillis)
+  const secondExpiryMillis = 5 * minuteMillis + retentionMillis
+  // A replica calls `expire` only from `nextExpiryMillis` on, so that may be early, but never late.
+  expect(table.nextExpiryMillis).toBeLessThanOrEqual(retentionMillis)
+  table.expire(secondExpiryMillis - 1_000)
+
   const restored = restoreFrom(table)
-  expect([restored.bytes, send(restored, "ann", 5)]).toEqual([table.bytes, "repeated"])
-  expect(restored.nextExpiryMillis).toBeLessThanOrEqual(900_000)
-  restored.expire(900_000)
+  expect(restored.bytes).toBe(table.bytes)
+  expect(send(restored, "ann", 5)).toBe("repeated")
+  expect(restored.nextExpiryMillis).toBeLessThanOrEqual(secondExpiryMillis)
+  restored.expire(secondExpiryMillis)
   expect(restored.bytes).toBe(0)
 })
 
-it("a caller gets back the allowance of the keys that have expired, and no more", () => {
+it("a caller gets back the space of the keys that have expired, and no more", () => {
   const table = new KeyTable()
-  const large = new Uint8Array(400_000)
+  // Two of these replies fit into a web user's share.
+  const largeReply = new Uint8Array(400_000)
+  /** Sends a command with a large reply, and returns whether a retry gets that reply. */
   const isReplyKept = (key: number, uptimeMillis: number) => {
     table.expire(uptimeMillis)
-    send(table, "ann", key, large, uptimeMillis)
+    send(table, "ann", key, largeReply, uptimeMillis)
     return send(table, "ann", key) === "repeated"
   }
-  expect([isReplyKept(1, 0), isReplyKept(2, 60_000), isReplyKept(3, 60_000)]).toEqual([true, true, false])
-  expect([isReplyKept(4, 600_000), isReplyKept(5, 600_000)]).toEqual([true, false])
+  expect(isReplyKept(1, 0)).toBe(true)
+  expect(isReplyKept(2, minuteMillis)).toBe(true)
+  expect(isReplyKept(3, minuteMillis)).toBe(false)
+
+  // Only key 1 has expired now, which makes space for one reply.
+  expect(isReplyKept(4, retentionMillis)).toBe(true)
+  expect(isReplyKept(5, retentionMillis)).toBe(false)
 })
 
 it("whoever waits for a key is told once, whether its command runs later, has run, or is in a snapshot", () => {
-  const [table, lagging] = [new KeyTable(), new KeyTable()]
+  const table = new KeyTable()
+  // The table of a node that gets the command only through a snapshot.
+  const lagging = new KeyTable()
   const caller = { kind: "web", id: "ann" } as const
   const told: Array<string> = []
-  const wait = (at: KeyTable, name: string, key = "a") => at.watch(key, caller, () => told.push(name))
+  const wait = (watched: KeyTable, waiter: string, key = "a") =>
+    watched.watch(key, caller, () => told.push(waiter))
   wait(table, "early")
   const cancel = wait(table, "cancelled")
   cancel()
   wait(lagging, "lagging")
   wait(lagging, "unrelated", "b")
   expect(told).toEqual([])
+
   table.recordReply(IdempotencyKey.toCall({ key: "a", digest: 1 }, caller), metaAt(1), new Uint8Array(1))
   expect(told).toEqual(["early"])
+
   wait(table, "late")
   restoreFrom(table, lagging)
   expect(told).toEqual(["early", "late", "lagging"])
@@ -113,33 +161,41 @@ it.each([
   ["a web user", { kind: "web", id: "ann" }, mebibyte],
   ["a native client", { kind: "client", id: "shop" }, 24 * mebibyte],
   ["the node's own process", undefined, 24 * mebibyte]
-] as const)("%s is warned once at half of its share, and refused at its end", (_, caller, shareBytes) => {
-  const table = new KeyTable()
-  const warnedAt: Array<number> = []
-  for (let key = 0; ; key++) {
-    const call = IdempotencyKey.toCall({ key: `${key}`, digest: 1 }, caller)
-    if (table.findReply(call) !== undefined) break
-    if (table.recordReply(call, metaAt(1), new Uint8Array(1024))) warnedAt.push(table.bytes / shareBytes)
+] as const)(
+  "%s causes one warning at half of its share, and is refused when the share is full",
+  (_, caller, shareBytes) => {
+    const table = new KeyTable()
+    const warnedAt: Array<number> = []
+    for (let key = 0; ; key++) {
+      const call = IdempotencyKey.toCall({ key: `${key}`, digest: 1 }, caller)
+      if (table.findReply(call) !== undefined) break
+      const needsWarning = table.recordReply(call, metaAt(1), new Uint8Array(1024))
+      if (needsWarning) warnedAt.push(table.bytes / shareBytes)
+    }
+    expect(warnedAt).toEqual([expect.closeTo(0.5)])
+    expect(table.bytes / shareBytes).toBeCloseTo(1)
   }
-  expect(warnedAt).toEqual([expect.closeTo(0.5)])
-  expect(table.bytes / shareBytes).toBeCloseTo(1)
-})
+)
 
-it("a full quota of the machine leaves the key unused", () => {
+it("a command that the state machine's quota refuses leaves its key unused, so that a retry runs", () => {
   const table = new KeyTable()
-  send(
-    table,
-    "ann",
-    0,
-    replies.encode({ isError: true, value: fromReason(new QuotaExceeded({ resource: "disk" })) })
-  )
+  const refusal = replies.encode({
+    isError: true,
+    value: fromReason(new QuotaExceeded({ resource: "disk" }))
+  })
+  send(table, "ann", 0, refusal)
   expect(send(table, "ann", 0)).toBe("new")
 })
 
-it("the digest tells values apart, but not the order of fields or a field that is undefined", () => {
-  const digest = (value: unknown) => IdempotencyKey.digestCall("Shop", "Buy", { value })
-  expect(digest({ a: 1, b: 2 })).toBe(digest({ b: 2, c: undefined, a: 1 }))
-  expect(digest(1)).not.toBe(IdempotencyKey.digestCall("Shop", "Sell", { value: 1 }))
+/** The digest of a call of the command `Buy` that has this value in its payload. */
+const digestOfBuy = (value: unknown) => IdempotencyKey.digestCall("Shop", "Buy", { value })
+
+it("the digest ignores the order of fields, and a field that is undefined", () => {
+  expect(digestOfBuy({ a: 1, b: 2 })).toBe(digestOfBuy({ b: 2, c: undefined, a: 1 }))
+})
+
+it("the digest differs between commands, between values, and between the types of values", () => {
+  expect(digestOfBuy(1)).not.toBe(IdempotencyKey.digestCall("Shop", "Sell", { value: 1 }))
   const values = [1, 2].flatMap((n) => [
     n,
     `${n}`,
@@ -150,10 +206,11 @@ it("the digest tells values apart, but not the order of fields or a field that i
     new Set([n]),
     Option.some(n)
   ])
-  expect(new Set(values.map(digest)).size).toBe(values.length)
+  expect(new Set(values.map(digestOfBuy)).size).toBe(values.length)
 })
 
-it("two secrets give one digest, wherever they are in the payload", () => {
+// The digest is stored in the log, where it would let a reader test guessed passwords.
+it("the digest does not depend on Redacted values, wherever they are in the payload", () => {
   const digest = (text: string) => {
     const secret = Redacted.make(text)
     const nested = [{ secret }, Option.some(secret), new Map([[secret, secret]]), new Set([secret])]
@@ -163,14 +220,17 @@ it("two secrets give one digest, wherever they are in the payload", () => {
 })
 
 it.each([
+  // A key must be printable ASCII, and not empty.
   ["", 1],
   ["é", 1],
+  // A digest must be a natural number.
   ["a", Number.NaN],
   ["a", -1],
+  // A tab is allowed only in a web page's key: 36 characters, the tab, and a number without leading zeros.
   [`${"a".repeat(36)}\t07`, 0],
   [`${"a".repeat(36)}\t`, 0],
   [`${"a".repeat(35)}\t7`, 0]
-])("a forged header with the key %j and the digest %d is invalid", (key, digest) => {
+])("a call with the key %j and the digest %d is invalid", (key, digest) => {
   const call = IdempotencyKey.toCall({ key, digest }, { kind: "web", id: "ann" })
   expect(IdempotencyKey.validate(call)).toContain("expected")
 })

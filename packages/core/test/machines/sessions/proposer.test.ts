@@ -1,4 +1,11 @@
-/** The session behind the methods of a state machine: when it is opened, replaced and closed. */
+/**
+ * Tests when `Session.make` opens, replaces and closes the session behind the methods of a state machine.
+ *
+ * There is no cluster. `LocalSessions` applies each _record_ that a session sends (`Open`, `Command`,
+ * `KeepAlive` or `Close`) at once to a real session table and a `Journal`, whose state is a list of texts.
+ * The tests delay or fail records, and set the timestamps of the entries to make a session expire.
+ * `propose(text)` sends the command that appends a text, and `view()` returns the list.
+ */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -13,177 +20,218 @@ import { intercept, makeProposer } from "../../support/LocalSessions.ts"
 
 const limits = { timeoutMillis: 40_000, maxReplies: 4, maxReplyBytes: 1_000 }
 
-const group = (options: Partial<LocalSessions.Options> = {}) => {
+/** If the timestamps of the entries jump ahead by this much, the session has expired. */
+const pastExpiryMillis = 10 * limits.timeoutMillis
+
+/** Makes the stand-in for a Raft group. */
+const makeGroup = (options: Partial<LocalSessions.Options> = {}) => {
   const local = LocalSessions.make(Journal.internals.machine, { limits, ...options })
-  const count = (tag: string) => local.records.filter(({ _tag }) => _tag === tag).length
   return {
     ...local,
-    count,
-    slowOpen: intercept(local.channel, "Open", (attempt) => Effect.delay(attempt, "1 second"))
+    /** How many records with this tag have been applied. */
+    count: (tag: string) => local.records.filter(({ _tag }) => _tag === tag).length,
+    /** Like `channel`, but opening a session takes a second. */
+    slowOpenChannel: intercept(local.channel, "Open", (attempt) => Effect.delay(attempt, "1 second"))
   }
 }
 
-const lost = fromReason(new OutcomeUnknown({ detail: "lost" }))
-const nowhere = fromReason(new NotLeader({ leader: null }))
+/** After this error, a command may or may not have been applied. */
+const replyLost = fromReason(new OutcomeUnknown({ detail: "lost" }))
+/** After this error, the attempt has certainly had no effect. */
+const noLeader = fromReason(new NotLeader({ leader: null }))
 
-const start = <A, E>(effect: Effect.Effect<A, E>) => Effect.forkChild(effect, { startImmediately: true })
+/** A fencing token is the term of a leader, and all entries here have term 1. */
+const staleToken = 7
+
+/** Runs an effect in the background, and returns once it has run up to its first wait. */
+const fork = <A, E>(effect: Effect.Effect<A, E>) => Effect.forkChild(effect, { startImmediately: true })
 
 describe("Session.make", () => {
   it.effect("opens no session before the first command, and one for concurrent commands", () =>
     Effect.gen(function* () {
-      const local = group()
-      const propose = yield* makeProposer(local.slowOpen)
+      const group = makeGroup()
+      const propose = yield* makeProposer(group.slowOpenChannel)
       yield* TestClock.adjust("1 minute")
-      assert.isEmpty(local.records)
-      const calls = yield* Effect.forEach(["a", "b", "c"], (text) => start(propose(text)))
+      assert.isEmpty(group.records)
+      const calls = yield* Effect.forEach(["a", "b", "c"], (text) => fork(propose(text)))
       yield* TestClock.adjust("1 second")
       yield* Fiber.joinAll(calls)
-      assert.deepStrictEqual([local.count("Open"), local.view()], [1, ["a", "b", "c"]])
+      assert.strictEqual(group.count("Open"), 1)
+      assert.deepStrictEqual(group.view(), ["a", "b", "c"])
     })
   )
 
   it.effect("closes the session a minute after the last command, and opens another for the next", () =>
     Effect.gen(function* () {
-      const local = group()
-      const propose = yield* makeProposer(local.channel)
-      for (let i = 0; i < 3; i++) {
+      const group = makeGroup()
+      const propose = yield* makeProposer(group.channel)
+      for (let command = 0; command < 3; command++) {
         yield* propose("x")
         yield* TestClock.adjust("59 seconds")
       }
-      assert.deepStrictEqual([local.count("Open"), local.count("Close")], [1, 0])
+      assert.strictEqual(group.count("Open"), 1)
+      assert.strictEqual(group.count("Close"), 0)
+
+      // An idle session is closed 60 to 70 seconds after its last command.
       yield* TestClock.adjust("11 seconds")
-      assert.strictEqual(local.count("Close"), 1)
+      assert.strictEqual(group.count("Close"), 1)
       yield* propose("y")
-      assert.deepStrictEqual([local.count("Open"), local.count("Command")], [2, 4])
+      assert.strictEqual(group.count("Open"), 2)
+      assert.strictEqual(group.count("Command"), 4)
     })
   )
 
-  it.effect("keeps the session open while a command waits, and not after its interruption", () =>
-    Effect.gen(function* () {
-      const local = group()
-      const propose = yield* makeProposer(intercept(local.channel, "Command", () => Effect.never))
-      const waiting = yield* start(propose("x"))
-      yield* TestClock.adjust("5 minutes")
-      assert.strictEqual(local.count("Close"), 0)
-      yield* Fiber.interrupt(waiting)
-      yield* TestClock.adjust("70 seconds")
-      assert.strictEqual(local.count("Close"), 1)
-    })
+  it.effect(
+    "keeps the session open while a command waits, and closes it after that command is interrupted",
+    () =>
+      Effect.gen(function* () {
+        const group = makeGroup()
+        const propose = yield* makeProposer(intercept(group.channel, "Command", () => Effect.never))
+        const waiting = yield* fork(propose("x"))
+        yield* TestClock.adjust("5 minutes")
+        assert.strictEqual(group.count("Close"), 0)
+        yield* Fiber.interrupt(waiting)
+        yield* TestClock.adjust("70 seconds")
+        assert.strictEqual(group.count("Close"), 1)
+      })
   )
 
   it.effect("serves the other commands if the one that began to open the session is interrupted", () =>
     Effect.gen(function* () {
-      const local = group()
-      const propose = yield* makeProposer(local.slowOpen)
-      const [first, second] = [yield* start(propose("a")), yield* start(propose("b"))]
+      const group = makeGroup()
+      const propose = yield* makeProposer(group.slowOpenChannel)
+      const first = yield* fork(propose("a"))
+      const second = yield* fork(propose("b"))
       yield* Fiber.interrupt(first)
       yield* TestClock.adjust("1 second")
       yield* Fiber.join(second)
-      assert.deepStrictEqual([local.count("Open"), local.view()], [1, ["b"]])
+      assert.strictEqual(group.count("Open"), 1)
+      assert.deepStrictEqual(group.view(), ["b"])
     })
   )
 
   it.effect("replaces an expired session once, also if a command learns of the expiry late", () =>
     Effect.gen(function* () {
       let nowMillis = 0
-      const local = group({ nowMillis: () => nowMillis })
+      const group = makeGroup({ nowMillis: () => nowMillis })
       const propose = yield* makeProposer(
-        intercept(local.channel, "Command", (attempt, request) =>
+        intercept(group.channel, "Command", (attempt, request) =>
           Effect.delay(attempt, decodeText(request.command) === "late" ? 500 : 100)
         )
       )
-      yield* start(propose("a"))
+      yield* fork(propose("a"))
       yield* TestClock.adjust(100)
-      nowMillis += 10 * limits.timeoutMillis
-      const calls = [yield* start(propose("late")), yield* start(propose("b"))]
+
+      // Both commands are sent in the expired session. "b" opens the next one, which "late" must use too.
+      nowMillis += pastExpiryMillis
+      const calls = [yield* fork(propose("late")), yield* fork(propose("b"))]
       yield* TestClock.adjust("1 second")
       yield* Fiber.joinAll(calls)
-      assert.deepStrictEqual([local.count("Open"), local.view()], [2, ["a", "b", "late"]])
+      assert.strictEqual(group.count("Open"), 2)
+      assert.deepStrictEqual(group.view(), ["a", "b", "late"])
     })
   )
 
   it.effect("does not repeat in a new session a command that the expired one may have applied", () =>
     Effect.gen(function* () {
       let nowMillis = 0
-      const local = group({
+      const group = makeGroup({
         nowMillis: () => nowMillis,
+        // The first command is applied, but its reply is lost, and the session expires before the retry.
         failAfter: ({ _tag }) => {
           if (_tag !== "Command" || nowMillis > 0) return undefined
-          nowMillis += 10 * limits.timeoutMillis
-          return lost
+          nowMillis += pastExpiryMillis
+          return replyLost
         }
       })
-      const propose = yield* makeProposer(local.channel)
-      const call = yield* start(Effect.flip(propose("a")))
+      const propose = yield* makeProposer(group.channel)
+      const call = yield* fork(Effect.flip(propose("a")))
       yield* TestClock.adjust("1 second")
       const error = yield* Fiber.join(call)
       assert.deepStrictEqual([error.reason._tag, error.outcome], ["SessionExpired", "unknown"])
       yield* propose("b")
-      assert.deepStrictEqual(local.view(), ["a", "b"])
+      assert.deepStrictEqual(group.view(), ["a", "b"])
     })
   )
 
   it.effect("does not repeat in a new session a command whose second attempt may have been applied", () =>
     Effect.gen(function* () {
+      // The first attempt finds no leader. The second is applied, but its reply is lost. By the third, the
+      // session has expired.
       let attempts = 0
-      const local = group({
-        nowMillis: () => (attempts > 2 ? 10 * limits.timeoutMillis : 0),
-        failBefore: ({ _tag }) => (_tag === "Command" && ++attempts === 1 ? nowhere : undefined),
-        failAfter: () => (attempts === 2 ? lost : undefined)
+      const group = makeGroup({
+        nowMillis: () => (attempts > 2 ? pastExpiryMillis : 0),
+        failBefore: ({ _tag }) => {
+          if (_tag !== "Command") return undefined
+          attempts += 1
+          return attempts === 1 ? noLeader : undefined
+        },
+        failAfter: () => (attempts === 2 ? replyLost : undefined)
       })
-      const propose = yield* makeProposer(local.channel)
-      const call = yield* start(Effect.flip(propose("a")))
+      const propose = yield* makeProposer(group.channel)
+      const call = yield* fork(Effect.flip(propose("a")))
       yield* TestClock.adjust("1 second")
-      assert.deepStrictEqual([local.view(), (yield* Fiber.join(call)).outcome], [["a"], "unknown"])
+      assert.deepStrictEqual(group.view(), ["a"])
+      const error = yield* Fiber.join(call)
+      assert.strictEqual(error.outcome, "unknown")
     })
   )
 
   it.effect("keeps its session after a command that is refused", () =>
     Effect.gen(function* () {
       const invalid = fromReason(new InvalidCommand({ detail: "too large" }))
-      const local = group({ failBefore: ({ _tag }) => (_tag === "Command" ? invalid : undefined) })
-      const propose = yield* makeProposer(local.channel)
+      const group = makeGroup({ failBefore: ({ _tag }) => (_tag === "Command" ? invalid : undefined) })
+      const propose = yield* makeProposer(group.channel)
       for (const text of ["a", "b"]) yield* Effect.flip(propose(text))
-      assert.strictEqual(local.count("Open"), 1)
+      assert.strictEqual(group.count("Open"), 1)
     })
   )
 
   it.effect("opens a session after an outage in which it could not, for a command that has time left", () =>
     Effect.gen(function* () {
       let isDown = true
-      const local = group({ failBefore: () => (isDown ? nowhere : undefined) })
-      const propose = yield* makeProposer(local.channel, { timeoutMillis: 10_000 })
-      const early = yield* start(Effect.flip(propose("early")))
+      const group = makeGroup({ failBefore: () => (isDown ? noLeader : undefined) })
+      const propose = yield* makeProposer(group.channel, { timeoutMillis: 10_000 })
+      // The outage lasts 11 seconds. The first command times out after 10, and the second would after 15.
+      const early = yield* fork(Effect.flip(propose("early")))
       yield* TestClock.adjust("5 seconds")
-      const late = yield* start(propose("late"))
+      const late = yield* fork(propose("late"))
       yield* TestClock.adjust("6 seconds")
       isDown = false
       yield* TestClock.adjust("1 second")
       yield* Fiber.join(late)
-      assert.deepStrictEqual([(yield* Fiber.join(early)).outcome, local.view()], ["none", ["late"]])
+      const earlyError = yield* Fiber.join(early)
+      assert.strictEqual(earlyError.outcome, "none")
+      assert.deepStrictEqual(group.view(), ["late"])
     })
   )
 
-  it.effect("refuses a stale token for certain, even without exactlyOnce and after a lost answer", () =>
-    Effect.gen(function* () {
-      const errors = [lost]
-      const local = group({ failAfter: ({ _tag }) => (_tag === "Command" ? errors.pop() : undefined) })
-      const channel = yield* Session.make(local.channel, { exactlyOnce: false })
-      const call = yield* start(Effect.flip(channel.sendCommand(encodeText("a"), { token: 7 })))
-      yield* TestClock.adjust("1 second")
-      assert.deepStrictEqual([(yield* Fiber.join(call)).reason._tag, local.view()], ["StaleToken", []])
-    })
+  it.effect(
+    "says that a command with a stale token had no effect, even without exactlyOnce and after a lost reply",
+    () =>
+      Effect.gen(function* () {
+        // Only the reply to the first attempt is lost.
+        const errors = [replyLost]
+        const group = makeGroup({ failAfter: ({ _tag }) => (_tag === "Command" ? errors.pop() : undefined) })
+        const channel = yield* Session.make(group.channel, { exactlyOnce: false })
+        const call = yield* fork(Effect.flip(channel.sendCommand(encodeText("a"), { token: staleToken })))
+        yield* TestClock.adjust("1 second")
+        const error = yield* Fiber.join(call)
+        assert.deepStrictEqual([error.reason._tag, error.outcome], ["StaleToken", "none"])
+        assert.deepStrictEqual(group.view(), [])
+      })
   )
 
   it.effect("fails a refused command at once, while an earlier one is still pending", () =>
     Effect.gen(function* () {
+      // The command without a token is never answered.
       const channel = yield* Session.make(
-        intercept(group().channel, "Command", (attempt, { token }) =>
+        intercept(makeGroup().channel, "Command", (attempt, { token }) =>
           token === undefined ? Effect.never : attempt
         )
       )
-      yield* start(channel.sendCommand(encodeText("pending")))
-      const call = yield* start(Effect.flip(channel.sendCommand(encodeText("stale"), { token: 7 })))
+      yield* fork(channel.sendCommand(encodeText("pending")))
+      const call = yield* fork(Effect.flip(channel.sendCommand(encodeText("stale"), { token: staleToken })))
       yield* TestClock.adjust(1)
       assert.nestedPropertyVal(call.pollUnsafe(), "value.reason._tag", "StaleToken")
     })
@@ -191,14 +239,15 @@ describe("Session.make", () => {
 
   it.effect("closes the session with its Scope, and then fails commands without sending them", () =>
     Effect.gen(function* () {
-      const local = group()
+      const group = makeGroup()
       const scope = yield* Scope.make()
-      const propose = yield* Scope.provide(makeProposer(local.channel), scope)
+      const propose = yield* Scope.provide(makeProposer(group.channel), scope)
       yield* propose("a")
       yield* Scope.close(scope, Exit.void)
-      assert.strictEqual(specificOf((yield* Effect.flip(propose("b"))).reason)._tag, "ShuttingDown")
+      const error = yield* Effect.flip(propose("b"))
+      assert.strictEqual(specificOf(error.reason)._tag, "ShuttingDown")
       assert.deepStrictEqual(
-        local.records.map(({ _tag }) => _tag),
+        group.records.map(({ _tag }) => _tag),
         ["Open", "Command", "Close"]
       )
     })
@@ -208,12 +257,13 @@ describe("Session.make", () => {
     Effect.gen(function* () {
       const scope = yield* Scope.make()
       const propose = yield* Scope.provide(
-        makeProposer(intercept(group().channel, "Open", () => Effect.never)),
+        makeProposer(intercept(makeGroup().channel, "Open", () => Effect.never)),
         scope
       )
-      const call = yield* start(Effect.flip(propose("a")))
+      const call = yield* fork(Effect.flip(propose("a")))
       yield* Scope.close(scope, Exit.void)
-      assert.strictEqual(specificOf((yield* Fiber.join(call)).reason)._tag, "ShuttingDown")
+      const error = yield* Fiber.join(call)
+      assert.strictEqual(specificOf(error.reason)._tag, "ShuttingDown")
     })
   )
 })

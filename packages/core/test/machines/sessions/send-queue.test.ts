@@ -1,3 +1,8 @@
+/**
+ * Tests how a session's `SendQueue` counts interrupted commands. The queue limits how many commands are in
+ * flight. Further ones wait until they are _admitted_, and count as in flight from then on. The test uses a
+ * real queue whose clock stands still, without a session.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -15,25 +20,29 @@ it.effect("an interrupted command frees capacity for another only if it had been
       runFork: constVoid,
       countRefusals: constVoid
     })
-    const fill = () => {
+    /** Starts commands until the limit is reached, and returns for how many there was capacity. */
+    const useFreeCapacity = () => {
       let started = 0
       while (queue.tryStart()) started += 1
       return started
     }
     const deadline = new Deadline(yield* Clock.Clock, 1000)
+    /** Adds a command that has to wait, and that is never answered. Returns its fiber. */
     const enqueue = () =>
       Effect.forkChild(
         queue.enqueue(deadline, () => Effect.never),
         { startImmediately: true }
       )
-    fill()
+    useFreeCapacity()
 
+    // This command is interrupted while it is still waiting.
     yield* Fiber.interrupt(yield* enqueue())
-    assert.strictEqual(fill(), 0)
+    assert.strictEqual(useFreeCapacity(), 0)
 
+    // This one is admitted when an earlier command ends, and is interrupted after that.
     const command = yield* enqueue()
     queue.end(Exit.fail("refused"))
     yield* Fiber.interrupt(command)
-    assert.strictEqual(fill(), 1)
+    assert.strictEqual(useFreeCapacity(), 1)
   })
 )
