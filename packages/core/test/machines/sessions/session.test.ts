@@ -1,4 +1,15 @@
-/** The session handle: its numbers, retries and errors, and that it leaves nothing behind. */
+/**
+ * Tests the client's side of a session (`Session.ts`): how it numbers, retries and holds back commands, which
+ * errors it reports, and how it is kept alive and closed.
+ *
+ * The session, the session table and the state machine are real, but there is no cluster: `LocalSessions`
+ * applies each message at once, unless a test makes it fail or delays it. Time is virtual. The state machine
+ * is `Journal`, a list of texts. `session.append` adds a text, and returns the position that it got, from 0.
+ *
+ * A _record_ is a message to the session table: `Open`, `Command`, `KeepAlive` or `Close`. Each sending of a
+ * record is an _attempt_. The table keeps a command's reply until the client _acknowledges_ it, which the
+ * client does by sending `acknowledgedBelow`, the sequence number below which all its commands have ended.
+ */
 import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
@@ -28,10 +39,14 @@ import { intercept, makeProposer, openSession } from "../../support/LocalSession
 
 const limits = { timeoutMillis: 4_000, maxReplies: 4, maxReplyBytes: 1_000 }
 
-const group = (options: Partial<LocalSessions.Options> = {}) =>
+/** The time that a command has for all its waits and attempts, unless its session is opened with another. */
+const defaultTimeoutSeconds = 30
+
+/** Stands in for a cluster. `records` lists the records that it has applied, and `view()` is its journal. */
+const makeGroup = (options: Partial<LocalSessions.Options> = {}) =>
   LocalSessions.make(Journal.internals.machine, { limits, ...options })
 
-/** Throws on every command. */
+/** Has the same command as `Journal`, but its handler always throws. */
 class Fragile extends StateMachine.Service<Fragile>()("test/Fragile", {
   state: Schema.Int,
   initial: 0,
@@ -46,21 +61,37 @@ class Fragile extends StateMachine.Service<Fragile>()("test/Fragile", {
   }
 }) {}
 
-const lost = fromReason(new OutcomeUnknown({ detail: "lost" }))
-const nowhere = fromReason(new NotLeader({ leader: null }))
+/** The error of an attempt that may have been applied. A session retries it. */
+const replyLost = fromReason(new OutcomeUnknown({ detail: "lost" }))
+/** The error of an attempt that has certainly not been applied. A session retries it too. */
+const notLeader = fromReason(new NotLeader({ leader: null }))
 
-/** Fails commands with these errors, one after the other, and then no more. */
-const failing = (...errors: ReadonlyArray<RaftError>) => {
-  const left = [...errors]
-  return (record: SessionRecord) => (record._tag === "Command" ? left.shift() : undefined)
+/**
+ * Fails the first attempts at commands with these errors, one each, and lets all others pass. As
+ * `failBefore`, it fails them without applying them. As `failAfter`, it fails them after they are applied.
+ */
+const failCommandsWith = (...errors: ReadonlyArray<RaftError>) => {
+  const remaining = [...errors]
+  return (record: SessionRecord) => (record._tag === "Command" ? remaining.shift() : undefined)
 }
 
-const commandsOf = ({ records }: ReturnType<typeof group>) =>
-  records.flatMap((record) =>
-    record._tag === "Command" ? [[record.sequence, record.acknowledgedBelow] as const] : []
-  )
+/** The numbers in each `Command` record that has reached the session table, including duplicates. */
+const commandsOf = ({ records }: ReturnType<typeof makeGroup>) =>
+  records
+    .filter((record) => record._tag === "Command")
+    .map(({ acknowledgedBelow, sequence }) => ({ sequence, acknowledgedBelow }))
 
-/** Lets virtual time pass until the effect ends. */
+/** The calls that are still running, or have not succeeded. */
+const notSucceeded = <A, E>(calls: ReadonlyArray<Fiber.Fiber<A, E>>) =>
+  calls.filter((call) => call.pollUnsafe()?._tag !== "Success")
+
+/** Lets virtual time pass, one second at a time. */
+const passSeconds = (seconds: number) =>
+  Effect.gen(function* () {
+    for (let second = 0; second < seconds; second++) yield* TestClock.adjust("1 second")
+  })
+
+/** Runs the effect, and lets virtual time pass until it ends. */
 const drive = <A, E, R>(effect: Effect.Effect<A, E, R>) =>
   Effect.gen(function* () {
     const fiber = yield* Effect.forkChild(effect, { startImmediately: true })
@@ -68,7 +99,7 @@ const drive = <A, E, R>(effect: Effect.Effect<A, E, R>) =>
     return yield* Fiber.join(fiber)
   })
 
-/** Counts the steps of all fibers. */
+/** Counts the steps of all fibers, which measures work independently of the host's speed. */
 class CountingScheduler extends Scheduler.MixedScheduler {
   steps = 0
   override shouldYield(fiber: Fiber.Fiber<unknown, unknown>): boolean {
@@ -77,50 +108,55 @@ class CountingScheduler extends Scheduler.MixedScheduler {
   }
 }
 
-describe("Session", () => {
+describe("a session", () => {
   it.effect("gives each command its own number and acknowledges answered commands", () =>
     Effect.gen(function* () {
-      const local = group()
-      const session = yield* openSession(local.channel)
+      const group = makeGroup()
+      const session = yield* openSession(group.channel)
       for (const text of ["a", "b", "c"]) yield* session.append(text)
-      assert.deepStrictEqual(commandsOf(local), [
-        [1, 1],
-        [2, 2],
-        [3, 3]
+      assert.deepStrictEqual(commandsOf(group), [
+        { sequence: 1, acknowledgedBelow: 1 },
+        { sequence: 2, acknowledgedBelow: 2 },
+        { sequence: 3, acknowledgedBelow: 3 }
       ])
     })
   )
 
   it.effect("repeats a command with the same number when an answer is lost", () =>
     Effect.gen(function* () {
-      const local = group({ failAfter: failing(lost, lost) })
-      const session = yield* openSession(local.channel)
+      const group = makeGroup({ failAfter: failCommandsWith(replyLost, replyLost) })
+      const session = yield* openSession(group.channel)
       const { index, reply } = yield* drive(session.sendExactlyOnce(encodeText("once")))
       assert.strictEqual(decodeCount(reply), 0)
+      // The `Open` has index 1, and the three attempts have 2, 3 and 4.
       assert.strictEqual(index, 2, "the index of the first attempt, not of the repeated ones")
-      assert.deepStrictEqual(local.view(), ["once"])
+      assert.deepStrictEqual(group.view(), ["once"])
       assert.deepStrictEqual(
-        commandsOf(local).map(([sequence]) => sequence),
+        commandsOf(group).map(({ sequence }) => sequence),
         [1, 1, 1]
       )
     })
   )
 
-  it.effect("says that a command has failed, also if the first answer was lost", () =>
+  it.effect("fails with CommandFailed if the handler throws, even if the first answer was lost", () =>
     Effect.gen(function* () {
-      const local = LocalSessions.make(Fragile.internals.machine, { limits, failAfter: failing(lost) })
-      const session = yield* openSession(local.channel)
+      const group = LocalSessions.make(Fragile.internals.machine, {
+        limits,
+        failAfter: failCommandsWith(replyLost)
+      })
+      const session = yield* openSession(group.channel)
       const error = yield* drive(Effect.flip(session.append("x")))
       assert.strictEqual(error.reason._tag, "CommandFailed")
       assert.strictEqual(error.outcome, "none")
     })
   )
 
-  it.effect("opens another session when the answer to the first attempt is lost", () =>
+  it.effect("is opened again, with a new id, if the answer to its Open is lost", () =>
     Effect.gen(function* () {
-      let losses = 1
-      const local = group({ failAfter: () => (losses-- > 0 ? lost : undefined) })
-      const session = yield* drive(openSession(local.channel))
+      const errors = [replyLost]
+      const group = makeGroup({ failAfter: () => errors.shift() })
+      const session = yield* drive(openSession(group.channel))
+      // A session's id holds the index of the entry that opened it. The first attempt has index 1.
       assert.strictEqual(session.id.index, 2)
       assert.strictEqual(yield* session.append("a"), 0)
     })
@@ -130,7 +166,7 @@ describe("Session", () => {
     Effect.gen(function* () {
       const invalid = fromReason(new InvalidCommand({ detail: "no" }))
       for (const error of [invalid, fromReason(new ShuttingDown())]) {
-        const session = yield* openSession(group({ failBefore: failing(error) }).channel)
+        const session = yield* openSession(makeGroup({ failBefore: failCommandsWith(error) }).channel)
         const failure = yield* Effect.flip(session.append("x"))
         assert.strictEqual(failure, error)
         assert.strictEqual(failure.outcome, "none")
@@ -139,17 +175,19 @@ describe("Session", () => {
     })
   )
 
-  it.effect("continues its retries when the wall clock is set", () =>
+  it.effect("keeps retrying when the wall clock jumps far beyond its timeout", () =>
     Effect.gen(function* () {
+      const hourMillis = 3_600_000
+      // This clock follows the test's clock without drift. `jump` moves only its wall clock.
       const clock = new NodeClock(yield* Clock.Clock, 0)
-      const failures = failing(nowhere, nowhere)
-      const local = group({
+      const failures = failCommandsWith(notLeader, notLeader)
+      const group = makeGroup({
         failBefore: (record) => {
-          if (record._tag === "Command") clock.jump(3_600_000)
+          if (record._tag === "Command") clock.jump(hourMillis)
           return failures(record)
         }
       })
-      const proposed = Effect.flatMap(openSession(local.channel), (session) => session.append("x"))
+      const proposed = Effect.flatMap(openSession(group.channel), (session) => session.append("x"))
       assert.strictEqual(yield* drive(Effect.provideService(proposed, Clock.Clock, clock)), 0)
     })
   )
@@ -157,23 +195,25 @@ describe("Session", () => {
   it.effect("fails with outcome none if no attempt can have taken effect", () =>
     Effect.gen(function* () {
       const noLeader = fromReason(new NoLeader({ waitedMillis: 1 }))
-      const local = group({ failBefore: ({ _tag }) => (_tag === "Command" ? noLeader : undefined) })
-      const session = yield* openSession(local.channel, { timeoutMillis: 2_000 })
+      const group = makeGroup({ failBefore: ({ _tag }) => (_tag === "Command" ? noLeader : undefined) })
+      const session = yield* openSession(group.channel, { timeoutMillis: 2_000 })
       const error = yield* drive(Effect.flip(session.append("x")))
       assert.strictEqual(error.reason._tag, "NoLeader")
       assert.strictEqual(error.outcome, "none")
-      // The time of all attempts, not that of the last one.
+      // The message gives the time of all attempts, about 2,000 ms, and not the 1 ms of the last one.
       assert.match(error.message, /within [12]\d{3} ms/)
     })
   )
 
   it.effect("fails with OutcomeUnknown if an earlier attempt may have taken effect", () =>
     Effect.gen(function* () {
-      const last = [nowhere, fromReason(new ShuttingDown())]
-      for (const error of last) {
+      // By itself, each of these errors has the outcome "none". Only the first of them is retried.
+      const laterErrors = [notLeader, fromReason(new ShuttingDown())]
+      for (const error of laterErrors) {
+        // The first attempt is applied, but its reply is lost. All later attempts fail with `error`.
         let isFirst = true
-        const local = group({
-          failAfter: failing(lost),
+        const group = makeGroup({
+          failAfter: failCommandsWith(replyLost),
           failBefore: ({ _tag }) => {
             if (_tag !== "Command") return undefined
             const wasFirst = isFirst
@@ -181,45 +221,51 @@ describe("Session", () => {
             return wasFirst ? undefined : error
           }
         })
-        const session = yield* openSession(local.channel, { timeoutMillis: 1_000 })
+        const session = yield* openSession(group.channel, { timeoutMillis: 1_000 })
         const failure = yield* drive(Effect.flip(session.append("x")))
         assert.strictEqual(failure.reason._tag, "OutcomeUnknown")
         assert.include(failure.message, error.message)
-        assert.deepStrictEqual(local.view(), ["x"], "and indeed it did")
+        assert.deepStrictEqual(group.view(), ["x"], "the first attempt has taken effect")
       }
     })
   )
 
-  it.effect("SessionExpired says whether an earlier attempt may have been applied", () =>
+  it.effect("that has expired says of each command whether it may have been applied", () =>
     Effect.gen(function* () {
       let nowMillis = 0
-      let loses = true
-      const local = group({
+      let areRepliesLost = true
+      const group = makeGroup({
         nowMillis: () => nowMillis,
-        failAfter: ({ _tag }) => (_tag === "Command" && loses ? lost : undefined)
+        failAfter: ({ _tag }) => (_tag === "Command" && areRepliesLost ? replyLost : undefined)
       })
-      const session = yield* openSession(local.channel)
+      const session = yield* openSession(group.channel)
+
+      // The first attempt is applied, but its reply is lost. The session expires before the retry.
       const call = yield* Effect.forkChild(Effect.flip(session.append("x")), { startImmediately: true })
-      nowMillis = 10_000
-      loses = false
+      nowMillis = 10_000 // The session's timeout is 4,000 ms.
+      areRepliesLost = false
       const failure = yield* drive(Fiber.join(call))
       assert.strictEqual(failure.reason._tag, "SessionExpired")
       assert.strictEqual(failure.outcome, "unknown")
+
+      // The client now knows that the session has expired.
       const later = yield* Effect.flip(session.append("y"))
       assert.strictEqual(later.reason._tag, "SessionExpired")
       assert.strictEqual(later.outcome, "none", "it was not even sent")
       assert.strictEqual((yield* Effect.flip(session.expired)).reason._tag, "SessionExpired")
-      assert.deepStrictEqual(local.view(), ["x"])
+      assert.deepStrictEqual(group.view(), ["x"])
     })
   )
 
   it.effect("sends KeepAlive with its acknowledgements while it is idle", () =>
     Effect.gen(function* () {
-      const local = group()
-      const session = yield* openSession(local.channel)
+      const group = makeGroup()
+      const session = yield* openSession(group.channel)
       yield* session.append("a")
       yield* TestClock.adjust("20 seconds")
-      const keepAlives = local.records.filter((record) => record._tag === "KeepAlive")
+      const keepAlives = group.records.filter((record) => record._tag === "KeepAlive")
+      // An idle session checks four times within its timeout, which here is once a second. It sends a
+      // `KeepAlive` unless it was renewed since the last check, so at every other check.
       assert.isAtLeast(keepAlives.length, 10)
       assert.deepInclude(keepAlives.at(-1), { acknowledgedBelow: 2, session: session.id })
     })
@@ -227,31 +273,33 @@ describe("Session", () => {
 
   it.effect("sends no KeepAlive while it sends commands", () =>
     Effect.gen(function* () {
-      const local = group()
-      const session = yield* openSession(local.channel)
+      const group = makeGroup()
+      const session = yield* openSession(group.channel)
+      // A command every half second, for five times the timeout of the session.
       for (let i = 0; i < 40; i++) {
         yield* session.append(`${i}`)
         yield* TestClock.adjust(500)
       }
-      assert.isEmpty(local.records.filter((record) => record._tag === "KeepAlive"))
+      assert.isEmpty(group.records.filter((record) => record._tag === "KeepAlive"))
     })
   )
 
   it.effect("has at most maxReplies commands in flight", () =>
     Effect.gen(function* () {
-      const held = Deferred.makeUnsafe<void>()
-      const local = group()
-      const { channel } = local
-      let [underWay, most] = [0, 0]
+      const firstMayArrive = Deferred.makeUnsafe<void>()
+      const group = makeGroup()
+      let inFlight = 0
+      let maxInFlight = 0
+      // `intercept` wraps each attempt to send a command. This one counts them, and holds up command 1.
       const session = yield* openSession(
-        intercept(channel, "Command", (attempt, request) =>
+        intercept(group.channel, "Command", (attempt, request) =>
           Effect.gen(function* () {
-            most = Math.max(most, (underWay += 1))
-            // The first is slow; the others wait for it once their numbers are too far ahead.
-            if (request.sequence === 1) yield* Deferred.await(held)
-            const applied = yield* attempt
-            underWay -= 1
-            return applied
+            inFlight += 1
+            maxInFlight = Math.max(maxInFlight, inFlight)
+            if (request.sequence === 1) yield* Deferred.await(firstMayArrive)
+            const answer = yield* attempt
+            inFlight -= 1
+            return answer
           })
         )
       )
@@ -262,33 +310,38 @@ describe("Session", () => {
         { startImmediately: true }
       )
       yield* TestClock.adjust(1)
-      assert.strictEqual(local.view().length, 3, "numbers 2 to 4: 5 would be the fifth answer")
-      Deferred.doneUnsafe(held, Exit.void)
+      // No reply can be acknowledged while command 1 is pending, and command 5 would need a fifth one kept.
+      assert.strictEqual(group.view().length, 3, "only the commands 2 to 4 are applied")
+
+      Deferred.doneUnsafe(firstMayArrive, Exit.void)
       assert.strictEqual(new Set(yield* Fiber.join(calls)).size, 20)
-      assert.isAtMost(most, 4)
+      assert.isAtMost(maxInFlight, limits.maxReplies)
     })
   )
 
-  it.effect("commands whose replies exceed maxReplyBytes together wait for each other, and all succeed", () =>
+  it.effect("completes all of many concurrent commands whose replies together exceed maxReplyBytes", () =>
     Effect.gen(function* () {
-      const local = group({ limits: { ...limits, maxReplies: 1_000, maxReplyBytes: 20 } })
-      const { channel } = local
+      const group = makeGroup({ limits: { ...limits, maxReplies: 1_000, maxReplyBytes: 20 } })
+      const { channel } = group
       const session = yield* openSession(
-        // They arrive in another order.
+        // The delays, of 1 to 50 ms, make later commands overtake earlier ones.
         intercept(channel, "Command", (attempt, { sequence }) => Effect.delay(attempt, 50 - (sequence % 50)))
       )
-      const calls = Array.from({ length: 300 }, (_, i) => session.append(`${i}`))
+      const commands = 300
+      const calls = Array.from({ length: commands }, (_, i) => session.append(`${i}`))
       const replies = yield* drive(Effect.all(calls, { concurrency: "unbounded" }))
-      assert.strictEqual(new Set(replies).size, 300)
-      assert.isAtMost(commandsOf(local).length, 900, "a refused command is an entry, too")
+      assert.strictEqual(new Set(replies).size, commands)
+      // Each attempt that the table refuses costs a log entry too, so there must not be many of them.
+      assert.isAtMost(commandsOf(group).length, 3 * commands, "more than three attempts per command")
     })
   )
 
-  it.effect("a waiting command runs only when there is capacity for it", () =>
+  it.effect("does work in proportion to the number of waiting commands", () =>
     Effect.gen(function* () {
+      /** The fiber steps that it takes to complete this many concurrent commands. */
       const stepsOf = (commands: number) =>
         Effect.gen(function* () {
-          const { channel } = group()
+          const { channel } = makeGroup()
           const session = yield* openSession(
             intercept(channel, "Command", (attempt) => Effect.andThen(Effect.yieldNow, attempt))
           )
@@ -299,131 +352,150 @@ describe("Session", () => {
           )
           return scheduler.steps
         })
-      assert.isBelow((yield* stepsOf(1_000)) / (yield* stepsOf(100)), 15, "ten times the commands")
+      // If the end of each command woke all the waiting ones, the work would grow with their square.
+      const growth = (yield* stepsOf(1_000)) / (yield* stepsOf(100))
+      assert.isBelow(growth, 15, "ten times the commands should take about ten times the steps")
     })
   )
 
-  it.effect("interrupted commands that wait leave their places to the others", () =>
+  it.effect("completes the other commands when some of the waiting ones are interrupted", () =>
     Effect.gen(function* () {
-      const held = Deferred.makeUnsafe<void>()
-      const local = group()
-      const { channel } = local
+      const mayArrive = Deferred.makeUnsafe<void>()
+      const group = makeGroup()
+      const { channel } = group
       const session = yield* openSession(
-        intercept(channel, "Command", (attempt) => Effect.andThen(Deferred.await(held), attempt))
+        intercept(channel, "Command", (attempt) => Effect.andThen(Deferred.await(mayArrive), attempt))
       )
       const calls = yield* Effect.forEach(Array.from({ length: 100 }), (_, i) =>
         Effect.forkChild(session.append(`${i}`), { startImmediately: true })
       )
+
+      // Four calls (`maxReplies`) are in flight, and the others wait. Interrupt some of each kind.
       yield* Fiber.interruptAll(calls.slice(2, 50))
-      Deferred.doneUnsafe(held, Exit.void)
-      // These have been woken, but have not run yet.
+      Deferred.doneUnsafe(mayArrive, Exit.void)
+      // The end of the first two calls has woken the next ones, which have not run yet. Interrupt ten more.
       yield* Fiber.interruptAll(calls.slice(50, 60))
+
+      // The calls that were not interrupted succeed, and so does a new one.
       yield* Fiber.joinAll([...calls.slice(0, 2), ...calls.slice(60)])
-      assert.strictEqual(yield* session.append("last"), local.view().length - 1)
+      assert.strictEqual(yield* session.append("last"), group.view().length - 1)
     })
   )
 
-  it.effect("a late copy of an interrupted command is not applied", () =>
+  it.effect("acknowledges an interrupted command with the next one, so a late duplicate is not applied", () =>
     Effect.gen(function* () {
-      const local = group({ failBefore: failing(nowhere, nowhere, nowhere) })
-      const session = yield* openSession(local.channel)
+      const group = makeGroup({ failBefore: failCommandsWith(notLeader, notLeader, notLeader) })
+      const session = yield* openSession(group.channel)
+      // The first attempt at command 1 fails, and its caller is interrupted before the retry.
       const call = yield* Effect.forkChild(session.append("given up"), { startImmediately: true })
       yield* Fiber.interrupt(call)
       yield* drive(session.append("next"))
-      const late = {
+
+      // Now an attempt at command 1 arrives after all, as if the network had delayed it.
+      const lateDuplicate = {
         _tag: "Command",
         session: session.id,
         sequence: 1,
         acknowledgedBelow: 1,
         command: encodeText("given up")
       } as const
-      const error = yield* Effect.flip(Session.send(local.channel, late))
+      const error = yield* Effect.flip(Session.send(group.channel, lateDuplicate))
       assert.strictEqual(error.reason._tag, "AlreadyAcknowledged")
-      assert.deepStrictEqual(local.view(), ["next"])
+      assert.deepStrictEqual(group.view(), ["next"])
     })
   )
 
-  it.effect("ten thousand interrupted commands leave no number unacknowledged", () =>
+  it.effect("acknowledges the numbers of thousands of interrupted commands", () =>
     Effect.gen(function* () {
-      const local = group()
-      const session = yield* openSession(intercept(local.channel, "Command", () => Effect.never))
+      const group = makeGroup()
+      const session = yield* openSession(intercept(group.channel, "Command", () => Effect.never))
+      // No command is ever answered. Every second call is interrupted before it starts, so the calls take the
+      // numbers 1 to 5,000.
       for (let i = 0; i < 10_000; i++) {
         const call = yield* Effect.forkChild(session.append("x"), { startImmediately: i % 2 === 0 })
         yield* Fiber.interrupt(call)
       }
-      let acknowledged = 0
-      const working = yield* Effect.forkChild(
+
+      // Five more commands stay pending. The last `KeepAlive` shows what the session has acknowledged.
+      const pending = yield* Effect.forkChild(
         Effect.forEach([1, 2, 3, 4, 5], () => session.append("y"), { concurrency: "unbounded" }),
         { startImmediately: true }
       )
       yield* TestClock.adjust("10 seconds")
-      for (const record of local.records)
-        if (record._tag === "KeepAlive") acknowledged = record.acknowledgedBelow
-      yield* Fiber.interrupt(working)
-      assert.isAbove(acknowledged, 5_000, "only what is under way now is not acknowledged")
+      const lastKeepAlive = group.records.findLast((record) => record._tag === "KeepAlive")
+      yield* Fiber.interrupt(pending)
+      assert.isAbove(lastKeepAlive?.acknowledgedBelow ?? 0, 5_000, "an interrupted command is still pending")
     })
   )
 
-  it.effect("closes with its Scope, which does not wait for a group that does not answer", () =>
+  it.effect("sends Close when its Scope closes", () =>
     Effect.gen(function* () {
-      const local = group()
+      const group = makeGroup()
       const scope = yield* Scope.make()
-      yield* Scope.provide(openSession(local.channel), scope)
+      yield* Scope.provide(openSession(group.channel), scope)
       yield* Scope.close(scope, Exit.void)
-      assert.strictEqual(local.records.at(-1)?._tag, "Close")
-      const other = yield* Scope.make()
-      yield* Scope.provide(openSession(intercept(local.channel, "Close", () => Effect.never)), other)
-      yield* drive(Scope.close(other, Exit.void))
+      assert.strictEqual(group.records.at(-1)?._tag, "Close")
     })
   )
 
-  it.effect("that belongs to a machine is opened for all waiting commands at once", () =>
+  it.effect("lets its Scope close even if its Close is never answered", () =>
+    Effect.gen(function* () {
+      const scope = yield* Scope.make()
+      yield* Scope.provide(openSession(intercept(makeGroup().channel, "Close", () => Effect.never)), scope)
+      // If the session waited for the answer, this would never return, and the test would time out.
+      yield* drive(Scope.close(scope, Exit.void))
+    })
+  )
+
+  it.effect("that is opened on demand shares each attempt to open it among all waiting commands", () =>
     Effect.gen(function* () {
       let attempts = 0
-      const { channel } = group()
-      const open = Effect.suspend(() => {
+      const { channel } = makeGroup()
+      const failToOpen = Effect.suspend(() => {
         attempts += 1
-        return Effect.delay(Effect.fail(nowhere), "3 seconds")
+        return Effect.delay(Effect.fail(notLeader), "3 seconds")
       })
-      const propose = yield* makeProposer(intercept(channel, "Open", () => open))
+      // `propose` is like `session.append`, but opens the session with the first command.
+      const propose = yield* makeProposer(intercept(channel, "Open", () => failToOpen))
       const calls = yield* Effect.forEach(Array.from({ length: 100 }), () =>
         Effect.forkChild(Effect.flip(propose("x")), { startImmediately: true })
       )
-      for (let second = 0; second < 70; second++) yield* TestClock.adjust("1 second")
-      assert.deepStrictEqual(
-        calls.filter((call) => call.pollUnsafe()?._tag !== "Success"),
-        []
-      )
+      // An opening gives up at the timeout. A command that has time left then may wait for a second one.
+      yield* passSeconds(2 * defaultTimeoutSeconds + 10)
+      // The calls are flipped, so this says that all commands have failed.
+      assert.deepStrictEqual(notSucceeded(calls), [])
+      // 70 seconds leave time for 24 attempts, one after the other. There are 100 commands.
       assert.isBelow(attempts, 25)
     })
   )
 
-  it.effect("lets commands wait for their turn within their timeout", () =>
-    Effect.gen(function* () {
-      const { channel } = group()
-      const session = yield* openSession(
-        intercept(channel, "Command", (attempt) => Effect.delay(attempt, "1 second")),
-        { timeoutMillis: 105_000 }
-      )
-      const calls = yield* Effect.forEach(Array.from({ length: 400 }), () =>
-        Effect.forkChild(session.append("x"))
-      )
-      for (let second = 0; second < 110; second++) yield* TestClock.adjust("1 second")
-      assert.deepStrictEqual(
-        calls.filter((call) => call.pollUnsafe()?._tag !== "Success"),
-        []
-      )
-    })
+  it.effect(
+    "lets commands wait for earlier ones for longer than the default timeout, if its own is longer",
+    () =>
+      Effect.gen(function* () {
+        const { channel } = makeGroup()
+        // Four commands (`maxReplies`) are answered each second, so the last of 400 ends after 100 seconds.
+        const session = yield* openSession(
+          intercept(channel, "Command", (attempt) => Effect.delay(attempt, "1 second")),
+          { timeoutMillis: 105_000 }
+        )
+        const calls = yield* Effect.forEach(Array.from({ length: 400 }), () =>
+          Effect.forkChild(session.append("x"))
+        )
+        yield* passSeconds(110)
+        assert.deepStrictEqual(notSucceeded(calls), [])
+      })
   )
 
-  it.effect("lets a command wait for earlier ones only as long as it would repeat it", () =>
+  it.effect("fails a command with Overloaded if it has waited for earlier ones for its whole timeout", () =>
     Effect.gen(function* () {
-      const session = yield* openSession(intercept(group().channel, "Command", () => Effect.never))
+      const session = yield* openSession(intercept(makeGroup().channel, "Command", () => Effect.never))
       for (let i = 0; i < limits.maxReplies; i++) yield* Effect.forkChild(session.append("x"))
-      const late = yield* Effect.forkChild(Effect.flip(session.append("y")))
-      for (let second = 0; second < 31; second++) yield* TestClock.adjust("1 second")
-      const exit = late.pollUnsafe()
-      assert.strictEqual(exit?._tag === "Success" ? exit.value.reason._tag : exit?._tag, "Overloaded")
+      const waiting = yield* Effect.forkChild(Effect.flip(session.append("y")))
+      yield* passSeconds(defaultTimeoutSeconds + 1)
+      const exit = waiting.pollUnsafe()
+      assert(exit?._tag === "Success", "the command should have failed by now")
+      assert.strictEqual(exit.value.reason._tag, "Overloaded")
     })
   )
 })

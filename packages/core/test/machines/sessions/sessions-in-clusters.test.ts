@@ -1,6 +1,16 @@
 /**
- * Sessions in clusters (thesis, section 6.3): a repeated command is applied once, also by later leaders, and
- * an expired session fails with a typed error.
+ * Tests sessions on real nodes (Raft thesis, section 6.3): a repeated command is applied once, even by a
+ * later leader or after a restart, and a session that has expired fails with `SessionExpired`.
+ *
+ * The network, the disks and the clock are simulated. `cluster.drive` runs an effect while it lets virtual
+ * time pass. The state machine is `Journal`, a list of texts, whose reply is the new text's position, from 0.
+ *
+ * A _record_ is a message to the nodes' session table: `Open`, `Command`, `KeepAlive` or `Close`. The tests
+ * send records in three ways:
+ *
+ * - `sendAt` sends one record once, so the test decides what is repeated, and at which node.
+ * - `openSession` returns a _handle_: a real client, which retries its commands and keeps its session alive.
+ * - `makeProposer` returns a _proposer_, which also opens, replaces and closes its session as needed.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -22,59 +32,79 @@ import { readMeta } from "../../../src/internal/machines/model/SnapshotMeta.ts"
 import { Kind } from "../../../src/internal/machines/model/EntryKinds.ts"
 import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
-const journal = (all: ReadonlyArray<string>) => all
+const wholeJournal = (all: ReadonlyArray<string>) => all
 
+/** Waits for a leader, and returns it with two of its followers. */
 const elect = (cluster: JournalCluster) =>
   Effect.map(cluster.awaitLeader(), (leader) => {
     const followers = cluster.nodeIds.filter((nodeId) => nodeId !== leader)
     return { leader, follower: followers[0]!, other: followers[1]! }
   })
 
-const opened = (cluster: JournalCluster, at: NodeId) =>
-  cluster.drive(Session.send(cluster.hosted(at).channel, { _tag: "Open" }))
+/** Sends a record through this node, without retries. It fails if the session table rejects the record. */
+const sendAt = <R extends SessionRecord.Request>(cluster: JournalCluster, nodeId: NodeId, record: R) =>
+  Session.send(cluster.hosted(nodeId).channel, record)
 
-/** A command that acknowledges all earlier ones. */
+/** Opens a session that nothing keeps alive, and returns its id and its limits. */
+const openAt = (cluster: JournalCluster, nodeId: NodeId) =>
+  cluster.drive(sendAt(cluster, nodeId, { _tag: "Open" }))
+
+/** The record of an `Append`. It also tells the table to drop the replies to all earlier commands. */
 const commandRecord = (session: SessionId, sequence: number, text: string) =>
   ({ _tag: "Command", session, sequence, acknowledgedBelow: sequence, command: encodeText(text) }) as const
 
-/** What a repeated command has in common with the first. */
-const placeAndReply = ({ index, reply, term }: Session.Applied) => ({
+/** What the answer to a duplicate must share with the first answer: the log entry, and the reply. */
+const entryAndReply = ({ index, reply, term }: Session.Applied) => ({
   index,
   term,
   count: decodeCount(reply)
 })
 
-/** All nodes have applied all entries. */
-const settled = (cluster: JournalCluster) =>
+/** Waits for a second, and asserts that all nodes have then applied the same number of entries. */
+const settle = (cluster: JournalCluster) =>
   Effect.andThen(
     cluster.advance("1 second"),
     Effect.sync(() => {
-      const logs = cluster.nodeIds.map((nodeId) => cluster.appliedIndex(nodeId))
-      assert.strictEqual(new Set(logs).size, 1, "some node is behind")
+      const appliedIndexes = cluster.nodeIds.map((nodeId) => cluster.appliedIndex(nodeId))
+      assert.strictEqual(new Set(appliedIndexes).size, 1, "some node is behind")
     })
+  )
+
+/**
+ * Turns `ShuttingDown`, at which a session would give up, into an error that it retries. A client that knows
+ * several nodes likewise continues with the next one if a node is down.
+ */
+const retryIfNodeIsDown = <A>(call: Effect.Effect<A, RaftError>): Effect.Effect<A, RaftError> =>
+  Effect.mapError(call, (error) =>
+    specificOf(error.reason)._tag === "ShuttingDown" ? fromReason(new NotLeader({ leader: null })) : error
   )
 
 clusterTest("a command that is sent again after a lost reply is applied once", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
     const { leader, follower } = yield* elect(cluster)
-    const { session } = yield* opened(cluster, follower)
+    const { session } = yield* openAt(cluster, follower)
     const request = commandRecord(session, 1, "once")
+
+    // The command is applied, but all replies from the leader to the follower are lost.
     cluster.network.configureLink({ from: leader, to: follower }, { replyLoss: 1 })
-    const lost = yield* cluster.drive(Effect.flip(Session.send(cluster.hosted(follower).channel, request)))
+    const lost = yield* cluster.drive(Effect.flip(sendAt(cluster, follower, request)))
     assert.strictEqual(lost.reason._tag, "OutcomeUnknown")
+
+    // Sent again, it gets the position 0, which it has had since the first attempt.
     cluster.network.heal()
-    const first = yield* cluster.drive(Session.send(cluster.hosted(leader).channel, request))
+    const first = yield* cluster.drive(sendAt(cluster, leader, request))
     assert.strictEqual(decodeCount(first.reply), 0)
-    // Other nodes, under another leader, give the same answer, from the same place in the log.
+
+    // Under the next leader, it still gets the same answer, with the same log index.
     yield* cluster.kill(leader)
     const next = yield* cluster.awaitLeader()
     for (const nodeId of [next, follower]) {
       assert.deepStrictEqual(
-        placeAndReply(yield* cluster.drive(Session.send(cluster.hosted(nodeId).channel, request))),
-        placeAndReply(first)
+        entryAndReply(yield* cluster.drive(sendAt(cluster, nodeId, request))),
+        entryAndReply(first)
       )
     }
-    assert.deepStrictEqual(yield* cluster.read(journal, next), ["once"])
+    assert.deepStrictEqual(yield* cluster.read(wholeJournal, next), ["once"])
   })
 )
 
@@ -88,23 +118,28 @@ clusterTest(
       const session = yield* cluster.drive(
         Scope.provide(openSession(cluster.hosted(follower).channel), scope)
       )
+
+      // All replies from the leader are lost, so the call outlasts two request timeouts.
       cluster.network.configureLink({ from: leader, to: follower }, { replyLoss: 1 })
       const call = yield* Effect.forkChild(session.append("a"), { startImmediately: true })
       yield* cluster.advance("700 millis")
       assert.isUndefined(call.pollUnsafe(), "its answers are lost")
+
+      // The next leader answers the retry, without applying the command again.
       yield* cluster.kill(leader)
       cluster.network.heal()
       assert.strictEqual(yield* cluster.drive(Fiber.join(call)), 0)
       assert.strictEqual(yield* cluster.drive(session.append("b")), 1)
-      assert.deepStrictEqual(yield* cluster.read(journal, follower), ["a", "b"])
+      assert.deepStrictEqual(yield* cluster.read(wholeJournal, follower), ["a", "b"])
+
+      // Closing the Scope removes the session from the table, which then rejects its records.
       yield* cluster.drive(Scope.close(scope, Exit.void))
-      const { id } = session
-      const again = Session.send(cluster.hosted(follower).channel, {
+      const keepAlive = sendAt(cluster, follower, {
         _tag: "KeepAlive",
-        session: id,
+        session: session.id,
         acknowledgedBelow: 3
       })
-      const error = yield* cluster.drive(Effect.flip(again))
+      const error = yield* cluster.drive(Effect.flip(keepAlive))
       assert.strictEqual(error.reason._tag, "SessionExpired", "closed with its Scope")
     })
 )
@@ -115,21 +150,23 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const { leader, follower } = yield* elect(cluster)
-      const { session, limits } = yield* opened(cluster, follower)
+      const { session, limits } = yield* openAt(cluster, follower)
       assert.strictEqual(limits.timeoutMillis, 2_000)
       const propose = (sequence: number, command: string) =>
-        Session.send(cluster.hosted(follower).channel, commandRecord(session, sequence, command))
+        sendAt(cluster, follower, commandRecord(session, sequence, command))
+
+      // A command and then a `KeepAlive` each renew the session 100 ms before its timeout.
       yield* cluster.advance("1900 millis")
       yield* cluster.drive(propose(1, "in time"))
       yield* cluster.advance("1900 millis")
-      yield* cluster.drive(
-        Session.send(cluster.hosted(leader).channel, { _tag: "KeepAlive", session, acknowledgedBelow: 2 })
-      )
+      yield* cluster.drive(sendAt(cluster, leader, { _tag: "KeepAlive", session, acknowledgedBelow: 2 }))
+
+      // The next command comes 100 ms after the timeout.
       yield* cluster.advance("2100 millis")
       const error = yield* cluster.drive(Effect.flip(propose(2, "too late")))
       assert.deepInclude(error.reason, { _tag: "SessionExpired", session })
       assert.strictEqual(error.outcome, "none")
-      assert.deepStrictEqual(yield* cluster.read(journal), ["in time"])
+      assert.deepStrictEqual(yield* cluster.read(wholeJournal), ["in time"])
     })
 )
 
@@ -140,13 +177,19 @@ clusterTest(
     Effect.gen(function* () {
       const { follower } = yield* elect(cluster)
       const session = yield* cluster.drive(openSession(cluster.hosted(follower).channel))
+
+      // The handle is idle for five times the timeout.
       yield* cluster.advance("10 seconds")
       assert.strictEqual(yield* cluster.drive(session.append("still here")), 0)
-      // Its messages are lost, while the log grows without it.
+
+      // The handle's node is cut off for twice the timeout. Sessions expire by the timestamps of log entries,
+      // so the leader then appends one.
       cluster.network.isolate(follower)
       const leader = yield* cluster.awaitLeader({ among: cluster.nodeIds.filter((id) => id !== follower) })
       yield* cluster.advance("4 seconds")
       yield* cluster.drive(cluster.methods(leader).Append({ text: "time passes" }))
+
+      // The handle learns of the expiry from its next `KeepAlive`.
       cluster.network.heal()
       const error = yield* cluster.drive(Effect.flip(session.expired), { within: "20 seconds" })
       assert.strictEqual(error.reason._tag, "SessionExpired")
@@ -161,28 +204,33 @@ if (includesSlow)
     (cluster) =>
       Effect.gen(function* () {
         const { follower } = yield* elect(cluster)
-        const opened = () =>
+        const countOpenRecords = () =>
           cluster.applied(follower).filter((entry) => {
             return entry.kind === Kind.Session && SessionRecord.decode(entry.payload)._tag === "Open"
           }).length
         const propose = yield* makeProposer(cluster.hosted(follower).channel)
-        assert.strictEqual(opened(), 0)
+        assert.strictEqual(countOpenRecords(), 0)
+
+        // Two concurrent commands share one session.
         yield* cluster.drive(Effect.all([propose("first"), propose("second")], { concurrency: "unbounded" }))
-        assert.strictEqual(opened(), 1)
+        assert.strictEqual(countOpenRecords(), 1)
+
+        // The session expires while its node is cut off, so the next command needs a second one.
         cluster.network.isolate(follower)
         const leader = yield* cluster.awaitLeader({ among: cluster.nodeIds.filter((id) => id !== follower) })
         yield* cluster.advance("4 seconds")
         yield* cluster.drive(cluster.methods(leader).Append({ text: "time passes" }))
         cluster.network.heal()
         yield* cluster.drive(propose("third"), { within: "20 seconds" })
-        assert.strictEqual(opened(), 2)
-        assert.deepStrictEqual([...(yield* cluster.read(journal))].sort(), [
+        assert.strictEqual(countOpenRecords(), 2)
+        assert.deepStrictEqual([...(yield* cluster.read(wholeJournal))].sort(), [
           "first",
           "second",
           "third",
           "time passes"
         ])
-        // The session is not used for a minute and is closed.
+
+        // A proposer closes its session 60 to 70 seconds after the last command.
         yield* cluster.advance("70 seconds")
         const last = SessionRecord.decode(cluster.applied(follower).at(-1)!.payload)
         assert.strictEqual(last._tag, "Close")
@@ -195,51 +243,82 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const { follower } = yield* elect(cluster)
-      const { session } = yield* opened(cluster, follower)
+      const { session } = yield* openAt(cluster, follower)
       const request = commandRecord(session, 1, "kept")
-      const propose = (nodeId: NodeId) => cluster.drive(Session.send(cluster.hosted(nodeId).channel, request))
+      const propose = (nodeId: NodeId) => cluster.drive(sendAt(cluster, nodeId, request))
       const first = yield* propose(follower)
+
+      // Ten more entries make every node take a snapshot that contains the session. Then all nodes crash.
       for (let i = 0; i < 10; i++) yield* cluster.at().Append({ text: `filler ${i}` })
-      yield* settled(cluster)
+      yield* settle(cluster)
       for (const nodeId of cluster.nodeIds) {
-        assert.isAbove(readMeta(cluster.state(nodeId).snapshot!).machines?.[0]?.sessionBytes ?? 0, 0)
+        const journalSection = readMeta(cluster.state(nodeId).snapshot!).machines?.[0]
+        assert.isAbove(journalSection?.sessionBytes ?? 0, 0, "the snapshot contains no session")
         yield* cluster.kill(nodeId)
       }
+
+      // After the restart, a duplicate gets the first answer, and is not applied.
       yield* Effect.forEach(cluster.nodeIds, cluster.start)
       const leader = yield* cluster.awaitLeader()
       for (const nodeId of cluster.nodeIds)
-        assert.deepStrictEqual(placeAndReply(yield* propose(nodeId)), placeAndReply(first))
-      assert.strictEqual((yield* cluster.read(journal, leader)).length, 11)
+        assert.deepStrictEqual(entryAndReply(yield* propose(nodeId)), entryAndReply(first))
+      assert.strictEqual(
+        (yield* cluster.read(wholeJournal, leader)).length,
+        11,
+        "the command and ten fillers"
+      )
+
+      // A second command is in no snapshot when the nodes crash again, so they restore its reply from the
+      // log.
+      const secondRequest = commandRecord(session, 2, "only in the log")
+      const second = yield* cluster.drive(sendAt(cluster, leader, secondRequest))
+      for (const nodeId of cluster.nodeIds) {
+        assert.isBelow(
+          cluster.state(nodeId).snapshot!.lastIndex,
+          second.index,
+          "the command is in a snapshot"
+        )
+        yield* cluster.kill(nodeId)
+      }
+      yield* Effect.forEach(cluster.nodeIds, cluster.start)
+      const repeated = yield* cluster.drive(sendAt(cluster, yield* cluster.awaitLeader(), secondRequest))
+      assert.deepStrictEqual(entryAndReply(repeated), entryAndReply(second))
     })
 )
 
 clusterTest(
   "a node that installs a snapshot has the sessions of the snapshot",
+  // The chunks are so small that the session table is spread over several of them.
   { size: 3, config: { snapshotEveryEntries: 4, snapshotTrailingEntries: 0, snapshotChunkBytes: 7 } },
   (cluster) =>
     Effect.gen(function* () {
       const { leader, follower, other } = yield* elect(cluster)
-      const { session } = yield* opened(cluster, leader)
+      const { session } = yield* openAt(cluster, leader)
+
+      // The follower misses the command, and so many later entries that it needs a snapshot to catch up.
       cluster.network.isolate(follower)
       const request = commandRecord(session, 1, "kept")
-      const first = yield* cluster.drive(Session.send(cluster.hosted(leader).channel, request))
+      const first = yield* cluster.drive(sendAt(cluster, leader, request))
       for (let i = 0; i < 10; i++) yield* cluster.at(leader).Append({ text: `filler ${i}` })
       cluster.network.heal()
-      yield* settled(cluster)
+      yield* settle(cluster)
       assert.isEmpty(
-        cluster.applied(follower).filter((entry) => entry.kind === Kind.Session && entry.index > first.index),
-        "it has them from a snapshot"
+        cluster
+          .applied(follower)
+          .filter((entry) => entry.kind === Kind.Session && entry.index >= first.index),
+        "the follower has applied the command from the log, instead of getting it in a snapshot"
       )
-      // The old leader is gone, so the answer comes from the restored sessions.
+
+      // Without the old leader, a duplicate still gets the first answer through each remaining node.
       yield* cluster.kill(leader)
       yield* cluster.awaitLeader()
       assert.deepStrictEqual(
-        placeAndReply(yield* cluster.drive(Session.send(cluster.hosted(follower).channel, request))),
-        placeAndReply(first)
+        entryAndReply(yield* cluster.drive(sendAt(cluster, follower, request))),
+        entryAndReply(first)
       )
       assert.deepStrictEqual(
-        placeAndReply(yield* cluster.drive(Session.send(cluster.hosted(other).channel, request))),
-        placeAndReply(first)
+        entryAndReply(yield* cluster.drive(sendAt(cluster, other, request))),
+        entryAndReply(first)
       )
     })
 )
@@ -250,72 +329,82 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const { follower } = yield* elect(cluster)
-      const { session } = yield* opened(cluster, follower)
-      yield* opened(cluster, follower)
-      const error = yield* cluster.drive(
-        Effect.flip(Session.send(cluster.hosted(follower).channel, { _tag: "Open" }))
-      )
+      const { session } = yield* openAt(cluster, follower)
+      yield* openAt(cluster, follower)
+      const error = yield* cluster.drive(Effect.flip(sendAt(cluster, follower, { _tag: "Open" })))
       assert.deepInclude(error.reason, { _tag: "Overloaded", bound: "maxSessions", limit: 2 })
       assert.strictEqual(error.outcome, "none")
-      yield* cluster.drive(Session.send(cluster.hosted(follower).channel, { _tag: "Close", session }))
-      yield* opened(cluster, follower)
+
+      // Closing a session makes room for one more.
+      yield* cluster.drive(sendAt(cluster, follower, { _tag: "Close", session }))
+      yield* openAt(cluster, follower)
+
+      // The expiry of both sessions makes room for two.
       yield* cluster.advance("3 seconds")
-      yield* opened(cluster, follower)
-      yield* opened(cluster, follower)
+      yield* openAt(cluster, follower)
+      yield* openAt(cluster, follower)
     })
 )
 
+// `node.committed` is the stream of the commands that the state machine has applied, read from the log.
 clusterTest(
   "committed emits a command of a session once, however often it was sent",
   { size: 3 },
   (cluster) =>
     Effect.gen(function* () {
       const { leader } = yield* elect(cluster)
-      const { session } = yield* opened(cluster, leader)
-      const request = commandRecord(session, 7, "s")
+      const { session } = yield* openAt(cluster, leader)
+      const sequence = 7
+      const request = commandRecord(session, sequence, "s")
+      // The log gets "p" without a session, then "s" twice in the session, and then "q" without one.
       yield* cluster.at(leader).Append({ text: "p" })
-      for (let i = 0; i < 2; i++) yield* cluster.drive(Session.send(cluster.hosted(leader).channel, request))
+      for (let i = 0; i < 2; i++) yield* cluster.drive(sendAt(cluster, leader, request))
       yield* cluster.at(leader).Append({ text: "q" })
       const seen = cluster
         .node(leader)
         .committed({ from: LogIndex.zero })
         .pipe(
           Stream.take(3),
-          Stream.map(({ command, session: by }) => [command.text, by?.sequence]),
+          Stream.map((committed) => [committed.command.text, committed.session?.sequence]),
           Stream.runCollect
         )
       const expected = [
         ["p", undefined],
-        ["s", 7],
+        ["s", sequence],
         ["q", undefined]
       ]
       assert.deepStrictEqual(yield* cluster.drive(seen), expected)
     })
 )
 
+// A snapshot does not say which of the entries that it covers were duplicates. So a node that has restored
+// one cannot tell whether to emit a session's command from before it, even if the log still has the entry.
 clusterTest(
   "after a restart committed fails with Compacted at a session's command from before the snapshot",
   { size: 3, config: { snapshotEveryEntries: 5, snapshotTrailingEntries: 5 } },
   (cluster) =>
     Effect.gen(function* () {
       const { leader } = yield* elect(cluster)
-      const { session } = yield* opened(cluster, leader)
+      const { session } = yield* openAt(cluster, leader)
       const request = commandRecord(session, 1, "s")
-      // A state of this size keeps entries from before its snapshot in memory.
-      yield* cluster.at(leader).Append({ text: "p".repeat(600_000) })
-      for (let i = 0; i < 2; i++) yield* cluster.drive(Session.send(cluster.hosted(leader).channel, request))
+      // The larger the state, the more entries from before its snapshot a node keeps in memory.
+      const largeText = "p".repeat(600_000)
+      yield* cluster.at(leader).Append({ text: largeText })
+      for (let i = 0; i < 2; i++) yield* cluster.drive(sendAt(cluster, leader, request))
       yield* cluster.until("there is a snapshot", () => cluster.state(leader).snapshot !== undefined)
       yield* cluster.restart(leader)
       yield* cluster.awaitLeader()
-      const restored = cluster.state(leader).snapshot!.lastIndex
+      const restoredIndex = cluster.state(leader).snapshot!.lastIndex
+
+      // The stream emits the command without a session, and fails at the session's command.
       const seen: Array<string> = []
       const reading = cluster
         .node(leader)
         .committed({ from: LogIndex.zero })
         .pipe(Stream.runForEach(({ command }) => Effect.sync(() => seen.push(command.text))))
       const { reason } = yield* cluster.drive(Effect.flip(reading))
-      assert.deepStrictEqual(seen, ["p".repeat(600_000)])
-      assert.deepInclude(reason, { _tag: "Compacted", firstHeld: LogIndex.plus(restored, 1) })
+      assert.deepStrictEqual(seen, [largeText])
+      assert.deepInclude(reason, { _tag: "Compacted", firstHeld: LogIndex.plus(restoredIndex, 1) })
     })
 )
 
@@ -330,21 +419,29 @@ if (includesSlow)
     (cluster) =>
       Effect.gen(function* () {
         yield* elect(cluster)
-        const appends = 20
-        const client = (name: number) =>
+        const clientIds = [0, 1, 2, 3]
+        const appendsPerClient = 20
+        /** Appends "<id>.0", "<id>.1" and so on, one after the other, in a session of its own. */
+        const runClient = (clientId: number) =>
           Effect.gen(function* () {
-            // Each try goes to another node.
-            let turn = name
-            const somewhere = () => cluster.hosted(cluster.nodeIds[(turn += 1) % 5]!).channel
+            // Each attempt goes to the next node.
+            let rotation = clientId
+            const nextChannel = () => {
+              rotation += 1
+              return cluster.hosted(cluster.nodeIds[rotation % cluster.nodeIds.length]!).channel
+            }
             const session = yield* openSession({
-              sendRecord: (record) => Effect.suspend(() => downIsNoLeader(somewhere().sendRecord(record)))
+              sendRecord: (record) =>
+                Effect.suspend(() => retryIfNodeIsDown(nextChannel().sendRecord(record)))
             })
-            for (let i = 0; i < appends; i++) yield* session.append(`${name}.${i}`)
+            for (let i = 0; i < appendsPerClient; i++) yield* session.append(`${clientId}.${i}`)
           }).pipe(Effect.scoped)
         const clients = yield* Effect.forkChild(
-          Effect.forEach([0, 1, 2, 3], client, { concurrency: "unbounded" }),
+          Effect.forEach(clientIds, runClient, { concurrency: "unbounded" }),
           { startImmediately: true }
         )
+
+        // While the clients run, four leaders crash and come back.
         for (let kill = 0; kill < 4; kill++) {
           const leader = yield* cluster.awaitLeader()
           yield* cluster.advance("700 millis")
@@ -353,19 +450,15 @@ if (includesSlow)
           yield* cluster.start(leader)
         }
         yield* cluster.drive(Fiber.join(clients), { within: "2 minutes" })
-        const log = yield* cluster.read(journal)
-        assert.strictEqual(log.length, 4 * appends)
-        for (let name = 0; name < 4; name++) {
+
+        // The journal has each client's texts once, in the order in which they were sent.
+        const texts = yield* cluster.read(wholeJournal)
+        assert.strictEqual(texts.length, clientIds.length * appendsPerClient)
+        for (const clientId of clientIds) {
           assert.deepStrictEqual(
-            log.filter((text) => text.startsWith(`${name}.`)),
-            Array.from({ length: appends }, (_, i) => `${name}.${i}`)
+            texts.filter((text) => text.startsWith(`${clientId}.`)),
+            Array.from({ length: appendsPerClient }, (_, i) => `${clientId}.${i}`)
           )
         }
       })
-  )
-
-/** A client that knows many nodes continues with the next one if a node is down. */
-const downIsNoLeader = <A>(call: Effect.Effect<A, RaftError>): Effect.Effect<A, RaftError> =>
-  Effect.mapError(call, (error) =>
-    specificOf(error.reason)._tag === "ShuttingDown" ? fromReason(new NotLeader({ leader: null })) : error
   )

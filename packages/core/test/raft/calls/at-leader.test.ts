@@ -1,5 +1,9 @@
 /**
- * A call that its leader refuses, as during a transfer that fails, while the node's status stays the same.
+ * Tests that `atLeader` retries a call which the known leader refuses, as a leader does during a transfer of
+ * leadership. If the transfer fails, the caller's node sees no change of leader or term. So `atLeader` cannot
+ * wait for such a change, and has to poll.
+ *
+ * The node is a fake whose status never changes, and time is virtual.
  */
 import { expect, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
@@ -9,25 +13,31 @@ import { atLeader } from "../../../src/internal/raft/calls/AtLeader.ts"
 import { NotLeader } from "../../../src/internal/raft/errors/Unavailable.ts"
 import { followerOf } from "../../support/consensus/Harness.ts"
 
+/** The state of a follower that knows n2 as its leader. */
 const { state } = followerOf("n2", { term: 1 })
 
-const callRefused = Effect.fnUntraced(function* (refusals: number) {
+/** Starts a call whose first `refusals` attempts fail with `NotLeader`. Its fiber returns a `Result`. */
+const startCall = Effect.fnUntraced(function* (refusals: number) {
   const clock = yield* Clock.Clock
   const nowMillis = () => clock.currentTimeMillisUnsafe()
   const node = {
     state: () => state,
     nowMillis,
     stopped: () => undefined,
+    // This would end early at a change of the status. Here it always lasts until it is due.
     nextStatus: (dueMillis: number) => Effect.sleep(Math.max(1, dueMillis - nowMillis()))
   }
   let attempts = 0
-  const attempt = () => (attempts++ < refusals ? Effect.fail(new NotLeader({ leader: null })) : Effect.void)
+  const attempt = () => {
+    attempts += 1
+    return attempts <= refusals ? Effect.fail(new NotLeader({ leader: null })) : Effect.void
+  }
   return yield* Effect.forkChild(Effect.result(atLeader(node, attempt)), { startImmediately: true })
 })
 
 it.effect("a call that is refused once is retried long before its timeout", () =>
   Effect.gen(function* () {
-    const call = yield* callRefused(1)
+    const call = yield* startCall(1)
     yield* TestClock.adjust(state.config.requestTimeoutMillis / 2)
     expect(call.pollUnsafe()).toMatchObject({ value: { _tag: "Success" } })
   })
@@ -35,7 +45,7 @@ it.effect("a call that is refused once is retried long before its timeout", () =
 
 it.effect("a call that is always refused fails with NoLeader at its timeout", () =>
   Effect.gen(function* () {
-    const call = yield* callRefused(Infinity)
+    const call = yield* startCall(Infinity)
     yield* TestClock.adjust(state.config.requestTimeoutMillis)
     expect(call.pollUnsafe()).toMatchObject({ value: { failure: { _tag: "NoLeader" } } })
   })

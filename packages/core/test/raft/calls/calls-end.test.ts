@@ -1,6 +1,16 @@
 /**
- * Every waiting call ends with its value, or with a reason that says whether the command may have taken
- * effect. Interrupted callers leave nothing behind.
+ * Tests that no call waits forever, whatever happens to its node. Each call ends with its value, or with a
+ * reason that says whether its command may have taken effect. Interrupted callers leave nothing behind.
+ *
+ * The nodes are real, and their network, disks and clock are simulated. `cluster.drive` runs an effect while
+ * it lets virtual time pass, and fails if that takes longer than `within`. A call through `cluster.methods`
+ * is made at one node, and is not retried in a session. `cluster.at` is the same, but drives the call.
+ *
+ * Unless a test says otherwise, the state machine is `Journal`, a list of texts. A `serviceClusterTest` has
+ * no state machine. It uses the low-level `Raft` service, whose `start` returns once a command is in the
+ * log.
+ *
+ * A _turn_ is one synchronous step of a node, in which it handles all the events that are waiting for it.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -23,18 +33,22 @@ import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 const firstIndex = LogIndex.plus(LogIndex.zero, 1)
 
-/** How a call ended: a reason's tag, or "value". */
-const ending = <A>(call: Effect.Effect<A, AnyRaftError>): Effect.Effect<string> =>
+/** Runs a call, and returns how it has ended: "value" if it succeeded, and otherwise its reason's tag. */
+const endingOf = <A>(call: Effect.Effect<A, AnyRaftError>): Effect.Effect<string> =>
   Effect.match(call, { onFailure: (error) => specificOf(error.reason)._tag, onSuccess: () => "value" })
 
 type Calls = Readonly<Record<"propose" | "read" | "committed" | "changes", Fiber.Fiber<string>>>
 
-/** One waiting call of each kind. */
-const callsAt = (cluster: JournalCluster, nodeId: NodeId) =>
+/**
+ * Starts one call of each kind at a node: a command, a read, the stream of committed commands, and the stream
+ * of status changes. Each fiber returns the `endingOf` its call. For a stream, "value" means that it has
+ * ended without an error.
+ */
+const startCallsAt = (cluster: JournalCluster, nodeId: NodeId) =>
   Effect.gen(function* () {
     const node = cluster.node(nodeId)
     const start = <A>(call: Effect.Effect<A, AnyRaftError>) =>
-      Effect.forkChild(ending(call), { startImmediately: true })
+      Effect.forkChild(endingOf(call), { startImmediately: true })
     return {
       propose: yield* start(cluster.methods(node.nodeId).Append({ text: "waiting" })),
       read: yield* start(node.read((journal) => journal.length)),
@@ -43,15 +57,17 @@ const callsAt = (cluster: JournalCluster, nodeId: NodeId) =>
     } satisfies Calls
   })
 
-const endings = (calls: Calls): Readonly<Record<string, string>> =>
-  Object.fromEntries(
-    Object.entries(calls).map(([name, fiber]) => {
-      const exit = fiber.pollUnsafe()
-      return [name, exit === undefined ? "waits" : exit._tag === "Success" ? exit.value : "died"]
-    })
-  )
+/** How the call in this fiber has ended by now, or "waits" if it has not. */
+const endingSoFar = (call: Fiber.Fiber<string>): string => {
+  const exit = call.pollUnsafe()
+  if (exit === undefined) return "waits"
+  return exit._tag === "Success" ? exit.value : "died"
+}
 
-/** A leader without connections, so that its calls have to wait. */
+const endingsSoFar = (calls: Calls): Readonly<Record<string, string>> =>
+  Object.fromEntries(Object.entries(calls).map(([name, call]) => [name, endingSoFar(call)]))
+
+/** Elects a leader, commits one command, and cuts the leader off, so that its next calls have to wait. */
 const isolatedLeader = (cluster: JournalCluster) =>
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
@@ -63,12 +79,14 @@ const isolatedLeader = (cluster: JournalCluster) =>
 clusterTest("shutdown answers every call, without time passing", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
     const leader = yield* isolatedLeader(cluster)
-    const calls = yield* callsAt(cluster, leader)
+    const calls = yield* startCallsAt(cluster, leader)
     yield* cluster.advance("10 millis")
-    assert.deepStrictEqual(new Set(Object.values(endings(calls))), new Set(["waits"]))
+    assert.deepStrictEqual(new Set(Object.values(endingsSoFar(calls))), new Set(["waits"]))
+
     yield* cluster.stop(leader)
+    // This lets the callers' fibers run. It is far too short for any timeout.
     yield* cluster.advance("1 millis")
-    assert.deepStrictEqual(endings(calls), {
+    assert.deepStrictEqual(endingsSoFar(calls), {
       propose: "OutcomeUnknown",
       read: "ShuttingDown",
       committed: "ShuttingDown",
@@ -77,6 +95,8 @@ clusterTest("shutdown answers every call, without time passing", { size: 3 }, (c
   })
 )
 
+// Two commands are appended in the same turn, and their callers are answered one after the other. The first
+// caller reacts by stopping the node at once, before the second has been answered.
 serviceClusterTest(
   "a caller that stops the node when its command is in the log does not make the others of its turn fail",
   { size: 1 },
@@ -85,9 +105,9 @@ serviceClusterTest(
       const leader = yield* cluster.awaitLeader()
       const start = cluster.local(leader).start(Uint8Array.of(1))
       yield* Effect.forkChild(Effect.andThen(start, cluster.stop(leader)), { startImmediately: true })
-      const other = yield* Effect.forkChild(ending(start), { startImmediately: true })
+      const other = yield* Effect.forkChild(endingOf(start), { startImmediately: true })
       yield* cluster.advance("1 millis")
-      // The command is in the log, and an error of `start` would say that it is not.
+      // The second command is in the log too, and an error from `start` would mean that it is not.
       assert.strictEqual(yield* Fiber.join(other), "value")
     })
 )
@@ -95,22 +115,24 @@ serviceClusterTest(
 serviceClusterTest("after a disk has failed, start fails with StorageFailure", { size: 1 }, (cluster) =>
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
+    // `failure` waits until the node stops, and fails with the reason.
     const { failure, start } = cluster.local(leader)
     yield* cluster.disk.failNextWrite(cluster.ownerOf(leader))
+    // This succeeds, because `start` does not wait for the write that fails.
     yield* start(Uint8Array.of(1))
-    assert.strictEqual(yield* cluster.drive(ending(failure)), "StorageFailure")
-    assert.strictEqual(yield* ending(start(Uint8Array.of(2))), "StorageFailure")
+    assert.strictEqual(yield* cluster.drive(endingOf(failure)), "StorageFailure")
+    assert.strictEqual(yield* endingOf(start(Uint8Array.of(2))), "StorageFailure")
   })
 )
 
 clusterTest("a crash answers every call, without time passing", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
     const leader = yield* isolatedLeader(cluster)
-    const calls = yield* callsAt(cluster, leader)
+    const calls = yield* startCallsAt(cluster, leader)
     yield* cluster.advance("10 millis")
     yield* cluster.kill(leader)
     yield* cluster.advance("1 millis")
-    assert.deepStrictEqual(endings(calls), {
+    assert.deepStrictEqual(endingsSoFar(calls), {
       propose: "OutcomeUnknown",
       read: "ShuttingDown",
       committed: "ShuttingDown",
@@ -123,23 +145,24 @@ clusterTest("a failed disk ends every call with StorageFailure", { size: 3 }, (c
   Effect.gen(function* () {
     const leader = yield* isolatedLeader(cluster)
     yield* cluster.disk.failNextWrite(cluster.ownerOf(leader))
-    const calls = yield* callsAt(cluster, leader)
+    // The command among these calls causes the write that fails.
+    const calls = yield* startCallsAt(cluster, leader)
     yield* cluster.advance("1 millis")
-    assert.deepStrictEqual(endings(calls), {
-      // It was in the log, and may even be on the disk.
+    assert.deepStrictEqual(endingsSoFar(calls), {
+      // The command is the exception. It was in the log, and may even be on the disk.
       propose: "OutcomeUnknown",
       read: "StorageFailure",
       committed: "StorageFailure",
       changes: "StorageFailure"
     })
     const node = cluster.node(leader)
-    assert.strictEqual(yield* ending(node.failure), "StorageFailure")
-    for (const call of [
-      cluster.methods(node.nodeId).Append({ text: "late" }),
-      node.read((journal) => journal.length)
-    ]) {
-      assert.strictEqual(yield* ending(Effect.asVoid<unknown, AnyRaftError, never>(call)), "StorageFailure")
-    }
+    assert.strictEqual(yield* endingOf(node.failure), "StorageFailure")
+
+    // Calls that are made afterwards fail with the same reason.
+    const lateCommand = cluster.methods(leader).Append({ text: "late" })
+    const lateRead = node.read((journal) => journal.length)
+    assert.strictEqual(yield* endingOf(lateCommand), "StorageFailure")
+    assert.strictEqual(yield* endingOf(lateRead), "StorageFailure")
   })
 )
 
@@ -151,8 +174,9 @@ clusterTest(
       const leader = yield* cluster.awaitLeader()
       const removed = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
       yield* cluster.disk.failNextWrite(cluster.ownerOf(leader))
+      // A leader sends an entry to its followers while it is still writing it, so they may have this one.
       const change = cluster.node(leader).changeMembership({ _tag: "Remove", nodeId: removed })
-      assert.strictEqual(yield* cluster.drive(ending(change)), "OutcomeUnknown")
+      assert.strictEqual(yield* cluster.drive(endingOf(change)), "OutcomeUnknown")
     })
 )
 
@@ -162,23 +186,26 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* isolatedLeader(cluster)
-      const calls = yield* callsAt(cluster, leader)
+      const calls = yield* startCallsAt(cluster, leader)
+      // In this time the leader notices that it has no quorum, and steps down. No call has timed out yet.
       yield* cluster.advance("700 millis")
-      assert.deepStrictEqual(endings(calls), {
+      assert.deepStrictEqual(endingsSoFar(calls), {
         propose: "OutcomeUnknown",
         read: "waits",
         committed: "waits",
         changes: "waits"
       })
+
+      // The read completes once the node can reach the new leader.
       cluster.network.rejoin(leader)
       yield* cluster.awaitLeader()
       yield* cluster.advance("200 millis")
-      assert.strictEqual(endings(calls)["read"], "value")
+      assert.strictEqual(endingsSoFar(calls)["read"], "value")
     })
 )
 
-/** The default request timeout, with some time for the node to notice it. */
-const requestTimeout = "3005 millis"
+/** The default request timeout of 3 seconds, plus some time for the node to notice that it has passed. */
+const justOverRequestTimeout = "3005 millis"
 
 clusterTest(
   "a proposal on a leader whose followers cannot write ends after the request timeout",
@@ -189,8 +216,11 @@ clusterTest(
       for (const nodeId of cluster.nodeIds)
         if (nodeId !== leader) yield* cluster.disk.hang(cluster.ownerOf(nodeId))
       const call = cluster.methods(leader).Append({ text: "x" })
-      const error = yield* cluster.drive(Effect.flip(call), { within: requestTimeout })
+      const error = yield* cluster.drive(Effect.flip(call), { within: justOverRequestTimeout })
+      // The command's entry follows the leader's no-op.
       assert.deepInclude(error.reason, { _tag: "OutcomeUnknown", index: LogIndex.plus(firstIndex, 1) })
+
+      // The followers still answer heartbeats, so the leader has not stepped down. It has forgotten the call.
       assert.deepStrictEqual(cluster.leaders(), [leader])
       assert.deepStrictEqual(cluster.local(leader).running.waiting(), {
         queued: 0,
@@ -207,8 +237,8 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* isolatedLeader(cluster)
-      const call = ending(cluster.methods(leader).Append({ text: "x" }))
-      assert.strictEqual(yield* cluster.drive(call, { within: requestTimeout }), "OutcomeUnknown")
+      const call = endingOf(cluster.methods(leader).Append({ text: "x" }))
+      assert.strictEqual(yield* cluster.drive(call, { within: justOverRequestTimeout }), "OutcomeUnknown")
       assert.strictEqual(cluster.state(leader).role._tag, "Leader")
     })
 )
@@ -219,27 +249,37 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* isolatedLeader(cluster)
-      const call = yield* Effect.forkChild(ending(cluster.methods(leader).Append({ text: "x" })), {
+      const call = yield* Effect.forkChild(endingOf(cluster.methods(leader).Append({ text: "x" })), {
         startImmediately: true
       })
+
+      // Without CheckQuorum, the old leader keeps the call until it rejoins and learns of its successor.
       yield* cluster.awaitLeader({ among: cluster.nodeIds.filter((nodeId) => nodeId !== leader) })
       cluster.network.rejoin(leader)
       yield* cluster.awaitLeader()
       yield* cluster.advance("200 millis")
-      assert.strictEqual(call.pollUnsafe() && (yield* Fiber.join(call)), "OutcomeUnknown")
+      assert.strictEqual(endingSoFar(call), "OutcomeUnknown")
     })
 )
 
-/** Not a Schema, so that an exception of the handler stops the node. */
+/**
+ * Stores a number as one byte. A state that is described like this, and not by a Schema, may be changed in
+ * place. So it is unknown after an exception in a handler, and the exception stops the node.
+ */
 const oneByte: StateMachine.Structure<number> = {
   snapshot: (length) => [Uint8Array.of(length)],
   restore: () => {
     let length = 0
-    return { add: ([byte]) => void (length = byte!), finish: () => length }
+    return {
+      add: ([byte]) => {
+        length = byte!
+      },
+      finish: () => length
+    }
   }
 }
 
-/** A machine that changes its state in place, so that its state is unknown after an exception. */
+/** A fuse of length 3. `Add` shortens it, and throws when nothing would be left, which stops the node. */
 class Fuse extends StateMachine.Service<Fuse>()("test/Fuse", {
   state: oneByte,
   initial: () => 3,
@@ -261,23 +301,27 @@ clusterTestOf(Fuse)("a state machine that fails ends every call", { size: 3 }, (
     yield* cluster.expectFailure("MachineFailure")
     const node = cluster.node(leader)
     const calls = yield* Effect.forEach([1, 1, 1, 1], (by) =>
-      Effect.forkChild(ending(cluster.methods(leader).Add({ by })), { startImmediately: true })
+      Effect.forkChild(endingOf(cluster.methods(leader).Add({ by })), { startImmediately: true })
     )
     yield* cluster.until("all calls end", () => calls.every((call) => call.pollUnsafe() !== undefined), {
       within: "50 millis"
     })
-    // The first two were applied; the third made the machine fail, with the fourth behind it.
+    // The first two commands were applied. The third has thrown, and the fourth was in the log behind it.
     assert.deepStrictEqual(yield* Fiber.joinAll(calls), [
       "value",
       "value",
       "OutcomeUnknown",
       "OutcomeUnknown"
     ])
-    assert.strictEqual(yield* ending(node.failure), "MachineFailure")
-    assert.strictEqual(yield* ending(cluster.methods(node.nodeId).Add({ by: 1 })), "MachineFailure")
+    assert.strictEqual(yield* endingOf(node.failure), "MachineFailure")
+    assert.strictEqual(yield* endingOf(cluster.methods(node.nodeId).Add({ by: 1 })), "MachineFailure")
   })
 )
 
+/**
+ * The next test sets this to make Raft's _rules_, the pure function that handles each event, throw as they do
+ * when one of their assertions fails.
+ */
 let hasBrokenRules = false
 
 clusterTest(
@@ -293,13 +337,17 @@ clusterTest(
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      const calls = yield* callsAt(cluster, leader)
+      const calls = yield* startCallsAt(cluster, leader)
       yield* cluster.expectFailure("InvariantBroken")
+
+      // The calls are waiting for the leader's next turn, in which the rules will throw. It does not matter
+      // which message arrives with them.
       hasBrokenRules = true
       cluster.network.inject(follower, leader, { _tag: "StaleTerm", term: cluster.state(leader).currentTerm })
       yield* cluster.advance("1 millis")
-      assert.include(["InvariantBroken", "OutcomeUnknown"], endings(calls)["propose"])
-      assert.deepInclude(endings(calls), {
+      // The command's outcome is unknown only if it had reached the log.
+      assert.include(["InvariantBroken", "OutcomeUnknown"], endingsSoFar(calls)["propose"])
+      assert.deepInclude(endingsSoFar(calls), {
         read: "InvariantBroken",
         committed: "InvariantBroken",
         changes: "InvariantBroken"
@@ -311,8 +359,9 @@ clusterTest("a forwarded proposal ends with the node that waits for it", { size:
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
     const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+    // The command reaches the leader, but no answer comes back.
     cluster.network.cut({ from: leader, to: follower })
-    const call = yield* Effect.forkChild(ending(cluster.methods(follower).Append({ text: "x" })), {
+    const call = yield* Effect.forkChild(endingOf(cluster.methods(follower).Append({ text: "x" })), {
       startImmediately: true
     })
     yield* cluster.advance("10 millis")
@@ -325,21 +374,27 @@ clusterTest("a forwarded proposal ends with the node that waits for it", { size:
 if (includesSlow)
   clusterTest("a proposal that is about to be forwarded ends with its node", { size: 3 }, (cluster) =>
     Effect.gen(function* () {
-      for (let steps = 3; steps <= 8; steps++) {
+      // This looks for a race: a call that is on its way to being forwarded when its node stops must not be
+      // forgotten. The fibers are made to yield every few operations, so that they interleave in many ways.
+      for (let maxOps = 3; maxOps <= 8; maxOps++) {
         const leader = yield* cluster.awaitLeader()
         const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
         yield* cluster.at(follower).Append({ text: "before" })
-        const preempted = Effect.provideService(Scheduler.MaxOpsBeforeYield, steps)
-        // One after the other, so that the node stops between any two steps of a call.
+        const preempted = Effect.provideService(Scheduler.MaxOpsBeforeYield, maxOps)
+
+        // Each of 30 calls starts one yield later than the one before, and the node begins to stop after half
+        // of them. So the stop finds each call at a different point.
         const calls = yield* Effect.forEach(
           Array.from({ length: 30 }, (_, times) => Effect.repeat(Effect.yieldNow, { times })),
           (delay) =>
             Effect.forkChild(
-              Effect.andThen(delay, preempted(ending(cluster.methods(follower).Append({ text: "x" }))))
+              Effect.andThen(delay, preempted(endingOf(cluster.methods(follower).Append({ text: "x" }))))
             )
         )
         yield* Effect.repeat(Effect.yieldNow, { times: 15 })
         yield* preempted(cluster.stop(follower))
+
+        // A forgotten call would make this wait fail.
         yield* cluster.until("all calls end", () => calls.every((call) => call.pollUnsafe() !== undefined), {
           within: "100 millis"
         })
@@ -350,11 +405,12 @@ if (includesSlow)
 
 clusterTest("a call that waits for a leader ends with its node", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
+    // No time has passed, so no leader has been elected yet.
     const nodeId = cluster.nodeIds[0]!
     const node = cluster.node(nodeId)
     const calls = yield* Effect.forEach(
       [cluster.methods(node.nodeId).Append({ text: "x" }), node.read((journal) => journal.length)],
-      (call) => Effect.forkChild(ending(call), { startImmediately: true })
+      (call) => Effect.forkChild(endingOf(call), { startImmediately: true })
     )
     yield* cluster.stop(nodeId)
     assert.deepStrictEqual(yield* Fiber.joinAll(calls), ["ShuttingDown", "ShuttingDown"])
@@ -367,6 +423,7 @@ clusterTest("interrupting a caller before its turn cancels the command", { size:
     const call = yield* Effect.forkChild(cluster.methods(leader).Append({ text: "never" }), {
       startImmediately: true
     })
+    // The node has had no turn since the call began, so the command is not in the log yet.
     yield* Fiber.interrupt(call)
     yield* cluster.at(leader).Append({ text: "x" })
     assert.deepStrictEqual(yield* cluster.read((journal) => journal), ["x"])
@@ -379,12 +436,15 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
+      // While all disks hang, both commands are in the log, but neither is committed.
       for (const nodeId of cluster.nodeIds) yield* cluster.disk.hang(cluster.ownerOf(nodeId))
       const [first, second] = yield* Effect.forEach(["first", "second"], (command) =>
         Effect.forkChild(cluster.methods(leader).Append({ text: command }), { startImmediately: true })
       ) as Effect.Effect<[Fiber.Fiber<number, AnyRaftError>, Fiber.Fiber<number, AnyRaftError>]>
       yield* cluster.advance("10 millis")
       yield* Fiber.interrupt(first)
+
+      // Both commands are applied, and the second caller gets its own reply: the position of its text.
       for (const nodeId of cluster.nodeIds) yield* cluster.disk.release(cluster.ownerOf(nodeId))
       assert.strictEqual(yield* cluster.drive(Fiber.join(second)), 1)
       assert.deepStrictEqual(yield* cluster.read((journal) => journal), ["first", "second"])
@@ -405,13 +465,15 @@ clusterTest("an interrupted read is dropped after the request timeout", { size: 
       }
     )
     yield* cluster.advance("50 millis")
-    const waiting = () => {
+    const countWaitingReads = () => {
       const { role } = cluster.state(follower)
       return role._tag === "Follower" ? role.reads.length : 0
     }
-    assert.strictEqual(waiting(), 1)
+    assert.strictEqual(countWaitingReads(), 1)
+
+    // The follower forgets the read when the request timeout of 3 seconds has passed.
     yield* Fiber.interrupt(read)
     yield* cluster.advance("3100 millis")
-    assert.strictEqual(waiting(), 0)
+    assert.strictEqual(countWaitingReads(), 0)
   })
 )

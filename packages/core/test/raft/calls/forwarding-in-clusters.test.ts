@@ -1,11 +1,19 @@
 /**
- * Commands that a node forwards to the leader are answered once and applied at most once, and an unknown
- * outcome is reported as such.
+ * Tests the commands that a follower forwards to the leader. Each is answered once and applied at most once,
+ * and if its outcome is unknown, its error says so.
+ *
+ * The nodes are real, and their network, disks and clock are simulated. `cluster.drive` runs an effect while
+ * it lets virtual time pass, and fails if that takes longer than `within`. A call through `cluster.methods`
+ * is made at one node, and is not retried in a session. `cluster.at` is the same, but drives the call.
+ *
+ * The state machine is `Journal`, a list of texts. The reply to `Append` is the new text's position, from 0.
+ * In the log, index 1 is the first leader's no-op, so the first command has index 2.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Result from "effect/Result"
+import * as NodeState from "../../../src/internal/raft/consensus/NodeState.ts"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { sendWithoutSession } from "../../../src/internal/service/server/LocalChannel.ts"
@@ -16,39 +24,43 @@ import {
 } from "../../../../../tests/support/ClusterTest.ts"
 import { decodeCount, encodeText, Journal } from "../../../../../tests/support/fixtures/Journal.ts"
 
-/** The request timeout, and the time until the node's next turn. */
-const givenUpWithin = "3105 millis"
+/** The default request timeout of 3 seconds, plus some time for the node to notice that it has passed. */
+const justOverRequestTimeout = "3105 millis"
 
-const journal = (all: ReadonlyArray<string>) => all
+const wholeJournal = (all: ReadonlyArray<string>) => all
 
+/** Waits for a leader, and returns it with its two followers. */
 const elect = (cluster: JournalCluster) =>
   Effect.map(cluster.awaitLeader(), (leader) => {
     const followers = cluster.nodeIds.filter((nodeId) => nodeId !== leader)
     return { leader, follower: followers[0]!, other: followers[1]! }
   })
 
-const proposing = (cluster: JournalCluster, nodeId: NodeId, command: string) =>
+/** Starts to append a text through this node, and returns the fiber of the call. */
+const startAppend = (cluster: JournalCluster, nodeId: NodeId, command: string) =>
   Effect.forkChild(cluster.methods(nodeId).Append({ text: command }), { startImmediately: true })
 
 clusterTest("every node accepts commands and returns their index", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
     yield* elect(cluster)
-    const places = yield* Effect.forEach(cluster.nodeIds, (nodeId) =>
+    // `sendWithoutSession` proposes an encoded command, and returns its log index along with the reply.
+    const answers = yield* Effect.forEach(cluster.nodeIds, (nodeId) =>
       cluster.drive(
         sendWithoutSession(cluster.hosted(nodeId).node, Journal.internals.machine, encodeText(nodeId))
       )
     )
     assert.deepStrictEqual(
-      places.map(({ index, reply }) => [index, decodeCount(reply)]),
+      answers.map(({ index, reply }) => ({ index, position: decodeCount(reply) })),
       [
-        [2, 0],
-        [3, 1],
-        [4, 2]
+        { index: 2, position: 0 },
+        { index: 3, position: 1 },
+        { index: 4, position: 2 }
       ]
     )
   })
 )
 
+// `start` belongs to the low-level `Raft` service. It only appends a command to the log of its own node.
 serviceClusterTest("start at a follower is not forwarded, and fails with NotLeader", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
@@ -65,12 +77,13 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const { leader, follower } = yield* elect(cluster)
+      // All replies from the leader to the follower are lost. Its requests, such as heartbeats, still arrive.
       cluster.network.configureLink({ from: leader, to: follower }, { replyLoss: 1 })
       const call = cluster.methods(follower).Append({ text: "x" })
-      const error = yield* cluster.drive(Effect.flip(call), { within: givenUpWithin })
+      const error = yield* cluster.drive(Effect.flip(call), { within: justOverRequestTimeout })
       assert.strictEqual(error.reason._tag, "OutcomeUnknown")
       assert.strictEqual(error.outcome, "unknown")
-      assert.deepStrictEqual(yield* cluster.read(journal, leader), ["x"])
+      assert.deepStrictEqual(yield* cluster.read(wholeJournal, leader), ["x"])
     })
 )
 
@@ -79,9 +92,9 @@ clusterTest("after a lost request the outcome is unknown at the request timeout"
     const { leader, follower } = yield* elect(cluster)
     cluster.network.cut({ from: follower, to: leader })
     const call = cluster.methods(follower).Append({ text: "x" })
-    const error = yield* cluster.drive(Effect.flip(call), { within: givenUpWithin })
+    const error = yield* cluster.drive(Effect.flip(call), { within: justOverRequestTimeout })
     assert.strictEqual(error.reason._tag, "OutcomeUnknown")
-    assert.deepStrictEqual(yield* cluster.read(journal, leader), [])
+    assert.deepStrictEqual(yield* cluster.read(wholeJournal, leader), [])
   })
 )
 
@@ -91,9 +104,9 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const { leader, follower, other } = yield* elect(cluster)
-      // Nothing commits, so there is no answer.
+      // The followers' disks hang, so nothing is committed, and the leader cannot answer.
       for (const nodeId of [follower, other]) yield* cluster.disk.hang(cluster.ownerOf(nodeId))
-      const call = yield* proposing(cluster, follower, "x")
+      const call = yield* startAppend(cluster, follower, "x")
       yield* cluster.advance("10 millis")
       assert.isUndefined(call.pollUnsafe())
       yield* cluster.kill(leader)
@@ -105,8 +118,9 @@ clusterTest(
 clusterTest("a forwarded command ends as soon as a silent leader is replaced", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
     const { leader, follower, other } = yield* elect(cluster)
+    // The leader stops answering, but its connections do not break.
     cluster.network.pause(leader)
-    const call = yield* proposing(cluster, follower, "x")
+    const call = yield* startAppend(cluster, follower, "x")
     yield* cluster.awaitLeader({ among: [follower, other] })
     const error = yield* cluster.drive(Effect.flip(Fiber.join(call)), { within: "5 millis" })
     assert.strictEqual(error.reason._tag, "OutcomeUnknown")
@@ -119,14 +133,17 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const { leader, follower, other } = yield* elect(cluster)
+      // The leader appends the command, but cannot commit it, because the followers' disks hang.
       for (const nodeId of [follower, other]) yield* cluster.disk.hang(cluster.ownerOf(nodeId))
-      const call = yield* proposing(cluster, follower, "x")
+      const call = yield* startAppend(cluster, follower, "x")
       yield* cluster.advance("10 millis")
+
       // The leader can send but not receive, so it steps down and can still reply.
       cluster.network.cut({ from: follower, to: leader })
       cluster.network.cut({ from: other, to: leader })
       const error = yield* cluster.drive(Effect.flip(Fiber.join(call)), { within: "1 second" })
       assert.strictEqual(error.reason._tag, "OutcomeUnknown")
+      // Only the leader knows the command's index, so this shows that the error comes from the leader.
       if (error.reason._tag === "OutcomeUnknown") assert.strictEqual(error.reason.index, 2)
     })
 )
@@ -137,16 +154,20 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const { leader, follower, other } = yield* elect(cluster)
-      // The leader loses its quorum and steps down; the follower receives no heartbeat of its successor in
-      // between.
+      // The leader hears from nobody, and steps down. Until then its heartbeats arrive, so the follower still
+      // takes it for the leader.
       cluster.network.cut({ from: other, to: leader })
       cluster.network.cut({ from: follower, to: leader })
       yield* cluster.until("it steps down", () => cluster.leaders().length === 0)
       assert.notStrictEqual(cluster.state(leader).role._tag, "Leader")
+      assert.strictEqual(NodeState.leaderOf(cluster.state(follower)), leader)
+
+      // So the command goes to the deposed leader first. Without a refusal, the follower could not send it
+      // again, and the call would fail with `OutcomeUnknown`.
       cluster.network.heal()
-      const call = yield* proposing(cluster, follower, "x")
+      const call = yield* startAppend(cluster, follower, "x")
       assert.strictEqual(yield* cluster.drive(Fiber.join(call), { within: "3 seconds" }), 0)
-      assert.deepStrictEqual(yield* cluster.read(journal, follower), ["x"])
+      assert.deepStrictEqual(yield* cluster.read(wholeJournal, follower), ["x"])
     })
 )
 
@@ -156,16 +177,19 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const { leader, follower, other } = yield* elect(cluster)
+      // While the followers' disks hang, one command stays uncommitted, and exceeds `maxUncommittedBytes`.
       for (const nodeId of [follower, other]) yield* cluster.disk.hang(cluster.ownerOf(nodeId))
-      yield* proposing(cluster, leader, "fills it up")
+      yield* startAppend(cluster, leader, "fills it up")
       yield* cluster.advance("10 millis")
       const error = yield* cluster.drive(Effect.flip(cluster.methods(follower).Append({ text: "x" })), {
         within: "100 millis"
       })
       assert.strictEqual(error.reason._tag, "Overloaded")
+
+      // When the disks work again, only the first command is applied.
       for (const nodeId of [follower, other]) yield* cluster.disk.release(cluster.ownerOf(nodeId))
       yield* cluster.advance("100 millis")
-      assert.deepStrictEqual(yield* cluster.read(journal), ["fills it up"])
+      assert.deepStrictEqual(yield* cluster.read(wholeJournal), ["fills it up"])
     })
 )
 
@@ -175,6 +199,7 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       yield* elect(cluster)
+      // The commands go to the three nodes in turn, while the network loses, delays and duplicates messages.
       const commands = Array.from({ length: 60 }, (_, i) => `${i}`)
       const results = yield* cluster.drive(
         Effect.forEach(
@@ -187,13 +212,17 @@ clusterTest(
         ),
         { within: "2 minutes" }
       )
+
+      // Let the messages that are still in transit arrive.
       cluster.network.configure(LinkFaults.reliable)
       yield* cluster.advance("3 seconds")
-      const log = yield* cluster.read(journal)
-      assert.strictEqual(new Set(log).size, log.length, "a command was applied twice")
+      const journal = yield* cluster.read(wholeJournal)
+      assert.strictEqual(new Set(journal).size, journal.length, "a command was applied twice")
+      // A command that succeeded is at the position in its reply. One whose error says that it had no effect
+      // is absent. One with an unknown outcome may be either.
       results.forEach((result, i) => {
-        if (Result.isSuccess(result)) assert.strictEqual(log[result.success], commands[i])
-        else if (result.failure.outcome === "none") assert.notInclude(log, commands[i])
+        if (Result.isSuccess(result)) assert.strictEqual(journal[result.success], commands[i])
+        else if (result.failure.outcome === "none") assert.notInclude(journal, commands[i])
       })
     })
 )
@@ -204,6 +233,7 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const { leader, follower } = yield* elect(cluster)
+      // The follower gets a command every 20 ms, for two seconds.
       const commands = Array.from({ length: 100 }, (_, i) => `${i}`)
       const calls = yield* Effect.forEach(commands, (command, i) =>
         Effect.suspend(() => cluster.methods(follower).Append({ text: command })).pipe(
@@ -212,18 +242,21 @@ clusterTest(
           Effect.forkChild
         )
       )
+
+      // Meanwhile, the leader stops and comes back.
       yield* cluster.advance("500 millis")
       yield* cluster.stop(leader)
       yield* cluster.advance("700 millis")
       yield* cluster.start(leader)
       const results = yield* cluster.drive(Fiber.joinAll(calls))
-      const log = yield* cluster.read(journal)
-      assert.strictEqual(new Set(log).size, log.length, "a command was applied twice")
+
+      const journal = yield* cluster.read(wholeJournal)
+      assert.strictEqual(new Set(journal).size, journal.length, "a command was applied twice")
       results.forEach((result, i) => {
-        if (Result.isSuccess(result)) assert.strictEqual(log[result.success], commands[i])
+        if (Result.isSuccess(result)) assert.strictEqual(journal[result.success], commands[i])
         else assert.strictEqual(result.failure.reason._tag, "OutcomeUnknown")
       })
-      // Commands without a leader waited until there was one.
+      // Only the few commands that were in flight may fail. Those that found no leader have waited for one.
       assert.isAtLeast(results.filter(Result.isSuccess).length, 97)
     })
 )
