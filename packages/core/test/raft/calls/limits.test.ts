@@ -1,6 +1,16 @@
 /**
- * Limits: a call above a limit fails immediately and without an effect, and calls succeed again when the load
- * is lower.
+ * Tests the limits in a node's config. A call beyond a limit fails without having an effect (its error's
+ * `outcome` is "none"), and calls succeed again when the load is lower.
+ *
+ * The nodes are real, and run on a simulated network, disks and clock (see `ClusterTest`):
+ *
+ * - With `clusterTest`, they run `Journal`, whose state is the list of appended texts. `Append` returns the
+ *   number of texts before the new one. `cluster.at` and `cluster.read` advance the clock until their call
+ *   ends; `cluster.methods` and `cluster.node` don't.
+ * - With `serviceClusterTest`, they run the low-level `Raft` service. Its `start` appends a command without
+ *   waiting for the commit, and its user takes the committed entries from the queue `applyCh`.
+ *
+ * The entry at index 1 is the first leader's no-op.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -10,20 +20,24 @@ import { type CommandTooLarge, type RaftError, specificOf } from "../../../src/R
 import { clusterTest, drainApplyCh, serviceClusterTest } from "../../../../../tests/support/ClusterTest.ts"
 import type { JournalCluster } from "../../../../../tests/support/ClusterTest.ts"
 
-const journal = (all: ReadonlyArray<string>) => all
+/** The query that returns the whole state. */
+const wholeJournal = (texts: ReadonlyArray<string>) => texts
 
-/** How many of `count` calls made at once were refused because of `bound`; the others succeed. */
-const refusedOf = <A>(
+/**
+ * Makes `call` `count` times at once, and returns how many of the calls failed. Asserts that each of those
+ * was refused because of the limit named `bound`, and had no effect.
+ */
+const countRefused = <A>(
   cluster: JournalCluster,
-  count: number,
-  bound: string,
-  call: Effect.Effect<A, RaftError>
+  call: Effect.Effect<A, RaftError>,
+  { count, bound }: { readonly count: number; readonly bound: string }
 ) =>
   Effect.gen(function* () {
     const calls = yield* Effect.forEach(Array.from({ length: count }), () =>
       Effect.forkChild(Effect.exit(Effect.flip(call)), { startImmediately: true })
     )
     const exits = yield* cluster.drive(Fiber.joinAll(calls))
+    // The calls are flipped, so a successful exit holds a call's error.
     const errors = exits.flatMap((exit) => (exit._tag === "Success" ? [exit.value] : []))
     for (const error of errors) {
       assert.deepInclude(error.reason, { _tag: "Overloaded", bound })
@@ -32,60 +46,71 @@ const refusedOf = <A>(
     return errors.length
   })
 
+const maxQueuedRequests = 4
+
 clusterTest(
   "proposals beyond maxQueuedRequests fail with Overloaded",
-  { size: 1, config: { maxQueuedRequests: 4 } },
+  { size: 1, config: { maxQueuedRequests } },
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const propose = cluster.methods(leader).Append({ text: "x" })
-      assert.strictEqual(yield* refusedOf(cluster, 7, "maxQueuedRequests", propose), 3)
-      assert.strictEqual((yield* cluster.read(journal)).length, 4)
-      assert.strictEqual(yield* cluster.at().Append({ text: "later" }), 4)
+      const refused = yield* countRefused(cluster, propose, { count: 7, bound: "maxQueuedRequests" })
+      assert.strictEqual(refused, 7 - maxQueuedRequests)
+      assert.strictEqual((yield* cluster.read(wholeJournal)).length, maxQueuedRequests)
+      assert.strictEqual(yield* cluster.at().Append({ text: "later" }), maxQueuedRequests)
     })
 )
 
 clusterTest(
   "reads beyond maxQueuedRequests fail with Overloaded",
-  { size: 1, config: { maxQueuedRequests: 4 } },
+  { size: 1, config: { maxQueuedRequests } },
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      const read = cluster.node(leader).read(journal)
-      assert.strictEqual(yield* refusedOf(cluster, 10, "maxQueuedRequests", read), 6)
-      assert.deepStrictEqual(yield* cluster.read(journal), [])
+      const read = cluster.node(leader).read(wholeJournal)
+      const refused = yield* countRefused(cluster, read, { count: 10, bound: "maxQueuedRequests" })
+      assert.strictEqual(refused, 10 - maxQueuedRequests)
+      assert.deepStrictEqual(yield* cluster.read(wholeJournal), [])
     })
 )
 
-const command = new Uint8Array(100)
+const maxUncommittedBytes = 1000
+const smallCommand = new Uint8Array(100)
 
 serviceClusterTest(
   "start fails with Overloaded while the service is behind",
-  { size: 1, config: { maxUncommittedBytes: 1000 } },
+  { size: 1, config: { maxUncommittedBytes } },
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const { applyCh, start } = cluster.local(leader)
-      const { index } = yield* start(new Uint8Array(1000))
+
+      // One command uses up the limit. It counts even after its commit, because nobody takes it from
+      // `applyCh`.
+      const { index } = yield* start(new Uint8Array(maxUncommittedBytes))
       yield* cluster.until("it is committed", () => cluster.state(leader).commitIndex === index)
-      const { reason } = yield* Effect.flip(start(command))
+      const { reason } = yield* Effect.flip(start(smallCommand))
       assert.deepInclude(reason, { _tag: "Overloaded", bound: "maxUncommittedBytes" })
+
+      // The service catches up by taking all entries, and the next command is accepted.
       yield* Effect.replicateEffect(Queue.take(applyCh), index)
       yield* cluster.advance("1 millis")
-      yield* start(command)
+      yield* start(smallCommand)
     })
 )
 
 serviceClusterTest(
   "a follower whose service is behind still says that it does not lead",
-  { size: 3, config: { maxUncommittedBytes: 1000 } },
+  { size: 3, config: { maxUncommittedBytes } },
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      const { index } = yield* cluster.local(leader).start(new Uint8Array(1000))
+      // Nobody takes this command from `applyCh`, so it uses up the limit on every node.
+      const { index } = yield* cluster.local(leader).start(new Uint8Array(maxUncommittedBytes))
       for (const follower of cluster.nodeIds.filter((nodeId) => nodeId !== leader)) {
         yield* cluster.until("it is committed", () => cluster.state(follower).commitIndex === index)
-        const { reason } = yield* Effect.flip(cluster.local(follower).start(command))
+        const { reason } = yield* Effect.flip(cluster.local(follower).start(smallCommand))
         assert.strictEqual(reason._tag, "NotLeader")
       }
     })
@@ -93,59 +118,74 @@ serviceClusterTest(
 
 serviceClusterTest(
   "commands beyond maxUncommittedBytes fail with Overloaded",
-  { size: 3, config: { maxUncommittedBytes: 1000 }, app: drainApplyCh },
+  { size: 3, config: { maxUncommittedBytes }, app: drainApplyCh },
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const followers = cluster.nodeIds.filter((nodeId) => nodeId !== leader)
+
+      // Nothing can be committed while both followers' disks hang. Start commands until one is refused.
       for (const nodeId of followers) yield* cluster.disk.hang(cluster.ownerOf(nodeId))
       const { readIndex, start } = cluster.local(leader)
-      let taken = 0
+      let accepted = 0
       const error = yield* Effect.gen(function* () {
-        for (taken = 0; taken < 100; taken++) yield* start(command)
+        for (accepted = 0; accepted < 100; accepted++) yield* start(smallCommand)
         return assert.fail("no bound")
       }).pipe(Effect.flip)
-      assert.deepInclude(error.reason, { _tag: "Overloaded", bound: "maxUncommittedBytes", limit: 1000 })
-      assert.isAtMost(taken, 10)
+      assert.deepInclude(error.reason, {
+        _tag: "Overloaded",
+        bound: "maxUncommittedBytes",
+        limit: maxUncommittedBytes
+      })
+      assert.isAtMost(accepted, maxUncommittedBytes / smallCommand.length)
 
-      // Reads are not held up, and writes continue as soon as something commits.
+      // Reads are not held up. Their index is that of the no-op, which is the last committed entry.
       assert.strictEqual<number>(yield* cluster.drive(readIndex), 1)
+
+      // Writes continue as soon as the accepted commands are committed.
+      const lastIndex = 1 + accepted
       for (const nodeId of followers) yield* cluster.disk.release(cluster.ownerOf(nodeId))
-      yield* cluster.until("they commit", () => cluster.state(leader).commitIndex === taken + 1)
-      assert.strictEqual<number>((yield* start(command)).index, taken + 2)
+      yield* cluster.until("they commit", () => cluster.state(leader).commitIndex === lastIndex)
+      assert.strictEqual<number>((yield* start(smallCommand)).index, lastIndex + 1)
     })
 )
 
+const maxCommandBytes = 100
+
 clusterTest(
   "a command larger than maxCommandBytes fails with CommandTooLarge",
-  { size: 3, config: { maxCommandBytes: 100 } },
+  { size: 3, config: { maxCommandBytes } },
   (cluster) =>
     Effect.gen(function* () {
       yield* cluster.awaitLeader()
       for (const nodeId of cluster.nodeIds) {
         const { reason, outcome } = yield* Effect.flip(
-          cluster.methods(nodeId).Append({ text: "x".repeat(101) })
+          cluster.methods(nodeId).Append({ text: "x".repeat(maxCommandBytes + 1) })
         )
-        assert.deepInclude(specificOf(reason), { _tag: "CommandTooLarge", maxBytes: 100 })
-        assert.isAbove((specificOf(reason) as CommandTooLarge).bytes, 100)
+        assert.deepInclude(specificOf(reason), { _tag: "CommandTooLarge", maxBytes: maxCommandBytes })
+        assert.isAbove((specificOf(reason) as CommandTooLarge).bytes, maxCommandBytes)
         assert.strictEqual(outcome, "none")
       }
+      // The limit applies to the encoded command, so this text leaves room for the encoding.
       assert.strictEqual(yield* cluster.at().Append({ text: "x".repeat(80) }), 0)
     })
 )
 
 serviceClusterTest(
   "start fails with CommandTooLarge on every node from one byte above maxCommandBytes",
-  { size: 3, config: { maxCommandBytes: 100 } },
+  { size: 3, config: { maxCommandBytes } },
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
+      const bytes = maxCommandBytes + 1
       for (const nodeId of cluster.nodeIds) {
-        const { reason, outcome } = yield* Effect.flip(cluster.local(nodeId).start(new Uint8Array(101)))
-        assert.deepInclude(specificOf(reason), { _tag: "CommandTooLarge", bytes: 101, maxBytes: 100 })
+        const { reason, outcome } = yield* Effect.flip(cluster.local(nodeId).start(new Uint8Array(bytes)))
+        assert.deepInclude(specificOf(reason), { _tag: "CommandTooLarge", bytes, maxBytes: maxCommandBytes })
         assert.strictEqual(outcome, "none")
       }
-      assert.strictEqual<number>((yield* cluster.local(leader).start(new Uint8Array(100))).index, 2)
+      // A command of exactly the limit is accepted, and is the first entry after the no-op.
+      const { index } = yield* cluster.local(leader).start(new Uint8Array(maxCommandBytes))
+      assert.strictEqual<number>(index, 2)
     })
 )
 
@@ -159,22 +199,28 @@ clusterTest("a command that does not fit its schema fails with InvalidCommand", 
     assert.strictEqual(specificOf(reason)._tag, "InvalidCommand")
     assert.strictEqual(outcome, "none")
     assert.match(message, /Expected (a )?string/)
-    assert.deepStrictEqual(yield* cluster.read(journal), [])
+    assert.deepStrictEqual(yield* cluster.read(wholeJournal), [])
   })
 )
 
+const maxInflightEntries = 8
+
 clusterTest(
   "a follower that is far behind receives at most maxInflightEntries entries at a time",
-  { size: 3, config: { maxInflightEntries: 8, maxAppendBytes: 100 } },
+  { size: 3, config: { maxInflightEntries, maxAppendBytes: 100 } },
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const slow = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+
+      // While its disk hangs, the follower acknowledges no new entries, so all that it receives stay in
+      // flight.
       yield* cluster.disk.hang(cluster.ownerOf(slow))
       yield* cluster.advance("20 millis")
-      const held = cluster.state(slow).log.lastIndex
+      const lastIndexBefore = cluster.state(slow).log.lastIndex
       for (let i = 0; i < 50; i++) yield* cluster.at(leader).Append({ text: `${i}` })
-      assert.isAtMost(cluster.state(slow).log.lastIndex - held, 8)
+      assert.isAtMost(cluster.state(slow).log.lastIndex - lastIndexBefore, maxInflightEntries)
+
       yield* cluster.disk.release(cluster.ownerOf(slow))
       yield* cluster.until(
         "it catches up",

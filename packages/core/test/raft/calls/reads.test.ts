@@ -1,6 +1,11 @@
 /**
- * Reads: what they must return, when they are refused, and that they always end (paper, section 8; thesis,
- * section 6.4).
+ * Tests reads: what they must return, when they are refused, and that they always end (paper, section 8;
+ * thesis, section 6.4). A read is linearizable unless it asks for another `consistency`.
+ *
+ * The nodes are real, and run on a simulated network, disks and clock (see `ClusterTest`). Their state
+ * machine is `Journal`, whose state is the list of appended texts. Time passes only when a test advances the
+ * clock: `cluster.drive` does so until an effect has ended, and `cluster.at` and `cluster.read` until their
+ * call has. A fiber's `pollUnsafe()` is `undefined` while the fiber is still waiting.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -13,14 +18,18 @@ import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { clusterTest, type JournalCluster } from "../../../../../tests/support/ClusterTest.ts"
 import { specificOf } from "../../../src/RaftError.ts"
 
-const journal = (all: ReadonlyArray<string>) => all
+/** The query that returns the whole state. */
+const wholeJournal = (texts: ReadonlyArray<string>) => texts
 
+/** A linearizable read that does not advance the clock, so that a test can watch it wait. */
 const readAt = (cluster: JournalCluster, nodeId: NodeId) =>
-  Effect.suspend(() => cluster.node(nodeId).read(journal))
+  Effect.suspend(() => cluster.node(nodeId).read(wholeJournal))
 
+/** The other two nodes of a cluster of three. */
 const followersOf = (cluster: JournalCluster, leader: NodeId) =>
   cluster.nodeIds.filter((nodeId) => nodeId !== leader) as [NodeId, NodeId]
 
+// An `unreliable` network loses messages, and one with `longReordering` holds some back for a long time.
 const { reliable, unreliable, longReordering } = LinkFaults
 
 for (const [kind, network] of Object.entries({ reliable, unreliable, longReordering })) {
@@ -30,20 +39,22 @@ for (const [kind, network] of Object.entries({ reliable, unreliable, longReorder
     (cluster) =>
       Effect.gen(function* () {
         yield* cluster.awaitLeader()
-        const answered: Array<string> = []
-        for (let i = 0; i < scaled(40); i++) {
+        const rounds = scaled(40)
+        const acknowledged: Array<string> = []
+        for (let round = 0; round < rounds; round++) {
           const [writer, reader] = yield* Random.shuffle(cluster.nodeIds)
-          const written = yield* Effect.result(cluster.at(writer).Append({ text: `${i}` }))
-          if (Result.isSuccess(written)) answered.push(`${i}`)
-          const read = yield* Effect.result(cluster.read(journal, reader))
+          const text = `${round}`
+          // On a faulty network, either call may fail.
+          const written = yield* Effect.result(cluster.at(writer).Append({ text }))
+          if (Result.isSuccess(written)) acknowledged.push(text)
+          const read = yield* Effect.result(cluster.read(wholeJournal, reader))
           if (Result.isSuccess(read)) {
-            assert.deepStrictEqual(
-              answered.filter((command) => !read.success.includes(command)),
-              []
-            )
+            const missed = acknowledged.filter((earlier) => !read.success.includes(earlier))
+            assert.deepStrictEqual(missed, [])
           }
         }
-        assert.isAtLeast(answered.length, scaled(40) / 2)
+        // The test would prove little if most writes had failed.
+        assert.isAtLeast(acknowledged.length, rounds / 2)
       })
   )
 }
@@ -52,14 +63,14 @@ clusterTest("a read adds no entry and writes nothing to disk", { size: 3 }, (clu
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
     yield* cluster.at(leader).Append({ text: "x" })
-    const writes = Effect.forEach(cluster.nodeIds, (nodeId) =>
+    const countDiskWrites = Effect.forEach(cluster.nodeIds, (nodeId) =>
       cluster.disk.acknowledgedWrites(cluster.ownerOf(nodeId))
     )
-    const before = [yield* writes, cluster.state(leader).log.lastIndex]
+    const before = [yield* countDiskWrites, cluster.state(leader).log.lastIndex]
     for (const nodeId of cluster.nodeIds) {
-      assert.deepStrictEqual(yield* cluster.read(journal, nodeId), ["x"])
+      assert.deepStrictEqual(yield* cluster.read(wholeJournal, nodeId), ["x"])
     }
-    assert.deepStrictEqual([yield* writes, cluster.state(leader).log.lastIndex], before)
+    assert.deepStrictEqual([yield* countDiskWrites, cluster.state(leader).log.lastIndex], before)
   })
 )
 
@@ -68,21 +79,26 @@ clusterTest(
   { size: 3 },
   (cluster) =>
     Effect.gen(function* () {
-      const first = yield* cluster.awaitLeader()
-      yield* cluster.at(first).Append({ text: "x" })
+      const oldLeader = yield* cluster.awaitLeader()
+      yield* cluster.at(oldLeader).Append({ text: "x" })
+
+      // Replace the leader. The delays leave time to act between the election and the new leader's first
+      // commit.
       cluster.network.configure({ requestDelayMillis: [10, 10], replyDelayMillis: [10, 10] })
-      const others = followersOf(cluster, first)
-      yield* cluster.kill(first)
+      const others = followersOf(cluster, oldLeader)
+      yield* cluster.kill(oldLeader)
       yield* cluster.until("there is one leader", () => cluster.leaders().length === 1)
       const [leader] = cluster.leaders() as [NodeId]
       const follower = others.find((nodeId) => nodeId !== leader)!
-      // Its no-op cannot become durable anywhere else.
+
+      // The new leader can't commit its no-op while the disk of its only follower hangs, so both reads wait.
       yield* cluster.disk.hang(cluster.ownerOf(follower))
       const reads = yield* Effect.forEach([leader, follower], (nodeId) =>
         Effect.forkChild(readAt(cluster, nodeId), { startImmediately: true })
       )
       yield* cluster.advance("1 second")
       for (const read of reads) assert.isUndefined(read.pollUnsafe())
+
       yield* cluster.disk.release(cluster.ownerOf(follower))
       assert.deepStrictEqual(yield* cluster.drive(Fiber.joinAll(reads)), [["x"], ["x"]])
     })
@@ -96,6 +112,9 @@ for (const checkQuorum of [true, false]) {
       Effect.gen(function* () {
         const deposed = yield* cluster.awaitLeader()
         yield* cluster.at(deposed).Append({ text: "old" })
+
+        // The isolated leader gets one read before the others have replaced it, and one after their first
+        // write.
         cluster.network.isolate(deposed)
         const early = yield* Effect.forkChild(Effect.result(readAt(cluster, deposed)), {
           startImmediately: true
@@ -110,10 +129,11 @@ for (const checkQuorum of [true, false]) {
         yield* cluster.advance("1 second")
         for (const read of [early, late]) assert.isUndefined(read.pollUnsafe())
 
+        // Once it is back, its reads see the new write. The early read may have timed out by then.
         cluster.network.rejoin(deposed)
         assert.deepStrictEqual(yield* cluster.drive(Fiber.join(late)), Result.succeed(["old", "new"]))
-        const first = yield* cluster.drive(Fiber.join(early))
-        if (Result.isSuccess(first)) assert.deepStrictEqual(first.success, ["old", "new"])
+        const earlyResult = yield* cluster.drive(Fiber.join(early))
+        if (Result.isSuccess(earlyResult)) assert.deepStrictEqual(earlyResult.success, ["old", "new"])
       })
   )
 }
@@ -125,9 +145,10 @@ clusterTest(
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       yield* cluster.at(leader).Append({ text: "x" })
+      // The answers to two rounds of heartbeats give the leader a fresh lease.
       yield* cluster.advance("200 millis")
       cluster.network.isolate(leader)
-      const byLease = cluster.node(leader).read(journal, { consistency: "lease" })
+      const byLease = cluster.node(leader).read(wholeJournal, { consistency: "lease" })
       assert.deepStrictEqual(yield* cluster.drive(byLease), ["x"])
       const error = yield* cluster.drive(Effect.flip(readAt(cluster, leader)))
       assert.strictEqual(error.reason._tag, "NoLeader")
@@ -143,8 +164,11 @@ clusterTest(
       const [follower] = followersOf(cluster, leader)
       const link = { from: leader, to: follower }
       yield* cluster.at(leader).Append({ text: "old" })
+
+      // The follower asks the leader for read indexes, and restarts while the replies are delayed by 500 ms.
       cluster.network.configureLink(link, { replyDelayMillis: [500, 500], inOrder: false })
-      // Several requests, because a node that starts also makes some of its own.
+      // A node that starts makes some requests of its own. So it takes several old requests for one of them
+      // to have the id that the read below would get if the ids repeated after a restart.
       for (let reads = 0; reads < 5; reads++) {
         yield* Effect.forkChild(Effect.ignore(readAt(cluster, follower)), { startImmediately: true })
         yield* cluster.advance("2 millis")
@@ -153,7 +177,8 @@ clusterTest(
       yield* cluster.start(follower)
       yield* cluster.advance("450 millis")
 
-      // The follower misses a write, and the late replies arrive during its next read.
+      // The follower misses a write, and the late replies arrive during its next read. If it accepted one of
+      // them, it would answer without that write.
       cluster.network.configureLink(link, { requestLoss: 1, replyLoss: 1 })
       yield* cluster.at(leader).Append({ text: "new" })
       const read = yield* Effect.forkChild(readAt(cluster, follower), { startImmediately: true })
@@ -163,7 +188,7 @@ clusterTest(
     })
 )
 
-/** The request timeout, and the heartbeat interval after which the node checks its waiting calls. */
+/** The default request timeout of 3 seconds, with a margin of just over a heartbeat interval. */
 const withinRequestTimeout = { within: "3105 millis" } as const
 
 clusterTest(
@@ -193,10 +218,10 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      const [mute] = followersOf(cluster, leader)
-      yield* cluster.at(mute).Append({ text: "x" })
-      cluster.network.cut({ from: mute, to: leader })
-      const error = yield* cluster.drive(Effect.flip(readAt(cluster, mute)), withinRequestTimeout)
+      const [follower] = followersOf(cluster, leader)
+      yield* cluster.at(follower).Append({ text: "x" })
+      cluster.network.cut({ from: follower, to: leader })
+      const error = yield* cluster.drive(Effect.flip(readAt(cluster, follower)), withinRequestTimeout)
       assert.strictEqual(error.reason._tag, "NoLeader")
     })
 )
@@ -209,15 +234,14 @@ clusterTest(
       const leader = yield* cluster.awaitLeader()
       const [follower] = followersOf(cluster, leader)
       yield* cluster.at(leader).Append({ text: "x" })
-      for (const [from, to] of [
-        [follower, leader],
-        [leader, follower]
-      ] as const) {
-        cluster.network.cut({ from, to })
+      const requestLink = { from: follower, to: leader }
+      const replyLink = { from: leader, to: follower }
+      for (const link of [requestLink, replyLink]) {
+        cluster.network.cut(link)
         const read = yield* Effect.forkChild(readAt(cluster, follower), { startImmediately: true })
         yield* cluster.advance("50 millis")
         assert.isUndefined(read.pollUnsafe())
-        cluster.network.repair({ from, to })
+        cluster.network.repair(link)
         assert.deepStrictEqual(yield* cluster.drive(Fiber.join(read), { within: "300 millis" }), ["x"])
       }
     })
@@ -231,6 +255,7 @@ clusterTest(
       const leader = yield* cluster.awaitLeader()
       const [follower] = followersOf(cluster, leader)
       yield* cluster.at(leader).Append({ text: "x" })
+      // The leader's reply is lost, so the read is still waiting when the leader crashes.
       cluster.network.cut({ from: leader, to: follower })
       const read = yield* Effect.forkChild(readAt(cluster, follower), { startImmediately: true })
       yield* cluster.advance("10 millis")
@@ -244,17 +269,23 @@ clusterTest("a stale read always succeeds immediately, and may return an old sta
     const leader = yield* cluster.awaitLeader()
     const [alone, other] = followersOf(cluster, leader)
     yield* cluster.at(leader).Append({ text: "old" })
-    yield* cluster.until("all have it", () => cluster.applied(alone).length === 2)
+    yield* cluster.until("it has applied the no-op and the write", () => cluster.applied(alone).length === 2)
+
+    // An isolated node answers without the newer write. The clock is not advanced for these reads.
     cluster.network.isolate(alone)
     yield* cluster.at(leader).Append({ text: "new" })
-    const stale = (nodeId: NodeId) => cluster.node(nodeId).read(journal, { consistency: "stale" })
+    const stale = (nodeId: NodeId) => cluster.node(nodeId).read(wholeJournal, { consistency: "stale" })
     assert.deepStrictEqual(yield* stale(alone), ["old"])
+
+    // It still answers when all other nodes have been down for several election timeouts.
     yield* cluster.kill(leader)
     yield* cluster.kill(other)
     yield* cluster.advance("3 seconds")
     assert.deepStrictEqual(yield* stale(alone), ["old"])
 
+    // The exception is a node that has stopped.
     yield* cluster.stop(alone)
-    assert.strictEqual(specificOf((yield* Effect.flip(stale(alone))).reason)._tag, "ShuttingDown")
+    const { reason } = yield* Effect.flip(stale(alone))
+    assert.strictEqual(specificOf(reason)._tag, "ShuttingDown")
   })
 )

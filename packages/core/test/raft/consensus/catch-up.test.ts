@@ -1,4 +1,13 @@
-/** The rules for a peer that needs entries that are no longer in the leader's memory. */
+/**
+ * Tests the rules for a peer that needs entries that are no longer in the leader's memory (see `CatchUp`).
+ *
+ * Nodes _retain_ compacted entries on their disks. The leader reads them for such a peer one _page_, a range
+ * of consecutive entries, at a time. It sends a snapshot instead if that is cheaper, or if the entries are
+ * _obsolete_, which means that the peer may be unable to apply them.
+ *
+ * The tests run the consensus rules of one node, n1, and script its peers, its disk and its clock (see
+ * `Harness`). `at(2, 1)` is the entry with index 2 and term 1.
+ */
 import { describe, expect, it } from "vitest"
 import * as CatchUp from "../../../src/internal/raft/consensus/CatchUp.ts"
 import * as RaftLog from "../../../src/internal/raft/consensus/RaftLog.ts"
@@ -10,133 +19,198 @@ import { at, noWindow } from "../../support/consensus/Snapshots.ts"
 
 const MiB = 2 ** 20
 
-/** The leader of term 3, with a snapshot at 10 and its no-op at 11. n2 has the entries up to 2. */
-const leading = (config: Partial<ResolvedConfig> = {}): Subject => {
+/**
+ * The leader of term 3, with a snapshot up to index 10 and its no-op at 11. n2 has rejected its first probe,
+ * because n2's log ends at index 2. So n2 needs the compacted entries 3 to 10.
+ */
+const leaderWithLaggingPeer = (config: Partial<ResolvedConfig> = {}): Subject => {
   const node = leader({ term: 3, snapshot: at(10, 1), config })
   node.replicatesTo("n2")
   return node.receives("n2", Build.rejected({ term: 3, prev: 10, conflict: at(3, 0) }))
 }
 
-const reads = (node: Subject, first: number, last: number): Subject => {
-  const blocks = Build.blocks(
-    Array.from({ length: last + 1 - first }, () => 1),
-    first
-  )
+/** The leader has read the entries `first` to `last`, all of term 1, from its disk as a page for n2. */
+const readPage = (node: Subject, first: number, last: number): Subject => {
+  const terms = Array.from({ length: last + 1 - first }, () => 1)
+  const blocks = Build.blocks(terms, first)
   const page = RaftLog.fromBlocks(blocks, Build.logBase(at(first - 1, 1)))
   return node.happens({ _tag: "PageRead", term: term(3), peer: "n2", page })
 }
 
-const acknowledges = (node: Subject, match: number, peer = "n2") =>
+/** `peer` tells the leader that it has all entries up to `match`. */
+const acknowledge = (node: Subject, peer: string, match: number): Subject =>
   node.receives(peer, Build.accepted({ term: 3, match }))
 
-/** The appends that are due for n2, as "3-6", or as "after 2" without entries. */
-const appends = (node: Subject): ReadonlyArray<string> =>
+/** Sends the appends that are due for n2. Describes each as "3-6", or as "after 2" if it has no entries. */
+const sendAppends = (node: Subject): ReadonlyArray<string> =>
   node.replicatesTo("n2").flatMap((message) => {
     if (message._tag !== "AppendEntries") return []
     const last = message.blocks.at(-1)
     return last ? `${message.prevLogIndex + 1}-${LogEntry.lastIndex(last)}` : `after ${message.prevLogIndex}`
   })
 
-describe("a page", () => {
-  it("is probed and then pipelined, and the log continues after the last one", () => {
-    const node = leading()
-    expect([node.needsSnapshot("n2"), reads(node, 3, 6).needsSnapshot("n2")]).toEqual([true, false])
-    expect(appends(node)).toEqual(["3-6"])
-    expect(acknowledges(node, 6).needsSnapshot("n2")).toBe(true)
-    expect(appends(node.heartbeatDue())).toEqual(["after 6"])
-    expect(appends(reads(node, 7, 10))).toEqual(["7-10", "11-11"])
-    expect(acknowledges(node, 11).progress("n2").page).toBeUndefined()
+/** Whether n2's next entry is neither in the leader's log nor in the page that was read for n2. */
+const needsPageOrSnapshot = (node: Subject): boolean => node.needsSnapshot("n2")
+
+describe("a leader that serves a peer from pages", () => {
+  it("sends one page after the other, and then continues with its log in memory", () => {
+    const node = leaderWithLaggingPeer()
+    expect(needsPageOrSnapshot(node)).toBe(true)
+
+    // The first page is sent as a probe.
+    readPage(node, 3, 6)
+    expect(needsPageOrSnapshot(node)).toBe(false)
+    expect(sendAppends(node)).toEqual(["3-6"])
+
+    // Until the next page is read, heartbeats continue from the end of the first.
+    acknowledge(node, "n2", 6)
+    expect(needsPageOrSnapshot(node)).toBe(true)
+    expect(sendAppends(node.heartbeatDue())).toEqual(["after 6"])
+
+    // The last page and the no-op are sent without waiting for a reply in between. Then the page is released.
+    readPage(node, 7, 10)
+    expect(sendAppends(node)).toEqual(["7-10", "11-11"])
+    acknowledge(node, "n2", 11)
+    expect(node.progress("n2").page).toBeUndefined()
   })
 
-  it("is not used if the peer needs other entries", () => {
-    const node = reads(leading(), 4, 6)
-    expect([node.needsSnapshot("n2"), appends(node.heartbeatDue())]).toEqual([true, ["after 0"]])
+  it("does not use a page that begins after the peer's next entry", () => {
+    const node = readPage(leaderWithLaggingPeer(), 4, 6)
+    expect(needsPageOrSnapshot(node)).toBe(true)
+    // Without a usable page, the leader doesn't know the term of the peer's last entry, so it names index 0.
+    expect(sendAppends(node.heartbeatDue())).toEqual(["after 0"])
   })
 
-  it("is not used once its entries are obsolete", () => {
-    const node = acknowledges(reads(leading(), 3, 6), 11, "n3")
+  it("does not use a page once the peer's next entry is obsolete", () => {
+    const node = readPage(leaderWithLaggingPeer(), 3, 6)
+    // With n3's help the no-op is committed, and the leader takes a new snapshot. That alone changes nothing.
+    acknowledge(node, "n3", 11)
     node.hasTaken(at(11, 3))
-    const state = { ...node.state, snapshot: { ...node.state.snapshot!, obsoleteIndex: index(3) } }
-    expect([node.needsSnapshot("n2"), CatchUp.needsPageOrSnapshot(state, "n2")]).toEqual([false, true])
+    expect(needsPageOrSnapshot(node)).toBe(false)
+
+    const withObsolete = { ...node.state, snapshot: { ...node.state.snapshot!, obsoleteIndex: index(3) } }
+    expect(CatchUp.needsPageOrSnapshot(withObsolete, "n2")).toBe(true)
   })
 
-  it("that a restarted peer rejects shows that it has lost entries, also after a heartbeat without a page", () => {
-    const node = acknowledges(reads(leading(), 3, 6), 6).happens({ _tag: "PeerLost", peer: "n2" })
-    expect(appends(node.heartbeatDue())).toEqual(["after 0"])
-    expect(appends(reads(acknowledges(node, 0), 7, 10))).toEqual(["7-10"])
+  it("notices that a reconnected peer has lost entries, even if the peer has first accepted a heartbeat", () => {
+    const node = readPage(leaderWithLaggingPeer(), 3, 6)
+    acknowledge(node, "n2", 6)
+    node.happens({ _tag: "PeerLost", peer: "n2" })
+
+    // The page is gone, so the heartbeat names index 0. Every log matches that, so the reply proves nothing.
+    expect(sendAppends(node.heartbeatDue())).toEqual(["after 0"])
+    acknowledge(node, "n2", 0)
+
+    // n2 rejects the next page, because its log ends at index 2 again. The leader goes back to there.
+    readPage(node, 7, 10)
+    expect(sendAppends(node)).toEqual(["7-10"])
     node.receives("n2", Build.rejected({ term: 3, prev: 6, conflict: at(3, 0) }))
     expect(node.progress("n2")).toMatchObject({ matchIndex: 0, nextIndex: 3 })
   })
 
-  it("is dropped when the connection breaks", () => {
-    expect(
-      reads(leading(), 3, 6).happens({ _tag: "PeerLost", peer: "n2" }).progress("n2").page
-    ).toBeUndefined()
+  it("drops the page when the connection breaks", () => {
+    const node = readPage(leaderWithLaggingPeer(), 3, 6)
+    node.happens({ _tag: "PeerLost", peer: "n2" })
+    expect(node.progress("n2").page).toBeUndefined()
   })
 })
 
+// With a limit of one byte, the leader sends no further entries while any are unacknowledged.
 describe("the limit on bytes in flight", () => {
   it("counts the entries of earlier pages", () => {
-    const node = reads(leading({ maxInflightBytes: 1 }), 3, 4)
-    appends(node)
-    expect(appends(reads(acknowledges(node, 4), 5, 6))).toEqual(["5-6"])
-    expect(appends(reads(node, 7, 8))).toEqual([])
-    expect(appends(acknowledges(node, 6))).toEqual(["7-8"])
+    // A first page ends the probing.
+    const node = readPage(leaderWithLaggingPeer({ maxInflightBytes: 1 }), 3, 4)
+    sendAppends(node)
+    acknowledge(node, "n2", 4)
+
+    readPage(node, 5, 6)
+    expect(sendAppends(node)).toEqual(["5-6"])
+    readPage(node, 7, 8)
+    expect(sendAppends(node)).toEqual([])
+    acknowledge(node, "n2", 6)
+    expect(sendAppends(node)).toEqual(["7-8"])
   })
 
   it("counts entries that were compacted after they were sent", () => {
-    const node = acknowledges(leader({ term: 3, config: { ...noWindow, maxInflightBytes: 1 } }), 1)
-    expect(appends(node.proposes("a"))).toEqual(["2-2"])
-    expect(appends(acknowledges(node, 2, "n3").hasTaken(at(2, 3)).proposes("b"))).toEqual([])
-    expect(appends(acknowledges(node, 2))).toEqual(["3-3"])
+    // With `noWindow`, a snapshot removes all the entries that it covers from memory.
+    const node = leader({ term: 3, config: { ...noWindow, maxInflightBytes: 1 } })
+    acknowledge(node, "n2", 1)
+    expect(sendAppends(node.proposes("a"))).toEqual(["2-2"])
+
+    // Entry 2 is committed with n3's help, and is compacted while it is still in flight to n2.
+    acknowledge(node, "n3", 2)
+    node.hasTaken(at(2, 3))
+    expect(sendAppends(node.proposes("b"))).toEqual([])
+    acknowledge(node, "n2", 2)
+    expect(sendAppends(node)).toEqual(["3-3"])
   })
 })
 
 it("a follower's rejection does not ask for entries that it has committed", () => {
   const node = follower({ term: 3, log: [1, 1, 1, 1, 1], committed: 3 })
   node.receives("n2", Build.appendEntries({ term: 3, prev: at(5, 2) }))
+  // The conflicting term begins at index 1, but the first uncommitted entry is 4.
   expect(node.sent).toMatchObject([["n2", { conflictTerm: 1, conflictIndex: 4 }]])
 })
 
-it("a snapshot is cheaper only than entries that exceed both a known state and 16 MiB", () => {
-  const cases = [
-    [16, 1],
-    [17, 1],
-    [100, 100],
-    [101, 100]
-  ] as const
-  expect(cases.map(([missing, state]) => CatchUp.isSnapshotCheaper(missing * MiB, state * MiB))).toEqual([
-    false,
-    true,
-    false,
-    true
-  ])
-  expect(CatchUp.isSnapshotCheaper(1e12, undefined)).toBe(false)
+describe("a snapshot is cheaper than the missing entries", () => {
+  const isCheaper = ({ missingMiB, stateMiB }: { missingMiB: number; stateMiB: number }) =>
+    CatchUp.isSnapshotCheaper(missingMiB * MiB, stateMiB * MiB)
+
+  it("only if they exceed 16 MiB", () => {
+    expect(isCheaper({ missingMiB: 16, stateMiB: 1 })).toBe(false)
+    expect(isCheaper({ missingMiB: 17, stateMiB: 1 })).toBe(true)
+  })
+
+  it("only if they exceed the size of the state", () => {
+    expect(isCheaper({ missingMiB: 100, stateMiB: 100 })).toBe(false)
+    expect(isCheaper({ missingMiB: 101, stateMiB: 100 })).toBe(true)
+  })
+
+  it("only if the size of the state is known", () => {
+    expect(CatchUp.isSnapshotCheaper(1e12, undefined)).toBe(false)
+  })
 })
 
-describe("a node retains", () => {
-  const retainedMiB = ({ nowMillis, state }: Subject, stateMiB = 50, trailingBytes = Infinity) =>
-    CatchUp.bytesToRetain(state, { nowMillis, stateBytes: stateMiB * MiB, trailingBytes }) / MiB
-  const following = (config = {}) => follower({ term: 3, snapshot: at(10, 1), config })
+describe("of its compacted entries, a node retains", () => {
+  const usualStateMiB = 50
 
-  it("twice its state, and a little for an empty one", () => {
-    expect([retainedMiB(following()), retainedMiB(following(), 0)]).toEqual([100, 1])
+  /**
+   * `trailingMiB` is the size of the stored entries that `snapshotTrailingEntries` allows the node to keep.
+   */
+  const retainedMiB = (
+    { nowMillis, state }: Subject,
+    { stateMiB = usualStateMiB, trailingMiB = Infinity } = {}
+  ) =>
+    CatchUp.bytesToRetain(state, {
+      nowMillis,
+      stateBytes: stateMiB * MiB,
+      trailingBytes: trailingMiB * MiB
+    }) / MiB
+
+  const compactedFollower = (config = {}) => follower({ term: 3, snapshot: at(10, 1), config })
+
+  it("twice the size of its state, or 1 MiB if the state is empty", () => {
+    expect(retainedMiB(compactedFollower())).toBe(2 * usualStateMiB)
+    expect(retainedMiB(compactedFollower(), { stateMiB: 0 })).toBe(1)
   })
 
   it("no more than snapshotTrailingEntries", () => {
-    expect(retainedMiB(following({ snapshotTrailingEntries: 0 }))).toBe(0)
-    expect(retainedMiB(following({ snapshotTrailingEntries: 5 }), 50, 3 * MiB)).toBe(3)
+    expect(retainedMiB(compactedFollower({ snapshotTrailingEntries: 0 }))).toBe(0)
+    expect(retainedMiB(compactedFollower({ snapshotTrailingEntries: 5 }), { trailingMiB: 3 })).toBe(3)
   })
 
-  it("everything while it leads a peer that is behind, until that has caught up or is gone", () => {
-    const serving = (config = {}) => acknowledges(leading(config), 11, "n3")
-    expect([serving(), serving(noWindow), serving().waits(6000)].map((node) => retainedMiB(node))).toEqual([
-      Infinity,
-      Infinity,
-      Infinity
-    ])
-    expect([serving().waits(6001), acknowledges(serving(), 10)].map((node) => retainedMiB(node))).toEqual([
-      100, 100
-    ])
+  it("everything while it leads a peer that is behind, until that peer has caught up or is long silent", () => {
+    /** A leader of which only n2 is behind. */
+    const serving = (config = {}) => acknowledge(leaderWithLaggingPeer(config), "n3", 11)
+    // The leader gives up on a peer after 60 election timeouts, which are 100 ms long here.
+    const maxSilenceMillis = 60 * 100
+
+    expect(retainedMiB(serving())).toBe(Infinity)
+    expect(retainedMiB(serving(noWindow))).toBe(Infinity)
+    expect(retainedMiB(serving().waits(maxSilenceMillis))).toBe(Infinity)
+
+    expect(retainedMiB(serving().waits(maxSilenceMillis + 1))).toBe(2 * usualStateMiB)
+    expect(retainedMiB(acknowledge(serving(), "n2", 10))).toBe(2 * usualStateMiB)
   })
 })

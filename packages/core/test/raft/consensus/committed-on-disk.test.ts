@@ -1,23 +1,32 @@
 /**
- * Committed entries stay committed after a restart (paper, section 5.4, Leader Completeness): each write
- * contains the commit index, so a restarted node need not wait for a leader.
+ * Tests that committed entries stay committed after a restart (paper, section 5.4, Leader Completeness). Each
+ * write of entries, the action `Persist`, also stores the commit index. So a restarted node can apply entries
+ * without waiting for a leader.
+ *
+ * The tests run the consensus rules of one node, n1, and script its peers, its disk and its clock (see
+ * `Harness`). A log is written as the list of its entries' terms. `at(2, 1)` is the entry with index 2 and
+ * term 1. `crashesAndRestarts` loses all writes that have not finished.
  */
 import { describe, expect, it } from "vitest"
 import * as NodeState from "../../../src/internal/raft/consensus/NodeState.ts"
 import * as Snapshotting from "../../../src/internal/raft/consensus/Snapshotting.ts"
 import * as Build from "../../support/consensus/Build.ts"
 import { follower, followerOf, index, leader, term } from "../../support/consensus/Harness.ts"
+import { at } from "../../support/consensus/Snapshots.ts"
 
-const at = (index: number, term: number): Build.Place => ({ index, term })
-const append = (prev: Build.Place, entries: ReadonlyArray<number>, commit: number) =>
-  Build.appendEntries({ term: 3, prev, entries, commit })
+/** An append of the leader of term 3. `entries` are the terms of the entries after `prev`. */
+const append = (options: { prev: Build.Place; entries: ReadonlyArray<number>; commit: number }) =>
+  Build.appendEntries({ term: 3, ...options })
 
 describe("a write of entries", () => {
   it("contains the commit index from before these entries arrived", () => {
-    const node = followerOf("n2", { term: 3, log: [1, 1] }).receives("n2", append(at(2, 1), [3], 2))
+    const node = followerOf("n2", { term: 3, log: [1, 1] }).receives(
+      "n2",
+      append({ prev: at(2, 1), entries: [3], commit: 2 })
+    )
     expect(node.actionsOf("Persist")).toMatchObject([{ committed: 0 }])
     expect(node.state.commitIndex).toBe(2)
-    node.receives("n2", append(at(3, 3), [3], 3))
+    node.receives("n2", append({ prev: at(3, 3), entries: [3], commit: 3 }))
     expect(node.actionsOf("Persist")).toMatchObject([{ committed: 2 }])
   })
 
@@ -26,9 +35,12 @@ describe("a write of entries", () => {
     expect(node.actionsOf("Persist")).toMatchObject([{ committed: 0 }])
   })
 
-  it("that truncates the log keeps the entries that it marks as committed", () => {
-    const node = followerOf("n2", { term: 3, log: [1, 1, 2, 2] }).receives("n2", append(at(2, 1), [], 2))
-    node.receives("n2", append(at(2, 1), [3], 2))
+  it("that truncates the log also stores the commit index, which is below the truncation", () => {
+    const node = followerOf("n2", { term: 3, log: [1, 1, 2, 2] }).receives(
+      "n2",
+      append({ prev: at(2, 1), entries: [], commit: 2 })
+    )
+    node.receives("n2", append({ prev: at(2, 1), entries: [3], commit: 2 }))
     expect(node.actionsOf("Persist")).toMatchObject([{ truncateFrom: 3, committed: 2 }])
     expect(node.crashesAndRestarts().state.commitIndex).toBe(2)
   })
@@ -37,15 +49,19 @@ describe("a write of entries", () => {
 describe("a restarted node", () => {
   it("has the commit index that its last write contains, not a later one", () => {
     const node = followerOf("n2", { term: 3 })
-      .receives("n2", append(Build.start, [3, 3], 2))
-      .receives("n2", append(at(2, 3), [3], 3))
+      .receives("n2", append({ prev: Build.start, entries: [3, 3], commit: 2 }))
+      .receives("n2", append({ prev: at(2, 3), entries: [3], commit: 3 }))
+    // The second write stored the commit index from before its append, which was 2.
     expect(node.state.commitIndex).toBe(3)
     expect(node.crashesAndRestarts().state.commitIndex).toBe(2)
   })
 
   it("does not have the commit index of a write that did not reach the disk", () => {
-    const node = followerOf("n2", { term: 3 }).receives("n2", append(Build.start, [3, 3], 2))
-    node.withSlowDisk().receives("n2", append(at(2, 3), [3], 3))
+    const node = followerOf("n2", { term: 3 }).receives(
+      "n2",
+      append({ prev: Build.start, entries: [3, 3], commit: 2 })
+    )
+    node.withSlowDisk().receives("n2", append({ prev: at(2, 3), entries: [3], commit: 3 }))
     expect(node.crashesAndRestarts(0).state.commitIndex).toBe(0)
   })
 
@@ -54,6 +70,10 @@ describe("a restarted node", () => {
     expect(node.state.commitIndex).toBe(4)
   })
 
+  /**
+   * The state of a node that starts with four uncommitted entries of term 1 on its disk, except for what
+   * `stored` overrides. `reconcile` is the step of a start that makes the log agree with the snapshot.
+   */
   const startWith = (stored: Partial<Parameters<typeof NodeState.initial>[0]>) => {
     const recovered = NodeState.initial({
       self: Build.id("n1"),
@@ -73,12 +93,14 @@ describe("a restarted node", () => {
   }
 
   it("does not start from a snapshot that contradicts a committed entry", () => {
+    // The snapshot ends with an entry 2 of term 2, but the log's entry 2 is of term 1.
     const snapshot = Build.snapshot(at(2, 2))
     expect(startWith({ snapshot, committed: index(1) }).commitIndex).toBe(2)
     expect(() => startWith({ snapshot, committed: index(3) })).toThrow("replace the committed entry")
   })
 
-  it("forgets the voters of a discarded entry if it crashed while it installed a snapshot (section 7)", () => {
+  it("uses the snapshot's membership, not that of a discarded entry, if it crashed while installing the snapshot (section 7)", () => {
+    // The log conflicts with the snapshot at index 2, so it is discarded, including its configuration at 3.
     const membership = Build.membership({ voters: 5 })
     const state = startWith({
       blocks: [...Build.blocks([1, 1]), Build.configuration(at(3, 1), Build.membership({ voters: 2 }))],
@@ -88,6 +110,7 @@ describe("a restarted node", () => {
   })
 
   it("drops obsolete entries if it crashed between the snapshot and the compaction", () => {
+    // Entries are obsolete if a peer may be unable to apply them, so that they must never be sent.
     const snapshot = { ...Build.snapshot(at(3, 1)), obsoleteIndex: index(2) }
     const { base, lastIndex } = startWith({ snapshot }).log
     expect([base.index, lastIndex]).toEqual([2, 4])
@@ -95,29 +118,23 @@ describe("a restarted node", () => {
 
   it("does not let a leader remove a committed entry (State Machine Safety)", () => {
     const node = follower({ term: 3, log: [1, 1, 2], committed: 2 })
-    expect(node.receives("n2", append(at(1, 1), [3], 0)).log).toEqual([1, 1, 2])
-    // Later entries may be removed.
-    expect(node.receives("n2", append(at(2, 1), [3], 0)).log).toEqual([1, 1, 3])
+    expect(node.receives("n2", append({ prev: at(1, 1), entries: [3], commit: 0 })).log).toEqual([1, 1, 2])
+    // The uncommitted entry 3 may be replaced.
+    expect(node.receives("n2", append({ prev: at(2, 1), entries: [3], commit: 0 })).log).toEqual([1, 1, 3])
   })
 
   it("does not become a candidate if its removal is committed (thesis, section 4.2.2)", () => {
-    const others = Build.joint({ voters: ["n2", "n3"], outgoing: [] })
-    const removed = (commit: number) => {
-      const node = followerOf("n2", { term: 3 }).receives(
-        "n2",
-        Build.appendEntries({
-          term: 3,
-          prev: Build.start,
-          blocks: [Build.configuration(at(1, 3), others)],
-          commit
-        })
-      )
-      return node
-        .receives("n2", append(at(1, 3), [3], commit))
-        .crashesAndRestarts()
-        .timesOut().role
+    const withoutN1 = Build.joint({ voters: ["n2", "n3"], outgoing: [] })
+    const removal = Build.configuration(at(1, 3), withoutN1)
+    const roleAfterRestartAndTimeout = ({ commit }: { commit: number }) => {
+      const node = followerOf("n2", { term: 3 })
+      node.receives("n2", Build.appendEntries({ term: 3, prev: Build.start, blocks: [removal], commit }))
+      // The commit index reaches the disk only with the next entry.
+      node.receives("n2", append({ prev: at(1, 3), entries: [3], commit }))
+      return node.crashesAndRestarts().timesOut().role
     }
-    expect(removed(0)).toBe("PreCandidate")
-    expect(removed(1)).toBe("Follower")
+    // While the removal is uncommitted, the others may be unable to elect a leader without this node's log.
+    expect(roleAfterRestartAndTimeout({ commit: 0 })).toBe("PreCandidate")
+    expect(roleAfterRestartAndTimeout({ commit: 1 })).toBe("Follower")
   })
 })

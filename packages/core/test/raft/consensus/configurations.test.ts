@@ -1,10 +1,27 @@
 /**
- * Which membership is in force where in the log (paper, sections 6 and 7).
+ * Tests which membership a node uses as its log grows, is truncated or is replaced by a snapshot (paper,
+ * sections 6 and 7). A _configuration_ is a membership in a log entry.
+ *
+ * The tests run the consensus rules of one node, n1, and script its peers, its disk and its clock (see
+ * `Harness`). A log is written as the list of its entries' terms. `at(2, 1)` is the entry with index 2 and
+ * term 1.
+ *
+ * - `settled()` is the leader of term 2, with the voters n1 to n3. Its no-op at index 1 is committed, so the
+ *   next configuration gets index 2.
+ * - `node.members` lists the voters, and after a "|" the learners. A new member begins as a learner.
  */
 import { describe, expect, it } from "vitest"
 import * as Build from "../../support/consensus/Build.ts"
 import { add, acknowledgedBy, promote, remove, settled } from "../../support/consensus/Changes.ts"
 import { follower, followerOf } from "../../support/consensus/Harness.ts"
+import { at } from "../../support/consensus/Snapshots.ts"
+
+/** A follower of n2 in term 2. Its uncommitted entry 2 is a configuration that adds the voter n4. */
+const followerWithConfiguration = () => {
+  const configuration = Build.configuration(at(2, 2), Build.membership({ voters: 4 }))
+  const node = followerOf("n2", { term: 2, log: [1] })
+  return node.receives("n2", Build.appendEntries({ term: 2, prev: at(1, 1), blocks: [configuration] }))
+}
 
 describe("a configuration is in force as soon as it is in the log (section 6)", () => {
   it("a leader uses a new configuration as soon as it appends it, before the change is complete", () => {
@@ -25,27 +42,38 @@ describe("a configuration is in force as soon as it is in the log (section 6)", 
     const node = settled().changes(add("n4"))
     expect(node.progress("n4")).toMatchObject({ mode: "Probe", matchIndex: 0, nextIndex: 3 })
     expect(node.replicatesTo("n4")).toHaveLength(1)
+
+    // n4 rejects the probe, because its log is empty. It then gets the no-op and the configuration.
+    node.receives(
+      "n4",
+      Build.rejected({ term: 2, prev: 2, conflict: at(1, 0), round: node.progress("n4").sentRound })
+    )
+    const blocks = node
+      .replicatesTo("n4")
+      .flatMap((message) => (message._tag === "AppendEntries" ? message.blocks : []))
+    expect(Build.termsOf(blocks)).toEqual([2, 2])
   })
 
   it("the leader also probes a member that was removed and added again, because its disk may be a new one", () => {
-    const node = acknowledgedBy(
-      acknowledgedBy(settled({ learners: 1 }).changes(remove("n4")), "n2").changes(add("n4")),
-      "n2"
-    )
+    const node = settled({ learners: 1 })
+    // n2's acknowledgement commits each change.
+    acknowledgedBy(node.changes(remove("n4")), "n2")
+    acknowledgedBy(node.changes(add("n4")), "n2")
     expect(node.progress("n4")).toMatchObject({ mode: "Probe", matchIndex: 0 })
   })
 
   it("a follower uses a new configuration before it knows that the entry is committed", () => {
-    const four = Build.configuration({ index: 1, term: 2 }, Build.membership({ voters: 4 }))
+    const fourVoters = Build.configuration(at(1, 2), Build.membership({ voters: 4 }))
     const node = follower({ term: 2 }).receives(
       "n2",
-      Build.appendEntries({ term: 2, prev: Build.start, blocks: [four] })
+      Build.appendEntries({ term: 2, prev: Build.start, blocks: [fourVoters] })
     )
     expect([node.members, node.state.commitIndex]).toEqual(["n1 n2 n3 n4", 0])
   })
 
   it("a new configuration is itself committed by a majority of its own voters", () => {
     const node = settled({ learners: 1 }).changes(promote("n4"))
+    // With the leader, n2 is a majority of the three old voters, but not of the four new ones.
     node.receives("n2", Build.accepted({ term: 2, match: 2 }))
     expect(node.state.commitIndex).toBe(1)
     node.receives("n4", Build.accepted({ term: 2, match: 2 }))
@@ -64,39 +92,29 @@ describe("a configuration is in force as soon as it is in the log (section 6)", 
 })
 
 describe("a truncation that removes a configuration brings the previous one into force", () => {
-  const withConfiguration = () =>
-    followerOf("n2", { term: 2, log: [1] }).receives(
-      "n2",
-      Build.appendEntries({
-        term: 2,
-        prev: { index: 1, term: 1 },
-        blocks: [Build.configuration({ index: 2, term: 2 }, Build.membership({ voters: 4 }))]
-      })
-    )
-
   it("if the configuration was the first removed entry", () => {
-    const node = withConfiguration()
-    node.receives("n3", Build.appendEntries({ term: 3, prev: { index: 1, term: 1 }, entries: [3] }))
+    const node = followerWithConfiguration()
+    node.receives("n3", Build.appendEntries({ term: 3, prev: at(1, 1), entries: [3] }))
     expect([node.log, node.members]).toEqual([[1, 3], "n1 n2 n3"])
   })
 
   it("if the configuration was after the first removed entry", () => {
-    const node = withConfiguration()
+    const node = followerWithConfiguration()
     node.receives("n3", Build.appendEntries({ term: 3, prev: Build.start, entries: [3, 3] }))
     expect([node.log, node.members]).toEqual([[3, 3], "n1 n2 n3"])
   })
 
   it("but not if all removed entries are after the configuration", () => {
-    const node = withConfiguration()
-    node.receives("n2", Build.appendEntries({ term: 2, prev: { index: 2, term: 2 }, entries: [2] }))
-    node.receives("n3", Build.appendEntries({ term: 3, prev: { index: 2, term: 2 }, entries: [3] }))
+    const node = followerWithConfiguration()
+    node.receives("n2", Build.appendEntries({ term: 2, prev: at(2, 2), entries: [2] }))
+    node.receives("n3", Build.appendEntries({ term: 3, prev: at(2, 2), entries: [3] }))
     expect([node.log, node.members]).toEqual([[1, 2, 3], "n1 n2 n3 n4"])
   })
 
   it("also if the node has restarted in between", () => {
-    const node = withConfiguration().crashesAndRestarts()
+    const node = followerWithConfiguration().crashesAndRestarts()
     expect(node.members).toBe("n1 n2 n3 n4")
-    node.receives("n3", Build.appendEntries({ term: 3, prev: { index: 1, term: 1 }, entries: [3] }))
+    node.receives("n3", Build.appendEntries({ term: 3, prev: at(1, 1), entries: [3] }))
     expect(node.members).toBe("n1 n2 n3")
   })
 })
@@ -104,35 +122,28 @@ describe("a truncation that removes a configuration brings the previous one into
 describe("snapshots carry the configuration of their index (section 7)", () => {
   it("an installed snapshot brings its configuration into force", () => {
     const node = followerOf("n2", { term: 2, log: [1] })
-    node.hasReceived("n2", { index: 5, term: 2 }, { membership: Build.membership({ voters: 5 }) })
+    node.hasReceived("n2", at(5, 2), { membership: Build.membership({ voters: 5 }) })
     expect(node.members).toBe("n1 n2 n3 n4 n5")
   })
 
   it("a configuration after the last entry of the snapshot stays in force", () => {
-    const node = followerOf("n2", { term: 2, log: [1] })
-    const configuration = Build.configuration({ index: 2, term: 2 }, Build.membership({ voters: 4 }))
-    node.receives(
-      "n2",
-      Build.appendEntries({ term: 2, prev: { index: 1, term: 1 }, blocks: [configuration], commit: 0 })
-    )
-    node.hasReceived("n2", { index: 1, term: 1 }, { membership: Build.membership({ voters: 3 }) })
+    const node = followerWithConfiguration()
+    node.hasReceived("n2", at(1, 1), { membership: Build.membership({ voters: 3 }) })
     expect(node.members).toBe("n1 n2 n3 n4")
   })
 
   it("a snapshot that replaces the log also replaces the configurations in the log", () => {
-    const node = followerOf("n2", { term: 2, log: [1] })
-    const configuration = Build.configuration({ index: 2, term: 2 }, Build.membership({ voters: 4 }))
-    node.receives(
-      "n2",
-      Build.appendEntries({ term: 2, prev: { index: 1, term: 1 }, blocks: [configuration] })
-    )
-    node.hasReceived("n3", { index: 2, term: 3 }, { membership: Build.membership({ voters: 3 }) })
+    const node = followerWithConfiguration()
+    // The snapshot's last entry conflicts with the log's entry 2.
+    node.hasReceived("n3", at(2, 3), { membership: Build.membership({ voters: 3 }) })
     expect(node.members).toBe("n1 n2 n3")
   })
 
   it("a compacted log keeps the configuration that was in force at its beginning", () => {
-    const node = acknowledgedBy(settled({ config: { snapshotTrailingEntries: 0 } }).changes(add("n4")), "n2")
-    node.hasTaken({ index: 2, term: 2 })
+    // With this config, a snapshot removes all the entries that it covers from the log.
+    const node = settled({ config: { snapshotTrailingEntries: 0 } })
+    acknowledgedBy(node.changes(add("n4")), "n2")
+    node.hasTaken(at(2, 2))
     expect([node.base.index, node.members]).toEqual([2, "n1 n2 n3 | n4"])
     expect(node.state.configurations.later).toEqual([])
   })

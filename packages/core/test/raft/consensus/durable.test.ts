@@ -1,39 +1,57 @@
 /**
- * Durable before visible (paper, section 5: "servers respond to RPCs only after updating stable storage").
+ * Tests that a node confirms a term, a vote or an entry only once it is on its disk (paper, figure 2:
+ * "updated on stable storage before responding to RPCs").
+ *
+ * The tests run the consensus rules of one node, n1, and script its peers, its disk and its clock (see
+ * `Harness`). A log is written as the list of its entries' terms. `at(2, 1)` is the entry with index 2 and
+ * term 1.
+ *
+ * - After `withSlowDisk`, writes stay pending until `persists(count)` finishes the next `count`, by default
+ *   all.
+ * - `crashesAndRestarts(surviving)` keeps that many of the pending writes, by default none.
+ * - `node.sent` has only the messages that the last step has sent.
+ * - A `round` is a counter in the leader's appends, which the follower echoes in its replies.
  */
 import { describe, expect, it } from "vitest"
 import * as Build from "../../support/consensus/Build.ts"
 import { candidate, follower, followerOf, index, leader } from "../../support/consensus/Harness.ts"
-import { noWindow } from "../../support/consensus/Snapshots.ts"
+import { at, noWindow } from "../../support/consensus/Snapshots.ts"
 
-const at = (index: number, term: number): Build.Place => ({ index, term })
-const ask = Build.requestVote({ term: 4, last: at(0, 0) })
+/** The request of a candidate in term 4, whose log is empty. */
+const voteRequest = Build.requestVote({ term: 4, last: at(0, 0) })
 
 describe("votes", () => {
   it("a node sends a vote only after the vote is on its disk", () => {
-    const node = follower({ term: 3 }).withSlowDisk().receives("n2", ask)
+    const node = follower({ term: 3 }).withSlowDisk().receives("n2", voteRequest)
     expect(node.sent).toEqual([])
     node.persists()
     expect(node.sent).toEqual([["n2", Build.voteReply({ term: 4, granted: true })]])
   })
 
   it("after a crash between a vote and its fsync, the node has not sent the vote and does not vote twice in the term", () => {
+    // The request causes two writes: first the new term, and then the vote.
     for (const surviving of [0, 1, 2]) {
-      const node = follower({ term: 3 }).withSlowDisk().receives("n2", ask)
+      const node = follower({ term: 3 }).withSlowDisk().receives("n2", voteRequest)
       expect(node.sent).toEqual([])
-      node.crashesAndRestarts(surviving).receives("n3", ask).persists()
+      node.crashesAndRestarts(surviving).receives("n3", voteRequest).persists()
       // Either the vote for n2 survived, unsent, or it was lost. Only if it was lost may n3 get the vote.
       const granted = surviving < 2
       expect(node.state.votedFor).toBe(granted ? "n3" : "n2")
-      expect(node.receives("n3", ask).sent).toEqual([["n3", Build.voteReply({ term: 4, granted })]])
+      expect(node.receives("n3", voteRequest).sent).toEqual([["n3", Build.voteReply({ term: 4, granted })]])
     }
   })
 
   it("a vote that was sent survives a crash", () => {
-    const node = follower({ term: 3 }).withSlowDisk().receives("n2", ask).persists().crashesAndRestarts()
+    const node = follower({ term: 3 })
+      .withSlowDisk()
+      .receives("n2", voteRequest)
+      .persists()
+      .crashesAndRestarts()
     expect([node.state.currentTerm, node.state.votedFor]).toEqual([4, "n2"])
-    node.receives("n3", ask).persists()
-    expect(node.receives("n3", ask).sent).toEqual([["n3", Build.voteReply({ term: 4, granted: false })]])
+    node.receives("n3", voteRequest).persists()
+    expect(node.receives("n3", voteRequest).sent).toEqual([
+      ["n3", Build.voteReply({ term: 4, granted: false })]
+    ])
   })
 
   it("a candidate neither requests votes nor counts its own vote before that vote is on its disk", () => {
@@ -47,27 +65,28 @@ describe("votes", () => {
     expect(node.role).toBe("Leader")
   })
 
-  it("a candidate's vote is not durable because an earlier write is", () => {
+  it("a candidate does not treat its vote as durable when only an earlier write has finished", () => {
     const node = followerOf("n2", { term: 3, config: { preVote: false } }).withSlowDisk()
-    node
-      .receives("n2", Build.appendEntries({ term: 3, prev: Build.start, entries: [3] }))
-      .timesOut()
-      .persists(1)
+    node.receives("n2", Build.appendEntries({ term: 3, prev: Build.start, entries: [3] }))
+    // The write of the entry finishes, but the vote that follows it is still pending.
+    node.timesOut().persists(1)
     expect(node.requestsTo("n2")).toBe(undefined)
     node.receives("n2", Build.voteReply({ term: 4, granted: true }))
     expect(node.role).toBe("Candidate")
   })
 
   it("a node refuses a vote only after its term is on its disk, because the reply contains the term", () => {
+    // The node refuses because its log is newer than the candidate's.
     const node = follower({ term: 3, log: [3] })
       .withSlowDisk()
-      .receives("n2", ask)
+      .receives("n2", voteRequest)
     expect(node.sent).toEqual([])
     node.persists()
     expect(node.sent).toEqual([["n2", Build.voteReply({ term: 4, granted: false })]])
   })
 
   it("a node replies to a pre-vote and to a stale leader only after its term is on its disk", () => {
+    // This stray reply only serves to tell the node of term 4.
     const node = follower({ term: 3 })
       .withSlowDisk()
       .receives("n2", Build.accepted({ term: 4, match: 0 }))
@@ -98,8 +117,9 @@ describe("acknowledgements", () => {
     const node = followerOf("n2", { term: 3 }).withSlowDisk().receives("n2", append).receives("n2", append)
     expect(node.sent).toEqual([["n2", Build.accepted({ term: 3, match: 0 })]])
     node.persists()
-    const whole = ["n2", Build.accepted({ term: 3, match: 2 })]
-    expect(node.sent).toEqual([whole, whole])
+    // Each of the two appends now gets a full acknowledgement.
+    const acknowledgement = ["n2", Build.accepted({ term: 3, match: 2 })]
+    expect(node.sent).toEqual([acknowledgement, acknowledgement])
   })
 
   it("a follower answers a heartbeat immediately with the last durable index", () => {
@@ -125,21 +145,28 @@ describe("acknowledgements", () => {
   })
 })
 
-describe("a write whose entries are replaced before it is durable", () => {
+describe("a follower whose log changes while writes are pending", () => {
   /**
-   * Entries 2 and 3 of term 2 are being written when the leader of term 3 replaces them by one of its own.
+   * A follower with the log [1] on its disk, whose entries were replaced before they were durable. It has
+   * three pending writes:
+   *
+   * 1. the entries 2 and 3 of term 2, from n2;
+   * 2. term 3, which n3 leads;
+   * 3. the truncation of those entries, and their replacement by one entry of term 3.
    */
-  const overtaken = () => {
+  const withReplacedEntries = () => {
     const node = followerOf("n2", { term: 2, log: [1] }).withSlowDisk()
     node.receives("n2", Build.appendEntries({ term: 2, prev: at(1, 1), entries: [2, 2] }))
     return node.receives("n3", Build.appendEntries({ term: 3, prev: at(1, 1), entries: [3] }))
   }
 
-  it("does not make the entries that replaced them durable", () => {
-    const node = overtaken().persists(1)
+  it("does not count new entries as durable when the write of the entries that they replaced finishes", () => {
+    const node = withReplacedEntries().persists(1)
     expect(node.state.durability.durableIndex).toBe(1)
-    // n2's acknowledgement is of term 2, which is outdated.
+    // The write releases the acknowledgement for n2. That is of term 2, so it says nothing about the new log.
     expect(node.sent).toEqual([["n2", Build.accepted({ term: 2, match: 3 })]])
+
+    // n3 gets no answer yet, because term 3 is not durable either.
     node.receives("n3", Build.appendEntries({ term: 3, prev: at(2, 3), round: 1 }))
     expect(node.sent).toEqual([])
     node.persists()
@@ -147,40 +174,38 @@ describe("a write whose entries are replaced before it is durable", () => {
     expect(node.storedLog).toEqual([1, 3])
   })
 
-  it("is not mistaken for the newer write: a heartbeat is answered with the durable part of the new log", () => {
-    const node = overtaken().persists(2)
+  it("answers the new leader's heartbeat with the durable part of the new log, without the replaced entries", () => {
+    const node = withReplacedEntries().persists(2)
     node.receives("n3", Build.appendEntries({ term: 3, prev: at(2, 3), round: 1 }))
     expect(node.sent).toEqual([["n3", Build.accepted({ term: 3, match: 1, round: 1 })]])
   })
 
-  it("a truncation of durable entries lowers the durable index until their replacements are written", () => {
+  it("no longer acknowledges durable entries that it has truncated, while their replacements are being written", () => {
     const node = follower({ term: 3, log: [1, 2, 2] }).withSlowDisk()
     node.receives("n3", Build.appendEntries({ term: 3, prev: at(1, 1), entries: [3, 3] }))
     node.receives("n3", Build.appendEntries({ term: 3, prev: at(3, 3), round: 1 }))
     expect(node.sent).toEqual([["n3", Build.accepted({ term: 3, match: 1, round: 1 })]])
   })
 
-  it("the completion of a write that is not newer than the last completed one changes nothing", () => {
+  it("ignores the completion of a write that is not newer than the last completed one", () => {
     const node = followerOf("n2", { term: 3 }).withSlowDisk()
-    for (const at of [0, 1, 2])
-      node.receives(
-        "n2",
-        Build.appendEntries({ term: 3, prev: { index: at, term: at === 0 ? 0 : 3 }, entries: [3] })
-      )
+    for (const prev of [Build.start, at(1, 3), at(2, 3)])
+      node.receives("n2", Build.appendEntries({ term: 3, prev, entries: [3] }))
     const { state } = node.persists()
     for (const writeSeq of [state.durability.durableSeq, state.durability.durableSeq - 1])
       expect(node.happens({ _tag: "Persisted", writeSeq, lastIndex: index(1) }).state).toBe(state)
   })
 
-  it("a compaction of the log does not change the durable index", () => {
+  it("keeps its durable index when it compacts its log", () => {
+    // With `noWindow`, a snapshot removes all the entries that it covers from the log.
     const node = followerOf("n2", { term: 3, log: [3, 3, 3], config: noWindow })
     node.receives("n2", Build.appendEntries({ term: 3, prev: at(3, 3), commit: 2 })).withSlowDisk()
     expect(node.hasTaken(at(2, 3)).base).toEqual(at(2, 3))
     expect(node.state.durability.durableIndex).toBe(3)
   })
 
-  it("a crash after any number of the writes leaves a log that the node had at some time", () => {
-    const logs = [0, 1, 2, 3].map((surviving) => overtaken().crashesAndRestarts(surviving).log)
+  it("restarts with a log that it has had at some time, however many of the writes survive a crash", () => {
+    const logs = [0, 1, 2, 3].map((surviving) => withReplacedEntries().crashesAndRestarts(surviving).log)
     expect(logs).toEqual([[1], [1, 2, 2], [1, 2, 2], [1, 3]])
   })
 })
@@ -191,7 +216,9 @@ describe("no success is reported before the entry is durable", () => {
       .receives("n2", Build.accepted({ term: 4, match: 1 }))
       .withSlowDisk()
       .proposes("a")
-    node.replicatesTo("n2")
+    expect(node.replicatesTo("n2")).toMatchObject([{ prevLogIndex: 1, blocks: [{ firstIndex: 2 }] }])
+    // Only the no-op is on the leader's disk.
+    expect(node.storedLog).toEqual([4])
     node.receives("n2", Build.accepted({ term: 4, match: 2 }))
     expect(node.state.commitIndex).toBe(1)
   })
@@ -204,7 +231,12 @@ describe("no success is reported before the entry is durable", () => {
   })
 
   it("a single voter wins an election only after its vote is durable", () => {
+    // With a fast disk, the election leaves no write pending.
     const node = candidate({ term: 4, voters: 1 })
     expect(node.state.durability.durableSeq).toBe(node.state.durability.lastSeq)
+
+    const withSlowDisk = follower({ term: 3, voters: 1 }).withSlowDisk().timesOut()
+    expect(withSlowDisk.role).toBe("Candidate")
+    expect(withSlowDisk.persists().role).toBe("Leader")
   })
 })

@@ -1,5 +1,13 @@
 /**
- * Elections (paper, sections 5.1, 5.2 and 5.4.1; leader stickiness, thesis, section 4.2.3).
+ * Tests terms, elections and votes (paper, sections 5.1, 5.2 and 5.4.1), and leader stickiness, with which a
+ * node that has a leader ignores candidates (thesis, section 4.2.3).
+ *
+ * The tests run the consensus rules of one node, n1, and script its peers, its disk and its clock (see
+ * `Harness`). By default the voters are n1 to n3. A log is written as the list of its entries' terms.
+ *
+ * The clock starts at 0. The election timeout, t, is 100 ms, and the heartbeat interval 20 ms. `waits` only
+ * moves the clock, whereas `timesOut` moves it to the election deadline and fires the timer. `node.jitter`
+ * stands for the random number in [0, 1) from which deadlines are drawn, and is 0 unless a test sets it.
  */
 import { describe, expect, it } from "vitest"
 import * as NodeState from "../../../src/internal/raft/consensus/NodeState.ts"
@@ -8,12 +16,21 @@ import { candidate, follower, followerOf, leader, preCandidate } from "../../sup
 
 const withoutPreVote = { config: { preVote: false } }
 
-const threeOf = (voters: ReadonlyArray<string>) => Build.joint({ voters, outgoing: [] })
+/** A membership with these voters. A joint one without outgoing voters needs only their majority. */
+const withVoters = (voters: ReadonlyArray<string>) => Build.joint({ voters, outgoing: [] })
+
+/** A membership in which n1 is a learner. */
+const asLearner = {
+  _tag: "Simple",
+  voters: [Build.voter("n2"), Build.voter("n3")],
+  learners: [Build.voter("n1")]
+} as const
 
 describe("terms (section 5.1)", () => {
   it("a node starts as a follower without a leader, with the term and vote of its disk", () => {
     const node = follower({ term: 7, votedFor: "n2", log: [1, 7] })
     expect(node.role).toBe("Follower")
+    expect(NodeState.leaderOf(node.state)).toBe(null)
     expect(node.state.currentTerm).toBe(7)
     expect(node.state.votedFor).toBe("n2")
     expect(node.state.commitIndex).toBe(0)
@@ -40,6 +57,7 @@ describe("terms (section 5.1)", () => {
     expect(node.sent).toEqual([["n2", Build.staleTerm(5)]])
     node.receives("n2", Build.appendEntries({ term: 4, prev: Build.start, entries: [4, 4] }))
     expect(node.sent).toEqual([["n2", Build.staleTerm(5)]])
+    // The append has neither changed the log nor postponed the election.
     expect(node.log).toEqual([1])
     expect(node.electionDeadlineMillis).toBe(100)
   })
@@ -58,19 +76,16 @@ describe("candidates (section 5.2)", () => {
     expect(node.role).toBe("Candidate")
     expect(node.state.currentTerm).toBe(4)
     expect(node.state.votedFor).toBe("n1")
-    expect(node.requestsTo("n2")).toEqual({
-      ...Build.requestVote({ term: 4, last: { index: 2, term: 3 } }),
-      wallMillis: 100
-    })
-    expect(node.requestsTo("n3")).toEqual({
-      ...Build.requestVote({ term: 4, last: { index: 2, term: 3 } }),
-      wallMillis: 100
-    })
+    // The request carries the candidate's wall clock, and one election timeout has passed.
+    const request = { ...Build.requestVote({ term: 4, last: { index: 2, term: 3 } }), wallMillis: 100 }
+    expect(node.requestsTo("n2")).toEqual(request)
+    expect(node.requestsTo("n3")).toEqual(request)
   })
 
   it("a node without a leader draws a new election timeout from [t, 2t) each time", () => {
     const node = follower({ term: 3 })
     expect(node.electionDeadlineMillis).toBe(100)
+    // Each new deadline is the previous one plus t * (1 + jitter).
     node.jitter = 0.5
     node.timesOut()
     expect(node.electionDeadlineMillis).toBe(100 + 150)
@@ -79,28 +94,32 @@ describe("candidates (section 5.2)", () => {
     expect(node.electionDeadlineMillis).toBe(250 + 199)
   })
 
-  it("the followers of a leader have election timeouts one after the other, each in the first half of its own turn", () => {
-    // n1 is the third of seven voters, ordered by id, and the second if a voter before it is the leader.
-    const membership = threeOf(["n00", "n01", "n1", "n2", "n3", "n4", "n5"])
-    for (const { lead, turn } of [
-      { lead: "n00", turn: 1 },
-      { lead: "n5", turn: 2 }
+  // To avoid split votes, the followers of a leader take turns. Each waits t, plus one _slot_ for each other
+  // follower that comes before it, here in the order of their ids. A slot is normally a heartbeat interval.
+  it("the followers of a leader time out one after the other, each in the first half of its own slot", () => {
+    const slotMillis = 10
+    const membership = withVoters(["n00", "n01", "n1", "n2", "n3", "n4", "n5"])
+    // n00 and n01 come before n1, but the leader has no slot.
+    for (const { leaderId, slotsBefore } of [
+      { leaderId: "n00", slotsBefore: 1 },
+      { leaderId: "n5", slotsBefore: 2 }
     ]) {
-      const node = follower({ term: 3, membership, config: { heartbeatIntervalMillis: 10 } })
-      for (const [jitter, part] of [
-        [0, 0],
-        [0.99, 4]
-      ] as const) {
+      const node = follower({ term: 3, membership, config: { heartbeatIntervalMillis: slotMillis } })
+      for (const { jitter, millisIntoSlot } of [
+        { jitter: 0, millisIntoSlot: 0 },
+        { jitter: 0.99, millisIntoSlot: 4 }
+      ]) {
         node.jitter = jitter
-        node.receives(lead, Build.appendEntries({ term: 3, prev: Build.start }))
-        expect(node.electionDeadlineMillis, lead).toBe(100 + turn * 10 + part)
+        node.receives(leaderId, Build.appendEntries({ term: 3, prev: Build.start }))
+        expect(node.electionDeadlineMillis, leaderId).toBe(100 + slotsBefore * slotMillis + millisIntoSlot)
       }
     }
   })
 
-  it("all turns fit into [t, 2t), however many voters there are", () => {
-    const voters = Array.from({ length: 40 }, (_, at) => `m${10 + at}`)
-    const node = follower({ term: 3, membership: threeOf([...voters, "n1"]) })
+  it("with many voters the slots shrink, so that the last follower still times out before 2t", () => {
+    // The ids m10 to m49 all come before n1.
+    const voters = Array.from({ length: 40 }, (_, position) => `m${10 + position}`)
+    const node = follower({ term: 3, membership: withVoters([...voters, "n1"]) })
     node.jitter = 0.99
     node.receives("m10", Build.appendEntries({ term: 3, prev: Build.start }))
     expect(node.electionDeadlineMillis).toBeGreaterThan(190)
@@ -121,26 +140,27 @@ describe("candidates (section 5.2)", () => {
     expect(node.electionDeadlineMillis).toBe(150)
   })
 
-  it("a candidate wins with a majority of the votes, and not with one vote less", () => {
-    for (const [voters, others] of [
-      [2, 1],
-      [3, 1],
-      [4, 2],
-      [5, 2],
-      [6, 3],
-      [7, 3]
-    ] as const) {
+  it.each([
+    { voters: 2, others: 1 },
+    { voters: 3, others: 1 },
+    { voters: 4, others: 2 },
+    { voters: 5, others: 2 },
+    { voters: 6, others: 3 },
+    { voters: 7, others: 3 }
+  ])(
+    "with $voters voters, a candidate wins with the votes of $others others, and no fewer",
+    ({ voters, others }) => {
       const node = candidate({ term: 4, voters })
-      for (let peer = 2; peer < 1 + others; peer++) {
-        node.receives(`n${peer}`, Build.voteReply({ term: 4, granted: true }))
-      }
-      // The same vote twice is one vote.
-      if (others > 1) node.receives("n2", Build.voteReply({ term: 4, granted: true }))
-      expect(node.role, `${voters} voters, ${others} votes`).toBe("Candidate")
-      node.receives(`n${1 + others}`, Build.voteReply({ term: 4, granted: true }))
-      expect(node.role, `${voters} voters, ${others + 1} votes`).toBe("Leader")
+      const vote = Build.voteReply({ term: 4, granted: true })
+      const supporters = Array.from({ length: others }, (_, position) => `n${position + 2}`)
+      for (const peer of supporters.slice(0, -1)) node.receives(peer, vote)
+      // If n2 has already voted, its repeated vote must not make up for the missing one.
+      if (others > 1) node.receives("n2", vote)
+      expect(node.role).toBe("Candidate")
+      node.receives(supporters.at(-1)!, vote)
+      expect(node.role).toBe("Leader")
     }
-  })
+  )
 
   it("a single voter elects itself as soon as its vote is durable", () => {
     const node = follower({ term: 3, log: [3], voters: 1 })
@@ -154,6 +174,7 @@ describe("candidates (section 5.2)", () => {
 
   it("votes of learners and non-members do not count", () => {
     const node = candidate({ term: 4, learners: 2 })
+    // n4 and n5 are the learners.
     for (const other of ["n4", "n5", "stranger"]) {
       node.receives(other, Build.voteReply({ term: 4, granted: true }))
     }
@@ -173,38 +194,60 @@ describe("candidates (section 5.2)", () => {
     expect(node.role).toBe("Leader")
   })
 
-  it("a learner does not become a candidate after a timeout", () => {
-    const node = follower({ term: 3, membership: Build.joint({ voters: ["n2"], outgoing: ["n3"] }) })
+  it.each([
+    ["learner", asLearner],
+    ["non-member", Build.joint({ voters: ["n2"], outgoing: ["n3"] })]
+  ])("a %s does not become a candidate after a timeout, but restarts its timer", (_, membership) => {
+    const node = follower({ term: 3, membership })
     node.timesOut()
     expect(node.role).toBe("Follower")
     expect(node.electionDeadlineMillis).toBe(200)
   })
 
-  it("a learner becomes a candidate when it refuses one with an older log, unless it has a leader", () => {
-    const { voters } = Build.membership({ voters: 3 })
-    const membership = { _tag: "Simple", voters: voters.slice(1), learners: voters.slice(0, 1) } as const
+  // Candidates ask only voters, so the node is a voter in this candidate's configuration. The candidate may
+  // need its vote, and will never get it. If the learner did not campaign, there might never be a leader.
+  describe("a learner that a candidate asks for its vote", () => {
     const last = { index: 2, term: 1 }
-    const asked = (log: ReadonlyArray<number>, make = follower) =>
-      make({ term: 3, log, membership }).receives("n3", Build.preVote({ term: 4, last })).role
-    expect(asked([1, 2])).toBe("PreCandidate")
-    expect(asked([1, 1])).toBe("Follower")
-    expect(asked([1, 2], (given) => followerOf("n2", given))).toBe("Follower")
-    const node = follower({ term: 3, log: [1, 2], membership, ...withoutPreVote })
-    node.receives("n3", Build.requestVote({ term: 4, last }))
-    expect([node.role, node.state.currentTerm]).toEqual(["Candidate", 5])
+    const preVote = Build.preVote({ term: 4, last })
+    const withNewerLog = { term: 3, log: [1, 2], membership: asLearner }
+
+    it("starts an election itself if its own log is newer", () => {
+      expect(follower(withNewerLog).receives("n3", preVote).role).toBe("PreCandidate")
+    })
+
+    it("starts an election in the term after the candidate's if its log is newer, and pre-votes are off", () => {
+      const node = follower({ ...withNewerLog, ...withoutPreVote })
+      node.receives("n3", Build.requestVote({ term: 4, last }))
+      expect([node.role, node.state.currentTerm]).toEqual(["Candidate", 5])
+    })
+
+    it("stays a follower if its log is the same as the candidate's", () => {
+      expect(follower({ ...withNewerLog, log: [1, 1] }).receives("n3", preVote).role).toBe("Follower")
+    })
+
+    it("stays a follower if it has a leader, although its log is newer", () => {
+      expect(followerOf("n2", withNewerLog).receives("n3", preVote).role).toBe("Follower")
+    })
   })
 
-  it("a learner that hears nothing for a timeout no longer knows a leader, and refuses its reads", () => {
-    const voters = Build.membership({ voters: 4 }).voters.slice(1)
-    const membership = { _tag: "Simple", voters, learners: [] } as const
-    const node = followerOf("n2", { term: 3, membership }).reads(7)
-    expect(NodeState.leaderOf(node.state)).toBe("n2")
-    node.timesOut()
-    expect([node.role, NodeState.leaderOf(node.state)]).toEqual(["Follower", null])
-    expect(node.actionsOf("ReadsRefused")).toHaveLength(1)
-    node.receives("n2", Build.appendEntries({ term: 3, prev: Build.start }))
-    expect(NodeState.leaderOf(node.state)).toBe("n2")
-  })
+  it.each([
+    ["learner", asLearner],
+    ["non-member", { _tag: "Simple", voters: ["n2", "n3", "n4"].map(Build.voter), learners: [] } as const]
+  ])(
+    "a %s that hears nothing for a timeout forgets its leader, and refuses its waiting reads",
+    (_, membership) => {
+      const readId = 7
+      const node = followerOf("n2", { term: 3, membership }).reads(readId)
+      expect(NodeState.leaderOf(node.state)).toBe("n2")
+      node.timesOut()
+      expect([node.role, NodeState.leaderOf(node.state)]).toEqual(["Follower", null])
+      expect(node.actionsOf("ReadsRefused")).toHaveLength(1)
+
+      // The leader's next heartbeat makes it known again.
+      node.receives("n2", Build.appendEntries({ term: 3, prev: Build.start }))
+      expect(NodeState.leaderOf(node.state)).toBe("n2")
+    }
+  )
 
   it("a split vote ends with a new election in a new term", () => {
     const node = candidate({ term: 4 }).receives("n2", Build.voteReply({ term: 4, granted: false }))
@@ -223,35 +266,35 @@ describe("candidates (section 5.2)", () => {
     )
     expect(node.state.role).toMatchObject({ _tag: "Follower", leader: "n3" })
     expect(node.state.votedFor).toBe("n1")
+    // The reply carries the node's wall clock, which advanced by a timeout when it became a candidate.
     expect(node.sent).toEqual([["n3", { ...Build.accepted({ term: 4, match: 1 }), wallMillis: 100 }]])
   })
 
   it("a leader drops an append from another node that claims to lead its term (Election Safety)", () => {
     const node = leader({ term: 4 })
     node.receives("n2", Build.appendEntries({ term: 4, prev: Build.start }))
-    expect([node.role, node.actionsOf("MessageDropped")]).toMatchObject([
-      "Leader",
-      [{ reason: "Impossible" }]
-    ])
+    expect(node.role).toBe("Leader")
+    expect(node.actionsOf("MessageDropped")).toMatchObject([{ reason: "Impossible" }])
   })
 })
 
 describe("voting (sections 5.2 and 5.4.1)", () => {
-  const ask = (term: number, log: ReadonlyArray<number>) =>
+  /** The vote request of a candidate with this term and log. */
+  const requestOf = ({ term, log }: { term: number; log: ReadonlyArray<number> }) =>
     Build.requestVote({ term, last: { index: log.length, term: log[log.length - 1] ?? 0 } })
 
   it("a node votes for the first candidate of a term, and again only for the same candidate", () => {
-    const node = follower({ term: 3 }).receives("n2", ask(4, []))
+    const node = follower({ term: 3 }).receives("n2", requestOf({ term: 4, log: [] }))
     expect(node.sent).toEqual([["n2", Build.voteReply({ term: 4, granted: true })]])
-    node.receives("n3", ask(4, []))
+    node.receives("n3", requestOf({ term: 4, log: [] }))
     expect(node.sent).toEqual([["n3", Build.voteReply({ term: 4, granted: false })]])
-    node.receives("n2", ask(4, []))
+    node.receives("n2", requestOf({ term: 4, log: [] }))
     expect(node.sent).toEqual([["n2", Build.voteReply({ term: 4, granted: true })]])
   })
 
   it("a candidate and a leader refuse votes in their term, because they have voted for themselves", () => {
     for (const node of [candidate({ term: 4 }), leader({ term: 4 })]) {
-      node.receives("n2", ask(4, [3, 3, 3, 3]))
+      node.receives("n2", requestOf({ term: 4, log: [3, 3, 3, 3] }))
       expect(node.sent).toEqual([["n2", Build.voteReply({ term: 4, granted: false })]])
     }
   })
@@ -274,21 +317,26 @@ describe("voting (sections 5.2 and 5.4.1)", () => {
     },
     { mine: [], other: [], granted: true, reason: "both are empty" },
     { mine: [1], other: [], granted: false, reason: "the other is empty" }
-  ])("a voter with log $mine grants $other a vote: $granted, $reason", ({ mine, other, granted }) => {
-    const node = follower({ term: 3, log: mine }).receives("n2", ask(4, other))
-    expect(node.sent).toEqual([["n2", Build.voteReply({ term: 4, granted })]])
-    expect(node.state.votedFor).toBe(granted ? "n2" : null)
-  })
+  ])(
+    "a voter with the log $mine votes for a candidate with $other: $granted, because $reason",
+    ({ mine, other, granted }) => {
+      const node = follower({ term: 3, log: mine }).receives("n2", requestOf({ term: 4, log: other }))
+      expect(node.sent).toEqual([["n2", Build.voteReply({ term: 4, granted })]])
+      expect(node.state.votedFor).toBe(granted ? "n2" : null)
+    }
+  )
 
   it("a node that grants a vote postpones its own election timeout", () => {
-    const node = follower({ term: 3 }).waits(60).receives("n2", ask(4, []))
+    const node = follower({ term: 3 })
+      .waits(60)
+      .receives("n2", requestOf({ term: 4, log: [] }))
     expect(node.electionDeadlineMillis).toBe(160)
   })
 
   it("a node that refuses a vote does not postpone its election timeout, however high the candidate's term is", () => {
     const node = follower({ term: 3, log: [3] })
       .waits(60)
-      .receives("n2", ask(9, [2, 2]))
+      .receives("n2", requestOf({ term: 9, log: [2, 2] }))
     expect(node.state.currentTerm).toBe(9)
     expect(node.electionDeadlineMillis).toBe(100)
   })
@@ -296,59 +344,65 @@ describe("voting (sections 5.2 and 5.4.1)", () => {
   it("a candidate with a higher term and an old log does not prevent the election of an up-to-date node", () => {
     const node = follower({ term: 3, log: [3], ...withoutPreVote })
       .waits(60)
-      .receives("n2", ask(9, [2, 2]))
+      .receives("n2", requestOf({ term: 9, log: [2, 2] }))
     node.timesOut().receives("n3", Build.voteReply({ term: 10, granted: true }))
     expect([node.role, node.state.currentTerm]).toEqual(["Leader", 10])
   })
 
   it("a pre-candidate grants a vote, because it has not voted yet", () => {
-    const node = preCandidate({ term: 4 }).receives("n2", ask(4, []))
+    const node = preCandidate({ term: 4 }).receives("n2", requestOf({ term: 4, log: [] }))
     expect(node.sent).toEqual([["n2", Build.voteReply({ term: 4, granted: true })]])
   })
 })
 
 describe("leader stickiness (thesis, section 4.2.3)", () => {
-  const ask = Build.requestVote({ term: 9, last: { index: 9, term: 8 } })
+  /** A request that only stickiness can refuse, because its term and its log are ahead of the node's. */
+  const voteRequest = Build.requestVote({ term: 9, last: { index: 9, term: 8 } })
 
   it("a candidate is ignored within an election timeout of the leader's last message", () => {
     const node = followerOf("n2", { term: 3 }).waits(99)
     const before = node.state
-    node.receives("n3", ask)
+    node.receives("n3", voteRequest)
     expect(node.state).toBe(before)
     expect(node.sent).toEqual([])
-    node.waits(1).receives("n3", ask)
+    node.waits(1).receives("n3", voteRequest)
     expect(node.sent).toEqual([["n3", Build.voteReply({ term: 9, granted: true })]])
   })
 
   it("a leader ignores a candidate while a quorum answers, and steps down for it when none does", () => {
-    const node = leader({ term: 3 }).waits(99).receives("n3", ask)
+    // The election counts as the quorum's last answer.
+    const node = leader({ term: 3 }).waits(99).receives("n3", voteRequest)
     expect(node.role).toBe("Leader")
-    node.waits(1).receives("n3", ask)
+    node.waits(1).receives("n3", voteRequest)
     expect(node.role).toBe("Follower")
   })
 
   it("a follower immediately grants a vote for a leadership transfer (thesis, section 3.10)", () => {
-    const node = followerOf("n2", { term: 3 }).receives("n3", { ...ask, leadershipTransfer: true })
+    const node = followerOf("n2", { term: 3 }).receives("n3", { ...voteRequest, leadershipTransfer: true })
     expect(node.sent).toEqual([["n3", Build.voteReply({ term: 9, granted: true })]])
   })
 
   it("a follower that is disconnected from its leader starts an election and grants votes", () => {
-    const node = followerOf("n0", { term: 3, membership: threeOf(["n0", "n1", "n2"]) }).waits(10)
+    // n1 is the first of the followers, so it does not wait.
+    const node = followerOf("n0", { term: 3, membership: withVoters(["n0", "n1", "n2"]) }).waits(10)
     node.happens({ _tag: "PeerLost", peer: Build.id("n0") })
     expect(node.role).toBe("PreCandidate")
-    node.receives("n2", ask)
+    node.receives("n2", voteRequest)
     expect(node.sent).toEqual([["n2", Build.voteReply({ term: 9, granted: true })]])
   })
 
   it("followers that are disconnected from their leader at the same time start elections one after the other", () => {
+    // Of the followers n1 and n3, n1 comes first, and starts at once.
     const first = followerOf("n2", { term: 3 }).happens({ _tag: "PeerLost", peer: Build.id("n2") })
     expect(first.role).toBe("PreCandidate")
-    const membership = threeOf(["n0", "n1", "n2"])
-    const second = followerOf("n2", { term: 3, membership })
+
+    // Of the followers n0 and n1, it comes second. It waits a fifth of a heartbeat interval, and votes for
+    // n0.
+    const second = followerOf("n2", { term: 3, membership: withVoters(["n0", "n1", "n2"]) })
     second.happens({ _tag: "PeerLost", peer: Build.id("n2") })
     expect(second.role).toBe("Follower")
     expect(second.electionDeadlineMillis).toBe(second.state.config.heartbeatIntervalMillis / 5)
-    second.receives("n0", ask)
+    second.receives("n0", voteRequest)
     expect(second.sent).toEqual([["n0", Build.voteReply({ term: 9, granted: true })]])
   })
 
@@ -358,8 +412,8 @@ describe("leader stickiness (thesis, section 4.2.3)", () => {
     expect(node.happens({ _tag: "PeerLost", peer: Build.id("n3") }).state).toBe(before)
   })
 
-  it("without CheckQuorum a follower votes although it has a leader, because that may be unable to receive", () => {
-    const node = followerOf("n2", { term: 3, config: { checkQuorum: false } }).receives("n3", ask)
+  it("without CheckQuorum a follower votes although it has a leader, because a leader that cannot receive would never step down", () => {
+    const node = followerOf("n2", { term: 3, config: { checkQuorum: false } }).receives("n3", voteRequest)
     expect(node.sent).toEqual([["n3", Build.voteReply({ term: 9, granted: true })]])
   })
 })
