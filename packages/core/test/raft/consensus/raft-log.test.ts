@@ -1,4 +1,12 @@
-/** The log in memory, compared with a plain array after random operations. */
+/**
+ * Tests `RaftLog`, the immutable log in memory. Most tests build logs with random operations from a fixed
+ * seed, and compare them with a model: a plain array with the term of each entry. The entry with index 1 is
+ * at position 0 of that array.
+ *
+ * A log keeps its entries in _blocks_, which are runs of consecutive encoded entries. Each operation returns
+ * a new _version_ of the log, which may share arrays with the old one. The _base_ is the entry just before
+ * the first one that a compacted log still has.
+ */
 import { makeRng, type Rng } from "@effect-raft/testing/Faults"
 import { describe, expect, it } from "vitest"
 import * as RaftLog from "../../../src/internal/raft/consensus/RaftLog.ts"
@@ -8,30 +16,34 @@ import { index, term } from "../../support/consensus/Harness.ts"
 import { scaled } from "../../../../../tools/vitest/Scale.ts"
 
 /** A log, and what it should hold: the term of each entry. */
-interface Pair {
+interface ModeledLog {
   readonly log: RaftLog.RaftLog
   readonly terms: ReadonlyArray<number>
 }
 
-const make = (terms: ReadonlyArray<number>): Pair => ({ log: RaftLog.fromBlocks(Build.blocks(terms)), terms })
+const logOf = (terms: ReadonlyArray<number>): ModeledLog => ({
+  log: RaftLog.fromBlocks(Build.blocks(terms)),
+  terms
+})
 
-const termsOf = ({ log }: Pair): Array<number> =>
+/** The term of each entry, according to the real log. */
+const termsOf = ({ log }: ModeledLog): Array<number> =>
   Array.from({ length: log.lastIndex }, (_, position) => Number(RaftLog.termAt(log, index(position + 1))))
 
 /**
- * Appends a block of one to five entries; sometimes one with several terms, as a follower reads it from its
- * disk.
+ * Appends one to five entries. Half of the time they get one block for each term. Otherwise they share one
+ * block, as when a follower has read them from its disk.
  */
-const grow = (rng: Rng, { log, terms }: Pair): Pair => {
-  const last = terms[terms.length - 1] ?? 1
-  const added = Array.from({ length: 1 + rng.below(5) }, () => last + rng.below(2)).sort((a, b) => a - b)
+const appendRandomly = (rng: Rng, { log, terms }: ModeledLog): ModeledLog => {
+  const lastTerm = terms[terms.length - 1] ?? 1
+  const added = Array.from({ length: 1 + rng.below(5) }, () => lastTerm + rng.below(2)).sort((a, b) => a - b)
   const blocks = rng.happens(1 / 2)
     ? [mixedBlock(added, terms.length + 1)]
     : Build.blocks(added, terms.length + 1)
   return { log: blocks.reduce(RaftLog.append, log), terms: [...terms, ...added] }
 }
 
-/** One block whose terms differ: the bytes of several, read back as one. */
+/** A single block with entries of these terms, made by joining the bytes of one block for each term. */
 const mixedBlock = (terms: ReadonlyArray<number>, firstIndex: number): LogEntry.EntryBlock => {
   const bytes = Build.blocks(terms, firstIndex).flatMap((block) => Array.from(block.bytes))
   const block = LogEntry.decodeBlock(Uint8Array.from(bytes), index(firstIndex))
@@ -39,7 +51,8 @@ const mixedBlock = (terms: ReadonlyArray<number>, firstIndex: number): LogEntry.
   return block
 }
 
-const cut = (rng: Rng, { log, terms }: Pair): Pair => {
+/** Removes a random number of entries from the end, possibly none or all. */
+const truncateRandomly = (rng: Rng, { log, terms }: ModeledLog): ModeledLog => {
   const from = 1 + rng.below(terms.length + 1)
   return { log: RaftLog.truncateFrom(log, index(from)), terms: terms.slice(0, from - 1) }
 }
@@ -48,78 +61,99 @@ describe("versions of one log (section 5.3)", () => {
   it("an old version does not change when entries are appended to newer ones or removed from them", () => {
     const rng = makeRng(1)
     for (let round = 0; round < scaled(300); round++) {
-      const pairs: Array<Pair> = [make([])]
+      const versions: Array<ModeledLog> = [logOf([])]
       for (let step = 0; step < 30; step++) {
         // Mostly the newest version is changed, sometimes an old one.
-        const from = rng.happens(1 / 4) ? rng.oneOf(pairs) : pairs[pairs.length - 1]!
-        pairs.push(rng.happens(1 / 3) ? cut(rng, from) : grow(rng, from))
+        const from = rng.happens(1 / 4) ? rng.oneOf(versions) : versions[versions.length - 1]!
+        versions.push(rng.happens(1 / 3) ? truncateRandomly(rng, from) : appendRandomly(rng, from))
       }
-      for (const pair of pairs) {
-        expect(termsOf(pair)).toEqual(pair.terms)
-        expect(pair.log.lastTerm).toBe(pair.terms[pair.terms.length - 1] ?? 0)
+      for (const version of versions) {
+        expect(termsOf(version)).toEqual(version.terms)
+        expect(version.log.lastTerm).toBe(version.terms.at(-1) ?? 0)
       }
     }
   })
 
-  it("the append of a block that leaves a gap, or overlaps, throws", () => {
-    const { log } = make([1, 1])
-    expect(() => RaftLog.append(log, Build.blocks([1], 4)[0]!)).toThrow("Cannot append a block")
-    expect(() => RaftLog.append(log, Build.blocks([1], 2)[0]!)).toThrow("Cannot append a block")
+  it("appending a block throws if it would leave a gap, or overlap the log", () => {
+    const { log } = logOf([1, 1])
+    const appendAt = (firstIndex: number) => RaftLog.append(log, Build.blocks([1], firstIndex)[0]!)
+    expect(() => appendAt(4)).toThrow("Cannot append a block")
+    expect(() => appendAt(2)).toThrow("Cannot append a block")
   })
 
-  it("an index past the end has no term, index 0 has term 0", () => {
-    const { log } = make([1, 2])
+  it("index 0 has term 0, and an index past the end has no term", () => {
+    const { log } = logOf([1, 2])
     expect(RaftLog.termAt(log, index(0))).toBe(0)
     expect(RaftLog.termAt(log, index(2))).toBe(2)
     expect(RaftLog.termAt(log, index(3))).toBe(undefined)
   })
 })
 
-/** As many entries as both bounds allow, but at least one if there is any. */
+/**
+ * How many entries `blocksFrom` should return: as many as both limits allow, but at least one if there is
+ * any.
+ */
 const howManyFit = (
   terms: ReadonlyArray<number>,
   options: { readonly from: number; readonly maxEntries: number; readonly maxBytes: number }
 ): number => {
+  // `Build.blocks` gives each entry the payload "<index>@<term>".
   const sizes = terms.map((entryTerm, position) =>
     LogEntry.encodedBytes(`${position + 1}@${entryTerm}`.length)
   )
   const offered = sizes.slice(options.from - 1, options.from - 1 + options.maxEntries)
+  let count = 0
   let bytes = 0
-  const fitting = offered.filter((size) => (bytes += size) <= options.maxBytes).length
-  return Math.min(offered.length, Math.max(1, fitting))
+  for (const size of offered) {
+    bytes += size
+    if (count > 0 && bytes > options.maxBytes) break
+    count += 1
+  }
+  return count
 }
 
+const encodedBytesOf = (entries: ReadonlyArray<LogEntry.LogEntry>): number =>
+  entries.reduce((sum, entry) => sum + LogEntry.encodedBytes(entry.payload.byteLength), 0)
+
 describe("the functions of a log agree with a plain array", () => {
-  const randomPairs = (count: number): ReadonlyArray<readonly [Pair, Rng]> => {
+  /**
+   * Logs made by one to eight appends, half of which are then truncated. All come with the same generator,
+   * from which the test draws its arguments.
+   */
+  const randomLogs = (count: number): ReadonlyArray<readonly [ModeledLog, Rng]> => {
     const rng = makeRng(2)
     return Array.from({ length: count }, () => {
-      let pair = make([])
-      for (let step = 1 + rng.below(8); step > 0; step--) pair = grow(rng, pair)
-      return [rng.happens(1 / 2) ? cut(rng, pair) : pair, rng] as const
+      let modeled = logOf([])
+      const appendCount = 1 + rng.below(8)
+      for (let step = 0; step < appendCount; step++) modeled = appendRandomly(rng, modeled)
+      if (rng.happens(1 / 2)) modeled = truncateRandomly(rng, modeled)
+      return [modeled, rng] as const
     })
   }
 
-  it("the first index of a term", () => {
-    for (const [{ log, terms }] of randomPairs(500)) {
+  it("firstIndexOfTermAt finds the first entry with the same term as a given entry", () => {
+    for (const [{ log, terms }] of randomLogs(500)) {
       terms.forEach((entryTerm, position) => {
         expect(RaftLog.firstIndexOfTermAt(log, index(position + 1))).toBe(terms.indexOf(entryTerm) + 1)
       })
     }
   })
 
-  it("the last index up to a term", () => {
-    for (const [{ log, terms }, rng] of randomPairs(500)) {
+  it("lastIndexUpToTerm searches backwards for an entry whose term is at most the given one", () => {
+    for (const [{ log, terms }, rng] of randomLogs(500)) {
+      // The search may begin at index 0, or past the end of the log.
       const from = rng.below(terms.length + 3)
-      const upTo = rng.below(8)
-      const expected = terms.slice(0, from).findLastIndex((entryTerm) => entryTerm <= upTo) + 1
-      expect(RaftLog.lastIndexUpToTerm(log, index(from), term(upTo))).toBe(expected)
+      const maxTerm = rng.below(8)
+      const expected = terms.slice(0, from).findLastIndex((entryTerm) => entryTerm <= maxTerm) + 1
+      expect(RaftLog.lastIndexUpToTerm(log, index(from), term(maxTerm))).toBe(expected)
     }
   })
 
-  it("the entries from an index, within bounds, at least one", () => {
-    for (const [{ log, terms }, rng] of randomPairs(1000)) {
+  it("blocksFrom returns as many entries as its limits allow, but at least one if there is any", () => {
+    for (const [{ log, terms }, rng] of randomLogs(1000)) {
       const from = 1 + rng.below(terms.length + 2)
       const maxEntries = 1 + rng.below(6)
+      // An entry has 27 to 29 bytes, so these limits fit no entry, one, two, three, and all that are offered.
       const maxBytes = rng.oneOf([1, 30, 60, 100, 1000])
       const blocks = RaftLog.blocksFrom(log, index(from), { maxBytes, maxEntries })
       const entries = blocks.flatMap(LogEntry.entries)
@@ -129,35 +163,38 @@ describe("the functions of a log agree with a plain array", () => {
     }
   })
 
-  it("the bytes of a range", () => {
-    for (const [{ log, terms }, rng] of randomPairs(500)) {
+  it("blocksBetween and bytesBetween give the entries of a range and their size", () => {
+    for (const [{ log, terms }, rng] of randomLogs(500)) {
       const from = 1 + rng.below(terms.length + 1)
+      // The range includes both ends. It is empty if `to` is `from - 1`.
       const to = from - 1 + rng.below(terms.length - from + 2)
       const entries = RaftLog.blocksBetween(log, index(from), index(to)).flatMap(LogEntry.entries)
-      const bytes = entries.reduce((sum, entry) => sum + LogEntry.encodedBytes(entry.payload.byteLength), 0)
       expect(entries).toHaveLength(to - from + 1)
-      expect(RaftLog.bytesBetween(log, index(from), index(to))).toBe(bytes)
+      expect(RaftLog.bytesBetween(log, index(from), index(to))).toBe(encodedBytesOf(entries))
     }
   })
 
-  it("a compacted log has all later entries, also after appends and compactions, and the original log has all entries", () => {
-    for (const [pair, rng] of randomPairs(500)) {
-      const at = index(rng.below(pair.terms.length + 1))
-      const compacted = { log: RaftLog.compactTo(pair.log, at), terms: pair.terms }
-      const later = grow(rng, compacted)
-      const again = RaftLog.compactTo(later.log, index(at + rng.below(later.terms.length - at + 1)))
-      for (const { log, terms } of [pair, compacted, later, { log: again, terms: later.terms }]) {
+  it("a compaction keeps all later entries, also after an append and a second compaction, and leaves the old version intact", () => {
+    for (const [original, rng] of randomLogs(500)) {
+      // Compact, append, and compact again. The model keeps all entries, also the compacted ones.
+      const firstBase = index(rng.below(original.terms.length + 1))
+      const compacted = { log: RaftLog.compactTo(original.log, firstBase), terms: original.terms }
+      const extended = appendRandomly(rng, compacted)
+      const secondBase = index(firstBase + rng.below(extended.terms.length - firstBase + 1))
+      const compactedAgain = { log: RaftLog.compactTo(extended.log, secondBase), terms: extended.terms }
+
+      // Each of the four versions has exactly the entries after its own base.
+      for (const { log, terms } of [original, compacted, extended, compactedAgain]) {
         const { base, lastIndex } = log
         const first = index(base.index + 1)
         const entries = RaftLog.blocksBetween(log, first, lastIndex).flatMap(LogEntry.entries)
         expect([lastIndex, base.term]).toEqual([terms.length, terms[base.index - 1] ?? 0])
         expect(entries.map((entry) => entry.index)).toEqual(entries.map((_, position) => first + position))
         expect(entries.map((entry) => entry.term)).toEqual(terms.slice(base.index))
-        const bytes = entries.reduce((sum, entry) => sum + LogEntry.encodedBytes(entry.payload.byteLength), 0)
-        expect(RaftLog.bytesBetween(log, first, lastIndex)).toBe(bytes)
+        expect(RaftLog.bytesBetween(log, first, lastIndex)).toBe(encodedBytesOf(entries))
       }
-      expect(pair.log.base.index).toBe(0)
-      expect(compacted.log.base.index).toBe(at)
+      expect(original.log.base.index).toBe(0)
+      expect(compacted.log.base.index).toBe(firstBase)
     }
   })
 })

@@ -1,4 +1,15 @@
-/** What a follower does with the snapshots of a leader (paper, figure 13), and with its log. */
+/**
+ * Tests what a node does with a leader's snapshot: with each chunk, with the complete snapshot, and with
+ * appends that overlap it. The steps in the titles are those of figure 13 in the paper.
+ *
+ * Each test drives the real consensus rules of one node, n1, by hand (see `Harness.ts`). The rules don't
+ * store chunks themselves, but ask for that with the action `KeepSnapshotChunk`. `hasReceived` tells them
+ * that a whole snapshot is durable.
+ *
+ * - `at(5, 2)` is the entry with index 5 and term 2. A snapshot of n2 that ends there has the id "n2-5".
+ * - A log is written as the list of its entries' terms. It begins after its _base_, the last compacted entry.
+ * - `storedBase` and `storedLog` are what would survive a crash.
+ */
 import { describe, expect, it } from "vitest"
 import * as Snapshotting from "../../../src/internal/raft/consensus/Snapshotting.ts"
 import * as Build from "../../support/consensus/Build.ts"
@@ -6,17 +17,20 @@ import type { Subject } from "../../support/consensus/Harness.ts"
 import { candidate, follower, followerOf, leader } from "../../support/consensus/Harness.ts"
 import { at, committed } from "../../support/consensus/Snapshots.ts"
 
+/** The kinds of the messages that the last event has made the node send. */
 const sentTags = (node: Subject) => node.sent.map(([, message]) => message._tag)
 
+const logAndCommitOf = ({ base, log, state }: Subject) => ({ base, log, commitIndex: state.commitIndex })
+
 describe("a chunk of the leader's snapshot (figure 13)", () => {
-  it("of an earlier term is refused with the current term (step 1)", () => {
+  it("is refused with the current term if it is from an earlier one (step 1)", () => {
     const node = follower({ term: 5, log: [1] })
     node.receives("n2", Build.installSnapshot({ term: 4, last: at(3, 4) }))
     expect(node.actionsOf("KeepSnapshotChunk")).toEqual([])
     expect(node.sent).toEqual([["n2", Build.staleTerm(5)]])
   })
 
-  it("of a later term makes its sender the leader of that term", () => {
+  it("makes the receiver follow its sender if it is from a later term", () => {
     const node = follower({ term: 5, log: [1] })
     node.receives("n2", Build.installSnapshot({ term: 6, last: at(3, 4) }))
     expect(node.state).toMatchObject({ currentTerm: 6, role: { _tag: "Follower", leader: "n2" } })
@@ -33,8 +47,9 @@ describe("a chunk of the leader's snapshot (figure 13)", () => {
     expect(node.actionsOf("Persist")).toEqual([])
   })
 
-  it("is answered with the next missing byte, only to the leader of the term", () => {
+  it("is answered with the offset of the next missing byte, but only if its sender is the current leader", () => {
     const { state } = followerOf("n2", { term: 5, log: [1] })
+    // The node calls `progressReply` when it has stored a chunk. Here, it has the first 40 bytes.
     const reply = (from: string) => Snapshotting.progressReply(state, Build.id(from), "n2-3", 40)
     expect(reply("n2")).toEqual(Build.installReply({ term: 5, snapshotId: "n2-3", offset: 40 }))
     expect(reply("n3")).toBeUndefined()
@@ -51,6 +66,7 @@ describe("a chunk of the leader's snapshot (figure 13)", () => {
 
   it("postpones the receiver's election", () => {
     const node = followerOf("n2", { term: 5 })
+    // Fifty chunks arrive, each 10 ms before the election timeout of 100 ms would be over.
     for (let offset = 0; offset < 500; offset += 10) {
       node
         .waits(90)
@@ -67,14 +83,15 @@ describe("a chunk of the leader's snapshot (figure 13)", () => {
   })
 
   it("is not stored if its entries are already committed here, and is answered as installed", () => {
+    // `committed` makes a follower of n2 whose whole log is committed.
     const node = committed({ term: 2, log: [1, 1, 2, 2] })
     node.receives("n2", Build.installSnapshot({ term: 2, last: at(3, 2), sizeBytes: 500, bytes: 10 }))
     expect(node.actionsOf("KeepSnapshotChunk")).toEqual([])
-    const news = { term: 2, snapshotId: "n2-3", offset: 500, match: 3 }
-    expect(node.sent).toEqual([["n2", Build.installReply(news)]])
+    const installed = { term: 2, snapshotId: "n2-3", offset: 500, match: 3 }
+    expect(node.sent).toEqual([["n2", Build.installReply(installed)]])
   })
 
-  it("is answered as installed only if those committed entries are on the disk", () => {
+  it("is not answered as installed while its entries are committed here but not yet on the disk", () => {
     const node = committed({ term: 2, log: [1] }).withSlowDisk()
     node.receives("n2", Build.appendEntries({ term: 2, prev: at(1, 1), entries: [2, 2], commit: 3 }))
     const chunk = Build.installSnapshot({ term: 2, last: at(3, 2) })
@@ -83,7 +100,7 @@ describe("a chunk of the leader's snapshot (figure 13)", () => {
     expect(sentTags(node.receives("n2", chunk))).toEqual(["InstallSnapshotReply"])
   })
 
-  it("of a new term is answered only when that term is on disk", () => {
+  it("is not answered as installed until the new term that it has brought is on the disk", () => {
     const node = committed({ term: 2, log: [1, 2] }).withSlowDisk()
     node.receives("n3", Build.installSnapshot({ term: 3, last: at(2, 2) }))
     expect(node.sent).toEqual([])
@@ -92,29 +109,29 @@ describe("a chunk of the leader's snapshot (figure 13)", () => {
 })
 
 describe("a complete snapshot of a leader (figure 13)", () => {
-  it("replaces a shorter log and the state of the machine (steps 7 and 8)", () => {
+  it("replaces a shorter log, and restores the state machine (steps 7 and 8)", () => {
     const node = followerOf("n2", { term: 3, log: [1, 1, 1] }).hasReceived("n2", at(5, 2))
-    expect([node.base, node.log, node.state.commitIndex]).toEqual([at(5, 2), [], 5])
+    expect(logAndCommitOf(node)).toEqual({ base: at(5, 2), log: [], commitIndex: 5 })
     expect([node.storedBase, node.storedLog]).toEqual([at(5, 2), []])
     expect(node.actionsOf("Persist")).toMatchObject([{ truncateFrom: 1, base: at(5, 2), lastIndex: 5 }])
     expect(node.actionsOf("RestoreMachine")).toMatchObject([{ snapshot: { lastIndex: 5 } }])
     expect(node.sent).toEqual([["n2", Build.installReply({ term: 3, snapshotId: "n2-5", match: 5 })]])
   })
 
-  it("replaces a longer log that has another entry at its last index (step 7)", () => {
+  it("replaces a longer log that has a different term at the snapshot's last index (step 7)", () => {
     const node = followerOf("n2", { term: 3, log: [1, 1, 1, 1, 1, 1] }).hasReceived("n2", at(3, 2))
-    expect([node.base, node.log, node.state.commitIndex]).toEqual([at(3, 2), [], 3])
+    expect(logAndCommitOf(node)).toEqual({ base: at(3, 2), log: [], commitIndex: 3 })
     expect([node.storedBase, node.storedLog]).toEqual([at(3, 2), []])
   })
 
-  it("that ends after the receiver was elected commits its entries, and leaves it the leader", () => {
+  it("commits its entries at a receiver that has been elected meanwhile, which stays the leader", () => {
     const node = leader({ term: 3, log: [1, 1, 2] }).hasReceived("n2", at(2, 1))
     expect([node.role, node.state.commitIndex, node.base]).toEqual(["Leader", 2, at(2, 1)])
     expect(node.log).toEqual([2, 3])
   })
 
   it.each([at(2, 2), at(9, 2)])(
-    "that contradicts the log of a receiver that was elected ends its leadership: %o",
+    "makes a receiver that has been elected meanwhile step down if its log lacks the last entry, %o",
     (last) => {
       const node = leader({ term: 3, log: [1, 1, 2] }).hasReceived("n2", last)
       expect([node.role, node.state.currentTerm, node.base]).toEqual(["Follower", 3, last])
@@ -122,15 +139,15 @@ describe("a complete snapshot of a leader (figure 13)", () => {
     }
   )
 
-  it("keeps the entries after one with the same index and term (step 6)", () => {
+  it("keeps the later entries of a log that has the snapshot's last entry (step 6)", () => {
     const node = followerOf("n2", { term: 3, log: [1, 1, 2, 2, 2] }).hasReceived("n2", at(3, 2))
-    expect([node.base, node.log, node.state.commitIndex]).toEqual([at(3, 2), [2, 2], 3])
+    expect(logAndCommitOf(node)).toEqual({ base: at(3, 2), log: [2, 2], commitIndex: 3 })
     expect([node.storedBase, node.storedLog]).toEqual([at(3, 2), [2, 2]])
     expect(node.actionsOf("Persist")[0]).not.toHaveProperty("truncateFrom")
     expect(node.actionsOf("RestoreMachine")).toHaveLength(1)
   })
 
-  it("removes no committed entries if it is older", () => {
+  it("changes neither log nor state machine if it ends before the commit index", () => {
     const node = committed({ term: 3, log: [1, 1, 2, 2, 2], commit: 4 })
     const { log, commitIndex } = node.state
     node.hasReceived("n2", at(3, 2))
@@ -138,21 +155,21 @@ describe("a complete snapshot of a leader (figure 13)", () => {
     expect([node.actionsOf("Persist"), node.actionsOf("RestoreMachine")]).toEqual([[], []])
   })
 
-  it("that ends at the commit index changes neither log nor state machine", () => {
+  it("changes neither log nor state machine if it ends at the commit index", () => {
     const node = committed({ term: 3, log: [1, 1, 3] })
     const { log } = node.state
     expect(node.hasReceived("n2", at(3, 3)).state).toMatchObject({ log, snapshot: { lastIndex: 3 } })
     expect(node.actions).toEqual([])
   })
 
-  it("that ends before the last one changes nothing", () => {
+  it("is ignored if the receiver already has a newer snapshot", () => {
     const node = followerOf("n2", { term: 3, log: [1] }).hasReceived("n2", at(8, 2))
     const before = node.state
     expect(node.hasReceived("n2", at(5, 2)).state).toBe(before)
     expect(node.actions).toEqual([])
   })
 
-  it("may arrive shortly before or after another one", () => {
+  it("may arrive while another one is being installed, and the newer one wins in either order", () => {
     for (const order of [
       [5, 8],
       [8, 5]
@@ -160,7 +177,7 @@ describe("a complete snapshot of a leader (figure 13)", () => {
       const node = followerOf("n2", { term: 3, log: [1, 1] }).withSlowDisk()
       for (const lastIndex of order) node.hasReceived("n2", at(lastIndex, 2))
       node.persists()
-      expect([node.base, node.log, node.state.commitIndex]).toEqual([at(8, 2), [], 8])
+      expect(logAndCommitOf(node)).toEqual({ base: at(8, 2), log: [], commitIndex: 8 })
       expect(node.storedBase).toEqual(at(8, 2))
       expect(node.sent.at(-1)).toEqual(["n2", Build.installReply({ term: 3, snapshotId: "n2-8", match: 8 })])
     }
@@ -172,8 +189,9 @@ describe("a complete snapshot of a leader (figure 13)", () => {
     expect(sentTags(node.persists())).toEqual(["InstallSnapshotReply"])
   })
 
-  it("does not make the entries after it durable", () => {
+  it("does not make the unwritten entries after it count as durable", () => {
     const node = followerOf("n2", { term: 3, log: [1, 1] }).withSlowDisk()
+    // The write of entries 3 to 5 is still in progress when a snapshot up to entry 4 is complete.
     node.receives("n2", Build.appendEntries({ term: 3, prev: at(2, 1), entries: [1, 1, 3] }))
     node.hasReceived("n2", at(4, 1))
     expect([node.log, node.state.durability.durableIndex]).toEqual([[3], 4])
@@ -181,9 +199,12 @@ describe("a complete snapshot of a leader (figure 13)", () => {
     expect(node.state.durability.durableIndex).toBe(5)
   })
 
-  it("that replaces durable entries lowers the durable index, so that new entries are not acknowledged too early", () => {
+  it("lowers the durable index if it replaces durable entries, so that new ones are not acknowledged too early", () => {
     const node = followerOf("n2", { term: 5, log: [1, 1, 1, 1, 1] }).hasReceived("n2", at(3, 4))
     expect([node.base, node.log, node.state.durability.durableIndex]).toEqual([at(3, 4), [], 3])
+
+    // The old log was durable up to index 5. The new entries 4 and 5 are not, so a heartbeat is answered with
+    // index 3.
     node.withSlowDisk()
     node.receives("n2", Build.appendEntries({ term: 5, prev: at(3, 4), entries: [5, 5] }))
     node.receives("n2", Build.appendEntries({ term: 5, prev: at(5, 5) }))
@@ -192,8 +213,9 @@ describe("a complete snapshot of a leader (figure 13)", () => {
     expect(node.state.durability.durableIndex).toBe(5)
   })
 
-  it("that replaces the log ignores the completion of earlier writes to the old log", () => {
+  it("keeps a write to the log that it has replaced from raising the durable index", () => {
     const node = followerOf("n2", { term: 3, log: [1] }).withSlowDisk()
+    // The write of entries 2 to 6 ends only after the snapshot has discarded them.
     node.receives("n2", Build.appendEntries({ term: 3, prev: at(1, 1), entries: [1, 1, 1, 1, 1] }))
     node.hasReceived("n2", at(3, 2))
     node.persists(1)
@@ -206,7 +228,7 @@ describe("a complete snapshot of a leader (figure 13)", () => {
     expect(node.state.membership).toEqual(membership)
   })
 
-  it("is followed by the leader's next entries", () => {
+  it("lets the follower append and commit the entries that come after it", () => {
     const node = followerOf("n2", { term: 3, log: [1] }).hasReceived("n2", at(5, 2))
     node.receives("n2", Build.appendEntries({ term: 3, prev: at(5, 2), entries: [2, 3], commit: 7 }))
     expect([node.log, node.state.commitIndex]).toEqual([[2, 3], 7])
@@ -214,25 +236,33 @@ describe("a complete snapshot of a leader (figure 13)", () => {
 
   it("counts like its last entry when a voter compares logs (section 5.4.1)", () => {
     const node = followerOf("n2", { term: 3, log: [1] }).hasReceived("n2", at(5, 2))
+    /**
+     * Whether each reply grants the vote to a candidate whose log ends with `last`. The wait is needed
+     * because a node that has just heard from its leader grants no vote.
+     */
     const grants = (last: Build.Place) => {
       node.waits(1000).receives("n3", Build.requestVote({ term: node.state.currentTerm + 1, last }))
       return node.sent.map(([, message]) => message._tag === "RequestVoteReply" && message.granted)
     }
-    expect([grants(at(4, 2)), grants(at(9, 1)), grants(at(5, 2))]).toEqual([[false], [false], [true]])
+    expect(grants(at(4, 2))).toEqual([false])
+    expect(grants(at(9, 1))).toEqual([false])
+    expect(grants(at(5, 2))).toEqual([true])
   })
 })
 
-describe("appends that start before the beginning of the log", () => {
+describe("appends to a log that begins after a snapshot", () => {
+  /** The snapshot covers entries 1 to 3, and the log has only entry 4. All are of term 1. */
   const given = { term: 3, snapshot: at(3, 1), log: [1] }
 
   it("add only the entries that are neither in the snapshot nor in the log", () => {
     const node = follower(given)
+    // The append has entries 2 to 5, of which only the last is new.
     node.receives("n2", Build.appendEntries({ term: 3, prev: at(1, 1), entries: [1, 1, 1, 2], commit: 5 }))
     expect([node.log, node.state.commitIndex]).toEqual([[1, 2], 5])
     expect(node.sent).toContainEqual(["n2", Build.accepted({ term: 3, match: 5, applied: 3 })])
   })
 
-  it("match at least up to the beginning of the log, because the snapshot is committed", () => {
+  it("are acknowledged up to the end of the snapshot even if they end before it, because it is committed", () => {
     const node = follower(given)
     for (const prev of [Build.start, at(1, 1), at(2, 1)]) {
       node.receives("n2", Build.appendEntries({ term: 3, prev }))
@@ -251,12 +281,13 @@ describe("appends that start before the beginning of the log", () => {
 
   it("remove only conflicting entries after the snapshot", () => {
     const node = follower({ ...given, log: [1, 1, 1] })
+    // The log has entries 4 to 6. The append has entries 3 to 5, and differs at index 5.
     node.receives("n2", Build.appendEntries({ term: 3, prev: at(2, 1), entries: [1, 1, 2] }))
     expect([node.base, node.log]).toEqual([at(3, 1), [1, 2]])
     expect(node.actionsOf("Persist")).toMatchObject([{ truncateFrom: 5 }])
   })
 
-  it("are rejected with a conflict index that is in the log", () => {
+  it("are rejected with a conflict index after the snapshot, even if the conflicting term begins inside it", () => {
     const node = follower({ term: 4, snapshot: at(3, 2), log: [2, 2] })
     node.receives("n2", Build.appendEntries({ term: 4, prev: at(5, 3) }))
     expect(node.sent).toEqual([["n2", Build.rejected({ term: 4, prev: 5, conflict: at(4, 2) })]])

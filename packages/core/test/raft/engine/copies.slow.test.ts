@@ -1,4 +1,17 @@
-/** Copies of a storage engine's data: for a follower, for a user, and as the beginning of a new cluster. */
+/**
+ * Tests the _copies_ of the data in a user's storage engine under `OnDiskRaft`. One engine _exports_ a copy,
+ * and another _installs_ it. A copy brings a follower up to date, serves as a backup, or _seeds_ a new
+ * cluster. A node's own snapshots are only _marks_, which hold no data, and record how far the engine has
+ * flushed.
+ *
+ * The nodes are real, and run on virtual time, with their network and disks in memory (see
+ * `EngineCluster.ts`). n1 leads at first. The nodes compact their logs every ten entries, and time passes
+ * only in `advance`, `drive`, `write` and `read`.
+ *
+ * Each node's engine is a fake that appends the text of each command to a list, and replies with the list's
+ * new length. `write(node, count)` proposes the texts "0", "1" and so on. A test delays or fails the calls of
+ * an engine by setting its hook `during`. The call "chunk" is the transfer of one text of a copy.
+ */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -9,108 +22,174 @@ import * as EngineCluster from "../../support/EngineCluster.ts"
 
 const { advance, drive } = EngineCluster
 
-/** n3 is down, and the others have compacted the entries that it needs. */
-const withFollowerBehind = Effect.tap(EngineCluster.make(), ({ kill, startAll, write }) =>
-  Effect.all([startAll, write("n1", 1), kill("n3"), write("n1", 30), advance("1 second")])
-)
+/** How many texts the leader of `withFollowerBehind` has. n3 has at most the first. */
+const writtenTexts = 31
+
+/** A cluster in which n3 is down, and the others have compacted the entries that it needs. */
+const withFollowerBehind = Effect.gen(function* () {
+  const cluster = yield* EngineCluster.make()
+  yield* cluster.startAll
+  yield* cluster.write("n1", 1)
+  yield* cluster.kill("n3")
+  yield* cluster.write("n1", writtenTexts - 1)
+  yield* advance("1 second")
+  return cluster
+})
+
+/** A running cluster of three nodes that has committed the texts "0" to "4". */
+const withFiveTexts = Effect.gen(function* () {
+  const cluster = yield* EngineCluster.make()
+  yield* cluster.startAll
+  yield* cluster.write("n1", 5)
+  return cluster
+})
+
+/** A hook for `during` with which an export or an install takes 100 ms for each text. */
 const slowChunks = (call: string) => (call === "chunk" ? Effect.sleep(100) : Effect.void)
 
+/** After a failed export, the leader waits for 10 seconds before it tries again. */
+const advancePastRetry = advance("11 seconds")
+
 describe("a follower that is far behind", () => {
-  it.effect("gets one copy while commands go on, and no copy stays in a store", () =>
-    Effect.gen(function* () {
-      const cluster = yield* withFollowerBehind
-      cluster.engine("n1").during = slowChunks
-      yield* Effect.all([cluster.start("n3"), advance(500), cluster.write("n1", 40), advance("5 seconds")])
-      assert.deepStrictEqual(yield* cluster.read("n3"), yield* cluster.read("n1"))
-      assert.deepStrictEqual(
-        [cluster.engine("n1").count("export"), cluster.engine("n3").count("install")],
-        [1, 1]
-      )
-      for (const nodeId of ["n1", "n3"])
-        assert.isDefined((yield* cluster.disk.durable(cluster.ownerOf(nodeId))).snapshot?.ownFileBytes)
-    })
+  it.effect(
+    "catches up with one copy while commands go on, and neither node keeps that copy on its disk",
+    () =>
+      Effect.gen(function* () {
+        const cluster = yield* withFollowerBehind
+        cluster.engine("n1").during = slowChunks
+        yield* cluster.start("n3")
+        yield* advance(500)
+        yield* cluster.write("n1", 40)
+        yield* advance("5 seconds")
+        assert.deepStrictEqual(yield* cluster.read("n3"), yield* cluster.read("n1"))
+        assert.strictEqual(cluster.engine("n1").count("export"), 1)
+        assert.strictEqual(cluster.engine("n3").count("install"), 1)
+        for (const nodeId of ["n1", "n3"]) {
+          const { snapshot } = yield* cluster.disk.durable(cluster.ownerOf(nodeId))
+          // Only a mark has this field.
+          assert.isDefined(snapshot?.ownFileBytes)
+        }
+      })
   )
 
   it.effect.each([
-    ["n1", "chunk"],
-    ["n3", "install"]
-  ] as const)(
-    "gets a second copy, with a warning, if more than the cap is written during the first (%#)",
-    ([at, slow]) =>
+    { slowNode: "n1", slowCall: "chunk" },
+    { slowNode: "n3", slowCall: "install" }
+  ])(
+    "gets a second copy, with a warning, if the leader cannot retain all that is written during a slow $slowCall on $slowNode",
+    ({ slowCall, slowNode }) =>
       Effect.gen(function* () {
         const cluster = yield* withFollowerBehind
-        cluster.engine(at).during = (call) => (call === slow ? Effect.sleep("20 seconds") : Effect.void)
-        const large = Effect.suspend(() => cluster.raft("n1").propose(new Uint8Array(2 ** 20)))
-        yield* Effect.all([cluster.start("n3"), advance(500), drive(Effect.repeat(large, { times: 120 }))])
-        cluster.engine(at).during = () => Effect.void
+        cluster.engine(slowNode).during = (call) =>
+          call === slowCall ? Effect.sleep("20 seconds") : Effect.void
+        yield* cluster.start("n3")
+        yield* advance(500)
+
+        // While the first copy is held up, write far more than the 16 MiB of compacted entries that the
+        // leader retains for its peers, and see that it has compacted most of them.
+        const largeCommands = 121
+        const proposeMebibyte = Effect.suspend(() => cluster.raft("n1").propose(new Uint8Array(2 ** 20)))
+        yield* drive(Effect.repeat(proposeMebibyte, { times: largeCommands - 1 }))
+        cluster.engine(slowNode).during = () => Effect.void
         yield* advance("2 seconds")
         assert.isAbove((yield* cluster.disk.durable(cluster.ownerOf("n1"))).base.index, 80)
+
+        // The entries after the first copy are gone by the time that n3 has installed it.
         yield* advance("30 seconds")
         assert.match(cluster.logs.join(), /n3 is not catching up: it needs another snapshot/)
-        assert.lengthOf(yield* cluster.read("n3"), 152)
+        assert.lengthOf(yield* cluster.read("n3"), writtenTexts + largeCommands)
+        assert.strictEqual(cluster.engine("n3").count("install"), 2)
       })
   )
 
-  it.effect("gets its copy although the export's finalizer dies, and none that is not bytes", () =>
-    Effect.gen(function* () {
-      const cluster = yield* withFollowerBehind
-      const { machine } = cluster.engine("n1")
-      const dying = Effect.tap(machine.export, () => Effect.addFinalizer(() => Effect.die("not closed")))
-      Object.assign(machine, { export: Effect.succeed(Stream.make("text")) })
-      yield* Effect.andThen(cluster.start("n3"), advance("1 second"))
-      Object.assign(machine, { export: dying })
-      yield* advance("11 seconds")
-      assert.match(cluster.logs.join(), /but got a string.*could not be closed: not closed/s)
-      assert.lengthOf(yield* cluster.read("n3"), 31)
-      assert.strictEqual((yield* cluster.raft("n1").status).term, 1)
-    })
-  )
-
-  it.effect("lets no read see a half-replaced state, also after a crash, and repeats the install", () =>
-    Effect.gen(function* () {
-      const cluster = yield* withFollowerBehind
-      const engine = cluster.engine("n3")
-      engine.during = slowChunks
-      const expectRefused = Effect.gen(function* () {
-        const error = yield* Effect.flip(
-          cluster.raft("n3").read(cluster.textsOf("n3"), { consistency: "stale" })
-        )
-        assert.include(error.message, "installing a copy")
-      })
-      yield* Effect.all([cluster.start("n3"), advance(1500), expectRefused, cluster.kill("n3")])
-      assert.isTrue(engine.current.texts.length > 1 && engine.current.texts.length < 31)
-      yield* Effect.all([cluster.start("n3"), expectRefused, advance("5 seconds")])
-      assert.deepStrictEqual(yield* cluster.read("n3"), yield* cluster.read("n1"))
-      assert.deepStrictEqual([cluster.engine("n1").count("export"), engine.count("install")], [1, 2])
-    })
-  )
-
-  it.effect("installs only when the reads that are running have ended", () =>
-    Effect.gen(function* () {
-      const cluster = yield* withFollowerBehind
-      yield* cluster.start("n3")
-      const slowly = Effect.delay(cluster.textsOf("n3"), "2 seconds")
-      assert.isAtMost((yield* drive(cluster.raft("n3").read(slowly, { consistency: "stale" }))).length, 1)
-      assert.lengthOf(yield* cluster.read("n3"), 31)
-    })
-  )
-
-  it.effect.each(["export", "chunk"])(
-    "costs the leader nothing but that transfer if its %s fails",
-    (failing) =>
+  it.effect(
+    "gets no copy from an export that is not bytes, but gets one from the next, although its finalizer dies",
+    () =>
       Effect.gen(function* () {
         const cluster = yield* withFollowerBehind
-        cluster.engine("n1").during = (call) => (call === failing ? Effect.fail("no space") : Effect.void)
-        yield* Effect.all([cluster.start("n3"), advance("1 second"), cluster.write("n1", 1)])
-        assert.match(cluster.logs.join(), /No copy of the state was sent.*export failed.*no space/)
-        cluster.engine("n1").during = () => Effect.void
-        yield* advance("11 seconds")
-        assert.lengthOf(yield* cluster.read("n3"), 32)
+        const { machine } = cluster.engine("n1")
+        const exportWithDyingFinalizer = Effect.tap(machine.export, () =>
+          Effect.addFinalizer(() => Effect.die("not closed"))
+        )
+
+        // The first export yields a string.
+        Object.assign(machine, { export: Effect.succeed(Stream.make("text")) })
+        yield* cluster.start("n3")
+        yield* advance("1 second")
+
+        // The second yields the right bytes. Neither fault costs the leader its office, so the term stays 1.
+        Object.assign(machine, { export: exportWithDyingFinalizer })
+        yield* advancePastRetry
+        assert.match(cluster.logs.join(), /but got a string.*could not be closed: not closed/s)
+        assert.lengthOf(yield* cluster.read("n3"), writtenTexts)
         assert.strictEqual((yield* cluster.raft("n1").status).term, 1)
       })
   )
 
-  it.effect("is told how to get another copy if its install fails", () =>
+  it.effect(
+    "refuses reads of a half-installed copy, also after a crash, and then installs the same copy again",
+    () =>
+      Effect.gen(function* () {
+        const cluster = yield* withFollowerBehind
+        const engine = cluster.engine("n3")
+        engine.during = slowChunks
+        const expectReadRefused = Effect.gen(function* () {
+          const error = yield* Effect.flip(
+            cluster.raft("n3").read(cluster.textsOf("n3"), { consistency: "stale" })
+          )
+          assert.include(error.message, "installing a copy")
+        })
+
+        // n3 crashes in the middle of the install, which takes about three seconds.
+        yield* cluster.start("n3")
+        yield* advance(1500)
+        yield* expectReadRefused
+        yield* cluster.kill("n3")
+        assert.isAbove(engine.current.texts.length, 1)
+        assert.isBelow(engine.current.texts.length, writtenTexts)
+
+        // It still has the copy on its disk, so it needs no second export.
+        yield* cluster.start("n3")
+        yield* expectReadRefused
+        yield* advance("5 seconds")
+        assert.deepStrictEqual(yield* cluster.read("n3"), yield* cluster.read("n1"))
+        assert.strictEqual(cluster.engine("n1").count("export"), 1)
+        assert.strictEqual(engine.count("install"), 2)
+      })
+  )
+
+  it.effect("installs its copy only when the running reads have ended", () =>
+    Effect.gen(function* () {
+      const cluster = yield* withFollowerBehind
+      yield* cluster.start("n3")
+      // The copy arrives during the two seconds of this query, which must still see the old state.
+      const slowQuery = Effect.delay(cluster.textsOf("n3"), "2 seconds")
+      const seen = yield* drive(cluster.raft("n3").read(slowQuery, { consistency: "stale" }))
+      assert.isAtMost(seen.length, 1)
+      assert.lengthOf(yield* cluster.read("n3"), writtenTexts)
+    })
+  )
+
+  it.effect.each(["export", "chunk"])(
+    "gets its copy later if the leader's engine fails in the call %s, and the leader stays in office",
+    (failing) =>
+      Effect.gen(function* () {
+        const cluster = yield* withFollowerBehind
+        cluster.engine("n1").during = (call) => (call === failing ? Effect.fail("no space") : Effect.void)
+        yield* cluster.start("n3")
+        yield* advance("1 second")
+        yield* cluster.write("n1", 1)
+        assert.match(cluster.logs.join(), /No copy of the state was sent.*export failed.*no space/)
+
+        // The engine recovers.
+        cluster.engine("n1").during = () => Effect.void
+        yield* advancePastRetry
+        assert.lengthOf(yield* cluster.read("n3"), writtenTexts + 1)
+        assert.strictEqual((yield* cluster.raft("n1").status).term, 1)
+      })
+  )
+
+  it.effect("stops if its install fails, with an error that says how to get another copy", () =>
     Effect.gen(function* () {
       const cluster = yield* withFollowerBehind
       cluster.engine("n3").during = (call) => (call === "install" ? Effect.fail("cut off") : Effect.void)
@@ -125,18 +204,19 @@ describe("a follower that is far behind", () => {
   )
 
   it.effect.each([
-    ["read", /to install a copy of the state, because a read/],
-    ["export", /export of the state machine has produced no bytes/],
-    ["chunk", /export of the state machine has produced no bytes/]
-  ] as const)("is not left waiting for a stuck $0 without a warning", ([stuck, warning]) =>
+    { stuck: "read", warning: /to install a copy of the state, because a read/ },
+    { stuck: "export", warning: /export of the state machine has produced no bytes/ },
+    { stuck: "chunk", warning: /export of the state machine has produced no bytes/ }
+  ])("causes a warning when it has waited 10 seconds for a stuck $stuck", ({ stuck, warning }) =>
     Effect.gen(function* () {
       const cluster = yield* withFollowerBehind
+      // "export" and "chunk" are calls of the leader's engine, but "read" is a query on the follower.
       cluster.engine("n1").during = (call) => (call === stuck ? Effect.never : Effect.void)
       yield* cluster.start("n3")
-      if (stuck === "read")
-        yield* Effect.forkChild(cluster.raft("n3").read(Effect.never, { consistency: "stale" }), {
-          startImmediately: true
-        })
+      if (stuck === "read") {
+        const endlessRead = cluster.raft("n3").read(Effect.never, { consistency: "stale" })
+        yield* Effect.forkChild(endlessRead, { startImmediately: true })
+      }
       yield* advance("9 seconds")
       assert.notMatch(cluster.logs.join(), warning)
       yield* advance("3 seconds")
@@ -144,110 +224,140 @@ describe("a follower that is far behind", () => {
     })
   )
 
-  it.effect("does not block the actor of a leader whose export hangs", () =>
-    Effect.gen(function* () {
-      const cluster = yield* withFollowerBehind
-      cluster.engine("n1").during = (call) =>
-        call === "export" ? Effect.uninterruptible(Effect.sleep("20 seconds")) : Effect.void
-      yield* Effect.all([
-        cluster.start("n3"),
-        advance(500),
-        drive(Effect.flip(cluster.propose("n2", "stuck")))
-      ])
-      yield* advance("2 seconds")
-      assert.strictEqual((yield* cluster.raft("n1").status).leader, "n2")
-      yield* advance("20 seconds")
-      assert.deepStrictEqual(yield* cluster.read("n1"), yield* cluster.read("n3"))
-    })
+  it.effect(
+    "does not keep a leader whose export hangs from stepping down and following the next leader",
+    () =>
+      Effect.gen(function* () {
+        const cluster = yield* withFollowerBehind
+        cluster.engine("n1").during = (call) =>
+          call === "export" ? Effect.uninterruptible(Effect.sleep("20 seconds")) : Effect.void
+        yield* cluster.start("n3")
+        yield* advance(500)
+
+        // The engine of n1 cannot apply this command during the export, so n1 gives up its leadership. It
+        // must not wait for the export to end before it follows n2.
+        yield* drive(Effect.flip(cluster.propose("n2", "stuck")))
+        yield* advance("2 seconds")
+        assert.strictEqual((yield* cluster.raft("n1").status).leader, "n2")
+
+        // Once the export has ended, n1 and n3 have the same state.
+        yield* advance("20 seconds")
+        assert.deepStrictEqual(yield* cluster.read("n1"), yield* cluster.read("n3"))
+      })
   )
 })
 
-it.effect("an engine whose calls take long, however many commands they have, gets large batches", () =>
+it.effect("an engine that takes 300 ms for a batch of any size gets large batches", () =>
   Effect.gen(function* () {
-    const cluster = yield* Effect.tap(EngineCluster.make(1), ({ startAll }) => startAll)
+    const cluster = yield* EngineCluster.make(1)
+    yield* cluster.startAll
     const engine = cluster.engine("n1")
     engine.during = (call) => (call === "apply" ? Effect.sleep(300) : Effect.void)
+    // Ten commands, one at a time, could make the leader believe that each command costs 300 ms.
     yield* cluster.write("n1", 10)
+
+    // Then 100 callers propose four commands each. Those 400 commands must need fewer than 25 more calls.
     const caller = Effect.repeat(cluster.propose("n1", "x"), { times: 3 })
-    yield* drive(
-      Effect.all(
-        Array.from({ length: 100 }, () => caller),
-        { concurrency: "unbounded" }
-      )
-    )
+    const callers = Array.from({ length: 100 }, () => caller)
+    yield* drive(Effect.all(callers, { concurrency: "unbounded" }))
     assert.isBelow(engine.count("apply"), 35)
   })
 )
 
-it.effect.each([Effect.fail("no size"), Effect.succeed(Number.NaN)])(
-  "an engine whose sizeBytes is faulty keeps running, with one warning (%#)",
-  (sizeBytes) =>
-    Effect.gen(function* () {
-      const cluster = yield* EngineCluster.make(1)
-      Object.assign(cluster.engine("n1").machine, { sizeBytes })
-      yield* Effect.all([cluster.startAll, cluster.write("n1", 50), advance("2 seconds")])
-      assert.lengthOf(
-        cluster.logs.filter((line) => /sizeBytes failed: (no size|expected a number)/.test(line)),
-        1
-      )
-      assert.isAbove((yield* cluster.disk.durable(cluster.ownerOf("n1"))).base.index, 30)
-    })
+it.effect.each([
+  { fault: "fails", sizeBytes: Effect.fail("no size") },
+  { fault: "is NaN", sizeBytes: Effect.succeed(Number.NaN) }
+])("a node keeps compacting its log, and warns once, if its engine's sizeBytes $fault", ({ sizeBytes }) =>
+  Effect.gen(function* () {
+    const cluster = yield* EngineCluster.make(1)
+    Object.assign(cluster.engine("n1").machine, { sizeBytes })
+    yield* cluster.startAll
+    yield* cluster.write("n1", 50)
+    yield* advance("2 seconds")
+    const warnings = cluster.logs.filter((line) => /sizeBytes failed: (no size|expected a number)/.test(line))
+    assert.lengthOf(warnings, 1)
+    assert.isAbove((yield* cluster.disk.durable(cluster.ownerOf("n1"))).base.index, 30)
+  })
 )
 
 describe("an export", () => {
-  it.effect("has what was committed before it, and begins a new cluster that the other members join", () =>
-    Effect.gen(function* () {
-      const old = yield* Effect.tap(EngineCluster.make(), ({ startAll, write }) =>
-        Effect.all([startAll, write("n1", 5)])
-      )
-      old.engine("n2").during = slowChunks
-      const exporting = yield* Effect.forkChild(Stream.runCollect(old.raft("n2").export))
-      yield* Effect.andThen(advance(200), old.write("n1", 5))
-      const copy = yield* drive(Fiber.join(exporting))
-      assert.strictEqual(copy.map(toText).join(""), "0\n1\n2\n3\n4\n")
+  it.effect(
+    "has exactly what was committed before it began, and can seed a new cluster through one member",
+    () =>
+      Effect.gen(function* () {
+        // Five more texts are written while the export is running.
+        const old = yield* withFiveTexts
+        old.engine("n2").during = slowChunks
+        const exporting = yield* Effect.forkChild(Stream.runCollect(old.raft("n2").export))
+        yield* advance(200)
+        yield* old.write("n1", 5)
+        const copy = yield* drive(Fiber.join(exporting))
+        assert.strictEqual(copy.map(toText).join(""), "0\n1\n2\n3\n4\n")
 
-      const { engine, members, ports, ...cluster } = yield* EngineCluster.make()
-      engine("n1").current = old.engine("n1").current
-      yield* Effect.provideContext(
-        OnDiskRaft.seed({ nodeId: "n1", members }, Stream.fromIterable(copy)),
-        ports
-      )
-      yield* Effect.all([cluster.startAll, advance("3 seconds"), cluster.kill("n1")])
-      assert.strictEqual(yield* drive(Effect.delay(cluster.propose("n2", "new"), "2 seconds")), "6")
-      yield* cluster.start("n1")
-      assert.deepStrictEqual(yield* cluster.read("n1"), ["0", "1", "2", "3", "4", "new"])
-    })
+        // Seed n1 of a new cluster. Its engine still has the data of the old cluster, which the copy must
+        // replace.
+        const { engine, members, ports, ...cluster } = yield* EngineCluster.make()
+        engine("n1").current = old.engine("n1").current
+        yield* Effect.provideContext(
+          OnDiskRaft.seed({ nodeId: "n1", members }, Stream.fromIterable(copy)),
+          ports
+        )
+
+        // n2 and n3 get the copy from n1, and can go on without it. The reply "6" is the length of the list.
+        yield* cluster.startAll
+        yield* advance("3 seconds")
+        yield* cluster.kill("n1")
+        assert.strictEqual(yield* drive(Effect.delay(cluster.propose("n2", "new"), "2 seconds")), "6")
+        yield* cluster.start("n1")
+        assert.deepStrictEqual(yield* cluster.read("n1"), ["0", "1", "2", "3", "4", "new"])
+      })
   )
 
   it.effect("fails if its node stops before the end", () =>
     Effect.gen(function* () {
-      const cluster = yield* Effect.tap(EngineCluster.make(), ({ startAll, write }) =>
-        Effect.all([startAll, write("n1", 5)])
-      )
-      const slowly = Stream.runForEach(cluster.raft("n2").export, () => Effect.sleep(100))
-      const exporting = yield* Effect.forkChild(Effect.flip(slowly))
-      yield* Effect.andThen(advance(250), cluster.kill("n2"))
+      const cluster = yield* withFiveTexts
+      const readSlowly = Stream.runForEach(cluster.raft("n2").export, () => Effect.sleep(100))
+      const exporting = yield* Effect.forkChild(Effect.flip(readSlowly))
+      yield* advance(250)
+      yield* cluster.kill("n2")
       assert.strictEqual((yield* drive(Fiber.join(exporting)))._tag, "StorageError")
     })
   )
 })
 
-it.effect(
-  "no node starts on an interrupted seed until it is repeated, and a directory with data is not seeded",
-  () =>
+describe("seeding a node", () => {
+  /** A copy with the single text "a". */
+  const copy = Stream.make(toBytes("a\n"))
+
+  /** A cluster of one node that has not been started, and a function that seeds this node. */
+  const unstarted = Effect.map(EngineCluster.make(1), (cluster) => ({
+    cluster,
+    seed: <E>(bytes: Stream.Stream<Uint8Array, E>) =>
+      Effect.provideContext(OnDiskRaft.seed({ nodeId: "n1", members: cluster.members }, bytes), cluster.ports)
+  }))
+
+  it.effect("must be repeated before the node can start, if it was interrupted", () =>
     Effect.gen(function* () {
-      const { kill, members, ports, read, start } = yield* EngineCluster.make(1)
-      const seed = <E>(bytes: Stream.Stream<Uint8Array, E>) =>
-        Effect.provideContext(OnDiskRaft.seed({ nodeId: "n1", members }, bytes), ports)
-      const copy = Stream.make(toBytes("a\n"))
-      assert.strictEqual(yield* Effect.flip(seed(Stream.concat(copy, Stream.fail("cut off")))), "cut off")
-      assert.include((yield* Effect.flip(start("n1"))).message, "Seed it again")
-      yield* Effect.andThen(seed(copy), start("n1"))
-      assert.deepStrictEqual(yield* read("n1"), ["a"])
-      yield* kill("n1")
-      assert.include(
-        (yield* Effect.flip(seed(copy))).message,
-        "it already contains a node's data; nothing was changed"
-      )
+      const { cluster, seed } = yield* unstarted
+      const interruptedCopy = Stream.concat(copy, Stream.fail("cut off"))
+      assert.strictEqual(yield* Effect.flip(seed(interruptedCopy)), "cut off")
+      assert.include((yield* Effect.flip(cluster.start("n1"))).message, "Seed it again")
+
+      yield* seed(copy)
+      yield* cluster.start("n1")
+      assert.deepStrictEqual(yield* cluster.read("n1"), ["a"])
     })
-)
+  )
+
+  it.effect("is refused if the node has already run in that directory", () =>
+    Effect.gen(function* () {
+      const { cluster, seed } = yield* unstarted
+      yield* seed(copy)
+      yield* cluster.start("n1")
+      yield* cluster.read("n1")
+      yield* cluster.kill("n1")
+      const { message } = yield* Effect.flip(seed(copy))
+      assert.include(message, "it already contains a node's data; nothing was changed")
+    })
+  )
+})

@@ -1,4 +1,16 @@
-/** Commands, reads and restarts of nodes whose state is in a storage engine. */
+/**
+ * Tests the commands, reads and restarts of `OnDiskRaft`, whose state is in the user's own storage _engine_.
+ * With each batch of commands, the engine stores a _position_, the string "<id of the node's directory>:<log
+ * index>", from which the node continues after a restart.
+ *
+ * The nodes are real, and run on virtual time, with their network and disks in memory (see
+ * `EngineCluster.ts`). n1 leads at first. The nodes compact their logs every ten entries, and time passes
+ * only in `advance`, `drive`, `write` and `read`.
+ *
+ * Each node's engine is a fake that appends the text of each command to a list, and replies with the list's
+ * new length. `write(node, count)` proposes the texts "0", "1" and so on. A test delays or fails the calls of
+ * an engine by setting its hook `during`.
+ */
 import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -6,7 +18,7 @@ import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
 import * as Queue from "effect/Queue"
-import { empty, toBytes } from "../../../../../tests/support/fixtures/ListEngine.ts"
+import { type Contents, empty, toBytes } from "../../../../../tests/support/fixtures/ListEngine.ts"
 import * as RaftMetrics from "../../../src/internal/raft/trace/RaftMetrics.ts"
 import * as OnDiskRaft from "../../../src/OnDiskRaft.ts"
 import * as Raft from "../../../src/Raft.ts"
@@ -14,7 +26,11 @@ import { specificOf } from "../../../src/RaftError.ts"
 import * as EngineCluster from "../../support/EngineCluster.ts"
 
 const { advance, drive } = EngineCluster
+
+/** A cluster whose nodes have been started. By default it has three. */
 const started = (size?: number) => Effect.tap(EngineCluster.make(size), (cluster) => cluster.startAll)
+
+type Cluster = Effect.Success<ReturnType<typeof started>>
 
 describe("propose", () => {
   it.effect(
@@ -22,42 +38,46 @@ describe("propose", () => {
     () =>
       Effect.gen(function* () {
         const cluster = yield* started()
-        const texts = Array.from({ length: 1500 }, (_, at) => `text ${at}`)
-        const proposals = texts.map((text, at) => cluster.propose(`n${(at % 3) + 1}`, text))
+        const texts = Array.from({ length: 1500 }, (_, i) => `text ${i}`)
+        const proposals = texts.map((text, i) => cluster.propose(`n${(i % 3) + 1}`, text))
         const results = yield* drive(Effect.all(proposals, { concurrency: "unbounded" }))
         const stored = yield* cluster.read("n3")
-        assert.deepStrictEqual(
-          results.map((length) => stored[Number(length) - 1]),
-          texts
-        )
+        // A result is the length of the list just after its command, so it must point at that command's text.
+        const textsAtResults = results.map((length) => stored[Number(length) - 1])
+        assert.deepStrictEqual(textsAtResults, texts)
         assert.lengthOf(stored, texts.length)
+        // On average, a batch has more than ten commands.
         assert.isBelow(cluster.engine("n3").count("apply"), 150)
       })
   )
 
-  it.effect("answers, as a read does, only when the engine has written", () =>
-    Effect.gen(function* () {
-      const cluster = yield* started()
-      yield* cluster.write("n1", 1)
-      for (const nodeId of ["n1", "n2"])
-        cluster.engine(nodeId).during = () => Effect.sleep(nodeId === "n1" ? 300 : 900)
-      yield* drive(cluster.propose("n1", "slow"))
-      assert.include(yield* cluster.textsOf("n1"), "slow")
-      assert.notInclude(
-        yield* cluster.raft("n2").read(cluster.textsOf("n2"), { consistency: "stale" }),
-        "slow"
-      )
-      assert.include(yield* cluster.read("n2"), "slow")
-    })
+  it.effect(
+    "returns only when the leader's engine has the command, and a linearizable read waits for its own node's engine",
+    () =>
+      Effect.gen(function* () {
+        const cluster = yield* started()
+        yield* cluster.write("n1", 1)
+        cluster.engine("n1").during = () => Effect.sleep(300)
+        cluster.engine("n2").during = () => Effect.sleep(900)
+        yield* drive(cluster.propose("n1", "slow"))
+        assert.include(yield* cluster.textsOf("n1"), "slow")
+
+        // The slower engine of n2 is still writing.
+        const staleTexts = yield* cluster.raft("n2").read(cluster.textsOf("n2"), { consistency: "stale" })
+        assert.notInclude(staleTexts, "slow")
+        assert.include(yield* cluster.read("n2"), "slow")
+      })
   )
 
   it.effect("says that the outcome is unknown if the leader dies, and does not send the command again", () =>
     Effect.gen(function* () {
       const cluster = yield* started()
       yield* cluster.write("n1", 1)
+      // The command is committed, but the leader never gets to answer it.
       cluster.engine("n1").during = () => Effect.never
       const proposing = yield* Effect.forkChild(Effect.flip(cluster.propose("n2", "once")))
-      yield* Effect.andThen(advance(100), cluster.kill("n1"))
+      yield* advance(100)
+      yield* cluster.kill("n1")
       assert.strictEqual((yield* drive(Fiber.join(proposing))).outcome, "unknown")
       assert.deepStrictEqual(yield* cluster.read("n2"), ["0", "once"])
     })
@@ -69,29 +89,57 @@ describe("propose", () => {
       yield* cluster.write(nodeId, 1)
       const buffer = Buffer.from("pay A")
       const { propose } = cluster.raft(nodeId)
+
+      // The caller gives up on its first command, which may still be committed, and reuses the buffer.
       yield* Fiber.interrupt(yield* Effect.forkChild(propose(buffer), { startImmediately: true }))
       buffer.write("pay B")
       yield* drive(propose(buffer))
-      assert.lengthOf(
-        (yield* cluster.read("n3")).filter((text) => text === "pay B"),
-        1
-      )
+
+      // If the first command had been read from the buffer late, there would be two of these.
+      const paymentsToB = (yield* cluster.read("n3")).filter((text) => text === "pay B")
+      assert.lengthOf(paymentsToB, 1)
     })
   )
 
-  it.effect("refuses what is too large or not bytes, and fails without a leader, with no effect", () =>
+  /** Proposes on n3, expects a failure, and returns its specific reason and its outcome. */
+  const failureOf = (cluster: Cluster, command: unknown) =>
+    Effect.map(
+      drive(Effect.flip(cluster.raft("n3").propose(command as Uint8Array))),
+      ({ outcome, reason }) => ({
+        reason: specificOf(reason)._tag,
+        outcome
+      })
+    )
+
+  it.effect(
+    "refuses a command of more than 1 MiB, or one that is not bytes, and says that it had no effect",
+    () =>
+      Effect.gen(function* () {
+        const cluster = yield* started()
+        yield* cluster.write("n1", 1)
+        const tooLarge = new Uint8Array(2 ** 20 + 1)
+        assert.deepStrictEqual(yield* failureOf(cluster, tooLarge), {
+          reason: "CommandTooLarge",
+          outcome: "none"
+        })
+        assert.deepStrictEqual(yield* failureOf(cluster, "text"), {
+          reason: "InvalidArgument",
+          outcome: "none"
+        })
+      })
+  )
+
+  it.effect("fails without a leader, and says that the command had no effect", () =>
     Effect.gen(function* () {
       const cluster = yield* started()
       yield* cluster.write("n1", 1)
-      const failureOf = (command: unknown) =>
-        Effect.map(
-          drive(Effect.flip(cluster.raft("n3").propose(command as Uint8Array))),
-          ({ outcome, reason }) => `${specificOf(reason)._tag} ${outcome}`
-        )
-      assert.strictEqual(yield* failureOf(new Uint8Array(2 ** 20 + 1)), "CommandTooLarge none")
-      assert.strictEqual(yield* failureOf("text"), "InvalidArgument none")
-      yield* Effect.all([cluster.kill("n1"), cluster.kill("n2"), advance("2 seconds")])
-      assert.strictEqual(yield* failureOf(toBytes("late")), "NoLeader none")
+      yield* cluster.kill("n1")
+      yield* cluster.kill("n2")
+      yield* advance("2 seconds")
+      assert.deepStrictEqual(yield* failureOf(cluster, toBytes("late")), {
+        reason: "NoLeader",
+        outcome: "none"
+      })
     })
   )
 })
@@ -101,64 +149,86 @@ it.effect(
   () =>
     Effect.gen(function* () {
       const cluster = yield* EngineCluster.make()
-      const seen = ["n1", "n3"].map((nodeId) => {
+      /**
+       * Returns an array that collects the index and the time of each command that the node's engine gets.
+       */
+      const recordEntries = (nodeId: string) => {
         const { machine } = cluster.engine(nodeId)
         const { apply } = machine
-        const all: Array<OnDiskRaft.CommandEntry> = []
-        const record: typeof apply = (...batch) => (all.push(...batch[2]), apply(...batch))
-        Object.assign(machine, { apply: record })
-        return all
+        const recorded: Array<OnDiskRaft.CommandEntry> = []
+        const recordingApply: typeof apply = (commands, position, entries) => {
+          recorded.push(...entries)
+          return apply(commands, position, entries)
+        }
+        Object.assign(machine, { apply: recordingApply })
+        return recorded
+      }
+      const seenByLeader = recordEntries("n1")
+      const seenByFollower = recordEntries("n3")
+      yield* cluster.startAll
+      yield* cluster.read("n3")
+      yield* cluster.kill("n3")
+
+      // While n3 is down, two commands are written a second apart.
+      const writeAfterASecond = Effect.gen(function* () {
+        yield* advance(1000)
+        const timestampMillis = Math.floor(yield* Clock.currentTimeMillis)
+        yield* cluster.write("n1", 1)
+        const { lastIndex } = yield* cluster.raft("n1").status
+        return { index: lastIndex, timestampMillis }
       })
-      yield* Effect.all([cluster.startAll, cluster.read("n3"), cluster.kill("n3")])
-      const expected = yield* Effect.replicateEffect(
-        Effect.gen(function* () {
-          const timestampMillis = yield* Effect.andThen(advance(1000), Clock.currentTimeMillis)
-          yield* cluster.write("n1", 1)
-          return {
-            index: (yield* cluster.raft("n1").status).lastIndex,
-            timestampMillis: Math.floor(timestampMillis)
-          }
-        }),
-        2
-      )
-      yield* Effect.all([advance(1000), cluster.start("n3"), cluster.read("n3")])
-      assert.deepStrictEqual(seen, [expected, expected])
+      const expected = yield* Effect.replicateEffect(writeAfterASecond, 2)
+
+      // n3 applies them another second later.
+      yield* advance(1000)
+      yield* cluster.start("n3")
+      yield* cluster.read("n3")
+      assert.deepStrictEqual(seenByLeader, expected)
+      assert.deepStrictEqual(seenByFollower, expected)
     })
 )
 
-it.effect("an engine that changes its commands does not change the log", () =>
+it.effect("an engine that overwrites the bytes of its commands does not corrupt the log", () =>
   Effect.gen(function* () {
     const cluster = yield* EngineCluster.make()
     const { machine } = cluster.engine("n1")
     const { apply } = machine
-    const scribble: typeof apply = (commands, ...rest) =>
+    const applyAndOverwrite: typeof apply = (commands, ...rest) =>
       Effect.tap(
         apply(commands, ...rest),
         Effect.sync(() => commands.forEach((command) => command.fill(0)))
       )
-    Object.assign(machine, { apply: scribble })
-    yield* Effect.all([
-      cluster.startAll,
-      cluster.write("n1", 1),
-      cluster.kill("n3"),
-      cluster.write("n1", 2),
-      cluster.start("n3")
-    ])
+    Object.assign(machine, { apply: applyAndOverwrite })
+
+    // n3 gets the last two commands from the log of n1, after the engine of n1 has overwritten them.
+    yield* cluster.startAll
+    yield* cluster.write("n1", 1)
+    yield* cluster.kill("n3")
+    yield* cluster.write("n1", 2)
+    yield* cluster.start("n3")
     assert.deepStrictEqual(yield* cluster.read("n3"), ["0", "0", "1"])
   })
 )
 
 it.effect(
-  "a compaction only flushes, and a restart continues at the engine's position, also after a power cut",
+  "after a compaction, a restart continues at the engine's position without any export or install, also after a power cut",
   () =>
     Effect.gen(function* () {
       const cluster = yield* started(1)
       const engine = cluster.engine("n1")
-      yield* Effect.andThen(cluster.write("n1", 25), advance(100))
+
+      // Write enough for the log to be compacted.
+      yield* cluster.write("n1", 25)
+      yield* advance(100)
       assert.isAbove((yield* cluster.disk.durable(cluster.ownerOf("n1"))).base.index, 10)
       const written = yield* cluster.read("n1")
-      yield* Effect.andThen(cluster.kill("n1"), cluster.start("n1"))
+
+      // After a crash of the process, the engine has everything, and no command is applied twice.
+      yield* cluster.kill("n1")
+      yield* cluster.start("n1")
       assert.deepStrictEqual(yield* cluster.read("n1"), written)
+
+      // After a power cut, the engine has lost what it had not flushed, and gets it again from the log.
       yield* cluster.kill("n1")
       engine.cutPower()
       assert.isBelow(engine.current.texts.length, 25)
@@ -168,46 +238,59 @@ it.effect(
     })
 )
 
-it.effect("the engine does not get an entry before this node's own log has it", () =>
+it.effect("an engine does not get a committed entry until it is durable in its own node's log", () =>
   Effect.gen(function* () {
     const cluster = yield* started()
     yield* cluster.write("n1", 1)
     yield* cluster.disk.setWriteLatency(cluster.ownerOf("n1"), 300)
     yield* Effect.forkChild(cluster.propose("n1", "later"))
     yield* advance(200)
-    assert.deepStrictEqual(
-      [yield* cluster.textsOf("n1"), yield* cluster.textsOf("n2")],
-      [["0"], ["0", "later"]]
-    )
+    // n2 and n3 have stored the entry, which commits it, but the write of n1 takes another 100 ms.
+    assert.deepStrictEqual(yield* cluster.textsOf("n1"), ["0"])
+    assert.deepStrictEqual(yield* cluster.textsOf("n2"), ["0", "later"])
   })
 )
 
-it.effect("the metrics show the time in the engine's calls, also of one that is still running", () =>
-  Effect.gen(function* () {
-    const cluster = yield* Effect.tap(started(1), ({ write }) => write("n1", 1))
-    const read = <State>(metric: Metric.Metric<number, State>, more = {}) =>
-      Metric.value(Metric.withAttributes(metric, { node: "n1", group: "default", ...more }))
-    const seconds = Effect.all([
-      Effect.map(read(RaftMetrics.runningEngineCallSeconds), ({ value }) => value),
-      ...["apply", "flush"].map((call) =>
-        Effect.map(read(RaftMetrics.engineCallSeconds, { call }), ({ sum }) => sum)
-      )
-    ])
-    cluster.engine("n1").during = () => Effect.sleep(750)
-    yield* Effect.andThen(Effect.forkChild(cluster.propose("n1", "slow")), advance(500))
-    assert.deepStrictEqual(yield* seconds, [0.5, 0, 0])
-    assert.deepStrictEqual(yield* Effect.andThen(advance(500), seconds), [0, 0.75, 0])
-  }).pipe(Effect.provideService(Metric.MetricRegistry, new Map()))
+it.effect(
+  "the metrics show the time spent in the engine's calls, including a call that is still running",
+  () =>
+    Effect.gen(function* () {
+      const cluster = yield* started(1)
+      yield* cluster.write("n1", 1)
+      const valueOf = <State>(metric: Metric.Metric<number, State>, moreAttributes = {}) =>
+        Metric.value(Metric.withAttributes(metric, { node: "n1", group: "default", ...moreAttributes }))
+      const secondsInFinished = (call: string) =>
+        Effect.map(valueOf(RaftMetrics.engineCallSeconds, { call }), ({ sum }) => sum)
+      const seconds = Effect.all({
+        running: Effect.map(valueOf(RaftMetrics.runningEngineCallSeconds), ({ value }) => value),
+        apply: secondsInFinished("apply"),
+        flush: secondsInFinished("flush")
+      })
+
+      cluster.engine("n1").during = () => Effect.sleep(750)
+      yield* Effect.forkChild(cluster.propose("n1", "slow"))
+      yield* advance(500)
+      assert.deepStrictEqual(yield* seconds, { running: 0.5, apply: 0, flush: 0 })
+      yield* advance(500)
+      assert.deepStrictEqual(yield* seconds, { running: 0, apply: 0.75, flush: 0 })
+    }).pipe(Effect.provideService(Metric.MetricRegistry, new Map()))
 )
 
-it.effect.each([0, 1])(
-  "a node that closes ends its running reads first, also during a slow flush (%i)",
-  (slowFlushes) =>
+// A node that has been closing for 10 seconds logs an error that says what it is waiting for.
+it.effect.each([
+  { flushMillis: 0, loggedErrors: 0 },
+  { flushMillis: 15_000, loggedErrors: 1 }
+])(
+  "a node that closes ends its running reads first, without waiting for a flush of $flushMillis ms",
+  ({ flushMillis, loggedErrors }) =>
     Effect.gen(function* () {
       const cluster = yield* started(1)
       cluster.engine("n1").during = (call) =>
-        call === "flush" ? Effect.uninterruptible(Effect.sleep(slowFlushes * 15_000)) : Effect.void
+        call === "flush" ? Effect.uninterruptible(Effect.sleep(flushMillis)) : Effect.void
+      // These commands cause a compaction, and so a flush. Those that wait behind a slow flush may time out.
       yield* Effect.ignore(cluster.write("n1", 12))
+
+      // Begin a read whose query never ends by itself, and needs 100 ms to clean up when it is interrupted.
       const events: Array<string> = []
       const query = Effect.onInterrupt(Effect.never, () =>
         Effect.delay(
@@ -219,16 +302,18 @@ it.effect.each([0, 1])(
         Effect.flip(cluster.raft("n1").read(query, { consistency: "stale" }))
       )
       yield* advance(100)
+
+      // Close the node. The read fails within 200 ms, even if the flush is still running.
       const closing = yield* Effect.forkChild(Effect.map(cluster.kill("n1"), () => events.push("closed")))
       yield* advance(200)
       assert.isDefined(reading.pollUnsafe())
       assert.strictEqual((yield* Fiber.join(reading)).reason._tag, "NodeStopped")
+
+      // The node finishes closing only after the query has ended.
       yield* drive(Fiber.join(closing))
       assert.deepStrictEqual(events, ["query ended", "closed"])
-      assert.lengthOf(
-        cluster.logs.filter((line) => line.includes("still waiting for flush")),
-        slowFlushes
-      )
+      const errors = cluster.logs.filter((line) => line.includes("still waiting for flush"))
+      assert.lengthOf(errors, loggedErrors)
     })
 )
 
@@ -238,9 +323,11 @@ describe("a node stops if its engine", () => {
       const cluster = yield* started()
       cluster.engine("n2").during = (call) =>
         call === failing ? Effect.fail("the disk is full") : Effect.void
+      // These are enough commands for a compaction, which flushes the engine.
       yield* cluster.write("n1", 15)
       const { message } = yield* drive(Effect.flip(cluster.raft("n2").failure))
       assert.include(message, `${failing} failed: the disk is full`)
+      // The engine gets no further call after its failure.
       assert.strictEqual(cluster.engine("n2").calls.at(-1), failing)
     })
   )
@@ -259,18 +346,27 @@ describe("a node stops if its engine", () => {
 })
 
 describe("a node does not start, and changes nothing, if its database", () => {
-  const refusal = (
-    change: (cluster: Effect.Success<ReturnType<typeof started>>) => Effect.Effect<unknown, unknown>,
+  /**
+   * Stops n3 after it has compacted its log, and lets `tamper` change its database or its directory. Then n3
+   * must refuse to start, with a message that matches `expected` and says when it is safe to rebuild the
+   * node.
+   */
+  const expectStartRefused = (
+    tamper: (cluster: Cluster) => Effect.Effect<unknown, unknown>,
     expected: RegExp
   ) =>
     Effect.gen(function* () {
       const cluster = yield* started()
-      yield* Effect.all([cluster.write("n1", 25), advance(200), cluster.kill("n3"), change(cluster)])
-      const look = Effect.map(cluster.disk.durable(cluster.ownerOf("n3")), (stored) => [
-        stored,
-        cluster.engine("n3").current
-      ])
-      const before = yield* look
+      yield* cluster.write("n1", 25)
+      yield* advance(200)
+      yield* cluster.kill("n3")
+      yield* tamper(cluster)
+      const storedData = Effect.map(cluster.disk.durable(cluster.ownerOf("n3")), (directory) => ({
+        directory,
+        database: cluster.engine("n3").current
+      }))
+      const before = yield* storedData
+
       const error = yield* Effect.flip(cluster.start("n3"))
       assert.strictEqual(error._tag, "InvalidOptions")
       assert.match(error.message, expected)
@@ -278,51 +374,55 @@ describe("a node does not start, and changes nothing, if its database", () => {
         error.message,
         /Only if the other nodes have a leader[^.]*empty both.*no leader, delete nothing/
       )
-      assert.deepStrictEqual(yield* look, before)
+      assert.deepStrictEqual(yield* storedData, before)
     })
-  const withPosition =
-    (change: (position: string) => string | undefined) =>
-    (cluster: Effect.Success<ReturnType<typeof started>>) =>
-      Effect.sync(() => {
-        const engine = cluster.engine("n3")
-        engine.current = { ...engine.current, position: change(engine.current.position!) }
-      })
+
+  /** Changes the position in the database of n3, and keeps its texts. */
+  const withPosition = (change: (position: string) => string | undefined) => (cluster: Cluster) =>
+    Effect.sync(() => {
+      const engine = cluster.engine("n3")
+      engine.current = { ...engine.current, position: change(engine.current.position!) }
+    })
+
+  /** Replaces the whole database of n3. */
+  const replaceDatabase = (cluster: Cluster, contents: Contents) =>
+    Effect.sync(() => {
+      cluster.engine("n3").current = contents
+    })
 
   it.effect("is missing", () =>
-    refusal(
-      ({ engine }) => Effect.sync(() => (engine("n3").current = empty)),
-      /is empty, but it had applied the log/
-    )
+    expectStartRefused((cluster) => replaceDatabase(cluster, empty), /is empty, but it had applied the log/)
   )
-  it.effect("is too old", () =>
-    refusal(
+  it.effect("is older than what it had flushed", () =>
+    expectStartRefused(
       withPosition((position) => position.replace(/:\d+/, ":3")),
       /too old: it is at index 3/
     )
   )
   it.effect("is ahead of its log", () =>
-    refusal(
+    expectStartRefused(
+      // Another digit multiplies the index by ten.
       withPosition((position) => `${position}0`),
       /ahead of its log/
     )
   )
   it.effect("is another node's", () =>
-    refusal(
-      ({ engine }) => Effect.sync(() => (engine("n3").current = engine("n2").current)),
+    expectStartRefused(
+      (cluster) => replaceDatabase(cluster, cluster.engine("n2").current),
       /belongs to a different log/
     )
   )
-  it.effect("has outlived its directory", () =>
-    refusal(({ disk, ownerOf }) => disk.wipe(ownerOf("n3")), /before its directory was emptied/)
+  it.effect("was kept when the node's directory was emptied", () =>
+    expectStartRefused(({ disk, ownerOf }) => disk.wipe(ownerOf("n3")), /before its directory was emptied/)
   )
   it.effect("has data without a position", () =>
-    refusal(
+    expectStartRefused(
       withPosition(() => undefined),
       /OnDiskRaft.seed/
     )
   )
-  it.effect("returns a position of its own", () =>
-    refusal(
+  it.effect("returns a position that the node has never given it", () =>
+    expectStartRefused(
       withPosition(() => "26"),
       /position is 26/
     )
@@ -332,22 +432,28 @@ describe("a node does not start, and changes nothing, if its database", () => {
 it.effect("a second group is refused on an engine that is in use, and the first keeps running", () =>
   Effect.gen(function* () {
     const { engine, members, ports, read, write } = yield* started(1)
-    const second = Layer.build(OnDiskRaft.layer({ nodeId: "n1", members, groupId: "second" })).pipe(
+    const startSecondGroup = Layer.build(OnDiskRaft.layer({ nodeId: "n1", members, groupId: "second" })).pipe(
       Effect.provideService(OnDiskRaft.OnDiskStateMachine, engine("n1").machine),
       Effect.provideContext(ports),
       Effect.scoped
     )
-    // A refusal must not release the engine.
-    for (const { message } of yield* Effect.replicateEffect(Effect.flip(second), 2))
+    // Try twice, because the first refusal must not mark the engine as free. The message recommends
+    // `Layer.fresh`.
+    for (const { message } of yield* Effect.replicateEffect(Effect.flip(startSecondGroup), 2))
       assert.include(message, "Layer.fresh")
-    assert.deepStrictEqual(yield* Effect.andThen(write("n1", 1), read("n1")), ["0"])
+
+    yield* write("n1", 1)
+    assert.deepStrictEqual(yield* read("n1"), ["0"])
   })
 )
 
-it.effect("Raft.layer refuses the directory of an engine, of which it would deliver an empty state", () =>
+it.effect("Raft.layer refuses to start on a directory of OnDiskRaft, whose snapshot holds no data", () =>
   Effect.gen(function* () {
     const { kill, members, ports, write } = yield* started(1)
-    yield* Effect.all([write("n1", 15), advance(100), kill("n1")])
+    // These are enough commands for a snapshot.
+    yield* write("n1", 15)
+    yield* advance(100)
+    yield* kill("n1")
     const error = yield* Effect.flip(
       Effect.provideContext(Layer.build(Raft.layer({ nodeId: "n1", members })), ports)
     )
@@ -355,28 +461,33 @@ it.effect("Raft.layer refuses the directory of an engine, of which it would deli
   })
 )
 
-it.effect("the snapshot of a service on Raft.layer is not installed", () =>
-  Effect.gen(function* () {
-    const { engine, members, ports, start } = yield* EngineCluster.make(1)
-    yield* Raft.Raft.use(({ applyCh, snapshot }) =>
-      Effect.flatMap(drive(Queue.take(applyCh)), ({ index }) => snapshot(index, toBytes("state")))
-    ).pipe(
-      Effect.andThen(advance(100)),
-      Effect.provide(Raft.layer({ nodeId: "n1", members })),
-      Effect.provideContext(ports)
-    )
-    assert.include((yield* Effect.flip(start("n1"))).message, "snapshot from a service on Raft.layer")
-    assert.isEmpty(engine("n1").calls)
-  })
+it.effect(
+  "OnDiskRaft refuses to start on a directory with a snapshot of Raft.layer, and does not install it",
+  () =>
+    Effect.gen(function* () {
+      const { engine, members, ports, start } = yield* EngineCluster.make(1)
+      // Run a service on `Raft.layer` that takes a snapshot at its first entry, and then stops.
+      yield* Raft.Raft.use(({ applyCh, snapshot }) =>
+        Effect.flatMap(drive(Queue.take(applyCh)), ({ index }) => snapshot(index, toBytes("state")))
+      ).pipe(
+        Effect.andThen(advance(100)),
+        Effect.provide(Raft.layer({ nodeId: "n1", members })),
+        Effect.provideContext(ports)
+      )
+
+      assert.include((yield* Effect.flip(start("n1"))).message, "snapshot from a service on Raft.layer")
+      assert.isEmpty(engine("n1").calls)
+    })
 )
 
 describe("a leader", () => {
-  it.effect("whose engine hangs transfers leadership, and the others answer", () =>
+  it.effect("whose engine hangs transfers leadership, and then forwards commands to the new leader", () =>
     Effect.gen(function* () {
       const cluster = yield* started()
       yield* cluster.write("n1", 1)
       cluster.engine("n1").during = () => Effect.never
       assert.strictEqual((yield* drive(Effect.flip(cluster.propose("n2", "stuck")))).outcome, "unknown")
+      // The reply is the length of the new leader's list, which has "0", "stuck" and "forwarded".
       assert.strictEqual(yield* drive(cluster.propose("n1", "forwarded")), "3")
       yield* advance("5 seconds")
       const { health, role } = yield* cluster.raft("n1").status
@@ -385,13 +496,14 @@ describe("a leader", () => {
     })
   )
 
-  it.effect("stays if a command is slow on every node", () =>
+  it.effect("stays in office if a command is slow on every node", () =>
     Effect.gen(function* () {
       const cluster = yield* started()
       yield* cluster.write("n1", 1)
       for (const nodeId of ["n1", "n2", "n3"])
         cluster.engine(nodeId).during = () => Effect.sleep("10 seconds")
-      yield* Effect.andThen(drive(Effect.flip(cluster.propose("n1", "slow"))), advance("10 seconds"))
+      yield* drive(Effect.flip(cluster.propose("n1", "slow")))
+      yield* advance("10 seconds")
       assert.strictEqual((yield* cluster.raft("n1").status).term, 1)
     })
   )

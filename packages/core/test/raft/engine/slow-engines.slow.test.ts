@@ -1,54 +1,99 @@
-/** Who leads when storage engines are slow, under ten writes a second. */
+/**
+ * Tests who leads when the users' storage engines under `OnDiskRaft` are slow. A leader whose engine is much
+ * slower than another voter's should transfer its leadership. If all engines are slow, a transfer would not
+ * help, and the leader should stay.
+ *
+ * Three real nodes run on virtual time, with fake engines (see `EngineCluster.ts`). n1 leads term 1, so the
+ * final term shows how often the leader has changed.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
 import * as EngineCluster from "../../support/EngineCluster.ts"
 
-/** Each `apply` of n1, n2 and n3 takes the given time. n1 leads at first. */
-const runWith = Effect.fnUntraced(function* (
-  applyMillis: ReadonlyArray<number>,
-  shiftMillis = 0,
-  hasJitter = false
-) {
+interface Engines {
+  /** How long each call of `apply` takes on n1, n2 and n3. */
+  readonly applyMillis: readonly [number, number, number]
+  /**
+   * The first call is this much shorter on n2, and twice this much on n3. The batches of the nodes then end
+   * at different times, so that the nodes take turns at being ahead.
+   */
+  readonly staggerMillis?: number
+  /** Whether each call after the first takes only a random share of `applyMillis`. */
+  readonly hasJitter?: boolean
+}
+
+/**
+ * Proposes ten commands a second on n2 for 40 seconds. Returns how many of those 400 commands were answered,
+ * and the final status of n2.
+ */
+const runWith = Effect.fnUntraced(function* ({ applyMillis, hasJitter = false, staggerMillis = 0 }: Engines) {
   const cluster = yield* EngineCluster.make()
-  yield* Effect.andThen(cluster.startAll, cluster.write("n1", 1))
-  for (const [at, millis] of applyMillis.entries()) {
-    // The first call is shorter, so that the batches of the nodes end at different times.
-    const first = [millis - at * shiftMillis]
-    const random = yield* Effect.replicateEffect(Random.next, 500).pipe(Random.withSeed(at))
-    cluster.engine(`n${at + 1}`).during = (call) =>
-      call === "apply"
-        ? Effect.sleep(first.pop() ?? (hasJitter ? millis * (random.pop() ?? 1) : millis))
-        : Effect.void
+  yield* cluster.startAll
+  yield* cluster.write("n1", 1)
+
+  for (const [position, millis] of applyMillis.entries()) {
+    // These are more than a node needs, because it has at most one call for each command.
+    const randomShares = yield* Effect.replicateEffect(Random.next, 500).pipe(Random.withSeed(position))
+    let isFirstCall = true
+    const nextCallMillis = () => {
+      if (isFirstCall) {
+        isFirstCall = false
+        return millis - position * staggerMillis
+      }
+      return hasJitter ? millis * (randomShares.pop() ?? 1) : millis
+    }
+    cluster.engine(`n${position + 1}`).during = (call) =>
+      call === "apply" ? Effect.sleep(nextCallMillis()) : Effect.void
   }
+
   let answered = 0
-  yield* cluster.propose("n2", "x").pipe(
-    Effect.map(() => answered++),
-    Effect.ignore,
-    Effect.forkChild,
-    Effect.delay(100),
-    Effect.forever,
-    Effect.forkChild
+  const proposeAndCount = cluster.propose("n2", "x").pipe(
+    Effect.map(() => {
+      answered += 1
+    }),
+    Effect.ignore
   )
+  // Each proposal has its own fiber, so that slow answers don't lower the rate.
+  const keepProposing = Effect.forkChild(proposeAndCount).pipe(Effect.delay(100), Effect.forever)
+  yield* Effect.forkChild(keepProposing)
   yield* EngineCluster.advance("40 seconds")
   return { answered, ...(yield* cluster.raft("n2").status) }
 })
 
+/** A call that takes this long does not end during a test. */
+const hangsMillis = 1e9
+
 it.effect.each([
-  [1900, 0],
-  [1200, 0],
-  [1e9, 700]
-])("a leader whose apply takes $0 ms transfers once to a voter that needs $1 ms", ([own, others]) =>
-  Effect.map(runWith([own!, others!, others!]), ({ answered, leader, term }) => {
-    assert.deepStrictEqual([leader === "n1", term], [false, 2])
-    assert.isAbove(answered, 250)
+  { leaderMillis: 1900, othersMillis: 0 },
+  { leaderMillis: 1200, othersMillis: 0 },
+  { leaderMillis: hangsMillis, othersMillis: 700 }
+])(
+  "a leader whose apply takes $leaderMillis ms transfers leadership once, to a voter that needs $othersMillis ms",
+  ({ leaderMillis, othersMillis }) =>
+    Effect.gen(function* () {
+      const { answered, leader, term } = yield* runWith({
+        applyMillis: [leaderMillis, othersMillis, othersMillis]
+      })
+      assert.notStrictEqual(leader, "n1")
+      assert.strictEqual(term, 2)
+      // Commands may fail until the transfer, but most of the 400 must be answered.
+      assert.isAbove(answered, 250)
+    })
+)
+
+it.effect.each([1100, 1900, 3000, 7000])("the leader stays if apply takes %i ms on every node", (millis) =>
+  Effect.gen(function* () {
+    const { term } = yield* runWith({ applyMillis: [millis, millis, millis], staggerMillis: millis / 3 })
+    assert.strictEqual(term, 1)
   })
 )
 
-it.effect.each([1100, 1900, 3000, 7000])("nodes whose apply takes %i ms keep their leader", (millis) =>
-  Effect.map(runWith([millis, millis, millis], millis / 3), ({ term }) => assert.strictEqual(term, 1))
-)
-
-it.effect.each([1500, 1900])("nodes whose apply takes up to %i ms at random keep their leader", (millis) =>
-  Effect.map(runWith([millis, millis, millis], 0, true), ({ term }) => assert.strictEqual(term, 1))
+it.effect.each([1500, 1900])(
+  "the leader stays if apply takes a random time of up to %i ms on every node",
+  (millis) =>
+    Effect.gen(function* () {
+      const { term } = yield* runWith({ applyMillis: [millis, millis, millis], hasJitter: true })
+      assert.strictEqual(term, 1)
+    })
 )

@@ -1,5 +1,18 @@
 /**
- * Agreement: scenarios of the 6.5840 labs (part 3B).
+ * Tests that servers agree on their logs, with scenarios from the Raft labs of MIT's course 6.5840 (part 3B).
+ *
+ * The servers are real nodes, on a simulated network and on virtual time. `LabHarness.ts` keeps the names of
+ * the labs' tester:
+ *
+ * - `one` gets a command committed on `expectedServers`, or fails the test. With `retry`, it proposes the
+ *   command again if it was lost.
+ * - `startAtLeader` only appends a command to the leader's log, and does not wait for the commit.
+ * - `checkOneLeader` waits for a leader among the connected servers, and returns it.
+ * - `nCommitted` tells how many servers have applied the command at an index.
+ * - `placeOf` counts the applied commands up to an index, which leaves out the leaders' no-ops.
+ * - `after(server, n)` is the server that comes n steps later in a ring, so it just names another one.
+ *
+ * Commands such as "101" are arbitrary texts.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -8,10 +21,30 @@ import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { lab, type Lab, labElectionTimeoutMillis, next } from "../../support/LabHarness.ts"
 
+/** The options of `one` for a command that must reach all servers. */
 const everywhere = (lab: Lab) => ({ expectedServers: lab.servers.length, retry: true })
+
+/** Appends `count` new commands to the leader's log, without waiting for their commit. */
+const startCommands = (lab: Lab, leader: NodeId, count: number) =>
+  Effect.forEach(Array.from({ length: count }, lab.newCommand), (command) =>
+    lab.startAtLeader(leader, command)
+  )
+
+// The two tests of network traffic send ten commands of 5000 bytes each.
+const largeCommandCount = 10
+const largeCommandBytes = 5000
+const largeCommand = (digit: number) => `${digit}`.repeat(largeCommandBytes)
+const payloadBytes = largeCommandCount * largeCommandBytes
+
+/**
+ * The labs' limit on that traffic: the payload once for each of the three servers, and 50,000 bytes for all
+ * else. Sending every command twice to both peers would exceed it.
+ */
+const maxTrafficBytes = 3 * payloadBytes + 50_000
 
 lab("three commands are committed in order, and none before it is proposed", { size: 3 }, (lab) =>
   Effect.gen(function* () {
+    // The delay leaves time for the first election.
     let last = yield* lab.one("1", { expectedServers: 3, retry: false }).pipe(Effect.delay("2 seconds"))
     assert.strictEqual(lab.placeOf(last), 1)
     for (const place of [2, 3]) {
@@ -28,13 +61,10 @@ lab("each command is sent to each peer once", { size: 3 }, (lab) =>
   Effect.gen(function* () {
     yield* lab.one("99", everywhere(lab))
     const before = lab.bytes()
-    let payloadBytes = 0
-    for (let i = 0; i < 10; i++) {
-      const command = `${i}`.repeat(5000)
-      yield* lab.one(command, { expectedServers: 3, retry: false })
-      payloadBytes += command.length
+    for (let i = 0; i < largeCommandCount; i++) {
+      yield* lab.one(largeCommand(i), { expectedServers: 3, retry: false })
     }
-    assert.isAtMost(lab.bytes() - before, 3 * payloadBytes + 50_000)
+    assert.isAtMost(lab.bytes() - before, maxTrafficBytes)
     assert.isAtLeast(lab.bytes() - before, 2 * payloadBytes)
   })
 )
@@ -47,13 +77,14 @@ lab(
       yield* lab.one("99", everywhere(lab))
       const leader = yield* lab.checkOneLeader
       const before = lab.bytes()
+      // All commands are proposed before the first reply arrives.
       let last: LogIndex | undefined
-      for (let i = 0; i < 10; i++) {
-        last = (yield* lab.startAtLeader(leader, `${i}`.repeat(5000))).index
+      for (let i = 0; i < largeCommandCount; i++) {
+        last = (yield* lab.startAtLeader(leader, largeCommand(i))).index
         yield* Effect.sleep(1)
       }
       while (lab.nCommitted(last!).count < 3) yield* Effect.sleep(5)
-      assert.isAtMost(lab.bytes() - before, 3 * 50_000 + 50_000)
+      assert.isAtMost(lab.bytes() - before, maxTrafficBytes)
     })
 )
 
@@ -68,6 +99,7 @@ lab("commands are committed with one of two followers disconnected, but not with
 
     lab.disconnect(lab.after(leader, 2))
     const { index } = yield* lab.startAtLeader(leader, "104")
+    // Only the three earlier commands have been applied.
     assert.strictEqual(lab.placeOf(index), 3)
     yield* Effect.sleep(2 * labElectionTimeoutMillis)
     assert.strictEqual(lab.nCommitted(index).count, 0)
@@ -97,18 +129,18 @@ lab(
 lab("a follower that was disconnected catches up", { size: 3 }, (lab) =>
   Effect.gen(function* () {
     yield* lab.one("101", everywhere(lab))
-    const away = lab.after(yield* lab.checkOneLeader, 1)
-    lab.disconnect(away)
+    const follower = lab.after(yield* lab.checkOneLeader, 1)
+    lab.disconnect(follower)
     yield* lab.one("102", { expectedServers: 2, retry: false })
     yield* lab.one("103", { expectedServers: 2, retry: false })
     yield* Effect.sleep(labElectionTimeoutMillis)
     yield* lab.one("104", { expectedServers: 2, retry: false })
 
-    lab.connect(away)
+    lab.connect(follower)
     yield* lab.one("105", everywhere(lab))
     yield* Effect.sleep(labElectionTimeoutMillis)
     yield* lab.one("106", everywhere(lab))
-    assert.deepStrictEqual(lab.commands(away), ["101", "102", "103", "104", "105", "106"])
+    assert.deepStrictEqual(lab.commands(follower), ["101", "102", "103", "104", "105", "106"])
   })
 )
 
@@ -119,14 +151,14 @@ lab(
     Effect.gen(function* () {
       yield* lab.one("10", everywhere(lab))
       const leader = yield* lab.checkOneLeader
-      const away = [1, 2, 3].map((steps) => lab.after(leader, steps))
-      away.forEach(lab.disconnect)
+      const disconnected = [1, 2, 3].map((steps) => lab.after(leader, steps))
+      disconnected.forEach(lab.disconnect)
       const { index } = yield* lab.startAtLeader(leader, "20")
       yield* Effect.sleep(2 * labElectionTimeoutMillis)
       assert.strictEqual(lab.nCommitted(index).count, 0)
 
-      // The three may have elected a leader without "20": then it is replaced, otherwise it remains.
-      away.forEach(lab.connect)
+      // The three may elect a leader that lacks "20" and overwrites it. So "20" may or may not survive.
+      disconnected.forEach(lab.connect)
       yield* lab.startAtLeader(yield* lab.checkOneLeader, "30")
       yield* lab.one("1000", everywhere(lab))
       for (const server of lab.servers) {
@@ -140,13 +172,13 @@ lab("five concurrent proposals in one term are all committed", { size: 3 }, (lab
   Effect.gen(function* () {
     const leader = yield* lab.checkOneLeader
     const commands = ["100", "101", "102", "103", "104"]
-    const positions = yield* Effect.forEach(commands, (command) => lab.startAtLeader(leader, command), {
+    const entries = yield* Effect.forEach(commands, (command) => lab.startAtLeader(leader, command), {
       concurrency: "unbounded"
     })
-    assert.strictEqual(new Set(positions.map(({ term }) => term)).size, 1)
-    assert.strictEqual(new Set(positions.map(({ index }) => index)).size, 5)
+    assert.strictEqual(new Set(entries.map(({ term }) => term)).size, 1)
+    assert.strictEqual(new Set(entries.map(({ index }) => index)).size, 5)
     yield* Effect.sleep(100)
-    positions.forEach(({ index }, i) => {
+    entries.forEach(({ index }, i) => {
       assert.deepStrictEqual(lab.nCommitted(index), { count: 3, command: commands[i] })
     })
   })
@@ -155,11 +187,14 @@ lab("five concurrent proposals in one term are all committed", { size: 3 }, (lab
 lab("a partitioned leader's uncommitted entries disappear when it rejoins", { size: 3 }, (lab) =>
   Effect.gen(function* () {
     yield* lab.one("101", everywhere(lab))
+
+    // The first leader is cut off with three commands, while the other two servers commit "203".
     const first = yield* lab.checkOneLeader
     lab.disconnect(first)
     for (const lost of ["102", "103", "104"]) yield* lab.startAtLeader(first, lost)
     yield* lab.one("203", { expectedServers: 2, retry: true })
 
+    // It returns when the second leader is cut off. Only the third server has "203", so that one must lead.
     const second = yield* lab.checkOneLeader
     lab.disconnect(second)
     lab.connect(first)
@@ -172,74 +207,73 @@ lab("a partitioned leader's uncommitted entries disappear when it rejoins", { si
   })
 )
 
-lab("a leader quickly repairs logs with many conflicting entries", { size: 5 }, (lab) =>
-  Effect.gen(function* () {
-    const startFifty = (leader: NodeId) =>
-      Effect.forEach(Array.from({ length: 50 }, lab.newCommand), (command) =>
-        lab.startAtLeader(leader, command)
-      )
-    const agreeOnFifty = (expectedServers: number) =>
-      Effect.forEach(Array.from({ length: 50 }, lab.newCommand), (command) =>
-        lab.one(command, { expectedServers, retry: true })
-      )
-    yield* lab.one(lab.newCommand(), everywhere(lab))
+lab(
+  "a leader repairs logs with fifty conflicting entries within the time limit of an agreement",
+  { size: 5 },
+  (lab) =>
+    Effect.gen(function* () {
+      const agreeOnFifty = (expectedServers: number) =>
+        Effect.forEach(Array.from({ length: 50 }, lab.newCommand), (command) =>
+          lab.one(command, { expectedServers, retry: true })
+        )
+      yield* lab.one(lab.newCommand(), everywhere(lab))
 
-    // The leader and one follower gather fifty entries that cannot commit.
-    const first = yield* lab.checkOneLeader
-    const [second, third, fourth, fifth] = [1, 2, 3, 4].map((steps) => lab.after(first, steps)) as [
-      NodeId,
-      NodeId,
-      NodeId,
-      NodeId
-    ]
-    ;[third, fourth, fifth].forEach(lab.disconnect)
-    yield* startFifty(first)
-    yield* Effect.sleep(labElectionTimeoutMillis / 2)
+      // The leader and one follower gather fifty entries that cannot commit.
+      const firstLeader = yield* lab.checkOneLeader
+      const minority = [firstLeader, lab.after(firstLeader, 1)]
+      const majority = [2, 3, 4].map((steps) => lab.after(firstLeader, steps))
+      majority.forEach(lab.disconnect)
+      yield* startCommands(lab, firstLeader, 50)
+      yield* Effect.sleep(labElectionTimeoutMillis / 2)
 
-    // The other three agree on fifty entries of their own.
-    ;[first, second].forEach(lab.disconnect)
-    ;[third, fourth, fifth].forEach(lab.connect)
-    yield* agreeOnFifty(3)
+      // The other three agree on fifty entries of their own.
+      minority.forEach(lab.disconnect)
+      majority.forEach(lab.connect)
+      yield* agreeOnFifty(3)
 
-    // Their leader and one of them gather fifty more that cannot commit.
-    const leader = yield* lab.checkOneLeader
-    const other = leader === third ? fourth : third
-    lab.disconnect(other)
-    yield* startFifty(leader)
-    yield* Effect.sleep(labElectionTimeoutMillis / 2)
+      // Their leader and one of them gather fifty more that cannot commit, because the third is left out.
+      const secondLeader = yield* lab.checkOneLeader
+      const leftOut = majority.find((server) => server !== secondLeader)!
+      lab.disconnect(leftOut)
+      yield* startCommands(lab, secondLeader, 50)
+      yield* Effect.sleep(labElectionTimeoutMillis / 2)
 
-    // The first two come back with the one that was left out, and must be brought to its log.
-    lab.servers.forEach(lab.disconnect)
-    ;[first, second, other].forEach(lab.connect)
-    yield* agreeOnFifty(3)
+      // The first two come back with the one that was left out, and must be brought to its log.
+      lab.servers.forEach(lab.disconnect)
+      for (const server of [...minority, leftOut]) lab.connect(server)
+      yield* agreeOnFifty(3)
 
-    lab.servers.forEach(lab.connect)
-    yield* lab.one(lab.newCommand(), everywhere(lab))
-  })
+      // Finally, the logs of the second leader and its follower are repaired too.
+      lab.servers.forEach(lab.connect)
+      yield* lab.one(lab.newCommand(), everywhere(lab))
+    })
 )
 
 for (const conflicts of [5, 500]) {
   lab(
-    `a follower with ${conflicts} conflicting entries of one term is repaired in few round trips`,
+    `a follower with ${conflicts} conflicting entries of one term is repaired after at most four rejected appends`,
     { size: 3 },
     (lab) =>
       Effect.gen(function* () {
-        const startMany = (leader: NodeId) =>
-          Effect.forEach(Array.from({ length: conflicts }, lab.newCommand), (command) =>
-            lab.startAtLeader(leader, command)
-          )
         yield* lab.one("first", everywhere(lab))
+
+        // The first leader is cut off. It and the second leader append different commands at the same
+        // indexes.
         const deposed = yield* lab.checkOneLeader
         lab.disconnect(deposed)
-        yield* startMany(deposed)
+        yield* startCommands(lab, deposed, conflicts)
         const second = yield* lab.checkOneLeader
-        yield* startMany(second)
+        yield* startCommands(lab, second, conflicts)
         yield* lab.one("second", { expectedServers: 2, retry: true })
-        // The next leader begins to look at the end of its log, far behind the point where the two agree.
+
+        // Force another election. The new leader begins its search for a match at the end of its own log, far
+        // beyond the last entry that it shares with the deposed leader.
         yield* lab.crash(second)
         yield* lab.restart(second)
         yield* lab.one("third", { expectedServers: 2, retry: true })
 
+        // The deposed leader returns. Going back one entry at a time would take a rejection for each
+        // conflict.
         const rejections = () =>
           lab.cluster.network.traffic({ from: deposed, tag: "AppendEntriesRejected" }).messages
         const before = rejections()
@@ -247,26 +281,29 @@ for (const conflicts of [5, 500]) {
         yield* lab.one("fourth", everywhere(lab))
         assert.isAtLeast(rejections() - before, 1)
         assert.isAtMost(rejections() - before, 4)
+        // It has the commands of the second leader, and "first" to "fourth".
         assert.strictEqual(lab.commands(deposed).length, conflicts + 4)
       })
   )
 }
 
-lab("an election, ten entries and an idle second need few requests", { size: 3 }, (lab) =>
-  Effect.gen(function* () {
-    const leader = yield* lab.checkOneLeader
-    assert.isAtMost(lab.rpcs(), 30)
-    assert.isAtLeast(lab.rpcs(), 1)
+// The limits of 30, 42 and 60 requests are those of the labs.
+lab(
+  "an election, ten entries and an idle second each stay within the labs' limit on requests",
+  { size: 3 },
+  (lab) =>
+    Effect.gen(function* () {
+      const leader = yield* lab.checkOneLeader
+      assert.isAtMost(lab.rpcs(), 30)
+      assert.isAtLeast(lab.rpcs(), 1)
 
-    const beforeEntries = lab.rpcs()
-    const positions = yield* Effect.forEach(Array.from({ length: 10 }, lab.newCommand), (command) =>
-      lab.startAtLeader(leader, command)
-    )
-    while (positions.some(({ index }) => lab.nCommitted(index).count < 3)) yield* Effect.sleep(5)
-    assert.isAtMost(lab.rpcs() - beforeEntries, 42)
+      const beforeEntries = lab.rpcs()
+      const entries = yield* startCommands(lab, leader, 10)
+      while (entries.some(({ index }) => lab.nCommitted(index).count < 3)) yield* Effect.sleep(5)
+      assert.isAtMost(lab.rpcs() - beforeEntries, 42)
 
-    const beforeIdle = lab.rpcs()
-    yield* Effect.sleep(1000)
-    assert.isAtMost(lab.rpcs() - beforeIdle, 60)
-  })
+      const beforeIdle = lab.rpcs()
+      yield* Effect.sleep(1000)
+      assert.isAtMost(lab.rpcs() - beforeIdle, 60)
+    })
 )
