@@ -1,6 +1,7 @@
 /**
- * The idle signal of a node: once, a second after the last entry was applied, and not while it writes a
- * snapshot.
+ * Tests when `IdleSnapshots` gives its _idle signal_, the call of `onIdle` that makes a node consider a
+ * snapshot because writes have stopped. The applier and the snapshotter are fakes, and the clock is a
+ * `TestClock`.
  */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -11,9 +12,12 @@ import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
 import * as IdleSnapshots from "../../../src/internal/raft/snapshots/IdleSnapshots.ts"
 import { index } from "../../support/consensus/Harness.ts"
 
-/** A controllable applier and snapshotter, and the times of the idle signal. */
-const node = Effect.gen(function* () {
-  const moved = yield* Latch.make()
+/**
+ * Runs `IdleSnapshots`. `applyUpTo` moves the applied index, and `setBusy` says whether a snapshot is being
+ * written. `signals` gets the applied index at the time of each idle signal.
+ */
+const startNode = Effect.gen(function* () {
+  const hasApplied = yield* Latch.make()
   const signals: Array<number> = []
   let applied = LogIndex.zero
   let isBusy = false
@@ -21,51 +25,62 @@ const node = Effect.gen(function* () {
     Effect.suspend(() =>
       applied > seen
         ? Effect.succeed(RaftLog.empty())
-        : Effect.flatMap(moved.await, () => appliedBeyond(seen))
+        : Effect.flatMap(hasApplied.await, () => appliedBeyond(seen))
     )
   yield* Effect.forkScoped(
     IdleSnapshots.run({
       applier: { appliedBeyond, appliedIndex: () => applied },
       snapshotter: { isBusy: () => isBusy },
-      onIdle: () => void signals.push(applied)
+      onIdle: () => {
+        signals.push(applied)
+      }
     })
   )
   return {
     signals,
-    apply: (to: number) =>
+    applyUpTo: (to: number) =>
       Effect.suspend(() => {
         applied = index(to)
-        return moved.release
+        return hasApplied.release
       }),
-    setBusy: (is: boolean) => {
-      isBusy = is
+    setBusy: (value: boolean) => {
+      isBusy = value
     }
   }
 })
 
 it.effect("the idle signal is sent once, a second after the last entry", () =>
   Effect.gen(function* () {
-    const { apply, signals } = yield* node
+    const { applyUpTo, signals } = yield* startNode
+    // A node that has applied nothing gives no signal.
     yield* TestClock.adjust("10 seconds")
     assert.deepStrictEqual(signals, [])
+
+    // Neither does one whose entries are less than a second apart.
     for (let to = 1; to <= 20; to++) {
-      yield* apply(to)
+      yield* applyUpTo(to)
       yield* TestClock.adjust("300 millis")
     }
     assert.deepStrictEqual(signals, [])
+
+    // When the entries stop, there is one signal, however long the silence lasts.
     yield* TestClock.adjust("60 seconds")
     assert.deepStrictEqual(signals, [20])
-    yield* apply(21)
-    yield* TestClock.adjust("1 second")
+
+    // Another entry leads to another signal.
+    yield* applyUpTo(21)
+    yield* TestClock.adjust("999 millis")
+    assert.deepStrictEqual(signals, [20])
+    yield* TestClock.adjust("1 milli")
     assert.deepStrictEqual(signals, [20, 21])
   })
 )
 
-it.effect("the idle signal is not sent before the current snapshot is written", () =>
+it.effect("the idle signal waits until the snapshot in progress has been written", () =>
   Effect.gen(function* () {
-    const { apply, signals, setBusy } = yield* node
+    const { applyUpTo, signals, setBusy } = yield* startNode
     setBusy(true)
-    yield* apply(1)
+    yield* applyUpTo(1)
     yield* TestClock.adjust("10 seconds")
     assert.deepStrictEqual(signals, [])
     setBusy(false)

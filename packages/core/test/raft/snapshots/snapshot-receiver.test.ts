@@ -1,4 +1,8 @@
-/** What the receiver tells the actor about a leader's snapshot. */
+/**
+ * Tests what `SnapshotReceiver`, which writes a leader's snapshot to a follower's store, reports when the
+ * snapshot is complete. The node drops its log on that report, so it must describe what is really stored. The
+ * store is in memory, and the test supplies the chunks.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -10,21 +14,31 @@ import * as SnapshotReceiver from "../../../src/internal/raft/snapshots/Snapshot
 import * as Build from "../../support/consensus/Build.ts"
 import { index } from "../../support/consensus/Harness.ts"
 
-it.effect("the reported snapshot is the one on disk, although its last chunk names a different index", () =>
-  Effect.gen(function* () {
-    const owner = { clusterName: ClusterName.make("test"), groupId: GroupId.make("default"), nodeId: "n1" }
-    const { snapshots } = yield* (yield* RaftStorage.RaftStorage).open(owner)
-    const reported = yield* Deferred.make<SnapshotMeta>()
-    const receiver = yield* SnapshotReceiver.make({
-      store: snapshots,
-      onReceived: ({ snapshot }) => void Deferred.doneUnsafe(reported, Effect.succeed(snapshot)),
-      onArrival: () => Effect.void,
-      onProgress: constVoid
-    })
-    yield* Effect.forkScoped(receiver.run)
-    const first = Build.installSnapshot({ term: 2, last: { index: 9, term: 2 }, sizeBytes: 20, bytes: 10 })
-    const last = { ...first, offset: 10, snapshot: { ...first.snapshot, lastIndex: index(5) } }
-    for (const chunk of [first, last]) receiver.keep({ _tag: "KeepSnapshotChunk", from: "n2", chunk })
-    assert.deepStrictEqual(yield* Deferred.await(reported), (yield* snapshots.reader)?.meta)
-  }).pipe(Effect.provide(RaftStorage.layerMemory))
+it.effect(
+  "if the last chunk names another index than the first, the receiver reports the metadata that it has stored",
+  () =>
+    Effect.gen(function* () {
+      const owner = { clusterName: ClusterName.make("test"), groupId: GroupId.make("default"), nodeId: "n1" }
+      const storage = yield* RaftStorage.RaftStorage
+      const { snapshots } = yield* storage.open(owner)
+      const reported = yield* Deferred.make<SnapshotMeta>()
+      const receiver = yield* SnapshotReceiver.make({
+        store: snapshots,
+        onReceived: ({ snapshot }) => {
+          Deferred.doneUnsafe(reported, Effect.succeed(snapshot))
+        },
+        onArrival: () => Effect.void,
+        onProgress: constVoid
+      })
+      yield* Effect.forkScoped(receiver.run)
+
+      // The two halves of a snapshot have the same id, but the first says that it ends at 9, and the last at
+      // 5.
+      const first = Build.installSnapshot({ term: 2, last: { index: 9, term: 2 }, sizeBytes: 20, bytes: 10 })
+      const last = { ...first, offset: 10, snapshot: { ...first.snapshot, lastIndex: index(5) } }
+      for (const chunk of [first, last]) receiver.keep({ _tag: "KeepSnapshotChunk", from: "n2", chunk })
+      const reportedMeta = yield* Deferred.await(reported)
+      const stored = yield* snapshots.reader
+      assert.deepStrictEqual(reportedMeta, stored?.meta)
+    }).pipe(Effect.provide(RaftStorage.layerMemory))
 )

@@ -1,6 +1,10 @@
 /**
- * A machine restores a snapshot from the leader's chunks if all of them have arrived, and otherwise from the
- * disk; never before the snapshot is on the disk.
+ * Tests `SnapshotRestorer`, which replaces a state machine's state with a snapshot. It decodes a leader's
+ * chunks as they arrive, and uses the result if they add up to the very snapshot that is on disk. Otherwise
+ * it reads the snapshot from disk. It never restores one that is not on disk yet.
+ *
+ * The state machine is a real `Journal`, whose state is the list of its commands. The disk is a fake that
+ * counts the bytes read from it, which shows where a restored state came from.
  */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -15,20 +19,28 @@ import * as Build from "../../support/consensus/Build.ts"
 import { index } from "../../support/consensus/Harness.ts"
 import { standalone } from "../../../../../tests/support/fixtures/Standalone.ts"
 
-/** The state of a machine that has applied these commands. */
-const journal = (...commands: ReadonlyArray<string>): Uint8Array => {
+/** The bytes of the snapshot of a `Journal` that has applied these commands. */
+const snapshotBytesOf = (...commands: ReadonlyArray<string>): Uint8Array => {
   const machine = standalone(Journal.internals.machine)
   for (const [position, command] of commands.entries()) machine.apply(append(command), metaAt(position))
   return Uint8Array.from(Array.from(machine.snapshot()).flatMap((chunk) => Array.from(chunk)))
 }
 
+/** The metadata of a snapshot. Chunks belong to the same snapshot if they have the same `id`. */
 const snapshotAt = (lastIndex: number, id: string): SnapshotMeta => ({
   ...Build.snapshot({ index: lastIndex, term: 1 }),
   id,
   machines: [journalSection]
 })
 
-/** A restorer and a disk to which the test adds snapshots. It counts the bytes that are read. */
+/** Chunks and reads are tiny, so that even a snapshot of four words takes several of each. */
+const chunkBytes = 7
+const maxReadBytes = 10
+
+/**
+ * Returns a restorer, the `replica` whose state it replaces, and a `disk` on which the test puts a snapshot.
+ * `arrive` gives the restorer the bytes of a snapshot from the offset `from` up to `to`, in chunks.
+ */
 const setUp = () => {
   const replicas = new Replicas([Journal.internals.machine])
   const replica = replicas.all[0]!
@@ -42,7 +54,7 @@ const setUp = () => {
         meta,
         sizeBytes: bytes.byteLength,
         read: (offset, maxBytes) => {
-          const data = bytes.subarray(offset, offset + Math.min(maxBytes, 10))
+          const data = bytes.subarray(offset, offset + Math.min(maxBytes, maxReadBytes))
           disk.readBytes += data.byteLength
           return Effect.succeed(data)
         }
@@ -51,26 +63,32 @@ const setUp = () => {
   }
   const restorer = SnapshotRestorer.make(replicas.restore, snapshots)
   const arrive = (snapshot: SnapshotMeta, bytes: Uint8Array, from: number, to: number) => {
-    for (let offset = from; offset < to; offset += 7)
-      restorer.addChunk({ snapshot, offset, data: bytes.subarray(offset, Math.min(offset + 7, to)) })
+    for (let offset = from; offset < to; offset += chunkBytes)
+      restorer.addChunk({ snapshot, offset, data: bytes.subarray(offset, Math.min(offset + chunkBytes, to)) })
   }
   return { replica, disk, restorer, arrive }
 }
 
-const bytes = journal("one", "two", "three", "four")
-const { byteLength } = bytes
+/** The snapshot that most tests restore. It ends at index 4. */
 const commands = ["one", "two", "three", "four"]
+const bytes = snapshotBytesOf(...commands)
+const { byteLength } = bytes
 
-it.effect("a snapshot whose chunks have all arrived is not read from the disk", () =>
+it.effect("a snapshot whose chunks have all arrived is restored without reading the disk", () =>
   Effect.gen(function* () {
     const { arrive, disk, replica, restorer } = setUp()
     const meta = snapshotAt(4, "a")
     arrive(meta, bytes, 0, byteLength)
+    // The chunks alone don't replace the state.
     assert.deepStrictEqual(replica.view().state, [])
+
     disk.snapshot = { meta, bytes }
-    const seen: Array<unknown> = []
-    yield* restorer.restore(index(4), (restored) => void seen.push(restored, replica.view().state))
-    assert.deepStrictEqual(seen, [{ index: 4, sizeBytes: byteLength }, commands])
+    // The callback must already see the new state.
+    const seenByCallback: Array<unknown> = []
+    yield* restorer.restore(index(4), (restored) => {
+      seenByCallback.push(restored, replica.view().state)
+    })
+    assert.deepStrictEqual(seenByCallback, [{ index: 4, sizeBytes: byteLength }, commands])
     assert.strictEqual(disk.readBytes, 0)
   })
 )
@@ -79,13 +97,14 @@ it.effect("a snapshot that is not on the disk is not restored from its chunks", 
   Effect.gen(function* () {
     const { arrive, disk, replica, restorer } = setUp()
     arrive(snapshotAt(4, "a"), bytes, 0, byteLength)
-    disk.snapshot = { meta: snapshotAt(3, "b"), bytes: journal("other") }
+    disk.snapshot = { meta: snapshotAt(3, "b"), bytes: snapshotBytesOf("other") }
     const failure = yield* Effect.flip(restorer.restore(index(4), constVoid))
     assert.strictEqual(failure._tag, "MachineFailure")
     assert.deepStrictEqual(replica.view().state, [])
   })
 )
 
+// Each of `arrivals` is a range of offsets, `[from, to]`, that begins at a multiple of `chunkBytes`.
 for (const { arrivals, what } of [
   { what: "whose beginning arrived in an earlier transfer", arrivals: [[14, byteLength]] },
   { what: "whose end has not arrived", arrivals: [[0, 21]] },
@@ -125,10 +144,10 @@ for (const { arrivals, what } of [
   )
 }
 
-it.effect("a newer snapshot replaces an incomplete one", () =>
+it.effect("a newer snapshot that interrupts an incomplete one is restored without reading the disk", () =>
   Effect.gen(function* () {
     const { arrive, disk, replica, restorer } = setUp()
-    const newer = journal("one", "two", "three", "four", "five")
+    const newer = snapshotBytesOf("one", "two", "three", "four", "five")
     const meta = snapshotAt(5, "b")
     arrive(snapshotAt(4, "a"), bytes, 0, 21)
     arrive(meta, newer, 0, newer.byteLength)
@@ -139,12 +158,13 @@ it.effect("a newer snapshot replaces an incomplete one", () =>
   })
 )
 
-it.effect("the chunks of another snapshot do not complete a snapshot", () =>
+it.effect("the beginning of one snapshot is not combined with the end of another", () =>
   Effect.gen(function* () {
     const { arrive, disk, replica, restorer } = setUp()
     const meta = snapshotAt(4, "a")
     arrive(meta, bytes, 0, 21)
-    arrive(snapshotAt(4, "b"), journal("one", "two", "three", "FOUR"), 21, byteLength)
+    // This one has the same index and size, so only its id tells it from the first.
+    arrive(snapshotAt(4, "b"), snapshotBytesOf("one", "two", "three", "FOUR"), 21, byteLength)
     disk.snapshot = { meta, bytes }
     yield* restorer.restore(index(4), constVoid)
     assert.deepStrictEqual(replica.view().state, commands)
@@ -155,14 +175,27 @@ it.effect("the snapshot on the disk is read if the chunks are those of another o
   Effect.gen(function* () {
     const { arrive, disk, replica, restorer } = setUp()
     arrive(snapshotAt(4, "a"), bytes, 0, byteLength)
-    const other = journal("one", "two", "three", "FOUR")
+    const other = snapshotBytesOf("one", "two", "three", "FOUR")
     disk.snapshot = { meta: snapshotAt(4, "b"), bytes: other }
     yield* restorer.restore(index(4), constVoid)
     assert.deepStrictEqual(replica.view().state, ["one", "two", "three", "FOUR"])
   })
 )
 
-it.effect("arrived chunks are dropped when the log has passed the end of their snapshot", () =>
+it.effect("arrived chunks are kept while the node has not applied the last entry of their snapshot", () =>
+  Effect.gen(function* () {
+    const { arrive, disk, restorer } = setUp()
+    const meta = snapshotAt(4, "a")
+    arrive(meta, bytes, 0, byteLength)
+    // `forget` tells the restorer up to which index the node has applied its log.
+    restorer.forget(index(3))
+    disk.snapshot = { meta, bytes }
+    yield* restorer.restore(index(4), constVoid)
+    assert.strictEqual(disk.readBytes, 0)
+  })
+)
+
+it.effect("arrived chunks are dropped once the node has applied the last entry of their snapshot", () =>
   Effect.gen(function* () {
     const { arrive, disk, restorer } = setUp()
     const meta = snapshotAt(4, "a")
@@ -175,16 +208,18 @@ it.effect("arrived chunks are dropped when the log has passed the end of their s
   })
 )
 
-it.effect("invalid chunks are reported at the installation and change nothing", () =>
-  Effect.gen(function* () {
-    const { arrive, disk, replica, restorer } = setUp()
-    const meta = snapshotAt(4, "a")
-    const broken = bytes.slice()
-    broken[3] = 0xff
-    arrive(meta, broken, 0, broken.byteLength)
-    disk.snapshot = { meta, bytes: broken }
-    const failure = yield* Effect.flip(restorer.restore(index(4), constVoid))
-    assert.strictEqual(failure._tag, "MachineFailure")
-    assert.deepStrictEqual(replica.view().state, [])
-  })
+it.effect(
+  "corrupt chunks cause no error when they arrive, but restoring them fails and leaves the state unchanged",
+  () =>
+    Effect.gen(function* () {
+      const { arrive, disk, replica, restorer } = setUp()
+      const meta = snapshotAt(4, "a")
+      const broken = bytes.slice()
+      broken[3] = 0xff
+      arrive(meta, broken, 0, broken.byteLength)
+      disk.snapshot = { meta, bytes: broken }
+      const failure = yield* Effect.flip(restorer.restore(index(4), constVoid))
+      assert.strictEqual(failure._tag, "MachineFailure")
+      assert.deepStrictEqual(replica.view().state, [])
+    })
 )

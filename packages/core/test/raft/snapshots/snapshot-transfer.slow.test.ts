@@ -1,6 +1,12 @@
 /**
- * Sending snapshots to a follower: in limited chunks, without delaying other nodes, also if a node crashes;
- * an older snapshot removes no newer data.
+ * Tests how a leader sends its snapshot to a follower that is far behind: in chunks of a bounded size,
+ * without delaying the other nodes, and despite crashes and full disks.
+ *
+ * The nodes are real, but their network, disks and clock are simulated. Their state machine is `Journal`, a
+ * list of texts, unless a test says otherwise. The leader's no-op has index 1, so the nth command has index
+ * n
+ *
+ * - 1. `baseOf` is the index up to which a node has compacted its log.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -26,21 +32,27 @@ import {
 } from "../../support/SnapshotKit.ts"
 
 clusterTest(
-  "an old snapshot that arrives late removes nothing",
+  "a follower that gets a snapshot older than its log acknowledges it, and keeps its log and its state",
   { size: 3, config: { preVote: false } },
   (cluster) =>
     Effect.gen(function* () {
+      // The follower applies the log up to index 9, and is then left alone.
       const { leader, followers } = yield* elect(cluster)
-      const [listener, silent] = followers
+      const [follower, otherFollower] = followers
       yield* proposeMany(cluster, 8, leader)
-      yield* cluster.until("it has all", () => cluster.appliedIndex(listener) === 9)
-      yield* cluster.kill(silent)
+      yield* cluster.until(
+        "the follower has applied all commands",
+        () => cluster.appliedIndex(follower) === 9
+      )
+      yield* cluster.kill(otherFollower)
       yield* cluster.kill(leader)
-      const { log, commitIndex, currentTerm, membership } = cluster.state(listener)
-      const journal = yield* journalOf(cluster, listener)
+      const { log, commitIndex, currentTerm, membership } = cluster.state(follower)
+      const journal = yield* journalOf(cluster, follower)
+
+      // A fake takes the leader's place, and sends the snapshot of an empty journal that ends at index 4.
       const fake = yield* FakeNode.start(cluster, leader)
       const lastIndex = LogIndex.plus(LogIndex.zero, 4)
-      fake.send(listener, {
+      fake.send(follower, {
         _tag: "InstallSnapshot",
         term: Term.next(currentTerm),
         snapshot: {
@@ -56,21 +68,25 @@ clusterTest(
         data: new TextEncoder().encode("[]")
       })
       yield* cluster.advance("20 millis")
-      const after = cluster.state(listener)
+
+      const after = cluster.state(follower)
       assert.deepStrictEqual(
         [after.log.base, after.log.lastIndex, after.commitIndex],
         [log.base, log.lastIndex, commitIndex]
       )
-      assert.deepStrictEqual(yield* journalOf(cluster, listener), journal)
-      const answers = fake.received.flatMap((message) =>
+      assert.deepStrictEqual(yield* journalOf(cluster, follower), journal)
+      const acknowledgedIndexes = fake.received.flatMap((message) =>
         message._tag === "InstallSnapshotReply" ? [Number(message.matchIndex)] : []
       )
-      assert.deepStrictEqual(answers, [4])
+      assert.deepStrictEqual(acknowledgedIndexes, [4])
     })
 )
 
-/** A large state that is sent in many chunks over a network with delays. */
-const big = {
+/**
+ * Options with which a transfer takes long enough for a test to interfere: a snapshot every 20 entries,
+ * chunks of 1000 bytes, and a delay of 5 ms in each direction.
+ */
+const slowTransfer = {
   config: { snapshotEveryEntries: 20, snapshotTrailingEntries: 0, snapshotChunkBytes: 1000 },
   network: {
     ...LinkFaults.reliable,
@@ -80,63 +96,81 @@ const big = {
   } satisfies LinkFaults.LinkSettings
 }
 
-/** Stops a follower, and writes so much that the follower needs a snapshot of `kilobytes`. */
+/**
+ * Kills the follower `behind`, and writes 20 commands, so that it needs a snapshot of about `kilobytes`. The
+ * network's traffic is counted anew from then on.
+ */
 const leaveBehind = (cluster: JournalCluster, kilobytes: number) =>
   Effect.gen(function* () {
     const { leader, followers } = yield* elect(cluster)
     const [behind, other] = followers
     yield* cluster.kill(behind)
-    for (let i = 0; i < 20; i++) yield* cluster.at(leader).Append({ text: "x".repeat(kilobytes * 50) })
+    const text = "x".repeat((kilobytes * 1000) / 20)
+    for (let i = 0; i < 20; i++) yield* cluster.at(leader).Append({ text })
     yield* cluster.until("the leader has compacted its log", () => baseOf(cluster, leader) >= 20)
     cluster.network.resetTraffic()
     return { leader, behind, other }
   })
 
-const installBytes = (cluster: JournalCluster) => cluster.network.traffic({ tag: "InstallSnapshot" }).bytes
+/** The total size of the `InstallSnapshot` messages that have been sent since `leaveBehind`. */
+const sentSnapshotBytes = (cluster: JournalCluster) =>
+  cluster.network.traffic({ tag: "InstallSnapshot" }).bytes
 
-const full = new Set<string>()
+/**
+ * An upper bound for the size of one such message: a chunk of `slowTransfer`, and the snapshot's metadata.
+ */
+const chunkMessageBytes = 1300
+
+/** The nodes that have no space for a snapshot in the next test. */
+const nodesWithFullDisk = new Set<string>()
 
 clusterTest(
-  "a follower without space for its leader's snapshot continues, and gets it when there is space",
-  { size: 3, ...big, disk: disksWithoutSpace(full) },
+  "a follower without space for its leader's snapshot keeps running and voting, and gets it when there is space",
+  { size: 3, ...slowTransfer, disk: disksWithoutSpace(nodesWithFullDisk) },
   (cluster) =>
     Effect.gen(function* () {
       const { leader, behind, other } = yield* leaveBehind(cluster, 50)
-      full.add(behind)
+      nodesWithFullDisk.add(behind)
       yield* cluster.start(behind)
       yield* cluster.advance("15 seconds")
       assert.strictEqual(cluster.appliedIndex(behind), 0)
-      // It still votes.
+
+      // With the other follower down, an election succeeds only if this one still votes.
       yield* cluster.kill(other)
       yield* cluster.kill(leader)
       yield* cluster.start(leader)
       yield* cluster.awaitLeader()
 
-      full.clear()
+      // Free the disk, and wait for the follower's backoff after its failed writes to end.
+      nodesWithFullDisk.clear()
       yield* cluster.advance("30 seconds")
       yield* catchesUp(cluster, behind, leader)
     })
 )
 
-for (const { fate, most } of [
-  { fate: "Kept", most: 1.45 },
-  { fate: "Lost", most: 2 }
+// `fate` is what the crash does to the half of the snapshot that the follower has written, but not
+// fsynced. `maxTimesSent` bounds the total traffic, including each message's metadata, in snapshot
+// sizes. A transfer that starts over exceeds the first bound.
+for (const { fate, maxTimesSent, result } of [
+  { fate: "Kept", maxTimesSent: 1.45, result: "resumes the transfer if its half survives" },
+  { fate: "Lost", maxTimesSent: 2, result: "starts over if its half is lost" }
 ] as const) {
-  const what = fate === "Kept" ? "continues from its part" : "begins again if its part is lost"
   clusterTest(
-    `a follower that crashes while it receives a snapshot ${what}, and the others are not slowed`,
-    { size: 3, ...big },
+    `a follower that crashes halfway through a snapshot ${result}, and the others are not slowed`,
+    { size: 3, ...slowTransfer },
     (cluster) =>
       Effect.gen(function* () {
         const kilobytes = 200
+        const snapshotBytes = kilobytes * 1000
         const { leader, behind, other } = yield* leaveBehind(cluster, kilobytes)
         yield* cluster.start(behind)
-        yield* cluster.until("half of it is sent", () => installBytes(cluster) > kilobytes * 500)
+        yield* cluster.until("half of it is sent", () => sentSnapshotBytes(cluster) > snapshotBytes / 2)
         assert.isBelow(cluster.appliedIndex(behind), 5)
         yield* cluster.kill(behind, fate)
 
-        // Little is sent to the crashed node, and the others commit as fast as before.
-        const wasSent = installBytes(cluster)
+        // While it is down, the others commit each command within three round trips, and little is sent to
+        // it.
+        const sentBeforeCrash = sentSnapshotBytes(cluster)
         for (let i = 0; i < 5; i++) {
           yield* cluster.drive(cluster.methods(leader).Append({ text: `meanwhile ${i}` }), {
             within: "30 millis"
@@ -144,40 +178,46 @@ for (const { fate, most } of [
         }
         yield* cluster.advance("2 seconds")
         assert.deepStrictEqual(cluster.leaders(), [leader])
+        // That is the no-op, the 20 commands of `leaveBehind`, and these five.
         assert.isAtLeast(cluster.appliedIndex(other), 26)
-        assert.isBelow(installBytes(cluster) - wasSent, 20 * 1300)
+        assert.isBelow(sentSnapshotBytes(cluster) - sentBeforeCrash, 20 * chunkMessageBytes)
 
+        // It restarts and catches up. The bound allows for 40 chunks that were sent in vain.
         yield* cluster.start(behind)
         yield* catchesUp(cluster, behind, leader)
-        assert.isBelow(installBytes(cluster), most * kilobytes * 1000 + 40 * 1300)
+        assert.isBelow(sentSnapshotBytes(cluster), maxTimesSent * snapshotBytes + 40 * chunkMessageBytes)
       })
   )
 }
 
+// The follower returns at several moments, which are spread over one election timeout.
 for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
-  let chunks = 0
+  let sentChunks = 0
 
   clusterTest(
     `a leader sends one chunk to a follower that is down, and the rest when it answers after ${awayMillis} ms`,
     {
       size: 3,
-      ...big,
+      ...slowTransfer,
       startDown: true,
       observe: () => ({
         onSend: (_to, { _tag }) => {
-          if (_tag === "InstallSnapshot") chunks += 1
+          if (_tag === "InstallSnapshot") sentChunks += 1
         }
       })
     },
     (cluster) =>
       Effect.gen(function* () {
+        // Two nodes elect a leader and compact their logs, while the third has never started.
         const [one, other, behind] = cluster.nodeIds as [NodeId, NodeId, NodeId]
         for (const nodeId of [one, other]) yield* cluster.start(nodeId)
         const leader = yield* cluster.awaitLeader()
         for (let i = 0; i < 20; i++) yield* cluster.at(leader).Append({ text: "x".repeat(500) })
-        yield* cluster.until("the leader sends a snapshot", () => chunks > 0)
+        yield* cluster.until("the leader sends a snapshot", () => sentChunks > 0)
         yield* cluster.advance(`${awayMillis} millis`)
-        assert.strictEqual(chunks, 1)
+        assert.strictEqual(sentChunks, 1)
+
+        // The next heartbeat finds the follower, and a few round trips later it has everything.
         yield* cluster.start(behind)
         const { heartbeatIntervalMillis } = cluster.state(leader).config
         yield* cluster.advance(`${heartbeatIntervalMillis + 80} millis`)
@@ -187,14 +227,20 @@ for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
 }
 
 {
-  /** How far the leader has sent the snapshot, and how far the follower has acknowledged it. */
+  const chunkBytes = 64 * 1024
+  /** The most chunks that may be in flight (see `SnapshotWindow`). */
+  const windowChunks = 16
+
+  /** What the test observes of the transfer. */
   const flow = {
-    sentTo: 0,
-    wanted: 0,
-    mostUnderWay: 0,
+    /** The offset up to which the leader has sent the snapshot. */
+    sentBytes: 0,
+    /** The offset up to which the follower has acknowledged it. */
+    ackedBytes: 0,
+    maxInFlightBytes: 0,
     chunks: 0,
-    largestChunk: 0,
-    /** The number that each node has received. */
+    largestChunkBytes: 0,
+    /** How many `AppendEntries` each node has received. */
     heartbeats: new Map<NodeId, number>()
   }
 
@@ -202,26 +248,28 @@ for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
     "a large snapshot is sent in a few bounded chunks at a time, without an election",
     {
       size: 3,
-      network: big.network,
+      network: slowTransfer.network,
       config: {
         snapshotEveryEntries: 40,
+        // More than the test writes, so that the log's size causes no earlier snapshot.
         snapshotAtLeastBytes: 64 * 1024 * 1024,
         snapshotTrailingEntries: 0,
-        snapshotChunkBytes: 64 * 1024
+        snapshotChunkBytes: chunkBytes
       },
       trace: false,
       observe: (nodeId) => ({
         onSend: (_to, message) => {
           if (message._tag !== "InstallSnapshot") return
           flow.chunks += 1
-          flow.largestChunk = Math.max(flow.largestChunk, message.data.byteLength)
-          flow.sentTo = Math.max(flow.sentTo, message.offset + message.data.byteLength)
-          flow.mostUnderWay = Math.max(flow.mostUnderWay, flow.sentTo - flow.wanted)
+          flow.largestChunkBytes = Math.max(flow.largestChunkBytes, message.data.byteLength)
+          flow.sentBytes = Math.max(flow.sentBytes, message.offset + message.data.byteLength)
+          flow.maxInFlightBytes = Math.max(flow.maxInFlightBytes, flow.sentBytes - flow.ackedBytes)
         },
         onEvent: (event) => {
           if (event._tag !== "Received") return
           const { message } = event
-          if (message._tag === "InstallSnapshotReply") flow.wanted = Math.max(flow.wanted, message.offset)
+          if (message._tag === "InstallSnapshotReply")
+            flow.ackedBytes = Math.max(flow.ackedBytes, message.offset)
           if (message._tag === "AppendEntries")
             flow.heartbeats.set(nodeId, (flow.heartbeats.get(nodeId) ?? 0) + 1)
         }
@@ -229,6 +277,7 @@ for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
     },
     (cluster) =>
       Effect.gen(function* () {
+        // A follower misses 40 commands, which make a snapshot of up to 32 MB.
         const { leader, followers } = yield* elect(cluster)
         const [behind] = followers
         yield* cluster.kill(behind)
@@ -238,6 +287,7 @@ for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
         const { currentTerm } = cluster.state(leader)
         yield* cluster.start(behind)
 
+        // Throughout the transfer, it keeps getting a heartbeat every 100 ms, and so stays a follower.
         yield* cluster.advance("100 millis")
         while (!isCaughtUp(cluster, behind, leader)) {
           const before = flow.heartbeats.get(behind) ?? 0
@@ -245,12 +295,13 @@ for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
           assert.isAtLeast((flow.heartbeats.get(behind) ?? 0) - before, 2)
           assert.strictEqual(cluster.state(behind).role._tag, "Follower")
         }
-        // The first of the forty entries is the leader's no-op.
+
+        // The snapshot covers 40 entries, of which the first is the no-op. At most a tenth was sent twice.
         const sizeBytes = 39 * textBytes
-        assert.isAtLeast(flow.chunks, sizeBytes / (64 * 1024))
-        assert.isAtMost(flow.chunks, (1.1 * sizeBytes) / (64 * 1024))
-        assert.strictEqual(flow.largestChunk, 64 * 1024)
-        assert.isAtMost(flow.mostUnderWay, 16 * 64 * 1024)
+        assert.isAtLeast(flow.chunks, sizeBytes / chunkBytes)
+        assert.isAtMost(flow.chunks, (1.1 * sizeBytes) / chunkBytes)
+        assert.strictEqual(flow.largestChunkBytes, chunkBytes)
+        assert.isAtMost(flow.maxInFlightBytes, windowChunks * chunkBytes)
         assert.strictEqual(cluster.state(behind).currentTerm, currentTerm)
         assert.deepStrictEqual(cluster.leaders(), [leader])
         assert.strictEqual((yield* journalOf(cluster, behind)).length, 40)
@@ -258,7 +309,7 @@ for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
   )
 }
 
-/** A machine without a state. */
+/** A state machine without a state, whose snapshots have no bytes. */
 class Echo extends StateMachine.Service<Echo>()("test/Echo", {
   state: {
     snapshot: () => [],
@@ -275,7 +326,7 @@ class Echo extends StateMachine.Service<Echo>()("test/Echo", {
 }) {}
 
 clusterTestOf(Echo)(
-  "a follower catches up with an empty snapshot",
+  "a follower catches up from a snapshot of zero bytes, although messages get lost",
   { size: 3, config: often, network: { ...LinkFaults.reliable, requestLoss: 0.3 } },
   (cluster) =>
     Effect.gen(function* () {
@@ -289,46 +340,57 @@ clusterTestOf(Echo)(
 )
 
 {
-  const sent = new Set<string>()
+  const sentSnapshotIds = new Set<string>()
 
   clusterTest(
     "a leader that takes a newer snapshot during a transfer continues with the older one",
     {
       size: 3,
-      ...big,
+      ...slowTransfer,
       observe: () => ({
         onSend: (_to, message) => {
-          if (message._tag === "InstallSnapshot") sent.add(message.snapshot.id)
+          if (message._tag === "InstallSnapshot") sentSnapshotIds.add(message.snapshot.id)
         }
       })
     },
     (cluster) =>
       Effect.gen(function* () {
+        // The transfer of a snapshot of 1.5 MB begins.
         const { leader, behind } = yield* leaveBehind(cluster, 1500)
         yield* cluster.start(behind)
-        yield* cluster.until("some of it is sent", () => installBytes(cluster) > 30_000)
-        const first = cluster.state(leader).snapshot!.lastIndex
+        yield* cluster.until("some of it is sent", () => sentSnapshotBytes(cluster) > 30_000)
+        const firstSnapshotIndex = cluster.state(leader).snapshot!.lastIndex
+
+        // Before it ends, the leader takes its next snapshot. It never sends that one.
         yield* proposeMany(cluster, 25, leader)
-        yield* cluster.until("there is a newer one", () => cluster.state(leader).snapshot!.lastIndex > first)
-        assert.isBelow(cluster.appliedIndex(behind), first)
+        yield* cluster.until(
+          "there is a newer one",
+          () => cluster.state(leader).snapshot!.lastIndex > firstSnapshotIndex
+        )
+        assert.isBelow(cluster.appliedIndex(behind), firstSnapshotIndex)
         yield* catchesUp(cluster, behind, leader)
-        assert.strictEqual(sent.size, 1)
-        // The snapshot is no longer needed: the next one removes all kept entries.
+        assert.strictEqual(sentSnapshotIds.size, 1)
+
+        // The follower no longer needs the entries after the first snapshot, so the leader compacts them.
         yield* proposeMany(cluster, 45, leader)
-        yield* cluster.until("the log is short again", () => baseOf(cluster, leader) > first + 20)
+        yield* cluster.until(
+          "the log is short again",
+          () => baseOf(cluster, leader) > firstSnapshotIndex + 20
+        )
         assert.deepStrictEqual(cluster.leaders(), [leader])
       })
   )
 }
 
 {
+  /** The receiver and the last index of each snapshot of which a chunk was sent, such as "n3 60". */
   const sent = new Set<string>()
 
   clusterTest(
     "a follower that returns long after its transfer began receives the newest snapshot",
     {
       size: 3,
-      ...big,
+      ...slowTransfer,
       startDown: true,
       observe: () => ({
         onSend: (to, message) => {
@@ -338,15 +400,20 @@ clusterTestOf(Echo)(
     },
     (cluster) =>
       Effect.gen(function* () {
+        // Two nodes elect a leader and compact their logs, while the third has never started.
         const [one, other, behind] = cluster.nodeIds as [NodeId, NodeId, NodeId]
         for (const nodeId of [one, other]) yield* cluster.start(nodeId)
         const leader = yield* cluster.awaitLeader()
         yield* proposeMany(cluster, 30, leader)
         yield* cluster.until("the leader sends a snapshot", () => sent.size > 0)
-        const first = cluster.state(leader).snapshot!.lastIndex
+        const firstSnapshotIndex = cluster.state(leader).snapshot!.lastIndex
+
+        // The leader compacts its log again. The follower stays down for more than 60 election timeouts,
+        // after which the leader gives up its transfer.
         yield* proposeMany(cluster, 30, leader)
-        yield* cluster.until("the log begins later", () => baseOf(cluster, leader) > first)
+        yield* cluster.until("the log begins later", () => baseOf(cluster, leader) > firstSnapshotIndex)
         yield* cluster.advance("31 seconds")
+
         sent.clear()
         yield* cluster.start(behind)
         yield* catchesUp(cluster, behind, leader)

@@ -1,6 +1,12 @@
 /**
- * A node's own snapshots in clusters: their contents are there after a restart, a failed or hanging disk does
- * not stop other nodes, and no waiting call is lost when a snapshot replaces the log.
+ * Tests snapshots and log compaction in running clusters: the state survives restarts, a full or hanging disk
+ * does not stop the cluster, and calls that are waiting still end when a snapshot replaces the log.
+ *
+ * The nodes are real, but their network, disks and clock are simulated. Their state machine is `Journal`, a
+ * list of texts. The leader's no-op has index 1, so the nth command has index n + 1.
+ *
+ * With the config `often`, a node takes a snapshot every five entries, so 12 commands lead to one that covers
+ * at least index 10. `baseOf` is the index up to which a node has compacted its log.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -45,16 +51,20 @@ clusterTest(
       yield* cluster.until("all have a snapshot", () =>
         cluster.nodeIds.every((nodeId) => baseOf(cluster, nodeId) >= 10)
       )
+
+      // All nodes crash, and one restarts alone. It has the nine or more commands of its snapshot, and has
+      // not applied any of them from the log.
       for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId)
       const [alone] = followers
       yield* cluster.start(alone)
       yield* cluster.advance("50 millis")
       assert.isAtLeast(cluster.appliedIndex(alone), 10)
       assert.isAtLeast((yield* journalOf(cluster, alone)).length, 9)
-      const covered = cluster.state(alone).snapshot!.lastIndex
-      assert.isTrue(cluster.applied(alone).every(({ index }) => index > covered))
+      const snapshotIndex = cluster.state(alone).snapshot!.lastIndex
+      assert.isTrue(cluster.applied(alone).every(({ index }) => index > snapshotIndex))
 
-      // With a majority it has all commands, and the next command comes after them.
+      // With a majority, all 12 commands are back. `Append` returns the position of its text, counted from
+      // 0.
       yield* cluster.start(leader)
       assert.strictEqual(yield* cluster.at().Append({ text: "next" }), 12)
     })
@@ -68,57 +78,67 @@ clusterTest(
       const { leader } = yield* elect(cluster)
       yield* proposeMany(cluster, 13, leader)
       yield* cluster.advance("1 second")
-      const before = yield* journalOf(cluster, leader)
-      const logs = cluster.nodeIds.map((nodeId) => cluster.state(nodeId).log)
-      // Else the first two elect a leader, which adds to its log, before the third one is there.
+      const journalBefore = yield* journalOf(cluster, leader)
+      const logsBefore = cluster.nodeIds.map((nodeId) => cluster.state(nodeId).log)
+
+      // Isolate the nodes. Otherwise the first two to restart would elect a leader, which would add an
+      // entry.
       for (const nodeId of cluster.nodeIds) cluster.network.isolate(nodeId)
       for (const nodeId of cluster.nodeIds) yield* cluster.restart(nodeId)
       for (const [position, nodeId] of cluster.nodeIds.entries()) {
         const { log, snapshot } = cluster.state(nodeId)
-        assert.deepStrictEqual([log.base, log.lastIndex], [logs[position]!.base, logs[position]!.lastIndex])
+        const logBefore = logsBefore[position]!
+        assert.deepStrictEqual([log.base, log.lastIndex], [logBefore.base, logBefore.lastIndex])
         assert.strictEqual(snapshot?.lastIndex, log.base.index)
       }
+
+      // The cluster continues from the same state.
       cluster.network.heal()
       yield* cluster.at().Append({ text: "after" })
       for (const nodeId of cluster.nodeIds) {
         yield* catchesUp(cluster, nodeId, yield* cluster.awaitLeader())
-        assert.deepStrictEqual(yield* journalOf(cluster, nodeId), [...before, "after"])
+        assert.deepStrictEqual(yield* journalOf(cluster, nodeId), [...journalBefore, "after"])
       }
     })
 )
 
 clusterTest(
-  "committed fails with Compacted at an index that only a snapshot covers",
+  "the stream of committed entries fails with Compacted if it starts before the log, and can start at its first entry",
   { size: 1, config: often },
   (cluster) =>
     Effect.gen(function* () {
       const { leader } = yield* elect(cluster)
       yield* proposeMany(cluster, 12, leader)
       yield* cluster.until("it has compacted its log", () => baseOf(cluster, leader) >= 10)
-      const held = baseOf(cluster, leader)
-      const from = (index: number) =>
+      const firstHeld = baseOf(cluster, leader) + 1
+      const committedFrom = (index: number) =>
         cluster.node(leader).committed({ from: LogIndex.plus(LogIndex.zero, index) })
 
-      const error = yield* cluster.drive(Effect.flip(Stream.runHead(from(3))))
+      const error = yield* cluster.drive(Effect.flip(Stream.runHead(committedFrom(3))))
       const { reason } = error
       assert.strictEqual(reason._tag, "Compacted")
       if (reason._tag === "Compacted")
-        assert.deepStrictEqual([Number(reason.requested), Number(reason.firstHeld)], [3, held + 1])
+        assert.deepStrictEqual([Number(reason.requested), Number(reason.firstHeld)], [3, firstHeld])
+
+      // One more command makes sure that the log has an entry after its base.
       yield* cluster.at(leader).Append({ text: "next" })
-      const [first] = yield* cluster.drive(Stream.runCollect(Stream.take(from(held + 1), 1)))
-      assert.strictEqual(first?.index, held + 1)
+      const [first] = yield* cluster.drive(Stream.runCollect(Stream.take(committedFrom(firstHeld), 1)))
+      assert.strictEqual(first?.index, firstHeld)
     })
 )
 
-const full = new Set<string>()
+/** The nodes that have no space for a snapshot in the next test. */
+const nodesWithFullDisk = new Set<string>()
 
 if (includesSlow)
   clusterTest(
     "nodes without space for a snapshot continue, also after a restart, and take one when there is space",
-    { size: 3, config: often, disk: disksWithoutSpace(full) },
+    { size: 3, config: often, disk: disksWithoutSpace(nodesWithFullDisk) },
     (cluster) =>
       Effect.gen(function* () {
-        for (const nodeId of cluster.nodeIds) full.add(nodeId)
+        // Every snapshot fails, and so does its retry ten seconds later. Commands succeed, but no log
+        // shrinks.
+        for (const nodeId of cluster.nodeIds) nodesWithFullDisk.add(nodeId)
         const { leader } = yield* elect(cluster)
         yield* proposeMany(cluster, 12, leader)
         yield* cluster.advance("15 seconds")
@@ -128,7 +148,8 @@ if (includesSlow)
         yield* cluster.at().Append({ text: "later" })
         for (const nodeId of cluster.nodeIds) assert.strictEqual(baseOf(cluster, nodeId), 0)
 
-        full.clear()
+        // With space, the next retry succeeds, and the logs are compacted.
+        nodesWithFullDisk.clear()
         yield* cluster.advance("30 seconds")
         for (const nodeId of cluster.nodeIds) assert.isAtLeast(baseOf(cluster, nodeId), 14)
       })
@@ -139,16 +160,20 @@ clusterTest("a leader whose disk hangs is replaced, and clients continue", { siz
     const { leader, followers } = yield* elect(cluster)
     yield* cluster.at(leader).Append({ text: "before" })
     yield* cluster.disk.hang(cluster.ownerOf(leader))
-    const call = yield* Effect.forkChild(Effect.exit(cluster.methods(leader).Append({ text: "stuck" })), {
-      startImmediately: true
-    })
-    // An election timeout and a heartbeat until it steps down and names a successor.
+    const stuckCall = yield* Effect.forkChild(
+      Effect.exit(cluster.methods(leader).Append({ text: "stuck" })),
+      { startImmediately: true }
+    )
+
+    // The leader steps down and names a successor within an election timeout (500 ms) and a heartbeat
+    // interval (100 ms). The call that was stuck ends too.
     const successor = yield* cluster.awaitLeader({ among: followers, within: "610 millis" })
     yield* cluster.at(successor).Append({ text: "after" })
-    assert.isDefined(call.pollUnsafe())
+    assert.isDefined(stuckCall.pollUnsafe())
     assert.notStrictEqual(cluster.state(leader).role._tag, "Leader")
     assert.strictEqual(cluster.state(successor).role._tag, "Leader")
 
+    // When its disk works again, the old leader catches up.
     yield* cluster.disk.release(cluster.ownerOf(leader))
     yield* cluster.advance("1 second")
     yield* catchesUp(cluster, leader, yield* cluster.awaitLeader())
@@ -165,88 +190,98 @@ clusterTest(
       yield* cluster.kill(behind)
       yield* proposeMany(cluster, 12, leader)
       yield* cluster.start(behind)
-      const seen = yield* cluster.read((journal) => journal.length, behind)
-      assert.strictEqual(seen, 12)
+      const seenCommands = yield* cluster.read((journal) => journal.length, behind)
+      assert.strictEqual(seenCommands, 12)
       assert.isAtLeast(baseOf(cluster, behind), 10)
     })
 )
 
 clusterTest(
-  "a forwarded command ends although its node has installed a snapshot that covers it",
+  "a call that a follower has forwarded ends, although the follower gets its entry only as part of a snapshot",
   { size: 3, config: { ...often, requestTimeoutMillis: 2000 } },
   (cluster) =>
     Effect.gen(function* () {
       const { leader, followers } = yield* elect(cluster)
       const [behind] = followers
       yield* cluster.until("it knows its leader", () => isCaughtUp(cluster, behind, leader))
+
+      // The follower's command reaches the leader and is applied, but nothing gets back to the follower.
       cluster.network.cut({ from: leader, to: behind })
       const call = yield* Effect.forkChild(
         Effect.exit(cluster.methods(behind).Append({ text: "passed on" })),
-        {
-          startImmediately: true
-        }
+        { startImmediately: true }
       )
       yield* cluster.until("it is in the log", () => cluster.appliedIndex(leader) === 2)
+
+      // By the time the link works again, the leader has compacted that entry.
       yield* proposeMany(cluster, 12, leader)
       cluster.network.heal()
       yield* cluster.until("a snapshot covers it", () => baseOf(cluster, behind) >= 10)
       yield* cluster.until("the call has ended", () => call.pollUnsafe() !== undefined, {
         within: "2 seconds"
       })
-      // It was applied once, whatever its caller received.
+      // Whether the call succeeded or failed, its command was applied once.
       const journal = yield* journalOf(cluster, leader)
       assert.strictEqual(journal.filter((command) => command === "passed on").length, 1)
     })
 )
 
 clusterTest(
-  "proposals at a deposed leader end although a snapshot replaces its log",
+  "commands and reads that wait at a deposed leader end when the new leader's snapshot replaces its log",
+  // With these options, an isolated leader does not notice that it is cut off, so its calls keep waiting.
   { size: 3, notifyLost: false, config: { ...often, checkQuorum: false } },
   (cluster) =>
     Effect.gen(function* () {
-      const { leader: old, followers } = yield* elect(cluster)
-      yield* cluster.at(old).Append({ text: "before" })
-      cluster.network.isolate(old)
+      const { leader: oldLeader, followers } = yield* elect(cluster)
+      yield* cluster.at(oldLeader).Append({ text: "before" })
+
+      // The leader is cut off, and then gets three commands and a read.
+      cluster.network.isolate(oldLeader)
       const calls = yield* Effect.forEach(["a", "b", "c"], (command) =>
-        Effect.forkChild(Effect.flip(cluster.methods(old).Append({ text: command })), {
+        Effect.forkChild(Effect.flip(cluster.methods(oldLeader).Append({ text: command })), {
           startImmediately: true
         })
       )
       const reading = yield* Effect.forkChild(
-        Effect.exit(cluster.node(old).read((journal) => journal.length)),
-        {
-          startImmediately: true
-        }
+        Effect.exit(cluster.node(oldLeader).read((journal) => journal.length)),
+        { startImmediately: true }
       )
+
+      // The others elect a new leader, which compacts its log beyond the indexes of those commands.
       const leader = yield* cluster.awaitLeader({ among: followers })
       yield* proposeMany(cluster, 12, leader)
       assert.isUndefined(calls[0]!.pollUnsafe())
 
-      cluster.network.rejoin(old)
+      // A snapshot does not show which commands it contains, so the outcome of these is unknown.
+      cluster.network.rejoin(oldLeader)
       for (const call of calls) {
         const error = yield* cluster.drive(Fiber.join(call))
         assert.strictEqual(error.reason._tag, "OutcomeUnknown")
       }
       yield* cluster.drive(Fiber.join(reading))
-      yield* catchesUp(cluster, old, leader)
-      assert.isAtLeast(baseOf(cluster, old), 10)
+      yield* catchesUp(cluster, oldLeader, leader)
+      assert.isAtLeast(baseOf(cluster, oldLeader), 10)
     })
 )
 
 clusterTest(
-  "when writes stop, each node takes a snapshot of its whole log, and a restart reads no log",
+  "when writes stop, each node takes a snapshot of its whole log, so a restart has no entries to replay",
   { size: 3, config: { snapshotAtLeastBytes: 500, snapshotTrailingEntries: 0 } },
   (cluster) =>
     Effect.gen(function* () {
       const { leader } = yield* elect(cluster)
-      // After the first snapshot, of a small state; the next one is due when the log is six times as long.
+      // These commands cause a first snapshot, but not a second one, for which a busy node waits until its
+      // log is six times as large as the state.
       yield* proposeMany(cluster, 24, leader)
       const { log, snapshot } = cluster.state(leader)
       assert.isBelow(snapshot!.lastIndex, log.lastIndex)
+
+      // A node counts as idle after a second without entries, and then needs much less log for a snapshot.
       yield* cluster.advance("2 seconds")
       for (const nodeId of cluster.nodeIds) {
         assert.strictEqual(cluster.state(nodeId).snapshot!.lastIndex, log.lastIndex)
         yield* cluster.restart(nodeId)
+        assert.strictEqual(baseOf(cluster, nodeId), log.lastIndex)
         assert.strictEqual((yield* journalOf(cluster, nodeId)).length, 24)
       }
     })

@@ -1,8 +1,15 @@
-/** A node that is not up to date, or whose disk hangs, says so and ends its streams. */
+/**
+ * Tests how a node reports that it is not up to date, or that its disk hangs: in its status, in its log, and
+ * by ending its streams, so that subscribers don't rely on an old state. The nodes are real, but their
+ * network, disks and clock are simulated.
+ *
+ * A node's _lag_ is the age of its applied state. Its streams end when the lag exceeds four election
+ * timeouts, which is two seconds here. The streams in these tests are live queries (`changes`), and
+ * `committed`, the stream of committed entries.
+ */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
-import * as Logger from "effect/Logger"
 import * as Stream from "effect/Stream"
 import { type AnyRaftError, specificOf } from "../../../src/RaftError.ts"
 import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
@@ -11,9 +18,13 @@ import { Backlog } from "../../../src/internal/raft/trace/Backlog.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { Bank } from "../../support/Bank.ts"
 import { clusterTest, type JournalCluster, virtually } from "../../../../../tests/support/ClusterTest.ts"
+import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import { includesSlow, scaled } from "../../../../../tools/vitest/Scale.ts"
 
-/** The leader stops sending to a follower that has not acknowledged so many entries. */
+/**
+ * The leader sends no more entries to a follower that has four unacknowledged ones. So ten commands are
+ * enough to leave a follower behind whose disk hangs, although it still gets heartbeats.
+ */
 const config = { electionTimeoutMillis: 500, maxInflightEntries: 4 }
 
 const followerOf = (cluster: { readonly nodeIds: ReadonlyArray<NodeId> }, leader: NodeId) =>
@@ -22,14 +33,14 @@ const followerOf = (cluster: { readonly nodeIds: ReadonlyArray<NodeId> }, leader
 const healthOf = (cluster: JournalCluster, nodeId: NodeId) =>
   Effect.map(cluster.node(nodeId).status, ({ health }) => health)
 
-/** Reads a stream, and returns the reason of its failure. */
-const endOf = (stream: Stream.Stream<unknown, AnyRaftError>) =>
+/** Reads a stream in a new fiber, which ends when the stream fails, and returns the tag of the reason. */
+const forkUntilFailure = (stream: Stream.Stream<unknown, AnyRaftError>) =>
   Effect.forkChild(
     Effect.map(Effect.flip(Stream.runDrain(stream)), ({ reason }) => specificOf(reason)._tag),
     { startImmediately: true }
   )
 
-describe("a follower that hears the leader but no longer applies", () => {
+describe("a follower that hears from the leader, but falls behind because its disk hangs", () => {
   it.effect("ends its live queries, and serves them again when it has caught up", () =>
     virtually(
       "changes",
@@ -37,12 +48,12 @@ describe("a follower that hears the leader but no longer applies", () => {
         const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "changes", config })
         const follower = followerOf(cluster, yield* cluster.awaitLeader())
         const bank = cluster.at(follower)
-        const end = yield* endOf(bank.Balance.changes({ of: "ann" }))
+        const streamEnd = yield* forkUntilFailure(bank.Balance.changes({ of: "ann" }))
         yield* cluster.disk.hang(cluster.ownerOf(follower))
         for (let i = 0; i < 10; i++) yield* cluster.client.Deposit({ to: "ann", amount: 1 })
         yield* cluster.advance("3 seconds")
-        assert.isDefined(end.pollUnsafe())
-        assert.strictEqual(yield* Fiber.join(end), "Lagging")
+        assert.isDefined(streamEnd.pollUnsafe())
+        assert.strictEqual(yield* Fiber.join(streamEnd), "Lagging")
 
         yield* cluster.disk.release(cluster.ownerOf(follower))
         yield* cluster.advance("1 second")
@@ -52,28 +63,33 @@ describe("a follower that hears the leader but no longer applies", () => {
     )
   )
 
-  clusterTest("ends committed, and reports the age of its state", { size: 3, config }, (cluster) =>
-    Effect.gen(function* () {
-      const leader = yield* cluster.awaitLeader()
-      const follower = followerOf(cluster, leader)
-      const node = cluster.node(follower)
-      const end = yield* endOf(node.committed({ from: LogIndex.zero }))
-      yield* cluster.disk.hang(cluster.ownerOf(follower))
-      for (let i = 0; i < 10; i++) yield* cluster.at(leader).Append({ text: `${i}` })
-      yield* cluster.advance("5 seconds")
-      assert.strictEqual((yield* node.status).leader, leader)
-      assert.isAtLeast(cluster.local(follower).running.health.lagMillis(), 5_000)
-      assert.strictEqual(yield* cluster.drive(Fiber.join(end)), "Lagging")
-    })
+  clusterTest(
+    "ends its stream of committed entries with Lagging, and reports the age of its state",
+    { size: 3, config },
+    (cluster) =>
+      Effect.gen(function* () {
+        const leader = yield* cluster.awaitLeader()
+        const follower = followerOf(cluster, leader)
+        const node = cluster.node(follower)
+        const streamEnd = yield* forkUntilFailure(node.committed({ from: LogIndex.zero }))
+        yield* cluster.disk.hang(cluster.ownerOf(follower))
+        for (let i = 0; i < 10; i++) yield* cluster.at(leader).Append({ text: `${i}` })
+        yield* cluster.advance("5 seconds")
+        assert.strictEqual((yield* node.status).leader, leader)
+        assert.isAtLeast(cluster.local(follower).running.health.lagMillis(), 5_000)
+        assert.strictEqual(yield* cluster.drive(Fiber.join(streamEnd)), "Lagging")
+      })
   )
 
   clusterTest(
-    "is lagging while it receives a snapshot",
+    "reports Lagging until it has stored the snapshot that it needs",
     { size: 3, config: { ...config, snapshotEveryEntries: 5, snapshotTrailingEntries: 0 } },
     (cluster) =>
       Effect.gen(function* () {
         const leader = yield* cluster.awaitLeader()
         const follower = followerOf(cluster, leader)
+
+        // The follower misses several snapshots, and returns with a disk that hangs.
         yield* cluster.kill(follower)
         yield* cluster.advance("1 second")
         for (let i = 0; i < 20; i++) yield* cluster.at(leader).Append({ text: `${i}` })
@@ -81,7 +97,9 @@ describe("a follower that hears the leader but no longer applies", () => {
         yield* cluster.disk.hang(cluster.ownerOf(follower))
         yield* cluster.advance("1 second")
         assert.strictEqual((yield* cluster.node(follower).status).leader, leader)
+        // The lag is `null` because the node has not been up to date since its start.
         assert.deepInclude(yield* healthOf(cluster, follower), { state: "Lagging", lagMillis: null })
+
         yield* cluster.disk.release(cluster.ownerOf(follower))
         yield* cluster.advance("2 seconds")
         assert.deepInclude(yield* healthOf(cluster, follower), { state: "Healthy" })
@@ -89,16 +107,20 @@ describe("a follower that hears the leader but no longer applies", () => {
   )
 })
 
-clusterTest("a node without contact with a leader ends committed", { size: 3, config }, (cluster) =>
-  Effect.gen(function* () {
-    const leader = yield* cluster.awaitLeader()
-    yield* cluster.advance("5 seconds")
-    const end = yield* endOf(cluster.node(leader).committed({ from: LogIndex.zero }))
-    cluster.network.isolate(leader)
-    yield* cluster.advance("1500 millis")
-    assert.isUndefined(end.pollUnsafe(), "an election may take this long")
-    assert.strictEqual(yield* cluster.drive(Fiber.join(end)), "NoLeader")
-  })
+clusterTest(
+  "an isolated leader ends its stream of committed entries with NoLeader, but not at once",
+  { size: 3, config },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      // Get past the time that a node is given to catch up after its start.
+      yield* cluster.advance("5 seconds")
+      const streamEnd = yield* forkUntilFailure(cluster.node(leader).committed({ from: LogIndex.zero }))
+      cluster.network.isolate(leader)
+      yield* cluster.advance("1500 millis")
+      assert.isUndefined(streamEnd.pollUnsafe(), "an election may take this long")
+      assert.strictEqual(yield* cluster.drive(Fiber.join(streamEnd)), "NoLeader")
+    })
 )
 
 clusterTest(
@@ -110,12 +132,15 @@ clusterTest(
       const slow = followerOf(cluster, leader)
       yield* cluster.advance("200 millis")
       yield* cluster.disk.setWriteLatency(cluster.ownerOf(slow), 200)
-      const ends = yield* Effect.forEach(cluster.nodeIds, (nodeId) =>
-        endOf(cluster.node(nodeId).committed({ from: LogIndex.zero }))
+      const streamEnds = yield* Effect.forEach(cluster.nodeIds, (nodeId) =>
+        forkUntilFailure(cluster.node(nodeId).committed({ from: LogIndex.zero }))
       )
+
+      // Each round writes a burst of commands, which the slow follower can't store as fast as they come.
+      const roundsPerLeader = scaled(15)
       let maxLagMillis = 0
-      for (let round = 0; round < 2 * scaled(15); round++) {
-        if (round === scaled(15)) yield* cluster.drive(cluster.node(leader).transferLeadership())
+      for (let round = 0; round < 2 * roundsPerLeader; round++) {
+        if (round === roundsPerLeader) yield* cluster.drive(cluster.node(leader).transferLeadership())
         for (let i = 0; i < 10; i++)
           yield* Effect.andThen(cluster.at().Append({ text: "x" }), cluster.advance(5))
         for (const nodeId of cluster.nodeIds) {
@@ -125,67 +150,87 @@ clusterTest(
         }
         yield* cluster.advance("500 millis")
       }
+
+      // There really was a lag, but no stream has ended.
       assert.isAbove(maxLagMillis, 0)
-      for (const end of ends) assert.isUndefined(end.pollUnsafe())
+      for (const streamEnd of streamEnds) assert.isUndefined(streamEnd.pollUnsafe())
     })
 )
 
-it.effect("a hung disk in a quiet cluster is in the status, and is logged once, as is its recovery", () => {
-  const lines: Array<string> = []
-  return virtually(
-    "disk",
-    Effect.gen(function* () {
-      const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "disk" })
-      const follower = followerOf(cluster, yield* cluster.awaitLeader())
-      const health = Effect.map(cluster.node(follower).status, ({ health }) => health)
-      yield* cluster.advance("1 second")
-      yield* cluster.disk.hang(cluster.ownerOf(follower))
-      yield* cluster.client.Deposit({ to: "ann", amount: 1 })
-      yield* cluster.advance("10 seconds")
-      const hung = yield* health
-      assert.strictEqual(hung.state, "DiskStalled")
-      assert.isAtLeast(hung.unflushedMillis, 9_900)
-      assert.isBelow(hung.lagMillis!, 500, "entries are applied before their fsync")
+it.effect(
+  "a disk that hangs on a single write shows in the status, and its failure and recovery are each logged once",
+  () => {
+    const logs = LogCapture.make()
+    return virtually(
+      "disk",
+      Effect.gen(function* () {
+        const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "disk" })
+        const follower = followerOf(cluster, yield* cluster.awaitLeader())
+        const health = Effect.map(cluster.node(follower).status, ({ health }) => health)
+        yield* cluster.advance("1 second")
 
-      yield* cluster.disk.release(cluster.ownerOf(follower))
-      yield* cluster.disk.setWriteLatency(cluster.ownerOf(follower), 30)
-      yield* cluster.client.Deposit({ to: "ann", amount: 1 })
-      yield* cluster.advance("1 second")
-      assert.deepInclude(yield* health, { state: "Healthy", unflushedMillis: 0, fsyncMillis: 30 })
-      const [unhealthy, healthy, ...others] = lines.filter((line) => line.includes("healthy"))
-      assert.match(unhealthy!, /unhealthy: a write has waited for fsync for \d+ ms \(applied index \d+/)
-      assert.match(healthy!, /is healthy again/)
-      assert.isEmpty(others)
-    })
-  ).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => void lines.push(String(message)))])))
-})
+        // One command is too little to leave the follower behind, so only the unfinished write shows the
+        // fault.
+        yield* cluster.disk.hang(cluster.ownerOf(follower))
+        yield* cluster.client.Deposit({ to: "ann", amount: 1 })
+        yield* cluster.advance("10 seconds")
+        const hung = yield* health
+        assert.strictEqual(hung.state, "DiskStalled")
+        assert.isAtLeast(hung.unflushedMillis, 9_900)
+        assert.isBelow(hung.lagMillis!, 500, "entries are applied before their fsync")
 
-it("a backlog knows the age of its oldest work, and never understates it when it is long", () => {
-  let finished = 0
-  const backlog = new Backlog(10, () => finished)
+        // The disk works again, and takes 30 ms for a write.
+        yield* cluster.disk.release(cluster.ownerOf(follower))
+        yield* cluster.disk.setWriteLatency(cluster.ownerOf(follower), 30)
+        yield* cluster.client.Deposit({ to: "ann", amount: 1 })
+        yield* cluster.advance("1 second")
+        assert.deepInclude(yield* health, { state: "Healthy", unflushedMillis: 0, fsyncMillis: 30 })
+
+        const [unhealthy, healthy, ...others] = logs.lines.filter((line) => line.includes("healthy"))
+        assert.match(unhealthy!, /unhealthy: a write has waited for fsync for \d+ ms \(applied index \d+/)
+        assert.match(healthy!, /is healthy again/)
+        assert.isEmpty(others)
+      })
+    ).pipe(Effect.provide(logs.layer))
+  }
+)
+
+// The health monitor measures the lag, and the age of unfinished writes, with a `Backlog` each.
+it("a backlog knows since when its oldest work has waited, and never understates the age when it is long", () => {
+  const resolutionMillis = 10
+  let finishedPosition = 0
+  const backlog = new Backlog(resolutionMillis, () => finishedPosition)
+  // The work at position n has been waiting since the time 10 * n.
   for (let position = 1; position <= 1_000; position++) backlog.add(position, 10 * position)
-  finished = 100
-  assert.strictEqual(backlog.sinceMillis(), 1_010)
-  finished = 999
-  assert.isAtMost(backlog.sinceMillis()!, 10_000)
-  finished = 1_000
+
+  finishedPosition = 100
+  assert.strictEqual(backlog.sinceMillis(), 10 * 101)
+
+  // A backlog remembers only 256 times. For later work, it may give too early a time, but not too late a one.
+  finishedPosition = 999
+  assert.isAtMost(backlog.sinceMillis()!, 10 * 1_000)
+
+  finishedPosition = 1_000
   assert.isUndefined(backlog.sinceMillis())
 })
 
 if (includesSlow)
-  it.effect("a restarted node that needs long to catch up says so, and warns of nothing", () => {
-    const lines: Array<string> = []
-    const logger = Logger.make(({ logLevel, message }) => void lines.push(`${logLevel}: ${String(message)}`))
-    return Effect.gen(function* () {
-      const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "catch-up", config })
-      const leader = yield* cluster.awaitLeader()
-      const follower = followerOf(cluster, leader)
-      yield* cluster.kill(follower)
-      for (let i = 0; i < 100; i++) yield* cluster.client.Deposit({ to: "ann", amount: 1 })
-      yield* cluster.start(follower)
-      yield* cluster.disk.setWriteLatency(cluster.ownerOf(follower), 200)
-      yield* cluster.advance("30 seconds")
-      assert.match(lines.join("\n"), /^Info: This node is not ready yet: it has not caught up[^]*is healthy/m)
-      assert.isEmpty(lines.filter((line) => !line.startsWith("Info")))
-    }).pipe(Effect.provide(Logger.layer([logger])))
-  })
+  it.effect(
+    "a restarted node that is slow to catch up logs that as information, and not as a warning",
+    () => {
+      const logs = LogCapture.make()
+      return Effect.gen(function* () {
+        const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "catch-up", config })
+        const leader = yield* cluster.awaitLeader()
+        const follower = followerOf(cluster, leader)
+        yield* cluster.kill(follower)
+        for (let i = 0; i < 100; i++) yield* cluster.client.Deposit({ to: "ann", amount: 1 })
+        yield* cluster.start(follower)
+        yield* cluster.disk.setWriteLatency(cluster.ownerOf(follower), 200)
+        yield* cluster.advance("30 seconds")
+        const infoLog = logs.linesAt("Info").join("\n")
+        assert.match(infoLog, /^This node is not ready yet: it has not caught up[^]*is healthy/m)
+        assert.isEmpty(logs.entries.filter(({ level }) => level !== "Info"))
+      }).pipe(Effect.provide(logs.layer))
+    }
+  )

@@ -1,28 +1,38 @@
-/** The metrics of running nodes. */
+/**
+ * Tests the metrics that nodes export, and the log lines that go with some of them. The nodes are real, but
+ * their network, disks and clock are simulated.
+ */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Logger from "effect/Logger"
+import * as Fiber from "effect/Fiber"
 import * as Metric from "effect/Metric"
 import * as Schema from "effect/Schema"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import * as ActionLog from "../../../src/internal/raft/peers/ActionLog.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
+import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import { Bank } from "../../support/Bank.ts"
 
-/** The current values of a node's series, by name and further attributes: `raft_role Leader`. */
-const valuesOf = (node: string) =>
-  Effect.map(Metric.snapshot, (series) =>
-    Object.fromEntries(
-      series.flatMap(({ attributes = {}, id, state }) => {
-        const { group, node: own, ...others } = attributes
-        if (own !== node) return []
-        assert.strictEqual(group, "default")
-        const value = "value" in state ? state.value : "count" in state ? state.count : undefined
-        return [[[id, ...Object.values(others)].join(" "), value]]
-      })
-    )
-  )
+/**
+ * The current values of a node's metrics. Each key is a metric's name, followed by the values of its
+ * attributes other than `node` and `group`, such as "raft_role Leader". A histogram's value is its number of
+ * samples.
+ */
+const metricsOf = (nodeId: string) =>
+  Effect.map(Metric.snapshot, (allSeries) => {
+    const values: Record<string, unknown> = {}
+    for (const { attributes = {}, id, state } of allSeries) {
+      const { group, node, ...otherAttributes } = attributes
+      if (node !== nodeId) continue
+      assert.strictEqual(group, "default")
+      const key = [id, ...Object.values(otherAttributes)].join(" ")
+      if ("value" in state) values[key] = state.value
+      else values[key] = "count" in state ? state.count : undefined
+    }
+    return values
+  })
 
+/** A state machine whose only command throws. */
 class Careless extends StateMachine.Service<Careless>()("test/Careless", {
   state: Schema.Int,
   initial: 0,
@@ -35,23 +45,26 @@ class Careless extends StateMachine.Service<Careless>()("test/Careless", {
   }
 }) {}
 
-const separately = Effect.provideServiceEffect(
+/** Gives a test an empty registry of metrics, so that it does not see those of other tests. */
+const withOwnRegistry = Effect.provideServiceEffect(
   Metric.MetricRegistry,
   Effect.sync(() => new Map())
 )
 
-it.effect("a message counts as dropped if the mailbox has no capacity for it, and is not logged", () =>
-  Effect.gen(function* () {
+it.effect("a message that finds the node's mailbox full is counted as dropped, but not logged", () => {
+  const logs = LogCapture.make()
+  return Effect.gen(function* () {
     const { onQueueFull } = yield* ActionLog.make(() => 0)
     onQueueFull()
-    const values = yield* Metric.snapshot
-    const dropped = values.filter(({ id }) => id === "raft_messages_dropped_total")
+    const allSeries = yield* Metric.snapshot
+    const dropped = allSeries.filter(({ id }) => id === "raft_messages_dropped_total")
     assert.deepStrictEqual(
       dropped.map(({ attributes, state }) => [attributes, state]),
       [[{ reason: "QueueFull" }, { count: 1, incremental: true }]]
     )
-  }).pipe(separately)
-)
+    assert.isEmpty(logs.lines)
+  }).pipe(withOwnRegistry, Effect.provide(logs.layer))
+})
 
 describe("the metrics of a node", () => {
   it.effect("show its role, log, peers and proposals, until it stops", () =>
@@ -60,7 +73,7 @@ describe("the metrics of a node", () => {
       const leader = yield* cluster.awaitLeader()
       for (let i = 0; i < 5; i++) yield* cluster.at(leader).Deposit({ to: "ann", amount: 1 })
       const { appliedIndex, commitIndex, lastIndex, term } = yield* cluster.node(leader).status
-      const values = yield* valuesOf(leader)
+      const values = yield* metricsOf(leader)
       assert.deepInclude(values, {
         "raft_role Leader": 1,
         "raft_role Follower": 0,
@@ -77,32 +90,42 @@ describe("the metrics of a node", () => {
         "raft_proposals_total applied": 5,
         "raft_proposals_total unknown": 0,
         "raft_waiting_calls proposals": 0,
+        // This is a histogram, with one sample for each deposit.
         raft_proposal_duration_seconds: 5,
         raft_oldest_proposal_seconds: 0
       })
 
+      // The stopped node's metrics are removed, and its successor counts the change.
       yield* cluster.stop(leader)
-      assert.isEmpty(yield* valuesOf(leader))
+      assert.isEmpty(yield* metricsOf(leader))
       const next = yield* cluster.awaitLeader()
-      assert.deepInclude(yield* valuesOf(next), { raft_elections_total: 1, raft_leader_changes_total: 1 })
-    }).pipe(separately)
+      assert.deepInclude(yield* metricsOf(next), { raft_elections_total: 1, raft_leader_changes_total: 1 })
+    }).pipe(withOwnRegistry)
   )
 
-  it.effect("show a proposal that is not committed, and count it as unknown after the timeout", () =>
-    Effect.gen(function* () {
-      const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "2" })
-      const leader = yield* cluster.awaitLeader()
-      cluster.network.isolate(leader)
-      const error = yield* Effect.flip(cluster.at(leader).Deposit({ to: "ann", amount: 1 }))
-      assert.strictEqual(error.outcome, "unknown")
-      assert.deepInclude(yield* valuesOf(leader), { "raft_proposals_total unknown": 1 })
-    }).pipe(separately)
+  it.effect(
+    "show a proposal that is not committed, and count its outcome as unknown when its call fails",
+    () =>
+      Effect.gen(function* () {
+        const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "2" })
+        const leader = yield* cluster.awaitLeader()
+        cluster.network.isolate(leader)
+        const deposit = cluster.methods(leader).Deposit({ to: "ann", amount: 1 })
+        const call = yield* Effect.forkChild(Effect.flip(deposit), { startImmediately: true })
+        yield* cluster.advance("100 millis")
+        const whileWaiting = yield* metricsOf(leader)
+        assert.strictEqual(whileWaiting["raft_waiting_calls proposals"], 1)
+        assert.closeTo(Number(whileWaiting["raft_oldest_proposal_seconds"]), 0.1, 0.01)
+
+        const error = yield* cluster.drive(Fiber.join(call))
+        assert.strictEqual(error.outcome, "unknown")
+        assert.deepInclude(yield* metricsOf(leader), { "raft_proposals_total unknown": 1 })
+      }).pipe(withOwnRegistry)
   )
 
-  it.effect("count a command on which the machine throws, at each node, which also logs it", () =>
+  it.effect("count a command whose handler throws, and each of the three nodes logs the error", () =>
     Effect.gen(function* () {
-      const lines: Array<string> = []
-      const logger = Logger.make(({ message }) => void lines.push(String(message)))
+      const logs = LogCapture.make()
       yield* Effect.gen(function* () {
         const cluster = yield* TestCluster.make(Careless, { size: 3, seed: "4" })
         const leader = yield* cluster.awaitLeader()
@@ -110,63 +133,64 @@ describe("the metrics of a node", () => {
         assert.strictEqual(error.reason._tag, "CommandFailed")
         yield* cluster.advance("1 second")
         for (const nodeId of cluster.nodeIds)
-          assert.deepInclude(yield* valuesOf(nodeId), { raft_command_failures_total: 1 })
-      }).pipe(Effect.provide(Logger.layer([logger])))
+          assert.deepInclude(yield* metricsOf(nodeId), { raft_command_failures_total: 1 })
+      }).pipe(Effect.provide(logs.layer))
       assert.lengthOf(
-        lines.filter((line) => line.includes("a mistake")),
+        logs.lines.filter((line) => line.includes("a mistake")),
         3
       )
-    }).pipe(separately)
+    }).pipe(withOwnRegistry)
   )
 
   it.effect("count rejected appends and installed snapshots, which are logged with indexes and terms", () => {
-    const lines: Array<string> = []
+    const logs = LogCapture.make()
     return Effect.gen(function* () {
       const config = { snapshotEveryEntries: 20, snapshotTrailingEntries: 0 }
       const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "4", config })
       const leader = yield* cluster.awaitLeader()
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      const miss = Effect.fnUntraced(function* (commands: number) {
+      /** Cuts the follower off during some commands, so that it rejects the first append afterwards. */
+      const missCommands = Effect.fnUntraced(function* (commands: number) {
         yield* cluster.advance("200 millis")
         cluster.network.isolate(follower)
         for (let i = 0; i < commands; i++) yield* cluster.client.Deposit({ to: "ann", amount: 1 })
         cluster.network.heal()
         yield* cluster.advance("1 second")
       })
-      yield* Effect.andThen(miss(2), miss(2))
-      assert.isAtLeast(Number((yield* valuesOf(follower))["raft_appends_rejected_total"]), 2)
-      assert.lengthOf(lines, 1)
+
+      // Every rejection is counted, but only the first is logged, because the log is throttled.
+      yield* Effect.andThen(missCommands(2), missCommands(2))
+      assert.isAtLeast(Number((yield* metricsOf(follower))["raft_appends_rejected_total"]), 2)
+      assert.lengthOf(logs.lines, 1)
       assert.match(
-        lines[0]!,
+        logs.lines[0]!,
         /^Catching up with the leader n\d in term 1: this node has the log up to index 1, and the leader at least up to \d+$/
       )
 
+      // Now the follower misses so many commands that it needs a snapshot.
       yield* cluster.kill(follower)
       yield* cluster.advance("1 second")
       for (let i = 0; i < 20; i++) yield* cluster.client.Deposit({ to: "ann", amount: 1 })
       yield* cluster.start(follower)
       yield* cluster.advance("1 second")
-      assert.deepInclude(yield* valuesOf(follower), { raft_snapshots_installed_total: 1 })
-      assert.match(lines.at(-1)!, /^Installing the leader's snapshot up to index \d+, term 1/)
-    }).pipe(
-      separately,
-      Effect.provide(Logger.layer([Logger.make(({ message }) => void lines.push(String(message)))]))
-    )
+      assert.deepInclude(yield* metricsOf(follower), { raft_snapshots_installed_total: 1 })
+      assert.match(logs.lines.at(-1)!, /^Installing the leader's snapshot up to index \d+, term 1/)
+    }).pipe(withOwnRegistry, Effect.provide(logs.layer))
   })
 
-  it.effect("have the size of the retained entries", () =>
+  it.effect("show the size of the compacted entries that it retains for a peer that is down", () =>
     Effect.gen(function* () {
       const config = { snapshotEveryEntries: 5, snapshotTrailingBytes: 0 }
       const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "3", config })
       yield* cluster.client.Deposit({ to: "ann", amount: 1 })
-      assert.strictEqual(Number((yield* valuesOf("n1"))["raft_retained_bytes"]), 0)
+      assert.strictEqual(Number((yield* metricsOf("n1"))["raft_retained_bytes"]), 0)
       yield* cluster.stop("n3")
       for (let i = 0; i < 20; i++) yield* cluster.client.Deposit({ to: "ann", amount: 1 })
-      assert.isAbove(Number((yield* valuesOf("n1"))["raft_retained_bytes"]), 0)
-    }).pipe(separately)
+      assert.isAbove(Number((yield* metricsOf("n1"))["raft_retained_bytes"]), 0)
+    }).pipe(withOwnRegistry)
   )
 
-  it.effect("have the size of the newest snapshot and the time to write it", () =>
+  it.effect("show the size of its newest snapshot, and have timed its snapshots", () =>
     Effect.gen(function* () {
       const cluster = yield* TestCluster.make(Bank, {
         size: 1,
@@ -174,9 +198,10 @@ describe("the metrics of a node", () => {
         config: { snapshotEveryEntries: 5 }
       })
       for (let i = 0; i < 10; i++) yield* cluster.client.Deposit({ to: "ann", amount: 1 })
-      const values = yield* valuesOf(cluster.nodeIds[0]!)
+      const values = yield* metricsOf(cluster.nodeIds[0]!)
       assert.isAbove(Number(values["raft_snapshot_bytes"]), 0)
+      // The histogram has at least one sample.
       assert.isAbove(Number(values["raft_snapshot_duration_seconds"]), 0)
-    }).pipe(separately)
+    }).pipe(withOwnRegistry)
   )
 })

@@ -1,4 +1,7 @@
-/** The codec as an adapter uses it. transport-tcp's tests cover invalid bytes. */
+/**
+ * Tests the public codec for messages between peers, as the author of a transport would use it. The tests of
+ * transport-tcp cover invalid bytes.
+ */
 import { LogEntry, RaftMessage } from "@effect-raft/core"
 import { fingerprint, raftMessage } from "@effect-raft/testing/internal/contracts/RaftMessageArbitrary"
 import { assert, it } from "@effect/vitest"
@@ -7,21 +10,30 @@ it.prop(
   "a message is the same after encoding and decoding, also inside a larger buffer",
   [raftMessage],
   ([message]) => {
-    const bytes = RaftMessage.encodedBytes(message)
-    const buffer = RaftMessage.encode(message, new Uint8Array(bytes + 10).fill(0xff), 3)
+    const sizeBytes = RaftMessage.encodedBytes(message)
+    // In the larger buffer, the message has other bytes before and after it.
+    const offset = 3
+    const buffer = RaftMessage.encode(message, new Uint8Array(sizeBytes + 10).fill(0xff), offset)
     for (const decoded of [
       RaftMessage.decode(RaftMessage.encode(message)),
-      RaftMessage.decode(buffer, 3, 3 + bytes)
+      RaftMessage.decode(buffer, offset, offset + sizeBytes)
     ]) {
       if (decoded instanceof RaftMessage.MalformedMessage) throw decoded
+      // Two messages have the same fingerprint exactly if they are equal.
       assert.deepStrictEqual(fingerprint(decoded), fingerprint(message))
     }
   }
 )
 
-it("refuses a target that is too small, and bytes after a message", () => {
-  const message = { _tag: "ReadIndex", term: LogEntry.Term.make(1), requestId: 7 } as const
-  assert.throws(() => RaftMessage.encode(message, new Uint8Array(16)), RangeError)
-  const decoded = RaftMessage.decode(RaftMessage.encode(message, new Uint8Array(20)))
+const readIndex = { _tag: "ReadIndex", term: LogEntry.Term.make(1), requestId: 7 } as const
+/** The encoded size of `readIndex`. */
+const readIndexBytes = 17
+
+it("encoding into a buffer that is one byte too small throws", () => {
+  assert.throws(() => RaftMessage.encode(readIndex, new Uint8Array(readIndexBytes - 1)), RangeError)
+})
+
+it("decoding reports extra bytes after a message", () => {
+  const decoded = RaftMessage.decode(RaftMessage.encode(readIndex, new Uint8Array(readIndexBytes + 3)))
   assert.propertyVal(decoded, "detail", "3 unexpected bytes at the end of a message")
 })

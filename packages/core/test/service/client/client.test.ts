@@ -1,4 +1,12 @@
-/** A remote client finds and follows the leader, repeats only what is safe, and all its calls end. */
+/**
+ * Tests that a remote client finds and follows the leader, repeats only the calls that are safe to repeat,
+ * and ends every call. An _endpoint_ is an address at which the client looks for a node. These clients have
+ * no sessions, so they can't repeat a command that may have been applied.
+ *
+ * The clients and the nodes are real, but the networks, disks and clock are simulated. The state machine is
+ * `Tally`: `Append` adds a text, and it and `Count` both return the number of texts. `cluster.drive` advances
+ * the clock until a call ends, so a call that is not driven must end without waiting for a timer.
+ */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -10,26 +18,29 @@ import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import { encodeText } from "../../../../../tests/support/fixtures/Journal.ts"
 import { addressOf, clientTest, type TallyCluster, whileLeaderCrashes } from "../../support/ClientTest.ts"
 
+/** The other two nodes of a cluster of three. */
 const others = (cluster: TallyCluster, nodeId: NodeId) =>
   cluster.nodeIds.filter((other) => other !== nodeId) as [NodeId, NodeId]
 
-/** The outcome of a call, driven to its end. */
-const settle = <A, E>(cluster: TallyCluster, call: Effect.Effect<A, E>) =>
+/** Advances the clock until a call ends, if need be beyond the client's timeout, and returns its `Result`. */
+const resultOf = <A, E>(cluster: TallyCluster, call: Effect.Effect<A, E>) =>
   cluster.drive(Effect.result(call), { within: "30 seconds" })
 
 clientTest("a client finds the leader from any one endpoint", { size: 3 }, (cluster, remote) =>
   Effect.gen(function* () {
-    yield* cluster.awaitLeader()
-    for (const [place, nodeId] of cluster.nodeIds.entries()) {
+    const leader = yield* cluster.awaitLeader()
+    for (const [position, nodeId] of cluster.nodeIds.entries()) {
       const client = yield* remote.client({ endpoints: [addressOf(nodeId)] })
-      assert.strictEqual(yield* cluster.drive(client.Append({ text: `from ${nodeId}` })), place + 1)
-      assert.strictEqual(yield* cluster.drive(client.Count()), place + 1)
+      assert.strictEqual(yield* cluster.drive(client.Append({ text: `from ${nodeId}` })), position + 1)
+      assert.strictEqual(yield* cluster.drive(client.Count()), position + 1)
     }
+    // `cut` returns how many connections it has broken. All three clients had one to the leader.
+    assert.strictEqual(remote.clientNetwork.cut(addressOf(leader)), 3)
   })
 )
 
 clientTest(
-  "a client that knows only a follower returns to the leader after it has lost its connection there",
+  "a client that knows only a follower continues after losing its connection to the leader, and soon returns there",
   { size: 3 },
   (cluster, remote) =>
     Effect.gen(function* () {
@@ -37,15 +48,25 @@ clientTest(
       const client = yield* remote.client({ endpoints: [addressOf(others(cluster, leader)[0])] })
       assert.strictEqual(yield* cluster.drive(client.Append({ text: "before" })), 1)
       assert.strictEqual(remote.clientNetwork.cut(addressOf(leader)), 1)
-      assert.deepStrictEqual(yield* settle(cluster, client.Append({ text: "after" })), Result.succeed(2))
+      assert.deepStrictEqual(yield* resultOf(cluster, client.Append({ text: "after" })), Result.succeed(2))
+
+      // The follower has forwarded that command. After at most a second, the next call makes the client
+      // dial the leader again (see `LeaderSearch`).
+      yield* cluster.advance("1 second")
+      yield* cluster.drive(client.Append({ text: "later" }))
+      yield* cluster.advance("10 millis")
+      assert.strictEqual(remote.clientNetwork.cut(addressOf(leader)), 1)
     })
 )
 
-clientTest("a client waits for the first leader", { size: 3 }, (cluster, remote) =>
-  Effect.gen(function* () {
-    const client = yield* remote.client()
-    assert.strictEqual(yield* cluster.drive(client.Append({ text: "early" })), 1)
-  })
+clientTest(
+  "a command that is sent before the first election succeeds after it",
+  { size: 3 },
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const client = yield* remote.client()
+      assert.strictEqual(yield* cluster.drive(client.Append({ text: "early" })), 1)
+    })
 )
 
 clientTest("a client skips endpoints without a node", { size: 3 }, (cluster, remote) =>
@@ -76,32 +97,36 @@ clientTest(
   (cluster, remote) =>
     Effect.gen(function* () {
       const client = yield* remote.client()
+      // This makes 200 calls with the texts "0" to "199", and kills the leader in the middle of them.
       const outcomes = yield* whileLeaderCrashes(cluster, remote, (text) => client.Append({ text }))
-      const all = yield* cluster.drive(client.Count())
-      const next = yield* cluster.awaitLeader()
-      const applied = yield* cluster.read((state) => state, next)
-      assert.strictEqual(applied.length, all)
-      for (const [i, outcome] of outcomes.entries()) {
-        const times = applied.filter((command) => command === `${i}`).length
-        if (Result.isSuccess(outcome)) assert.strictEqual(times, 1)
+      const count = yield* cluster.drive(client.Count())
+      const nextLeader = yield* cluster.awaitLeader()
+      const applied = yield* cluster.read((state) => state, nextLeader)
+      assert.strictEqual(applied.length, count)
+
+      for (const [position, outcome] of outcomes.entries()) {
+        const timesApplied = applied.filter((command) => command === `${position}`).length
+        if (Result.isSuccess(outcome)) assert.strictEqual(timesApplied, 1)
         else {
           assert.strictEqual(outcome.failure.reason._tag, "OutcomeUnknown")
-          assert.isAtMost(times, 1)
+          assert.isAtMost(timesApplied, 1)
         }
       }
+      // Only the calls that were in flight during the crash may fail, so most must have succeeded.
       assert.isAtLeast(outcomes.filter(Result.isSuccess).length, 150)
     })
 )
 
 clientTest(
-  "after a lost answer a command has an unknown outcome, and a query is repeated",
+  "when a connection breaks before the answers arrive, a command has an unknown outcome, and a query is repeated",
   { size: 1 },
   (cluster, remote) =>
     Effect.gen(function* () {
-      const [only] = cluster.nodeIds as [NodeId]
+      const [nodeId] = cluster.nodeIds as [NodeId]
       yield* cluster.awaitLeader()
       const client = yield* remote.client()
       yield* cluster.drive(client.Append({ text: "first" }))
+
       const command = yield* Effect.forkChild(Effect.result(client.Append({ text: "second" })), {
         startImmediately: true
       })
@@ -109,10 +134,11 @@ clientTest(
         startImmediately: true
       })
       // Both requests were sent, and neither answer has arrived.
-      assert.strictEqual(remote.clientNetwork.cut(addressOf(only)), 1)
-      const proposed = yield* cluster.drive(Fiber.join(command))
-      assert.isTrue(Result.isFailure(proposed) && proposed.failure.reason._tag === "OutcomeUnknown")
-      assert.isTrue(Result.isFailure(proposed) && proposed.failure.outcome === "unknown")
+      assert.strictEqual(remote.clientNetwork.cut(addressOf(nodeId)), 1)
+
+      const commandResult = yield* cluster.drive(Fiber.join(command))
+      assert.isTrue(Result.isFailure(commandResult) && commandResult.failure.reason._tag === "OutcomeUnknown")
+      assert.isTrue(Result.isFailure(commandResult) && commandResult.failure.outcome === "unknown")
       assert.isTrue(Result.isSuccess(yield* cluster.drive(Fiber.join(query))))
     })
 )
@@ -125,18 +151,22 @@ clientTest(
       const leader = yield* cluster.awaitLeader()
       const client = yield* remote.client({ timeout: 1000 })
       yield* cluster.drive(client.Append({ text: "x" }))
+
+      // The leader receives this command, but has no majority to commit it.
       for (const follower of others(cluster, leader)) yield* remote.kill(follower)
-      const sent = yield* settle(cluster, client.Append({ text: "sent" }))
+      const sent = yield* resultOf(cluster, client.Append({ text: "sent" }))
       assert.isTrue(Result.isFailure(sent) && sent.failure.outcome === "unknown")
+
+      // No node is left to receive this one.
       yield* remote.kill(leader)
-      const unsent = yield* settle(cluster, client.Append({ text: "unsent" }))
+      const unsent = yield* resultOf(cluster, client.Append({ text: "unsent" }))
       assert.isTrue(Result.isFailure(unsent) && unsent.failure.reason._tag === "Unreachable")
       assert.isTrue(Result.isFailure(unsent) && unsent.failure.outcome === "none")
     })
 )
 
 clientTest(
-  "commands work, also with failFast and with a key, if only a follower can be reached",
+  "commands succeed through a follower if the leader is closed to clients, also with failFast or an idempotency key",
   { size: 3 },
   (cluster, remote) =>
     Effect.gen(function* () {
@@ -146,22 +176,26 @@ clientTest(
       const client = yield* remote.client({ endpoints: [addressOf(follower)], timeout: 1000 })
       const idempotencyKey = crypto.randomUUID()
       assert.strictEqual(yield* client.Append({ text: "x" }, { failFast: true, idempotencyKey }), 1)
+      // The same key gets the first reply again, and appends nothing.
       assert.strictEqual(yield* client.Append({ text: "x" }, { idempotencyKey }), 1)
       assert.strictEqual(yield* client.Append({ text: "x" }), 2)
     })
 )
 
 clientTest(
-  "a client reaches the leader by its own endpoint if the address that other nodes give cannot be reached",
+  "a client reaches the leader at one of its own endpoints if the leader's advertised address is unreachable",
   { size: 3 },
   (cluster, remote) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const [follower] = others(cluster, leader)
       yield* remote.close(leader)
+      // As with a container's published port, the leader is reachable at an address that its peers don't
+      // know.
       yield* remote.clientNetwork.listen("published", cluster.node(leader)["~clientService"])
       const client = yield* remote.client({ endpoints: [addressOf(follower), "published"] })
       assert.strictEqual(yield* cluster.drive(client.Append({ text: "x" })), 1)
+      assert.strictEqual(remote.clientNetwork.cut("published"), 1, "the client was connected there")
     })
 )
 
@@ -187,6 +221,7 @@ clientTest(
       const { message } = yield* cluster.drive(Effect.flip(client.sendCommand(encodeText("x"))))
       assert.include(message, "runs the state machine test/Tally, but the client expects app/Stock")
       assert.include(message, "Set the client's groupId")
+      // The next text is the first in the list, so the refused one was not applied.
       assert.strictEqual(yield* cluster.at().Append({ text: "y" }), 1)
     })
 )
@@ -200,37 +235,39 @@ clientTest(
       const clientService = cluster.node(nodeId)["~clientService"]
       const client = yield* remote.client()
       yield* cluster.drive(client.Append({ text: "x" }))
+
+      // The same address now answers with the id of another cluster.
+      const otherClusterId = ClusterId.make("d".repeat(32))
       yield* remote.close(nodeId)
       yield* remote.clientNetwork.listen(addressOf(nodeId), {
         ...clientService,
-        handshake: () => ({ ...clientService.handshake(), clusterId: ClusterId.make("d".repeat(32)) })
+        handshake: () => ({ ...clientService.handshake(), clusterId: otherClusterId })
       })
       const { message } = yield* cluster.drive(Effect.flip(client.Append({ text: "y" })), {
         within: "30 seconds"
       })
-      assert.include(message, `belongs to cluster ${"d".repeat(32)}, but the client expects cluster`)
+      assert.include(message, `belongs to cluster ${otherClusterId}, but the client expects cluster`)
+      // The next text is the second in the list, so "y" was not applied.
       assert.strictEqual(yield* cluster.at().Append({ text: "z" }), 2)
     })
 )
 
-clientTest(
-  "a client does not use a node that belongs to no cluster yet, which may create another one",
-  { size: 1 },
-  (cluster, remote) =>
-    Effect.gen(function* () {
-      const nodeId = yield* cluster.awaitLeader()
-      const clientService = cluster.node(nodeId)["~clientService"]
-      yield* remote.close(nodeId)
-      yield* remote.clientNetwork.listen(addressOf(nodeId), {
-        ...clientService,
-        handshake: () => ({ ...clientService.handshake(), clusterId: null })
-      })
-      const client = yield* remote.client()
-      const { message } = yield* cluster.drive(Effect.flip(client.Append({ text: "y" })), {
-        within: "30 seconds"
-      })
-      assert.include(message, "does not belong to a cluster yet")
+// Such a node could create a different cluster while the client is connected to it.
+clientTest("a client does not use a node that belongs to no cluster yet", { size: 1 }, (cluster, remote) =>
+  Effect.gen(function* () {
+    const nodeId = yield* cluster.awaitLeader()
+    const clientService = cluster.node(nodeId)["~clientService"]
+    yield* remote.close(nodeId)
+    yield* remote.clientNetwork.listen(addressOf(nodeId), {
+      ...clientService,
+      handshake: () => ({ ...clientService.handshake(), clusterId: null })
     })
+    const client = yield* remote.client()
+    const { message } = yield* cluster.drive(Effect.flip(client.Append({ text: "y" })), {
+      within: "30 seconds"
+    })
+    assert.include(message, "does not belong to a cluster yet")
+  })
 )
 
 clientTest("calls beyond maxCalls fail immediately, without an effect", { size: 3 }, (cluster, remote) =>
@@ -238,13 +275,18 @@ clientTest("calls beyond maxCalls fail immediately, without an effect", { size: 
     const leader = yield* cluster.awaitLeader()
     const client = yield* remote.client({ maxCalls: 10 })
     yield* cluster.drive(client.Append({ text: "x" }))
+
+    // Without a majority, ten calls stay pending, and the eleventh exceeds the limit.
     for (const follower of others(cluster, leader)) yield* remote.kill(follower)
     const calls = yield* Effect.forEach(Array.from({ length: 10 }), () =>
       Effect.forkChild(client.Append({ text: "y" }), { startImmediately: true })
     )
     const refused = yield* Effect.result(client.Append({ text: "z" }))
     assert.isTrue(Result.isFailure(refused) && refused.failure.reason._tag === "Overloaded")
+    assert.isTrue(Result.isFailure(refused) && refused.failure.outcome === "none")
     assert.strictEqual(client.channel.pendingCalls(), 10)
+
+    // Interrupted calls no longer count towards the limit.
     for (const call of calls) yield* Fiber.interrupt(call)
     assert.strictEqual(client.channel.pendingCalls(), 0)
   })
@@ -257,7 +299,7 @@ clientTest(
     Effect.gen(function* () {
       yield* cluster.awaitLeader()
       const client = yield* remote.client()
-      // The client respects the node's limit, so all of them succeed, four at a time.
+      // The node refuses requests beyond its limit, so all 20 succeed only if the client holds them back.
       const counts = yield* cluster.drive(
         Effect.forEach(Array.from({ length: 20 }), () => client.Append({ text: "x" }), {
           concurrency: "unbounded"
@@ -276,6 +318,7 @@ clientTest("an isolated follower answers stale queries", { size: 3 }, (cluster, 
     const [follower] = others(cluster, leader)
     const writer = yield* remote.client()
     yield* cluster.drive(writer.Append({ text: "x" }))
+    // The first entry that it applies is the leader's no-op.
     yield* cluster.until("the follower has applied it", () => cluster.applied(follower).length > 1)
     const reader = yield* remote.client({ endpoints: [addressOf(follower)], queryAt: "any" })
     cluster.network.isolate(follower)
@@ -292,10 +335,12 @@ clientTest("a deposed leader answers no linearizable query", { size: 3 }, (clust
       timeout: 2000
     })
     assert.strictEqual(yield* cluster.drive(reader.Count()), 0)
+
+    // The reader can still reach the old leader, which misses a write at the new one.
     cluster.network.isolate(deposed)
     yield* cluster.awaitLeader({ among: others(cluster, deposed) })
     const writer = yield* remote.client({ endpoints: others(cluster, deposed).map(addressOf) })
     yield* cluster.drive(writer.Append({ text: "x" }))
-    assert.isTrue(Result.isFailure(yield* settle(cluster, reader.Count())))
+    assert.isTrue(Result.isFailure(yield* resultOf(cluster, reader.Count())))
   })
 )

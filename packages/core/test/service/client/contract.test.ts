@@ -1,11 +1,15 @@
-/** The client transport in memory meets the contract of client transports. */
+/**
+ * Runs the shared tests that every client transport must pass (`RaftClientTransportContract`) against the
+ * in-memory transport. A _site_ is what those tests need: a transport, a way to listen for its clients, and
+ * an address at which nobody listens.
+ */
 import { describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as MemoryClientTransport from "../../../src/internal/service/ports/MemoryClientTransport.ts"
 import * as RaftClientTransportContract from "../../../../../tests/support/RaftClientTransportContract.ts"
 
 describe("MemoryClientTransport", () => {
-  const site = Effect.map(
+  const makeSite = Effect.map(
     MemoryClientTransport.make,
     ({ listen, transport }): RaftClientTransportContract.Site => ({
       transport,
@@ -13,5 +17,5 @@ describe("MemoryClientTransport", () => {
       nowhere: "nowhere"
     })
   )
-  for (const { name, run } of RaftClientTransportContract.cases(site)) it.live(name, () => run)
+  for (const { name, run } of RaftClientTransportContract.cases(makeSite)) it.live(name, () => run)
 })

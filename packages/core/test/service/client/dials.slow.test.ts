@@ -1,4 +1,15 @@
-/** How often clients dial when nodes are slow. A slow node must not get more work because it is slow. */
+/**
+ * Tests how often clients dial when nodes are slow. A node must not get more work because it is slow. The
+ * clients and the nodes are real. The networks and the clock are simulated, and `setUp` adds the delays.
+ *
+ * - An _endpoint_ is an address at which a client looks for a node.
+ * - A _dial_ is an attempt to connect. It ends with a _handshake_, in which a follower also names the leader.
+ * - After the _connect timeout_ (1 second), a client tries the next endpoint. But it lets the handshake
+ *   continue, for up to eight connect timeouts in all.
+ * - A _spare_ is an open connection that the client is not using. It is closed after 5 seconds.
+ * - After the _stall timeout_ (300 ms) without an answer, a client asks another node for a new leader, with the
+ *   request `AwaitLeader`.
+ */
 import { assert } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
@@ -23,63 +34,65 @@ import {
 import { Tally } from "../../support/Tally.ts"
 
 /**
- * Each node works off its handshakes one at a time, also those whose client has left. The leader is the first
- * endpoint, and the endpoint "silent" never answers.
+ * Waits for a leader, and returns `connect`, which makes a client whose transport the test can observe and
+ * disturb. By default, that client knows all `endpoints`, of which the first is the leader's.
+ *
+ * Each node handles its handshakes one at a time, even those whose client has given up, so needless dials
+ * delay the others. A dial to the special endpoint "silent" never ends.
  */
 const setUp = Effect.fnUntraced(function* (cluster: TallyCluster, { clientNetwork }: RemoteAccess) {
   const leader = yield* cluster.awaitLeader()
   yield* cluster.advance(100)
   const endpoints = [leader, ...cluster.nodeIds.filter((id) => id !== leader)].map(addressOf)
-  const processors = new Map(endpoints.map((endpoint) => [endpoint, Semaphore.makeUnsafe(1)]))
-  const run = yield* FiberSet.makeRuntime<never, unknown, never>()
+  const handshakeLocks = new Map(endpoints.map((endpoint) => [endpoint, Semaphore.makeUnsafe(1)]))
+  const runInBackground = yield* FiberSet.makeRuntime<never, unknown, never>()
+  const runAfter = (millis: number, action: () => unknown) =>
+    runInBackground(Effect.delay(Effect.sync(action), millis))
+
+  /**
+   * How long a node needs for a handshake, and a request to reach its node. Tests change both at any time.
+   */
   const delays = { handshakeMillis: 0, requestMillis: 0 }
+  /** The endpoint of each dial so far. */
   const dials: Array<string> = []
+  /** The tag of each request so far. */
   const sent: Array<string> = []
-  /** The endpoints whose host answers no dial. */
+  /** The endpoints whose host does not answer, so that a dial fails at its `dialTimeoutMillis`. */
   const vanished = new Set<string>()
-  /** The nodes that answer each request with a redirect, and its target. */
+  /** The endpoints that answer each request with a redirect, and the address that each of them names. */
   const redirects = new Map<string, string>()
+
   const transport = RaftClientTransport.of({
     ...clientNetwork.transport,
     connect: Effect.fnUntraced(function* (options) {
-      dials.push(options.endpoint)
-      if (options.endpoint === "silent") return yield* Effect.never
-      if (vanished.has(options.endpoint)) {
+      const { endpoint } = options
+      dials.push(endpoint)
+      if (endpoint === "silent") return yield* Effect.never
+      if (vanished.has(endpoint)) {
         yield* Effect.sleep(options.dialTimeoutMillis ?? Infinity)
-        return yield* new ConnectFailed({ endpoint: options.endpoint, detail: "no answer", isRefusal: false })
+        return yield* new ConnectFailed({ endpoint, detail: "no answer", isRefusal: false })
       }
-      if (cluster.nodeIds.some((id) => addressOf(id) === options.endpoint && cluster.isUp(id)))
-        yield* Fiber.join(
-          run(processors.get(options.endpoint)!.withPermit(Effect.sleep(delays.handshakeMillis)))
-        )
+      const isNodeUp = cluster.nodeIds.some((id) => addressOf(id) === endpoint && cluster.isUp(id))
+      if (isNodeUp) {
+        // The node's work has a fiber of its own, so that it continues if this dial is interrupted.
+        const work = handshakeLocks.get(endpoint)!.withPermit(Effect.sleep(delays.handshakeMillis))
+        yield* Fiber.join(runInBackground(work))
+      }
       const { handshake, send } = yield* clientNetwork.transport.connect(options)
       return {
         handshake,
         send: (request) => {
           sent.push(request._tag)
-          const leaderAt = redirects.get(options.endpoint)
+          const leaderAt = redirects.get(endpoint)
           if (leaderAt !== undefined) {
-            const answer = {
-              _tag: "Failed",
-              id: request.id,
-              reason: new NotLeader({ leader }),
-              leaderAt
-            } as const
-            run(
-              Effect.delay(
-                Effect.sync(() => options.handler.onAnswers([answer])),
-                1
-              )
+            const reason = new NotLeader({ leader })
+            runAfter(1, () =>
+              options.handler.onAnswers([{ _tag: "Failed", id: request.id, reason, leaderAt }])
             )
             return true
           }
           if (delays.requestMillis === 0) return send(request)
-          run(
-            Effect.delay(
-              Effect.sync(() => send(request)),
-              delays.requestMillis
-            )
-          )
+          runAfter(delays.requestMillis, () => send(request))
           return true
         }
       }
@@ -94,47 +107,60 @@ const setUp = Effect.fnUntraced(function* (cluster: TallyCluster, { clientNetwor
   return { connect, delays, dials, endpoints, leader, redirects, sent, vanished }
 })
 
-const three = { size: 3 }
+const threeNodes = { size: 3 }
+/** The payload of every `Append`, which returns the number of texts that have been appended so far. */
 const text = "x"
-const all = { concurrency: "unbounded" } as const
 
-clientTest("at a failover, each client dials each busy node at most once", three, (cluster, remote) =>
+clientTest("at a failover, each client dials each busy node at most once", threeNodes, (cluster, remote) =>
   Effect.gen(function* () {
     const { connect, delays, dials, endpoints, leader } = yield* setUp(cluster, remote)
-    const clients = yield* Effect.replicateEffect(connect(), 20)
-    const writeAll = cluster.drive(Effect.forEach(clients, ({ Append }) => Append({ text }), all))
-    yield* writeAll
+    const clientCount = 20
+    const clients = yield* Effect.replicateEffect(connect(), clientCount)
+    const writeWithAll = cluster.drive(
+      Effect.forEach(clients, ({ Append }) => Append({ text }), { concurrency: "unbounded" })
+    )
+    yield* writeWithAll
+
+    // The leader crashes. A node needs five seconds for the handshakes of all clients, so most of them
+    // exceed the connect timeout.
     dials.length = 0
     delays.handshakeMillis = 250
     yield* remote.kill(leader)
-    assert.strictEqual(Math.max(...(yield* writeAll)), 40)
-    for (const endpoint of endpoints.slice(1))
-      assert.isAtMost(dials.filter((each) => each === endpoint).length, 20)
-    assert.isAtMost(dials.length, 3 * 20)
+    const counts = yield* writeWithAll
+    assert.strictEqual(Math.max(...counts), 2 * clientCount)
+    for (const survivor of endpoints.slice(1))
+      assert.isAtMost(dials.filter((endpoint) => endpoint === survivor).length, clientCount)
+    assert.isAtMost(dials.length, endpoints.length * clientCount)
 
     yield* cluster.advance("8 seconds")
-    assert.strictEqual(remote.clientNetwork.connections(), 20, "the spare connections are closed")
+    assert.strictEqual(remote.clientNetwork.connections(), clientCount, "the spare connections are closed")
   })
 )
 
-clientTest("a subscription dials each slow node once, and keeps one connection", three, (cluster, remote) =>
-  Effect.gen(function* () {
-    const { connect, delays, dials, endpoints } = yield* setUp(cluster, remote)
-    delays.handshakeMillis = 5500
-    yield* cluster.drive(Stream.runHead((yield* connect()).Count.changes()))
-    assert.sameMembers(dials, endpoints)
-    yield* cluster.advance("8 seconds")
-    assert.strictEqual(remote.clientNetwork.connections(), 1)
-  })
+clientTest(
+  "a subscription dials each slow node once, and keeps one connection",
+  threeNodes,
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const { connect, delays, dials, endpoints } = yield* setUp(cluster, remote)
+      // That is long enough for the client to go through all endpoints and return to the first.
+      delays.handshakeMillis = 5500
+      const { Count } = yield* connect()
+      yield* cluster.drive(Stream.runHead(Count.changes()))
+      assert.sameMembers(dials, endpoints)
+      yield* cluster.advance("8 seconds")
+      assert.strictEqual(remote.clientNetwork.connections(), 1)
+    })
 )
 
-for (const [requestMillis, probes] of [
-  [200, 0],
-  [900, 1]
-] as const)
+// Only the second leader exceeds the stall timeout. The client then asks one other node, once for all calls.
+for (const { extraDials, requestMillis, result } of [
+  { requestMillis: 200, extraDials: 0, result: "no extra dial" },
+  { requestMillis: 900, extraDials: 1, result: "one extra dial in all" }
+])
   clientTest(
-    `a leader that answers in ${requestMillis} ms causes ${probes} more dials`,
-    three,
+    `20 calls to a leader that answers in ${requestMillis} ms cause ${result}`,
+    threeNodes,
     (cluster, remote) =>
       Effect.gen(function* () {
         const { connect, delays, dials } = yield* setUp(cluster, remote)
@@ -142,54 +168,70 @@ for (const [requestMillis, probes] of [
         delays.requestMillis = requestMillis
         for (let count = 1; count <= 20; count++)
           assert.strictEqual(yield* cluster.drive(client.Append({ text })), count)
-        assert.lengthOf(dials, 1 + probes)
+        assert.lengthOf(dials, 1 + extraDials)
+        // The connection for that question is closed 30 seconds after the stall, of which the calls took 18.
         yield* cluster.advance("13 seconds")
         assert.strictEqual(remote.clientNetwork.connections(), 1)
       })
   )
 
 clientTest(
-  "a silent endpoint costs one connect timeout, and is dialled again only after eight",
-  three,
+  "a silent endpoint delays a call by one connect timeout, and is dialled again only after eight of them",
+  threeNodes,
   (cluster, remote) =>
     Effect.gen(function* () {
       const { connect, dials, endpoints } = yield* setUp(cluster, remote)
       const client = yield* connect({ endpoints: ["silent", ...endpoints] })
       assert.strictEqual(yield* cluster.drive(client.Append({ text }), { within: 1050 }), 1)
+
+      // A client that knows no other endpoint keeps trying until its call times out, after ten seconds.
       dials.length = 0
-      const lost = yield* connect({ endpoints: ["silent"] })
-      yield* cluster.drive(Effect.flip(lost.Append({ text })), { within: "11 seconds" })
+      const stranded = yield* connect({ endpoints: ["silent"] })
+      const call = yield* Effect.forkChild(Effect.flip(stranded.Append({ text })), { startImmediately: true })
+      yield* cluster.advance(7900)
+      assert.lengthOf(dials, 1)
+      yield* cluster.drive(Fiber.join(call), { within: 3100 })
       assert.lengthOf(dials, 2)
     })
 )
 
-clientTest("a refusal that arrives after the connect timeout reaches the caller", three, (cluster, remote) =>
-  Effect.gen(function* () {
-    const { connect, delays } = yield* setUp(cluster, remote)
-    delays.handshakeMillis = 1500
-    const { Append } = yield* connect({ clusterName: "other" })
-    assert.include(
-      (yield* cluster.drive(Effect.flip(Append({ text })), { within: "4 seconds" })).message,
-      "refuses"
-    )
-  })
-)
-
-clientTest("a client does not follow the redirect of an old handshake", three, (cluster, remote) =>
-  Effect.gen(function* () {
-    const { connect, dials, endpoints, leader } = yield* setUp(cluster, remote)
-    const follower = cluster.nodeIds.find((id) => id !== leader)!
-    const { Append } = yield* connect({ endpoints: [addressOf(follower)] })
-    yield* cluster.drive(Append({ text }))
-    yield* cluster.drive(cluster.raftNode(leader).transferLeadership({ to: follower }))
-    assert.strictEqual(yield* cluster.drive(Append({ text }), { within: 100 }), 2)
-    assert.deepStrictEqual(dials, [addressOf(follower), endpoints[0]])
-  })
+clientTest(
+  "a refusal that arrives after the connect timeout reaches the caller",
+  threeNodes,
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const { connect, delays } = yield* setUp(cluster, remote)
+      delays.handshakeMillis = 1500
+      // The nodes refuse a client that names another cluster.
+      const { Append } = yield* connect({ clusterName: "other" })
+      const error = yield* cluster.drive(Effect.flip(Append({ text })), { within: "4 seconds" })
+      assert.include(error.message, "refuses")
+    })
 )
 
 clientTest(
-  "a client keeps its connection to a node that has redirected a command",
-  three,
+  "a client that reuses a spare ignores the former leader that its handshake has named",
+  threeNodes,
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const { connect, dials, endpoints, leader } = yield* setUp(cluster, remote)
+      const follower = cluster.nodeIds.find((id) => id !== leader)!
+      // The follower's handshake names the leader, so the client goes there, and keeps a spare to the
+      // follower.
+      const { Append } = yield* connect({ endpoints: [addressOf(follower)] })
+      yield* cluster.drive(Append({ text }))
+
+      // The follower becomes the leader. The client must stay with it, although the old handshake says
+      // otherwise.
+      yield* cluster.drive(cluster.raftNode(leader).transferLeadership({ to: follower }))
+      assert.strictEqual(yield* cluster.drive(Append({ text }), { within: 100 }), 2)
+      assert.deepStrictEqual(dials, [addressOf(follower), endpoints[0]])
+    })
+)
+
+clientTest(
+  "a client dials each node only once while the leadership moves away and back",
+  threeNodes,
   (cluster, remote) =>
     Effect.gen(function* () {
       const { connect, dials, leader } = yield* setUp(cluster, remote)
@@ -204,21 +246,29 @@ clientTest(
     })
 )
 
-clientTest("after an eviction, a client logs in again instead of using a spare", three, (cluster, remote) =>
-  Effect.gen(function* () {
-    const { connect, dials, endpoints } = yield* setUp(cluster, remote)
-    const { Count } = yield* connect({ endpoints: [endpoints[1]!] })
-    yield* cluster.drive(Count())
-    const eviction = { isEvicted: true, isSilent: false }
-    remote.clientNetwork.cut(endpoints[0]!, eviction)
-    yield* cluster.drive(Count())
-    assert.deepStrictEqual(dials, [endpoints[1], endpoints[0], endpoints[1], endpoints[0]])
-  })
+// A node _evicts_ a client by closing its connection on purpose, for example because its login is
+// out of date. The client's spares were opened with the same login.
+clientTest(
+  "after an eviction, a client dials again instead of using a spare",
+  threeNodes,
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const { connect, dials, endpoints } = yield* setUp(cluster, remote)
+      const leaderAddress = endpoints[0]!
+      const followerAddress = endpoints[1]!
+      // The client is redirected to the leader, and keeps a spare to the follower.
+      const { Count } = yield* connect({ endpoints: [followerAddress] })
+      yield* cluster.drive(Count())
+      const eviction = { isEvicted: true, isSilent: false }
+      remote.clientNetwork.cut(leaderAddress, eviction)
+      yield* cluster.drive(Count())
+      assert.deepStrictEqual(dials, [followerAddress, leaderAddress, followerAddress, leaderAddress])
+    })
 )
 
 clientTest(
   "a client dials an address again after its host was silent for two connect timeouts",
-  three,
+  threeNodes,
   (cluster, remote) =>
     Effect.gen(function* () {
       const { connect, endpoints, vanished } = yield* setUp(cluster, remote)
@@ -226,6 +276,7 @@ clientTest(
       const { Append } = yield* connect({ endpoints: [endpoints[0]!], connectTimeout: 500 })
       const write = yield* Effect.forkChild(Append({ text }), { startImmediately: true })
       yield* cluster.advance(100)
+      // The host is back, but the first dial hangs until 1000 ms. Only a second one can succeed.
       vanished.clear()
       assert.strictEqual(yield* cluster.drive(Fiber.join(write), { within: 1000 }), 1)
     })
@@ -233,11 +284,12 @@ clientTest(
 
 clientTest(
   "a node that is listed twice is asked about a stalled leader only once",
-  three,
+  threeNodes,
   (cluster, remote) =>
     Effect.gen(function* () {
       const { connect, delays, endpoints, sent } = yield* setUp(cluster, remote)
-      const { Append } = yield* connect({ endpoints: endpoints.toSpliced(1, 0, endpoints[1]!) })
+      const withFollowerTwice = endpoints.toSpliced(1, 0, endpoints[1]!)
+      const { Append } = yield* connect({ endpoints: withFollowerTwice })
       Object.assign(delays, { handshakeMillis: 10, requestMillis: 900 })
       yield* cluster.drive(Append({ text }))
       assert.lengthOf(
@@ -249,10 +301,11 @@ clientTest(
 
 clientTest(
   "a handshake with the leader that finishes while the client waits for another node is used at once",
-  three,
+  threeNodes,
   (cluster, remote) =>
     Effect.gen(function* () {
       const { connect, delays, dials, endpoints } = yield* setUp(cluster, remote)
+      // At 1000 ms the client moves on to the silent endpoint, for which it would wait until 2000 ms.
       delays.handshakeMillis = 1200
       const { Append } = yield* connect({ endpoints: [endpoints[0]!, "silent"] })
       assert.strictEqual(yield* cluster.drive(Append({ text }), { within: 1210 }), 1)
@@ -261,18 +314,24 @@ clientTest(
 )
 
 clientTest(
-  "a handshake that finishes while the client uses a follower comes before the next endpoint",
-  three,
+  "a client that loses its connection uses a handshake that has finished meanwhile, instead of dialling the next endpoint",
+  threeNodes,
   (cluster, remote) =>
     Effect.gen(function* () {
       const { connect, delays, dials, endpoints } = yield* setUp(cluster, remote)
-      const [leader, follower] = [endpoints[0]!, endpoints[1]!]
+      const leader = endpoints[0]!
+      const follower = endpoints[1]!
       Object.assign(delays, { handshakeMillis: 1200, requestMillis: 900 })
       const { Count } = yield* connect({ endpoints: [leader, follower, "silent"], stallTimeout: 5000 })
       const read = yield* Effect.forkChild(Count(), { startImmediately: true })
+
+      // Only the handshake with the leader is slow. At 1000 ms the client moves on to the follower, and
+      // sends its query there. At 1200 ms the handshake with the leader finishes, and becomes a spare.
       yield* cluster.advance(500)
       delays.handshakeMillis = 0
       yield* cluster.advance(800)
+
+      // At 1300 ms the connection to the follower breaks, before the query has arrived.
       delays.requestMillis = 0
       remote.clientNetwork.cut(follower)
       assert.strictEqual(yield* cluster.drive(Fiber.join(read), { within: 200 }), 0)
@@ -281,11 +340,13 @@ clientTest(
 )
 
 clientTest(
-  "redirects in a circle are paced, also while a late handshake is unused",
-  three,
+  "a client that is redirected in a circle pauses between rounds, even while it has an unused spare",
+  threeNodes,
   (cluster, remote) =>
     Effect.gen(function* () {
       const { connect, delays, endpoints, redirects, sent } = yield* setUp(cluster, remote)
+      // Every node redirects to the same follower, even that follower itself. The first handshake takes
+      // just over the connect timeout, so it leaves a spare.
       for (const endpoint of endpoints) redirects.set(endpoint, endpoints[1]!)
       delays.handshakeMillis = 1002
       const { Append } = yield* connect()
@@ -293,27 +354,32 @@ clientTest(
       yield* cluster.advance(500)
       delays.handshakeMillis = 0
       yield* cluster.advance(4000)
-      // A node that names itself is asked twice in each visit, because it might forward.
+      // A redirect takes 1 ms, so without pauses there would be thousands of requests. The bound allows
+      // for two in each visit: a node that names itself is asked again, because it might forward the
+      // command.
       assert.isBelow(sent.length, 150)
     })
 )
 
 clientTest(
   "a client whose own process stalls during a handshake does not dial another node",
-  three,
+  threeNodes,
   (cluster, remote) =>
     Effect.gen(function* () {
       const { connect, delays, dials, endpoints } = yield* setUp(cluster, remote)
+      // On this clock, no timer of the client fires during the first 1500 ms, as if its process were
+      // blocked. The handshake ends 100 ms later. That is after the connect timeout, but the node is not
+      // to blame.
       const clock = yield* Clock.Clock
       const stallEndMillis = clock.currentTimeMillisUnsafe() + 1500
-      const stalling: Clock.Clock = Object.assign(Object.create(clock) as Clock.Clock, {
+      const stallingClock: Clock.Clock = Object.assign(Object.create(clock) as Clock.Clock, {
         sleep: (duration: Duration.Duration) =>
           clock.sleep(
             Duration.max(duration, Duration.millis(stallEndMillis - clock.currentTimeMillisUnsafe()))
           )
       })
       delays.handshakeMillis = 1600
-      const { Append } = yield* Effect.provideService(connect(), Clock.Clock, stalling)
+      const { Append } = yield* Effect.provideService(connect(), Clock.Clock, stallingClock)
       assert.strictEqual(yield* cluster.drive(Append({ text })), 1)
       assert.deepStrictEqual(dials, [endpoints[0]])
     })

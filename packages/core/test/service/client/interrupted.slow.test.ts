@@ -1,6 +1,9 @@
 /**
- * Interrupted callers leave nothing behind. After thousands of interrupted proposals and reads, at the nodes
- * and through remote clients, all slots are free and no new fiber runs.
+ * Tests that interrupted calls leak nothing. After thousands of interrupted commands and reads, made at the
+ * nodes or through a remote client, no more fibers run than before, and every _slot_ is free. A slot is a
+ * call's place in one of a node's bounded lists of waiting calls.
+ *
+ * The nodes and the client are real, but the networks, disks and clock are simulated.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -12,9 +15,9 @@ import type { Client, TallyCluster } from "../../support/ClientTest.ts"
 import { clientTest } from "../../support/ClientTest.ts"
 
 const rounds = scaled(100, 10)
-const callsOfRound = 100
+const callsPerRound = 100
 
-/** Counts the fibers that run now. */
+/** `alive` returns how many of the fibers that were started with `service` have not ended yet. */
 const countFibers = () => {
   let alive = 0
   const service: Metric.FiberRuntimeMetricsService = {
@@ -30,19 +33,24 @@ const countFibers = () => {
 
 type Calls = ReadonlyArray<Effect.Effect<unknown, unknown>>
 
+/** A command and a linearizable read at each node. Followers forward their commands to the leader. */
 const localCalls = (cluster: TallyCluster): Calls =>
   cluster.nodeIds.flatMap((nodeId) => [
     cluster.methods(nodeId).Append({ text: "x" }),
     cluster.node(nodeId).read((state) => state.length)
   ])
 
+/** A command, a linearizable query and a stale query. */
 const remoteCalls = (client: Client): Calls => [
   client.Append({ text: "y" }),
   client.Count(),
   client.Count(undefined, { consistency: "stale" })
 ]
 
-/** Starts many calls and interrupts them, each time at another stage. */
+/**
+ * In each round, starts many calls that are drawn at random from `calls`, interrupts them all, and runs
+ * `afterRound`.
+ */
 const interruptMany = Effect.fnUntraced(function* (
   cluster: TallyCluster,
   calls: Calls,
@@ -50,10 +58,12 @@ const interruptMany = Effect.fnUntraced(function* (
 ) {
   for (let round = 0; round < rounds; round++) {
     const fibers: Array<Fiber.Fiber<unknown, unknown>> = []
-    for (let place = 0; place < callsOfRound; place++) {
+    for (let position = 0; position < callsPerRound; position++) {
       const call = calls[yield* Random.nextIntBetween(0, calls.length - 1)]!
-      fibers.push(yield* Effect.forkChild(Effect.exit(call), { startImmediately: place % 2 === 0 }))
+      fibers.push(yield* Effect.forkChild(Effect.exit(call), { startImmediately: position % 2 === 0 }))
     }
+    // Vary how far the calls get before they are interrupted: they run for 0 to 8 steps of the
+    // scheduler, and in every tenth round for a millisecond too.
     for (let tick = round % 9; tick > 0; tick--) yield* Effect.yieldNow
     if (round % 10 === 9) yield* cluster.advance(1)
     yield* Fiber.interruptAll(fibers)
@@ -61,10 +71,11 @@ const interruptMany = Effect.fnUntraced(function* (
   }
 })
 
-const waiting = (cluster: TallyCluster) =>
+/** For each node, how many calls hold a slot, by what they are waiting for. */
+const waitingCalls = (cluster: TallyCluster) =>
   Effect.forEach(cluster.nodeIds, (nodeId) => Effect.sync(cluster.local(nodeId).running.waiting))
 
-const idle = { queued: 0, proposals: 0, reads: 0, forwarded: 0 }
+const noneWaiting = { queued: 0, proposals: 0, reads: 0, forwarded: 0 }
 
 clientTest(
   "thousands of interrupted proposals and reads leave no slot and no fiber behind",
@@ -75,17 +86,18 @@ clientTest(
       const leader = yield* cluster.awaitLeader()
       yield* cluster.at(leader).Append({ text: "first" })
       const fibersBefore = alive()
-      // A slot is free as soon as its caller was interrupted; the slot of a forwarded command at the leader
-      // when the command is applied.
-      const isFree = Effect.map(waiting(cluster), (counts) => {
+      // A read, and a command that a follower has forwarded, free their slots as soon as they are
+      // interrupted. The leader's slot for a forwarded command is free only once that is applied, so the
+      // leader's commands are checked at the end.
+      const assertSlotsFree = Effect.map(waitingCalls(cluster), (counts) => {
         assert.deepStrictEqual(
           counts.map(({ forwarded, reads }) => ({ forwarded, reads })),
           counts.map(() => ({ forwarded: 0, reads: 0 }))
         )
       })
-      yield* interruptMany(cluster, localCalls(cluster), isFree)
+      yield* interruptMany(cluster, localCalls(cluster), assertSlotsFree)
       yield* cluster.advance(1000)
-      assert.deepStrictEqual(yield* waiting(cluster), [idle, idle, idle])
+      assert.deepStrictEqual(yield* waitingCalls(cluster), [noneWaiting, noneWaiting, noneWaiting])
       assert.strictEqual(alive(), fibersBefore)
     }).pipe(Effect.provideService(Metric.FiberRuntimeMetrics, service))
   }
@@ -102,12 +114,12 @@ clientTest(
       yield* cluster.drive(client.Append({ text: "first" }))
       const fibersBefore = alive()
       assert.isAbove(fibersBefore, 0)
-      const isFree = Effect.map(Effect.sync(client.channel.pendingCalls), (calls) =>
+      const assertNoPendingCalls = Effect.map(Effect.sync(client.channel.pendingCalls), (calls) =>
         assert.strictEqual(calls, 0)
       )
-      yield* interruptMany(cluster, remoteCalls(client), isFree)
+      yield* interruptMany(cluster, remoteCalls(client), assertNoPendingCalls)
       yield* cluster.advance(1000)
-      assert.deepStrictEqual(yield* waiting(cluster), [idle, idle, idle])
+      assert.deepStrictEqual(yield* waitingCalls(cluster), [noneWaiting, noneWaiting, noneWaiting])
       assert.strictEqual(alive(), fibersBefore)
       assert.strictEqual(remote.clientNetwork.connections(), 1)
     }).pipe(Effect.provideService(Metric.FiberRuntimeMetrics, service))
