@@ -1,34 +1,46 @@
 /**
- * The first election after a node's start: a node asks for votes as soon as a leader, if there were one,
- * would have sent a message (`raft/consensus/FirstElection`).
+ * Tests when a node begins its first election after a start (`raft/consensus/FirstElection`). It need not
+ * wait for a whole election timeout, but only until a leader, if there were one, would have sent a message.
+ *
+ * The real rules run on the single node n1 of `Harness.ts`, which starts at time 0. The test delivers each
+ * event and moves the clock. Unless a test says otherwise, the voters are n1, n2 and n3, and they take turns
+ * in the order of their ids. A log is written as the list of its entries' terms.
  */
 import { describe, expect, it } from "vitest"
+import type { Event } from "../../../src/internal/raft/consensus/Event.ts"
 import type { ClusterId } from "../../../src/internal/raft/model/ClusterIdentity.ts"
 import * as Build from "../../support/consensus/Build.ts"
 import { follower } from "../../support/consensus/Harness.ts"
 import type { Given } from "../../support/consensus/Harness.ts"
 
-const threeOf = ([first = "", ...others]: ReadonlyArray<string>) =>
-  Build.joint({ voters: [first, ...others], outgoing: [] })
+// The harness's settings.
+const electionTimeoutMillis = 100
+const heartbeatMillis = 20
 
-/** n1 after its start, and after it has connected to these peers one by one. */
-const starts = (given: Partial<Given>, ...found: ReadonlyArray<string>) => {
+/** How long a starting node waits for a leader's message, and again for each connected voter before it. */
+const delayMillis = heartbeatMillis / 5
+
+/** A membership with these voters. It has no outgoing voters, so it counts votes like a simple one. */
+const membershipOf = (...voters: ReadonlyArray<string>) => Build.joint({ voters, outgoing: [] })
+
+/** The event that tells a node all the peers to which it is connected now. */
+const peersFound = (...peers: ReadonlyArray<string>): Event => ({
+  _tag: "PeersFound",
+  peers: peers.map((peer) => Build.id(peer))
+})
+
+/** A node that has started in term 3, and has connected to `peers` one by one. */
+const started = (given: Partial<Given>, ...peers: ReadonlyArray<string>) => {
   const node = follower({ term: 3, ...given })
-  found.forEach((_, at) =>
-    node.happens({ _tag: "PeersFound", peers: found.slice(0, at + 1).map((peer) => Build.id(peer)) })
-  )
+  for (let count = 1; count <= peers.length; count++) node.happens(peersFound(...peers.slice(0, count)))
   return node
 }
 
 const heartbeat = Build.appendEntries({ term: 3, prev: Build.start })
-const heartbeatMillis = 20
-/** How long it waits for the message of a leader. */
-const delayMillis = heartbeatMillis / 5
-const timeoutMillis = 100
 
 describe("a node that has just started and is connected with a majority", () => {
   it("waits a fifth of a heartbeat interval for a message of a leader, and then requests pre-votes (thesis, section 9.6)", () => {
-    const node = starts({}, "n2")
+    const node = started({}, "n2")
     expect(node.role).toBe("Follower")
     expect(node.electionDeadlineMillis).toBe(delayMillis)
     node.timesOut()
@@ -36,43 +48,40 @@ describe("a node that has just started and is connected with a majority", () => 
     expect(node.state.currentTerm).toBe(3)
   })
 
-  it("follows a leader that sends a heartbeat meanwhile", () => {
-    const node = starts({}, "n2", "n3").waits(delayMillis - 1)
+  it("follows a leader that sends a heartbeat during that wait", () => {
+    const node = started({}, "n2", "n3").waits(delayMillis - 1)
     node.receives("n2", heartbeat).waits(1).happens({ _tag: "ElectionDue" })
     expect(node.role).toBe("Follower")
-    expect(node.electionDeadlineMillis).toBeGreaterThanOrEqual(timeoutMillis)
+    expect(node.electionDeadlineMillis).toBeGreaterThanOrEqual(electionTimeoutMillis)
   })
 
-  it("becomes a candidate after the connected nodes with lower ids", () => {
-    const membership = threeOf(["n0", "n1", "n2"])
-    expect(starts({ membership }, "n2").electionDeadlineMillis).toBe(delayMillis)
-    expect(starts({ membership }, "n0").electionDeadlineMillis).toBe(delayMillis * 2)
+  it("waits longer for a voter with a lower id only if that voter is connected", () => {
+    const membership = membershipOf("n0", "n1", "n2")
+    expect(started({ membership }, "n2").electionDeadlineMillis).toBe(delayMillis)
+    expect(started({ membership }, "n0").electionDeadlineMillis).toBe(delayMillis * 2)
   })
 
-  it("uses the first majority: later connections cause no delay", () => {
-    const node = starts({}, "n2")
-      .waits(delayMillis - 1)
-      .happens({
-        _tag: "PeersFound",
-        peers: [Build.id("n2"), Build.id("n3")]
-      })
+  it("does not postpone its election when another peer connects", () => {
+    const node = started({}, "n2").waits(delayMillis - 1)
+    node.happens(peersFound("n2", "n3"))
     expect(node.electionDeadlineMillis).toBe(delayMillis)
   })
 })
 
-describe("a node that is a majority by itself", () => {
-  const alone: Given = { term: 3, voters: 1, log: [1, 3], committed: 1 }
-  const deadline = (given: Partial<Given>) => follower({ ...alone, ...given }).electionDeadlineMillis
+describe("a node that has restarted", () => {
+  const soleVoter: Given = { term: 3, voters: 1, log: [1, 3], committed: 1 }
+  /** The first election deadline of a node that differs from `soleVoter` by `given`. */
+  const deadlineWith = (given: Partial<Given>) => follower({ ...soleVoter, ...given }).electionDeadlineMillis
 
-  it("becomes a candidate immediately after a restart, and wins with its own vote", () => {
-    const node = follower(alone)
+  it("begins an election immediately if it is the only voter, and wins with its own vote", () => {
+    const node = follower(soleVoter)
     expect(node.electionDeadlineMillis).toBe(0)
     node.timesOut()
     expect([node.role, node.state.currentTerm]).toEqual(["Leader", 4])
   })
 
   it.each<[string, Partial<Given>]>([
-    ["with any learners", { learners: 2 }],
+    ["with learners", { learners: 2 }],
     [
       "in both sets of a joint membership (paper, section 6)",
       { membership: Build.joint({ voters: ["n1"], outgoing: ["n1"] }) }
@@ -81,43 +90,44 @@ describe("a node that is a majority by itself", () => {
       "without pre-votes and CheckQuorum, because there is no leader to disturb",
       { config: { preVote: false, checkQuorum: false } }
     ],
-    ["from a snapshot", { snapshot: { index: 5, term: 2 }, log: [], committed: 5 }]
-  ])("becomes a candidate immediately: %s", (_, given) => {
-    expect(deadline(given)).toBe(0)
+    ["if it starts from a snapshot", { snapshot: { index: 5, term: 2 }, log: [], committed: 5 }]
+  ])("begins an election immediately as the only voter, also %s", (_, given) => {
+    expect(deadlineWith(given)).toBe(0)
   })
 
   it.each<[string, Partial<Given>]>([
     [
-      "with leases, because it may have promised not to vote (thesis, section 6.4.1)",
+      "as the only voter with leases, because it may have promised not to vote (thesis, section 6.4.1)",
       { config: { leaseReads: true } }
     ],
-    ["on a store without committed entries, because that may be a new store", { committed: 0 }],
+    ["as the only voter without committed entries, because it may have lost its data", { committed: 0 }],
     ["if there are two voters", { voters: 2 }],
-    ["if it is not a voter", { membership: threeOf(["n2"]) }],
+    ["if another node is the only voter", { membership: membershipOf("n2") }],
     [
       "if it is a majority of only one set of a joint membership",
       { membership: Build.joint({ voters: ["n1"], outgoing: ["n1", "n2", "n3"] }) }
     ]
   ])("waits for an election timeout %s", (_, given) => {
-    expect(deadline(given)).toBe(timeoutMillis)
+    expect(deadlineWith(given)).toBe(electionTimeoutMillis)
   })
 
-  it("waits for an election timeout while that configuration is not committed (thesis, section 4.2.2)", () => {
+  it("waits for an election timeout until the configuration that makes it the only voter is committed (thesis, section 4.2.2)", () => {
+    // The configuration is in the log, at index 3, but is not committed.
     const node = follower({ term: 3, voters: 2, log: [1, 3], committed: 2 })
-    const only = Build.configuration({ index: 3, term: 3 }, Build.membership({ voters: 1 }))
-    const append = Build.appendEntries({ term: 3, prev: { index: 2, term: 3 }, blocks: [only] })
-    expect(node.receives("n2", append).crashesAndRestarts().electionDeadlineMillis).toBe(timeoutMillis)
-    // The next write contains the commit index.
-    for (const at of [3, 4])
-      node.receives(
-        "n2",
-        Build.appendEntries({ term: 3, prev: { index: at, term: 3 }, commit: 3, entries: [3] })
-      )
+    const onlyN1 = Build.configuration({ index: 3, term: 3 }, Build.membership({ voters: 1 }))
+    node.receives("n2", Build.appendEntries({ term: 3, prev: { index: 2, term: 3 }, blocks: [onlyN1] }))
+    expect(node.crashesAndRestarts().electionDeadlineMillis).toBe(electionTimeoutMillis)
+
+    // The first append commits it. A commit index is stored only with the next write, hence the second.
+    for (const prevIndex of [3, 4]) {
+      const prev = { index: prevIndex, term: 3 }
+      node.receives("n2", Build.appendEntries({ term: 3, prev, commit: 3, entries: [3] }))
+    }
     expect(node.crashesAndRestarts().electionDeadlineMillis).toBe(0)
   })
 })
 
-describe("a node waits for its ordinary election timeout after its start", () => {
+describe("a node that connects to peers after its start keeps its ordinary election timeout", () => {
   it.each<[string, Partial<Given>, ReadonlyArray<string>]>([
     ["while it is connected to fewer than a majority", { voters: 5 }, ["n2"]],
     ["while the connected peers are not voters", { voters: 3, learners: 1 }, ["n4"]],
@@ -126,14 +136,14 @@ describe("a node waits for its ordinary election timeout after its start", () =>
       { membership: Build.joint({ voters: ["n1", "n2", "n3"], outgoing: ["n1", "n4", "n5"] }) },
       ["n2", "n3"]
     ],
-    ["if it is not a voter", { membership: threeOf(["n2", "n3"]) }, ["n2", "n3"]],
+    ["if it is not a voter", { membership: membershipOf("n2", "n3") }, ["n2", "n3"]],
     [
       "without pre-votes, because an election would disturb a leader",
       { config: { preVote: false } },
       ["n2", "n3"]
     ],
     [
-      "without CheckQuorum, because a leader would not be protected",
+      "without CheckQuorum, because the followers of a leader would then grant its pre-votes",
       { config: { checkQuorum: false } },
       ["n2", "n3"]
     ],
@@ -142,81 +152,80 @@ describe("a node waits for its ordinary election timeout after its start", () =>
       { config: { leaseReads: true } },
       ["n2", "n3"]
     ]
-  ])("%s", (_, given, found) => {
-    expect(starts(given, ...found).electionDeadlineMillis).toBe(timeoutMillis)
+  ])("%s", (_, given, connectedPeers) => {
+    expect(started(given, ...connectedPeers).electionDeadlineMillis).toBe(electionTimeoutMillis)
   })
 
   it("if it has received a message from a leader since its start", () => {
-    const node = starts({}).receives("n2", heartbeat)
-    const { electionDeadlineMillis } = node
-    node.happens({ _tag: "PeersFound", peers: [Build.id("n2"), Build.id("n3")] })
-    expect(node.electionDeadlineMillis).toBe(electionDeadlineMillis)
-    // Nor after it has lost that leader.
-    node
-      .happens({ _tag: "PeerLost", peer: Build.id("n2") })
-      .timesOut()
-      .timesOut()
+    const node = started({}).receives("n2", heartbeat)
+    const deadlineMillis = node.electionDeadlineMillis
+    node.happens(peersFound("n2", "n3"))
+    expect(node.electionDeadlineMillis).toBe(deadlineMillis)
+
+    // Connections still change nothing after it has lost that leader.
+    node.happens({ _tag: "PeerLost", peer: Build.id("n2") })
+    node.timesOut().timesOut()
     const before = node.state
-    expect(node.happens({ _tag: "PeersFound", peers: [Build.id("n2"), Build.id("n3")] }).state).toBe(before)
+    expect(node.happens(peersFound("n2", "n3")).state).toBe(before)
   })
 
   it("if it has voted since its start, so that the candidate can win (paper, section 5.2)", () => {
-    const node = starts({})
-      .waits(10)
-      .receives("n2", Build.requestVote({ term: 4, last: Build.start }))
+    const voteMillis = 10
+    const node = started({}).waits(voteMillis)
+    node.receives("n2", Build.requestVote({ term: 4, last: Build.start }))
     expect(node.state.votedFor).toBe("n2")
-    node.happens({ _tag: "PeersFound", peers: [Build.id("n2"), Build.id("n3")] })
-    expect(node.electionDeadlineMillis).toBe(10 + timeoutMillis)
+    node.happens(peersFound("n2", "n3"))
+    expect(node.electionDeadlineMillis).toBe(voteMillis + electionTimeoutMillis)
   })
 
-  it("if that ends sooner", () => {
-    const node = starts({}).waits(timeoutMillis - delayMillis / 2)
-    expect(node.happens({ _tag: "PeersFound", peers: [Build.id("n2")] }).electionDeadlineMillis).toBe(
-      timeoutMillis
-    )
+  it("if that timeout ends before the shorter wait would", () => {
+    const node = started({}).waits(electionTimeoutMillis - delayMillis / 2)
+    expect(node.happens(peersFound("n2")).electionDeadlineMillis).toBe(electionTimeoutMillis)
   })
 })
 
 describe("a member that has just created its cluster", () => {
-  const creates = (given: Partial<Given>, found: ReadonlyArray<string>) => {
+  /** A node in term 0 that has created its cluster, and is connected to `peers`, which have done so too. */
+  const created = (given: Partial<Given>, peers: ReadonlyArray<string>) => {
     const node = follower({ term: 0, ...given })
     const { membership } = node.state
     const cluster = { id: "0".repeat(32) as ClusterId, isCreated: true, membership }
-    return node
-      .happens({ _tag: "ClusterCreated", cluster })
-      .happens({ _tag: "PeersFound", peers: found.map((peer) => Build.id(peer)) })
+    return node.happens({ _tag: "ClusterCreated", cluster }).happens(peersFound(...peers))
   }
-  const leases = { config: { leaseReads: true } }
+  const withLeases = { config: { leaseReads: true } }
 
-  it("does not wait if it is the first voter, and then holds an ordinary election", () => {
-    const node = creates({}, ["n2"]).happens({ _tag: "ElectionDue" })
+  it("requests pre-votes without waiting if it is the voter with the lowest id", () => {
+    const node = created({}, ["n2"]).happens({ _tag: "ElectionDue" })
     expect([node.role, node.state.currentTerm]).toEqual(["PreCandidate", 0])
   })
 
-  it("waits for a majority that has created the cluster too", () =>
-    expect(creates({}, []).electionDeadlineMillis).toBeGreaterThanOrEqual(timeoutMillis))
+  it("keeps its ordinary election timeout while it is not connected to a majority", () => {
+    expect(created({}, []).electionDeadlineMillis).toBeGreaterThanOrEqual(electionTimeoutMillis)
+  })
 
-  it("waits if another voter is the first, even if that one is not connected yet", () =>
-    expect(creates({ membership: threeOf(["n0", "n1", "n2"]) }, ["n2"]).electionDeadlineMillis).toBe(
-      delayMillis
-    ))
+  it("waits as after any start if another voter has the lowest id, even if that one is not connected yet", () => {
+    const membership = membershipOf("n0", "n1", "n2")
+    expect(created({ membership }, ["n2"]).electionDeadlineMillis).toBe(delayMillis)
+  })
 
-  it("waits if it begins in a later term, as after a restore", () =>
-    expect(creates({ term: 3 }, ["n2"]).electionDeadlineMillis).toBe(delayMillis))
+  it("waits as after any start if it begins in a later term, as it does after a restore", () => {
+    expect(created({ term: 3 }, ["n2"]).electionDeadlineMillis).toBe(delayMillis)
+  })
 
-  it("has made no promise not to vote", () => expect(creates(leases, ["n2"]).electionDeadlineMillis).toBe(0))
+  it("does not wait even with leases, because it cannot have promised an earlier leader not to vote", () => {
+    expect(created(withLeases, ["n2"]).electionDeadlineMillis).toBe(0)
+  })
 
-  it("keeps the promise that it makes to its first leader (thesis, section 6.4.1)", () => {
-    const node = creates(leases, ["n2"]).receives("n2", Build.appendEntries({ term: 1, prev: Build.start }))
+  it("with leases, starts no election when it loses its first leader, whom it has promised not to vote (thesis, section 6.4.1)", () => {
+    const node = created(withLeases, ["n2"])
+    node.receives("n2", Build.appendEntries({ term: 1, prev: Build.start }))
     expect(node.happens({ _tag: "PeerLost", peer: Build.id("n2") }).role).toBe("Follower")
   })
 
-  it("waits, and keeps its promise, after a restart in term 0", () => {
-    const restart = (given: Partial<Given>) =>
-      creates(given, [])
-        .crashesAndRestarts()
-        .happens({ _tag: "PeersFound", peers: [Build.id("n2")] }).electionDeadlineMillis
-    expect(restart({})).toBe(delayMillis)
-    expect(restart(leases)).toBeGreaterThanOrEqual(timeoutMillis)
+  it("waits like any other node after a restart in term 0: briefly, or with leases for an election timeout", () => {
+    const deadlineAfterRestart = (given: Partial<Given>) =>
+      created(given, []).crashesAndRestarts().happens(peersFound("n2")).electionDeadlineMillis
+    expect(deadlineAfterRestart({})).toBe(delayMillis)
+    expect(deadlineAfterRestart(withLeases)).toBeGreaterThanOrEqual(electionTimeoutMillis)
   })
 })

@@ -1,5 +1,10 @@
 /**
- * The assertions after each event: every one of them detects its fault, and no message of a peer fails one.
+ * Tests the invariants that a node checks after each event (`raft/consensus/Invariants`). Each check must
+ * detect its violation. But no message of a peer may fail a check, because a failed check stops the node, so
+ * one faulty member could stop all the others.
+ *
+ * The initial states come from the single node n1 of `Harness.ts`. A log is written as the list of its
+ * entries' terms.
  */
 import { makeRng, type Rng } from "@effect-raft/testing/Faults"
 import * as FaultyPeer from "@effect-raft/testing/internal/simulation/FaultyPeer"
@@ -18,16 +23,21 @@ import { follower, index, leader, term } from "../../support/consensus/Harness.t
 
 const logOf = (...terms: ReadonlyArray<number>) => RaftLog.fromBlocks(Build.blocks(terms))
 
-const durableTo = ({ durability }: NodeState, at: number) => ({
-  durability: { ...durability, durableIndex: index(at) }
+/**
+ * The change of a state that sets its durable index. A case that removes entries lowers that index too, so
+ * that it breaks only the invariant that it is about.
+ */
+const durableTo = ({ durability }: NodeState, durableIndex: number) => ({
+  durability: { ...durability, durableIndex: index(durableIndex) }
 })
 
-describe("a step is refused", () => {
+describe("the check of a step from one state to the next", () => {
+  // Both nodes have four entries, all durable. The leader's fourth is its no-op of term 3.
   const following = follower({ term: 3, votedFor: "n2", log: [1, 1, 2, 2], committed: 2 }).state
   const leading = leader({ term: 3, log: [1, 1, 2] }).state
   const { configurations, membership } = following
 
-  it.each<[string, NodeState, Partial<NodeState>]>([
+  it.each<[error: string, before: NodeState, change: Partial<NodeState>]>([
     ["The term fell from 3 to 2", following, { currentTerm: term(2) }],
     ["Term 3 has two votes: n2, n3", following, { votedFor: "n3" }],
     ["Term 3 has two votes: n2, null", following, { votedFor: null }],
@@ -53,55 +63,68 @@ describe("a step is refused", () => {
       { ...following, configurations: { ...configurations, later: [{ index: index(4), membership }] } },
       { log: logOf(1, 1, 3), ...durableTo(following, 2) }
     ]
-  ])("with: %s", (detail, before, change) => {
-    expect(() => Invariants.check(before, { ...before, ...change })).toThrow(detail)
+  ])("detects the violation: %s", (error, before, change) => {
+    expect(() => Invariants.check(before, { ...before, ...change })).toThrow(error)
   })
 
-  it("if a leader goes back to an older view of its log, which shares the blocks", () => {
+  // The check skips the search for removed entries if a log has only grown. Appending reuses the log's array
+  // of blocks, so having the same array does not prove that.
+  it("detects that a leader returns to an older, shorter log, although both share their array of blocks", () => {
     const node = leader({ term: 3, log: [1, 1, 2] })
     const older = node.state
-    expect(() => Invariants.check(node.proposes("a").state, older)).toThrow("The leader removed its entry 5")
+    const newer = node.proposes("a").state
+    expect(() => Invariants.check(newer, older)).toThrow("The leader removed its entry 5")
   })
 })
 
 /**
- * Unlike those of `FaultyPeer`, most of these messages pass the checks and change the log. The node has no
- * disk here, because a disk would refuse some of the writes that forged snapshots cause.
+ * `FaultyPeer` makes random messages, most of which a node drops. The messages here are closer to the node's
+ * state, so most of them are accepted and can change the log. The test calls the rules directly, without the
+ * harness's disk, because that would refuse some of the writes that forged snapshots cause.
  */
 describe("members that send plausible but contradictory messages", () => {
+  /** A message whose terms and indexes are near those of `state`. */
   const drawMessage = (rng: Rng, state: NodeState): RaftMessage => {
     const { commitIndex, currentTerm, log } = state
-    const inTerm = currentTerm + (rng.happens(1 / 10) ? 1 : 0)
+    const leaderTerm = currentTerm + (rng.happens(1 / 10) ? 1 : 0)
+    /** An index from about two before the commit index to about two after the end of the log. */
     const drawIndex = () => Math.max(0, commitIndex - 2) + rng.below(log.lastIndex - commitIndex + 5)
-    const at = drawIndex()
-    const prev = { index: at, term: RaftLog.termAt(log, index(at)) ?? 1 }
-    const entries = Array.from({ length: rng.below(4) }, () => 1 + rng.below(inTerm)).sort((a, b) => a - b)
+    const someIndex = drawIndex()
+    // If the node has this entry, `prev` matches it, so that an append passes the consistency check.
+    const prev = { index: someIndex, term: RaftLog.termAt(log, index(someIndex)) ?? 1 }
+    const drawEntryTerm = () => 1 + rng.below(leaderTerm)
+    const entries = Array.from({ length: rng.below(4) }, drawEntryTerm).sort((a, b) => a - b)
     return rng.oneOf([
-      Build.appendEntries({ term: inTerm, prev, entries, commit: rng.happens(1 / 4) ? drawIndex() : 0 }),
-      Build.appendEntries({ term: inTerm, prev, entries }),
-      Build.commitNotice({ term: inTerm, commit: drawIndex() }),
+      Build.appendEntries({ term: leaderTerm, prev, entries, commit: rng.happens(1 / 4) ? drawIndex() : 0 }),
+      Build.appendEntries({ term: leaderTerm, prev, entries }),
+      Build.commitNotice({ term: leaderTerm, commit: drawIndex() }),
       Build.preVoteReply({ term: currentTerm, requestedTerm: currentTerm + 1, granted: true }),
       { ...Build.voteReply({ term: currentTerm, granted: true }), voterStoreId: Build.storeOf("n2") },
-      Build.accepted({ term: currentTerm, match: at }),
+      Build.accepted({ term: currentTerm, match: someIndex }),
       Build.rejected({
         term: currentTerm,
-        prev: at,
-        conflict: { index: drawIndex(), term: rng.below(inTerm) }
+        prev: someIndex,
+        conflict: { index: drawIndex(), term: rng.below(leaderTerm) }
       }),
-      Build.installReply({ term: currentTerm, snapshotId: "n1-1", match: at }),
+      Build.installReply({ term: currentTerm, snapshotId: "n1-1", match: someIndex }),
       FaultyPeer.message((bound) => rng.below(bound), state)
     ])
   }
 
-  const drawEvent = (rng: Rng, state: NodeState, unwritten: Array<Action>): Event => {
+  /**
+   * The next event: the end of the oldest write, which is removed from `pendingWrites`, or a message, or
+   * anything else that can happen to a node. A choice that is listed twice is twice as likely.
+   */
+  const drawEvent = (rng: Rng, state: NodeState, pendingWrites: Array<Action>): Event => {
     const { commitIndex, currentTerm, log } = state
-    const write = rng.happens(1 / 2) ? unwritten.shift() : undefined
+    const write = rng.happens(1 / 2) ? pendingWrites.shift() : undefined
     if (write?._tag === "Persist")
       return { _tag: "Persisted", writeSeq: write.writeSeq, lastIndex: write.lastIndex }
     if (rng.happens(3 / 4))
       return { _tag: "Received", from: rng.oneOf(["n2", "n2", "n3"]), message: drawMessage(rng, state) }
-    const forged = { index: rng.below(log.lastIndex + 3), term: 1 + rng.below(currentTerm) }
-    const own = { index: commitIndex, term: RaftLog.termAt(log, commitIndex)! }
+    // A peer's snapshot may end anywhere, but the node's own covers only committed entries.
+    const forgedEnd = { index: rng.below(log.lastIndex + 3), term: 1 + rng.below(currentTerm) }
+    const lastCommitted = { index: commitIndex, term: RaftLog.termAt(log, commitIndex)! }
     return rng.oneOf<Event>([
       { _tag: "ElectionDue" },
       { _tag: "ElectionDue" },
@@ -109,30 +132,44 @@ describe("members that send plausible but contradictory messages", () => {
       { _tag: "PeerLost", peer: "n2" },
       { _tag: "Receiving", peer: rng.oneOf(["n2", "n3", "n9"]) },
       { _tag: "Proposed", entries: [Build.command("a")] },
-      { _tag: "SnapshotReceived", from: "n2", snapshot: Build.snapshot(forged) },
-      { _tag: "SnapshotTaken", snapshot: Build.snapshot(own) }
+      { _tag: "SnapshotReceived", from: "n2", snapshot: Build.snapshot(forgedEnd) },
+      { _tag: "SnapshotTaken", snapshot: Build.snapshot(lastCommitted) }
     ])
   }
+
+  /** A leader's next index for a peer is after the peer's match index, and at most one after its own log. */
+  const expectConsistentProgress = ({ log, role }: NodeState): void => {
+    if (role._tag !== "Leader") return
+    for (const { matchIndex, nextIndex } of role.progress.values()) {
+      expect(nextIndex).toBeGreaterThan(matchIndex)
+      expect(nextIndex).toBeLessThanOrEqual(log.lastIndex + 1)
+    }
+  }
+
+  const stepsPerSeed = 100
+  /** Later than the harness's election of a leader, at 100 ms, so that the clock does not go back. */
+  const firstStepMillis = 200
+  const heartbeatMillis = 20
 
   it.each([
     ["follower", follower],
     ["leader", leader]
-  ])("fail no assertion of a %s", (_, make) => {
+  ])("break no invariant of a node that starts as a %s", (_, makeNode) => {
     for (let seed = 1; seed <= scaled(500); seed++) {
       const rng = makeRng(seed)
-      let { state } = make({ term: 4, log: [1, 1, 2, 2, 3] })
-      const unwritten: Array<Action> = []
+      let { state } = makeNode({ term: 4, log: [1, 1, 2, 2, 3] })
+      const pendingWrites: Array<Action> = []
       const emit = (action: Action) => {
-        if (action._tag === "Persist") unwritten.push(action)
+        if (action._tag === "Persist") pendingWrites.push(action)
       }
-      for (let step = 0; step < 100; step++) {
-        const nowMillis = 200 + 20 * step
+      for (let step = 0; step < stepsPerSeed; step++) {
+        const nowMillis = firstStepMillis + heartbeatMillis * step
         const context = { nowMillis, wallMillis: 0, jitter: 0, appliedIndex: state.commitIndex, emit }
-        const event = drawEvent(rng, state, unwritten)
-        state = Replication.sendAppends(Transition.apply(state, event, context), emit)
-        const peers = state.role._tag === "Leader" ? state.role.progress.values() : []
-        for (const { matchIndex, nextIndex } of peers)
-          expect(matchIndex < nextIndex && nextIndex <= state.log.lastIndex + 1).toBe(true)
+        const event = drawEvent(rng, state, pendingWrites)
+        // `Transition.apply` checks the invariants, and throws if one is broken.
+        state = Transition.apply(state, event, context)
+        state = Replication.sendAppends(state, emit)
+        expectConsistentProgress(state)
       }
     }
   })

@@ -1,11 +1,24 @@
-/** Leadership transfer (thesis, section 3.10). */
+/**
+ * Tests leadership transfer (thesis, section 3.10; `raft/consensus/LeadershipTransfer`). The leader brings a
+ * voter, the _target_, up to date, and then sends it `TimeoutNow`, which makes it begin an election.
+ *
+ * The real rules run on the single node n1 of `Harness.ts`. The test delivers its peers' messages and moves
+ * its clock. Unless a test says otherwise, the voters are n1, n2 and n3.
+ */
 import { describe, expect, it } from "vitest"
+import type { TimeoutNow } from "../../../src/internal/raft/model/RaftMessage.ts"
 import * as Build from "../../support/consensus/Build.ts"
 import type { Given, Subject } from "../../support/consensus/Harness.ts"
-import { follower, followerOf, leader } from "../../support/consensus/Harness.ts"
+import { follower, followerOf, leader, term } from "../../support/consensus/Harness.ts"
 
-const timeoutNow = (term: number) => ({ _tag: "TimeoutNow", term }) as Parameters<Subject["receives"]>[1]
+// The harness's settings.
+const electionTimeoutMillis = 100
+const heartbeatMillis = 20
+const heartbeatsPerTimeout = electionTimeoutMillis / heartbeatMillis
 
+const timeoutNow = (inTerm: number): TimeoutNow => ({ _tag: "TimeoutNow", term: term(inTerm) })
+
+/** An operator asks `node` to transfer its leadership. Without `to`, the leader chooses the target. */
 const transfer = (node: Subject, to?: string) =>
   node.happens({
     _tag: "TransferRequested",
@@ -14,134 +27,175 @@ const transfer = (node: Subject, to?: string) =>
     to: to === undefined ? null : Build.id(to)
   })
 
-const accepted = (node: Subject, peer: string, match: number) =>
-  node.receives(peer, Build.accepted({ term: 4, match }))
-
-/** Leads term 4; both peers have its no-op, and it is committed. */
-const leading = (given: Partial<Given> = {}): Subject => {
-  const node = leader({ term: 4, ...given })
-  return accepted(accepted(node, "n2", 1), "n3", 1)
+/** Each of `peers` tells the leader of term 4 that it has the log up to the index `match`. */
+const acknowledge = (node: Subject, match: number, ...peers: ReadonlyArray<string>): Subject => {
+  for (const peer of peers) node.receives(peer, Build.accepted({ term: 4, match }))
+  return node
 }
 
-describe("a leader transfers its leadership", () => {
-  it("immediately to a voter that has the whole log", () => {
+// The indexes of the leader's no-op, and of the first command that a test proposes.
+const noOp = 1
+const command = 2
+
+/** The leader of term 4. Its log has only its no-op, which n2 and n3 have acknowledged. */
+const leading = (given: Partial<Given> = {}): Subject =>
+  acknowledge(leader({ term: 4, ...given }), noOp, "n2", "n3")
+
+/** Lets `count` heartbeats pass. n2 acknowledges `match` before each, so that the leader keeps its quorum. */
+const runHeartbeats = (
+  node: Subject,
+  { count, match }: { readonly count: number; readonly match: number }
+) => {
+  for (let beat = 0; beat < count; beat++)
+    acknowledge(node.waits(heartbeatMillis), match, "n2").heartbeatDue()
+}
+
+describe("a leader that transfers its leadership", () => {
+  it("sends TimeoutNow immediately to a target that has the whole log", () => {
     const node = transfer(leading(), "n3")
     expect(node.actionsOf("TransferBegun")).toMatchObject([{ requestId: 1, to: "n3" }])
-    expect(node.sent).toEqual([["n3", { _tag: "TimeoutNow", term: 4 }]])
+    expect(node.sent).toEqual([["n3", timeoutNow(4)]])
   })
 
-  it("to a lagging voter only after that has caught up and all entries are committed", () => {
+  it("sends TimeoutNow as soon as a lagging target has caught up and all entries are committed", () => {
     const node = leading({ voters: 5 }).proposes("a")
-    transfer(accepted(node, "n2", 2), "n3")
+    acknowledge(node, command, "n2")
+    transfer(node, "n3")
     expect(node.sent).toEqual([])
-    accepted(node, "n3", 2)
-    expect(node.sent).toEqual([["n3", { _tag: "TimeoutNow", term: 4 }]])
+    acknowledge(node, command, "n3")
+    expect(node.sent).toEqual([["n3", timeoutNow(4)]])
   })
 
-  it("only after its entries are committed, so that callers get a definite result", () => {
+  it("sends no TimeoutNow while the target lags, even if all entries are committed", () => {
+    const node = acknowledge(leading().proposes("a"), command, "n2")
+    transfer(node, "n3")
+    expect([node.sent, node.state.commitIndex]).toEqual([[], command])
+  })
+
+  it("sends no TimeoutNow while an entry is uncommitted, so that its caller gets a definite result", () => {
     const node = leading({ voters: 5 }).proposes("a")
-    transfer(accepted(node, "n3", 2), "n3")
-    expect([node.sent, node.state.commitIndex]).toEqual([[], 1])
+    acknowledge(node, command, "n3")
+    transfer(node, "n3")
+    expect([node.sent, node.state.commitIndex]).toEqual([[], noOp])
   })
 
-  it("to the peer with the longest log if no target is given", () => {
-    const node = accepted(leading().proposes("a"), "n3", 2)
+  it("chooses the peer with the longest log if no target is given", () => {
+    const node = acknowledge(leading().proposes("a"), command, "n3")
     expect(transfer(node).actionsOf("TransferBegun")).toMatchObject([{ to: "n3" }])
   })
 
-  it("and repeats TimeoutNow with each heartbeat, because the message may be lost", () => {
+  it("repeats TimeoutNow at the next heartbeat and no sooner, because the message may be lost", () => {
     const node = transfer(leading(), "n3")
-    expect(accepted(node, "n2", 1).sent).toEqual([])
-    expect(node.waits(20).heartbeatDue().sent).toEqual([["n3", { _tag: "TimeoutNow", term: 4 }]])
+    expect(acknowledge(node, noOp, "n2").sent).toEqual([])
+    expect(node.waits(heartbeatMillis).heartbeatDue().sent).toEqual([["n3", timeoutNow(4)]])
   })
 
-  it("and refuses commands meanwhile", () => {
+  it("refuses commands", () => {
     const node = transfer(leading(), "n3").proposes("a")
     expect(node.actions).toEqual([{ _tag: "ProposalsRefused", reason: "Transferring" }])
-    expect(node.state.log.lastIndex).toBe(1)
+    expect(node.state.log.lastIndex).toBe(noOp)
   })
 
-  it("and refuses membership changes meanwhile", () => {
+  it("refuses membership changes", () => {
     const node = transfer(leading(), "n3").changes({ _tag: "Remove", nodeId: Build.id("n2") })
     expect(node.rejection).toEqual({ _tag: "TransferInProgress", to: "n3" })
   })
 
-  it("and votes for the target, although a quorum has just answered", () => {
+  it("votes for the target, although a leader that a quorum has just answered normally ignores candidates", () => {
     const node = transfer(leading(), "n3")
-    const last = { index: 1, term: 4 }
+    const last = { index: noOp, term: 4 }
     node.receives("n3", Build.requestVote({ term: 5, last, leadershipTransfer: true }))
     expect([node.role, node.state.votedFor]).toEqual(["Follower", "n3"])
   })
 })
 
 describe("a leader abandons a transfer", () => {
-  it("after an election timeout, and accepts commands again", () => {
+  it("after an election timeout if the target does not catch up, and accepts commands again", () => {
     const node = transfer(leading().proposes("a"), "n3")
-    for (let beat = 0; beat < 4; beat++) accepted(node.waits(20), "n2", 2).heartbeatDue()
+    runHeartbeats(node, { count: heartbeatsPerTimeout - 1, match: command })
     expect(node.actionsOf("TransferAbandoned")).toEqual([])
-    accepted(node.waits(20), "n2", 2).heartbeatDue()
+    runHeartbeats(node, { count: 1, match: command })
     expect(node.actionsOf("TransferAbandoned")).toMatchObject([{ requestId: 1, to: "n3" }])
     expect(node.proposes("b").actionsOf("ProposalsAppended")).toHaveLength(1)
   })
 
-  it("also if the target has the whole log but starts no election", () => {
+  it("after an election timeout if the target has the whole log but starts no election", () => {
     const node = transfer(leading(), "n3")
-    for (let beat = 0; beat < 5; beat++) accepted(node.waits(20), "n2", 1).heartbeatDue()
+    runHeartbeats(node, { count: heartbeatsPerTimeout, match: noOp })
     expect(node.actionsOf("TransferAbandoned")).toHaveLength(1)
   })
 
-  /** For how long the leader waits, from the moment at which its target has the whole log. */
-  const measureWait = (node: Subject): number => {
-    const sentMillis = accepted(node, "n3", 2).nowMillis
-    while (node.actionsOf("TransferAbandoned").length === 0 && node.nowMillis < 1000)
-      accepted(node.waits(20), "n2", 2).heartbeatDue()
-    return node.nowMillis - sentMillis
+  /**
+   * Lets the target, n3, catch up now, and returns the time from then until the leader abandons the transfer.
+   */
+  const measureWaitAfterCatchUp = (node: Subject): number => {
+    const caughtUpMillis = acknowledge(node, command, "n3").nowMillis
+    // This limit ends the loop if the leader never gives up.
+    const limitMillis = 10 * electionTimeoutMillis
+    while (node.actionsOf("TransferAbandoned").length === 0 && node.nowMillis < limitMillis)
+      runHeartbeats(node, { count: 1, match: command })
+    return node.nowMillis - caughtUpMillis
   }
 
-  it("only when the target has had a whole election timeout for its election", () => {
-    expect(measureWait(transfer(leading().proposes("a"), "n3").waits(60))).toBe(100)
+  it("only when a target that was slow to catch up has had a whole election timeout for its election", () => {
+    const node = transfer(leading().proposes("a"), "n3").waits(60)
+    expect(measureWaitAfterCatchUp(node)).toBe(electionTimeoutMillis)
   })
 
+  // If its last two writes were slow, the leader allows the time of four writes for the election.
   it.each([
-    [40, 160],
-    [400, 200]
-  ])("later if its writes take %i ms, but at most two election timeouts later", (writeMillis, waitMillis) => {
+    [40, 4 * 40],
+    [400, 2 * electionTimeoutMillis]
+  ])("later if its writes take %i ms, but after at most two election timeouts", (writeMillis, waitMillis) => {
     const node = leading().proposes("a").hasWrittenIn(writeMillis, writeMillis)
-    expect(measureWait(transfer(node, "n3"))).toBe(waitMillis)
+    expect(measureWaitAfterCatchUp(transfer(node, "n3"))).toBe(waitMillis)
   })
 
-  it("and can start a transfer to another peer", () => {
+  it("and can then begin a transfer to another peer", () => {
     const node = transfer(leading().proposes("a"), "n3")
-    for (let beat = 0; beat < 5; beat++) accepted(node.waits(20), "n2", 2).heartbeatDue()
+    runHeartbeats(node, { count: heartbeatsPerTimeout, match: command })
     expect(transfer(node, "n2").actionsOf("TransferBegun")).toMatchObject([{ to: "n2" }])
   })
 })
 
-describe("a leader refuses a transfer", () => {
-  const reason = (node: Subject) => node.actionsOf("TransferRefused")[0]?.reason
+describe("a request for a transfer is refused", () => {
+  /** Requests a transfer, and returns why it is refused, or `undefined` if it is not. */
+  const refusalOf = (node: Subject, to?: string) => transfer(node, to).actionsOf("TransferRefused")[0]?.reason
 
-  it("to itself, to a learner and to a non-member", () => {
-    expect(reason(transfer(leading(), "n1"))).toBe("AlreadyLeader")
-    expect(reason(transfer(leading({ learners: 1 }), "n4"))).toBe("NotAVoter")
-    expect(reason(transfer(leading(), "n9"))).toBe("NotAVoter")
+  it("if the target is the leader itself", () => {
+    expect(refusalOf(leading(), "n1")).toBe("AlreadyLeader")
   })
 
-  it("without answers from a peer", () => {
-    expect(reason(transfer(leading().waits(100)))).toBe("NoSuccessor")
-    expect(reason(transfer(leader({ term: 4 })))).toBe("NoSuccessor")
-    expect(reason(transfer(leader({ term: 4, voters: 1 })))).toBe("NoSuccessor")
+  it("if the target is a learner, or not a member", () => {
+    expect(refusalOf(leading({ learners: 1 }), "n4")).toBe("NotAVoter")
+    expect(refusalOf(leading(), "n9")).toBe("NotAVoter")
   })
 
-  it("without a target if all peers are disconnected", () => {
+  it.each([
+    ["no peer has answered for an election timeout", () => leading().waits(electionTimeoutMillis)],
+    ["no peer has answered this leader yet", () => leader({ term: 4 })],
+    ["the leader is the only voter", () => leader({ term: 4, voters: 1 })]
+  ])("if it names no target, and %s", (_, makeNode) => {
+    expect(refusalOf(makeNode())).toBe("NoSuccessor")
+  })
+
+  it("if it names no target and all peers are disconnected, until one answers again", () => {
     const node = leading()
     for (const peer of ["n2", "n3"]) node.happens({ _tag: "PeerLost", peer: Build.id(peer) })
-    expect(reason(transfer(node))).toBe("NoSuccessor")
-    expect(reason(transfer(accepted(node, "n2", 1)))).toBeUndefined()
+    expect(refusalOf(node)).toBe("NoSuccessor")
+    acknowledge(node, noOp, "n2")
+    expect(refusalOf(node)).toBeUndefined()
   })
 
-  it("while another transfer is in progress, and after it has stepped down", () => {
-    expect(reason(transfer(transfer(leading(), "n3"), "n2"))).toBe("InProgress")
-    expect(reason(transfer(follower({ term: 4 })))).toBe("NotLeader")
+  it("while another transfer is in progress", () => {
+    const node = transfer(leading(), "n3")
+    expect(refusalOf(node, "n2")).toBe("InProgress")
+  })
+
+  it("by a follower, and by a leader that has stepped down", () => {
+    expect(refusalOf(follower({ term: 4 }))).toBe("NotLeader")
+    const deposed = leading().receives("n2", Build.staleTerm(5))
+    expect(refusalOf(deposed)).toBe("NotLeader")
   })
 })
 
@@ -152,7 +206,7 @@ describe("a node that receives TimeoutNow", () => {
     expect(node.requestsTo("n3")).toMatchObject({ _tag: "RequestVote", leadershipTransfer: true })
   })
 
-  it("requests votes only after its own vote is durable", () => {
+  it("requests no votes while its own vote is not durable", () => {
     const node = followerOf("n2", { term: 4 }).withSlowDisk().receives("n2", timeoutNow(4))
     expect([node.role, node.requestsTo("n3")]).toEqual(["Candidate", undefined])
   })
@@ -164,10 +218,13 @@ describe("a node that receives TimeoutNow", () => {
   })
 
   it("ignores the message if it is a learner", () => {
-    const learning = Build.membership({ voters: 3, learners: 0 })
     const node = followerOf("n2", {
       term: 4,
-      membership: { ...learning, voters: learning.voters.slice(1), learners: learning.voters.slice(0, 1) }
+      membership: {
+        _tag: "Simple",
+        voters: [Build.voter("n2"), Build.voter("n3")],
+        learners: [Build.voter("n1")]
+      }
     })
     expect(node.receives("n2", timeoutNow(4)).role).toBe("Follower")
   })
@@ -179,24 +236,25 @@ describe("a node that receives TimeoutNow", () => {
 })
 
 describe("a leader that removes itself", () => {
-  it("sends TimeoutNow to a successor", () => {
+  it("steps down and sends TimeoutNow to a successor when the removal is committed", () => {
     const node = leading().changes({ _tag: "Remove", nodeId: Build.id("n1") })
-    accepted(accepted(node, "n2", 2), "n3", 2)
+    acknowledge(node, node.state.log.lastIndex, "n2", "n3")
     expect(node.role).toBe("Follower")
-    expect(node.sent.map(([, message]) => message)).toEqual([{ _tag: "TimeoutNow", term: 4 }])
+    expect(node.sent.map(([, message]) => message)).toEqual([timeoutNow(4)])
   })
 })
 
-describe("when a connection breaks during a transfer", () => {
-  const loses = (peer: string) =>
-    transfer(leading(), "n3").happens({ _tag: "PeerLost", peer: Build.id(peer) })
+describe("a leader whose connection to a peer breaks during a transfer", () => {
+  const transferringToN3 = () => transfer(leading(), "n3")
 
-  it("the leader accepts commands again at once if it was that of the target", () => {
-    const node = loses("n3")
+  it("abandons the transfer and accepts commands at once if that peer is the target", () => {
+    const node = transferringToN3().happens({ _tag: "PeerLost", peer: Build.id("n3") })
     expect(node.actionsOf("TransferAbandoned")).toMatchObject([{ requestId: 1, to: "n3" }])
     expect(node.proposes("a").actionsOf("ProposalsAppended")).toHaveLength(1)
   })
 
-  it("the transfer continues if it was that of another peer", () =>
-    expect(loses("n2").actionsOf("TransferAbandoned")).toEqual([]))
+  it("continues the transfer if that peer is not the target", () => {
+    const node = transferringToN3().happens({ _tag: "PeerLost", peer: Build.id("n2") })
+    expect(node.actionsOf("TransferAbandoned")).toEqual([])
+  })
 })

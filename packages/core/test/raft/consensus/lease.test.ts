@@ -1,6 +1,11 @@
 /**
- * Lease reads (thesis, section 6.4.1). They are safe because followers promise not to vote while the lease
- * may be valid.
+ * Tests lease reads (thesis, section 6.4.1; `raft/consensus/Lease`). A leader numbers its _rounds_ of
+ * heartbeats, and peers echo the number in their answers. Once a quorum has answered a round, the leader has
+ * a _lease_, during which it confirms reads without asking its peers. That is safe because a follower that
+ * hears from a leader promises not to vote for an election timeout.
+ *
+ * The real rules run on the single node n1 of `Harness.ts`. The test delivers its peers' messages and moves
+ * its clock. Unless a test says otherwise, the voters are n1, n2 and n3.
  */
 import { describe, expect, it } from "vitest"
 import { ResolvedConfig } from "../../../src/internal/raft/model/ResolvedConfig.ts"
@@ -8,145 +13,182 @@ import * as Build from "../../support/consensus/Build.ts"
 import type { Given, Subject } from "../../support/consensus/Harness.ts"
 import { follower, followerOf, leader } from "../../support/consensus/Harness.ts"
 
+// The harness's settings.
+const electionTimeoutMillis = 100
+const heartbeatMillis = 20
+
 const leases = { leaseReads: true, maxClockDriftPercent: 10 }
+/** The election timeout, less the 10 % of clock drift. */
+const leaseMillis = 90
 
-const readsByLease = (node: Subject, ...readIds: ReadonlyArray<number>): Subject =>
-  node.happens({ _tag: "ReadsRequested", readIds, byLease: true })
+/** An arbitrary id for a read. */
+const readId = 7
 
-const answered = (node: Subject) => node.actionsOf("ReadsConfirmed").length > 0
+/** Requests a read that the leader may confirm by its lease. */
+const readByLease = (node: Subject, id = readId): Subject =>
+  node.happens({ _tag: "ReadsRequested", readIds: [id], byLease: true })
 
-/** Leads term 4 from time 0; the round of its first heartbeat, at time 20, is answered by n2. */
-const leasing = (given: Partial<Given> = {}): Subject => {
-  const node = leader({ term: 4, config: leases, ...given })
-  node
-    .receives("n2", Build.accepted({ term: 4, match: 1 }))
-    .waits(20)
+/** Requests such a read, and returns whether the leader confirms it at once. */
+const confirmsByLease = (node: Subject, id = readId): boolean =>
+  readByLease(node, id).actionsOf("ReadsConfirmed").length > 0
+
+/** A peer's answer to `round`, which acknowledges the no-op of term 4. Round 0 precedes the heartbeats. */
+const answerTo = (round: number) => Build.accepted({ term: 4, match: 1, round })
+
+/**
+ * The leader of term 4, which has just begun round 1. n2 has acknowledged its no-op and answered the round.
+ */
+const leaderWithLease = (given: Partial<Given> = {}): Subject =>
+  leader({ term: 4, config: leases, ...given })
+    .receives("n2", answerTo(0))
+    .waits(heartbeatMillis)
     .heartbeatDue()
-  return node.receives("n2", Build.accepted({ term: 4, match: 1, round: 1 }))
-}
+    .receives("n2", answerTo(1))
 
 describe("a leader's lease (thesis, section 6.4.1)", () => {
-  it("answers a read at the commit index without a round of heartbeats", () => {
-    const node = readsByLease(leasing(), 7)
-    expect(node.actions).toEqual([{ _tag: "ReadsConfirmed", readIds: [7], readIndex: 1, byLease: true }])
+  it("confirms a read at the commit index without a round of heartbeats", () => {
+    const node = readByLease(leaderWithLease())
+    expect(node.actions).toEqual([{ _tag: "ReadsConfirmed", readIds: [readId], readIndex: 1, byLease: true }])
   })
 
   it("lasts for an election timeout minus the clock drift", () => {
-    expect(answered(readsByLease(leasing().waits(89), 7))).toBe(true)
-    expect(answered(readsByLease(leasing().waits(90), 7))).toBe(false)
+    expect(confirmsByLease(leaderWithLease().waits(leaseMillis - 1))).toBe(true)
+    expect(confirmsByLease(leaderWithLease().waits(leaseMillis))).toBe(false)
   })
 
-  it("is not lengthened by a pause of the leader, nor by an answer that has waited during the pause", () => {
-    expect(answered(readsByLease(leasing().pauses(90), 7))).toBe(false)
-    const node = leasing().waits(20).heartbeatDue().pauses(90)
-    node.receives("n2", Build.accepted({ term: 4, match: 1, round: 2 }))
-    expect(answered(readsByLease(node, 7))).toBe(false)
+  it("is not lengthened by a pause of the leader's process", () => {
+    expect(confirmsByLease(leaderWithLease().pauses(leaseMillis))).toBe(false)
   })
 
-  it("is kept by a follower that pauses", () => {
-    const node = followerOf("n2", { term: 4, config: leases }).waits(200)
-    node.receives("n2", Build.appendEntries({ term: 4, prev: Build.start })).pauses(99)
-    node.happens({ _tag: "PeerLost", peer: Build.id("n2") })
-    node.receives("n3", Build.requestVote({ term: 4, last: Build.start }))
-    expect(node.sent).toEqual([["n3", Build.voteReply({ term: 4, granted: false })]])
+  it("is not renewed by an answer that has waited during a pause of the leader's process", () => {
+    const node = leaderWithLease().waits(heartbeatMillis).heartbeatDue().pauses(leaseMillis)
+    node.receives("n2", answerTo(2))
+    expect(confirmsByLease(node)).toBe(false)
   })
 
   it("starts when the round begins, not when the round is answered", () => {
-    const node = leader({ term: 4, config: leases }).receives("n2", Build.accepted({ term: 4, match: 1 }))
-    node.waits(20).heartbeatDue().waits(60)
-    node.receives("n2", Build.accepted({ term: 4, match: 1, round: 1 }))
-    expect(answered(readsByLease(node.waits(30), 7))).toBe(false)
+    const answerDelayMillis = 60
+    const node = leader({ term: 4, config: leases }).receives("n2", answerTo(0))
+    node.waits(heartbeatMillis).heartbeatDue()
+    node.waits(answerDelayMillis).receives("n2", answerTo(1))
+    node.waits(leaseMillis - answerDelayMillis)
+    expect(confirmsByLease(node)).toBe(false)
   })
 
-  it("needs answers of a quorum", () => {
-    const node = leasing({ voters: 5 })
-    node.receives("n3", Build.accepted({ term: 4, match: 1 }))
-    expect(answered(readsByLease(node, 7))).toBe(false)
-    node.receives("n3", Build.accepted({ term: 4, match: 1, round: 1 }))
-    expect(answered(readsByLease(node, 8))).toBe(true)
+  it("starts only when a quorum has answered the round", () => {
+    const node = leaderWithLease({ voters: 5 })
+    // This answer commits the no-op, but round 1 still has only two of five voters, n1 and n2.
+    node.receives("n3", answerTo(0))
+    expect(confirmsByLease(node)).toBe(false)
+    node.receives("n3", answerTo(1))
+    expect(confirmsByLease(node, readId + 1)).toBe(true)
   })
 
-  it("does not start before the first commit of the term (section 8)", () => {
-    const node = leader({ term: 4, config: leases }).waits(20).heartbeatDue()
+  it("does not start before the first commit of the term (paper, section 8)", () => {
+    const node = leader({ term: 4, config: leases }).waits(heartbeatMillis).heartbeatDue()
     node.receives("n2", Build.accepted({ term: 4, match: 0, round: 1 }))
-    expect(answered(readsByLease(node, 7))).toBe(false)
+    expect(confirmsByLease(node)).toBe(false)
   })
 
-  it("is not used after its end: the read waits for a round with a quorum", () => {
-    const node = readsByLease(leasing().waits(90), 7)
+  it("is not used after its end, so a read waits until a quorum has answered a new round", () => {
+    const node = readByLease(leaderWithLease().waits(leaseMillis))
     expect(node.replicatesTo("n2").at(-1)).toMatchObject({ round: 2 })
-    node.receives("n2", Build.accepted({ term: 4, match: 1, round: 2 }))
-    expect(node.actions).toEqual([{ _tag: "ReadsConfirmed", readIds: [7], readIndex: 1 }])
+    node.receives("n2", answerTo(2))
+    expect(node.actions).toEqual([{ _tag: "ReadsConfirmed", readIds: [readId], readIndex: 1 }])
   })
 
-  it("is used only for reads that request it, and only if leases are enabled", () => {
-    expect(answered(leasing().reads(7))).toBe(false)
-    const without = leader({ term: 4 }).receives("n2", Build.accepted({ term: 4, match: 1 }))
-    expect(answered(readsByLease(without.waits(20).heartbeatDue(), 7))).toBe(false)
+  it("is not used for a read that does not ask for it", () => {
+    expect(leaderWithLease().reads(readId).actionsOf("ReadsConfirmed")).toEqual([])
   })
 
-  it("ends for the rest of the term when the leader starts a leadership transfer", () => {
-    const node = leasing().happens({
+  it("is not used unless leaseReads is on", () => {
+    const node = leader({ term: 4 }).receives("n2", answerTo(0))
+    node.waits(heartbeatMillis).heartbeatDue()
+    expect(confirmsByLease(node)).toBe(false)
+    // With `leaseReads`, this answer would start the lease.
+    node.receives("n2", answerTo(1))
+    expect(confirmsByLease(node, readId + 1)).toBe(false)
+  })
+
+  it("ends for the rest of the term when the leader asks another voter to take over", () => {
+    const node = leaderWithLease().happens({
       _tag: "TransferRequested",
       requestId: 1,
       kind: "Manual",
       to: Build.id("n2")
     })
-    expect(answered(readsByLease(node, 7))).toBe(false)
-    for (let beat = 0; beat < 10; beat++) {
-      node.waits(20).heartbeatDue()
-      node.receives("n2", Build.accepted({ term: 4, match: 1, round: 2 + beat }))
-    }
-    expect(answered(readsByLease(node, 8))).toBe(false)
+    expect(confirmsByLease(node)).toBe(false)
+
+    // Ten more rounds take two election timeouts, so the transfer is abandoned in between.
+    for (let round = 2; round <= 11; round++)
+      node.waits(heartbeatMillis).heartbeatDue().receives("n2", answerTo(round))
+    expect(confirmsByLease(node, readId + 1)).toBe(false)
   })
 
-  it("is always valid for a single voter", () => {
-    expect(answered(readsByLease(leader({ term: 4, voters: 1, config: leases }).waits(1000), 7))).toBe(true)
+  it("never ends if the leader is the only voter", () => {
+    const node = leader({ term: 4, voters: 1, config: leases }).waits(10 * electionTimeoutMillis)
+    expect(confirmsByLease(node)).toBe(true)
   })
 })
 
 describe("a follower with leases enabled", () => {
-  const request = (term: number, leadershipTransfer = false) =>
-    Build.requestVote({ term, last: { index: 9, term: 4 }, leadershipTransfer })
+  /**
+   * A request from a candidate whose log is ahead of the follower's, so that the log is no reason to refuse.
+   */
+  const voteRequest = Build.requestVote({ term: 5, last: { index: 9, term: 4 } })
 
-  it("starts no election immediately when the connection to its leader breaks", () => {
+  it("keeps its election deadline and grants no vote when the connection to its leader breaks", () => {
     const node = followerOf("n2", { term: 4, config: leases })
     node.happens({ _tag: "PeerLost", peer: Build.id("n2") })
-    expect(node.electionDeadlineMillis).toBe(100)
-    node.receives("n3", request(5))
+    expect(node.electionDeadlineMillis).toBe(electionTimeoutMillis)
+    node.receives("n3", voteRequest)
     expect(node.state.votedFor).toBeNull()
+  })
+
+  it("grants no vote within an election timeout of a heartbeat, even after a pause of its process", () => {
+    // The promise that the node makes at its start is over before the heartbeat arrives.
+    const node = followerOf("n2", { term: 4, config: leases }).waits(2 * electionTimeoutMillis)
+    node.receives("n2", Build.appendEntries({ term: 4, prev: Build.start }))
+    node.pauses(electionTimeoutMillis - 1)
+    // Without its connection to the leader, the promise is the only reason to refuse.
+    node.happens({ _tag: "PeerLost", peer: Build.id("n2") })
+    node.receives("n3", Build.requestVote({ term: 4, last: Build.start }))
+    expect(node.sent).toEqual([["n3", Build.voteReply({ term: 4, granted: false })]])
   })
 
   it("grants no vote for an election timeout, even if another message has raised its term", () => {
     const node = followerOf("n2", { term: 4, config: leases })
     node.receives("n3", Build.voteReply({ term: 5, granted: false }))
     expect(node.state.currentTerm).toBe(5)
-    node.waits(99).receives("n3", request(5))
+    node.waits(electionTimeoutMillis - 1).receives("n3", voteRequest)
     expect(node.sent).toEqual([["n3", Build.voteReply({ term: 5, granted: false })]])
-    node.waits(1).receives("n3", request(5))
+    node.waits(1).receives("n3", voteRequest)
     expect(node.sent).toEqual([["n3", Build.voteReply({ term: 5, granted: true })]])
   })
 
   it("grants a vote to the target of a leadership transfer", () => {
-    const node = followerOf("n2", { term: 4, config: leases }).receives("n3", request(5, true))
+    const node = followerOf("n2", { term: 4, config: leases })
+    node.receives("n3", { ...voteRequest, leadershipTransfer: true })
     expect(node.state.votedFor).toBe("n3")
   })
 
   it("grants no vote for an election timeout after its start, because it may have promised that before", () => {
-    const node = follower({ term: 4, config: leases }).waits(99).receives("n3", request(5))
+    const node = follower({ term: 4, config: leases })
+    node.waits(electionTimeoutMillis - 1).receives("n3", voteRequest)
     expect([node.sent, node.state.currentTerm]).toEqual([[], 4])
-    expect(node.waits(1).receives("n3", request(5)).state.votedFor).toBe("n3")
+    node.waits(1).receives("n3", voteRequest)
+    expect(node.state.votedFor).toBe("n3")
   })
 })
 
-describe("invalid lease settings are refused", () => {
-  it("leases without CheckQuorum", () => {
+describe("the settings are refused", () => {
+  it("if they enable leases without CheckQuorum", () => {
     expect(() => new ResolvedConfig({ leaseReads: true, checkQuorum: false })).toThrow(
       "Schema validation failed"
     )
   })
 
-  it("a clock drift that leaves no lease", () => {
+  it("if the clock drift leaves no time for a lease", () => {
     expect(() => new ResolvedConfig({ maxClockDriftPercent: 100 })).toThrow("Schema validation failed")
   })
 })

@@ -1,9 +1,16 @@
 /**
- * Members that leave, join or move: a leader that removes itself, a removed node, and a joining one (thesis,
- * section 4.2).
+ * Tests what happens to members that leave, join or move: a leader that removes itself, a removed node, a
+ * joining one, and one with a new address (thesis, section 4.2). A _configuration_ is a log entry with a
+ * membership.
+ *
+ * The real rules run on the single node n1 of `Harness.ts`. The test delivers its peers' messages and moves
+ * its clock. Most tests start from `settled()`: the leader of n1, n2 and n3 in term 2, whose no-op at index 1
+ * is committed, so that its first change gets index 2. In `acknowledgedBy(node, ...peers)`, the peers
+ * acknowledge its whole log. `node.members` lists the voters, and after a "|" the learners.
  */
 import { describe, expect, it } from "vitest"
 import * as Removal from "../../../src/internal/raft/consensus/Removal.ts"
+import type { Membership } from "../../../src/internal/raft/model/Membership.ts"
 import type { AppendEntries } from "../../../src/internal/raft/model/RaftMessage.ts"
 import * as Build from "../../support/consensus/Build.ts"
 import {
@@ -16,6 +23,25 @@ import {
   settled
 } from "../../support/consensus/Changes.ts"
 import { follower, followerOf, index, type Subject } from "../../support/consensus/Harness.ts"
+
+/** The harness's election timeout. */
+const electionTimeoutMillis = 100
+
+const withoutN1 = (membership: Membership): Membership => ({
+  ...membership,
+  voters: membership.voters.filter(({ id }) => id !== "n1")
+})
+
+const threeVoters = Build.membership({ voters: 3 })
+
+/** An append with one entry, at index 1, which removes n1 from the three voters. */
+const appendRemoval = ({ commit }: { readonly commit: number }) => {
+  const removal = Build.configuration({ index: 1, term: 2 }, withoutN1(threeVoters))
+  return Build.appendEntries({ term: 2, prev: Build.start, blocks: [removal], commit })
+}
+
+/** A new node that waits to be added to a cluster, and so knows no members. */
+const joiningNode = () => follower({ term: 0, membership: { _tag: "Simple", voters: [], learners: [] } })
 
 describe("a leader that removes itself (thesis, section 4.2.2)", () => {
   it("does not count itself for the majority", () => {
@@ -32,49 +58,57 @@ describe("a leader that removes itself (thesis, section 4.2.2)", () => {
     expect([node.role, node.state.currentTerm]).toEqual(["Follower", 2])
   })
 
-  it.each([remove, demote])("accepts no command whose fate it would never learn", (change) => {
+  it.each([
+    ["removal", remove],
+    ["demotion", demote]
+  ])("refuses commands after its %s is appended, because it might not learn their outcome", (_, change) => {
     const node = settled().changes(change("n1")).proposes("too late")
-    expect([node.actionsOf("ProposalsRefused").length, node.state.log.lastIndex]).toEqual([1, 2])
+    expect(node.actionsOf("ProposalsRefused")).toHaveLength(1)
+    expect(node.state.log.lastIndex).toBe(2)
   })
 
-  it("steps down also if it becomes a learner", () => {
+  it("also steps down if it only makes itself a learner", () => {
     const node = acknowledgedBy(settled().changes(demote("n1")), "n2", "n3")
     expect([node.role, node.members]).toEqual(["Follower", "n2 n3 | n1"])
   })
 
   it("leads through a joint membership until the configuration of the new voters is committed", () => {
     const node = settled({ voters: 1, learners: 3 }).changes(replace("n2", "n3", "n4"))
+    // The joint membership is committed, so the leader appends the final one.
     acknowledgedBy(node, "n2", "n3")
     expect([node.role, node.members]).toEqual(["Leader", "n2 n3 n4"])
+    // The final one is committed.
     expect(acknowledgedBy(node, "n2", "n3").role).toBe("Follower")
   })
 
-  it("does not become a candidate again", () => {
+  it("starts no election after its removal is committed", () => {
     const node = acknowledgedBy(settled().changes(remove("n1")), "n2", "n3").timesOut()
     expect(node.role).toBe("Follower")
   })
 
-  it("may become a candidate if it was deposed before the commit, because only it may have the entry (figure 4.6)", () => {
+  it("may become a candidate if it was deposed before its removal was committed, because the others may lack that entry (thesis, figure 4.6)", () => {
     const node = settled().changes(remove("n1"))
     node.receives("n2", Build.appendEntries({ term: 3, prev: { index: 1, term: 2 } })).timesOut()
     expect([node.members, node.role]).toEqual(["n2 n3", "PreCandidate"])
-    // Its own vote does not count.
+    // Its own pre-vote does not count, so it needs those of both other voters.
     node.receives("n2", Build.preVoteReply({ term: 3, requestedTerm: 4, granted: true }))
     expect(node.role).toBe("PreCandidate")
     node.receives("n3", Build.preVoteReply({ term: 3, requestedTerm: 4, granted: true }))
     expect(node.role).toBe("Candidate")
   })
 
-  it("may also become a candidate after a restart without a known commit, if it joined the cluster later", () => {
-    const four = Build.membership({ voters: 4 })
-    const without = { ...four, voters: four.voters.slice(1) }
+  it("may start an election if it restarts with its removal not known to be committed, also if it is no initial member", () => {
+    // The node learns from the log that it is one of four voters, and then that it is removed.
+    const fourVoters = Build.membership({ voters: 4 })
     const blocks = [
-      Build.configuration({ index: 1, term: 2 }, four),
-      Build.configuration({ index: 2, term: 2 }, without)
+      Build.configuration({ index: 1, term: 2 }, fourVoters),
+      Build.configuration({ index: 2, term: 2 }, withoutN1(fourVoters))
     ]
-    const node = follower({ term: 0, membership: { _tag: "Simple", voters: [], learners: [] } })
+    const node = joiningNode()
     const append = Build.appendEntries({ term: 2, prev: Build.start, blocks, commit: 1 })
-    node.receives("n2", { ...append, configuration: { index: index(1), membership: four } })
+    node.receives("n2", { ...append, configuration: { index: index(1), membership: fourVoters } })
+
+    // The restart loses the commit index, so no configuration in which it is a voter is known as committed.
     node.crashesAndRestarts()
     expect([node.members, node.state.commitIndex]).toEqual(["n2 n3 n4", 0])
     expect(node.timesOut().role).toBe("PreCandidate")
@@ -84,7 +118,8 @@ describe("a leader that removes itself (thesis, section 4.2.2)", () => {
 describe("a removed node", () => {
   it("receives the log up to its removal, and then nothing", () => {
     const node = settled().changes(remove("n3"))
-    expect(node.replicatesTo("n3")).toHaveLength(1)
+    expect(node.replicatesTo("n3")).toMatchObject([{ prevLogIndex: 1, blocks: [{ firstIndex: 2 }] }])
+    // The first heartbeat announces that the removal is committed. At the second, the leader forgets n3.
     acknowledgedBy(node, "n2", "n3").heartbeatDue().heartbeatDue()
     expect(node.replicatesTo("n3")).toEqual([])
   })
@@ -97,21 +132,18 @@ describe("a removed node", () => {
   })
 
   it("receives nothing more if it does not answer for an election timeout", () => {
-    const node = acknowledgedBy(settled().changes(remove("n3")).waits(100), "n2").heartbeatDue()
+    const node = settled().changes(remove("n3")).waits(electionTimeoutMillis)
+    acknowledgedBy(node, "n2").heartbeatDue()
     expect(node.replicatesTo("n3")).toEqual([])
   })
 
   it("does not become a candidate if it knows of its removal", () => {
-    const without = Build.configuration(
-      { index: 1, term: 2 },
-      { _tag: "Simple", voters: Build.membership({ voters: 3 }).voters.slice(1), learners: [] }
-    )
-    const node = follower({ term: 2 })
-    node.receives("n2", Build.appendEntries({ term: 2, prev: Build.start, blocks: [without], commit: 1 }))
+    const node = follower({ term: 2 }).receives("n2", appendRemoval({ commit: 1 }))
     expect(node.timesOut().role).toBe("Follower")
   })
 
-  it("does not disturb nodes with a leader if it does not know of its removal", () => {
+  it("gets no answer from a follower and does not raise its term, if it campaigns unaware of its removal", () => {
+    // Here n9 plays the removed node.
     const node = followerOf("n2", { term: 2, log: [1, 1] })
     node.receives("n9", Build.preVote({ term: 9, last: { index: 1, term: 1 } }))
     expect([node.sent, node.state.currentTerm]).toEqual([[], 2])
@@ -120,64 +152,66 @@ describe("a removed node", () => {
   })
 })
 
-describe("a node whose log has its removal", () => {
-  const three = Build.membership({ voters: 3 })
-  const blocks = [Build.configuration({ index: 1, term: 2 }, { ...three, voters: three.voters.slice(1) })]
-  const removal = (commit: number) => Build.appendEntries({ term: 2, prev: Build.start, blocks, commit })
-  const knows = ({ state }: Subject) => [Removal.isLeaving(state), Removal.isRemoved(state)]
+describe("a node that receives its own removal", () => {
+  const statusOf = ({ state }: Subject) => ({
+    isLeaving: Removal.isLeaving(state),
+    isRemoved: Removal.isRemoved(state)
+  })
 
   it("is leaving once it has the entry, and removed once that is committed", () => {
     const node = follower({ term: 2 })
-    expect(knows(node)).toEqual([false, false])
-    expect(knows(node.receives("n2", removal(0)))).toEqual([true, false])
-    expect(knows(node.receives("n2", removal(1)))).toEqual([true, true])
+    expect(statusOf(node)).toEqual({ isLeaving: false, isRemoved: false })
+    node.receives("n2", appendRemoval({ commit: 0 }))
+    expect(statusOf(node)).toEqual({ isLeaving: true, isRemoved: false })
+    node.receives("n2", appendRemoval({ commit: 1 }))
+    expect(statusOf(node)).toEqual({ isLeaving: true, isRemoved: true })
   })
 
-  it("is not removed if its leader has a later configuration with it", () => {
-    const configuration = { index: index(5), membership: three }
-    expect(knows(follower({ term: 2 }).receives("n2", { ...removal(1), configuration }))).toEqual([
-      false,
-      false
-    ])
+  it("does not count as removed if its leader attaches a later configuration that contains it again", () => {
+    const configuration = { index: index(5), membership: threeVoters }
+    const node = follower({ term: 2 }).receives("n2", { ...appendRemoval({ commit: 1 }), configuration })
+    expect(statusOf(node)).toEqual({ isLeaving: false, isRemoved: false })
   })
 
-  it("is not removed after a restart, because it may have been added again", () => {
-    const node = follower({ term: 2 }).receives("n2", removal(1))
+  it("does not count as removed after a restart, because it may have been added again", () => {
+    const node = follower({ term: 2 }).receives("n2", appendRemoval({ commit: 1 }))
     node.crashesAndRestarts()
-    expect([node.members, knows(node)]).toEqual(["n2 n3", [false, false]])
+    expect(node.members).toBe("n2 n3")
+    expect(statusOf(node)).toEqual({ isLeaving: false, isRemoved: false })
   })
 })
 
 describe("a node that was removed, emptied and added again", () => {
   it("receives the log from the beginning, although a late answer from before its removal arrives", () => {
+    // n3 is removed, and after two heartbeats the leader has forgotten it.
     const node = acknowledgedBy(settled().changes(remove("n3")), "n2", "n3")
-      .heartbeatDue()
-      .heartbeatDue()
-    const { round } = node.replicatesTo("n2").at(-1) as AppendEntries
+    node.heartbeatDue().heartbeatDue()
+    // Appends carry the number of the leader's round of heartbeats, which the answers echo.
+    const { round: oldRound } = node.replicatesTo("n2").at(-1) as AppendEntries
+
+    // n3 is added again, which begins a new round. The leader must not believe an answer to the old one.
     acknowledgedBy(node.changes(add("n3")), "n2")
     node.replicatesTo("n3")
-    node.receives("n3", Build.accepted({ term: 2, match: 2, round }))
+    node.receives("n3", Build.accepted({ term: 2, match: 2, round: oldRound }))
     expect(node.progress("n3").matchIndex).toBe(0)
-    node.receives(
-      "n3",
-      Build.rejected({ term: 2, prev: 3, conflict: { index: 1, term: 0 }, round: round + 1 })
-    )
+
+    // n3 reports its empty log, and gets three blocks: the no-op, its removal and its addition.
+    const logIsEmpty = { index: 1, term: 0 }
+    node.receives("n3", Build.rejected({ term: 2, prev: 3, conflict: logIsEmpty, round: oldRound + 1 }))
     expect(node.replicatesTo("n3")).toMatchObject([{ prevLogIndex: 0, blocks: [{}, {}, {}] }])
   })
 })
 
-describe("a joining node", () => {
-  const joining = () => follower({ term: 0, membership: { _tag: "Simple", voters: [], learners: [] } })
-
-  it("knows no members and never becomes a candidate", () => {
-    expect(joining().timesOut().timesOut().role).toBe("Follower")
+describe("a joining node, which knows no members,", () => {
+  it("starts no election when it times out", () => {
+    expect(joiningNode().timesOut().timesOut().role).toBe("Follower")
   })
 
-  it("accepts the log of a leader that sends it the membership, and learns the members from the log", () => {
+  it("accepts an append only if the leader attaches a configuration, and learns the members from the log", () => {
     const membership = Build.membership({ voters: 3, learners: 1 })
-    const four = Build.configuration({ index: 1, term: 2 }, membership)
-    const node = joining()
-    const append = Build.appendEntries({ term: 2, prev: Build.start, blocks: [four] })
+    const entry = Build.configuration({ index: 1, term: 2 }, membership)
+    const append = Build.appendEntries({ term: 2, prev: Build.start, blocks: [entry] })
+    const node = joiningNode()
     expect(node.receives("n2", append).sent).toEqual([])
     node.receives("n2", { ...append, configuration: { index: index(1), membership } })
     expect(node.sent).toEqual([["n2", Build.accepted({ term: 2, match: 1 })]])
@@ -186,14 +220,14 @@ describe("a joining node", () => {
 })
 
 describe("a member that moves to another address", () => {
-  it("keeps its role and its progress", () => {
+  it("remains a voter or a learner, and the leader remembers how much of the log it has", () => {
     const node = settled({ learners: 1 }).changes(move("n2", "memory:elsewhere"))
     acknowledgedBy(node, "n2", "n3").changes(move("n4", "memory:nowhere"))
     const { voters, learners } = node.state.membership
-    expect([voters[1], learners]).toEqual([
-      { ...Build.voter("n2"), address: "memory:elsewhere" },
-      [{ id: "n4", address: "memory:nowhere" }]
-    ])
+    expect(voters[1]).toEqual({ ...Build.voter("n2"), address: "memory:elsewhere" })
+    expect(learners).toEqual([{ id: "n4", address: "memory:nowhere" }])
     expect(node.progress("n2").matchIndex).toBe(2)
+    // Unlike n2, n4 has acknowledged nothing since its move.
+    expect(node.progress("n4").matchIndex).toBe(1)
   })
 })

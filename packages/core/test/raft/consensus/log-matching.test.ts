@@ -1,25 +1,35 @@
 /**
- * The follower's half of replication and the Log Matching Property (paper, figure 2 and section 5.3).
+ * Tests the follower's half of replication, which maintains the Log Matching Property
+ * (`raft/consensus/LogMatching`). The sections and figures are those of the Raft paper.
+ *
+ * The real rules run on the single node n1 of `Harness.ts`, and the test plays its leader. A log, and the
+ * `entries` of an append, are written as the list of the entries' terms. An entry is _verified_ once an
+ * append of the current term has shown that the follower's log matches the leader's up to that entry.
  */
 import { describe, expect, it } from "vitest"
 import * as Build from "../../support/consensus/Build.ts"
-import { follower, followerOf, leader } from "../../support/consensus/Harness.ts"
+import { follower, followerOf, leader, type Subject } from "../../support/consensus/Harness.ts"
 
+/** `at(5, 2)` is the entry with index 5 and term 2. */
 const at = (index: number, term: number): Build.Place => ({ index, term })
+
+/** The number of a round of heartbeats. It is arbitrary, and a reply must echo it. */
+const round = 7
 
 describe("the consistency check (section 5.3)", () => {
   it("a follower appends entries after a matching entry, and reports its match index", () => {
     const node = follower({ term: 2, log: [1, 1] })
-    node.receives("n2", Build.appendEntries({ term: 2, prev: at(2, 1), entries: [2, 2], round: 7 }))
+    node.receives("n2", Build.appendEntries({ term: 2, prev: at(2, 1), entries: [2, 2], round }))
     expect(node.log).toEqual([1, 1, 2, 2])
-    expect(node.sent).toEqual([["n2", Build.accepted({ term: 2, match: 4, round: 7 })]])
+    expect(node.sent).toEqual([["n2", Build.accepted({ term: 2, match: 4, round })]])
   })
 
   it("a follower whose log is too short rejects the append, and reports where its log ends", () => {
     const node = follower({ term: 2, log: [1] })
-    node.receives("n2", Build.appendEntries({ term: 2, prev: at(3, 2), entries: [2], round: 7 }))
+    node.receives("n2", Build.appendEntries({ term: 2, prev: at(3, 2), entries: [2], round }))
     expect(node.log).toEqual([1])
-    expect(node.sent).toEqual([["n2", Build.rejected({ term: 2, prev: 3, conflict: at(2, 0), round: 7 })]])
+    // A conflict with term 0 names the first index that the follower lacks.
+    expect(node.sent).toEqual([["n2", Build.rejected({ term: 2, prev: 3, conflict: at(2, 0), round })]])
   })
 
   it("a follower with another term at prevLogIndex rejects the append, and reports where that term begins", () => {
@@ -84,16 +94,14 @@ describe("conflicts (section 5.3)", () => {
 })
 
 describe("invalid appends", () => {
-  const [first, second] = Build.blocks([1, 2])
-
+  // An append carries its entries in blocks, each of which names its first index.
   it("an append with a gap between its blocks is dropped", () => {
     const node = follower({ term: 2 })
-    const [far] = Build.blocks([2], 3)
-    const message = {
-      ...Build.appendEntries({ term: 2, prev: Build.start, commit: 3 }),
-      blocks: [first!, far!]
-    }
-    node.receives("n2", message)
+    const entriesOneAndThree = [...Build.blocks([1], 1), ...Build.blocks([2], 3)]
+    node.receives(
+      "n2",
+      Build.appendEntries({ term: 2, prev: Build.start, blocks: entriesOneAndThree, commit: 3 })
+    )
     expect(node.log).toEqual([])
     expect(node.state.commitIndex).toBe(0)
     expect(node.sent).toEqual([])
@@ -101,15 +109,18 @@ describe("invalid appends", () => {
 
   it("an append with a gap before its first block is dropped", () => {
     const node = follower({ term: 2 })
-    node.receives("n2", { ...Build.appendEntries({ term: 2, prev: Build.start }), blocks: [second!] })
+    const entryTwo = Build.blocks([2], 2)
+    node.receives("n2", Build.appendEntries({ term: 2, prev: Build.start, blocks: entryTwo }))
     expect(node.log).toEqual([])
     expect(node.sent).toEqual([])
   })
 
-  it("an append with decreasing terms, or with a term above the message's, is dropped", () => {
+  it.each([
+    ["a lower term than the entry before it", 1],
+    ["a higher term than the message", 3]
+  ])("an append whose entry has %s is dropped", (_, entryTerm) => {
     const node = follower({ term: 2, log: [2] })
-    node.receives("n2", Build.appendEntries({ term: 2, prev: at(1, 2), entries: [1] }))
-    node.receives("n2", Build.appendEntries({ term: 2, prev: at(1, 2), entries: [3] }))
+    node.receives("n2", Build.appendEntries({ term: 2, prev: at(1, 2), entries: [entryTerm] }))
     expect(node.log).toEqual([2])
     expect(node.sent).toEqual([])
   })
@@ -140,7 +151,7 @@ describe("learning the commit index (figure 2, receiver step 5)", () => {
     expect(node.state.commitIndex).toBe(0)
   })
 
-  it("the commit index never decreases", () => {
+  it("an old append with a lower commit index does not lower the follower's", () => {
     const node = follower({ term: 1, log: [1, 1] })
     node.receives("n2", Build.appendEntries({ term: 1, prev: at(2, 1), commit: 2 }))
     node.receives("n2", Build.appendEntries({ term: 1, prev: at(1, 1), commit: 1 }))
@@ -148,7 +159,7 @@ describe("learning the commit index (figure 2, receiver step 5)", () => {
   })
 })
 
-describe("a CommitNotice", () => {
+describe("a CommitNotice, which carries only the leader's commit index,", () => {
   it("raises the commit index and is not answered", () => {
     const node = follower({ term: 1 })
     node.receives("n2", Build.appendEntries({ term: 1, prev: Build.start, entries: [1, 1] }))
@@ -183,22 +194,58 @@ describe("a CommitNotice", () => {
     expect(node.state.commitIndex).toBe(1)
   })
 
-  it("counts as a message of the leader: it postpones the election and raises the term, unless its term is old", () => {
+  it("raises the term, names the leader and postpones the election like any leader's message, unless its term is old", () => {
+    const electionTimeoutMillis = 100
+    const noticeMillis = 400
     const node = follower({ term: 1, log: [1] })
-    node.nowMillis = 400
-    node.receives("n2", Build.commitNotice({ term: 2, commit: 1 }))
+    node.waits(noticeMillis).receives("n2", Build.commitNotice({ term: 2, commit: 1 }))
     expect(node.state.currentTerm).toBe(2)
+    // No append of term 2 has verified the entry.
     expect(node.state.commitIndex).toBe(0)
-    expect(node.state.role).toMatchObject({ _tag: "Follower", leader: "n2", leaderContactMillis: 400 })
-    node.nowMillis = 500
-    node.receives("n3", Build.commitNotice({ term: 1, commit: 1 }))
-    expect(node.state.role).toMatchObject({ leader: "n2", leaderContactMillis: 400 })
+    expect(node.state.role).toMatchObject({
+      _tag: "Follower",
+      leader: "n2",
+      leaderContactMillis: noticeMillis
+    })
+    expect(node.electionDeadlineMillis).toBe(noticeMillis + electionTimeoutMillis)
+
+    // A later notice from the leader of the old term changes nothing.
+    node.waits(100).receives("n3", Build.commitNotice({ term: 1, commit: 1 }))
+    expect(node.state.role).toMatchObject({ leader: "n2", leaderContactMillis: noticeMillis })
+    expect(node.electionDeadlineMillis).toBe(noticeMillis + electionTimeoutMillis)
     expect(node.sent).toEqual([])
   })
 })
 
 describe("figure 7: a new leader makes each follower's log equal to its own", () => {
   const leaderLog = [1, 1, 1, 4, 4, 5, 5, 6, 6, 6]
+
+  /**
+   * Passes messages between the two nodes until the leader has nothing more to send. Returns how many it has
+   * sent. Each node of the harness calls itself n1, so each knows the other as n2.
+   */
+  const replicateAll = (leading: Subject, following: Subject): number => {
+    let sentCount = 0
+    let messages = leading.replicatesTo("n2")
+    while (messages.length > 0) {
+      for (const message of messages) {
+        sentCount++
+        following.receives("n2", message)
+        for (const [, reply] of following.sent) leading.receives("n2", reply)
+      }
+      messages = leading.replicatesTo("n2")
+    }
+    return sentCount
+  }
+
+  /**
+   * How many appends a follower may reject: one for each term that conflicts, or one if its log is too short.
+   */
+  const maxRejections = (log: ReadonlyArray<number>): number => {
+    const firstConflict = log.findIndex((term, position) => term !== leaderLog[position])
+    if (firstConflict === -1) return 1
+    return new Set(log.slice(firstConflict)).size
+  }
 
   it.each([
     ["a", [1, 1, 1, 4, 4, 5, 5, 6, 6]],
@@ -207,23 +254,17 @@ describe("figure 7: a new leader makes each follower's log equal to its own", ()
     ["d", [1, 1, 1, 4, 4, 5, 5, 6, 6, 6, 7, 7]],
     ["e", [1, 1, 1, 4, 4, 4, 4]],
     ["f", [1, 1, 1, 2, 2, 2, 3, 3, 3, 3, 3]]
-  ])("follower %s", (_, log) => {
-    const leading = leader({ term: 8, log: leaderLog })
-    const following = followerOf("n2", { term: 7, log })
-    let roundTrips = 0
-    for (let sent = leading.replicatesTo("n2"); sent.length > 0; sent = leading.replicatesTo("n2")) {
-      for (const message of sent) {
-        roundTrips++
-        following.receives("n2", message)
-        for (const [, reply] of following.sent) leading.receives("n2", reply)
-      }
+  ])(
+    "follower (%s) gets the leader's log, with at most one extra message for each conflicting term",
+    (_, log) => {
+      const leading = leader({ term: 8, log: leaderLog })
+      const following = followerOf("n2", { term: 7, log })
+      const sentCount = replicateAll(leading, following)
+      // The last entry, at index 11, is the leader's no-op.
+      expect(following.log).toEqual([...leaderLog, 8])
+      expect(leading.progress("n2")).toMatchObject({ mode: "Replicate", matchIndex: 11 })
+      // Three more messages are allowed: a probe that is accepted, the entries, and the new commit index.
+      expect(sentCount).toBeLessThanOrEqual(maxRejections(log) + 3)
     }
-    expect(following.log).toEqual([...leaderLog, 8])
-    expect(leading.progress("n2")).toMatchObject({ mode: "Replicate", matchIndex: 11 })
-    // One probe, one more for each conflicting term, and the notice of the commit index.
-    const conflictingTerms = new Set(
-      log.slice(log.findIndex((term, position) => term !== leaderLog[position]))
-    ).size
-    expect(roundTrips).toBeLessThanOrEqual(2 + conflictingTerms + 1)
-  })
+  )
 })

@@ -1,32 +1,49 @@
-/** When a lease in the state of a state machine ends, by the times of the entries. */
+/**
+ * Tests `hasLeaseEnded`, with which a state machine decides whether a lease in its state, such as that of a
+ * lock, has ended. These leases have nothing to do with a leader's lease reads.
+ *
+ * They are measured in _uptime_: a clock that advances with the entries' timestamps, except between the last
+ * entry of one term and the first of the next.
+ */
 import { describe, expect, it } from "vitest"
 import { hasLeaseEnded } from "../../../src/internal/machines/model/ApplyMeta.ts"
 
+/** A lease that runs out at an uptime of 15 seconds. */
 const lease = { renewedMillis: 5_000, ttlMillis: 10_000 }
 
-/**
- * Whether it has ended so long after the start of a term, before which the group had a leader for
- * `uptimeMillis`.
- */
-const endedAfter = (uptimeMillis: number) => (millis: number) => {
-  const termStartMillis = 3_600_000
-  return hasLeaseEnded(lease, {
+/** The term's first timestamp is an hour ahead of the uptime, as under a leader whose clock is ahead. */
+const termStartMillis = 3_600_000
+
+/** Whether `lease` has ended for a command `millisIntoTerm` after the start of a term. */
+const hasEnded = (uptimeAtTermStartMillis: number, millisIntoTerm: number): boolean =>
+  hasLeaseEnded(lease, {
     termStartMillis,
-    timestampMillis: termStartMillis + millis,
-    uptimeMillis: uptimeMillis + millis
-  })
-}
-
-describe("a lease of a state machine", () => {
-  it("ends at the first command that is its duration after the last renewal", () => {
-    expect([5_000, 14_999, 15_000, 19_000].map(endedAfter(0))).toEqual([false, false, true, true])
+    timestampMillis: termStartMillis + millisIntoTerm,
+    uptimeMillis: uptimeAtTermStartMillis + millisIntoTerm
   })
 
-  it("keeps the time of earlier terms, however far ahead the new leader's clock is", () => {
-    expect([0, 5_999, 6_000].map(endedAfter(9_000))).toEqual([false, false, true])
+describe("a lease in a state machine", () => {
+  it("ends when its duration has passed since the last renewal", () => {
+    const uptimeAtTermStart = 0
+    expect(hasEnded(uptimeAtTermStart, 5_000)).toBe(false)
+    expect(hasEnded(uptimeAtTermStart, 14_999)).toBe(false)
+    expect(hasEnded(uptimeAtTermStart, 15_000)).toBe(true)
+    expect(hasEnded(uptimeAtTermStart, 19_000)).toBe(true)
   })
 
-  it("does not end in the first two seconds of a term", () => {
-    expect([0, 1_999, 2_000].map(endedAfter(14_900))).toEqual([false, false, true])
+  it("keeps its remaining time in a new term, however far ahead the new leader's clock is", () => {
+    // The lease has 6 seconds left.
+    const uptimeAtTermStart = 9_000
+    expect(hasEnded(uptimeAtTermStart, 0)).toBe(false)
+    expect(hasEnded(uptimeAtTermStart, 5_999)).toBe(false)
+    expect(hasEnded(uptimeAtTermStart, 6_000)).toBe(true)
+  })
+
+  it("does not end in the first two seconds of a term, so that its holder can find the new leader", () => {
+    // The lease has only 100 ms left.
+    const uptimeAtTermStart = 14_900
+    expect(hasEnded(uptimeAtTermStart, 0)).toBe(false)
+    expect(hasEnded(uptimeAtTermStart, 1_999)).toBe(false)
+    expect(hasEnded(uptimeAtTermStart, 2_000)).toBe(true)
   })
 })

@@ -1,6 +1,14 @@
 /**
- * Changing the membership: when a change may begin, what it becomes, and when it is refused (paper, section
- * 6; thesis, chapter 4).
+ * Tests membership changes on a leader: when a change may begin, why it is refused, and which configurations
+ * it appends (paper, section 6; thesis, chapter 4; `raft/consensus/Reconfiguration`).
+ *
+ * The real rules run on the single node n1 of `Harness.ts`. The test delivers its peers' messages and moves
+ * its clock. Most tests start from `settled()`: the leader of n1, n2 and n3 in term 2, whose no-op at index 1
+ * is committed, so that its first change gets index 2. In `acknowledgedBy(node, ...peers)`, the peers
+ * acknowledge its whole log. `add` adds a learner, and `replace` names the new set of voters.
+ *
+ * `node.members` shows the membership as text. "n1 n2 | n3" has the voters n1 and n2, and the learner n3. "n1
+ * n2 -> n1 n3" is a joint membership, with the outgoing voters before the arrow.
  */
 import { describe, expect, it } from "vitest"
 import type { MembershipChange } from "../../../src/internal/raft/model/Membership.ts"
@@ -17,7 +25,10 @@ import {
 } from "../../support/consensus/Changes.ts"
 import { candidate, followerOf, leader } from "../../support/consensus/Harness.ts"
 
-describe("one change at a time", () => {
+/** The harness's election timeout. */
+const electionTimeoutMillis = 100
+
+describe("when a change may begin", () => {
   it("a change is refused while the previous change is not committed", () => {
     const node = settled().changes(add("n4")).changes(add("n5"), 2)
     expect(node.rejection).toEqual({ _tag: "ChangeInFlight", index: 2 })
@@ -43,80 +54,108 @@ describe("one change at a time", () => {
 })
 
 describe("an impossible change is refused with the reason", () => {
-  it.each<[MembershipChange, object]>([
-    [add("n2"), { _tag: "AlreadyMember", nodeId: "n2" }],
-    [add("n4"), { _tag: "AlreadyMember", nodeId: "n4" }],
-    [{ ...add("n9"), address: "memory:n3" } as MembershipChange, { _tag: "AddressTaken", by: "n3" }],
-    [promote("n9"), { _tag: "NotAMember", nodeId: "n9" }],
-    [promote("n2"), { _tag: "AlreadyVoter", nodeId: "n2" }],
-    [demote("n9"), { _tag: "NotAMember", nodeId: "n9" }],
-    [demote("n4"), { _tag: "AlreadyLearner", nodeId: "n4" }],
-    [remove("n9"), { _tag: "NotAMember", nodeId: "n9" }],
-    [replace(), { _tag: "NoVoterLeft" }],
-    [replace("n1", "n9"), { _tag: "NotAMember", nodeId: "n9" }],
-    [replace("n1", "n4", "n1"), { _tag: "NamedTwice", nodeId: "n1" }],
+  // The voters are n1, n2 and n3, and n4 is a learner. n9 is not a member. Each address is "memory:<id>".
+  it.each<[string, MembershipChange, object]>([
+    ["adding a voter again", add("n2"), { _tag: "AlreadyMember", nodeId: "n2" }],
+    ["adding a learner again", add("n4"), { _tag: "AlreadyMember", nodeId: "n4" }],
     [
+      "adding a node at the address of a member",
+      { _tag: "AddLearner", nodeId: Build.id("n9"), address: "memory:n3" },
+      { _tag: "AddressTaken", by: "n3" }
+    ],
+    ["promoting a non-member", promote("n9"), { _tag: "NotAMember", nodeId: "n9" }],
+    ["promoting a voter", promote("n2"), { _tag: "AlreadyVoter", nodeId: "n2" }],
+    ["demoting a non-member", demote("n9"), { _tag: "NotAMember", nodeId: "n9" }],
+    ["demoting a learner", demote("n4"), { _tag: "AlreadyLearner", nodeId: "n4" }],
+    ["removing a non-member", remove("n9"), { _tag: "NotAMember", nodeId: "n9" }],
+    ["an empty set of voters", replace(), { _tag: "NoVoterLeft" }],
+    ["a set of voters with a non-member", replace("n1", "n9"), { _tag: "NotAMember", nodeId: "n9" }],
+    ["a set of voters that names one twice", replace("n1", "n4", "n1"), { _tag: "NamedTwice", nodeId: "n1" }],
+    [
+      "a set of voters that drops two, without mayRemove",
       { _tag: "ReplaceVoters", voters: [Build.id("n1"), Build.id("n4")] },
       { _tag: "RemovalNotNamed", nodeIds: ["n2", "n3"] }
     ],
     [
+      "a set of voters that drops two, of which mayRemove names only one",
       { _tag: "ReplaceVoters", voters: [Build.id("n1")], mayRemove: [Build.id("n2")] },
       { _tag: "RemovalNotNamed", nodeIds: ["n3"] }
     ],
-    [replace("n3", "n2", "n1"), { _tag: "NothingToChange" }],
-    [move("n9", "memory:m9"), { _tag: "NotAMember", nodeId: "n9" }],
-    [move("n2", "memory:n2"), { _tag: "NothingToChange" }],
-    [move("n2", "memory:n4"), { _tag: "AddressTaken", by: "n4" }]
-  ])("%j: %j", (change, rejection) => {
+    ["the same voters in another order", replace("n3", "n2", "n1"), { _tag: "NothingToChange" }],
+    ["moving a non-member", move("n9", "memory:m9"), { _tag: "NotAMember", nodeId: "n9" }],
+    ["moving a member to its own address", move("n2", "memory:n2"), { _tag: "NothingToChange" }],
+    ["moving a member to the address of another", move("n2", "memory:n4"), { _tag: "AddressTaken", by: "n4" }]
+  ])("%s", (_, change, rejection) => {
     const node = settled({ voters: 3, learners: 1 }).changes(change)
     expect(node.rejection).toMatchObject(rejection)
     expect([node.members, node.state.log.lastIndex]).toEqual(["n1 n2 n3 | n4", 1])
   })
 
-  it.each([demote("n1"), remove("n1")])("%j of the last voter", (change) => {
+  it.each([
+    ["demoting", demote("n1")],
+    ["removing", remove("n1")]
+  ])("%s the last voter", (_, change) => {
     expect(settled({ voters: 1 }).changes(change).rejection).toEqual({ _tag: "NoVoterLeft" })
   })
 })
 
 describe("a learner becomes a voter only after it has caught up (thesis, section 4.2.1)", () => {
-  const lagging = () => settled({ config: { maxPromotionLagBytes: 60 } }).changes(add("n4"))
+  /** A leader that has just added the learner n4, at index 2. A learner may lack 60 bytes of entries. */
+  const leaderAddingN4 = () => settled({ config: { maxPromotionLagBytes: 60 } }).changes(add("n4"))
+
+  /** The same leader after n2 and n4 have acknowledged that addition. */
+  const leaderWithN4 = () => acknowledgedBy(leaderAddingN4(), "n2", "n4")
+
+  /**
+   * A learner's answer. It echoes round 1, which began when it was added, because the leader ignores answers
+   * to earlier rounds. And it has applied an entry, because the leader promotes no learner that has applied
+   * none.
+   */
+  const learnerHasUpTo = (match: number) => Build.accepted({ term: 2, match, applied: 1, round: 1 })
 
   it("the promotion of a learner that never answered is refused", () => {
-    const node = acknowledgedBy(lagging(), "n2").changes(promote("n4"))
+    const node = acknowledgedBy(leaderAddingN4(), "n2").changes(promote("n4"))
     expect(node.rejection).toEqual({ _tag: "LearnerLags", nodeId: "n4", matchIndex: 0, commitIndex: 2 })
   })
 
-  it("the promotion of a learner that lags by more than maxPromotionLagBytes is refused", () => {
-    const node = acknowledgedBy(lagging(), "n2", "n4").proposes("a".repeat(50)).proposes("b".repeat(50))
+  it("the promotion of a learner is refused while it lags by more than maxPromotionLagBytes", () => {
+    // With its header of 24 bytes, each of these two entries alone exceeds the limit.
+    const node = leaderWithN4().proposes("a".repeat(50)).proposes("b".repeat(50))
     acknowledgedBy(node, "n2").changes(promote("n4"))
     expect(node.rejection).toMatchObject({ _tag: "LearnerLags", matchIndex: 2, commitIndex: 4 })
-    node.receives("n4", Build.accepted({ term: 2, match: 3, applied: 1, round: 1 })).changes(promote("n4"))
+
+    node.receives("n4", learnerHasUpTo(3)).changes(promote("n4"))
     expect(node.rejection).toMatchObject({ _tag: "LearnerLags", matchIndex: 3 })
+
     acknowledgedBy(node, "n4").changes(promote("n4"))
     expect([node.rejection, node.members]).toEqual([undefined, "n1 n2 n3 n4"])
   })
 
+  // Under load, even a fast learner may always lack more than maxPromotionLagBytes. So it is enough if it has
+  // all the entries that the leader had at a heartbeat less than an election timeout ago.
   it.each([
-    { match: 4, millis: 99, members: "n1 n2 n3 n4" },
-    { match: 4, millis: 100, members: "n1 n2 n3 | n4" },
-    { match: 3, millis: 99, members: "n1 n2 n3 | n4" }
+    { match: 4, millis: electionTimeoutMillis - 1, outcome: "is promoted", members: "n1 n2 n3 n4" },
+    { match: 4, millis: electionTimeoutMillis, outcome: "stays a learner", members: "n1 n2 n3 | n4" },
+    { match: 3, millis: electionTimeoutMillis - 1, outcome: "stays a learner", members: "n1 n2 n3 | n4" }
   ])(
-    "under load, promoting a learner that has $match of a heartbeat's 4 entries after $millis ms gives $members",
+    "under load, a learner that has $match of the 4 entries that the leader had $millis ms ago $outcome",
     ({ match, members, millis }) => {
-      const node = acknowledgedBy(lagging(), "n2", "n4").proposes("a").proposes("b").heartbeatDue()
-      acknowledgedBy(node.proposes("c".repeat(100)).waits(millis), "n2")
-      node.receives("n4", Build.accepted({ term: 2, match, applied: 1, round: 1 })).changes(promote("n4"))
+      const node = leaderWithN4().proposes("a").proposes("b").heartbeatDue()
+      // Entry 5 is committed without the learner, and is larger than maxPromotionLagBytes.
+      node.proposes("c".repeat(100)).waits(millis)
+      acknowledgedBy(node, "n2")
+      node.receives("n4", learnerHasUpTo(match)).changes(promote("n4"))
       expect(node.members).toBe(members)
     }
   )
 
   it("the promotion of a learner that has not answered for an election timeout is refused", () => {
-    const node = acknowledgedBy(acknowledgedBy(lagging(), "n2", "n4").waits(99), "n2").changes(promote("n4"))
-    expect(node.rejection).toBeUndefined()
-    const silent = acknowledgedBy(acknowledgedBy(lagging(), "n2", "n4").waits(100), "n2").changes(
-      promote("n4")
-    )
-    expect(silent.rejection).toMatchObject({ _tag: "LearnerLags", nodeId: "n4" })
+    const rejectionAfterSilence = (millis: number) => {
+      const node = leaderWithN4().waits(millis)
+      return acknowledgedBy(node, "n2").changes(promote("n4")).rejection
+    }
+    expect(rejectionAfterSilence(electionTimeoutMillis - 1)).toBeUndefined()
+    expect(rejectionAfterSilence(electionTimeoutMillis)).toMatchObject({ _tag: "LearnerLags", nodeId: "n4" })
   })
 
   it("a new set of voters is refused if one of its learners lags", () => {
@@ -125,11 +164,14 @@ describe("a learner becomes a voter only after it has caught up (thesis, section
     expect(node.rejection).toMatchObject({ _tag: "LearnerLags", nodeId: "n5" })
   })
 
+  const addWithAutoPromote = (name: string) => add(name, true)
+
   it("with autoPromote a learner becomes a voter when it has caught up", () => {
-    const node = acknowledgedBy(settled().changes(add("n4", true)), "n2").heartbeatDue()
+    const node = acknowledgedBy(settled().changes(addWithAutoPromote("n4")), "n2").heartbeatDue()
     expect(node.members).toBe("n1 n2 n3 | n4")
     acknowledgedBy(node, "n4").heartbeatDue()
     expect(node.members).toBe("n1 n2 n3 n4")
+    // A voter's record names its data directory (`storeId`), and no longer has `autoPromote`.
     expect(node.state.membership.voters.at(-1)).toEqual({
       id: "n4",
       address: "memory:n4",
@@ -138,20 +180,23 @@ describe("a learner becomes a voter only after it has caught up (thesis, section
   })
 
   it("with autoPromote a learner becomes a voter although a learner that was added earlier cannot be reached", () => {
-    const node = acknowledgedBy(settled().changes(add("n4", true)), "n2")
-    acknowledgedBy(node.changes(add("n5", true)), "n2", "n5").heartbeatDue()
+    const node = acknowledgedBy(settled().changes(addWithAutoPromote("n4")), "n2")
+    acknowledgedBy(node.changes(addWithAutoPromote("n5")), "n2", "n5").heartbeatDue()
     expect(node.members).toBe("n1 n2 n3 n5 | n4")
   })
 
   it("with autoPromote a learner becomes a voter only after its addition is committed", () => {
-    const node = acknowledgedBy(settled().changes(add("n4", true)), "n4").heartbeatDue()
+    const node = acknowledgedBy(settled().changes(addWithAutoPromote("n4")), "n4").heartbeatDue()
     expect(node.members).toBe("n1 n2 n3 | n4")
   })
 })
 
 describe("a change must leave a quorum that answers", () => {
+  /** A leader that has just heard from n2, but not from n3 for an election timeout. */
+  const leaderWithN3Down = () => acknowledgedBy(settled().waits(electionTimeoutMillis), "n2")
+
   it("with one of three voters down, a running voter cannot be removed", () => {
-    const node = acknowledgedBy(settled().waits(100), "n2")
+    const node = leaderWithN3Down()
     expect(node.changes(remove("n2")).rejection).toEqual({
       _tag: "QuorumUnreachable",
       voters: ["n1", "n3"],
@@ -160,7 +205,7 @@ describe("a change must leave a quorum that answers", () => {
   })
 
   it("with one of three voters down, that voter can be removed", () => {
-    const node = acknowledgedBy(settled().waits(100), "n2").changes(remove("n3"))
+    const node = leaderWithN3Down().changes(remove("n3"))
     expect([node.rejection, node.members]).toEqual([undefined, "n1 n2"])
   })
 
@@ -170,26 +215,32 @@ describe("a change must leave a quorum that answers", () => {
   })
 })
 
-describe("a change takes one step, or two through a joint membership (section 6; thesis, section 4.1)", () => {
+describe("a change of one voter takes one step, and a larger change goes through a joint membership (paper, section 6; thesis, section 4.1)", () => {
+  // The membership before each change is "n1 n2 n3 | n4 n5".
   it.each([
-    { change: replace("n1", "n2", "n3", "n4"), members: "n1 n2 n3 n4 | n5" },
-    { change: replace("n1", "n2"), members: "n1 n2 | n4 n5" },
-    { change: replace("n1", "n2", "n4"), members: "n1 n2 n3 -> n1 n2 n4 | n5" },
-    { change: replace("n4", "n5"), members: "n1 n2 n3 -> n4 n5" },
-    { change: replace("n1"), members: "n1 n2 n3 -> n1 | n4 n5" },
-    { change: remove("n2"), members: "n1 n3 | n4 n5" },
-    { change: demote("n2"), members: "n1 n3 | n4 n5 n2" }
-  ])("$members", ({ change, members }) => {
+    ["a set of voters that adds one", "n1 n2 n3 n4 | n5", replace("n1", "n2", "n3", "n4")],
+    ["a set of voters that drops one", "n1 n2 | n4 n5", replace("n1", "n2")],
+    ["a set of voters that exchanges one", "n1 n2 n3 -> n1 n2 n4 | n5", replace("n1", "n2", "n4")],
+    ["a set of voters that exchanges all", "n1 n2 n3 -> n4 n5", replace("n4", "n5")],
+    ["a set of voters that drops two", "n1 n2 n3 -> n1 | n4 n5", replace("n1")],
+    ["removing a voter", "n1 n3 | n4 n5", remove("n2")],
+    ["demoting a voter", "n1 n3 | n4 n5 n2", demote("n2")]
+  ])("%s appends %s", (_, members, change) => {
     expect(settled({ learners: 2 }).changes(change).members).toBe(members)
   })
 
   it("a joint membership needs a majority of both sets, and then the leader ends it by itself", () => {
     const node = settled({ learners: 2 }).changes(replace("n1", "n4", "n5"))
+    // The old voters alone commit nothing.
     acknowledgedBy(node, "n2", "n3")
     expect([node.state.commitIndex, node.members]).toEqual([1, "n1 n2 n3 -> n1 n4 n5"])
+
+    // n4 completes a majority of the new voters, so the leader appends the final membership at index 3.
     acknowledgedBy(node, "n4")
     expect([node.state.commitIndex, node.members]).toEqual([2, "n1 n4 n5"])
     expect(node.actionsOf("MembershipSettled")).toEqual([])
+
+    // The change is reported as complete only when that entry is committed too.
     acknowledgedBy(node, "n5")
     expect(node.actionsOf("MembershipSettled")).toMatchObject([{ index: 3 }])
   })
@@ -199,23 +250,23 @@ describe("a change takes one step, or two through a joint membership (section 6;
     expect(acknowledgedBy(node, "n4", "n5").state.commitIndex).toBe(1)
   })
 
-  it("a new leader ends a joint membership that its predecessor began", () => {
-    const node = leader({
+  /** A leader that was elected in the middle of a change of the voters from n1, n2 and n3 to n1 and n4. */
+  const newLeaderInJointMembership = () =>
+    leader({
       term: 3,
       log: [1],
       membership: Build.joint({ voters: ["n1", "n4"], outgoing: ["n1", "n2", "n3"] })
     })
-    acknowledgedBy(node, "n2", "n4")
+
+  it("a new leader ends a joint membership that its predecessor began", () => {
+    const node = acknowledgedBy(newLeaderInJointMembership(), "n2", "n4")
     expect(node.members).toBe("n1 n4")
     expect(node.actionsOf("MembershipRefused")).toEqual([])
   })
 
-  it("a new leader ends a joint membership only after it has committed an entry of its own term", () => {
-    const node = leader({
-      term: 3,
-      log: [1],
-      membership: Build.joint({ voters: ["n1", "n4"], outgoing: ["n1", "n2", "n3"] })
-    })
-    expect(acknowledgedBy(node, "n2", "n3").members).toBe("n1 n2 n3 -> n1 n4")
+  it("a new leader does not end a joint membership before it has committed an entry of its own term", () => {
+    // Without n4, the no-op has no majority of the new voters.
+    const node = acknowledgedBy(newLeaderInJointMembership(), "n2", "n3")
+    expect(node.members).toBe("n1 n2 n3 -> n1 n4")
   })
 })

@@ -1,6 +1,14 @@
 /**
- * A node's own snapshots replace the beginning of its log (paper, section 7), also if the node crashes in
- * between.
+ * Tests how a snapshot replaces the beginning of a node's log (paper, section 7;
+ * `raft/consensus/Compaction`), also if the node crashes between storing the snapshot and compacting the
+ * log.
+ *
+ * The last entries that a snapshot covers, the _window_, stay in the log for peers that are slightly behind.
+ * The log's _base_ is the entry just before the first one that it still has.
+ *
+ * The real rules run on the single node n1 of `Harness.ts`, with a simulated disk. A log is written as the
+ * list of its entries' terms, and `at(3, 2)` is the entry with index 3 and term 2. `committed(...)` is a
+ * follower whose whole log is committed, and which keeps no window unless the test gives it a `config`.
  */
 import { describe, expect, it } from "vitest"
 import * as Compaction from "../../../src/internal/raft/consensus/Compaction.ts"
@@ -11,13 +19,20 @@ import * as Build from "../../support/consensus/Build.ts"
 import { follower, followerOf, index, term } from "../../support/consensus/Harness.ts"
 import { at, committed, noWindow } from "../../support/consensus/Snapshots.ts"
 
-const megabyte = new Uint8Array(1024 * 1024)
+const megabyte = 1024 * 1024
+
+/** Settings for a window of this many entries. The limit in bytes is too high to matter. */
+const windowOf = (entries: number) => ({ snapshotTrailingEntries: entries, snapshotTrailingBytes: 1_000_000 })
+
+/** Settings for a window of this many bytes. The limit in entries is too high to matter. */
+const windowOfBytes = (bytes: number) => ({ snapshotTrailingEntries: 1000, snapshotTrailingBytes: bytes })
 
 describe("a node's own snapshot (section 7)", () => {
   it("replaces the entries that it covers, in memory and on the disk", () => {
     const node = committed({ term: 2, log: [1, 1, 2, 2] }).hasTaken(at(3, 2))
     expect([node.base, node.log]).toEqual([at(3, 2), [2]])
     expect([node.storedBase, node.storedLog]).toEqual([at(3, 2), [2]])
+    // The write only moves the base. It neither appends nor truncates.
     const [write] = node.actionsOf("Persist")
     expect(write).toMatchObject({ base: at(3, 2), blocks: [], lastIndex: 4 })
     expect(write).not.toHaveProperty("truncateFrom")
@@ -40,7 +55,7 @@ describe("a node's own snapshot (section 7)", () => {
   })
 
   it("leaves a window of entries for followers that are slightly behind", () => {
-    const config = { snapshotTrailingEntries: 2, snapshotTrailingBytes: 1_000_000 }
+    const config = windowOf(2)
     const node = committed({ term: 2, log: [1, 1, 1, 1, 1, 1], config }).hasTaken(at(5, 1))
     expect([node.base, node.log]).toEqual([at(3, 1), [1, 1, 1]])
   })
@@ -48,49 +63,57 @@ describe("a node's own snapshot (section 7)", () => {
   it("leaves no more bytes than snapshotTrailingBytes, however few entries that are", () => {
     const log = [1, 1, 1, 1, 1, 1]
     const { state } = committed({ term: 2, log })
-    const lastTwo = RaftLog.bytesBetween(state.log, index(4), index(5))
-    const withWindow = (snapshotTrailingBytes: number) =>
-      committed({ term: 2, log, config: { snapshotTrailingEntries: 1000, snapshotTrailingBytes } }).hasTaken(
-        at(5, 1)
-      ).base.index
-    expect([lastTwo - 1, lastTwo, lastTwo + 1].map(withWindow)).toEqual([4, 3, 3])
-    expect([0, 1_000_000].map(withWindow)).toEqual([5, 0])
+    const twoEntriesBytes = RaftLog.bytesBetween(state.log, index(4), index(5))
+    /** How many of the five entries that the snapshot covers stay in the log. */
+    const keptEntries = (windowBytes: number) => {
+      const node = committed({ term: 2, log, config: windowOfBytes(windowBytes) }).hasTaken(at(5, 1))
+      return 5 - node.base.index
+    }
+    expect(keptEntries(0)).toBe(0)
+    expect(keptEntries(twoEntriesBytes - 1)).toBe(1)
+    expect(keptEntries(twoEntriesBytes)).toBe(2)
+    expect(keptEntries(twoEntriesBytes + 1)).toBe(2)
+    expect(keptEntries(1_000_000)).toBe(5)
   })
 
   it("leaves at most a quarter of the bytes that it covers, even if the window may be larger", () => {
-    const megabytes = (count: number): ReadonlyArray<LogEntry.NewEntry> =>
-      Array.from({ length: count }, () => ({ kind: "Command", payload: megabyte }))
-    const keptOf = (count: number, snapshotTrailingBytes: number): number => {
-      const config = { snapshotTrailingEntries: 1000, snapshotTrailingBytes }
-      const blocks = megabytes(count + 1).map((entry, before) =>
-        LogEntry.encodeBlock([entry], { firstIndex: index(before + 1), term: term(1), timestampMillis: 0 })
+    // The entries are large, because the rule does not shrink a window below half a megabyte.
+    const entry: LogEntry.NewEntry = { kind: "Command", payload: new Uint8Array(megabyte) }
+    const entryBytes = LogEntry.encodedBytes(megabyte)
+
+    /** How many of the `covered` entries stay in the log. */
+    const keptEntries = (covered: number, windowBytes: number): number => {
+      // One more entry follows the snapshot, because a snapshot of the whole log leaves no window.
+      const blocks = Array.from({ length: covered + 1 }, (_, position) =>
+        LogEntry.encodeBlock([entry], { firstIndex: index(position + 1), term: term(1), timestampMillis: 0 })
       )
-      const { state } = follower({ term: 1, config })
+      const { state } = follower({ term: 1, config: windowOfBytes(windowBytes) })
       const log = RaftLog.fromBlocks(blocks)
-      const snapshot = Build.snapshot(at(count, 1))
-      const dropped = Compaction.lastToDrop({ ...state, log }, { _tag: "SnapshotTaken", snapshot })
-      return RaftLog.bytesBetween(log, LogIndex.plus(dropped, 1), snapshot.lastIndex) / entryBytes
+      const snapshot = Build.snapshot(at(covered, 1))
+      const lastDropped = Compaction.lastToDrop({ ...state, log }, { _tag: "SnapshotTaken", snapshot })
+      return RaftLog.bytesBetween(log, LogIndex.plus(lastDropped, 1), snapshot.lastIndex) / entryBytes
     }
-    const entryBytes = LogEntry.encodedBytes(megabyte.byteLength)
-    expect([4, 12, 20, 32].map((count) => keptOf(count, 64 * megabyte.byteLength))).toEqual([1, 3, 5, 8])
-    expect(keptOf(32, 6 * megabyte.byteLength)).toBe(5)
+
+    for (const covered of [4, 12, 20, 32]) expect(keptEntries(covered, 64 * megabyte)).toBe(covered / 4)
+    // A smaller configured window still applies. With their headers, only five entries fit in six megabytes.
+    expect(keptEntries(32, 6 * megabyte)).toBe(5)
   })
 
   it("does not change the log if the window is larger than the remaining log", () => {
-    const config = { snapshotTrailingEntries: 3, snapshotTrailingBytes: 1_000_000 }
+    const config = windowOf(3)
     const node = committed({ term: 2, snapshot: at(4, 1), log: [1, 1, 1], config }).hasTaken(at(6, 1))
     expect([node.base, node.log]).toEqual([at(4, 1), [1, 1, 1]])
     expect(node.actionsOf("Persist")).toEqual([])
     expect(node.state.snapshot?.lastIndex).toBe(6)
   })
 
-  it("leaves no window when it covers the whole log, because then there are no writes", () => {
-    const config = { snapshotTrailingEntries: 2, snapshotTrailingBytes: 1_000_000 }
+  it("leaves no window if it covers the whole log, which shows that the writes have stopped", () => {
+    const config = windowOf(2)
     const node = committed({ term: 2, log: [1, 1, 1, 1], config }).hasTaken(at(4, 1))
     expect([node.base, node.log]).toEqual([at(4, 1), []])
   })
 
-  it("that is not newer than the last one changes nothing", () => {
+  it("changes nothing if it is older than the previous snapshot", () => {
     const node = committed({ term: 2, log: [1, 1, 1, 1] }).hasTaken(at(3, 1))
     const before = node.state
     node.hasTaken(at(2, 1))
@@ -98,12 +121,14 @@ describe("a node's own snapshot (section 7)", () => {
     expect(node.actions).toEqual([])
   })
 
-  it("never covers an uncommitted entry", () => {
+  it("makes the node throw if it covers an uncommitted entry", () => {
     const node = committed({ term: 2, log: [1, 1, 1, 1], commit: 2 })
     expect(() => node.hasTaken(at(3, 1))).toThrow("State Machine Safety")
   })
+})
 
-  it("contains the last timestamp, from which the clock of a new leader continues", () => {
+describe("a snapshot from the leader", () => {
+  it("has the timestamp of its last entry, from which the node continues when it becomes the leader", () => {
     const node = follower({ term: 1, config: noWindow })
     node.hasReceived("n2", at(3, 1), { timestampMillis: 5000 })
     node.timesOut()
@@ -115,6 +140,8 @@ describe("a node's own snapshot (section 7)", () => {
 })
 
 describe("a restart after a crash between the write of a snapshot and the compaction of the log", () => {
+  // After `withSlowDisk`, a write to the log is lost in a crash unless the test has called `persists`. A
+  // snapshot is durable at once.
   it("replaces the log if the log ends before the snapshot", () => {
     const node = followerOf("n2", { term: 3, log: [1, 1] }).withSlowDisk()
     node.hasReceived("n2", at(5, 2)).crashesAndRestarts()
@@ -137,7 +164,7 @@ describe("a restart after a crash between the write of a snapshot and the compac
   })
 
   it("keeps the window of entries before the node's own snapshot", () => {
-    const config = { snapshotTrailingEntries: 2, snapshotTrailingBytes: 1_000_000 }
+    const config = windowOf(2)
     const node = committed({ term: 2, log: [1, 1, 1, 1, 1], config })
       .hasTaken(at(4, 1))
       .crashesAndRestarts()

@@ -1,40 +1,50 @@
-/** A leader's progress table of its peers, which is immutable. */
+/**
+ * Tests `ProgressMap`, the immutable map in which a leader keeps what it knows about each peer's log. It is a
+ * pair of arrays instead of a `Map`, because it is copied for every reply.
+ */
 import { describe, expect, it } from "@effect/vitest"
 import { ProgressMap } from "../../../src/internal/raft/consensus/Progress.ts"
 import * as Progress from "../../../src/internal/raft/consensus/Progress.ts"
 import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
 import * as Build from "../../support/consensus/Build.ts"
 
-const at = (index: number) =>
-  Progress.initial({ nextIndex: LogIndex.plus(LogIndex.zero, index), nowMillis: 0 })
-const [n2, n3, n4] = [Build.id("n2"), Build.id("n3"), Build.id("n4")]
+const progressAt = (nextIndex: number) =>
+  Progress.initial({ nextIndex: LogIndex.plus(LogIndex.zero, nextIndex), nowMillis: 0 })
 
-describe("a leader's peers", () => {
-  const table = ProgressMap.of([n2, n3], at(1))
+// Two values that the tests can tell apart.
+const initial = progressAt(1)
+const advanced = progressAt(7)
 
-  it("are found by their id, and no other node is", () => {
-    expect(table.get(n3)).toEqual(at(1))
-    expect(table.get(n4)).toBeUndefined()
-    expect(table.size).toBe(2)
+const n2 = Build.id("n2")
+const n3 = Build.id("n3")
+const n4 = Build.id("n4")
+
+describe("a ProgressMap", () => {
+  const original = ProgressMap.of([n2, n3], initial)
+
+  it("has the progress of its peers, and of no other node", () => {
+    expect(original.get(n3)).toEqual(initial)
+    expect(original.get(n4)).toBeUndefined()
+    expect(original.size).toBe(2)
   })
 
-  it("change one by one, and the previous table does not change", () => {
-    const next = table.with(n3, at(7))
-    expect(next.get(n2)).toEqual(at(1))
-    expect(next.get(n3)).toEqual(at(7))
-    expect(table.get(n3)).toEqual(at(1))
+  it("replaces the progress of one peer in a copy, and stays unchanged itself", () => {
+    const copy = original.with(n3, advanced)
+    expect(copy.get(n2)).toEqual(initial)
+    expect(copy.get(n3)).toEqual(advanced)
+    expect(original.get(n3)).toEqual(initial)
   })
 
-  it("are added at the end of a new table, and the previous table does not change", () => {
-    const next = table.with(n4, at(7))
-    expect(next.peers).toEqual([n2, n3, n4])
-    expect(next.get(n4)).toEqual(at(7))
-    expect(table.peers).toEqual([n2, n3])
+  it("adds a new peer at the end of a copy, and stays unchanged itself", () => {
+    const copy = original.with(n4, advanced)
+    expect(copy.peers).toEqual([n2, n3, n4])
+    expect(copy.get(n4)).toEqual(advanced)
+    expect(original.peers).toEqual([n2, n3])
   })
 
-  it("are removed together with their progress", () => {
-    const next = table.with(n3, at(7)).filter((_, peer) => peer !== n2)
-    expect(next.peers).toEqual([n3])
-    expect(next.values()).toEqual([at(7)])
+  it("filters out a peer together with its progress", () => {
+    const filtered = original.with(n3, advanced).filter((_, peer) => peer !== n2)
+    expect(filtered.peers).toEqual([n3])
+    expect(filtered.values()).toEqual([advanced])
   })
 })

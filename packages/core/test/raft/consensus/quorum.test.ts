@@ -1,4 +1,8 @@
-/** Majorities, compared with a naive search (paper, sections 5.2 and 6). */
+/**
+ * Tests the functions that count majorities (`raft/consensus/Quorum`; paper, sections 5.2 and 6), mostly by
+ * comparing them with naive versions on random inputs. A _quorum_ is a majority of every set of voters. There
+ * is one such set, or two in a joint membership.
+ */
 import { makeRng, type Rng } from "@effect-raft/testing/Faults"
 import { describe, expect, it } from "vitest"
 import { scaled } from "../../../../../tools/vitest/Scale.ts"
@@ -8,32 +12,37 @@ import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import * as Build from "../../support/consensus/Build.ts"
 import { follower } from "../../support/consensus/Harness.ts"
 
-const names = (count: number, offset = 0): Array<NodeId> =>
-  Array.from({ length: count }, (_, position) => Build.id(`n${position + 1 + offset}`))
+/** `count` consecutive node ids. They begin with n1, unless `skipped` ids are left out first. */
+const nodeIds = (count: number, skipped = 0): Array<NodeId> =>
+  Array.from({ length: count }, (_, position) => Build.id(`n${position + 1 + skipped}`))
 
-type Sets = ReadonlyArray<ReadonlyArray<NodeId>>
+/** The voters, optionally followed by the outgoing voters of a joint membership. */
+type VotingSets = ReadonlyArray<ReadonlyArray<NodeId>>
 
-const toMembership = ([voters = [], outgoing = []]: Sets) => Build.joint({ voters, outgoing })
+const toMembership = ([voters = [], outgoing = []]: VotingSets) => Build.joint({ voters, outgoing })
 
-const { state } = follower({ term: 1 })
-const stateWith = (sets: Sets) => ({ ...state, stores: new Map(), membership: toMembership(sets) })
+const { state: anyState } = follower({ term: 1 })
 
-/** Tries every value that some voter has, the largest first: does more than half of every set reach it? */
-const naiveReachedBy = (sets: Sets, valueOf: (voter: NodeId) => number): number => {
+/** A node's state with this membership. It knows of no replaced data directories, so every voter counts. */
+const stateWith = (membership: Membership.Membership) => ({ ...anyState, stores: new Map(), membership })
+
+/** Whether, in each set that is not empty, `holds` is true for more than half of the voters. */
+const naiveIsQuorum = (sets: VotingSets, holds: (voter: NodeId) => boolean): boolean =>
+  sets.every((set) => set.length === 0 || set.filter(holds).length > set.length / 2)
+
+/** The largest of the voters' values that a quorum has reached, or `Infinity` if there are no voters. */
+const naiveReachedByMajority = (sets: VotingSets, valueOf: (voter: NodeId) => number): number => {
   const values = sets.flat().map(valueOf)
-  const sorted = values.toSorted((a, b) => (a < b ? 1 : a > b ? -1 : 0))
-  const agreed = sorted.find((value) =>
-    sets.every(
-      (set) => set.length === 0 || set.filter((voter) => valueOf(voter) >= value).length * 2 > set.length
-    )
-  )
-  return agreed ?? Number.POSITIVE_INFINITY
+  for (const value of values.toSorted((a, b) => b - a)) {
+    if (naiveIsQuorum(sets, (voter) => valueOf(voter) >= value)) return value
+  }
+  return Number.POSITIVE_INFINITY
 }
 
-/** One set, or two that overlap as joint memberships do; sometimes an empty one. */
-const drawSets = (rng: Rng): Sets => {
-  const first = names(rng.below(9))
-  return rng.happens(1 / 2) ? [first] : [first, names(rng.below(9), rng.below(9))]
+/** One set of up to eight voters, or two that may overlap. A set may be empty. */
+const drawSets = (rng: Rng): VotingSets => {
+  const first = nodeIds(rng.below(9))
+  return rng.happens(1 / 2) ? [first] : [first, nodeIds(rng.below(9), rng.below(9))]
 }
 
 describe("the value that a quorum has reached", () => {
@@ -41,22 +50,24 @@ describe("the value that a quorum has reached", () => {
     const rng = makeRng(10)
     for (let round = 0; round < scaled(20_000); round++) {
       const sets = drawSets(rng)
+      // There are only six different values, so that ties are common.
       const values = new Map(sets.flat().map((voter) => [voter, rng.below(6)]))
       const valueOf = (voter: NodeId) => values.get(voter) ?? 0
-      const found = Quorum.reachedByMajority(stateWith(sets), valueOf)
-      expect(found, JSON.stringify([sets, [...values]])).toBe(naiveReachedBy(sets, valueOf))
+      const found = Quorum.reachedByMajority(stateWith(toMembership(sets)), valueOf)
+      expect(found, JSON.stringify([sets, [...values]])).toBe(naiveReachedByMajority(sets, valueOf))
     }
   })
 
-  it("is correct if some values are infinite", () => {
+  it("is the median of five voters' values, also if some or all of them are infinite", () => {
+    const voters = nodeIds(5)
+    const state = stateWith(toMembership([voters]))
     const values = [Number.NEGATIVE_INFINITY, Number.POSITIVE_INFINITY, Number.NEGATIVE_INFINITY, 5, 7]
-    const voters = names(5)
-    expect(Quorum.reachedByMajority(stateWith([voters]), (voter) => values[voters.indexOf(voter)]!)).toBe(5)
-    expect(Quorum.reachedByMajority(stateWith([voters]), () => Number.NEGATIVE_INFINITY)).toBe(
-      Number.NEGATIVE_INFINITY
-    )
+    expect(Quorum.reachedByMajority(state, (voter) => values[voters.indexOf(voter)]!)).toBe(5)
+    expect(Quorum.reachedByMajority(state, () => Number.NEGATIVE_INFINITY)).toBe(Number.NEGATIVE_INFINITY)
   })
+})
 
+describe("a majority", () => {
   it.each([
     [1, 1],
     [2, 2],
@@ -65,9 +76,9 @@ describe("the value that a quorum has reached", () => {
     [5, 3],
     [6, 4],
     [7, 4]
-  ])("of %i voters %i are a majority", (size, majority) => {
+  ])("of %i voters is %i", (size, majority) => {
     expect(Quorum.majority(size)).toBe(majority)
-    // Two majorities always share a voter; one voter less and they need not.
+    // Two majorities always share a voter. With one voter less in each, they would not have to.
     expect(2 * majority).toBeGreaterThan(size)
     expect(2 * (majority - 1)).toBeLessThanOrEqual(size)
   })
@@ -79,26 +90,27 @@ describe("the result of an election", () => {
     for (let round = 0; round < scaled(20_000); round++) {
       const sets = drawSets(rng)
       const votes = new Map<NodeId, boolean>()
-      for (const voter of sets.flat()) if (!rng.happens(1 / 3)) votes.set(voter, rng.happens(1 / 2))
-      const expected = sets.every((set) => {
-        const granted = set.filter((voter) => votes.get(voter))
-        return set.length === 0 || granted.length * 2 > set.length
-      })
+      for (const voter of sets.flat()) {
+        const isSilent = rng.happens(1 / 3)
+        if (!isSilent) votes.set(voter, rng.happens(1 / 2))
+      }
+      const expected = naiveIsQuorum(sets, (voter) => votes.get(voter) === true)
       expect(Quorum.isWon(toMembership(sets), votes), JSON.stringify([sets, [...votes]])).toBe(expected)
     }
   })
 
-  it("does not depend on votes of nodes outside the sets", () => {
-    const votes = new Map(names(9).map((voter) => [voter, true]))
-    for (const voter of names(3)) votes.delete(voter)
-    expect(Quorum.isWon(toMembership([names(3)]), votes)).toBe(false)
+  it("is not a win if only nodes outside the sets have granted their votes", () => {
+    // The voters are n1 to n3, and the votes are those of n4 to n9.
+    const votes = new Map(nodeIds(6, 3).map((outsider) => [outsider, true]))
+    expect(Quorum.isWon(toMembership([nodeIds(3)]), votes)).toBe(false)
   })
 })
 
 describe("the votes that a membership counts", () => {
   const drawMembers = (rng: Rng): Array<Membership.Member> =>
-    names(1 + rng.below(7), rng.below(4)).map((id) => ({ id, address: id }))
+    nodeIds(1 + rng.below(7), rng.below(4)).map((id) => ({ id, address: id }))
 
+  /** The sets are drawn independently, so a node may be listed both as a learner and as a voter. */
   const drawMembership = (rng: Rng): Membership.Membership => {
     const shared = { voters: drawMembers(rng), learners: drawMembers(rng) }
     return rng.happens(1 / 2)
@@ -106,14 +118,10 @@ describe("the votes that a membership counts", () => {
       : { _tag: "Joint", ...shared, outgoing: drawMembers(rng) }
   }
 
-  /** More than half of the new voters, and while joint more than half of the old ones; learners never. */
-  const naiveAgrees = (membership: Membership.Membership, agrees: (id: NodeId) => boolean): boolean => {
-    const isMajority = (members: ReadonlyArray<Membership.Member>) => {
-      let count = 0
-      for (const { id } of members) if (agrees(id)) count += 1
-      return count > members.length - count
-    }
-    return isMajority(membership.voters) && (membership._tag === "Simple" || isMajority(membership.outgoing))
+  /** The voters and, in a joint membership, the outgoing voters. Learners are in neither set. */
+  const votingSetsOf = (membership: Membership.Membership): VotingSets => {
+    const voters = membership.voters.map(({ id }) => id)
+    return membership._tag === "Simple" ? [voters] : [voters, membership.outgoing.map(({ id }) => id)]
   }
 
   it("are those of its voters, in both sets while joint, for random memberships", () => {
@@ -121,13 +129,11 @@ describe("the votes that a membership counts", () => {
     for (let round = 0; round < scaled(20_000); round++) {
       const membership = drawMembership(rng)
       const votes = new Map(Membership.allMembers(membership).map(({ id }) => [id, rng.happens(1 / 2)]))
-      const expected = naiveAgrees(membership, (id) => votes.get(id) === true)
-      const why = JSON.stringify([membership, [...votes]])
-      expect(Quorum.isWon(membership, votes), why).toBe(expected)
-      expect(
-        Quorum.isQuorum({ ...stateWith([]), membership }, (voter) => votes.get(voter) === true),
-        why
-      ).toBe(expected)
+      const hasGranted = (voter: NodeId) => votes.get(voter) === true
+      const expected = naiveIsQuorum(votingSetsOf(membership), hasGranted)
+      const input = JSON.stringify([membership, [...votes]])
+      expect(Quorum.isWon(membership, votes), input).toBe(expected)
+      expect(Quorum.isQuorum(stateWith(membership), hasGranted), input).toBe(expected)
     }
   })
 
@@ -135,8 +141,9 @@ describe("the votes that a membership counts", () => {
     const rng = makeRng(13)
     for (let round = 0; round < scaled(5_000); round++) {
       const membership = drawMembership(rng)
-      const all = Membership.allMembers(membership).map(({ id }) => id)
-      const votes = new Map(all.map((id) => [id, !Membership.isVoter(membership, id)]))
+      const memberIds = Membership.allMembers(membership).map(({ id }) => id)
+      // All learners grant their votes, and all voters refuse.
+      const votes = new Map(memberIds.map((id) => [id, !Membership.isVoter(membership, id)]))
       expect(Quorum.isWon(membership, votes)).toBe(false)
     }
   })
