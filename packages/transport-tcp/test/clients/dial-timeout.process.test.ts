@@ -1,4 +1,9 @@
-/** A client gives up a dial that no host has answered, but not a handshake that a node has accepted. */
+/**
+ * Tests a client's _dial timeout_, which limits only how long it waits for a host to accept the TCP
+ * connection. It must not cut short the handshake that follows, for which a busy node may need longer.
+ *
+ * The transport is real, and time is a `TestClock`. Each test runs with and without TLS.
+ */
 import { once } from "node:events"
 import * as Net from "node:net"
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
@@ -14,12 +19,17 @@ import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as TcpClientTransport from "../../src/TcpClientTransport.ts"
 import { machineName, welcome } from "../support/SilentNode.ts"
 
+const dialTimeoutMillis = 2000
+
 const handler = { onAnswers: constVoid, onLost: constVoid }
-const dial = (port: number) =>
+
+/** Starts to connect to a local port. The returned fiber succeeds with the error if the attempt fails. */
+const startDial = (port: number) =>
   RaftClientTransport.use(({ connect }) =>
-    connect({ ...welcome, endpoint: `127.0.0.1:${port}`, machineName, handler, dialTimeoutMillis: 2000 })
+    connect({ ...welcome, endpoint: `127.0.0.1:${port}`, machineName, handler, dialTimeoutMillis })
   ).pipe(Effect.flip, Effect.forkChild({ startImmediately: true }))
 
+/** A transport with a certificate from a new CA. No test gets far enough to verify a certificate. */
 const layerTls = Layer.unwrap(
   Effect.map(temporaryDirectory, (directory) =>
     TcpClientTransport.layer({ tls: new Authority().issue(directory, { name: "a" }) })
@@ -30,7 +40,7 @@ describe.each<[string, Layer.Layer<RaftClientTransport, unknown>]>([
   ["without TLS", TcpClientTransport.layer()],
   ["with TLS", layerTls]
 ])("%s", (_, layer) => {
-  it.effect("a dial that no host answers fails after its timeout", () =>
+  it.effect("a dial that no host answers fails exactly at the dial timeout", () =>
     Effect.gen(function* () {
       // Loopback always answers, so this socket only pretends to send its SYN.
       const lostSyn = vi.spyOn(Net.Socket.prototype, "connect").mockImplementation(function (
@@ -39,24 +49,27 @@ describe.each<[string, Layer.Layer<RaftClientTransport, unknown>]>([
         return Object.assign(this, { connecting: true })
       })
       yield* Effect.addFinalizer(() => Effect.sync(() => lostSyn.mockRestore()))
-      const dialling = yield* dial(1)
-      yield* TestClock.adjust(1999)
-      assert.isUndefined(dialling.pollUnsafe())
+
+      const dialing = yield* startDial(1)
+      yield* TestClock.adjust(dialTimeoutMillis - 1)
+      assert.isUndefined(dialing.pollUnsafe(), "the client is still waiting")
       yield* TestClock.adjust(1)
-      assert.include((yield* Fiber.join(dialling)).message, "did not answer within 2000 ms")
+      assert.include((yield* Fiber.join(dialing)).message, `did not answer within ${dialTimeoutMillis} ms`)
     }).pipe(Effect.provide(layer))
   )
 
-  it.effect("an accepted handshake outlasts that timeout", () =>
+  it.effect("once the host has accepted the connection, the handshake may outlast the dial timeout", () =>
     Effect.gen(function* () {
-      const hasBegun = yield* Latch.make()
-      const server = Net.createServer((socket) => socket.on("data", () => hasBegun.openUnsafe()))
+      // This server accepts the connection, but never answers the first bytes of the handshake.
+      const handshakeBegun = yield* Latch.make()
+      const server = Net.createServer((socket) => socket.on("data", () => handshakeBegun.openUnsafe()))
       yield* Effect.addFinalizer(() => Effect.promise(() => once(server.close(), "close")))
       yield* Effect.promise(() => once(server.listen(0, "127.0.0.1"), "listening"))
-      const dialling = yield* dial((server.address() as Net.AddressInfo).port)
-      yield* hasBegun.await
-      yield* TestClock.adjust(8000)
-      assert.isUndefined(dialling.pollUnsafe())
+
+      const dialing = yield* startDial((server.address() as Net.AddressInfo).port)
+      yield* handshakeBegun.await
+      yield* TestClock.adjust(4 * dialTimeoutMillis)
+      assert.isUndefined(dialing.pollUnsafe(), "the client is still waiting")
     }).pipe(Effect.provide(layer))
   )
 })

@@ -1,4 +1,12 @@
-/** A listener that has reached `maxConnections` evicts the connection that has been idle longest. */
+/**
+ * Tests which connections a node's listener for clients ends when it has reached `maxConnections`, or stops.
+ * The listener, the clients' transports and the sockets are real, and the node behind the listener is fake.
+ *
+ * To _evict_ a client is to tell it to leave, with the promise that its unanswered requests have had no
+ * effect, so that it may send them again. A connection is _idle_ if it has no unanswered request and no
+ * subscription. A full listener makes room for a new connection by evicting the one that has been idle
+ * longest.
+ */
 import * as Net from "node:net"
 import { ClusterId } from "@effect-raft/core/Identity"
 import * as RemoteChannel from "@effect-raft/core/internal/service/client/RemoteChannel"
@@ -15,10 +23,20 @@ import { makePlainTransport } from "../support/ClientLayers.ts"
 
 const empty = new Uint8Array()
 
-/** A node that answers commands, leaves other requests pending, and reports all that it takes. */
-const start = Effect.fnUntraced(function* (maxConnections: number) {
+/** The fake node answers this request at once, so the connection becomes idle again. */
+const command: ClientRequest = { _tag: "Propose", id: 1, command: empty }
+/** The fake node never answers this request, so the connection stays busy. */
+const query: ClientRequest = { _tag: "Query", id: 1, consistency: "stale", query: empty }
+/** This request keeps the connection busy until the client cancels the subscription. */
+const subscribe: ClientRequest = { _tag: "Subscribe", id: 1, creditBytes: 1, request: empty }
+
+/**
+ * Starts a listener with the fake node. The queue `taken` gets each request that reaches the node. The queue
+ * `lost` reports each client of `connect` whose connection ends.
+ */
+const startNode = Effect.fnUntraced(function* (maxConnections: number) {
   const taken = yield* Queue.unbounded<ClientRequest>()
-  const group: RaftClientService["Service"] = {
+  const service: RaftClientService["Service"] = {
     handshake: () => ({ ...welcome, clusterId: ClusterId.make("0".repeat(32)) }),
     accept: ({ answer }) => ({
       take: (requests) => {
@@ -31,113 +49,146 @@ const start = Effect.fnUntraced(function* (maxConnections: number) {
       end: () => undefined
     })
   }
-  const address = yield* listen({ maxConnections }, group)
-  const lost = yield* Queue.unbounded<readonly [name: string, isEvicted: boolean | undefined]>()
-  /** Connects, and waits until the node has taken the request. */
-  const connect = Effect.fnUntraced(function* (name: string, request: ClientRequest) {
-    const { send } = yield* (yield* makePlainTransport()).connect({
+  const address = yield* listen({ maxConnections }, service)
+  const lost = yield* Queue.unbounded<{ name: string; isEvicted: boolean | undefined }>()
+
+  /**
+   * Connects a client, sends its first request, and waits until the node has taken that. Returns a function
+   * that does the same with a further request.
+   */
+  const connect = Effect.fnUntraced(function* (name: string, firstRequest: ClientRequest) {
+    const transport = yield* makePlainTransport()
+    const { send } = yield* transport.connect({
       ...welcome,
       machineName,
       endpoint: address,
       handler: {
         onAnswers: () => undefined,
-        onLost: (_, options) => void Queue.offerUnsafe(lost, [name, options?.isEvicted])
+        onLost: (_, options) => {
+          Queue.offerUnsafe(lost, { name, isEvicted: options?.isEvicted })
+        }
       }
     })
-    const ask = (request: ClientRequest) => Effect.suspend(() => (send(request), Queue.take(taken)))
-    yield* ask(request)
-    return ask
+    const deliver = (request: ClientRequest) =>
+      Effect.suspend(() => {
+        send(request)
+        return Queue.take(taken)
+      })
+    yield* deliver(firstRequest)
+    return deliver
   })
   return { address, connect, lost, taken }
 })
 
-const command: ClientRequest = { _tag: "Propose", id: 1, command: empty }
-const query: ClientRequest = { _tag: "Query", id: 1, consistency: "stale", query: empty }
-const subscribe: ClientRequest = { _tag: "Subscribe", id: 1, creditBytes: 1, request: empty }
-
-it.live("the connection that was used longest ago is evicted, but none with a call or a subscription", () =>
+it.live("a full listener evicts the least recently used idle connection, and never a busy one", () =>
   Effect.gen(function* () {
-    const { connect, lost } = yield* start(4)
+    // Fill the listener with two busy connections and two idle ones.
+    const { connect, lost } = yield* startNode(4)
     yield* connect("caller", query)
-    const subscriber = yield* connect("subscriber", subscribe)
-    const older = yield* connect("older", command)
+    const sendAsSubscriber = yield* connect("subscriber", subscribe)
+    const sendAsOlder = yield* connect("older", command)
     yield* connect("newer", command)
-    yield* older(command)
+
+    // The older idle connection is used again, so newcomers displace the newer one first. A newcomer may have
+    // to retry, because a connection is idle only once its last answer has been written.
+    yield* sendAsOlder(command)
+    const connectBusyNewcomer = Effect.eventually(connect("busy", query))
     for (const name of ["newer", "older"]) {
-      yield* Effect.eventually(connect("busy", query))
-      assert.deepStrictEqual(yield* Queue.take(lost), [name, true])
+      yield* connectBusyNewcomer
+      assert.deepStrictEqual(yield* Queue.take(lost), { name, isEvicted: true })
     }
-    assert.strictEqual((yield* Effect.flip(connect("refused", query)))._tag, "ConnectFailed")
-    yield* subscriber({ _tag: "Cancel", id: 1 })
-    yield* Effect.eventually(connect("busy", query))
-    assert.deepStrictEqual(yield* Queue.take(lost), ["subscriber", true])
+
+    // Now all four are busy, so there is no room for another.
+    const error = yield* Effect.flip(connect("refused", query))
+    assert.strictEqual(error._tag, "ConnectFailed")
+
+    // The subscriber becomes idle when it cancels its subscription.
+    yield* sendAsSubscriber({ _tag: "Cancel", id: 1 })
+    yield* connectBusyNewcomer
+    assert.deepStrictEqual(yield* Queue.take(lost), { name: "subscriber", isEvicted: true })
   }).pipe(quietly)
 )
 
-it.effect("a socket that never completes its handshake is evicted", () =>
+// The `TestClock` stands still, so it cannot be the handshake timeout that closes the socket.
+it.effect("a full listener closes a socket that has sent no handshake, to make room for a client", () =>
   Effect.gen(function* () {
-    const { address, connect } = yield* start(1)
+    const { address, connect } = yield* startNode(1)
     const silent = yield* dialRaw(address, empty)
     yield* connect("client", command)
     yield* silent.closed
   }).pipe(quietly)
 )
 
-/** Passes bytes between clients and the node. */
+/** A TCP proxy in front of the node, which can delay the node's bytes to its first client. */
 const makeProxy = Effect.fnUntraced(function* (address: string) {
-  const upstream: Array<Net.Socket> = []
-  const downstream: Array<Net.Socket> = []
+  const nodeSockets: Array<Net.Socket> = []
+  const clientSockets: Array<Net.Socket> = []
   const server = Net.createServer((client) => {
     const node = Net.connect(portOf(address), "127.0.0.1")
     for (const socket of [client, node]) socket.on("error", () => undefined)
     client.pipe(node).pipe(client)
-    upstream.push(node)
-    downstream.push(client)
+    nodeSockets.push(node)
+    clientSockets.push(client)
   })
   yield* Effect.acquireRelease(
-    Effect.callback<void>((resume) => void server.listen(0, "127.0.0.1", () => resume(Effect.void))),
+    Effect.callback<void>((resume) => {
+      server.listen(0, "127.0.0.1", () => resume(Effect.void))
+    }),
     () =>
       Effect.sync(() => {
-        for (const socket of [...upstream, ...downstream]) socket.destroy()
+        for (const socket of [...nodeSockets, ...clientSockets]) socket.destroy()
         server.close()
       })
   )
   return {
     address: `127.0.0.1:${(server.address() as Net.AddressInfo).port}`,
     /** Holds back what the node sends on the first connection, until the client has sent something. */
-    crossNext: () => {
-      upstream[0]!.pause()
-      downstream[0]!.once("data", () => upstream[0]!.resume())
+    holdUntilClientSends: () => {
+      nodeSockets[0]!.pause()
+      clientSockets[0]!.once("data", () => nodeSockets[0]!.resume())
     }
   }
 })
 
-it.live("a command without a session that crosses the eviction is sent again, and is taken once", () =>
-  Effect.gen(function* () {
-    const { address, connect, taken } = yield* start(1)
-    const proxy = yield* makeProxy(address)
-    const client = yield* RemoteChannel.make(machineName, {
-      endpoints: [proxy.address],
-      clusterName: welcome.clusterName
-    })
-    yield* client.sendCommand(empty)
-    yield* Queue.take(taken)
-    proxy.crossNext()
-    yield* connect("other", command)
-    yield* client.sendCommand(empty)
-    assert.strictEqual(Queue.sizeUnsafe(taken), 1)
-  }).pipe(
-    Effect.provide(TcpClientTransport.layer({ keepAliveInterval: "1 minute", idleTimeout: "1 hour" })),
-    quietly
-  )
+// Without a session, the node cannot detect a duplicate. So the client may repeat its command only because of
+// the promise that comes with the eviction.
+it.live(
+  "a command that is sent while the eviction is on its way is repeated, and reaches the node once",
+  () =>
+    Effect.gen(function* () {
+      // A real client takes the listener's only connection, through the proxy, and becomes idle.
+      const { address, connect, taken } = yield* startNode(1)
+      const proxy = yield* makeProxy(address)
+      const client = yield* RemoteChannel.make(machineName, {
+        endpoints: [proxy.address],
+        clusterName: welcome.clusterName
+      })
+      yield* client.sendCommand(empty)
+      yield* Queue.take(taken)
+
+      // Another client causes its eviction, but the proxy holds back that news.
+      proxy.holdUntilClientSends()
+      yield* connect("other", command)
+
+      // The command goes out on the evicted connection, where it is ignored, and then on a new one.
+      yield* client.sendCommand(empty)
+      assert.strictEqual(Queue.sizeUnsafe(taken), 1)
+    }).pipe(
+      // The client must send no pings, because a ping would make the proxy release the eviction too early.
+      Effect.provide(TcpClientTransport.layer({ keepAliveInterval: "1 minute", idleTimeout: "1 hour" })),
+      quietly
+    )
 )
 
-it.effect("a listener closes while a TestClock stands still, although a client is not leaving", () =>
+// A stopping listener gives busy clients a grace period. If that ran on Effect's clock, it would never end
+// here.
+it.effect("a stopping listener closes a busy connection even while a TestClock stands still", () =>
   Effect.gen(function* () {
     const scope = yield* Scope.make()
-    const { connect, lost } = yield* Scope.provide(start(10), scope)
+    const { connect, lost } = yield* Scope.provide(startNode(10), scope)
     yield* connect("waiting", query)
     yield* Scope.close(scope, Exit.void)
-    assert.deepStrictEqual(yield* Queue.take(lost), ["waiting", false])
+    // This is no eviction, because the listener cannot promise anything about the unanswered request.
+    assert.deepStrictEqual(yield* Queue.take(lost), { name: "waiting", isEvicted: false })
   })
 )

@@ -1,4 +1,11 @@
-/** However many requests arrive at once, the event loop still runs, and none of them is forgotten. */
+/**
+ * Tests a node's listener for clients when thousands of requests arrive at once. It must pass them to the
+ * node in _time slices_ of a few milliseconds, between which the event loop runs, or the node's heartbeats
+ * would be late. If the node stops during such a burst, the requests that have arrived must still get their
+ * answers.
+ *
+ * The listener, the clients' transports and the sockets are real, and the node is fake.
+ */
 import type { RaftClientService } from "@effect-raft/core/unstable"
 import { sliceMillis } from "@effect-raft/core/internal/util/TimeSlice"
 import { assert, it } from "@effect/vitest"
@@ -9,28 +16,42 @@ import * as Scope from "effect/Scope"
 import { clientService, listen, machineName, welcome } from "../support/SilentNode.ts"
 import { makePlainTransport, makeServer } from "../support/ClientLayers.ts"
 
-const [clients, requestsEach] = [4, 2000]
+const clientCount = 4
+const requestsPerClient = 2000
 
-it.live("a burst of requests from several clients is passed on in time slices, in order", () =>
+/**
+ * The listener passes on at most this many requests at a time (the same constant in `ClientConnections.ts`).
+ */
+const maxBatchRequests = 256
+
+/** Blocks the whole thread, as a slow state machine would. */
+const blockThread = (millis: number): void => {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, millis)
+}
+
+it.live("a burst from several clients reaches the node in order, at most two batches per tick", () =>
   Effect.gen(function* () {
-    const idsOfClients: Array<Array<number>> = []
-    let [taken, mostInOneTick] = [0, 0]
+    // The node records the ids of each client's requests, and uses up a whole time slice for each batch.
+    const idsByClient: Array<Array<number>> = []
+    let takenCount = 0
     const slowNode: RaftClientService["Service"] = {
       ...clientService,
       accept: (client) => {
         const ids: Array<number> = []
-        idsOfClients.push(ids)
+        idsByClient.push(ids)
         return {
           ...clientService.accept(client),
           take: (requests) => {
             ids.push(...requests.map(({ id }) => id))
-            taken += requests.length
-            Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, sliceMillis + 1)
+            takenCount += requests.length
+            blockThread(sliceMillis + 1)
           }
         }
       }
     }
     const endpoint = yield* listen({}, slowNode)
+
+    // All clients connect, and then send all their requests at once.
     const handler = { onAnswers: () => undefined, onLost: () => undefined }
     const connect = Effect.runSync(makePlainTransport()).connect({
       ...welcome,
@@ -38,62 +59,83 @@ it.live("a burst of requests from several clients is passed on in time slices, i
       endpoint,
       handler
     })
-    const ids = Array.from({ length: requestsEach }, (_, id) => id)
-    for (const { send } of yield* Effect.replicateEffect(connect, clients))
-      for (const id of ids) send({ _tag: "Propose", id, command: Uint8Array.of(1) })
-
-    for (let before = 0; before < clients * requestsEach; before = taken) {
-      yield* Effect.yieldNow
-      mostInOneTick = Math.max(mostInOneTick, taken - before)
+    const sentIds = Array.from({ length: requestsPerClient }, (_, id) => id)
+    const connections = yield* Effect.replicateEffect(connect, clientCount)
+    for (const { send } of connections) {
+      for (const id of sentIds) send({ _tag: "Propose", id, command: Uint8Array.of(1) })
     }
-    assert.isAtMost(mostInOneTick, 512)
+
+    // This fiber runs once per tick of the event loop, and sees how many requests the node took in between.
+    let mostInOneTick = 0
+    while (takenCount < clientCount * requestsPerClient) {
+      const takenBefore = takenCount
+      yield* Effect.yieldNow
+      mostInOneTick = Math.max(mostInOneTick, takenCount - takenBefore)
+    }
+    assert.isAtMost(mostInOneTick, 2 * maxBatchRequests)
     assert.deepStrictEqual(
-      idsOfClients,
-      Array.from({ length: clients }, () => ids)
+      idsByClient,
+      Array.from({ length: clientCount }, () => sentIds)
     )
   })
 )
 
-/** Closes a group as soon as requests have reached it. Returns how many answers the client gets. */
-const answersBeforeClose = Effect.fnUntraced(function* (isAnswering: boolean) {
-  const [hasArrived, lost] = [yield* Deferred.make<void>(), yield* Deferred.make<void>()]
+/**
+ * Sends a burst of requests, and stops serving the node as soon as the first of them have reached it. The
+ * node answers each request a tick later, or never. Returns how many answers the client got before its
+ * connection ended.
+ */
+const stopDuringBurst = Effect.fnUntraced(function* ({ isAnswering }: { readonly isAnswering: boolean }) {
+  const hasArrived = yield* Deferred.make<void>()
+  const lost = yield* Deferred.make<void>()
   const { address, listener } = yield* makeServer({ listen: "127.0.0.1:0" })
-  const scope = yield* Scope.fork(yield* Effect.scope)
-  const group: RaftClientService["Service"] = {
+  const nodeScope = yield* Scope.fork(yield* Effect.scope)
+  const node: RaftClientService["Service"] = {
     ...clientService,
     accept: (client) => ({
       ...clientService.accept(client),
       take: (requests) => {
         Deferred.doneUnsafe(hasArrived, Effect.void)
-        if (isAnswering)
-          setImmediate(() =>
-            requests.forEach(({ id }) => client.answer({ _tag: "Done", id, bytes: Uint8Array.of(1) }))
-          )
+        if (!isAnswering) return
+        setImmediate(() => {
+          for (const { id } of requests) client.answer({ _tag: "Done", id, bytes: Uint8Array.of(1) })
+        })
       }
     })
   }
-  yield* Scope.provide(listener.serve(group), scope)
-  let answered = 0
-  const { send } = yield* (yield* makePlainTransport()).connect({
+  yield* Scope.provide(listener.serve(node), nodeScope)
+
+  let answerCount = 0
+  const transport = yield* makePlainTransport()
+  const { send } = yield* transport.connect({
     ...welcome,
     machineName,
     endpoint: address,
     handler: {
-      onAnswers: (answers) => void (answered += answers.length),
-      onLost: () => void Deferred.doneUnsafe(lost, Effect.void)
+      onAnswers: (answers) => {
+        answerCount += answers.length
+      },
+      onLost: () => {
+        Deferred.doneUnsafe(lost, Effect.void)
+      }
     }
   })
-  for (let id = 0; id < requestsEach; id++) send({ _tag: "Propose", id, command: Uint8Array.of(1) })
+  for (let id = 0; id < requestsPerClient; id++) send({ _tag: "Propose", id, command: Uint8Array.of(1) })
+
   yield* Deferred.await(hasArrived)
-  yield* Scope.close(scope, Exit.void)
+  yield* Scope.close(nodeScope, Exit.void)
   yield* Deferred.await(lost)
-  return answered
+  return answerCount
 })
 
-it.live("a group that closes first answers the requests that have arrived", () =>
-  Effect.map(answersBeforeClose(true), (answered) => assert.strictEqual(answered, requestsEach))
+it.live("when a node stops during a burst, the client gets all answers before its connection ends", () =>
+  Effect.gen(function* () {
+    assert.strictEqual(yield* stopDuringBurst({ isAnswering: true }), requestsPerClient)
+  })
 )
 
-it.live("a group closes although requests stay unanswered", () =>
-  Effect.map(answersBeforeClose(false), (answered) => assert.strictEqual(answered, 0))
+it.live("when a node stops without answering a burst, the client's connection ends all the same", () =>
+  Effect.gen(function* () {
+    assert.strictEqual(yield* stopDuringBurst({ isAnswering: false }), 0)
+  })
 )

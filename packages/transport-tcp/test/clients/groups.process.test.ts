@@ -1,4 +1,9 @@
-/** Which group a port for clients serves, and when. */
+/**
+ * A listener for clients serves the node of one Raft group, and only while that node runs. This file tests
+ * what other clients are told. The listener, the transports and the sockets are real, and the node is fake.
+ *
+ * A failure to connect is a _refusal_ (`isRefusal`) if trying again would not help.
+ */
 import type { ConnectFailed, RaftClientService } from "@effect-raft/core/unstable"
 import { GroupId } from "@effect-raft/core/internal/raft/model/NodeId"
 import { assert, it } from "@effect/vitest"
@@ -10,50 +15,69 @@ import { captureLog } from "../support/Peers.ts"
 import { clientService, machineName, welcome } from "../support/SilentNode.ts"
 import { makePlainTransport, makeServer } from "../support/ClientLayers.ts"
 
-const [a, b] = [GroupId.make("a"), GroupId.make("b")]
+const groupA = GroupId.make("a")
+const groupB = GroupId.make("b")
 
-const serviceOf = (groupId: GroupId): RaftClientService["Service"] => ({
+/** A fake node "n1" of this group, which accepts clients and answers no request. */
+const nodeOfGroup = (groupId: GroupId): RaftClientService["Service"] => ({
   ...clientService,
   handshake: () => ({ ...welcome, groupId })
 })
 
+/** Opens a listener that serves no node yet. Its warnings are captured, so that they are not printed. */
+const openListener = Effect.gen(function* () {
+  const { layer } = yield* captureLog
+  return yield* Effect.provide(makeServer({ listen: "127.0.0.1:0" }), layer)
+})
+
+/** Connects a client that expects this group. The queue `lost` gets the reason when its connection ends. */
 const connect = Effect.fnUntraced(function* (endpoint: string, groupId: GroupId) {
   const lost = yield* Queue.unbounded<string>()
-  const { handshake } = yield* (yield* Effect.orDie(makePlainTransport())).connect({
+  const transport = yield* Effect.orDie(makePlainTransport())
+  yield* transport.connect({
     endpoint,
     clusterName: welcome.clusterName,
     clusterId: null,
     groupId,
     machineName,
-    handler: { onAnswers: () => undefined, onLost: (detail) => void Queue.offerUnsafe(lost, detail) }
+    handler: {
+      onAnswers: () => undefined,
+      onLost: (detail) => {
+        Queue.offerUnsafe(lost, detail)
+      }
+    }
   })
-  return { groupId: handshake.groupId, lost }
+  return { lost }
 })
 
-const refusal = (endpoint: string, groupId: GroupId): Effect.Effect<ConnectFailed, unknown> =>
+/** Tries to connect, and returns the error with which that must fail. */
+const connectError = (endpoint: string, groupId: GroupId): Effect.Effect<ConnectFailed, unknown> =>
   Effect.flip(Effect.scoped(connect(endpoint, groupId)))
 
 it.live("a client of another group is refused, and learns the node's group", () =>
   Effect.gen(function* () {
-    const { layer } = yield* captureLog
-    const { address, listener } = yield* Effect.provide(makeServer({ listen: "127.0.0.1:0" }), layer)
-    yield* listener.serve(serviceOf(a))
-    const error = yield* refusal(address, b)
+    const { address, listener } = yield* openListener
+    yield* listener.serve(nodeOfGroup(groupA))
+    const error = yield* connectError(address, groupB)
     assert.isTrue(error.isRefusal)
     assert.include(error.message, "the client expects group b, but node n1 belongs to group a")
   })
 )
 
-it.live("a client that comes before the node is open, or after it has stopped, may try again", () =>
+it.live("a client that connects before the node has started, or after it has stopped, may try again", () =>
   Effect.gen(function* () {
-    const { layer } = yield* captureLog
-    const { address, listener } = yield* Effect.provide(makeServer({ listen: "127.0.0.1:0" }), layer)
-    assert.isFalse((yield* refusal(address, a)).isRefusal)
-    const scope = yield* Scope.make()
-    yield* Scope.provide(listener.serve(serviceOf(a)), scope)
-    const { lost } = yield* connect(address, a)
-    yield* Scope.close(scope, Exit.void)
+    const { address, listener } = yield* openListener
+    const beforeStart = yield* connectError(address, groupA)
+    assert.isFalse(beforeStart.isRefusal)
+
+    // The node starts and accepts a client. Then it stops, which ends that client's connection.
+    const nodeScope = yield* Scope.make()
+    yield* Scope.provide(listener.serve(nodeOfGroup(groupA)), nodeScope)
+    const { lost } = yield* connect(address, groupA)
+    yield* Scope.close(nodeScope, Exit.void)
     yield* Queue.take(lost)
-    assert.isFalse((yield* refusal(address, a)).isRefusal)
+
+    const afterStop = yield* connectError(address, groupA)
+    assert.isFalse(afterStop.isRefusal)
   })
 )

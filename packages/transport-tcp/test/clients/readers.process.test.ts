@@ -1,20 +1,32 @@
-/** Clients that send requests but do not read: how much the node buffers for them, and for how long. */
+/**
+ * Tests how a node's listener limits the memory that clients can make it hold: in answers that they don't
+ * read, and in requests that they don't finish. `ClientMemory.ts` and `ClientWatchdog.ts` have these rules.
+ *
+ * The listener and the sockets are real. The clients are raw sockets, and the node is fake: it sends answers
+ * that nobody has asked for. Like a real node, it first asks the listener whether there is room:
+ *
+ * - `capacity()`, before the answer to a query, returns "Now", "Later" or the error `Overloaded`. After
+ *   "Later", the listener calls the node's `resume` when it has written the client's answers.
+ * - `admitReply(size)`, before the reply to a command, returns whether to send that reply or to drop it.
+ */
 import * as Net from "node:net"
 import type { AcceptOptions, Capacity } from "@effect-raft/core/unstable"
 import { defaultGroup } from "@effect-raft/core/internal/raft/model/NodeId"
 import { assert, describe, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import * as Logger from "effect/Logger"
 import * as Queue from "effect/Queue"
+import * as LogCapture from "../../../../tests/support/LogCapture.ts"
 import type * as TcpClientServer from "../../src/TcpClientServer.ts"
 import * as ClientFrame from "../../src/internal/clients/ClientFrame.ts"
 import * as ClientHandshake from "../../src/internal/clients/ClientHandshake.ts"
 import { MaxUnfinishedBytes } from "../../src/internal/clients/ClientServerOptions.ts"
 import { frame, frameHeaderBytes } from "../../src/internal/frames/FrameWriter.ts"
 import * as Preamble from "../../src/internal/frames/Preamble.ts"
+import { captureLog, portOf } from "../support/Peers.ts"
 import { clientService, listen, machineName, welcome } from "../support/SilentNode.ts"
 
+/** A client's whole part of the handshake. */
 const hello = Buffer.concat([
   Preamble.encode(Preamble.clientProtocol),
   ClientHandshake.Hello.encode({
@@ -25,47 +37,57 @@ const hello = Buffer.concat([
   })
 ])
 
-const answerBytes = 64 * 1024
+const kibibyte = 1024
+const mebibyte = 1024 * kibibyte
 
-/** A client's connection to a node that sends answers without requests, for as long as the node may. */
-interface Flooded {
-  readonly visitor: AcceptOptions
-  answers: number
+/** The size of each answer that `flood` sends. */
+const answerBytes = 64 * kibibyte
+
+/** The fake node's view of a client that it floods with answers. */
+interface FloodedClient {
+  readonly client: AcceptOptions
+  /** How many answers the node has sent so far. */
+  answerCount: number
+  /** What `capacity()` returned last, which is why the node has stopped sending. */
   capacity: Capacity
 }
 
-const flood = (flooded: Flooded): void => {
-  const { answer, capacity } = flooded.visitor
-  for (;;) {
+/** Sends answers until the listener has no room for more. */
+const flood = (flooded: FloodedClient): void => {
+  const { answer, capacity } = flooded.client
+  while (true) {
     flooded.capacity = capacity!()
     if (flooded.capacity !== "Now") return
-    answer({ _tag: "Done", id: flooded.answers, bytes: new Uint8Array(answerBytes) })
-    flooded.answers += 1
+    answer({ _tag: "Done", id: flooded.answerCount, bytes: new Uint8Array(answerBytes) })
+    flooded.answerCount += 1
   }
 }
 
-/** Serves clients that receive more than they read, and queues their connections. */
-const serve = Effect.fnUntraced(function* (options: Partial<TcpClientServer.Options>) {
-  const connections = yield* Queue.unbounded<Flooded>()
+/**
+ * Starts a node that floods each client when it connects, and again whenever the listener calls `resume`.
+ * `nextClient` waits until a new client has been flooded for the first time.
+ */
+const startFloodingNode = Effect.fnUntraced(function* (options: Partial<TcpClientServer.Options>) {
+  const clients = yield* Queue.unbounded<FloodedClient>()
   const address = yield* listen(options, {
     ...clientService,
-    accept: (visitor) => {
-      const flooded: Flooded = { visitor, answers: 0, capacity: "Now" }
+    accept: (client) => {
+      const flooded: FloodedClient = { client, answerCount: 0, capacity: "Now" }
       queueMicrotask(() => {
         flood(flooded)
-        Queue.offerUnsafe(connections, flooded)
+        Queue.offerUnsafe(clients, flooded)
       })
       return { take: () => undefined, resume: () => flood(flooded), end: () => undefined }
     }
   })
-  return { port: Number(address.slice(address.lastIndexOf(":") + 1)), connection: Queue.take(connections) }
+  return { address, nextClient: Queue.take(clients) }
 })
 
-/** A client that completes the handshake and then reads nothing. */
-const connect = (port: number) =>
+/** Connects a client that sends its hello, and reads nothing until the test resumes the returned socket. */
+const connectPaused = (address: string) =>
   Effect.acquireRelease(
     Effect.sync(() => {
-      const socket = Net.connect({ host: "127.0.0.1", port })
+      const socket = Net.connect({ host: "127.0.0.1", port: portOf(address) })
       socket.on("error", () => undefined).pause()
       socket.write(hello)
       return socket
@@ -74,164 +96,208 @@ const connect = (port: number) =>
   )
 
 describe("a client that does not read", () => {
-  it.live("is disconnected although it sends pings, after a few MB of answers at most", () =>
+  it.live("is sent only a few MiB of answers, and is disconnected although it sends pings", () =>
     Effect.gen(function* () {
-      const lines = yield* Queue.unbounded<string>()
-      const logger = Logger.make(({ message }) => void Queue.offerUnsafe(lines, String(message)))
-      const line = yield* Effect.gen(function* () {
-        const { port, connection } = yield* serve({ idleTimeout: 100 })
-        const socket = yield* connect(port)
-        const flooded = yield* connection
+      const { layer, lines } = yield* captureLog
+      yield* Effect.gen(function* () {
+        const { address, nextClient } = yield* startFloodingNode({ idleTimeout: 100 })
+        const socket = yield* connectPaused(address)
+        const flooded = yield* nextClient
         yield* Effect.sync(() => socket.write(ClientFrame.ping)).pipe(
           Effect.delay(10),
           Effect.forever,
           Effect.forkScoped
         )
-        const line = yield* Queue.take(lines)
+
+        // The listener logs why it has closed the connection.
+        assert.match(yield* Queue.take(lines), /read none of its answers for \d+ ms/)
         assert.strictEqual(flooded.capacity, "Later")
-        return line
-      }).pipe(Effect.provide(Logger.layer([logger])))
-      assert.match(line, /read none of its answers for \d+ ms/)
+        // The listener holds 1 MiB (`maxUnsentBytes`). The rest is room for the operating system's buffers.
+        assert.isBelow(flooded.answerCount * answerBytes, 24 * mebibyte)
+      }).pipe(Effect.provide(layer))
     })
   )
 
-  it.live("is disconnected sooner when all clients together exceed the memory limit", () =>
+  it.live("is disconnected long before the idle timeout if `maxTotalUnsentBytes` is used up", () =>
     Effect.gen(function* () {
-      const lines = yield* Queue.unbounded<string>()
-      const logger = Logger.make(({ message }) => void Queue.offerUnsafe(lines, String(message)))
-      const line = yield* Effect.gen(function* () {
-        // A check every 100 ms.
-        const { port } = yield* serve({ maxTotalUnsentBytes: answerBytes, handshakeTimeout: 400 })
-        yield* connect(port)
-        return yield* Queue.take(lines)
-      }).pipe(Effect.provide(Logger.layer([logger])))
-      assert.match(line, /read none of its answers for 200 ms/)
+      const { layer, lines } = yield* captureLog
+      yield* Effect.gen(function* () {
+        // The listener checks its clients four times per `handshakeTimeout`, so every 100 ms. This client
+        // gets two such periods, instead of the default idle timeout of 15 seconds.
+        const { address } = yield* startFloodingNode({
+          maxTotalUnsentBytes: answerBytes,
+          handshakeTimeout: 400
+        })
+        yield* connectPaused(address)
+        assert.match(yield* Queue.take(lines), /read none of its answers for 200 ms/)
+      }).pipe(Effect.provide(layer))
     })
   )
 
-  it.live("receives answers again when it reads", () =>
+  it.live("is sent further answers once it starts to read", () =>
     Effect.gen(function* () {
-      const { port, connection } = yield* serve({ maxUnsentBytes: 10 * answerBytes })
-      const socket = yield* connect(port)
-      const flooded = yield* connection
+      const { address, nextClient } = yield* startFloodingNode({ maxUnsentBytes: 10 * answerBytes })
+      const socket = yield* connectPaused(address)
+      const flooded = yield* nextClient
       assert.strictEqual(flooded.capacity, "Later")
-      const before = flooded.answers
-      let bytes = 0
-      // More than it received before it read.
-      const enough = (before + 20) * answerBytes
+
+      // Read 20 answers more than the node has sent so far.
+      const answersBeforeReading = flooded.answerCount
+      const wantedBytes = (answersBeforeReading + 20) * answerBytes
+      let readBytes = 0
       yield* Effect.callback<void>((resume) => {
         socket.on("data", (chunk) => {
-          bytes += chunk.length
-          if (bytes >= enough) resume(Effect.void)
+          readBytes += chunk.length
+          if (readBytes >= wantedBytes) resume(Effect.void)
         })
         socket.resume()
       })
-      assert.isAbove(flooded.answers, before)
+      assert.isAbove(flooded.answerCount, answersBeforeReading)
     })
   )
 
-  it.live("and dies gets no further answers made for it", () =>
+  it.live("makes the listener report `Overloaded` when its answers use up `maxTotalUnsentBytes`", () =>
     Effect.gen(function* () {
-      const ended = yield* Deferred.make<void>()
-      const waiting = yield* Deferred.make<void>()
-      const bytes = new Uint8Array(16 * answerBytes)
-      const asked = 2000
-      let answered = 0
-      const address = yield* listen(
-        {},
-        {
-          ...clientService,
-          accept: ({ answer, capacity }) => {
-            const resume = () => {
-              while (answered < asked && capacity!() === "Now")
-                answer({ _tag: "Done", id: answered++, bytes })
-              // More than the first answer: the node has begun to write.
-              if (answered > 1) Deferred.doneUnsafe(waiting, Effect.void)
-            }
-            queueMicrotask(resume)
-            return { take: () => undefined, resume, end: () => void Deferred.doneUnsafe(ended, Effect.void) }
-          }
-        }
-      )
-      const socket = yield* connect(Number(address.slice(address.lastIndexOf(":") + 1)))
-      socket.resume()
-      yield* Deferred.await(waiting)
-      socket.resetAndDestroy()
-      yield* Deferred.await(ended)
-      assert.isBelow(answered, 100, "no more than the system's buffers hold")
-    }).pipe(Effect.provide(Logger.layer([])))
-  )
-
-  it.live("is refused when the unsent answers of all clients exceed the limit", () =>
-    Effect.gen(function* () {
-      const { port, connection } = yield* serve({ maxTotalUnsentBytes: 4 * answerBytes })
-      yield* connect(port)
-      const { capacity } = yield* connection
+      const maxTotalUnsentBytes = 4 * answerBytes
+      const { address, nextClient } = yield* startFloodingNode({ maxTotalUnsentBytes })
+      yield* connectPaused(address)
+      const { capacity } = yield* nextClient
       assert(typeof capacity === "object")
       assert.strictEqual(
         capacity.message,
-        `Overloaded: maxTotalUnsentBytes (${4 * answerBytes}) has been reached; try again later`
+        `Overloaded: maxTotalUnsentBytes (${maxTotalUnsentBytes}) has been reached; try again later`
       )
     })
   )
 })
 
-describe("unread replies to commands", () => {
-  it.live("take an eighth of the limit for one client and the limit for all, and small ones still pass", () =>
+describe("a client that resets its connection", () => {
+  it.live("stops the node from producing the answers that it still owes", () =>
     Effect.gen(function* () {
-      const accepted = yield* Queue.unbounded<AcceptOptions>()
-      const drained = yield* Queue.unbounded<AcceptOptions>()
-      const bytes = new Uint8Array(2 * answerBytes)
+      // The node owes the client 2,000 answers of 1 MiB, and sends them as fast as the listener allows.
+      const ended = yield* Deferred.make<void>()
+      const isWriting = yield* Deferred.make<void>()
+      const bytes = new Uint8Array(mebibyte)
+      const owedAnswers = 2000
+      let answerCount = 0
       const address = yield* listen(
-        { maxTotalUnsentBytes: 16 * bytes.byteLength },
+        {},
         {
           ...clientService,
-          accept: (client) => {
-            Queue.offerUnsafe(accepted, client)
-            const resume = () => void Queue.offerUnsafe(drained, client)
-            return { take: () => undefined, resume, end: () => undefined }
+          accept: ({ answer, capacity }) => {
+            const sendAnswers = () => {
+              while (answerCount < owedAnswers && capacity!() === "Now") {
+                answer({ _tag: "Done", id: answerCount, bytes })
+                answerCount += 1
+              }
+              // One answer fills `maxUnsentBytes`, so a second shows that the first has been written.
+              if (answerCount > 1) Deferred.doneUnsafe(isWriting, Effect.void)
+            }
+            queueMicrotask(sendAnswers)
+            return {
+              take: () => undefined,
+              resume: sendAnswers,
+              end: () => {
+                Deferred.doneUnsafe(ended, Effect.void)
+              }
+            }
           }
         }
       )
-      const port = Number(address.slice(address.lastIndexOf(":") + 1))
-      const sockets = yield* Effect.replicateEffect(connect(port), 10)
-      const [modest, ...greedy] = yield* Effect.replicateEffect(Queue.take(accepted), 10)
-      const admitted = greedy.map(({ admitReply, answer }) => {
-        let id = 0
-        while (id < 100 && admitReply!(bytes.byteLength)) answer({ _tag: "Done", id: id++, bytes })
-        return id
-      })
-      assert.deepStrictEqual(admitted, [2, 2, 2, 2, 2, 2, 2, 2, 0])
-      assert.isFalse(greedy[8]!.admitReply!(0), "its further replies are not encoded")
-      assert.isTrue(modest!.admitReply!(100))
 
-      for (const socket of sockets) socket.resume()
-      assert.isTrue((yield* Queue.take(drained)).admitReply!(bytes.byteLength))
-    })
+      // The client reads at first, and then dies.
+      const socket = yield* connectPaused(address)
+      socket.resume()
+      yield* Deferred.await(isWriting)
+      socket.resetAndDestroy()
+      yield* Deferred.await(ended)
+      assert.isBelow(answerCount, 100, "no more than the operating system's buffers hold")
+    }).pipe(Effect.provide(LogCapture.make().layer))
+  )
+})
+
+describe("unread replies to commands", () => {
+  it.live(
+    "may take an eighth of `maxTotalUnsentBytes` per client; once it is used up, only small ones pass",
+    () =>
+      Effect.gen(function* () {
+        // There is room for 16 large replies in all, and so for 2 per client.
+        const accepted = yield* Queue.unbounded<AcceptOptions>()
+        const drained = yield* Queue.unbounded<AcceptOptions>()
+        const largeReply = new Uint8Array(128 * kibibyte)
+        const address = yield* listen(
+          { maxTotalUnsentBytes: 16 * largeReply.byteLength },
+          {
+            ...clientService,
+            accept: (client) => {
+              Queue.offerUnsafe(accepted, client)
+              const resume = () => {
+                Queue.offerUnsafe(drained, client)
+              }
+              return { take: () => undefined, resume, end: () => undefined }
+            }
+          }
+        )
+        const clientCount = 10
+        const sockets = yield* Effect.replicateEffect(connectPaused(address), clientCount)
+        const [modestClient, ...greedyClients] = yield* Effect.replicateEffect(
+          Queue.take(accepted),
+          clientCount
+        )
+
+        // Each of nine clients gets as many large replies as the listener admits. This code never yields, so
+        // nothing is written meanwhile. The first eight clients use up the limit, and leave nothing for the
+        // last.
+        const admittedCounts = greedyClients.map(({ admitReply, answer }) => {
+          let count = 0
+          // The bound only ends the loop if the listener never says no.
+          while (count < 100 && admitReply!(largeReply.byteLength)) {
+            answer({ _tag: "Done", id: count, bytes: largeReply })
+            count += 1
+          }
+          return count
+        })
+        assert.deepStrictEqual(admittedCounts, [2, 2, 2, 2, 2, 2, 2, 2, 0])
+
+        // A node asks with the size 0 before it encodes a reply. After one dropped reply, even that is
+        // declined.
+        assert.isFalse(greedyClients.at(-1)!.admitReply!(0), "its further replies are not encoded")
+        // A client that has lost no reply still gets a small one.
+        assert.isTrue(modestClient!.admitReply!(100))
+
+        // Once a client's replies have been written, it is admitted a large one again.
+        for (const socket of sockets) socket.resume()
+        const drainedClient = yield* Queue.take(drained)
+        assert.isTrue(drainedClient.admitReply!(largeReply.byteLength))
+      })
   )
 })
 
 describe("clients that send incomplete requests", () => {
   it.live("the connection with the largest incomplete request is closed when the limit is reached", () =>
     Effect.gen(function* () {
-      const lines = yield* Queue.unbounded<string>()
-      const logger = Logger.make(({ message }) => void Queue.offerUnsafe(lines, String(message)))
+      const { layer, lines } = yield* captureLog
       yield* Effect.gen(function* () {
-        // A limit below the size of one request is raised to that size: 1 MiB here.
-        const address = yield* Effect.provideService(listen({}), MaxUnfinishedBytes, 5 * answerBytes)
-        const port = Number(address.slice(address.lastIndexOf(":") + 1))
-        const begun = frame(ClientFrame.frameTypes.Requests, new Uint8Array(16 * answerBytes)).subarray(
-          0,
-          frameHeaderBytes
-        )
-        const [less, most] = [yield* connect(port), yield* connect(port)]
-        less.write(begun)
-        less.write(new Uint8Array(6 * answerBytes))
-        most.write(begun)
-        most.write(new Uint8Array(12 * answerBytes))
-        yield* Effect.callback<void>((resume) => void most.resume().once("close", () => resume(Effect.void)))
+        // The listener raises a limit this low to the size of the largest request, which is about 1 MiB.
+        const address = yield* Effect.provideService(listen({}), MaxUnfinishedBytes, 320 * kibibyte)
+
+        // Two clients each announce a frame of 1 MiB, and send a part of it. Only together do they exceed the
+        // limit.
+        const wholeFrame = frame(ClientFrame.frameTypes.Requests, new Uint8Array(mebibyte))
+        const header = wholeFrame.subarray(0, frameHeaderBytes)
+        const smaller = yield* connectPaused(address)
+        const larger = yield* connectPaused(address)
+        smaller.write(header)
+        smaller.write(new Uint8Array(384 * kibibyte))
+        larger.write(header)
+        larger.write(new Uint8Array(768 * kibibyte))
+
+        yield* Effect.callback<void>((resume) => {
+          // A socket notices that it has been closed only if it reads.
+          larger.resume().once("close", () => resume(Effect.void))
+        })
         assert.match(yield* Queue.take(lines), /clients need the memory that it holds/)
-      }).pipe(Effect.provide(Logger.layer([logger])))
+      }).pipe(Effect.provide(layer))
     })
   )
 })

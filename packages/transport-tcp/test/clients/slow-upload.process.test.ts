@@ -1,4 +1,12 @@
-/** A client's pings wait behind its own requests. The sockets are real, and the time is virtual. */
+/**
+ * Tests a client that sends commands over a slow link. A client closes its connection after two seconds in
+ * which nothing has arrived. Normally the node's pongs prevent that, but here the client's pings wait behind
+ * its own commands. So the node sends a pong unasked when 4 KiB more have arrived (`confirmUploads` in
+ * `ClientWatchdog.ts`).
+ *
+ * The transport, the listener and the sockets are real. The node is fake, the slow link is a proxy, and time
+ * is a `TestClock`.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as TestClock from "effect/testing/TestClock"
@@ -13,68 +21,95 @@ const settle = Effect.replicateEffect(
   10
 )
 
-/** Sends commands for ten seconds to a node that never answers them. */
-const upload = Effect.fnUntraced(function* (count: number, commandBytes: number, bytesPerSecond: number) {
-  const result = { taken: 0, isLost: false }
+interface Upload {
+  readonly commandCount: number
+  readonly commandBytes: number
+  /** The speed of the link from the client to the node. The other direction has no limit. */
+  readonly bytesPerSecond: number
+}
+
+/**
+ * Sends commands to a node that never answers them, and runs the link for ten seconds. Returns how many
+ * commands have reached the node, and whether the client has lost its connection.
+ */
+const upload = Effect.fnUntraced(function* ({ bytesPerSecond, commandBytes, commandCount }: Upload) {
+  const result = { takenCommands: 0, isLost: false }
   const address = yield* listen(
     {},
     {
       ...clientService,
       accept: (client) => ({
         ...clientService.accept(client),
-        take: ({ length }) => void (result.taken += length)
+        take: (requests) => {
+          result.takenCommands += requests.length
+        }
       })
     }
   )
-  const node = Net.connect({ host: "127.0.0.1", port: portOf(address), noDelay: true })
-  // A node that stops waits on the clock for clients with unanswered requests, so it must see the close
-  // first.
+
+  // Put the proxy between the client and the node.
+  const toNode = Net.connect({ host: "127.0.0.1", port: portOf(address), noDelay: true })
+  // A listener that stops waits for clients with unanswered requests, so let it see the close first.
   yield* Effect.addFinalizer(() =>
     Effect.andThen(
-      Effect.sync(() => node.destroy()),
+      Effect.sync(() => toNode.destroy()),
       settle
     )
   )
+  /** The bytes that wait for the link. It is `undefined` during the handshake, which passes at full speed. */
   let held: Buffer | undefined
   const endpoint = yield* serveRaw(({ socket }) => {
-    node.pipe(socket.setNoDelay())
+    toNode.pipe(socket.setNoDelay())
     socket.on("data", (chunk: Buffer) => {
-      if (held === undefined) node.write(chunk)
+      if (held === undefined) toNode.write(chunk)
       else held = Buffer.concat([held, chunk])
     })
   })
-  const handler = { onAnswers: () => undefined, onLost: () => void (result.isLost = true) }
-  const { send } = yield* (yield* makePlainTransport()).connect({
+  const handler = {
+    onAnswers: () => undefined,
+    onLost: () => {
+      result.isLost = true
+    }
+  }
+  const transport = yield* makePlainTransport()
+  const { send } = yield* transport.connect({
     ...welcome,
     machineName,
     endpoint,
     handler
   })
 
+  // The client sends all its commands, and the proxy holds them back.
   held = Buffer.alloc(0)
-  for (let id = 0; id < count; id++) {
+  for (let id = 0; id < commandCount; id++) {
     send({ _tag: "Propose", id, command: new Uint8Array(commandBytes) })
     yield* settle
   }
+
+  // The proxy passes them on, in steps of a tenth of a second.
   for (let tenths = 0; tenths < 100; tenths++) {
-    node.write(held.subarray(0, bytesPerSecond / 10))
+    toNode.write(held.subarray(0, bytesPerSecond / 10))
     held = held.subarray(bytesPerSecond / 10)
     yield* Effect.andThen(settle, TestClock.adjust("100 millis"))
   }
   return { ...result }
 }, quietly)
 
+// Both uploads take six seconds, which is three times the client's idle timeout.
 it.effect.each([
-  { what: "one large command", count: 1, bytes: 900_000, bytesPerSecond: 150_000 },
-  { what: "many small commands", count: 120, bytes: 500, bytesPerSecond: 10_000 }
-])(
-  "a client keeps its connection while it uploads $what for six seconds",
-  ({ bytes, bytesPerSecond, count }) =>
-    Effect.map(upload(count, bytes, bytesPerSecond), (result) =>
-      assert.deepEqual(result, { taken: count, isLost: false })
-    )
+  { what: "one large command", commandCount: 1, commandBytes: 900_000, bytesPerSecond: 150_000 },
+  { what: "many small commands", commandCount: 120, commandBytes: 500, bytesPerSecond: 10_000 }
+])("a client keeps its connection while it uploads $what for six seconds", (options) =>
+  Effect.gen(function* () {
+    assert.deepEqual(yield* upload(options), { takenCommands: options.commandCount, isLost: false })
+  })
 )
 
-it.effect.each([0, 1_000])("a client leaves a link that carries %i bytes a second", (bytesPerSecond) =>
-  Effect.map(upload(1, 900_000, bytesPerSecond), ({ isLost }) => assert.isTrue(isLost))
+// At these speeds, fewer than 4 KiB arrive within the client's idle timeout, so the node sends no pong in
+// time.
+it.effect.each([0, 1_000])("a client gives up a link that carries only %i bytes a second", (bytesPerSecond) =>
+  Effect.gen(function* () {
+    const { isLost } = yield* upload({ commandCount: 1, commandBytes: 900_000, bytesPerSecond })
+    assert.isTrue(isLost)
+  })
 )

@@ -1,6 +1,11 @@
 /**
- * Processes at a node's port for clients that are not clients, processes that answer a client but are not
- * nodes, and the resources that remain afterwards. Where the other end must misbehave, it is a raw socket.
+ * Tests each end of the client protocol against another end that misbehaves: a node's listener that is
+ * reached by a browser, a peer or a broken client, and a client that reaches something other than a healthy
+ * node. The end under test is real, and the one that misbehaves is a raw socket. The node behind a listener
+ * is fake.
+ *
+ * In a correct handshake, each end first sends a _preamble_, which names the protocol and its version. Then
+ * the client sends the frame `Hello`, and the node answers with `Welcome`.
  */
 import * as Net from "node:net"
 import { ClusterName, defaultGroup } from "@effect-raft/core/internal/raft/model/NodeId"
@@ -13,45 +18,42 @@ import * as SchemaFrame from "../../src/internal/frames/SchemaFrame.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import * as Logger from "effect/Logger"
 import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
-import { dialRaw } from "../support/Peers.ts"
-import { clientService, listen as serve, machineName, welcome } from "../support/SilentNode.ts"
+import { captureLog, dialRaw, logged, portOf, serveRaw } from "../support/Peers.ts"
+import { clientService, listen, machineName, welcome } from "../support/SilentNode.ts"
 import { makePlainTransport } from "../support/ClientLayers.ts"
 
-const portOf = (address: string): number => Number(address.slice(address.lastIndexOf(":") + 1))
-
-/** Sends raw bytes and waits until the other end has closed. Returns what arrived. */
-const send = (address: string, bytes: Uint8Array | string): Effect.Effect<Buffer> =>
-  Effect.callback((resume) => {
-    const chunks: Array<Buffer> = []
-    const socket = Net.connect({ host: "127.0.0.1", port: portOf(address) })
-    socket.on("error", () => socket.destroy())
-    socket.on("data", (chunk: Buffer) => chunks.push(chunk))
-    socket.on("close", () => resume(Effect.succeed(Buffer.concat(chunks))))
-    socket.write(bytes)
-    return Effect.sync(() => socket.destroy())
-  })
-
-const written = (encode: (writer: FrameWriter) => void): Uint8Array => {
-  const writer = new FrameWriter()
-  encode(writer)
-  return writer.take()
-}
+// --- bytes of the protocol ------------------------------------------------------------------------------
 
 const preamble = Preamble.encode(Preamble.clientProtocol)
+const preambleOfVersion7 = Preamble.encode({ ...Preamble.clientProtocol, version: 7 })
 
-const wanted = {
+/** What a client must ask for to be accepted by the fake node. */
+const helloFields = {
   clusterName: ClusterName.make("test"),
   clusterId: null,
   groupId: defaultGroup,
   machineName
 }
 
-const hello = Buffer.concat([preamble, ClientHandshake.Hello.encode(wanted)])
+/** Each end's whole part of a correct handshake. */
+const clientHandshake = Buffer.concat([preamble, ClientHandshake.Hello.encode(helloFields)])
+const nodeHandshake = Buffer.concat([
+  preamble,
+  ClientHandshake.Welcome.encode({ ...welcome, maxAnswerBytes: 1024 })
+])
 
-/** The fields of a later version, which has added one. */
+/** The header of a frame that announces a body of `bodyBytes`, without that body. */
+const frameHeader = (type: number, bodyBytes: number): Uint8Array => {
+  const writer = new FrameWriter()
+  writer.begin(type, bodyBytes)
+  return writer.take()
+}
+
+/**
+ * `LaterHello` and `LaterWelcome` are the frames of an imagined later release, with the new field `added`.
+ */
 const laterFields = {
   clusterName: Schema.String,
   groupId: Schema.String,
@@ -79,85 +81,132 @@ const LaterWelcome = SchemaFrame.make(
   })
 )
 
-/** Runs an effect and queues its log lines. */
-const logging = <A, E, R>(body: (lines: Queue.Queue<string>) => Effect.Effect<A, E, R>) =>
+// --- helpers --------------------------------------------------------------------------------------------
+
+/**
+ * Sends bytes from a raw socket, and waits until the listener has closed it. Returns all that it received.
+ */
+const sendAndAwaitClose = (address: string, bytes: Uint8Array | string): Effect.Effect<Buffer> =>
+  dialRaw(address, Buffer.from(bytes)).pipe(
+    Effect.flatMap(({ closed }) => closed),
+    Effect.scoped
+  )
+
+/**
+ * Connects a real client. `lost` waits until the connection ends, and returns the reason. That begins with
+ * "silent: " if the client gave up because nothing arrived, and otherwise with "closed: ".
+ */
+const connect = (address: string, options: Omit<TcpClientTransport.Options, "tls"> = {}) =>
   Effect.gen(function* () {
-    const lines = yield* Queue.unbounded<string>()
-    const logger = Logger.make(({ logLevel, message }) => {
-      Queue.offerUnsafe(lines, `${logLevel}: ${String(message)}`)
+    const lost = yield* Queue.unbounded<string>()
+    const transport = yield* Effect.orDie(makePlainTransport(options))
+    const connection = yield* transport.connect({
+      endpoint: address,
+      clusterName: welcome.clusterName,
+      clusterId: null,
+      groupId: welcome.groupId,
+      machineName,
+      handler: {
+        onAnswers: () => undefined,
+        onLost: (detail, how) => {
+          Queue.offerUnsafe(lost, `${how?.isSilent === true ? "silent" : "closed"}: ${detail}`)
+        }
+      }
     })
-    return yield* body(lines).pipe(Effect.provide(Logger.layer([logger])))
+    return { ...connection, lost: Queue.take(lost) }
   })
 
-const logged = (lines: Queue.Queue<string>, pattern: RegExp) =>
-  Effect.repeat(Queue.take(lines), { until: (line) => pattern.test(line) })
+/** Runs `body` with a queue that gets each line that is logged, in the form "Warn: the text". */
+const withLog = <A, E, R>(body: (lines: Queue.Queue<string>) => Effect.Effect<A, E, R>) =>
+  Effect.flatMap(captureLog, ({ layer, lines }) => Effect.provide(body(lines), layer))
 
-const strangers: ReadonlyArray<readonly [name: string, bytes: Uint8Array | string, line: RegExp]> = [
-  [
-    "a browser",
-    "GET / HTTP/1.1\r\nHost: x\r\n\r\n",
-    /Closed.*"GET \/ HTTP\/1\.1.*not belong to the client protocol/
-  ],
-  [
-    "a peer",
-    Uint8Array.of(0x45, 0x52, 0x41, 0x46, 0x54, 0, 1, 0),
-    /Closed.*one port for other nodes and one for clients/
-  ],
-  [
-    "a client that sends requests before the handshake",
-    Buffer.concat([Preamble.encode(Preamble.clientProtocol), written((writer) => writer.begin(99, 0))]),
-    /Closed.*a frame of type 99 during the handshake/
-  ],
-  [
-    "a client whose hello is not one",
-    Buffer.concat([preamble, frame(frameTypes.Hello, Buffer.alloc(64, 0xff))]),
-    /Closed.*it sent an invalid Hello: /
-  ],
-  [
-    "a client that announces a frame beyond the limit",
-    Buffer.concat([hello, written((writer) => writer.begin(101, 200_000_000))]),
-    /Closed.*a frame of 200000000 bytes; at most 1049600 are accepted/
-  ],
-  [
-    "a client that sends damaged requests",
-    Buffer.concat([
-      hello,
-      written((writer) => (writer.begin(101, 8), writer.raw(new Uint8Array(Float64Array.of(1).buffer))))
+// --- the listener ---------------------------------------------------------------------------------------
+
+/** Something that connects to the listener, what it sends, and the warning that the listener must log. */
+interface Misbehavior {
+  readonly who: string
+  readonly sends: Uint8Array | string
+  readonly warning: RegExp
+}
+
+const misbehaviors: ReadonlyArray<Misbehavior> = [
+  {
+    who: "a browser",
+    sends: "GET / HTTP/1.1\r\nHost: x\r\n\r\n",
+    warning: /Closed.*"GET \/ HTTP\/1\.1.*not belong to the client protocol/
+  },
+  {
+    who: "a peer",
+    // This begins with the preamble of the protocol between nodes.
+    sends: "ERAFT\x00\x01\x00",
+    warning: /Closed.*one port for other nodes and one for clients/
+  },
+  {
+    who: "a client that sends a ping before its hello",
+    sends: Buffer.concat([preamble, frameHeader(frameTypes.Ping, 0)]),
+    warning: /Closed.*a frame of type 99 during the handshake/
+  },
+  {
+    who: "a client that sends requests before its hello",
+    sends: Buffer.concat([preamble, frameHeader(frameTypes.Requests, 0)]),
+    warning: /Closed.*a frame of type 101 during the handshake/
+  },
+  {
+    who: "a client whose hello cannot be decoded",
+    sends: Buffer.concat([preamble, frame(frameTypes.Hello, Buffer.alloc(64, 0xff))]),
+    warning: /Closed.*it sent an invalid Hello: /
+  },
+  {
+    who: "a client that announces an oversized frame",
+    sends: Buffer.concat([clientHandshake, frameHeader(frameTypes.Requests, 200_000_000)]),
+    // The limit is the node's `maxCommandBytes` of 1 MiB, plus 1 KiB for headers.
+    warning: /Closed.*a frame of 200000000 bytes; at most 1049600 are accepted/
+  },
+  {
+    who: "a client that sends damaged requests",
+    // The first four bytes of the body should be the checksum of the rest.
+    sends: Buffer.concat([
+      clientHandshake,
+      frame(frameTypes.Requests, Uint8Array.of(0, 0, 0, 0, 0, 0, 0xf0, 0x3f))
     ]),
-    /Closed.*bad checksum/
-  ],
-  [
-    "a client that sends frames of an unknown type",
-    Buffer.concat([hello, written((writer) => writer.begin(200, 0))]),
-    /Closed.*a frame of unknown type 200/
-  ],
-  [
-    "a client of another version",
-    Preamble.encode({ ...Preamble.clientProtocol, version: 7 }),
-    /this node uses version 1 of the client protocol, the other end uses version 7/
-  ]
+    warning: /Closed.*bad checksum/
+  },
+  {
+    who: "a client that sends a frame of an unknown type",
+    sends: Buffer.concat([clientHandshake, frameHeader(200, 0)]),
+    warning: /Closed.*a frame of unknown type 200/
+  },
+  {
+    who: "a client of another protocol version",
+    sends: preambleOfVersion7,
+    warning: /this node uses version 1 of the client protocol, the other end uses version 7/
+  }
 ]
 
-describe("unknown processes at the port", () => {
-  for (const [name, bytes, line] of strangers) {
-    it.live(`${name} is disconnected, with one line in the log`, () =>
-      logging((lines) =>
+describe("a node's listener for clients", () => {
+  for (const { sends, warning, who } of misbehaviors) {
+    it.live(`disconnects ${who}, and logs one warning`, () =>
+      withLog((lines) =>
         Effect.gen(function* () {
-          const address = yield* serve()
-          yield* send(address, bytes)
-          assert.match(yield* logged(lines, line), /^Warn/)
+          yield* Effect.gen(function* () {
+            const address = yield* listen()
+            yield* sendAndAwaitClose(address, sends)
+            const line = yield* Queue.take(lines)
+            assert.match(line, warning)
+            assert.match(line, /^Warn/)
+          }).pipe(Effect.scoped)
+          // The listener has closed, so no further line is still to come.
+          assert.deepStrictEqual(yield* Queue.clear(lines), [])
         })
       )
     )
   }
 
-  it.live("a client of another version receives an error with both versions", () =>
-    logging(() =>
+  it.live("sends a client of another protocol version an error that names both versions", () =>
+    withLog(() =>
       Effect.gen(function* () {
-        const answer = yield* send(
-          yield* serve(),
-          Preamble.encode({ ...Preamble.clientProtocol, version: 7 })
-        )
+        const address = yield* listen()
+        const answer = yield* sendAndAwaitClose(address, preambleOfVersion7)
         assert.match(
           answer.toString("latin1"),
           /version 1 of the client protocol, the other end uses version 7; run the same release on both/
@@ -166,22 +215,22 @@ describe("unknown processes at the port", () => {
     )
   )
 
-  it.live("a client with a new field in its hello is accepted", () =>
+  it.live("welcomes a client whose hello has an unknown field", () =>
     Effect.gen(function* () {
-      const address = yield* serve({ idleTimeout: 20 })
-      const answer = yield* send(
-        address,
-        Buffer.concat([preamble, LaterHello.encode({ ...wanted, added: "new" })])
-      )
+      // The short timeout makes the listener close the connection soon after its answer.
+      const address = yield* listen({ idleTimeout: 20 })
+      const laterHello = LaterHello.encode({ ...helloFields, added: "new" })
+      const answer = yield* sendAndAwaitClose(address, Buffer.concat([preamble, laterHello]))
+      // The type of the first frame follows the preamble and the four bytes of the frame's length.
       assert.strictEqual(answer[preamble.byteLength + 4], frameTypes.Welcome)
     })
   )
 
-  it.live("a defect while a request is handled is logged as an error, and closes the connection", () =>
-    logging((lines) =>
+  it.live("logs an error and closes the connection if the node throws while it takes a request", () =>
+    withLog((lines) =>
       Effect.gen(function* () {
         const take = () => assert.fail("a bug")
-        const address = yield* serve(
+        const address = yield* listen(
           {},
           { ...clientService, accept: (options) => ({ ...clientService.accept(options), take }) }
         )
@@ -193,181 +242,156 @@ describe("unknown processes at the port", () => {
     )
   )
 
-  it.live("a caller that sends nothing is disconnected after the handshake timeout", () =>
-    logging((lines) =>
+  it.live("closes a connection on which nothing is sent, after the handshake timeout", () =>
+    withLog((lines) =>
       Effect.gen(function* () {
-        yield* send(yield* serve({ handshakeTimeout: 40 }), "")
+        const address = yield* listen({ handshakeTimeout: 40 })
+        yield* sendAndAwaitClose(address, "")
+        // This waits for a line that matches.
         yield* logged(lines, /did not complete the handshake in 40 ms/)
       })
     )
   )
 
-  it.live("a client that stops sending is disconnected", () =>
-    logging((lines) =>
+  it.live("disconnects a client that sends nothing after its handshake", () =>
+    withLog((lines) =>
       Effect.gen(function* () {
-        yield* send(yield* serve({ idleTimeout: 40 }), hello)
+        const address = yield* listen({ idleTimeout: 40 })
+        yield* sendAndAwaitClose(address, clientHandshake)
         yield* logged(lines, /nothing was received for/)
       })
     )
   )
 
-  it.live("an address in use is named in the error", () =>
+  it.live("fails to start if its address is in use, with an error that names the address", () =>
     Effect.gen(function* () {
-      const address = yield* serve()
-      const error = yield* Effect.flip(serve({ listen: address }))
+      const address = yield* listen()
+      const error = yield* Effect.flip(listen({ listen: address }))
       assert.include(error.message, address)
       assert.match(error.message, /in use/)
     })
   )
-})
 
-// --- other processes that answer ------------------------------------------------------------------------
+  it.live("logs no warning when a client resets its connection after the handshake", () =>
+    withLog((lines) =>
+      Effect.gen(function* () {
+        const accepted = yield* Deferred.make<void>()
+        const ended = yield* Deferred.make<void>()
+        const accept: typeof clientService.accept = (options) => {
+          Deferred.doneUnsafe(accepted, Effect.void)
+          return {
+            ...clientService.accept(options),
+            end: () => {
+              Deferred.doneUnsafe(ended, Effect.void)
+            }
+          }
+        }
+        const address = yield* listen({}, { ...clientService, accept })
 
-const listenRaw = (onSocket: (socket: Net.Socket) => void) =>
-  Effect.acquireRelease(
-    Effect.callback<{
-      readonly address: string
-      readonly server: Net.Server
-      readonly sockets: Set<Net.Socket>
-    }>((resume) => {
-      const sockets = new Set<Net.Socket>()
-      const server = Net.createServer((socket) => {
-        sockets.add(socket)
-        socket.on("error", () => socket.destroy())
-        onSocket(socket)
+        const socket = Net.connect({ host: "127.0.0.1", port: portOf(address) })
+        socket.write(clientHandshake)
+        yield* Deferred.await(accepted)
+        socket.resetAndDestroy()
+        yield* Deferred.await(ended)
+
+        // Provoke a warning about a browser. If that is the first warning, the reset has caused none.
+        yield* sendAndAwaitClose(address, "GET / HTTP/1.1\r\n\r\n")
+        assert.match(yield* logged(lines, /Closed/), /GET/)
       })
-      server.listen(0, "127.0.0.1", () => {
-        const address = server.address()
-        const port = typeof address === "object" && address !== null ? address.port : 0
-        resume(Effect.succeed({ address: `127.0.0.1:${port}`, server, sockets }))
-      })
-    }),
-    ({ server, sockets }) =>
-      Effect.callback<void>((resume) => {
-        for (const socket of sockets) socket.destroy()
-        server.close(() => resume(Effect.void))
-      })
+    )
   )
 
-const connect = (address: string, options: Omit<TcpClientTransport.Options, "tls"> = {}) =>
-  Effect.gen(function* () {
-    const lost = yield* Queue.unbounded<string>()
-    const connection = yield* (yield* Effect.orDie(makePlainTransport(options))).connect({
-      endpoint: address,
-      clusterName: welcome.clusterName,
-      clusterId: null,
-      groupId: welcome.groupId,
-      machineName,
-      handler: {
-        onAnswers: () => undefined,
-        onLost: (detail, how) =>
-          void Queue.offerUnsafe(lost, `${how?.isSilent === true ? "silent" : "closed"}: ${detail}`)
+  // After a failover, all clients connect at once, and their handshakes must not delay the node's heartbeats.
+  it.live("answers hellos that arrive together over several ticks of the event loop", () =>
+    Effect.gen(function* () {
+      // Each handshake blocks the thread for 3 ms. The listener should yield after about 5 ms of such work.
+      let handshakeCount = 0
+      const handshake = () => {
+        handshakeCount += 1
+        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3)
+        return welcome
+      }
+      const address = yield* listen({}, { ...clientService, handshake })
+
+      // Twenty clients connect, but send no hello yet. Once the listener has rejected a later connection, it
+      // must have accepted all of theirs.
+      const clients = yield* Effect.replicateEffect(dialRaw(address, preamble), 20)
+      yield* sendAndAwaitClose(address, "GET / HTTP/1.1\r\n\r\n")
+      // Don't count the call of `handshake` that the listener made when it started.
+      handshakeCount = 0
+
+      // All send their hellos at once, and no single tick may answer half of them.
+      for (const { socket } of clients) socket.write(ClientHandshake.Hello.encode(helloFields))
+      while (handshakeCount < clients.length) {
+        const countBefore = handshakeCount
+        yield* Effect.yieldNow
+        assert.isBelow(handshakeCount - countBefore, clients.length / 2)
       }
     })
-    return { ...connection, lost: Queue.take(lost) }
-  })
+  )
+})
 
-const welcomed = Buffer.concat([
-  preamble,
-  ClientHandshake.Welcome.encode({ ...welcome, maxAnswerBytes: 1024 })
-])
+// --- the client -----------------------------------------------------------------------------------------
 
-describe("a client that reaches", () => {
-  it.live("another process reports that it is not a node", () =>
+describe("a client", () => {
+  it.live("that reaches an HTTP server fails with advice to use the node's port for clients", () =>
     Effect.gen(function* () {
-      const { address } = yield* listenRaw((socket) => socket.end("HTTP/1.1 400 Bad Request\r\n\r\n"))
+      const address = yield* serveRaw(({ socket }) => socket.end("HTTP/1.1 400 Bad Request\r\n\r\n"))
       const error = yield* Effect.flip(connect(address))
       assert.match(error.message, /this is an HTTP port; use the node's port for the client protocol/)
     })
   )
 
-  it.live("a node of a later version is connected if it answers in this one, and ignores new fields", () =>
-    Effect.gen(function* () {
-      const { clientProtocol } = Preamble
-      const later = Preamble.encode({ ...clientProtocol, version: clientProtocol.version + 1 })
-      const { address } = yield* listenRaw((socket) =>
-        socket.write(
-          Buffer.concat([later, LaterWelcome.encode({ ...welcome, maxAnswerBytes: 1024, added: "new" })])
+  it.live(
+    "connects to a node of a later version that welcomes it, although the welcome has a new field",
+    () =>
+      Effect.gen(function* () {
+        const { clientProtocol } = Preamble
+        const laterPreamble = Preamble.encode({ ...clientProtocol, version: clientProtocol.version + 1 })
+        const laterWelcome = LaterWelcome.encode({ ...welcome, maxAnswerBytes: 1024, added: "new" })
+        const address = yield* serveRaw(({ socket }) =>
+          socket.write(Buffer.concat([laterPreamble, laterWelcome]))
         )
-      )
-      const { handshake } = yield* connect(address)
-      assert.deepInclude(handshake, welcome)
-    })
+        const { handshake } = yield* connect(address)
+        assert.deepInclude(handshake, welcome)
+      })
   )
 
-  it.live("a node that closes the connection reports that", () =>
+  it.live("whose connection is closed during the handshake fails with an error that allows a retry", () =>
     Effect.gen(function* () {
-      const { address } = yield* listenRaw((socket) => socket.destroy())
+      const address = yield* serveRaw(({ socket }) => socket.destroy())
       const error = yield* Effect.flip(connect(address))
+      // A refusal would mean that trying again cannot help.
       assert.isFalse(error.isRefusal)
     })
   )
 
-  it.live("a suspended node detects it, although the connection is open", () =>
+  it.live("gives up on a node that falls silent, although the connection is still open", () =>
     Effect.gen(function* () {
-      const { address } = yield* listenRaw((socket) => socket.write(welcomed))
+      // Like a suspended process, this node answers no pings.
+      const address = yield* serveRaw(({ socket }) => socket.write(nodeHandshake))
       const { lost } = yield* connect(address, { keepAliveInterval: 10, idleTimeout: 40 })
       assert.match(yield* lost, /^silent: nothing was received/)
     })
   )
 
-  it.live("an idle node keeps the connection", () =>
+  it.live("keeps an unused connection beyond its idle timeout if the node answers pings", () =>
     Effect.gen(function* () {
-      const { lost } = yield* connect(yield* serve(), { keepAliveInterval: 10, idleTimeout: 200 })
-      const outcome = yield* Effect.timeoutOption(lost, 400)
+      const address = yield* listen()
+      const idleTimeout = 200
+      const { lost } = yield* connect(address, { keepAliveInterval: 10, idleTimeout })
+      const outcome = yield* Effect.timeoutOption(lost, 2 * idleTimeout)
       assert.strictEqual(outcome._tag, "None")
     })
   )
 
-  it.live("a node that sends invalid answers closes the connection", () =>
+  it.live("closes the connection if the node sends garbage after its welcome", () =>
     Effect.gen(function* () {
-      const { address } = yield* listenRaw((socket) =>
-        socket.write(Buffer.concat([welcomed, Buffer.alloc(64, 0x7f)]))
-      )
+      // Read as a frame's header, these bytes announce a body of about 2 GB.
+      const garbage = Buffer.alloc(64, 0x7f)
+      const address = yield* serveRaw(({ socket }) => socket.write(Buffer.concat([nodeHandshake, garbage])))
       const { lost } = yield* connect(address)
       assert.match(yield* lost, /^closed: it sent a frame of/)
     })
   )
 })
-
-it.live("a client that resets its connection after the handshake is not logged", () =>
-  logging((lines) =>
-    Effect.gen(function* () {
-      const [accepted, ended] = [yield* Deferred.make<void>(), yield* Deferred.make<void>()]
-      const accept: typeof clientService.accept = (...args) => {
-        Deferred.doneUnsafe(accepted, Effect.void)
-        return { ...clientService.accept(...args), end: () => void Deferred.doneUnsafe(ended, Effect.void) }
-      }
-      const address = yield* serve({}, { ...clientService, accept })
-      const socket = Net.connect({ host: "127.0.0.1", port: portOf(address) })
-      socket.write(hello)
-      yield* Deferred.await(accepted)
-      socket.resetAndDestroy()
-      yield* Deferred.await(ended)
-      // The line of a later stranger shows that no other is still to come.
-      yield* send(address, "GET / HTTP/1.1\r\n\r\n")
-      assert.match(yield* logged(lines, /Closed/), /GET/)
-    })
-  )
-)
-
-it.live("hellos that arrive together are answered over several ticks of the event loop", () =>
-  Effect.gen(function* () {
-    let answered = 0
-    const handshake = () => {
-      answered++
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3)
-      return welcome
-    }
-    const address = yield* serve({}, { ...clientService, handshake })
-    const callers = yield* Effect.replicateEffect(dialRaw(address, preamble), 20)
-    // This caller is refused, so the others were accepted before.
-    yield* send(address, "GET / HTTP/1.1\r\n\r\n")
-    answered = 0
-    for (const { socket } of callers) socket.write(ClientHandshake.Hello.encode(wanted))
-    for (let before = 0; before < callers.length; before = answered) {
-      yield* Effect.yieldNow
-      assert.isBelow(answered - before, callers.length / 2)
-    }
-  })
-)

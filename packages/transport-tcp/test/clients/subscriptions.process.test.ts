@@ -1,4 +1,11 @@
-/** Subscriptions over real sockets: killed nodes, clients that do not read, and clients that only receive. */
+/**
+ * Tests subscriptions over real sockets: when the serving node stops, when a client does not read, and when a
+ * client only receives.
+ *
+ * The state machine is `Feed`. Its command `Append` adds a text to a list, and its stream delivers these
+ * texts as _items_, from a given index on. The Raft nodes are real, but keep their logs and exchange their
+ * messages in memory. Only the clients use TCP. The last test has a fake node instead.
+ */
 import * as Net from "node:net"
 import * as LocalNode from "@effect-raft/core/internal/service/layers/LocalNode"
 import type { AcceptOptions, ClientAnswer, RaftClientService } from "@effect-raft/core/unstable"
@@ -23,33 +30,36 @@ import * as ClientFrame from "../../src/internal/clients/ClientFrame.ts"
 import * as ClientHandshake from "../../src/internal/clients/ClientHandshake.ts"
 import { FrameWriter } from "../../src/internal/frames/FrameWriter.ts"
 import * as Preamble from "../../src/internal/frames/Preamble.ts"
+import { portOf } from "../support/Peers.ts"
 import { clientService, listen, machineName, welcome } from "../support/SilentNode.ts"
 import { makePlainTransport } from "../support/ClientLayers.ts"
 
 interface Node {
   readonly nodeId: string
+  /** Where the node listens for clients. */
   readonly address: string
   readonly stop: Effect.Effect<void>
 }
 
-/** The nodes at which clients have opened subscriptions, in this order. */
-type Opened = Array<string>
-
-/** Nodes in this process, which listen for clients on sockets. */
-const startCluster = Effect.fnUntraced(function* (size: number, opened: Opened = []) {
+/**
+ * Starts a cluster in this process. Whenever a node receives a subscription, its id is added to
+ * `subscribedAt`.
+ */
+const startCluster = Effect.fnUntraced(function* (size: number, subscribedAt: Array<string> = []) {
   const transport = yield* MemoryTransport.make
-  const names = Array.from({ length: size }, (_, at) => `n${at + 1}`)
+  const names = Array.from({ length: size }, (_, index) => `n${index + 1}`)
   const members = Object.fromEntries(names.map((name) => [name, name]))
-  return yield* Effect.forEach(names, (nodeId) => startNode(nodeId, members, transport, opened), {
+  return yield* Effect.forEach(names, (nodeId) => startNode(nodeId, members, transport, subscribedAt), {
     concurrency: "unbounded"
   })
 })
 
+/** Starts a node and its listener for clients in a scope of their own, which `stop` closes. */
 const startNode = Effect.fnUntraced(function* (
   nodeId: string,
   members: Readonly<Record<string, string>>,
   transport: RaftTransport["Service"],
-  opened: Opened
+  subscribedAt: Array<string>
 ) {
   const scope = yield* Scope.fork(yield* Effect.scope)
   const services = yield* Layer.buildWithScope(
@@ -64,11 +74,13 @@ const startNode = Effect.fnUntraced(function* (
       requestTimeoutMillis: LongTimeouts.config.requestTimeout
     }
   }).pipe(Effect.provide(services), Scope.provide(scope))
+
+  // Pass everything on to the real node, but record the subscriptions.
   const accept: RaftClientService["Service"]["accept"] = (options) => {
     const connection = clientService.accept(options)
     return {
       take: (requests) => {
-        for (const { _tag } of requests) if (_tag === "Subscribe") opened.push(nodeId)
+        for (const { _tag } of requests) if (_tag === "Subscribe") subscribedAt.push(nodeId)
         connection.take(requests)
       },
       resume: () => connection.resume(),
@@ -84,6 +96,7 @@ const startNode = Effect.fnUntraced(function* (
   return node
 })
 
+/** A real client of all these nodes. It has `Feed`'s methods, and the `channel` on which tests subscribe. */
 const connect = (nodes: ReadonlyArray<Node>) =>
   RemoteChannel.make(Feed.Feed.internals.machine.name, {
     endpoints: nodes.map(({ address }) => address)
@@ -92,62 +105,122 @@ const connect = (nodes: ReadonlyArray<Node>) =>
     Effect.provide(TcpClientTransport.layer())
   )
 
-describe("subscriptions over TCP", () => {
-  it.live("200 items arrive once and in order while two of five nodes stop", () =>
-    Effect.gen(function* () {
-      const opened: Opened = []
-      const nodes = yield* startCluster(5, opened)
-      const client = yield* connect(nodes)
-      const seen: Array<string> = []
-      const arrived = yield* Queue.unbounded<string>()
-      const reading = yield* client.channel.subscribe({ request: () => Feed.requestFrom(seen.length) }).pipe(
-        Stream.runForEach((item) =>
-          Effect.sync(() => {
-            const text = Feed.textOf(item)
-            seen.push(text)
-            Queue.offerUnsafe(arrived, text)
-          })
-        ),
-        Effect.forkScoped
+/**
+ * Connects a raw socket that opens `count` subscriptions to the whole feed, and then reads nothing. Their
+ * _credit_, the number of bytes that the client says it will accept, is too large to hold the node back.
+ */
+const subscribeWithoutReading = (address: string, count: number) =>
+  Effect.acquireRelease(
+    Effect.sync(() => {
+      const socket = Net.connect({ host: "127.0.0.1", port: portOf(address) })
+      const writer = new FrameWriter()
+      writer.raw(Preamble.encode(Preamble.clientProtocol))
+      // The nodes of `startCluster` have the default cluster name.
+      const clusterName = ClusterName.make("effect-raft")
+      const hello = ClientHandshake.Hello.encode({
+        clusterName,
+        clusterId: null,
+        groupId: defaultGroup,
+        machineName: Feed.Feed.internals.machine.name
+      })
+      const requests = Array.from({ length: count }, (_, id) =>
+        ClientFrame.requestToItem({
+          _tag: "Subscribe",
+          id,
+          creditBytes: 1_000_000_000,
+          request: Feed.requestFrom(0)
+        })
       )
-      const written: Array<string> = []
-      const stopped: Array<string> = []
-      for (let at = 0; at < 200; at++) {
-        written.push(`${at}`)
-        yield* client.Append({ text: `${at}` })
-        if (at !== 60 && at !== 130) continue
-        yield* Queue.take(arrived)
-        const serving = opened.at(-1)!
-        stopped.push(serving)
-        yield* nodes.find(({ nodeId }) => nodeId === serving)!.stop
-      }
-      while (seen.length < 200) yield* Queue.take(arrived)
-      assert.deepStrictEqual(seen, written)
-      assert.notInclude(stopped, opened.at(-1))
-      yield* Fiber.interrupt(reading)
-    })
+      writer.raw(hello)
+      ClientFrame.encode(writer, ClientFrame.frameTypes.Requests, requests)
+      socket.on("error", () => undefined).pause()
+      socket.write(writer.take())
+      return socket
+    }),
+    (socket) => Effect.sync(() => socket.destroy())
   )
 
-  it.live("a client that reads nothing does not make the node take all items", () =>
+describe("subscriptions over TCP", () => {
+  it.live(
+    "each item arrives once and in order, although the node that serves the subscription is stopped twice",
+    () =>
+      Effect.gen(function* () {
+        const subscribedAt: Array<string> = []
+        const nodes = yield* startCluster(5, subscribedAt)
+        const client = yield* connect(nodes)
+
+        // Subscribe. Whenever the client subscribes again, it asks for the first item that it has not seen.
+        const seen: Array<string> = []
+        const arrived = yield* Queue.unbounded<string>()
+        const reading = yield* client.channel
+          .subscribe({ request: () => Feed.requestFrom(seen.length) })
+          .pipe(
+            Stream.runForEach((item) =>
+              Effect.sync(() => {
+                const text = Feed.textOf(item)
+                seen.push(text)
+                Queue.offerUnsafe(arrived, text)
+              })
+            ),
+            Effect.forkScoped
+          )
+
+        // Append the items, and twice on the way stop the node at which the client has last subscribed.
+        const itemCount = 200
+        const stopAfterIndexes = [60, 130]
+        const written: Array<string> = []
+        const stopped: Array<string> = []
+        for (let index = 0; index < itemCount; index++) {
+          written.push(`${index}`)
+          yield* client.Append({ text: `${index}` })
+          if (stopAfterIndexes.includes(index)) {
+            // An item shows that the client has subscribed somewhere.
+            yield* Queue.take(arrived)
+            const servingId = subscribedAt.at(-1)!
+            stopped.push(servingId)
+            yield* nodes.find(({ nodeId }) => nodeId === servingId)!.stop
+          }
+        }
+
+        while (seen.length < itemCount) yield* Queue.take(arrived)
+        assert.deepStrictEqual(seen, written)
+        assert.notInclude(stopped, subscribedAt.at(-1), "the subscription has moved to a running node")
+        yield* Fiber.interrupt(reading)
+      })
+  )
+
+  it.live("the node produces only a fraction of the items for a client that reads nothing", () =>
     Effect.gen(function* () {
       const nodes = yield* startCluster(1)
       const client = yield* connect(nodes)
+
+      // Fill the feed with 5 MB. `takenBytes` counts what the node takes from it for all subscriptions.
+      const itemCount = 50
       const itemBytes = 100_000
-      for (let at = 0; at < 50; at++) yield* client.Append({ text: "x".repeat(itemBytes) })
+      for (let index = 0; index < itemCount; index++) yield* client.Append({ text: "x".repeat(itemBytes) })
       Feed.counts.takenBytes = 0
-      yield* openStreams(nodes[0]!.address, 20)
-      const read = client.channel
+
+      // One client asks for the feed 20 times, which is 100 MB, and reads none of it.
+      yield* subscribeWithoutReading(nodes[0]!.address, 20)
+
+      // Meanwhile, a healthy client reads the feed 8 times. Connections take turns, so the node has had the
+      // opportunity to produce as much for the other client.
+      const readWholeFeed = client.channel
         .subscribe({ request: () => Feed.requestFrom(0) })
-        .pipe(Stream.take(50), Stream.runCount)
-      // Connections take turns, so the client that does not read could have received as much.
-      for (let turn = 0; turn < 8; turn++) assert.strictEqual(yield* read, 50)
-      const readBytes = 8 * 50 * itemBytes
-      // The system buffers some megabytes.
-      assert.isBelow(Feed.counts.takenBytes - readBytes, readBytes / 2)
+        .pipe(Stream.take(itemCount), Stream.runCount)
+      const rounds = 8
+      for (let round = 0; round < rounds; round++) assert.strictEqual(yield* readWholeFeed, itemCount)
+
+      // The bound is 20 MB, because the operating system buffers some megabytes even if nobody reads.
+      const healthyClientBytes = rounds * itemCount * itemBytes
+      const unreadBytes = Feed.counts.takenBytes - healthyClientBytes
+      assert.isBelow(unreadBytes, healthyClientBytes / 2)
     })
   )
 
-  it.effect("a client that only receives items is not disconnected", () =>
+  // The listener closes a connection on which nothing arrives. So a client must send pings even while the
+  // items show it that the node is alive.
+  it.effect("a client that only receives items stays connected beyond the listener's idle timeout", () =>
     Effect.gen(function* () {
       const clients = yield* Queue.unbounded<AcceptOptions>()
       const endpoint = yield* listen(
@@ -160,56 +233,35 @@ describe("subscriptions over TCP", () => {
           }
         }
       )
+
+      // This queue gets the answers, and the reason as a string if the connection is lost.
       const received = yield* Queue.unbounded<ClientAnswer | string>()
-      yield* (yield* makePlainTransport()).connect({
+      const transport = yield* makePlainTransport()
+      yield* transport.connect({
         endpoint,
         clusterName: welcome.clusterName,
         clusterId: null,
         groupId: defaultGroup,
         machineName,
         handler: {
-          onAnswers: (answers) => void Queue.offerAllUnsafe(received, answers),
-          onLost: (detail) => void Queue.offerUnsafe(received, detail)
+          onAnswers: (answers) => {
+            Queue.offerAllUnsafe(received, answers)
+          },
+          onLost: (detail) => {
+            Queue.offerUnsafe(received, detail)
+          }
         }
       })
+
+      // Send items for 40 seconds, which is four idle timeouts. They come more often than the client's
+      // `keepAliveInterval` of 500 ms, so it never pings for lack of news from the node.
       const { answer } = yield* Queue.take(clients)
-      for (let at = 0; at < 100; at++) {
+      for (let id = 0; id < 100; id++) {
         yield* TestClock.adjust(400)
-        answer({ _tag: "Item", id: at, bytes: new Uint8Array(1) })
+        answer({ _tag: "Item", id, bytes: new Uint8Array(1) })
         const next = yield* Queue.take(received)
-        assert.strictEqual(typeof next === "string" ? next : next.id, at)
+        assert.strictEqual(typeof next === "string" ? next : next.id, id)
       }
     })
   )
 })
-
-/** A client that opens streams with much credit and then reads nothing. */
-const openStreams = (address: string, count: number) =>
-  Effect.acquireRelease(
-    Effect.sync(() => {
-      const socket = Net.connect({ host: "127.0.0.1", port: Number(address.split(":")[1]) })
-      const writer = new FrameWriter()
-      writer.raw(Preamble.encode(Preamble.clientProtocol))
-      const clusterName = ClusterName.make("effect-raft")
-      const hello = ClientHandshake.Hello.encode({
-        clusterName,
-        clusterId: null,
-        groupId: defaultGroup,
-        machineName: Feed.Feed.internals.machine.name
-      })
-      const items = Array.from({ length: count }, (_, id) =>
-        ClientFrame.requestToItem({
-          _tag: "Subscribe",
-          id,
-          creditBytes: 1_000_000_000,
-          request: Feed.requestFrom(0)
-        })
-      )
-      writer.raw(hello)
-      ClientFrame.encode(writer, ClientFrame.frameTypes.Requests, items)
-      socket.on("error", () => undefined).pause()
-      socket.write(writer.take())
-      return socket
-    }),
-    (socket) => Effect.sync(() => socket.destroy())
-  )
