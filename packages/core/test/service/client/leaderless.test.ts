@@ -1,6 +1,11 @@
 /**
- * Without a leader, requests wait at the node for the next leader, at most for an election timeout, so that
- * clients are served again as early as possible.
+ * Tests the requests of remote clients while the cluster has no leader. A node holds such a request until
+ * there is a new leader, for at most an election timeout, so that the client is served again as early as
+ * possible (see `AwaitLeader.ts`).
+ *
+ * Nodes and clients are real, and run on virtual time (see `ClientTest.ts`). The followers notice at once
+ * that their leader was killed, because their connections to it break. So an election begins without waiting
+ * for the election timeout.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -20,49 +25,62 @@ const query: ClientRequest = {
   query: Tally.internals.machine.query.encode({ _tag: "Count" })
 }
 
-/** Sends requests to a node, and collects the answers. */
+/**
+ * Hands requests to a node without a client, so that nothing retries them. The returned array grows as the
+ * node answers.
+ */
 const sendTo = (cluster: TallyCluster, nodeId: NodeId, requests: ReadonlyArray<ClientRequest>) => {
   const answers: Array<ClientAnswer> = []
   const connection = cluster.node(nodeId)["~clientService"].accept({
     machineName: cluster.hosted(nodeId).machine.name,
-    answer: (answer) => void answers.push(answer)
+    answer: (answer) => {
+      answers.push(answer)
+    }
   })
   connection.take(requests)
   return answers
 }
 
-/** The followers in the order of their ids, in which they become candidates. */
+/**
+ * The followers in the order of their ids, which is the order in which they campaign when the leader crashes.
+ */
 const followersOf = (cluster: TallyCluster, leader: NodeId) =>
   cluster.nodeIds.filter((nodeId) => nodeId !== leader) as [NodeId, NodeId]
 
-clientTest("a client's commands succeed as soon as there is a new leader", { size: 3 }, (cluster, remote) =>
-  Effect.gen(function* () {
-    for (let count = 1; count <= 5; count++) {
-      const leader = yield* cluster.awaitLeader()
-      // All clients know three nodes, and differ in the one that they try first.
-      const clients = yield* Effect.forEach([0, 1, 2], (turn) =>
-        remote.client({
-          endpoints: [...cluster.nodeIds.slice(turn), ...cluster.nodeIds.slice(0, turn)].map(addressOf)
-        })
-      )
-      yield* cluster.drive(
-        Effect.forEach(clients, (client) => client.Append({ text: "before" }), { discard: true })
-      )
-      yield* remote.kill(leader)
-      yield* cluster.drive(
-        Effect.forEach(clients, (client) => client.Append({ text: "after" }), {
-          concurrency: 3,
-          discard: true
-        }),
-        { within: "10 millis" }
-      )
-      yield* remote.start(leader)
-    }
-  })
+/** The tag of the reason why a request has failed, or else the tag of the answer. */
+const outcomeOf = (answer: ClientAnswer) => (answer._tag === "Failed" ? answer.reason._tag : answer._tag)
+
+clientTest(
+  "after the leader is killed, commands succeed within 10 ms, whichever node a client tries first",
+  { size: 3 },
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      for (let round = 1; round <= 5; round++) {
+        const leader = yield* cluster.awaitLeader()
+        // All clients know three nodes, and differ in the one that they try first.
+        const clients = yield* Effect.forEach([0, 1, 2], (first) =>
+          remote.client({
+            endpoints: [...cluster.nodeIds.slice(first), ...cluster.nodeIds.slice(0, first)].map(addressOf)
+          })
+        )
+        yield* cluster.drive(
+          Effect.forEach(clients, (client) => client.Append({ text: "before" }), { discard: true })
+        )
+        yield* remote.kill(leader)
+        yield* cluster.drive(
+          Effect.forEach(clients, (client) => client.Append({ text: "after" }), {
+            concurrency: 3,
+            discard: true
+          }),
+          { within: "10 millis" }
+        )
+        yield* remote.start(leader)
+      }
+    })
 )
 
 clientTest(
-  "a removed node refuses waiting requests, because it will not learn of the next leader",
+  "a removed leader refuses requests at once, because it will not learn of the next leader",
   { size: 3 },
   (cluster) =>
     Effect.gen(function* () {
@@ -72,25 +90,20 @@ clientTest(
       yield* cluster.until("it has stepped down", () => cluster.state(leader).role._tag === "Follower")
       const answers = sendTo(cluster, leader, [propose, query])
       yield* cluster.until("both are refused", () => answers.length === 2, { within: "10 millis" })
-      assert.deepStrictEqual(
-        answers.map((answer) => answer._tag === "Failed" && answer.reason._tag),
-        ["NoLeader", "NoLeader"]
-      )
+      assert.deepStrictEqual(answers.map(outcomeOf), ["NoLeader", "NoLeader"])
     })
 )
 
 clientTest(
-  "requests that arrive without a leader are executed by the next leader",
+  "after an election, the winner executes its waiting requests, and a follower redirects its waiting command",
   { size: 3 },
   (cluster, remote) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const [successor, other] = followersOf(cluster, leader)
       yield* remote.kill(leader)
-      const [atSuccessor, atOther] = [
-        sendTo(cluster, successor, [propose, query]),
-        sendTo(cluster, other, [propose, query])
-      ]
+      const atSuccessor = sendTo(cluster, successor, [propose, query])
+      const atOther = sendTo(cluster, other, [propose, query])
       yield* cluster.until("all are answered", () => atSuccessor.length + atOther.length === 4, {
         within: "100 millis"
       })
@@ -108,7 +121,7 @@ clientTest(
 )
 
 clientTest(
-  "requests without a leader fail after an election timeout, without an effect",
+  "waiting requests fail with NotLeader if there is still no leader after an election timeout",
   { size: 3, config: { electionTimeoutMillis: 200 } },
   (cluster, remote) =>
     Effect.gen(function* () {
@@ -118,14 +131,15 @@ clientTest(
       yield* remote.kill(leader)
       yield* cluster.advance("50 millis")
       const answers = sendTo(cluster, survivor, [propose, query])
+      // Look 10 ms before the end of the election timeout, and 10 ms after it.
       yield* cluster.advance("190 millis")
       assert.deepStrictEqual(answers, [])
       yield* cluster.advance("20 millis")
       assert.deepStrictEqual(
-        answers.map((answer) => [answer.id, answer._tag === "Failed" && answer.reason._tag]),
+        answers.map((answer) => [answer.id, outcomeOf(answer)]),
         [
-          [1, "NotLeader"],
-          [2, "NotLeader"]
+          [propose.id, "NotLeader"],
+          [query.id, "NotLeader"]
         ]
       )
     })
@@ -133,7 +147,7 @@ clientTest(
 
 if (includesSlow)
   clientTest(
-    "while one of three nodes is left, errors say that there is no leader, not that the others do not answer",
+    "if only one of three nodes is up, errors say that there is no leader, not that the others do not answer",
     { size: 3 },
     (cluster, remote) =>
       Effect.gen(function* () {
@@ -143,6 +157,7 @@ if (includesSlow)
         yield* cluster.drive(client.Append({ text: "before" }))
         yield* remote.kill(other)
         yield* remote.kill(leader)
+        // A command, a query and a subscription.
         const calls = [
           client.Append({ text: "after" }),
           client.Count(),
@@ -152,6 +167,8 @@ if (includesSlow)
           const { message } = yield* cluster.drive(Effect.flip(call), { within: "30 seconds" })
           assert.include(message, `${addressOf(survivor)} answers, but knows of no leader`)
           assert.include(message, "a majority of the members must be up and connected")
+          // This is how the in-memory transport describes a node that is down.
+          assert.notInclude(message, "no node is listening there")
         }
       })
   )

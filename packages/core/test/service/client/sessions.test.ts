@@ -1,8 +1,14 @@
-/** Sessions of remote clients: a repeated command is applied once, whatever was lost. */
+/**
+ * Tests the sessions of remote clients. A _session_ is a replicated record about a client, with which the
+ * cluster applies a retried command only once. A client opens and uses it by sending _records_, such as
+ * `Open` and `Command`, which the leader appends to the log.
+ *
+ * Nodes and clients are real, and run on virtual time (see `ClientTest.ts`). `session.append(text)` adds a
+ * text to the state machine's list, and returns the new length of that list.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
-import * as Logger from "effect/Logger"
 import * as Result from "effect/Result"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import * as Session from "../../../src/internal/machines/sessions/Session.ts"
@@ -12,10 +18,11 @@ import { addressOf, clientTest, remoteAccessTo, whileLeaderCrashes } from "../..
 import { Tally } from "../../support/Tally.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { virtually } from "../../../../../tests/support/ClusterTest.ts"
+import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
 clientTest(
-  "each command of a session is applied once, although answers are lost",
+  "each command of a session is applied once, although its connection breaks during the call",
   { size: 1 },
   (cluster, remote) =>
     Effect.gen(function* () {
@@ -25,13 +32,14 @@ clientTest(
       const session = yield* cluster.drive(openSession(client.channel))
       for (let i = 0; i < 20; i++) {
         const call = yield* Effect.forkChild(session.append(`${i}`), { startImmediately: true })
-        // The connection breaks at each stage: before the request arrives, before the answer is sent, and
-        // before it arrives.
-        for (let tick = 0; tick < i; tick++) yield* Effect.yieldNow
+        // Each call gets one more yield than the last, so that the connection breaks at each stage: before
+        // the request arrives, before the answer is sent, and before the answer arrives.
+        for (let yields = 0; yields < i; yields++) yield* Effect.yieldNow
         remote.clientNetwork.cut(addressOf(only))
         assert.strictEqual(yield* cluster.drive(Fiber.join(call)), i + 1)
       }
-      // Opens a connection on which the session can be closed, because no time passes after this.
+      // The session is closed when the test ends. The clock stands still by then, so the client could not
+      // reconnect. One more command leaves it with an open connection.
       assert.strictEqual(yield* cluster.drive(session.append("20")), 21)
       const applied = yield* cluster.read((state) => state, only)
       assert.deepStrictEqual(
@@ -45,21 +53,26 @@ it.effect("clients that fill the session table leave capacity for the nodes, and
   virtually(
     "full",
     Effect.gen(function* () {
-      const lines: Array<string> = []
+      const logs = LogCapture.make()
       const cluster = yield* TestCluster.make(Tally, {
         size: 1,
         seed: "full",
         config: { maxSessions: 8 }
-      }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => lines.push(String(message)))])))
+      }).pipe(Effect.provide(logs.layer))
       const remote = yield* remoteAccessTo(Tally, cluster)
       const leader = yield* cluster.awaitLeader()
-      const open = Session.send((yield* remote.client()).channel, { _tag: "Open" })
+      const client = yield* remote.client()
+      const open = Session.send(client.channel, { _tag: "Open" })
+
+      // Clients may use seven eighths of `maxSessions`.
       yield* cluster.drive(Effect.replicateEffect(open, 7))
       const error = yield* cluster.drive(Effect.flip(open))
       assert.include(error.message, "the fixed limit of 7 open sessions")
+
+      // The node can still open the eighth session, through its own channel.
       yield* cluster.drive(Session.send(cluster.hosted(leader).channel, { _tag: "Open" }))
       assert.lengthOf(
-        lines.filter((line) => line.includes("Refused a session")),
+        logs.lines.filter((line) => line.includes("Refused a session")),
         1
       )
     })
@@ -67,17 +80,21 @@ it.effect("clients that fill the session table leave capacity for the nodes, and
 )
 
 if (includesSlow)
-  clientTest("a session continues after its leader was killed", { size: 3 }, (cluster, remote) =>
-    Effect.gen(function* () {
-      yield* cluster.awaitLeader()
-      const client = yield* remote.client()
-      const session = yield* cluster.drive(openSession(client.channel))
-      const outcomes = yield* whileLeaderCrashes(cluster, remote, session.append)
-      assert.isTrue(outcomes.every(Result.isSuccess))
-      const applied = yield* cluster.read((state) => state, yield* cluster.awaitLeader())
-      assert.strictEqual(applied.length, 200)
-      assert.strictEqual(new Set(applied).size, 200)
-    })
+  clientTest(
+    "all commands of a session succeed and are applied once, although the leader is killed",
+    { size: 3 },
+    (cluster, remote) =>
+      Effect.gen(function* () {
+        yield* cluster.awaitLeader()
+        const client = yield* remote.client()
+        const session = yield* cluster.drive(openSession(client.channel))
+        // This appends 200 different texts, and kills the leader in the middle of them.
+        const outcomes = yield* whileLeaderCrashes(cluster, remote, session.append)
+        assert.isTrue(outcomes.every(Result.isSuccess))
+        const applied = yield* cluster.read((state) => state, yield* cluster.awaitLeader())
+        assert.strictEqual(applied.length, 200)
+        assert.strictEqual(new Set(applied).size, 200)
+      })
   )
 
 clientTest(
@@ -87,24 +104,27 @@ clientTest(
     Effect.gen(function* () {
       const [only] = cluster.nodeIds as [NodeId]
       yield* cluster.awaitLeader()
-      const before = cluster.state(only).log.lastIndex
-      const greedy = SessionRecord.encode({
+      const lastIndexBefore = cluster.state(only).log.lastIndex
+      // Only a node may write this record, because it sets the limits of the session.
+      const openWithOwnLimits = SessionRecord.encode({
         _tag: "Open",
         limits: { timeoutMillis: 1e12, maxReplies: 1e9, maxReplyBytes: 1e12 },
         maxSessions: 1e9
       })
+      // Hand the requests directly to the node, because a real client would not send them.
       const refusals: Array<string> = []
       const connection = cluster.node(only)["~clientService"].accept({
         machineName: cluster.hosted(only).machine.name,
         answer: (answer) => refusals.push(answer._tag === "Failed" ? answer.reason._tag : answer._tag)
       })
       connection.take([
-        { _tag: "Session", id: 1, record: greedy },
+        { _tag: "Session", id: 1, record: openWithOwnLimits },
+        // These two cannot be decoded.
         { _tag: "Session", id: 2, record: new Uint8Array([9, 9]) },
         { _tag: "Session", id: 3, record: new Uint8Array(0) }
       ])
       yield* cluster.advance(100)
       assert.deepStrictEqual(refusals, ["InvalidCommand", "InvalidCommand", "InvalidCommand"])
-      assert.strictEqual(cluster.state(only).log.lastIndex, before)
+      assert.strictEqual(cluster.state(only).log.lastIndex, lastIndexBefore)
     })
 )

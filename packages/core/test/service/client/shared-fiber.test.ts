@@ -1,6 +1,11 @@
 /**
- * The commands of one frame share a fiber at the leader. Each keeps its own outcome, and the log keeps their
- * order.
+ * Tests the commands that a node receives from a client in one _frame_, that is, in one batch of requests. To
+ * save work, the node proposes them in one shared fiber (see `ClientCommands.ts`). Each command must still
+ * get its own outcome, and the log must keep their order. Some tests also count how often the leader decodes
+ * a command.
+ *
+ * The nodes are real, and run on virtual time (see `ClientTest.ts`). Most tests use no client, but hand their
+ * frames directly to a node.
  */
 import type { Nodes } from "@effect-raft/testing/internal/cluster/Nodes"
 import { assert } from "@effect/vitest"
@@ -18,13 +23,21 @@ import { encodeText } from "../../../../../tests/support/fixtures/Journal.ts"
 import { openSession } from "../../support/LocalSessions.ts"
 import { clientTest, clientTestOf } from "../../support/ClientTest.ts"
 
-const slow = LinkFaults.resolve({ requestDelay: [5, 5], replyDelay: [5, 5], inOrder: true })
+/** Each message between nodes takes 5 ms, so that a test can act between two steps of replication. */
+const slowNetwork = LinkFaults.resolve({ requestDelay: [5, 5], replyDelay: [5, 5], inOrder: true })
 
+/**
+ * Opens a connection to a node, as a listener does for a client. `connection.take` hands the node a frame.
+ * `outcomes` lists the answers so far, in their order, as in `["3 Overloaded", "1 Done"]`. The numbers are
+ * the ids of the requests.
+ */
 const connect = (cluster: Nodes, nodeId: NodeId) => {
   const answers: Array<ClientAnswer> = []
   const connection = cluster.local(nodeId).clientService.accept({
     machineName: cluster.hosted(nodeId).machine.name,
-    answer: (answer) => void answers.push(answer)
+    answer: (answer) => {
+      answers.push(answer)
+    }
   })
   return {
     connection,
@@ -33,13 +46,15 @@ const connect = (cluster: Nodes, nodeId: NodeId) => {
   }
 }
 
-const frame = (...commands: ReadonlyArray<string>): Array<ClientRequest & { _tag: "Propose" }> =>
-  commands.map((command, i) => ({
+/** One `Append` command for each text. The requests have the ids 1, 2, 3 and so on. */
+const frame = (...texts: ReadonlyArray<string>): Array<ClientRequest & { _tag: "Propose" }> =>
+  texts.map((text, i) => ({
     _tag: "Propose",
     id: i + 1,
-    command: encodeText(command)
+    command: encodeText(text)
   }))
 
+/** Appends texts to a list, but its handler throws for the text "throw". */
 class Picky extends StateMachine.Service<Picky>()("test/Picky", {
   state: Schema.Array(Schema.String),
   initial: [],
@@ -55,20 +70,23 @@ class Picky extends StateMachine.Service<Picky>()("test/Picky", {
   }
 }) {}
 
-clientTestOf(Picky)("a command that throws or is invalid fails alone", { size: 3 }, (cluster) =>
-  Effect.gen(function* () {
-    const leader = yield* cluster.awaitLeader()
-    const { connection, outcomes } = connect(cluster, leader)
-    const invalid = { _tag: "Propose", id: 4, command: Uint8Array.of(255, 255) } as const
-    connection.take([invalid, ...frame("a", "throw", "b")])
-    yield* cluster.until("all are answered", () => outcomes().length === 4)
-    assert.deepStrictEqual(outcomes(), ["4 InvalidCommand", "1 Done", "2 CommandFailed", "3 Done"])
-    assert.deepStrictEqual(yield* cluster.read((all) => all, leader), ["a", "b"])
-  })
+clientTestOf(Picky)(
+  "a command that throws or cannot be decoded fails, and the rest of its frame is applied",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const { connection, outcomes } = connect(cluster, leader)
+      const invalid = { _tag: "Propose", id: 4, command: Uint8Array.of(255, 255) } as const
+      connection.take([invalid, ...frame("a", "throw", "b")])
+      yield* cluster.until("all are answered", () => outcomes().length === 4)
+      assert.deepStrictEqual(outcomes(), ["4 InvalidCommand", "1 Done", "2 CommandFailed", "3 Done"])
+      assert.deepStrictEqual(yield* cluster.read((all) => all, leader), ["a", "b"])
+    })
 )
 
 clientTest(
-  "a command that the mailbox rejects is answered at once, and its neighbours are applied",
+  "a command beyond maxQueuedRequests is refused at once, and the rest of its frame is applied",
   { size: 3, config: { maxQueuedRequests: 2 } },
   (cluster) =>
     Effect.gen(function* () {
@@ -81,8 +99,9 @@ clientTest(
 )
 
 clientTest(
-  "a command that is applied is answered although its neighbour is never committed",
-  { size: 3, config: { maxAppendBytes: 1024, maxInflightEntries: 1 }, network: slow },
+  "an applied command is answered at once, although the next one of its frame is never committed",
+  // With these limits, the leader replicates the two commands one after the other.
+  { size: 3, config: { maxAppendBytes: 1024, maxInflightEntries: 1 }, network: slowNetwork },
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
@@ -99,17 +118,21 @@ clientTest(
     })
 )
 
-clientTest("a command with a span keeps its place among its neighbours", { size: 3 }, (cluster) =>
-  Effect.gen(function* () {
-    const leader = yield* cluster.awaitLeader()
-    const { connection, outcomes } = connect(cluster, leader)
-    const traceParent = `00-${"1".repeat(32)}-${"2".repeat(16)}-01`
-    connection.take(
-      frame("a", "b", "c", "d", "e").map((sent) => (sent.id === 3 ? { ...sent, traceParent } : sent))
-    )
-    yield* cluster.until("all are answered", () => outcomes().length === 5)
-    assert.deepStrictEqual(yield* cluster.read((all) => all, leader), ["a", "b", "c", "d", "e"])
-  })
+clientTest(
+  "a traced command, which gets a fiber of its own, keeps its place in the order of its frame",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const { connection, outcomes } = connect(cluster, leader)
+      // A W3C `traceparent` header: version, trace id, span id and flags.
+      const traceParent = `00-${"1".repeat(32)}-${"2".repeat(16)}-01`
+      connection.take(
+        frame("a", "b", "c", "d", "e").map((sent) => (sent.id === 3 ? { ...sent, traceParent } : sent))
+      )
+      yield* cluster.until("all are answered", () => outcomes().length === 5)
+      assert.deepStrictEqual(yield* cluster.read((all) => all, leader), ["a", "b", "c", "d", "e"])
+    })
 )
 
 clientTest(
@@ -131,41 +154,50 @@ clientTest(
     })
 )
 
-clientTest("a connection that ends leaves none of its commands waiting", { size: 3 }, (cluster) =>
-  Effect.gen(function* () {
-    const leader = yield* cluster.awaitLeader()
-    cluster.network.isolate(leader)
-    const { connection, outcomes } = connect(cluster, leader)
-    connection.take(frame(...Array.from({ length: 200 }, (_, i) => `${i}`)))
-    yield* cluster.advance(5)
-    assert.isAbove(cluster.local(leader).running.waiting().queued, 0)
-    connection.end()
-    assert.strictEqual(cluster.local(leader).running.waiting().queued, 0)
-    assert.deepStrictEqual(outcomes(), [])
-  })
-)
-
-clientTest("a node that stops answers every command of a frame", { size: 3 }, (cluster) =>
-  Effect.gen(function* () {
-    const leader = yield* cluster.awaitLeader()
-    cluster.network.isolate(leader)
-    const { connection, outcomes } = connect(cluster, leader)
-    connection.take(frame("a", "b"))
-    yield* cluster.advance(5)
-    yield* cluster.kill(leader)
-    assert.deepStrictEqual(outcomes(), ["1 OutcomeUnknown", "2 OutcomeUnknown"])
-  })
+clientTest(
+  "when a connection ends, its queued commands are dropped without an answer",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      cluster.network.isolate(leader)
+      const { connection, outcomes } = connect(cluster, leader)
+      // The isolated leader commits nothing, so some of these commands remain in its queue.
+      connection.take(frame(...Array.from({ length: 200 }, (_, i) => `${i}`)))
+      yield* cluster.advance(5)
+      assert.isAbove(cluster.local(leader).running.waiting().queued, 0)
+      connection.end()
+      assert.strictEqual(cluster.local(leader).running.waiting().queued, 0)
+      assert.deepStrictEqual(outcomes(), [])
+    })
 )
 
 clientTest(
-  "in a session, the commands of a frame are applied once across a leader change, also beside a cancelled one",
-  { size: 3, network: slow },
+  "a leader that stops answers every uncommitted command of a frame with OutcomeUnknown",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      cluster.network.isolate(leader)
+      const { connection, outcomes } = connect(cluster, leader)
+      connection.take(frame("a", "b"))
+      yield* cluster.advance(5)
+      yield* cluster.kill(leader)
+      assert.deepStrictEqual(outcomes(), ["1 OutcomeUnknown", "2 OutcomeUnknown"])
+    })
+)
+
+clientTest(
+  "in a session, the commands of a frame are applied once across a leader change, even if one caller is interrupted",
+  { size: 3, network: slowNetwork },
   (cluster, remote) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const client = yield* remote.client()
       const scope = yield* Scope.make()
       const session = yield* cluster.drive(Scope.provide(openSession(client.channel), scope))
+
+      // Send six commands together, and wait until a follower has them. The leader does not know that yet.
       const commands = Array.from({ length: 6 }, (_, i) => `${i}`)
       const calls = yield* Effect.forEach(commands, (command) =>
         Effect.forkChild(session.append(command), { startImmediately: true })
@@ -173,6 +205,8 @@ clientTest(
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
       const { lastIndex } = cluster.state(follower).log
       yield* cluster.until("a follower has them", () => cluster.state(follower).log.lastIndex > lastIndex)
+
+      // Interrupt the last call and kill the leader, so that the session sends the other five again.
       yield* Fiber.interrupt(calls.pop()!)
       yield* remote.kill(leader)
       const replies = yield* cluster.drive(Fiber.joinAll(calls), { within: "60 seconds" })
@@ -180,14 +214,23 @@ clientTest(
         replies,
         calls.map((_, i) => i + 1)
       )
+      // The interrupted command was already in the log, so it is applied too.
       assert.deepStrictEqual(yield* cluster.read((all) => all, yield* cluster.awaitLeader()), commands)
-      // Closing the session takes time on this network.
+      // Closing the session takes time on this network, and the clock stands still once the test has ended.
       yield* cluster.drive(Scope.close(scope, Exit.void))
     })
 )
 
+/** How often `Counted` has checked a text, which it does whenever a command is decoded. Tests reset it. */
 let decodes = 0
-const Counted = Schema.String.check(Schema.makeFilter(() => ++decodes > 0))
+const Counted = Schema.String.check(
+  Schema.makeFilter(() => {
+    decodes += 1
+    return true
+  })
+)
+
+/** Appends texts to a list, and counts in `decodes` how often its command is decoded. */
 class Counting extends StateMachine.Service<Counting>()("test/Counting", {
   state: Schema.Array(Schema.String),
   initial: [],
@@ -201,7 +244,7 @@ class Counting extends StateMachine.Service<Counting>()("test/Counting", {
 }) {}
 
 clientTestOf(Counting)(
-  "the leader decodes a client's command once, to check and to apply it",
+  "the leader decodes a client's command to check it, and not again to apply it",
   { size: 1 },
   (cluster) =>
     Effect.gen(function* () {
@@ -223,12 +266,14 @@ clientTestOf(Counting)(
       connection.take(frame(...Array.from({ length: 100 }, () => "x".repeat(10_000))))
       decodes = 0
       yield* cluster.until("all are answered", () => outcomes().length === 100)
+      // The leader keeps the decoded form of 256 KiB of commands (`maxDecodedBytes`), which is 26 of these.
+      // It must decode all others again to apply them.
       assert.isAtLeast(decodes, 100 - 26, "at most 256 KiB were kept")
     })
 )
 
 clientTest(
-  "a follower that stops just after it has rejected a frame still answers it",
+  "a follower that stops while it is refusing a frame answers each command with ShuttingDown",
   { size: 3 },
   (cluster) =>
     Effect.gen(function* () {
@@ -236,6 +281,7 @@ clientTest(
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
       const { connection, outcomes } = connect(cluster, follower)
       connection.take(frame("a", "b"))
+      // One yield lets the follower reject the proposals, but not yet answer the client.
       yield* Effect.yieldNow
       yield* cluster.kill(follower)
       assert.deepStrictEqual(outcomes(), ["1 ShuttingDown", "2 ShuttingDown"])

@@ -1,6 +1,11 @@
 /**
- * A node that accepts requests and does not answer: its clients learn from the other nodes which one is the
- * leader, and connect to it.
+ * Tests a remote client whose node has _stalled_: it accepts requests, but answers none. After the stall
+ * timeout, the client asks another node whether there is a different leader, and moves to that leader (see
+ * `StalledLeaderProbe.ts`). Calls that it has already sent keep waiting for the stalled node.
+ *
+ * The cluster and the client are real, and run on virtual time (see `ClientTest.ts`). In most tests the
+ * stalled node is a fake, which is the client's first endpoint. A first call that never gets an answer makes
+ * the client notice the stall.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -11,8 +16,14 @@ import type { ServerHandshake } from "../../../src/internal/service/ports/RaftCl
 import { NotLeader } from "../../../src/RaftError.ts"
 import { addressOf, clientTest, type TallyCluster } from "../../support/ClientTest.ts"
 
-/** A node of the cluster that accepts all clients, and then sends nothing. */
-const frozenIn = (cluster: TallyCluster) => ({
+/** Somewhat longer than the client's default `stallTimeout` of 300 ms. */
+const longerThanStallTimeout = "400 millis"
+
+/**
+ * A fake node that claims to belong to the cluster, accepts all clients, and then sends nothing. Its id is
+ * not that of any real node, so these report their leader as a different one.
+ */
+const frozenNodeOf = (cluster: TallyCluster) => ({
   handshake: (): ServerHandshake => ({
     ...cluster.node(cluster.nodeIds[0]!)["~clientService"].handshake(),
     nodeId: "n0",
@@ -27,55 +38,56 @@ clientTest(
   (cluster, remote) =>
     Effect.gen(function* () {
       yield* cluster.awaitLeader()
-      yield* remote.clientNetwork.listen("frozen", frozenIn(cluster))
+      yield* remote.clientNetwork.listen("frozen", frozenNodeOf(cluster))
       const client = yield* remote.client({ endpoints: ["frozen", ...cluster.nodeIds.map(addressOf)] })
       yield* Effect.forkScoped(client.Append({ text: "lost" }))
-      yield* cluster.advance("400 millis")
+      yield* cluster.advance(longerThanStallTimeout)
       const count = yield* cluster.drive(client.Append({ text: "x" }), { within: "50 millis" })
       assert.strictEqual(count, 1)
     })
 )
 
 clientTest(
-  "a client that has left such a node for the leader stays connected to the leader",
+  "a client that has left a stalled node for the leader connects to the leader only once",
   { size: 3 },
   (cluster, remote) =>
     Effect.gen(function* () {
       const clientService = cluster.node(yield* cluster.awaitLeader())["~clientService"]
-      let admitted = 0
-      yield* remote.clientNetwork.listen("frozen", frozenIn(cluster))
+      let connectionsToLeader = 0
+      yield* remote.clientNetwork.listen("frozen", frozenNodeOf(cluster))
       yield* remote.clientNetwork.listen("leader", {
         ...clientService,
-        accept: (visitor) => {
-          admitted += 1
-          return clientService.accept(visitor)
+        accept: (acceptOptions) => {
+          connectionsToLeader += 1
+          return clientService.accept(acceptOptions)
         }
       })
       const client = yield* remote.client({ endpoints: ["frozen", "leader"] })
       yield* Effect.forkScoped(client.Append({ text: "lost" }))
-      yield* cluster.advance("400 millis")
-      for (const [at, command] of ["x", "y"].entries()) {
+      yield* cluster.advance(longerThanStallTimeout)
+      for (const [position, text] of ["x", "y"].entries()) {
         assert.strictEqual(
-          yield* cluster.drive(client.Append({ text: command }), { within: "50 millis" }),
-          at + 1
+          yield* cluster.drive(client.Append({ text }), { within: "50 millis" }),
+          position + 1
         )
       }
-      // It stays connected and asks no other node.
+      // The connection over which the client asked for the leader carries all its calls, even after a pause.
       yield* cluster.advance("1 second")
       assert.strictEqual(yield* cluster.drive(client.Append({ text: "z" })), 3)
-      assert.strictEqual(admitted, 1)
+      assert.strictEqual(connectionsToLeader, 1)
     })
 )
 
 clientTest(
-  "a client repeats a request at the leader if a node that it has left refuses the request",
+  "a client repeats a request at the leader if the stalled node that it has left refuses it later",
   { size: 3 },
   (cluster, remote) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
+      // The fake node holds back a `NotLeader` answer to each request, until the test calls these functions.
       const refusals: Array<() => void> = []
       yield* remote.clientNetwork.listen("silent", {
-        ...frozenIn(cluster),
+        ...frozenNodeOf(cluster),
         accept: ({ answer }) => ({
           take: (requests) =>
             requests.forEach(({ id }) =>
@@ -88,9 +100,13 @@ clientTest(
         })
       })
       const client = yield* remote.client({ endpoints: ["silent", addressOf(leader)] })
+
+      // "x" is stuck at the fake node. The client moves to the leader, which applies "y" first.
       const refused = yield* Effect.forkScoped(client.Append({ text: "x" }))
-      yield* cluster.advance("400 millis")
+      yield* cluster.advance(longerThanStallTimeout)
       assert.strictEqual(yield* cluster.drive(client.Append({ text: "y" })), 1)
+
+      // The refusal shows that "x" had no effect, so the client sends it to the leader.
       for (const refuse of refusals) refuse()
       yield* cluster.until("the refused call is served", () => refused.pollUnsafe() !== undefined)
       assert.deepStrictEqual(refused.pollUnsafe(), Exit.succeed(2))
@@ -99,19 +115,22 @@ clientTest(
 )
 
 clientTest(
-  "a query on which a node has stalled goes to no other node, and later ones go to the leader",
+  "a query on which a node has stalled is not retried at another node, but later queries are answered",
   { size: 3 },
   (cluster, remote) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const [follower] = cluster.nodeIds.filter((nodeId) => nodeId !== leader)
-      yield* remote.clientNetwork.listen("frozen", frozenIn(cluster))
+      yield* remote.clientNetwork.listen("frozen", frozenNodeOf(cluster))
+      // The client's second endpoint is the leader in one round, and a follower in the other.
       for (const other of [leader, follower!]) {
         const client = yield* remote.client({ endpoints: ["frozen", addressOf(other)] })
         const stalled = yield* Effect.forkScoped(Effect.flip(client.Count()))
-        yield* cluster.advance("400 millis")
+        yield* cluster.advance(longerThanStallTimeout)
         assert.strictEqual(yield* cluster.drive(client.Count(), { within: "50 millis" }), 0)
         assert.isUndefined(stalled.pollUnsafe())
+        // The transport gives up on the silent node. The query may be what blocks that node, and would then
+        // block the next one too, so it fails.
         remote.clientNetwork.cut("frozen", { isSilent: true })
         assert.strictEqual((yield* cluster.drive(Fiber.join(stalled))).reason._tag, "QueryStalled")
       }
@@ -121,7 +140,7 @@ clientTest(
 clientTest("a query goes to another node if its node closes the connection", { size: 3 }, (cluster, remote) =>
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
-    yield* remote.clientNetwork.listen("frozen", frozenIn(cluster))
+    yield* remote.clientNetwork.listen("frozen", frozenNodeOf(cluster))
     const client = yield* remote.client({ endpoints: ["frozen", addressOf(leader)] })
     const query = yield* Effect.forkScoped(client.Count())
     yield* cluster.advance("20 millis")
@@ -130,41 +149,59 @@ clientTest("a query goes to another node if its node closes the connection", { s
   })
 )
 
-clientTest("a live query leaves a silent node only if that has answered it", { size: 1 }, (cluster, remote) =>
-  Effect.gen(function* () {
-    const clientService = cluster.node(yield* cluster.awaitLeader())["~clientService"]
-    let isFrozen = false
-    yield* remote.clientNetwork.listen("node", {
-      ...clientService,
-      accept: (visitor) =>
-        clientService.accept({ ...visitor, answer: (answer) => isFrozen || visitor.answer(answer) })
+clientTest(
+  "when its node falls silent, a live query reconnects if it has had an answer, and otherwise fails with QueryStalled",
+  { size: 1 },
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const clientService = cluster.node(yield* cluster.awaitLeader())["~clientService"]
+      // The node is real, but its answers are dropped while this is set.
+      let isFrozen = false
+      yield* remote.clientNetwork.listen("node", {
+        ...clientService,
+        accept: (acceptOptions) =>
+          clientService.accept({
+            ...acceptOptions,
+            answer: (answer) => {
+              if (!isFrozen) acceptOptions.answer(answer)
+            }
+          })
+      })
+      const client = yield* remote.client({ endpoints: ["node"] })
+
+      // One live query gets its first answer before the node freezes, and the other gets none.
+      const answered = yield* Effect.forkScoped(Stream.runCollect(Stream.take(client.Count.changes(), 2)))
+      yield* cluster.advance("50 millis")
+      isFrozen = true
+      const stalled = yield* Effect.forkScoped(
+        Effect.flip(Stream.runHead(client.Times.changes({ text: "x" })))
+      )
+      yield* cluster.advance("50 millis")
+      isFrozen = false
+
+      // The transport gives up on the connection. Only the first live query continues on a new one.
+      remote.clientNetwork.cut("node", { isSilent: true })
+      yield* cluster.drive(client.Append({ text: "x" }))
+      assert.deepStrictEqual(yield* cluster.drive(Fiber.join(answered)), [0, 1])
+      assert.strictEqual((yield* cluster.drive(Fiber.join(stalled))).reason._tag, "QueryStalled")
     })
-    const client = yield* remote.client({ endpoints: ["node"] })
-    const answered = yield* Effect.forkScoped(Stream.runCollect(Stream.take(client.Count.changes(), 2)))
-    yield* cluster.advance("50 millis")
-    isFrozen = true
-    const stalled = yield* Effect.forkScoped(Effect.flip(Stream.runHead(client.Times.changes({ text: "x" }))))
-    yield* cluster.advance("50 millis")
-    isFrozen = false
-    remote.clientNetwork.cut("node", { isSilent: true })
-    yield* cluster.drive(client.Append({ text: "x" }))
-    assert.deepStrictEqual(yield* cluster.drive(Fiber.join(answered)), [0, 1])
-    assert.strictEqual((yield* cluster.drive(Fiber.join(stalled))).reason._tag, "QueryStalled")
-  })
 )
 
-clientTest("a client reconnects if its connection to the leader breaks", { size: 3 }, (cluster, remote) =>
-  Effect.gen(function* () {
-    const leader = yield* cluster.awaitLeader()
-    yield* remote.clientNetwork.listen("frozen", frozenIn(cluster))
-    yield* remote.clientNetwork.listen("leader", cluster.node(leader)["~clientService"])
-    const client = yield* remote.client({ endpoints: ["frozen", "leader", addressOf(leader)] })
-    yield* Effect.forkScoped(client.Append({ text: "lost" }))
-    yield* cluster.advance("400 millis")
-    yield* cluster.drive(client.Append({ text: "x" }))
-    assert.strictEqual(remote.clientNetwork.cut("leader"), 1)
-    assert.strictEqual(yield* cluster.drive(client.Append({ text: "y" })), 2)
-  })
+clientTest(
+  "a client that has left a stalled node reconnects if its connection to the leader breaks",
+  { size: 3 },
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      yield* remote.clientNetwork.listen("frozen", frozenNodeOf(cluster))
+      yield* remote.clientNetwork.listen("leader", cluster.node(leader)["~clientService"])
+      const client = yield* remote.client({ endpoints: ["frozen", "leader", addressOf(leader)] })
+      yield* Effect.forkScoped(client.Append({ text: "lost" }))
+      yield* cluster.advance(longerThanStallTimeout)
+      yield* cluster.drive(client.Append({ text: "x" }))
+      assert.strictEqual(remote.clientNetwork.cut("leader"), 1)
+      assert.strictEqual(yield* cluster.drive(client.Append({ text: "y" })), 2)
+    })
 )
 
 clientTest(
@@ -173,9 +210,29 @@ clientTest(
   (cluster, remote) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
+      const clientService = cluster.node(leader)["~clientService"]
+      // Count the connections to the leader, and the requests that arrive over them.
+      let connectionsToLeader = 0
+      let requestsAtLeader = 0
+      yield* remote.clientNetwork.listen(addressOf(leader), {
+        ...clientService,
+        accept: (acceptOptions) => {
+          connectionsToLeader += 1
+          const connection = clientService.accept(acceptOptions)
+          return {
+            ...connection,
+            take: (requests) => {
+              requestsAtLeader += requests.length
+              connection.take(requests)
+            }
+          }
+        }
+      })
       const client = yield* remote.client({ endpoints: cluster.nodeIds.map(addressOf), stallTimeout: 50 })
       yield* cluster.drive(client.Append({ text: "x" }))
-      // Nothing can be committed until one of the two is back, which is sooner than the leader steps down.
+
+      // Without its followers, the leader commits nothing. The 300 ms are far more than the client's stall
+      // timeout, but less than the election timeout, after which the leader would step down.
       const followers = cluster.nodeIds.filter((nodeId) => nodeId !== leader)
       for (const follower of followers) cluster.network.cut({ from: leader, to: follower })
       const slow = yield* Effect.forkScoped(client.Append({ text: "y" }))
@@ -184,5 +241,11 @@ clientTest(
       cluster.network.heal()
       yield* cluster.until("it is answered", () => slow.pollUnsafe() !== undefined)
       assert.strictEqual(yield* cluster.awaitLeader(), leader)
+      assert.deepStrictEqual(slow.pollUnsafe(), Exit.succeed(2))
+
+      // The next call still uses the first connection.
+      assert.strictEqual(yield* cluster.drive(client.Append({ text: "z" })), 3)
+      assert.strictEqual(connectionsToLeader, 1)
+      assert.strictEqual(requestsAtLeader, 3)
     })
 )

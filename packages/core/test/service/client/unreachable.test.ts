@@ -1,4 +1,9 @@
-/** Clients of a cluster that cannot be reached, or that refuses them. */
+/**
+ * Tests a remote client whose nodes are down, are slow to connect, or refuse it.
+ *
+ * The client is real, and runs on virtual time. The tests with `it.effect` give it a fake transport, and have
+ * no nodes. Those with `clientTest` have a real cluster (see `ClientTest.ts`), and add fake nodes or delays.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -25,30 +30,31 @@ it.effect("a client stops connecting when all its calls have timed out, until th
           })
       })
     )
-    const callAll = Effect.gen(function* () {
+    const expectCallsToTimeOut = Effect.gen(function* () {
       const calls = yield* Effect.forEach(Array.from({ length: 1000 }), () =>
         Effect.forkChild(Effect.flip(client.Append({ text: "x" })))
       )
-      // The last attempt to connect may begin with the last timeout.
+      // Wait well beyond the calls' timeout, because one last dial may begin just as they time out.
       yield* TestClock.adjust("2 seconds")
       for (const call of calls) assert.strictEqual((yield* Fiber.join(call)).reason._tag, "Unreachable")
     })
-    yield* callAll
-    const before = dials
+    yield* expectCallsToTimeOut
+    const dialsAfterTimeout = dials
     yield* TestClock.adjust("1 minute")
-    assert.strictEqual(dials, before)
-    yield* callAll
-    assert.isAbove(dials, before)
+    assert.strictEqual(dials, dialsAfterTimeout)
+    yield* expectCallsToTimeOut
+    assert.isAbove(dials, dialsAfterTimeout)
   })
 )
 
 clientTest(
-  "a client leaves a node that has stopped because its state differs",
+  "a client retries a command at another node if its node answers with StateDiverged",
   { size: 1 },
   (cluster, remote) =>
     Effect.gen(function* () {
       const clientService = cluster.node(yield* cluster.awaitLeader())["~clientService"]
       const reason = new StateDiverged({ machine: "Counter", index: LogIndex.make(1), others: [] })
+      // A fake node that answers as if it had stopped because its state differs from that of its peers.
       yield* remote.clientNetwork.listen("diverged", {
         ...clientService,
         accept: ({ answer }) => ({
@@ -65,29 +71,35 @@ clientTest(
     })
 )
 
-clientTest("a call after a refusal by all nodes tries all nodes again", { size: 1 }, (cluster, remote) =>
-  Effect.gen(function* () {
-    const clientService = cluster.node(yield* cluster.awaitLeader())["~clientService"]
-    const strange = {
-      ...clientService,
-      handshake: () => ({ ...clientService.handshake(), machineNames: ["test/Other"] })
-    }
-    yield* remote.clientNetwork.listen("first", strange)
-    yield* remote.clientNetwork.listen("second", strange)
-    const client = yield* remote.client({ endpoints: ["first", "second"] })
-    yield* cluster.drive(Effect.flip(client.Append({ text: "x" })))
-    yield* remote.clientNetwork.listen("second", clientService)
-    assert.strictEqual(yield* cluster.drive(client.Append({ text: "y" })), 1)
-  })
+clientTest(
+  "after all nodes have refused a client, its next call tries all of them again",
+  { size: 1 },
+  (cluster, remote) =>
+    Effect.gen(function* () {
+      const clientService = cluster.node(yield* cluster.awaitLeader())["~clientService"]
+      // A node that runs a different state machine refuses the client in the handshake.
+      const wrongMachine = {
+        ...clientService,
+        handshake: () => ({ ...clientService.handshake(), machineNames: ["test/Other"] })
+      }
+      yield* remote.clientNetwork.listen("first", wrongMachine)
+      yield* remote.clientNetwork.listen("second", wrongMachine)
+      const client = yield* remote.client({ endpoints: ["first", "second"] })
+      yield* cluster.drive(Effect.flip(client.Append({ text: "x" })))
+
+      // Only the second node is repaired, so the client must not give up when the first refuses it again.
+      yield* remote.clientNetwork.listen("second", clientService)
+      assert.strictEqual(yield* cluster.drive(client.Append({ text: "y" })), 1)
+    })
 )
 
-for (const far of ["every node", "only the leader"])
+for (const slowNodes of ["every node", "only the leader"])
   clientTest(
-    `a call succeeds if connecting to ${far} takes longer than the connect timeout`,
+    `a call succeeds if connecting to ${slowNodes} takes longer than the connect timeout`,
     { size: 3 },
     (cluster, remote) =>
       Effect.gen(function* () {
-        const leader = addressOf(yield* cluster.awaitLeader())
+        const leaderAddress = addressOf(yield* cluster.awaitLeader())
         const { transport } = remote.clientNetwork
         const client = yield* makeClient(Tally, {
           endpoints: cluster.nodeIds.map(addressOf),
@@ -95,18 +107,18 @@ for (const far of ["every node", "only the leader"])
         }).pipe(
           Effect.provideService(RaftClientTransport, {
             ...transport,
-            connect: (options) =>
-              Effect.delay(
-                transport.connect(options),
-                far === "every node" || options.endpoint === leader ? 1200 : 1
-              )
+            connect: (options) => {
+              const isSlow = slowNodes === "every node" || options.endpoint === leaderAddress
+              // The default connect timeout is 1000 ms.
+              return Effect.delay(transport.connect(options), isSlow ? 1200 : 1)
+            }
           })
         )
         assert.strictEqual(yield* cluster.drive(client.Append({ text: "x" }), { within: "20 seconds" }), 1)
       })
   )
 
-it.effect("the error for a frozen node says that it has not replied", () =>
+it.effect("if a node never completes the handshake, the error says that it has not replied", () =>
   Effect.gen(function* () {
     const client = yield* makeClient(Tally, { endpoints: ["a"], timeout: 60_000 }).pipe(
       Effect.provideService(RaftClientTransport, {

@@ -1,4 +1,10 @@
-/** What is checked before a command enters the log must agree with what its handler would get. */
+/**
+ * Tests two checks that run before a command enters the log: its `allow` rule, and the decoder for payloads
+ * that arrive as JSON. Both must judge a payload as the node will when it applies the command. Otherwise a
+ * caller could fill the log with commands that are then refused.
+ *
+ * The first test runs a real single node with in-memory storage. The second calls only the decoder.
+ */
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -11,6 +17,9 @@ import * as RaftStorage from "../../../src/RaftStorage.ts"
 import * as RaftTransport from "../../../src/RaftTransport.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 
+/**
+ * Stores one name. Decoding turns the name into lower case, so the rule denies "Admin" only after decoding.
+ */
 class Name extends StateMachine.Service<Name>()("test/Name", {
   state: Schema.String,
   initial: "",
@@ -29,7 +38,8 @@ const node = Name.layer({ nodeId: "n1", members: { n1: "memory:1" } }).pipe(
 
 it.effect("a command that `allow` denies only in its decoded form stays out of the log", () =>
   Effect.gen(function* () {
-    const [{ Rename }, { status }] = [yield* Name, yield* RaftNode]
+    const { Rename } = yield* Name
+    const { status } = yield* RaftNode
     yield* Rename({ name: "Ann" })
     const { lastIndex } = yield* status
     expect(yield* Effect.flip(Rename({ name: "Admin" }))).toMatchObject({
@@ -41,9 +51,12 @@ it.effect("a command that `allow` denies only in its decoded form stays out of t
 
 it.effect("JSON that fails a check across the encoded fields is refused with that check's message", () =>
   Effect.gen(function* () {
-    const encoded = Schema.flip(Schema.Struct({ from: Schema.Int, to: Schema.Int }))
-    const { ast } = Schema.flip(encoded.check(Schema.makeFilter(({ from, to }) => from < to || "is empty")))
-    const decode = Payloads.makeDecoder(encoded.schema.rebuild(ast))
+    const range = Schema.Struct({ from: Schema.Int, to: Schema.Int })
+    const isNotEmpty = Schema.makeFilter(({ from, to }: typeof range.Type) => from < to || "is empty")
+    // Flip the Schema, add the check and flip it back, so that the check is on the encoded side. `rebuild`
+    // turns the result into a Struct again, which `makeDecoder` needs.
+    const { ast } = Schema.flip(Schema.flip(range).check(isNotEmpty))
+    const decode = Payloads.makeDecoder(range.rebuild(ast))
     expect(yield* Effect.flip(decode({ from: 2, to: 1 }))).toEqual({ message: "is empty" })
   })
 )

@@ -1,4 +1,10 @@
-/** Arguments that get past the compiler. The fuzzer (`pnpm hunt requests`) tries many more. */
+/**
+ * Tests calls with invalid arguments that get past the compiler, for example from plain JavaScript or through
+ * a cast. Such a call must fail with an error that names the argument, and must not harm the node. The fuzzer
+ * (`pnpm hunt requests`) tries many more.
+ *
+ * The tests run on a simulated cluster (`RaftTest.make`), or on `layerMemory`, which has no cluster.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -14,60 +20,74 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   commands: { Add: { apply: (total) => ({ state: total + 1 }) } }
 }) {}
 
-type Call = (
-  node: RaftNode.RaftNode["Service"],
-  counter: Counter["Service"],
-  machineNode: (typeof Counter.Node)["Service"]
-) => Effect.Effect<unknown, AnyRaftError>
+/** A call with an invalid argument, to one of the three services of the leader. */
+type Call = (services: {
+  readonly node: RaftNode.RaftNode["Service"]
+  readonly counter: Counter["Service"]
+  readonly machineNode: (typeof Counter.Node)["Service"]
+}) => Effect.Effect<unknown, AnyRaftError>
 
-const calls: ReadonlyArray<readonly [what: string, call: Call, message: RegExp]> = [
+const invalidCalls: ReadonlyArray<readonly [what: string, call: Call, message: RegExp]> = [
   [
-    "a transfer to an empty name",
-    (node) => node.transferLeadership({ to: "" }),
+    "a transfer of leadership to an empty node id",
+    ({ node }) => node.transferLeadership({ to: "" }),
     /^Invalid argument of transferLeadership: options.to: .*expected 1 to 64 letters/
   ],
-  ["a name instead of options", (node) => node.transferLeadership("n2" as never), /options: invalid value/],
+  [
+    "a node id in place of the options of a transfer",
+    ({ node }) => node.transferLeadership("n2" as never),
+    /options: invalid value/
+  ],
   [
     "a learner with an invalid id",
-    (node) => node.changeMembership({ _tag: "AddLearner", nodeId: "n 4", address: "n4" }),
+    ({ node }) => node.changeMembership({ _tag: "AddLearner", nodeId: "n 4", address: "n4" }),
     /changeMembership: .*nodeId: invalid value/
   ],
   [
-    "an invalid voter",
-    (node) => node.changeMembership({ _tag: "ReplaceVoters", voters: [""] }),
+    "a voter with an empty id",
+    ({ node }) => node.changeMembership({ _tag: "ReplaceVoters", voters: [""] }),
     /change.voters.\d: /
   ],
-  ["an unknown change", (node) => node.changeMembership({ _tag: "Add" } as never), /change: invalid value/],
   [
-    "a fraction as index",
-    (_, __, node) => Stream.runHead(node.committed({ from: 1.5 })),
+    "an unknown kind of membership change",
+    ({ node }) => node.changeMembership({ _tag: "Add" } as never),
+    /change: invalid value/
+  ],
+  [
+    "a fraction as a log index",
+    ({ machineNode }) => Stream.runHead(machineNode.committed({ from: 1.5 })),
     /committed: .*from: invalid value/
   ],
   [
-    "an invalid idempotency key, which is not shown,",
-    (_, counter) => counter.Add({}, { idempotencyKey: "secret\n" }),
+    "an invalid idempotency key, which the message does not show,",
+    ({ counter }) => counter.Add({}, { idempotencyKey: "secret\n" }),
+    // A message that showed the key would have it between "invalid value" and the colon.
     /idempotencyKey: invalid value: expected/
   ],
   [
-    "a key instead of options",
-    (_, counter) => counter.Add({}, "secret" as never),
+    "an idempotency key in place of the options of a command",
+    ({ counter }) => counter.Add({}, "secret" as never),
     /options: invalid value: /
   ],
   [
     "an unknown consistency",
-    (_, counter) => counter.state({ consistency: "old" as never }),
+    ({ counter }) => counter.state({ consistency: "old" as never }),
     /state: .*"stale"/
   ]
 ]
 
-it.effect.each(calls)("%s fails with InvalidArgument, and the leader continues", ([, call, message]) =>
+it.effect.each(invalidCalls)("%s fails with InvalidArgument, and the leader continues", ([, call, message]) =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Counter)
     const leader = yield* cluster.awaitLeader()
     yield* cluster.client(Counter).Add()
     const error = yield* cluster.drive(
       Effect.flip(
-        call(cluster.node(leader), cluster.at(Counter, leader), cluster.machineNode(Counter, leader))
+        call({
+          node: cluster.node(leader),
+          counter: cluster.at(Counter, leader),
+          machineNode: cluster.machineNode(Counter, leader)
+        })
       )
     )
     assert.deepStrictEqual([specificOf(error.reason)._tag, error.outcome], ["InvalidArgument", "none"])
@@ -77,26 +97,32 @@ it.effect.each(calls)("%s fails with InvalidArgument, and the leader continues",
   })
 )
 
-it.effect("a change that its caller modifies after the call is applied as it was validated", () =>
+it.effect("a membership change that its caller modifies after the call is applied as it was validated", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Counter, { spares: 1 })
     const leader = yield* cluster.awaitLeader()
     yield* cluster.client(Counter).Add()
     const change = { _tag: "AddLearner" as const, nodeId: "n4", address: "n4" }
-    const changed = cluster.node(leader).changeMembership(change)
+    const changeMembership = cluster.node(leader).changeMembership(change)
     change.nodeId = ""
-    assert.deepStrictEqual((yield* cluster.drive(changed)).learners, [{ id: "n4", address: "n4" }])
+    assert.deepStrictEqual((yield* cluster.drive(changeMembership)).learners, [{ id: "n4", address: "n4" }])
   })
 )
 
+/**
+ * Counts the things in a trash can, which starts with one. Its methods take options separately from their
+ * payloads, and the tests below confuse the two.
+ */
 class Trash extends StateMachine.Service<Trash>()("test/Trash", {
   state: Schema.Int,
   initial: 1,
   commands: {
     Purge: { apply: () => ({ state: 0 }) },
+    // `token` is also the name of an option of commands.
     Add: { payload: { token: Schema.Int }, apply: (count) => ({ state: count + 1 }) },
     PurgeLater: {
       apply: (count, _, meta) => {
+        // The bug is on purpose: `after` belongs in the options, which are the third argument.
         meta.schedule("Purge", { after: "30 days" })
         return { state: count }
       }
@@ -105,16 +131,21 @@ class Trash extends StateMachine.Service<Trash>()("test/Trash", {
   queries: { Count: { success: Schema.Int, read: (count) => count } }
 }) {}
 
-const withKey = { token: 1, idempotencyKey: "a" }
+/**
+ * A payload for `Add` with an option in it. The compiler allows the extra field, because it is passed as a
+ * variable.
+ */
+const payloadWithKey = { token: 1, idempotencyKey: "a" }
 
-it.effect.each(
-  Object.entries<(trash: Trash["Service"]) => Effect.Effect<unknown, AnyRaftError>>({
-    token: (trash) => trash.Purge({ token: 1 }),
-    idempotencyKey: (trash) => trash.Add(withKey),
-    consistency: (trash) => trash.Count({ consistency: "stale" }),
-    after: (trash) => trash.PurgeLater()
-  })
-)("an option in a payload is refused: %s", ([name, call]) =>
+/** For each option, a call that wrongly puts it into the payload, where it would silently have no effect. */
+const misplacedOptions: Record<string, (trash: Trash["Service"]) => Effect.Effect<unknown, AnyRaftError>> = {
+  token: (trash) => trash.Purge({ token: 1 }),
+  idempotencyKey: (trash) => trash.Add(payloadWithKey),
+  consistency: (trash) => trash.Count({ consistency: "stale" }),
+  after: (trash) => trash.PurgeLater()
+}
+
+it.effect.each(Object.entries(misplacedOptions))("an option in a payload is refused: %s", ([name, call]) =>
   Effect.gen(function* () {
     const trash = yield* Trash
     assert.include((yield* Effect.flip(call(trash))).message, `${name} is an option`)
@@ -122,15 +153,18 @@ it.effect.each(
   }).pipe(Effect.provide(Trash.layerMemory))
 )
 
-it.effect("a payload may have an option's name if it declares it, or if the call has options", () =>
-  Effect.gen(function* () {
-    const trash = yield* Trash
-    yield* Effect.andThen(trash.Add({ token: 1 }), trash.Add(withKey, {}))
-    assert.strictEqual(yield* trash.Count(), 3)
-  }).pipe(Effect.provide(Trash.layerMemory))
+it.effect(
+  "a payload may have a field named like an option if its Schema declares it, or if the call also passes options",
+  () =>
+    Effect.gen(function* () {
+      const trash = yield* Trash
+      yield* trash.Add({ token: 1 })
+      yield* trash.Add(payloadWithKey, {})
+      assert.strictEqual(yield* trash.Count(), 3)
+    }).pipe(Effect.provide(Trash.layerMemory))
 )
 
-it.effect("a caller may have more fields than its type", () =>
+it.effect("requireOperator accepts a caller with additional fields", () =>
   Effect.gen(function* () {
     const caller = { kind: "client", id: "ann", team: "sales" } as const
     const node = yield* RaftNode.RaftNode

@@ -1,4 +1,8 @@
-/** Options in Effect's notation, and the mistakes that JavaScript or a configuration file allows in them. */
+/**
+ * Tests the options of a node's layer and a client's layer. Durations and sizes may have units. Invalid
+ * options, which plain JavaScript or a configuration file can supply, must fail the layer with a message that
+ * names them.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
@@ -16,19 +20,16 @@ const memory = Layer.mergeAll(
   RaftClientTransport.layerMemory
 )
 
-const start = (config: object) =>
+/** Starts a single node. The type of `config` is loose, so that a test can pass invalid options. */
+const startNode = (config: object) =>
   Layer.build(Layer.provide(Bank.layer({ nodeId: "n1", members: { n1: "memory:1" }, config }), memory))
 
 it.effect("a node takes durations and sizes with units", () =>
   Effect.gen(function* () {
-    const { config } = Context.get(
-      yield* start({ electionTimeout: "2 seconds", maxCommandBytes: "4 MiB" }),
-      RaftNode
-    )
-    assert.deepStrictEqual(
-      [Duration.toMillis(config.electionTimeout), config.maxCommandBytes],
-      [2000, 4 << 20]
-    )
+    const context = yield* startNode({ electionTimeout: "2 seconds", maxCommandBytes: "4 MiB" })
+    const { config } = Context.get(context, RaftNode)
+    assert.strictEqual(Duration.toMillis(config.electionTimeout), 2000)
+    assert.strictEqual(config.maxCommandBytes, 4 * 1024 * 1024)
   })
 )
 
@@ -42,10 +43,11 @@ it.effect.each([
     { electionTimeoutMillis: 500 },
     /^config.electionTimeoutMillis: unknown option; did you mean electionTimeout\?/
   ],
+  // The internal configuration has this setting, but users cannot change it.
   [{ preVote: false }, /^config.preVote: unknown option/],
   [{ requestTimeout: 0 }, /^config.requestTimeout: invalid value 0: expected a positive/]
-] as const)("a node refuses %j", ([config, message]) =>
-  Effect.map(Effect.flip(start(config)), (error) => assert.match(error.message, message))
+] as const)("a node refuses the config %j", ([config, message]) =>
+  Effect.map(Effect.flip(startNode(config)), (error) => assert.match(error.message, message))
 )
 
 it.effect("a client refuses an option that it does not know", () =>
@@ -57,8 +59,9 @@ it.effect("a client refuses an option that it does not know", () =>
 )
 
 it.effect("a node refuses an invalid id", () =>
-  Effect.map(
-    Effect.flip(Layer.build(Layer.provide(Bank.layer({ nodeId: "a b", join: true }), memory))),
-    ({ message }) => assert.include(message, 'nodeId: invalid value "a b": expected 1 to 64 letters')
-  )
+  Effect.gen(function* () {
+    const node = Layer.provide(Bank.layer({ nodeId: "a b", join: true }), memory)
+    const error = yield* Effect.flip(Layer.build(node))
+    assert.include(error.message, 'nodeId: invalid value "a b": expected 1 to 64 letters')
+  })
 )

@@ -1,11 +1,16 @@
-/** Errors for options that do not fit together: which option is wrong, and what is possible. */
+/**
+ * Tests `RaftOptions.check`, which validates a node's options before it starts. If they are out of range or
+ * contradict each other, the error must say which option is wrong, and what is allowed.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as RaftOptions from "../../../src/internal/service/layers/RaftOptions.ts"
 
 const members = { n1: "memory:1", n2: "memory:2" }
 
-it.effect.each<readonly [string, RaftOptions.Options, ReadonlyArray<string>]>([
+type InvalidCase = readonly [what: string, options: RaftOptions.Options, messageParts: ReadonlyArray<string>]
+
+it.effect.each<InvalidCase>([
   ["a node that is not a member", { nodeId: "n9", members }, ["members: n9 is not one of them (n1, n2)"]],
   ["no members", { nodeId: "n1" }, ["members: list the members of a new cluster"]],
   ["members and join", { nodeId: "n1", members, join: true }, ["members: a node that joins a cluster"]],
@@ -24,13 +29,13 @@ it.effect.each<readonly [string, RaftOptions.Options, ReadonlyArray<string>]>([
     { nodeId: "n1", members, config: { leaseReads: true, checkQuorum: false } },
     ["config: ", "leaseReads requires checkQuorum"]
   ]
-])("an error says what is wrong: %s", ([, options, words]) =>
+])("an error says what is wrong: %s", ([, options, messageParts]) =>
   Effect.map(Effect.flip(RaftOptions.check(options)), ({ message }) => {
-    for (const word of words) assert.include(message, word)
+    for (const part of messageParts) assert.include(message, part)
   })
 )
 
-it.effect("a node that is named like a property of every object has no address unless it is given one", () =>
+it.effect("a node id such as 'constructor' does not get an address from Object.prototype", () =>
   Effect.gen(function* () {
     const checked = yield* RaftOptions.check({ nodeId: "constructor", join: true, members: {} })
     assert.strictEqual(checked.address, null)

@@ -1,4 +1,11 @@
-/** The methods of a state machine in a cluster and in memory. */
+/**
+ * Tests the service that an application gets from a state machine's class, as in `yield* Bank`: its commands,
+ * queries and live queries (`.changes()`).
+ *
+ * The tests run on a simulated cluster with virtual time (`RaftTest.make`), or on `layerMemory`, which has no
+ * cluster. `cluster.client(Bank)` is the service as an application has it: it finds the leader, and retries
+ * commands in a session.
+ */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -13,7 +20,9 @@ import { Bank, InsufficientFunds } from "../../support/Bank.ts"
 import { standalone } from "../../../../../tests/support/fixtures/Standalone.ts"
 import { specificOf } from "../../../src/RaftError.ts"
 
-/** The same program runs in a cluster and without one. */
+/**
+ * A program that must have the same result in a cluster and without one. Its second transfer lacks the funds.
+ */
 const transfers = Effect.gen(function* () {
   const bank = yield* Bank
   yield* bank.Deposit({ to: "ann", amount: 10 })
@@ -22,13 +31,16 @@ const transfers = Effect.gen(function* () {
   return { error, balance: yield* bank.Balance({ of: "ann" }), state: yield* bank.state() }
 })
 
-const expected = {
+const resultOfTransfers = {
   error: new InsufficientFunds({ balance: 6 }),
   balance: 6,
   state: { ann: 6, bob: 4 }
 }
 
-/** Its state is an array that is changed. */
+/**
+ * A list of lines that its command changes in place, so the state is always the same object. No test restores
+ * a snapshot of it, so `restore` is a stub.
+ */
 class Log extends StateMachine.Service<Log>()("test/Log", {
   state: {
     snapshot: (lines: Array<string>) => [new TextEncoder().encode(lines.join())],
@@ -51,13 +63,16 @@ describe("the service of a state machine", () => {
   it.effect("has typed commands, errors and queries in a cluster", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "1" })
-      assert.deepStrictEqual(yield* Effect.provideService(transfers, Bank, cluster.client(Bank)), expected)
+      assert.deepStrictEqual(
+        yield* Effect.provideService(transfers, Bank, cluster.client(Bank)),
+        resultOfTransfers
+      )
     })
   )
 
-  it.effect("works without a cluster", () =>
+  it.effect("gives the same results without a cluster", () =>
     Effect.gen(function* () {
-      assert.deepStrictEqual(yield* Effect.provide(transfers, Bank.layerMemory), expected)
+      assert.deepStrictEqual(yield* Effect.provide(transfers, Bank.layerMemory), resultOfTransfers)
     })
   )
 
@@ -66,7 +81,13 @@ describe("the service of a state machine", () => {
       const bank = yield* Bank
       const error = yield* Effect.flip(bank.Deposit({ to: "ann", amount: 0.5 }))
       assert.strictEqual(specificOf(error.reason)._tag, "InvalidCommand")
-      // As in a cluster, only the fields of the Schema arrive.
+      assert.deepStrictEqual(yield* bank.state(), {})
+    }).pipe(Effect.provide(Bank.layerMemory))
+  )
+
+  it.effect("accepts a payload with an undeclared field without a cluster, too", () =>
+    Effect.gen(function* () {
+      const bank = yield* Bank
       const payload = { to: "ann", amount: 1, more: "x" }
       yield* bank.Deposit(payload)
       assert.deepStrictEqual(yield* bank.state(), { ann: 1 })
@@ -81,13 +102,14 @@ describe("the service of a state machine", () => {
         yield* cluster.client(Bank).Deposit({ to: "ann", amount: 100 })
         for (let i = 0; i < 20; i++) {
           yield* cluster.client(Bank).Transfer({ from: "ann", to: "bob", amount: 1 })
+          // After the transfers 3, 10 and 17, which restarts each node once.
           if (i % 7 === 3) yield* cluster.restart(cluster.nodeIds[i % 3]!)
         }
         assert.deepStrictEqual(yield* cluster.client(Bank).state(), { ann: 80, bob: 20 })
       })
   )
 
-  it.effect("reaches the leader when another node, or the previous leader, is isolated", () =>
+  it.effect("applies a command whichever node is isolated, even the leader", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "1" })
       yield* cluster.client(Bank).Deposit({ to: "ann", amount: 1 })
@@ -100,10 +122,11 @@ describe("the service of a state machine", () => {
     })
   )
 
-  it.effect("runs in simulations, with commands and reads of the state", () =>
+  it.effect("passes a simulation whose clients send commands and read the state", () =>
     RaftTest.simulate(
       Bank,
       RaftTest.workload(Bank, {
+        // A request is either a function, which reads the state, or a command.
         next: ({ rng }) =>
           rng.happens(0.3)
             ? (accounts) => accounts["ann"]
@@ -117,10 +140,8 @@ describe("the service of a state machine", () => {
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "4" })
       yield* cluster.client(Bank).Deposit({ to: "ann", amount: 1 })
-      for (const { Balance } of [
-        cluster.client(Bank),
-        ...cluster.nodeIds.map((nodeId) => cluster.at(Bank, nodeId))
-      ]) {
+      const serviceOfEachNode = cluster.nodeIds.map((nodeId) => cluster.at(Bank, nodeId))
+      for (const { Balance } of [cluster.client(Bank), ...serviceOfEachNode]) {
         const seen: Array<number> = []
         const before = yield* cluster.client(Bank).Balance({ of: "ann" })
         const following = yield* Balance.changes({ of: "ann" }).pipe(
@@ -128,6 +149,7 @@ describe("the service of a state machine", () => {
           Effect.forkChild
         )
         yield* cluster.advance("1 second")
+        // The deposit to bob changes the state, but not the answer.
         for (const to of ["ann", "bob", "ann"]) {
           yield* cluster.client(Bank).Deposit({ to, amount: 1 })
           yield* cluster.advance("1 second")
@@ -138,7 +160,7 @@ describe("the service of a state machine", () => {
     })
   )
 
-  it.effect("streams the answers of a mutable state, also without a cluster", () =>
+  it.effect("streams new answers when a command changes the state in place, without a cluster", () =>
     Effect.gen(function* () {
       const log = yield* Log
       const pull = yield* Stream.toPull(log.Length.changes())
@@ -163,6 +185,10 @@ describe("the service of a state machine", () => {
       previous: Before,
       migrate: (count) => Math.max(0, count)
     }) {}
+
+    // Subscribe to `Count` as a node does for a client. `standalone` runs the state machine without a node,
+    // and starts in the version `Before`. `next` returns an encoded answer, or `undefined` if there is no new
+    // one.
     const { machine } = Stock.internals
     const instance = standalone(machine)
     const query = machine.query.encode({ _tag: "Count" })
@@ -171,6 +197,8 @@ describe("the service of a state machine", () => {
     const first = next()
     assert.isDefined(first)
     assert.isUndefined(next())
+
+    // The migration changes the count from -5 to 0, although no command is applied.
     instance.upgrade(1)
     assert.notDeepEqual(next(), first)
     assert.isUndefined(next())
@@ -182,6 +210,7 @@ describe("the service of a state machine", () => {
       const leader = yield* cluster.awaitLeader()
       const { term } = yield* cluster.node(leader).status
       yield* cluster.client(Bank).Deposit({ to: "ann", amount: 1 }, { token: term })
+      // The next leader has a later term.
       yield* cluster.restart(leader)
       yield* cluster.awaitLeader()
       const error = yield* Effect.flip(

@@ -1,6 +1,11 @@
 /**
- * Nodes and clients that are composed by hand, as in the README, while the `TestClock` stands still. A wait
- * for a timer never ends here, so each test has a short timeout of its own.
+ * Tests nodes and clients while the `TestClock` stands still, as it does in a user's `it.effect` test.
+ * Starting a cluster, the first call and closing must all work without a timer. A wait for a timer never ends
+ * here, so such a bug shows as a test that times out. That is why many tests need no assertion.
+ *
+ * Nodes and clients are real, and are composed from layers by hand, as in the README. Their storage and
+ * networks are in memory. In a new cluster n1 becomes the leader, so the first node in each list is the
+ * leader.
  */
 import { assert, describe, it } from "@effect/vitest"
 import { Context, Deferred, Effect, Exit, Fiber, Layer, Logger, Schema, Scope, Stream } from "effect"
@@ -18,6 +23,9 @@ import {
 import { specificOf } from "../../../src/RaftError.ts"
 import { RaftClientListener } from "../../../src/internal/service/ports/RaftClientTransport.ts"
 
+/**
+ * Version 0 of the state machine: a counter, with a command that sets a timer and one that schedules a job.
+ */
 class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   state: Schema.Int,
   initial: 0,
@@ -40,6 +48,10 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   queries: { Total: { success: Schema.Int, read: (total) => total } }
 }) {}
 
+/**
+ * Version 1, which all nodes run. A new cluster starts in version 0, and must switch before it accepts
+ * `Double`.
+ */
 class CounterV1 extends StateMachine.Service<CounterV1>()("test/Counter", {
   previous: Counter,
   commands: { Double: { success: Schema.Int, apply: (total) => ({ state: 2 * total, success: 2 * total }) } }
@@ -53,17 +65,22 @@ const memory = Layer.mergeAll(
 )
 type Memory = Layer.Success<typeof memory>
 
+/** Declares a test with its own in-memory networks and storage. It times out after a minute of real time. */
 const test = <E>(name: string, body: () => Effect.Effect<void, E, Memory | Scope.Scope>) =>
   it.effect(name, () => Effect.provide(Effect.scoped(body()), memory), 60_000)
 
 const idsOf = (size: number) => Array.from({ length: size }, (_, at) => `n${at + 1}`)
 
+/** One member of a cluster of `size` nodes. Its id is also its address, for peers and for clients. */
 const layerNode = (nodeId: string, size: number, config?: RaftConfig.RaftConfig) =>
   CounterV1.layer({ nodeId, members: Object.fromEntries(idsOf(size).map((id) => [id, id])), config }).pipe(
     Layer.provide(RaftClientTransport.layerMemoryServer({ listen: nodeId }))
   )
 
-/** Builds a layer that the test can close before its end. */
+/**
+ * Builds a layer that the test can close before its end. `close` closes its Scope normally, and `crash` with
+ * a defect, as a failed assertion does.
+ */
 const start = Effect.fnUntraced(function* <A, E, R>(layer: Layer.Layer<A | CounterV1, E, R>) {
   const scope = yield* Scope.fork(yield* Effect.scope)
   const context = yield* Layer.buildWithScope(layer, scope)
@@ -98,6 +115,7 @@ describe("the first call", () => {
           const nodes = yield* startNodes(size, { leaseReads })
           for (const { counter } of nodes.toReversed()) yield* counter.Increment()
           for (const { counter } of nodes) assert.strictEqual(yield* counter.Total(), size)
+          // One election was enough.
           const { role, term } = yield* nodes[0]!.node.status
           assert.deepStrictEqual([role, term], ["Leader", 1])
         }))
@@ -112,10 +130,12 @@ describe("the first call", () => {
       }))
 
   for (const caller of ["leader", "follower", "client"] as const)
-    test(`of a ${caller} may need the newest version of the machine`, () =>
+    test(`of a ${caller} succeeds even if it needs the newest version of the state machine`, () =>
       Effect.gen(function* () {
         const [leader, follower] = yield* startNodes(3)
-        const { counter } = { leader, follower, client: yield* startClient(["n1"]) }[caller]!
+        const client = yield* startClient(["n1"])
+        const { counter } = { leader, follower, client }[caller]!
+        // Without a session, this command is the very first request.
         assert.strictEqual(yield* counter.Double({}, { exactlyOnce: false }), 0)
       }))
 
@@ -123,7 +143,8 @@ describe("the first call", () => {
     Effect.gen(function* () {
       yield* startNodes(3, { maxMachineVersion: 0 })
       const { counter } = yield* startClient(["n1"])
-      assert.strictEqual(specificOf((yield* Effect.flip(counter.Double())).reason)._tag, "VersionNotActive")
+      const error = yield* Effect.flip(counter.Double())
+      assert.strictEqual(specificOf(error.reason)._tag, "VersionNotActive")
     }))
 
   test("succeeds with layers that are merged, and built at the same time", () =>
@@ -135,43 +156,52 @@ describe("the first call", () => {
 
 if (includesSlow)
   describe("closing", () => {
-    /** Each has a session, which it tries to close. */
-    const startUsed = Effect.fnUntraced(function* (size: number, config?: RaftConfig.RaftConfig) {
+    /**
+     * Starts `size` nodes and a client, and returns them with the client last. Each has sent one command, and
+     * so has a session, which it tries to close when it is closed itself.
+     */
+    const startWithSessions = Effect.fnUntraced(function* (size: number, config?: RaftConfig.RaftConfig) {
       const all = [...(yield* startNodes(size, config)), yield* startClient(idsOf(size))]
       for (const { counter } of all) yield* counter.Increment()
       return all
     })
 
-    const closeAt = (all: Effect.Success<ReturnType<typeof startUsed>>, positions: ReadonlyArray<number>) =>
-      Effect.forEach(positions, (at) => all[at]!.close, { concurrency: "unbounded", discard: true })
+    const closeTogether = (
+      all: Effect.Success<ReturnType<typeof startWithSessions>>,
+      positions: ReadonlyArray<number>
+    ) => Effect.forEach(positions, (at) => all[at]!.close, { concurrency: "unbounded", discard: true })
 
+    // An order lists positions in the result of `startWithSessions`.
     for (const order of permutations([0, 1, 2, 3])) {
       const names = order.map((at) => ["n1", "n2", "n3", "the client"][at]).join(", ")
-      test(`ends for ${names}, one after the other`, () =>
+      test(`completes for ${names}, one after the other`, () =>
         Effect.gen(function* () {
-          const all = yield* startUsed(3)
+          const all = yield* startWithSessions(3)
           for (const at of order) yield* all[at]!.close
         }))
 
-      test(`ends for ${names}, all at once`, () => Effect.flatMap(startUsed(3), (all) => closeAt(all, order)))
+      test(`completes for ${names}, all at once`, () =>
+        Effect.flatMap(startWithSessions(3), (all) => closeTogether(all, order)))
 
-      test(`ends for ${names}, two at a time`, () =>
+      test(`completes for ${names}, two at a time`, () =>
         Effect.gen(function* () {
-          const all = yield* startUsed(3)
-          yield* closeAt(all, order.slice(0, 2))
-          yield* closeAt(all, order.slice(2))
+          const all = yield* startWithSessions(3)
+          yield* closeTogether(all, order.slice(0, 2))
+          yield* closeTogether(all, order.slice(2))
         }))
     }
 
     for (const order of sample(permutations([0, 1, 2, 3, 4])))
-      test(`ends for five nodes that begin a moment apart, in the order ${order.join()}`, () =>
+      test(`completes for five nodes that begin to close a moment apart, in the order ${order.join()}`, () =>
         Effect.gen(function* () {
-          const all = yield* startUsed(5)
-          for (const [position, at] of order.entries()) {
+          const all = yield* startWithSessions(5)
+          for (const at of order) {
             yield* Effect.forkScoped(all[at]!.close, { uninterruptible: true })
-            yield* Effect.replicateEffect(Effect.yieldNow, order[position]! * 3)
+            // The gap depends on the node, so that the closings overlap differently in each order.
+            yield* Effect.replicateEffect(Effect.yieldNow, at * 3)
           }
-          yield* all[5]!.close
+          const client = all[5]!
+          yield* client.close
         }))
 
     for (const [size, leaseReads] of [
@@ -179,81 +209,105 @@ if (includesSlow)
       [5, false]
     ] as const)
       for (const order of sample(permutations([0, 1, 2, 3])))
-        test(`ends after a failed assertion, with ${size} nodes and leaseReads: ${leaseReads}, in the order ${order.join()}`, () =>
+        test(`completes after a failed assertion, with ${size} nodes and leaseReads: ${leaseReads}, in the order ${order.join()}`, () =>
           Effect.gen(function* () {
-            const all = yield* startUsed(size, { leaseReads })
-            for (const { crash } of [...order.map((at) => all[at]!), ...all.toReversed()]) yield* crash
+            const all = yield* startWithSessions(size, { leaseReads })
+            for (const at of order) yield* all[at]!.crash
+            // With five nodes, the order leaves out n5 and the client. Closing a Scope again does nothing.
+            for (const { crash } of all.toReversed()) yield* crash
           }))
 
-    test("a leader alone transfers leadership, and the others and the client continue", () =>
+    test("the leader hands over its leadership, so the other nodes and the client continue", () =>
       Effect.gen(function* () {
-        const [leader, ...others] = yield* startUsed(3)
+        const [leader, ...others] = yield* startWithSessions(3)
         yield* leader!.close
         for (const { counter } of others) yield* counter.Increment()
+        // Four increments at the start, and three now.
         assert.strictEqual(yield* others[0]!.counter.Total(), 7)
       }))
 
-    for (let ticks = 0; ticks < 8; ticks++)
-      test(`ends for each node, ${ticks} ticks after a client has sent it a command`, () =>
+    for (let yields = 0; yields < 8; yields++)
+      test(`completes for each node, ${yields} yields after a client has sent a command`, () =>
         Effect.gen(function* () {
-          const all = yield* startUsed(3)
+          const all = yield* startWithSessions(3)
+          const client = all[3]!
           for (const { close } of all.slice(0, 3)) {
-            yield* Effect.forkChild(Effect.exit(all[3]!.counter.Increment({}, { exactlyOnce: false })))
-            yield* Effect.replicateEffect(Effect.yieldNow, ticks)
+            yield* Effect.forkChild(Effect.exit(client.counter.Increment({}, { exactlyOnce: false })))
+            yield* Effect.replicateEffect(Effect.yieldNow, yields)
             yield* close
           }
         }))
 
-    /** Like one with sockets, it takes a while to close. Meanwhile its node still gets messages. */
+    /**
+     * A listener for clients that takes a while to close, like one with sockets. Meanwhile its node still
+     * gets messages from its peers, such as a request to take over the leadership.
+     */
     const slowListener = Layer.succeed(RaftClientListener, {
       address: null,
       serve: () => Effect.addFinalizer(() => Effect.replicateEffect(Effect.yieldNow, 3))
     })
 
-    for (let ticks = 0; ticks < 12; ticks++)
-      test(`a leader and, ${ticks} ticks later, its successor leave the other three with a leader`, () =>
+    for (let yields = 0; yields < 12; yields++)
+      test(`the leader and, ${yields} yields later, its successor leaves the other three nodes with a leader`, () =>
         Effect.gen(function* () {
-          // Without sessions, whose closing would wait for the end of the transfer.
+          // No node sends a command before it closes. It would then have a session, and closing that would
+          // wait for the end of the transfer of leadership.
           const members = Object.fromEntries(idsOf(5).map((id) => [id, id]))
-          const all = yield* Effect.forEach(idsOf(5), (nodeId) =>
+          const [leader, successor, survivor] = yield* Effect.forEach(idsOf(5), (nodeId) =>
             start(Layer.provide(CounterV1.layer({ nodeId, members }), slowListener))
           )
-          yield* all[2]!.counter.Total()
+          yield* survivor!.counter.Total()
           yield* TestClock.adjust("1 second")
-          const leaving = yield* Effect.forkChild(all[0]!.close, { startImmediately: true })
-          yield* Effect.replicateEffect(Effect.yieldNow, ticks)
-          yield* all[1]!.close
+          const leaving = yield* Effect.forkChild(leader!.close, { startImmediately: true })
+          yield* Effect.replicateEffect(Effect.yieldNow, yields)
+          yield* successor!.close
           yield* Fiber.join(leaving)
-          assert.strictEqual(yield* all[2]!.counter.Increment(), 1)
+          assert.strictEqual(yield* survivor!.counter.Increment(), 1)
         }))
 
-    test("a client that pauses between two attempts to connect ends", () =>
+    test("completes for a client that is pausing between two attempts to connect", () =>
       Effect.gen(function* () {
-        const all = yield* startUsed(3)
-        yield* closeAt(all, [0, 1, 2])
-        yield* Effect.forkChild(all[3]!.counter.Total())
+        const all = yield* startWithSessions(3)
+        yield* closeTogether(all, [0, 1, 2])
+        const client = all[3]!
+        yield* Effect.forkChild(client.counter.Total())
         yield* TestClock.adjust("1 second")
-        yield* all[3]!.close
+        yield* client.close
       }))
 
     test("a node interrupts its running job and its leader task", () =>
       Effect.gen(function* () {
-        const [job, task] = [yield* Deferred.make<void>(), yield* Deferred.make<void>()]
-        const run = (begun: Deferred.Deferred<void>) =>
-          Effect.andThen(Deferred.succeed(begun, undefined), Effect.sleep("1 hour"))
+        const jobBegun = yield* Deferred.make<void>()
+        const taskBegun = yield* Deferred.make<void>()
+        /** How many jobs and leader tasks have begun, and have not been interrupted. */
+        let running = 0
+        const runForAnHour = (begun: Deferred.Deferred<void>) =>
+          Effect.gen(function* () {
+            running += 1
+            yield* Deferred.succeed(begun, undefined)
+            yield* Effect.sleep("1 hour")
+          }).pipe(
+            Effect.onInterrupt(() =>
+              Effect.sync(() => {
+                running -= 1
+              })
+            )
+          )
         const app = Layer.merge(
-          CounterV1.layerJobs({ Report: () => run(job) }),
-          Layer.effectDiscard(Effect.forkScoped(Leadership.run(() => run(task))))
+          CounterV1.layerJobs({ Report: () => runForAnHour(jobBegun) }),
+          Layer.effectDiscard(Effect.forkScoped(Leadership.run(() => runForAnHour(taskBegun))))
         )
         const all = yield* Effect.forEach(idsOf(3), (id) =>
           start(Layer.provideMerge(Layer.fresh(app), layerNode(id, 3)))
         )
         yield* all[0]!.counter.Order()
-        yield* Effect.all([Deferred.await(job), Deferred.await(task)])
+        yield* Effect.all([Deferred.await(jobBegun), Deferred.await(taskBegun)])
         for (const { close } of all) yield* close
+        assert.strictEqual(running, 0)
       }))
   })
 
+// `failFast` is meant for commands in finalizers, which must not wait for a cluster that is gone.
 describe("a command with failFast", () => {
   const failFast = { failFast: true }
 
@@ -291,7 +345,7 @@ describe("a command with failFast", () => {
       assert.strictEqual((yield* Effect.flip(Fiber.join(call))).outcome, "unknown")
     }))
 
-  test("is refused together with a token", () =>
+  test("is refused if it also has a fencing token", () =>
     Effect.gen(function* () {
       const [only] = yield* startNodes(1)
       const { message } = yield* Effect.flip(only!.counter.Increment({}, { ...failFast, token: 1 }))
@@ -299,7 +353,8 @@ describe("a command with failFast", () => {
     }))
 })
 
-describe("when adjust returns, a subscriber has seen what a timer has changed", () => {
+describe("when TestClock.adjust returns, a subscriber has seen what a timer has changed", () => {
+  /** Subscribes to the total, sets a timer that increments it, and moves the clock exactly to that timer. */
   const expectSeen = Effect.fnUntraced(function* (counter: CounterV1["Service"]) {
     const seen: Array<number> = []
     const record = (total: number) => Effect.sync(() => seen.push(total))

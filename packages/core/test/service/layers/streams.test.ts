@@ -1,4 +1,10 @@
-/** The streams of a node: `committed`, `status`, `changes`, `leader`, `failure`. */
+/**
+ * Tests the means by which an application observes its node: the stream `committed` of commands, `status`,
+ * the stream `statusChanges`, and the effect `failure`.
+ *
+ * The nodes are real, and run on virtual time (see `ClusterTest.ts`). Their state machine appends texts to a
+ * list. Index 1 of the log is the first leader's no-op, so the first command has index 2.
+ */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -9,7 +15,7 @@ import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import { clusterTest } from "../../../../../tests/support/ClusterTest.ts"
 import { specificOf } from "../../../src/RaftError.ts"
 
-const at = (index: number) => LogIndex.plus(LogIndex.zero, index)
+const logIndex = (index: number) => LogIndex.plus(LogIndex.zero, index)
 
 clusterTest(
   "committed emits all commands in order on every node, and then each new one",
@@ -21,7 +27,7 @@ clusterTest(
       const readers = yield* Effect.forEach(cluster.nodeIds, (nodeId) =>
         cluster
           .node(nodeId)
-          .committed({ from: at(1) })
+          .committed({ from: logIndex(1) })
           .pipe(
             Stream.map(({ command, index }) => `${command.text}@${index}`),
             Stream.take(5),
@@ -32,7 +38,6 @@ clusterTest(
       yield* cluster.advance("200 millis")
       for (const reader of readers) assert.isUndefined(reader.pollUnsafe())
       for (const command of ["d", "e"]) yield* cluster.at(leader).Append({ text: command })
-      // Index 1 is the leader's no-op, which is not a command.
       const expected = ["a@2", "b@3", "c@4", "d@5", "e@6"]
       assert.deepStrictEqual(yield* cluster.drive(Fiber.joinAll(readers)), [expected, expected, expected])
     })
@@ -43,14 +48,15 @@ clusterTest("committed begins at the given index, which may be in the future", {
     yield* cluster.awaitLeader()
     for (const command of ["a", "b", "c"]) yield* cluster.at().Append({ text: command })
     const node = cluster.node(cluster.nodeIds[0]!)
-    const first = (from: number) =>
-      node.committed({ from: at(from) }).pipe(
+    const firstTextFrom = (from: number) =>
+      node.committed({ from: logIndex(from) }).pipe(
         Stream.map(({ command }) => command.text),
         Stream.take(1),
         Stream.runCollect
       )
-    assert.deepStrictEqual(yield* cluster.drive(first(3)), ["b"])
-    const later = yield* Effect.forkChild(first(6), { startImmediately: true })
+    // The log has "a", "b" and "c" at the indexes 2 to 4.
+    assert.deepStrictEqual(yield* cluster.drive(firstTextFrom(3)), ["b"])
+    const later = yield* Effect.forkChild(firstTextFrom(6), { startImmediately: true })
     yield* cluster.at().Append({ text: "d" })
     yield* cluster.at().Append({ text: "e" })
     assert.deepStrictEqual(yield* cluster.drive(Fiber.join(later)), ["e"])
@@ -68,7 +74,7 @@ clusterTest("committed emits all commands of a long log", { size: 1 }, (cluster)
     )
     const all = cluster
       .node(leader)
-      .committed({ from: at(0) })
+      .committed({ from: logIndex(0) })
       .pipe(
         Stream.map(({ command }) => command.text),
         Stream.take(2000),
@@ -90,9 +96,9 @@ clusterTest("status has the node's role, term, leader, indexes and members", { s
         leader,
         role: nodeId === leader ? "Leader" : "Follower",
         term: cluster.state(leader).currentTerm,
-        commitIndex: at(2),
-        appliedIndex: at(2),
-        lastIndex: at(2)
+        commitIndex: logIndex(2),
+        appliedIndex: logIndex(2),
+        lastIndex: logIndex(2)
       })
       assert.deepStrictEqual(
         status.membership.voters.map((voter) => voter.id),
@@ -102,41 +108,44 @@ clusterTest("status has the node's role, term, leader, indexes and members", { s
   })
 )
 
-clusterTest("leader emits the current leader and then every change", { size: 3 }, (cluster) =>
-  Effect.gen(function* () {
-    const observer = cluster.nodeIds[0]!
-    const seen: Array<NodeId | null> = []
-    yield* Effect.forkScoped(
-      Stream.runForEach(
-        cluster.node(observer).statusChanges.pipe(
-          Stream.map(({ leader }) => leader),
-          Stream.changes
-        ),
-        (leader) => Effect.sync(() => seen.push(leader))
-      ),
-      { startImmediately: true }
-    )
-    const first = yield* cluster.awaitLeader()
-    yield* cluster.until("it knows the leader", () => seen.at(-1) === first)
-    assert.deepStrictEqual(seen, [null, first])
-
-    const others = cluster.nodeIds.filter((nodeId) => nodeId !== observer)
-    if (first === observer) cluster.network.isolate(observer)
-    else yield* cluster.kill(first)
-    const second = yield* cluster.awaitLeader({ among: first === observer ? others : cluster.nodeIds })
-    cluster.network.heal()
-    yield* cluster.until("it knows the leader", () => seen.at(-1) === second)
-    // Between two leaders there is a time without.
-    assert.deepStrictEqual(seen, [null, first, null, second])
-  })
-)
-
 clusterTest(
-  "changes emits each change of role, term or leader, and the newest state last",
+  "statusChanges reports each new leader, and the time without one in between",
   { size: 3 },
   (cluster) =>
     Effect.gen(function* () {
-      // The first node has begun its election before anybody can subscribe.
+      const observer = cluster.nodeIds[0]!
+      const seen: Array<NodeId | null> = []
+      yield* Effect.forkScoped(
+        Stream.runForEach(
+          cluster.node(observer).statusChanges.pipe(
+            Stream.map(({ leader }) => leader),
+            Stream.changes
+          ),
+          (leader) => Effect.sync(() => seen.push(leader))
+        ),
+        { startImmediately: true }
+      )
+      const first = yield* cluster.awaitLeader()
+      yield* cluster.until("it knows the leader", () => seen.at(-1) === first)
+      assert.deepStrictEqual(seen, [null, first])
+
+      // Replace the leader. If that is the observer, it must keep running, so it is only isolated.
+      const others = cluster.nodeIds.filter((nodeId) => nodeId !== observer)
+      if (first === observer) cluster.network.isolate(observer)
+      else yield* cluster.kill(first)
+      const second = yield* cluster.awaitLeader({ among: first === observer ? others : cluster.nodeIds })
+      cluster.network.heal()
+      yield* cluster.until("it knows the leader", () => seen.at(-1) === second)
+      assert.deepStrictEqual(seen, [null, first, null, second])
+    })
+)
+
+clusterTest(
+  "statusChanges begins with the current status, ends with the newest, and repeats none",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      // Watch n2, because n1 has begun its election before anybody can subscribe.
       const node = cluster.node(cluster.nodeIds[1]!)
       const seen: Array<string> = []
       yield* Effect.forkScoped(
@@ -150,9 +159,9 @@ clusterTest(
       assert.strictEqual(seen[0], "Follower 0 null")
       const { role, term, leader } = yield* node.status
       assert.strictEqual(seen.at(-1), `${role} ${term} ${leader}`)
-      assert.strictEqual(new Set(seen).size, seen.length, "the same twice")
+      assert.strictEqual(new Set(seen).size, seen.length, "no status is emitted twice")
 
-      // A proposal changes none of them.
+      // A command changes neither role, term nor leader, so nothing is emitted.
       const before = seen.length
       yield* cluster.at().Append({ text: "x" })
       assert.strictEqual(seen.length, before)
@@ -160,7 +169,7 @@ clusterTest(
 )
 
 clusterTest(
-  "failure does not end while the node runs without errors, nor when it is closed",
+  "the effect `failure` completes neither while the node runs without errors, nor when it is closed",
   { size: 1 },
   (cluster) =>
     Effect.gen(function* () {
@@ -175,7 +184,7 @@ clusterTest(
 )
 
 clusterTest(
-  "changes fails with StorageFailure when the disk of a leader has failed",
+  "statusChanges fails with StorageFailure when the disk of a leader has failed",
   { size: 3 },
   (cluster) =>
     Effect.gen(function* () {
@@ -186,6 +195,7 @@ clusterTest(
         Effect.flip(Stream.runForEach(node.statusChanges, ({ role }) => Effect.sync(() => roles.push(role)))),
         { startImmediately: true }
       )
+      // The command makes the leader write to its disk.
       yield* cluster.disk.failNextWrite(cluster.ownerOf(leader))
       yield* Effect.ignore(cluster.drive(cluster.methods(node.nodeId).Append({ text: "x" })))
 
@@ -195,7 +205,7 @@ clusterTest(
     })
 )
 
-clusterTest("changes ends when the node is closed", { size: 1 }, (cluster) =>
+clusterTest("statusChanges ends with the role Shutdown when the node is closed", { size: 1 }, (cluster) =>
   Effect.gen(function* () {
     const only = yield* cluster.awaitLeader()
     const last = yield* Effect.forkChild(Stream.runLast(cluster.node(only).statusChanges), {

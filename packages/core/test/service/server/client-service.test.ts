@@ -1,4 +1,10 @@
-/** The client service of a node: limits, clients that disconnect, and invalid requests. */
+/**
+ * Tests the node's side of the client protocol (`ClientService.ts`): its limits, clients that disconnect or
+ * don't read, invalid requests, and what a node tells clients about the leader.
+ *
+ * The nodes are real, and run on virtual time (see `ClientTest.ts`). Most tests use no client. They play the
+ * listener, which hands the node batches of requests and collects its answers.
+ */
 import type { Nodes } from "@effect-raft/testing/internal/cluster/Nodes"
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -20,12 +26,19 @@ import { encodeText } from "../../../../../tests/support/fixtures/Journal.ts"
 import { addressOf, clientTest, clientTestOf } from "../../support/ClientTest.ts"
 import { Tally } from "../../support/Tally.ts"
 
+/**
+ * Opens a connection to a node, as a listener does for a client. `take` hands the node a batch of requests,
+ * and `answers` grows as it answers. The node asks `capacity` whether the listener can take the answer to a
+ * query, and `resume` tells the node to ask again. `end` disconnects.
+ */
 const connect = (cluster: Nodes, nodeId: NodeId, capacity: () => Capacity = () => "Now") => {
   const answers: Array<ClientAnswer> = []
   const connection = cluster.local(nodeId).clientService.accept({
     machineName: cluster.hosted(nodeId).machine.name,
     capacity,
-    answer: (answer) => void answers.push(answer)
+    answer: (answer) => {
+      answers.push(answer)
+    }
   })
   return {
     answers,
@@ -35,17 +48,18 @@ const connect = (cluster: Nodes, nodeId: NodeId, capacity: () => Capacity = () =
   }
 }
 
-const command = encodeText("x")
-const count = Tally.internals.machine.query.encode({ _tag: "Count" })
+const appendCommand = encodeText("x")
+const countQuery = Tally.internals.machine.query.encode({ _tag: "Count" })
 
-const propose = (id: number): ClientRequest => ({ _tag: "Propose", id, command })
+const propose = (id: number): ClientRequest => ({ _tag: "Propose", id, command: appendCommand })
 const query = (id: number): ClientRequest => ({
   _tag: "Query",
   id,
   consistency: "linearizable",
-  query: count
+  query: countQuery
 })
 
+/** Wraps a command in the record with which a session sends it. The session's id is made up. */
 const sessionCommand = (command: Uint8Array) =>
   SessionRecord.encode({
     _tag: "Command",
@@ -55,7 +69,8 @@ const sessionCommand = (command: Uint8Array) =>
     command
   })
 
-const tagsOf = (answers: ReadonlyArray<ClientAnswer>) =>
+/** For each answer, the id of its request and either "Done" or the reason of its failure. */
+const outcomesOf = (answers: ReadonlyArray<ClientAnswer>) =>
   answers.map((answer) => [answer.id, answer._tag === "Failed" ? answer.reason._tag : "Done"])
 
 clientTest(
@@ -66,63 +81,72 @@ clientTest(
       const leader = yield* cluster.awaitLeader()
       const { answers, take } = connect(cluster, leader)
       take([propose(1), query(2), propose(3), query(4), propose(5), query(6)])
-      assert.deepStrictEqual(tagsOf(answers), [
+      assert.deepStrictEqual(outcomesOf(answers), [
         [5, "Overloaded"],
         [6, "Overloaded"]
       ])
       yield* cluster.until("the four are answered", () => answers.length === 6)
       take([query(7)])
       yield* cluster.until("there is capacity again", () => answers.length === 7)
-      assert.deepStrictEqual(tagsOf(answers.slice(6)), [[7, "Done"]])
+      assert.deepStrictEqual(outcomesOf(answers.slice(6)), [[7, "Done"]])
     })
 )
 
 clientTest(
-  "queries wait while the client does not read its answers, and commands do not",
+  "while the listener has no capacity for answers, queries wait or are refused, but commands are answered",
   { size: 1 },
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       let capacity: Capacity = "Later"
       const { answers, resume, take } = connect(cluster, leader, () => capacity)
-      const stale = { _tag: "Query", id: 3, consistency: "stale", query: count } as const
+      const stale = { _tag: "Query", id: 3, consistency: "stale", query: countQuery } as const
+
+      // With "Later", only the command is answered, even after a `resume`.
       take([query(1), propose(2), stale])
       yield* cluster.until("the command is answered", () => answers.length > 0)
       yield* cluster.advance(10)
-      assert.deepStrictEqual(tagsOf(answers), [[2, "Done"]])
+      assert.deepStrictEqual(outcomesOf(answers), [[2, "Done"]])
       resume()
       assert.lengthOf(answers, 1)
+
+      // With "Now", the waiting queries are answered.
       capacity = "Now"
       resume()
-      assert.sameDeepMembers(tagsOf(answers.slice(1)), [
+      assert.sameDeepMembers(outcomesOf(answers.slice(1)), [
         [1, "Done"],
         [3, "Done"]
       ])
+
+      // With an error, a query fails immediately.
       capacity = new Overloaded({ bound: "maxTotalUnsentBytes", limit: 1 })
       take([stale])
-      assert.deepStrictEqual(tagsOf(answers.slice(3)), [[3, "Overloaded"]])
+      assert.deepStrictEqual(outcomesOf(answers.slice(3)), [[3, "Overloaded"]])
     })
 )
 
-clientTest("the reads of a client that disconnects are cancelled without an answer", { size: 3 }, (cluster) =>
-  Effect.gen(function* () {
-    const leader = yield* cluster.awaitLeader()
-    cluster.network.isolate(leader)
-    const { answers, end, take } = connect(cluster, leader)
-    take([query(1), propose(2), query(3)])
-    yield* cluster.advance(20)
-    assert.strictEqual(cluster.local(leader).running.waiting().reads, 1, "a batch of queries is one read")
-    end()
-    assert.strictEqual(cluster.local(leader).running.waiting().reads, 0)
-    yield* cluster.advance(3000)
-    assert.deepStrictEqual(cluster.local(leader).running.waiting(), {
-      queued: 0,
-      proposals: 0,
-      reads: 0,
-      forwarded: 0
+clientTest(
+  "the requests of a client that disconnects from an isolated leader are cancelled without an answer",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      cluster.network.isolate(leader)
+      const { answers, end, take } = connect(cluster, leader)
+      take([query(1), propose(2), query(3)])
+      yield* cluster.advance(20)
+      assert.strictEqual(cluster.local(leader).running.waiting().reads, 1, "a batch of queries is one read")
+      end()
+      assert.strictEqual(cluster.local(leader).running.waiting().reads, 0)
+      yield* cluster.advance(3000)
+      assert.deepStrictEqual(cluster.local(leader).running.waiting(), {
+        queued: 0,
+        proposals: 0,
+        reads: 0,
+        forwarded: 0
+      })
+      assert.deepStrictEqual(answers, [])
     })
-    assert.deepStrictEqual(answers, [])
-  })
 )
 
 clientTest(
@@ -146,12 +170,13 @@ clientTest(
         connections.map(({ answers }) => answers),
         [[], [], []]
       )
+      // The reply is the length of the list, so none of the cancelled commands was applied.
       assert.strictEqual(yield* cluster.at(next).Append({ text: "the first that is written" }), 1)
     })
 )
 
 clientTest(
-  "a command that the machine cannot decode is refused and changes nothing",
+  "queries and commands that cannot be decoded or are too large are refused, and change nothing",
   { size: 1 },
   (cluster) =>
     Effect.gen(function* () {
@@ -161,12 +186,13 @@ clientTest(
       take([
         { _tag: "Query", id: 1, consistency: "stale", query: nonsense },
         { _tag: "Query", id: 2, consistency: "linearizable", query: nonsense },
+        // Twice the default of `maxCommandBytes`.
         { _tag: "Propose", id: 3, command: new Uint8Array(2 * 1024 * 1024) },
         { _tag: "Propose", id: 4, command: nonsense },
         { _tag: "Session", id: 5, record: sessionCommand(nonsense) }
       ])
       yield* cluster.until("all are answered", () => answers.length === 5)
-      assert.sameDeepMembers(tagsOf(answers), [
+      assert.sameDeepMembers(outcomesOf(answers), [
         [1, "InvalidQuery"],
         [2, "InvalidQuery"],
         [3, "CommandTooLarge"],
@@ -177,7 +203,7 @@ clientTest(
     })
 )
 
-/** Its queries throw values that are not errors. */
+/** Its query throws the value in its payload, which is not an `Error`. */
 class Moody extends StateMachine.Service<Moody>()("test/Moody", {
   state: Schema.Int,
   initial: 0,
@@ -200,7 +226,7 @@ class Moody extends StateMachine.Service<Moody>()("test/Moody", {
 }) {}
 
 clientTestOf(Moody)(
-  "a query that throws anything fails, and the node continues",
+  "a query that throws a string or null fails with that value in its message, and the node continues",
   { size: 1 },
   (cluster, remote) =>
     Effect.gen(function* () {
@@ -236,59 +262,73 @@ clientTest(
     })
 )
 
+/**
+ * The request with which a client asks for a leader other than `otherThan`, which has stopped answering it.
+ * The node answers as soon as it knows one, with that leader's address.
+ */
 const awaitLeader = (otherThan: NodeId): ClientRequest => ({ _tag: "AwaitLeader", id: 7, otherThan })
-const placesIn = (answers: ReadonlyArray<ClientAnswer>) =>
+
+/** The address in the answer of a node that is the leader itself. */
+const ownAddress = ""
+
+/** For each answer to `AwaitLeader`, the leader's address or the reason of the failure. */
+const addressesIn = (answers: ReadonlyArray<ClientAnswer>) =>
   answers.map((answer) =>
     "bytes" in answer ? new TextDecoder().decode(answer.bytes) : specificOf(answer.reason)._tag
   )
 
-clientTest("a node that is not the leader answers AwaitLeader immediately", { size: 3 }, (cluster) =>
-  Effect.gen(function* () {
-    const leader = yield* cluster.awaitLeader()
-    const [one, other] = cluster.nodeIds.filter((nodeId) => nodeId !== leader) as [NodeId, NodeId]
-    yield* cluster.until("all know the leader", () => leaderOf(cluster.state(one)) === leader)
-    const atFollower = connect(cluster, one)
-    const atLeader = connect(cluster, leader)
-    atFollower.take([awaitLeader(other)])
-    atLeader.take([awaitLeader(other)])
-    assert.deepStrictEqual(
-      [placesIn(atFollower.answers), placesIn(atLeader.answers)],
-      [[addressOf(leader)], [""]]
-    )
-  })
+clientTest(
+  "AwaitLeader is answered immediately if the node that it names is not the leader",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const [one, other] = cluster.nodeIds.filter((nodeId) => nodeId !== leader) as [NodeId, NodeId]
+      yield* cluster.until("all know the leader", () => leaderOf(cluster.state(one)) === leader)
+      const atFollower = connect(cluster, one)
+      const atLeader = connect(cluster, leader)
+      atFollower.take([awaitLeader(other)])
+      atLeader.take([awaitLeader(other)])
+      assert.deepStrictEqual(
+        [addressesIn(atFollower.answers), addressesIn(atLeader.answers)],
+        [[addressOf(leader)], [ownAddress]]
+      )
+    })
 )
 
 clientTest(
-  "the leader answers AwaitLeader as soon as it knows the next leader",
+  "if AwaitLeader names the current leader, followers answer it only when they know the next one",
   { size: 3 },
   (cluster, remote) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const others = cluster.nodeIds.filter((nodeId) => nodeId !== leader)
       const connections = others.map((nodeId) => connect(cluster, nodeId))
-      const left = connect(cluster, others[0]!)
-      for (const { take } of [...connections, left]) take([awaitLeader(leader)])
+      const disconnecting = connect(cluster, others[0]!)
+      for (const { take } of [...connections, disconnecting]) take([awaitLeader(leader)])
       yield* cluster.advance("2 seconds")
       assert.deepStrictEqual(
         connections.map(({ answers }) => answers),
         [[], []]
       )
-      left.end()
+
+      // One client disconnects before the leader changes, and must get no answer.
+      disconnecting.end()
       yield* remote.kill(leader)
       for (const [at, nodeId] of others.entries()) {
         yield* cluster.until(`${nodeId} has answered`, () => connections[at]!.answers.length === 1)
       }
       const next = yield* cluster.awaitLeader()
       assert.deepStrictEqual(
-        connections.map(({ answers }) => placesIn(answers)),
-        others.map((nodeId) => [nodeId === next ? "" : addressOf(next)])
+        connections.map(({ answers }) => addressesIn(answers)),
+        others.map((nodeId) => [nodeId === next ? ownAddress : addressOf(next)])
       )
-      assert.deepStrictEqual(left.answers, [])
+      assert.deepStrictEqual(disconnecting.answers, [])
     })
 )
 
 clientTest(
-  "a leader whose disk has failed does not answer AwaitLeader as the leader",
+  "a leader whose disk has failed answers both a waiting and a new AwaitLeader with StorageFailure",
   { size: 3 },
   (cluster) =>
     Effect.gen(function* () {
@@ -300,12 +340,12 @@ clientTest(
       yield* Effect.ignore(cluster.drive(cluster.methods(leader).Append({ text: "x" })))
       yield* cluster.until("the query that waits is answered", () => answers.length === 1)
       take([awaitLeader(other)])
-      assert.deepStrictEqual(placesIn(answers), ["StorageFailure", "StorageFailure"])
+      assert.deepStrictEqual(addressesIn(answers), ["StorageFailure", "StorageFailure"])
     })
 )
 
 clientTest(
-  "a follower whose disk has failed does not redirect clients to the leader of that time",
+  "a follower whose disk has failed no longer names a leader in its handshake",
   { size: 3 },
   (cluster) =>
     Effect.gen(function* () {
@@ -335,10 +375,8 @@ clientTest(
       take([query(1)])
       yield* cluster.until("it is answered", () => answers.length === 1)
       const [answer] = answers
-      assert.strictEqual(
-        answer?._tag === "Done" ? Tally.internals.machine.decodeAnswer("Count", answer.bytes).value : answer,
-        2
-      )
+      assert(answer?._tag === "Done", `expected Done, but got ${JSON.stringify(answer)}`)
+      assert.strictEqual(Tally.internals.machine.decodeAnswer("Count", answer.bytes).value, 2)
     })
 )
 
@@ -350,18 +388,24 @@ clientTest(
       const leader = yield* cluster.awaitLeader()
       const times = { _tag: "Times", text: "x".repeat(100_000) }
       const large = Tally.internals.machine.query.encode(times)
-      const greedy = connect(cluster, leader, () => "Later")
-      const send = (client: typeof greedy, id: number) =>
+      const notReading = connect(cluster, leader, () => "Later")
+      const sendLargeQuery = (client: typeof notReading, id: number) =>
         client.take([{ _tag: "Query", id, consistency: "stale", query: large }])
-      for (let id = 1; id <= 11; id++) send(greedy, id)
-      assert.deepStrictEqual(tagsOf(greedy.answers), [[11, "Overloaded"]])
+
+      // Ten queries of 100 kB reach `maxUncommittedBytes`, which also limits the pending queries of a node.
+      for (let id = 1; id <= 11; id++) sendLargeQuery(notReading, id)
+      assert.deepStrictEqual(outcomesOf(notReading.answers), [[11, "Overloaded"]])
+
+      // Each connection may have 64 KiB of queries regardless of that limit (`reservedQueryBytes`).
       const other = connect(cluster, leader)
       other.take([query(1)])
       yield* cluster.until("the small query is answered", () => other.answers.length === 1)
-      greedy.end()
+
+      // When the first client disconnects, there is room for large queries again.
+      notReading.end()
       yield* cluster.advance(1)
-      send(other, 2)
-      assert.deepStrictEqual(tagsOf(other.answers), [
+      sendLargeQuery(other, 2)
+      assert.deepStrictEqual(outcomesOf(other.answers), [
         [1, "Done"],
         [2, "Done"]
       ])
