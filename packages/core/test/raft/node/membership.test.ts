@@ -1,5 +1,14 @@
 /**
- * Whole clusters that change their members (paper, section 6; thesis, chapter 4).
+ * Tests changes of membership (Raft paper, section 6; thesis, chapter 4), and that processes outside the
+ * cluster cannot disturb it.
+ *
+ * The nodes are real, and run on virtual time with a simulated network and disks. Their state machine is a
+ * list of texts, to which `Append` adds one. A cluster begins with `size` voters, named n1, n2 and so on. Its
+ * `spares` get the next ids, and are running nodes that wait to be added. `cluster.nodeIds` has both.
+ *
+ * `cluster.at(nodeId)` calls the state machine through that node, or through any node if none is given.
+ * `cluster.drive` lets time pass until an effect ends. `cluster.until` fails the test if its condition does
+ * not come true, so it is also an assertion.
  */
 import { storeOf } from "@effect-raft/scripted/Build"
 import { assert } from "@effect/vitest"
@@ -7,6 +16,7 @@ import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Metric from "effect/Metric"
 import * as Result from "effect/Result"
+import * as Configurations from "../../../src/internal/raft/consensus/Configurations.ts"
 import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
 import * as Membership from "../../../src/internal/raft/model/Membership.ts"
 import type { MembershipChange } from "../../../src/internal/raft/model/Membership.ts"
@@ -18,16 +28,22 @@ import { clusterTest, type JournalCluster } from "../../../../../tests/support/C
 import { proposeMany } from "../../support/SnapshotKit.ts"
 import * as PeerMessage from "../../../src/internal/machines/model/PeerMessage.ts"
 
-const id = (name: string) => NodeId.make(name)
+const n1 = NodeId.make("n1")
+const n2 = NodeId.make("n2")
+const n4 = NodeId.make("n4")
+const n5 = NodeId.make("n5")
+const n6 = NodeId.make("n6")
+/** No node with this id is running in any test. */
+const n9 = NodeId.make("n9")
 
-const add = (nodeId: NodeId): MembershipChange => ({
+const addLearner = (nodeId: NodeId): MembershipChange => ({
   _tag: "AddLearner",
   nodeId,
   address: `memory:${nodeId}`
 })
 
 /** Has the leader make a change, and lets time pass until it is committed. */
-const change = (cluster: JournalCluster, wanted: MembershipChange) =>
+const commitChange = (cluster: JournalCluster, wanted: MembershipChange) =>
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
     return yield* cluster.drive(cluster.node(leader).changeMembership(wanted))
@@ -35,14 +51,15 @@ const change = (cluster: JournalCluster, wanted: MembershipChange) =>
 
 const votersOf = (membership: Membership.Membership) => membership.voters.map((member) => member.id).sort()
 
-/** A learner that the leader has seen catch up. */
+/** Adds a node as a learner, and waits until it is ready to be promoted. */
 const join = (cluster: JournalCluster, nodeId: NodeId) =>
   Effect.gen(function* () {
-    yield* change(cluster, add(nodeId))
-    yield* caughtUp(cluster, nodeId)
+    yield* commitChange(cluster, addLearner(nodeId))
+    yield* awaitCaughtUp(cluster, nodeId)
   })
 
-const caughtUp = (cluster: JournalCluster, nodeId: NodeId) =>
+/** Waits until the leader knows that the node has all committed entries, and has begun to apply them. */
+const awaitCaughtUp = (cluster: JournalCluster, nodeId: NodeId) =>
   cluster.until(`${nodeId} has caught up`, () => {
     const [leader] = cluster.leaders()
     if (leader === undefined) return false
@@ -57,18 +74,21 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       yield* cluster.at().Append({ text: "before" })
-      for (const spare of [id("n4"), id("n5")]) {
+      for (const spare of [n4, n5]) {
         yield* join(cluster, spare)
-        yield* change(cluster, { _tag: "Promote", nodeId: spare })
+        yield* commitChange(cluster, { _tag: "Promote", nodeId: spare })
         yield* cluster.at().Append({ text: `with ${spare}` })
       }
-      for (const gone of [id("n1"), id("n2")]) {
-        yield* change(cluster, { _tag: "Remove", nodeId: gone })
-        yield* cluster.at(id("n4")).Append({ text: `without ${gone}` })
+      const grown = cluster.state(yield* cluster.awaitLeader()).membership
+      assert.deepStrictEqual(votersOf(grown), ["n1", "n2", "n3", "n4", "n5"])
+
+      for (const gone of [n1, n2]) {
+        yield* commitChange(cluster, { _tag: "Remove", nodeId: gone })
+        yield* cluster.at(n4).Append({ text: `without ${gone}` })
       }
       const leader = yield* cluster.awaitLeader()
       assert.deepStrictEqual(votersOf(cluster.state(leader).membership), ["n3", "n4", "n5"])
-      assert.deepStrictEqual(yield* cluster.read((journal) => journal, id("n5")), [
+      assert.deepStrictEqual(yield* cluster.read((journal) => journal, n5), [
         "before",
         "with n4",
         "with n5",
@@ -78,26 +98,38 @@ clusterTest(
     })
 )
 
-for (const [title, bytesPerSecond, isPromoted] of [
-  ["is promoted if it keeps up with the writes", 1_000_000, true],
-  ["is not promoted if its link is slower than the writes", 80_000, false]
-] as const)
+// The test writes 100 kB a second, so at least 15 kB are always unacknowledged at a round trip of 150 ms.
+// That is more than `maxPromotionLagBytes`, so only keeping up with the writes can qualify the learner.
+for (const { outcome, bytesPerSecond, isPromoted } of [
+  { outcome: "is promoted if it keeps up with the writes", bytesPerSecond: 1_000_000, isPromoted: true },
+  {
+    outcome: "is not promoted if its link is slower than the writes",
+    bytesPerSecond: 80_000,
+    isPromoted: false
+  }
+])
   clusterTest(
-    `at a round trip of 150 ms, a learner ${title}`,
+    `at a round trip of 150 ms, a learner ${outcome}`,
     { size: 1, spares: 1, config: { electionTimeoutMillis: 500, maxPromotionLagBytes: 4_000 } },
     (cluster) =>
       Effect.gen(function* () {
-        const [leader, nodeId] = [yield* cluster.awaitLeader(), id("n2")]
+        const leader = yield* cluster.awaitLeader()
         cluster.network.configure({
           requestDelayMillis: [75, 75],
           replyDelayMillis: [75, 75],
           inOrder: true,
           bytesPerSecond
         })
-        const isVoter = () => Membership.isVoter(cluster.state(leader).membership, nodeId)
+        const isVoter = () => Membership.isVoter(cluster.state(leader).membership, n2)
         yield* cluster.at(leader).Append({ text: "first" })
-        yield* change(cluster, { _tag: "AddLearner", nodeId, address: "memory:n2", autoPromote: true })
-        // 100 kB a second, so 15 kB are always unacknowledged.
+        yield* commitChange(cluster, {
+          _tag: "AddLearner",
+          nodeId: n2,
+          address: "memory:n2",
+          autoPromote: true
+        })
+
+        // Write 2 kB every 20 ms, for at most 4 s.
         for (let count = 0; count < 200 && !isVoter(); count++) {
           yield* cluster.at(leader).Append({ text: "x".repeat(2_000) })
           yield* cluster.advance(20)
@@ -112,24 +144,28 @@ clusterTest(
   { size: 3, spares: 3 },
   (cluster) =>
     Effect.gen(function* () {
-      const fresh = [id("n4"), id("n5"), id("n6")]
+      const newVoters = [n4, n5, n6]
       yield* cluster.at().Append({ text: "before" })
-      for (const spare of fresh) yield* join(cluster, spare)
-      const after = yield* change(cluster, {
+      for (const spare of newVoters) yield* join(cluster, spare)
+      const membership = yield* commitChange(cluster, {
         _tag: "ReplaceVoters",
-        voters: fresh,
+        voters: newVoters,
         mayRemove: cluster.nodeIds
       })
-      assert.deepStrictEqual([after._tag, votersOf(after), after.learners], ["Simple", fresh, []])
-      yield* cluster.awaitLeader({ among: fresh })
+      assert.strictEqual(membership._tag, "Simple")
+      assert.deepStrictEqual(votersOf(membership), newVoters)
+      assert.deepStrictEqual(membership.learners, [])
+
+      // The new voters have the data, and work without the three old ones.
+      yield* cluster.awaitLeader({ among: newVoters })
       for (const gone of cluster.nodeIds.slice(0, 3)) yield* cluster.stop(gone)
-      yield* cluster.at(id("n5")).Append({ text: "after" })
-      assert.deepStrictEqual(yield* cluster.read((journal) => journal, id("n6")), ["before", "after"])
+      yield* cluster.at(n5).Append({ text: "after" })
+      assert.deepStrictEqual(yield* cluster.read((journal) => journal, n6), ["before", "after"])
     })
 )
 
 clusterTest(
-  "a joining node takes no snapshot at an index for which it does not know the members",
+  "a node that joins while snapshots are frequent ends up with a snapshot that names the initial voters",
   {
     size: 3,
     spares: 1,
@@ -138,12 +174,13 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
+      // `proposeMany` appends this many texts, which is enough for a snapshot before and after n4 joins.
       yield* proposeMany(cluster, 8, leader)
-      // It receives the whole log, which does not contain the initial members.
-      yield* join(cluster, id("n4"))
+      yield* join(cluster, n4)
       yield* proposeMany(cluster, 8, leader)
-      yield* cluster.until("it has a snapshot", () => cluster.state(id("n4")).snapshot !== undefined)
-      const { snapshot } = cluster.state(id("n4"))
+      yield* cluster.until("n4 has a snapshot", () => cluster.state(n4).snapshot !== undefined)
+      // No entry of the log contains the initial voters, so n4 must have learned them in another way.
+      const { snapshot } = cluster.state(n4)
       assert.deepStrictEqual(
         snapshot?.membership.voters.map((voter) => voter.id),
         ["n1", "n2", "n3"]
@@ -153,8 +190,8 @@ clusterTest(
 
 clusterTest("a learner with autoPromote becomes a voter by itself", { size: 3, spares: 1 }, (cluster) =>
   Effect.gen(function* () {
-    yield* change(cluster, { ...add(id("n4")), autoPromote: true } as MembershipChange)
-    yield* cluster.until("n4 votes", () => Membership.isVoter(cluster.state(id("n4")).membership, id("n4")))
+    yield* commitChange(cluster, { ...addLearner(n4), autoPromote: true } as MembershipChange)
+    yield* cluster.until("n4 votes", () => Membership.isVoter(cluster.state(n4).membership, n4))
   })
 )
 
@@ -168,10 +205,12 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       for (let i = 0; i < 20; i++) yield* cluster.at().Append({ text: `${i}` })
-      yield* join(cluster, id("n4"))
-      yield* change(cluster, { _tag: "Promote", nodeId: id("n4") })
-      assert.isAbove(cluster.state(id("n4")).snapshot?.lastIndex ?? 0, 0)
-      assert.lengthOf(yield* cluster.read((journal) => journal, id("n4")), 20)
+      yield* join(cluster, n4)
+      yield* commitChange(cluster, { _tag: "Promote", nodeId: n4 })
+      assert.isAbove(cluster.state(n4).snapshot?.lastIndex ?? 0, 0)
+      assert.lengthOf(yield* cluster.read((journal) => journal, n4), 20)
+      // The snapshot came from the leader, because n4 has not applied all of these commands itself.
+      assert.isBelow(cluster.applied(n4).filter(({ kind }) => kind === "Command").length, 20)
     })
 )
 
@@ -184,9 +223,16 @@ clusterTest(
   },
   (cluster) =>
     Effect.gen(function* () {
-      yield* join(cluster, id("n4"))
-      yield* change(cluster, { _tag: "Promote", nodeId: id("n4") })
+      yield* join(cluster, n4)
+      yield* commitChange(cluster, { _tag: "Promote", nodeId: n4 })
       for (let i = 0; i < 10; i++) yield* cluster.at().Append({ text: `${i}` })
+      yield* cluster.until("no log has a configuration entry any more", () =>
+        cluster.nodeIds.every((nodeId) => {
+          const { configurations, log } = cluster.state(nodeId)
+          return Configurations.latest(configurations).index <= log.base.index
+        })
+      )
+
       for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId)
       for (const nodeId of cluster.nodeIds) yield* cluster.start(nodeId)
       yield* cluster.awaitLeader()
@@ -200,7 +246,7 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      yield* change(cluster, { _tag: "Remove", nodeId: leader })
+      yield* commitChange(cluster, { _tag: "Remove", nodeId: leader })
       const next = yield* cluster.awaitLeader({
         among: cluster.nodeIds.filter((nodeId) => nodeId !== leader)
       })
@@ -215,11 +261,13 @@ clusterTest(
   { size: 3, spares: 2 },
   (cluster) =>
     Effect.gen(function* () {
-      const fresh = [id("n4"), id("n5")]
-      for (const spare of fresh) yield* join(cluster, spare)
+      // The leader begins a change that replaces itself by the two spares.
+      const spares = [n4, n5]
+      for (const spare of spares) yield* join(cluster, spare)
       const leader = yield* cluster.awaitLeader()
-      const wanted = [...fresh, ...cluster.nodeIds.slice(0, 3).filter((nodeId) => nodeId !== leader)]
-      const asked = yield* Effect.forkChild(
+      const followers = cluster.nodeIds.slice(0, 3).filter((nodeId) => nodeId !== leader)
+      const wanted = [...spares, ...followers]
+      const request = yield* Effect.forkChild(
         Effect.result(
           cluster
             .node(leader)
@@ -227,18 +275,21 @@ clusterTest(
         ),
         { startImmediately: true }
       )
-      // All nodes have the entry, and the leader crashes before their answers arrive.
+
+      // All nodes get the entry, but their answers are lost, and then the leader crashes.
       for (const peer of cluster.nodeIds) cluster.network.cut({ from: peer, to: leader })
       yield* cluster.until("all nodes have the joint membership", () =>
         cluster.nodeIds.every((nodeId) => cluster.state(nodeId).membership._tag === "Joint")
       )
       yield* cluster.kill(leader)
-      const outcome = yield* Fiber.join(asked)
+      const outcome = yield* Fiber.join(request)
       assert.isTrue(Result.isFailure(outcome) && outcome.failure.reason._tag === "OutcomeUnknown")
+
+      // Nobody repeats the request.
       yield* cluster.until("the joint membership has ended", () =>
         wanted.every((nodeId) => cluster.state(nodeId).membership._tag === "Simple")
       )
-      assert.deepStrictEqual(votersOf(cluster.state(id("n4")).membership), wanted.toSorted())
+      assert.deepStrictEqual(votersOf(cluster.state(n4).membership), wanted.toSorted())
     })
 )
 
@@ -249,22 +300,28 @@ clusterTest(
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       yield* cluster.at(leader).Append({ text: "before" })
+      // The isolated leader appends the change, which takes effect there without being committed.
       cluster.network.isolate(leader)
-      const asked = yield* Effect.forkChild(
-        Effect.result(cluster.node(leader).changeMembership(add(id("n4")))),
+      const request = yield* Effect.forkChild(
+        Effect.result(cluster.node(leader).changeMembership(addLearner(n4))),
         {
           startImmediately: true
         }
       )
       yield* cluster.until(
-        "it is in force there",
+        "the isolated leader has the learner",
         () => cluster.state(leader).membership.learners.length === 1
       )
+
+      // The others elect a new leader, whose log replaces that entry.
       const others = cluster.nodeIds.filter((nodeId) => nodeId !== leader)
       yield* cluster.at(yield* cluster.awaitLeader({ among: others })).Append({ text: "elsewhere" })
       cluster.network.heal()
-      yield* cluster.until("it is undone", () => cluster.state(leader).membership.learners.length === 0)
-      const outcome = yield* Fiber.join(asked)
+      yield* cluster.until(
+        "the change is undone",
+        () => cluster.state(leader).membership.learners.length === 0
+      )
+      const outcome = yield* Fiber.join(request)
       assert.isTrue(Result.isFailure(outcome) && outcome.failure.outcome === "unknown")
     })
 )
@@ -274,21 +331,30 @@ clusterTest(
   { size: 3, spares: 2 },
   (cluster) =>
     Effect.gen(function* () {
-      const [n4, n5] = [id("n4"), id("n5")]
       const leader = yield* cluster.awaitLeader()
       const away = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      const previous = cluster.nodeIds.slice(0, 3).filter((nodeId) => nodeId !== away)
+      const replaced = cluster.nodeIds.slice(0, 3).filter((nodeId) => nodeId !== away)
+
+      // While one voter is down, n4 and n5 replace the other two.
       yield* cluster.stop(away)
       for (const spare of [n4, n5]) yield* join(cluster, spare)
-      yield* change(cluster, { _tag: "ReplaceVoters", voters: [away, n4, n5], mayRemove: cluster.nodeIds })
+      yield* commitChange(cluster, {
+        _tag: "ReplaceVoters",
+        voters: [away, n4, n5],
+        mayRemove: cluster.nodeIds
+      })
       yield* cluster.awaitLeader({ among: [n4, n5] })
-      for (const gone of previous) yield* cluster.stop(gone)
+      for (const gone of replaced) yield* cluster.stop(gone)
+
+      // It returns, and none of the members that it knows is running.
       yield* cluster.start(away)
       yield* cluster.at(n4).Append({ text: "all are there" })
+
+      // Without the leader, an election and a commit both need the voter that has returned.
       yield* cluster.kill(yield* cluster.awaitLeader())
       yield* cluster.at(away).Append({ text: "with its vote" })
-      const left = [n4, n5].find((nodeId) => cluster.isUp(nodeId))!
-      assert.deepStrictEqual(yield* cluster.read((journal) => journal, left), [
+      const survivor = [n4, n5].find((nodeId) => cluster.isUp(nodeId))!
+      assert.deepStrictEqual(yield* cluster.read((journal) => journal, survivor), [
         "all are there",
         "with its vote"
       ])
@@ -301,30 +367,37 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       yield* cluster.at().Append({ text: "before" })
-      const last = { lastLogIndex: LogIndex.plus(LogIndex.zero, 9), lastLogTerm: Term.zero }
-      const term = (Number.MAX_SAFE_INTEGER - 1) as Term.Term
+
+      const hugeTerm = (Number.MAX_SAFE_INTEGER - 1) as Term.Term
       for (const nodeId of cluster.nodeIds) {
-        const vote: RaftMessage = {
+        // A node that adopted and stored this term would have almost no terms left for elections. The flag
+        // `leadershipTransfer` makes a node consider the request although it has a leader.
+        const voteRequest: RaftMessage = {
           _tag: "RequestVote",
           candidateStoreId: storeOf("n9"),
-          term,
+          term: hugeTerm,
           wallMillis: 0,
-          ...last,
+          lastLogIndex: LogIndex.plus(LogIndex.zero, 9),
+          lastLogTerm: Term.zero,
           leadershipTransfer: true
         }
-        cluster.network.inject(FaultyPeer.id, nodeId, vote)
-        const { currentTerm } = cluster.state(nodeId)
-        const head = { prevLogIndex: LogIndex.zero, prevLogTerm: Term.zero, leaderCommit: LogIndex.zero }
-        const append = {
+        // `inject` delivers a message as if it came from the given sender, here a non-member.
+        cluster.network.inject(FaultyPeer.id, nodeId, voteRequest)
+
+        // This message claims that the current term has a second leader.
+        const heartbeat: RaftMessage = {
           _tag: "AppendEntries",
-          term: currentTerm,
+          term: cluster.state(nodeId).currentTerm,
           clockSkewSeconds: 0,
-          ...head,
+          prevLogIndex: LogIndex.zero,
+          prevLogTerm: Term.zero,
+          leaderCommit: LogIndex.zero,
           blocks: [],
           round: 0
-        } as const
-        cluster.network.inject(FaultyPeer.id, nodeId, append)
+        }
+        cluster.network.inject(FaultyPeer.id, nodeId, heartbeat)
       }
+
       yield* cluster.advance("1 second")
       for (const nodeId of cluster.nodeIds) yield* cluster.restart(nodeId)
       yield* cluster.at().Append({ text: "after" })
@@ -332,6 +405,10 @@ clusterTest(
     })
 )
 
+/**
+ * The messages with digests that the nodes of the next test have sent. A _digest_ is a hash of a state, with
+ * which nodes check that their states are equal.
+ */
 const stateDigests: Array<Extract<PeerMessage.PeerMessage, { readonly _tag: "StateDigest" }>> = []
 
 clusterTest(
@@ -345,22 +422,25 @@ clusterTest(
   },
   (cluster) =>
     Effect.gen(function* () {
-      const differences = Effect.map(Metric.snapshot, (series) =>
+      const differenceCounters = Effect.map(Metric.snapshot, (series) =>
         series.filter(({ id }) => id === "raft_state_differences_total").map(({ state }) => state)
       )
-      const before = yield* differences
+      const before = yield* differenceCounters
       yield* cluster.at().Append({ text: "x" })
+      // Each of the three nodes sends its digests to two peers.
       yield* cluster.until("the digests were sent", () => stateDigests.length >= 6)
-      const last = stateDigests.at(-1)!
-      const digests = last.digests.map((each) => ({ ...each, digest: each.digest + 1 }))
+
+      // A non-member sends every node a real message whose digests it has changed.
+      const genuine = stateDigests.at(-1)!
+      const wrongDigests = genuine.digests.map((each) => ({ ...each, digest: each.digest + 1 }))
       for (const nodeId of cluster.nodeIds)
         cluster.network.inject(FaultyPeer.id, nodeId, {
           _tag: "ApplicationMessage",
           term: cluster.state(nodeId).currentTerm,
-          payload: PeerMessage.encode({ ...last, digests })
+          payload: PeerMessage.encode({ ...genuine, digests: wrongDigests })
         })
       yield* cluster.advance("100 millis")
-      assert.deepStrictEqual(yield* differences, before)
+      assert.deepStrictEqual(yield* differenceCounters, before)
     })
 )
 
@@ -370,7 +450,9 @@ clusterTest("a node that was removed while it was away does not disturb the othe
     const away = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
     cluster.network.isolate(away)
     yield* cluster.advance("1 second")
-    yield* change(cluster, { _tag: "Remove", nodeId: away })
+    yield* commitChange(cluster, { _tag: "Remove", nodeId: away })
+
+    // The node returns, and still believes that it is a voter.
     const { currentTerm } = cluster.state(leader)
     cluster.network.heal()
     yield* cluster.advance("10 seconds")
@@ -383,13 +465,14 @@ clusterTest(
   "a node that has received its removal no longer becomes a candidate",
   {
     size: 3,
+    // Without these protections, an election by the removed node would depose the leader.
     config: { preVote: false, checkQuorum: false }
   },
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       const removed = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      yield* change(cluster, { _tag: "Remove", nodeId: removed })
+      yield* commitChange(cluster, { _tag: "Remove", nodeId: removed })
       yield* cluster.advance("10 seconds")
       assert.deepStrictEqual(cluster.leaders(), [leader])
       assert.isFalse(Membership.isMember(cluster.state(removed).membership, removed))
@@ -400,8 +483,8 @@ clusterTest(
 clusterTest("a change at a follower fails with the id of the leader", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
-    const other = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-    const error = yield* Effect.flip(cluster.drive(cluster.node(other).changeMembership(add(id("n9")))))
+    const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+    const error = yield* Effect.flip(cluster.drive(cluster.node(follower).changeMembership(addLearner(n9))))
     assert.deepInclude(error, { _tag: "RaftError" })
     assert.isTrue(
       error._tag === "RaftError" && error.reason._tag === "NotLeader" && error.reason.leader === leader
@@ -410,7 +493,7 @@ clusterTest("a change at a follower fails with the id of the leader", { size: 3 
 )
 
 clusterTest(
-  "a change also ends at a leader that does not know that it is isolated",
+  "a change at an isolated leader that never steps down times out with an unknown outcome",
   {
     size: 3,
     config: { checkQuorum: false, requestTimeoutMillis: 1000 }
@@ -419,9 +502,9 @@ clusterTest(
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       cluster.network.isolate(leader)
-      const outcome = yield* Effect.flip(
-        cluster.drive(cluster.node(leader).changeMembership(add(id("n9"))), { within: "2 seconds" })
+      const error = yield* Effect.flip(
+        cluster.drive(cluster.node(leader).changeMembership(addLearner(n9)), { within: "2 seconds" })
       )
-      assert.isTrue(outcome._tag === "RaftError" && outcome.reason._tag === "OutcomeUnknown")
+      assert.isTrue(error._tag === "RaftError" && error.reason._tag === "OutcomeUnknown")
     })
 )

@@ -1,4 +1,8 @@
-/** Messages that wait for a write. */
+/**
+ * Tests the `Outbox` on its own. It holds a message back until the write on which the message depends is
+ * durable. Writes are numbered, and `release(actions, durableSeq)` takes new messages together with the
+ * number of the last durable write.
+ */
 import { assert, it } from "@effect/vitest"
 import type { SendWhenDurable } from "../../../src/internal/raft/consensus/Action.ts"
 import { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
@@ -6,18 +10,30 @@ import type { RaftMessage } from "../../../src/internal/raft/model/RaftMessage.t
 import { Outbox } from "../../../src/internal/raft/node/Outbox.ts"
 import * as Build from "../../support/consensus/Build.ts"
 
-it("keeps one answer for each write while a disk hangs, however many heartbeats ask", () => {
+/** A follower's answer to the heartbeat with the number `round`. */
+const acknowledgement = (round: number) => Build.accepted({ term: 1, match: 0, round })
+
+const sendAfterWrite = (writeSeq: number, message: RaftMessage): SendWhenDurable => ({
+  _tag: "SendWhenDurable",
+  writeSeq,
+  to: NodeId.make("n1"),
+  message
+})
+
+it("while a disk hangs, only the latest acknowledgement for each pending write is kept", () => {
   const sent: Array<RaftMessage> = []
-  const outbox = new Outbox((_to, message) => void sent.push(message))
-  const answer = (writeSeq: number, round: number): SendWhenDurable => ({
-    _tag: "SendWhenDurable",
-    writeSeq,
-    to: NodeId.make("n1"),
-    message: Build.accepted({ term: 1, match: 0, round })
+  const outbox = new Outbox((_to, message) => {
+    sent.push(message)
   })
-  for (let round = 1; round <= 100; round++) outbox.release([answer(5, round), answer(6, round)], 4)
+
+  // The disk hangs after write 4. Each of 100 heartbeats produces acknowledgements for writes 5 and 6.
+  for (let round = 1; round <= 100; round++) {
+    const actions = [sendAfterWrite(5, acknowledgement(round)), sendAfterWrite(6, acknowledgement(round))]
+    outbox.release(actions, 4)
+  }
   assert.deepStrictEqual(sent, [])
-  const last = Build.accepted({ term: 1, match: 0, round: 100 })
+
+  // Both writes become durable.
   outbox.release([], 6)
-  assert.deepStrictEqual(sent, [last, last])
+  assert.deepStrictEqual(sent, [acknowledgement(100), acknowledgement(100)])
 })

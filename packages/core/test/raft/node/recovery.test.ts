@@ -1,4 +1,10 @@
-/** What a node makes of its store when it starts, before it sends any message. */
+/**
+ * Tests `Recovery`, which builds a node's first state from its store before the node sends any message. No
+ * node runs: each test recovers several times from one store in memory, as successive starts of a node
+ * would.
+ *
+ * Besides the log, a store holds an _identity_, which has the ids of the store and of its cluster.
+ */
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Lease from "../../../src/internal/raft/consensus/Lease.ts"
@@ -10,13 +16,17 @@ import * as Build from "../../support/consensus/Build.ts"
 import { index, term } from "../../support/consensus/Harness.ts"
 
 const owner = { clusterName: "test", groupId: "main", nodeId: "n1" }
+/** The clocks and the random number that the rules get. No time passes in these tests. */
 const readings = { nowMillis: 0, wallMillis: 0, jitter: 0 }
+/** Gives a test its own store, which is empty at first. */
 const inMemory = Effect.provide(MemoryStorage.layer)
 const openStore = RaftStorage.use((storage) => storage.open(owner))
 
 /** Starts the only member of a cluster, which crashes right after its recovery. */
 const start = Effect.fnUntraced(function* (given: {
+  /** Whether the store reports that it keeps its data only in memory. */
   readonly isVolatile?: boolean
+  /** The snapshot that the node finds, as after a restore from a backup. */
   readonly snapshot?: Recovery.Prepared["snapshot"]
 }) {
   const { isVolatile = false, snapshot } = given
@@ -27,9 +37,11 @@ const start = Effect.fnUntraced(function* (given: {
     store: { ...(yield* Recovery.openStore(owner)), isVolatile },
     prepared: { snapshot, committed: 0, identity: {}, needsCheck: false }
   }
-  return yield* Recovery.recover(options, 0, readings)
+  const firstRequestId = 0
+  return yield* Recovery.recover(options, firstRequestId, readings)
 }, Effect.scoped)
 
+/** Writes three entries of term 1 directly to the store. */
 const writeLog = Effect.flatMap(openStore, (store) =>
   store.write({ hardState: { currentTerm: term(1), votedFor: null }, blocks: Build.blocks([1, 1, 1]) })
 ).pipe(Effect.scoped)
@@ -49,7 +61,9 @@ it.effect("a store that has a log but no identity is refused, because it could j
   }).pipe(inMemory)
 )
 
-it.effect("a node still protects the entries that a leader lacked after its second restart", () =>
+// A contradiction records that a leader lacked entries that are committed on this node, which may therefore
+// have their last copy. A start rebuilds the identity, so only the second restart shows that it was kept.
+it.effect("a stored contradiction survives two restarts, and its index counts as committed", () =>
   Effect.gen(function* () {
     const { identity } = yield* start({})
     const contradiction = { leader: "n2", index: index(3) }
@@ -62,24 +76,34 @@ it.effect("a node still protects the entries that a leader lacked after its seco
   }).pipe(inMemory)
 )
 
-it.effect("a guard keeps an empty node from creating a cluster, but not one that was restored", () =>
-  Effect.gen(function* () {
-    expect((yield* start({})).state.hasCluster).toBe(false)
-    const snapshot = { ...Build.snapshot({ index: 5, term: 1 }), membership: Build.membership({ voters: 1 }) }
-    expect((yield* start({ snapshot })).state).toMatchObject({ hasCluster: true, commitIndex: 5 })
-  }).pipe(
-    inMemory,
-    Effect.provideService(CreationGuard, () => Effect.never)
-  )
+// A `CreationGuard` is a check that a node must pass before it creates a cluster. The one here never ends.
+it.effect(
+  "a creation guard keeps an empty node from creating a cluster, but not a node restored from a backup",
+  () =>
+    Effect.gen(function* () {
+      expect((yield* start({})).state.hasCluster).toBe(false)
+      const snapshot = {
+        ...Build.snapshot({ index: 5, term: 1 }),
+        membership: Build.membership({ voters: 1 })
+      }
+      expect((yield* start({ snapshot })).state).toMatchObject({ hasCluster: true, commitIndex: 5 })
+    }).pipe(
+      inMemory,
+      Effect.provideService(CreationGuard, () => Effect.never)
+    )
 )
 
+// With lease reads, a follower promises its leader not to vote for an election timeout. A starting node must
+// assume that it made this promise just before it went down. Only a new store in memory proves that there was
+// no earlier leader, because an empty directory may mean that a disk was lost.
 it.effect.each([true, false])(
-  "a node waits for a lease that it may have granted, unless its store is new and in memory (in memory: %s)",
+  "with lease reads, a starting node withholds its vote, unless its store is new and in memory (in memory: %s)",
   (isVolatile) =>
     Effect.gen(function* () {
-      const waits = Effect.map(start({ isVolatile }), ({ state }) =>
-        Lease.hasPromisedNotToVote(state, readings)
-      )
-      expect([yield* waits, yield* waits]).toEqual([!isVolatile, true])
+      const first = yield* start({ isVolatile })
+      expect(Lease.hasPromisedNotToVote(first.state, readings)).toBe(!isVolatile)
+
+      const second = yield* start({ isVolatile })
+      expect(Lease.hasPromisedNotToVote(second.state, readings)).toBe(true)
     }).pipe(inMemory)
 )

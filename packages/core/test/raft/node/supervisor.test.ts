@@ -1,4 +1,9 @@
-/** A node stops when any of its fibers fails, and says why. */
+/**
+ * Tests the `Supervisor`, which runs a node's fibers. When any of them fails, the node must stop and say why.
+ *
+ * The first two tests use a supervisor on its own. The last one runs real nodes on virtual time, to show that
+ * their fibers really are supervised.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Logger from "effect/Logger"
@@ -12,24 +17,33 @@ import * as Supervisor from "../../../src/internal/raft/node/Supervisor.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { virtually } from "../../../../../tests/support/ClusterTest.ts"
 import { Journal } from "../../../../../tests/support/fixtures/Journal.ts"
+import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import { sample } from "../../../../../tools/vitest/Scale.ts"
 
-it.effect("the reason is logged, then callers are answered, then the resources are released", () => {
-  const order: Array<string> = []
-  const note = (text: string) => Effect.sync(() => void order.push(text))
-  const logger = Logger.make(({ message }) => void order.push(`logged ${String(message)}`))
-  return Effect.gen(function* () {
-    const supervisor = yield* Supervisor.make(NodeId.make("n1"))
-    yield* Effect.addFinalizer(() => note("released")).pipe(Scope.provide(supervisor.scope))
-    yield* supervisor.watch(() => note("answered"))
-    yield* supervisor.fork("disk", Effect.fail(new StorageFailure({ detail: "no space left" })))
-    assert.strictEqual((yield* Effect.flip(supervisor.failure))._tag, "StorageFailure")
-    assert.match(order[0]!, /^logged Node n1 stops: .* its storage failed: no space left/)
-    assert.deepStrictEqual(order.slice(1), ["answered", "released"])
-  }).pipe(Effect.provide(Logger.layer([logger])))
-})
+it.effect(
+  "when a fiber fails, the reason is logged, then callers are answered, then the resources are released",
+  () => {
+    const order: Array<string> = []
+    const note = (text: string) =>
+      Effect.sync(() => {
+        order.push(text)
+      })
+    const logs = LogCapture.make({ onEntry: ({ text }) => order.push(`logged ${text}`) })
+    return Effect.gen(function* () {
+      const supervisor = yield* Supervisor.make(NodeId.make("n1"))
+      yield* Effect.addFinalizer(() => note("released")).pipe(Scope.provide(supervisor.scope))
+      // `watch` takes the function that answers all waiting callers when the node stops.
+      yield* supervisor.watch(() => note("answered"))
 
-it.effect("a defect in the fiber of a request stops the node", () =>
+      yield* supervisor.fork("disk", Effect.fail(new StorageFailure({ detail: "no space left" })))
+      assert.strictEqual((yield* Effect.flip(supervisor.failure))._tag, "StorageFailure")
+      assert.match(order[0]!, /^logged Node n1 stops: .* its storage failed: no space left/)
+      assert.deepStrictEqual(order.slice(1), ["answered", "released"])
+    }).pipe(Effect.provide(logs.layer))
+  }
+)
+
+it.effect("a defect in a fiber from runFork, such as one that serves a request, stops the node", () =>
   Effect.gen(function* () {
     const supervisor = yield* Supervisor.make(NodeId.make("n1"))
     yield* supervisor.watch(() => Effect.void)
@@ -39,8 +53,8 @@ it.effect("a defect in the fiber of a request stops the node", () =>
 )
 
 /**
- * Runs a cluster in which the first fiber with the name `victim` dies. Returns all names, and why nodes have
- * stopped.
+ * Runs a cluster for 3 s, in which the first fiber with the name `victim` dies at its first step. Returns the
+ * names of all the nodes' fibers, and the reasons for which nodes have stopped, in order.
  */
 const runWithDefectIn = (victim: string | undefined) => {
   const names = new Set<string>()
@@ -49,6 +63,7 @@ const runWithDefectIn = (victim: string | undefined) => {
   // fiber.
   class Saboteur extends Scheduler.MixedScheduler {
     override shouldYield(fiber: Parameters<Scheduler.Scheduler["shouldYield"]>[0]): boolean {
+      // The supervisor puts a fiber's name and node into its log annotations.
       const { fiber: name, nodeId } = fiber.getRef(References.CurrentLogAnnotations)
       const isNew = nodeId !== undefined && typeof name === "string" && !names.has(name)
       if (isNew) names.add(name)
@@ -56,7 +71,11 @@ const runWithDefectIn = (victim: string | undefined) => {
       return super.shouldYield(fiber)
     }
   }
-  const observe = () => ({ onStop: (reason: Stop) => void reasons.push(reason) })
+  const observe = () => ({
+    onStop: (reason: Stop) => {
+      reasons.push(reason)
+    }
+  })
   return virtually(
     "defects",
     Effect.flatMap(TestCluster.make(Journal, { size: 3, seed: "defects", observe }), (cluster) =>
@@ -65,7 +84,7 @@ const runWithDefectIn = (victim: string | undefined) => {
   ).pipe(
     Effect.provideService(Scheduler.Scheduler, new Saboteur()),
     Effect.provide(Logger.layer([])),
-    // The test kit reports a broken invariant as a defect of the test.
+    // The test cluster dies when a node stops with a broken invariant. Here that is expected, so ignore it.
     Effect.exit,
     Effect.as({ names, reasons })
   )
@@ -73,15 +92,18 @@ const runWithDefectIn = (victim: string | undefined) => {
 
 it.effect("a defect in any fiber of a node stops the node with that reason", () =>
   Effect.gen(function* () {
+    // A run without a victim finds the fibers' names. Its nodes stop only because the run ends.
     const { names, reasons } = yield* runWithDefectIn(undefined)
     assert.deepStrictEqual(new Set(reasons.map(({ _tag }) => _tag)), new Set(["ShuttingDown"]))
     assert.includeMembers(
       [...names],
       ["actor", "applier", "logWriter", "heartbeat", "requestVotes", "catchUp", "clientStreams"]
     )
+
+    // Each fiber is the victim of one run. A short run of the suite takes only a sample of them.
     for (const name of sample([...names])) {
-      const [first] = (yield* runWithDefectIn(name)).reasons
-      assert.deepInclude<unknown>(first, { _tag: "InvariantBroken", detail: `a bug in ${name}` }, name)
+      const [firstReason] = (yield* runWithDefectIn(name)).reasons
+      assert.deepInclude<unknown>(firstReason, { _tag: "InvariantBroken", detail: `a bug in ${name}` }, name)
     }
   })
 )

@@ -1,10 +1,18 @@
-/** What a node makes of its peers' introductions and refusals (`raft/peers/Handshakes`). */
+/**
+ * Tests `Handshakes`, which decides to which peers a node talks. At the beginning of each connection, both
+ * nodes send an _introduction_. It names the sender's store, its cluster and its _run_, which is a number
+ * that changes with each start of the process.
+ *
+ * Most tests build the `Handshakes` of n1 alone, and call it as a transport would. `onIntroduced(peer,
+ * introduction, isAlsoConnected)` returns a refusal, or `undefined` if it accepts the peer. `isAlsoConnected`
+ * says that another connection to that peer is open, as when both nodes dial at once.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
-import * as Logger from "effect/Logger"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { Journal } from "../../../../../tests/support/fixtures/Journal.ts"
+import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import * as PeerCheck from "../../../src/internal/raft/consensus/PeerCheck.ts"
 import * as MemoryStorage from "../../../src/internal/raft/memory/MemoryStorage.ts"
 import * as MemoryTransport from "../../../src/internal/raft/memory/MemoryTransport.ts"
@@ -14,10 +22,16 @@ import { home } from "@effect-raft/testing/internal/contracts/StorageContractKit
 import * as Build from "../../support/consensus/Build.ts"
 import { follower } from "../../support/consensus/Harness.ts"
 
-const [n1, n2, stranger] = [Build.id("n1"), Build.id("n2"), Build.id("stranger")]
+const n1 = Build.id("n1")
+const n2 = Build.id("n2")
+const nonMember = Build.id("stranger")
 const membership = Build.membership({ voters: 2 })
+/** The cluster that n1 and n2 have created. */
 const cluster = { id: ClusterIdentity.ClusterId.make("c".repeat(32)), isCreated: true, membership }
 
+/**
+ * n2's introduction from before the cluster was created. The tests override the fields that matter to them.
+ */
 const introduction: ClusterIdentity.Introduction = {
   storeId: Build.storeOf(n2),
   runId: 2,
@@ -31,8 +45,8 @@ const introduction: ClusterIdentity.Introduction = {
   address: null
 }
 
-/** The handshakes of n1, a member of a created cluster unless it is empty. */
-const make = Effect.fnUntraced(function* ({
+/** Makes the `Handshakes` of n1. It is a follower in `cluster`, or has no cluster yet if `isEmpty` is set. */
+const makeHandshakes = Effect.fnUntraced(function* ({
   isEmpty = false,
   onRestart = () => {}
 }: { isEmpty?: boolean; onRestart?: (peer: string) => void } = {}) {
@@ -56,102 +70,134 @@ const make = Effect.fnUntraced(function* ({
   })
 })
 
-it.effect("a peer stays connected although its hello on a second connection is older than the cluster", () =>
-  Effect.gen(function* () {
-    const handshakes = yield* make()
-    const introduce = (changed: Partial<ClusterIdentity.Introduction>, isAlsoConnected: boolean) =>
-      handshakes.onIntroduced(
+/** n2's encoded introduction, with some fields changed. */
+const introductionWith = (changed: Partial<ClusterIdentity.Introduction>) =>
+  ClusterIdentity.encodeIntroduction({ ...introduction, ...changed })
+
+// The values of `isAlsoConnected`.
+const onlyConnection = false
+const secondConnection = true
+
+it.effect(
+  "a peer stays accepted if a second connection brings its introduction from before the cluster existed",
+  () =>
+    Effect.gen(function* () {
+      const handshakes = yield* makeHandshakes()
+      assert.isUndefined(handshakes.onIntroduced(n2, introductionWith({ cluster }), onlyConnection))
+      assert.isUndefined(handshakes.onIntroduced(n2, introductionWith({ cluster: null }), secondConnection))
+      assert.isTrue(handshakes.acceptsMessagesFrom(n2))
+
+      // From a new run, the same introduction is not just late. It means that the peer has lost its data.
+      const refusal = handshakes.onIntroduced(
         n2,
-        ClusterIdentity.encodeIntroduction({ ...introduction, ...changed }),
-        isAlsoConnected
+        introductionWith({ cluster: null, runId: 3 }),
+        onlyConnection
       )
-    assert.isUndefined(introduce({ cluster }, false))
-    assert.isUndefined(introduce({}, true))
-    assert.isTrue(handshakes.acceptsMessagesFrom(n2))
-    assert.include(introduce({ runId: 3 }, false)?.detail, "can only join through the leader")
-  }).pipe(Effect.scoped)
+      assert.include(refusal?.detail, "can only join through the leader")
+    }).pipe(Effect.scoped)
 )
 
 it.effect(
-  "a joining node accepts the leader's messages after it has refused a hello from before the election",
+  "a joining node accepts the leader's messages, although it has refused its late introduction from before the election",
   () =>
     Effect.gen(function* () {
-      const handshakes = yield* make({ isEmpty: true })
-      const hello = (isLeader: boolean) =>
-        ClusterIdentity.encodeIntroduction({ ...introduction, cluster, isLeader })
-      assert.isUndefined(handshakes.onIntroduced(n2, hello(true), false))
-      assert.isDefined(handshakes.onIntroduced(n2, hello(false), true))
+      // An empty node may only join through the leader, so it refuses the second of these.
+      const handshakes = yield* makeHandshakes({ isEmpty: true })
+      const asLeader = introductionWith({ cluster, isLeader: true })
+      const beforeElection = introductionWith({ cluster, isLeader: false })
+      assert.isUndefined(handshakes.onIntroduced(n2, asLeader, onlyConnection))
+      assert.isDefined(handshakes.onIntroduced(n2, beforeElection, secondConnection))
+
+      // The node joins the cluster by saving it.
       yield* handshakes.updateIdentity((identity) => ({ ...identity, cluster }))
       assert.isTrue(handshakes.acceptsMessagesFrom(n2))
     }).pipe(Effect.scoped)
 )
 
-it.effect("a node that keeps dropping a connected peer's messages warns after a while, once a minute", () => {
-  const lines: Array<string> = []
-  const warnings = () =>
-    lines.filter((line) => line.includes("connected to n1 but keeps dropping its messages"))
-  return Effect.gen(function* () {
-    const nodes = yield* TestCluster.make(Journal, { size: 1, spares: 1, seed: "1" })
-    yield* nodes.at().Append({ text: "first" })
-    yield* nodes.disk.hang(nodes.ownerOf(n2))
-    yield* nodes.drive(
-      nodes.node(n1).changeMembership({ _tag: "AddLearner", nodeId: n2, address: "memory:n2" })
-    )
-    const counts = yield* Effect.forEach([4_000, 2_000, 55_000, 5_000], (millis) =>
-      Effect.map(nodes.advance(millis), () => warnings().length)
-    )
-    yield* nodes.disk.repair(nodes.ownerOf(n2))
-    assert.deepStrictEqual(counts, [0, 1, 1, 2])
-  }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => lines.push(String(message)))])))
-})
+it.effect(
+  "a node that keeps dropping a connected peer's messages warns after 5 s, and then once a minute",
+  () => {
+    const logs = LogCapture.make()
+    const countWarnings = () =>
+      logs.lines.filter((line) => line.includes("connected to n1 but keeps dropping its messages")).length
+    return Effect.gen(function* () {
+      // This test runs real nodes. n2 is added while its disk hangs, so it cannot save the cluster's id, and
+      // must drop the leader's messages.
+      const nodes = yield* TestCluster.make(Journal, { size: 1, spares: 1, seed: "1" })
+      yield* nodes.at().Append({ text: "first" })
+      yield* nodes.disk.hang(nodes.ownerOf(n2))
+      yield* nodes.drive(
+        nodes.node(n1).changeMembership({ _tag: "AddLearner", nodeId: n2, address: "memory:n2" })
+      )
 
-it.effect("only a member can tell a node that another process has its id", () =>
-  Effect.gen(function* () {
-    const handshakes = yield* make()
-    const endpoint = yield* (yield* MemoryTransport.make).open({
-      ...home,
-      peers: new Map(),
-      handler: { onMessage: () => undefined, onPeerLost: () => undefined }
-    })
-    const running = yield* Effect.forkChild(Effect.flip(handshakes.run(endpoint)), { startImmediately: true })
-    const { detail, isSecondProcess } = PeerCheck.refuseSecondProcess(
-      { nodeId: n1, introduction },
-      { nodeId: n1, introduction: { ...introduction, runId: 1 } }
-    )
-    handshakes.onRefused(stranger, detail, isSecondProcess)
-    // The text alone stops nobody: the node that refuses a second process gets it too.
-    handshakes.onRefused(n2, detail)
-    yield* Effect.repeat(Effect.yieldNow, { times: 16 })
-    assert.isUndefined(running.pollUnsafe())
-    handshakes.onRefused(n2, detail, isSecondProcess)
-    assert.strictEqual((yield* Fiber.join(running))._tag, "DuplicateNode")
-  }).pipe(Effect.scoped)
+      // The warnings are due after 5 s and 65 s. Count them after 4, 6, 61 and 66 s.
+      const counts = yield* Effect.forEach([4_000, 2_000, 55_000, 5_000], (millis) =>
+        Effect.map(nodes.advance(millis), countWarnings)
+      )
+      yield* nodes.disk.repair(nodes.ownerOf(n2))
+      assert.deepStrictEqual(counts, [0, 1, 1, 2])
+    }).pipe(Effect.provide(logs.layer))
+  }
 )
 
-it.effect("a node remembers a limited number of refused processes", () =>
+it.effect(
+  "a node stops when a member says that another process has its id, but not when a non-member does",
+  () =>
+    Effect.gen(function* () {
+      const handshakes = yield* makeHandshakes()
+      const endpoint = yield* (yield* MemoryTransport.make).open({
+        ...home,
+        peers: new Map(),
+        handler: { onMessage: () => undefined, onPeerLost: () => undefined }
+      })
+      // `run` fails when the node has to stop.
+      const running = yield* Effect.forkChild(Effect.flip(handshakes.run(endpoint)), {
+        startImmediately: true
+      })
+      // This is the refusal of a peer that is already connected to another run of n1.
+      const { detail, isSecondProcess } = PeerCheck.refuseSecondProcess(
+        { nodeId: n1, introduction },
+        { nodeId: n1, introduction: { ...introduction, runId: 1 } }
+      )
+
+      handshakes.onRefused(nonMember, detail, isSecondProcess)
+      // Without the flag, even a member must not stop the node. The transport reports the same text to the
+      // node that refuses a second process.
+      handshakes.onRefused(n2, detail)
+      // Give `run` ample opportunity to fail.
+      yield* Effect.repeat(Effect.yieldNow, { times: 16 })
+      assert.isUndefined(running.pollUnsafe())
+
+      handshakes.onRefused(n2, detail, isSecondProcess)
+      assert.strictEqual((yield* Fiber.join(running))._tag, "DuplicateNode")
+    }).pipe(Effect.scoped)
+)
+
+it.effect("a node that refuses 1,000 different non-members remembers only 100 of them", () =>
   Effect.gen(function* () {
-    const handshakes = yield* make()
+    const handshakes = yield* makeHandshakes()
     for (let count = 0; count < 1000; count++)
       handshakes.onIntroduced(Build.id(`stranger-${count}`), ClusterIdentity.encodeIntroduction(introduction))
     assert.lengthOf(handshakes.refusals(), 100)
   }).pipe(Effect.scoped)
 )
 
-it.effect("a new run of a member is a restart, but a new connection or a refused process is not", () =>
-  Effect.gen(function* () {
-    const restarts: Array<string> = []
-    const handshakes = yield* make({ onRestart: (peer) => void restarts.push(peer) })
-    const introduce = (runId: number, isAlsoConnected: boolean) =>
-      handshakes.onIntroduced(
-        n2,
-        ClusterIdentity.encodeIntroduction({ ...introduction, cluster, runId }),
-        isAlsoConnected
-      )
-    introduce(2, false)
-    introduce(2, false)
-    introduce(3, true)
-    assert.isEmpty(restarts)
-    introduce(4, false)
-    assert.deepStrictEqual(restarts, [n2])
-  }).pipe(Effect.scoped)
+it.effect(
+  "a member's new run is reported as a restart, but its new connection or a refused second process is not",
+  () =>
+    Effect.gen(function* () {
+      const restarts: Array<string> = []
+      const handshakes = yield* makeHandshakes({ onRestart: (peer) => restarts.push(peer) })
+      const introduceRun = (runId: number, isAlsoConnected: boolean) =>
+        handshakes.onIntroduced(n2, introductionWith({ cluster, runId }), isAlsoConnected)
+
+      // Run 2 connects, and connects again. Run 3 is refused, because run 2 is still connected.
+      introduceRun(2, onlyConnection)
+      introduceRun(2, onlyConnection)
+      introduceRun(3, secondConnection)
+      assert.isEmpty(restarts)
+
+      introduceRun(4, onlyConnection)
+      assert.deepStrictEqual(restarts, [n2])
+    }).pipe(Effect.scoped)
 )

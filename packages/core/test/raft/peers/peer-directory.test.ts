@@ -1,6 +1,7 @@
 /**
- * The peers of a node: the members of the last configuration in its log, and previous members that may become
- * members again.
+ * Tests `PeerDirectory`, which tells the transport to which peers a node connects, and at which addresses.
+ * The peers are the members of the last configuration in the log, and those of the previous one for as long
+ * as it may come back into force. No node runs: the tests build the states of n1 by hand.
  */
 import { storeOf } from "@effect-raft/scripted/Build"
 import { ResolvedConfig } from "../../../src/internal/raft/model/ResolvedConfig.ts"
@@ -15,19 +16,21 @@ import * as PeerDirectory from "../../../src/internal/raft/peers/PeerDirectory.t
 import { assert, describe, it } from "@effect/vitest"
 
 const addressOf = (id: string) => `memory:${id}`
+/** A membership of these voters, each at its address from `addressOf`. */
 const voters = (...ids: ReadonlyArray<string>) =>
   Membership.ofVoters(Object.fromEntries(ids.map((id) => [id, addressOf(id)])))
 
-/** The members in n1's options, and three changes in its log at 1, 2 and 3. */
-const atStart = voters("n1", "n2", "n9")
+/** The members in n1's options. */
+const initialMembership = voters("n1", "n2", "n9")
+/** The configurations in n1's log, at the indexes 1, 2 and 3. */
 const changes = [voters("n1", "n2", "n3"), voters("n1", "n2", "n4"), voters("n1", "n4", "n5")]
 
-/** n1 after a restart, without a known commit index. */
+/** The state of n1 after a restart, when it does not know yet which entries are committed. */
 const restarted = NodeState.initial({
   self: NodeId.make("n1"),
   storeId: storeOf(NodeId.make("n1")),
   config: ResolvedConfig.make({}),
-  membership: atStart,
+  membership: initialMembership,
   hardState: { currentTerm: Term.Term.make(1), votedFor: null },
   base: { index: LogIndex.zero, term: Term.zero },
   blocks: [
@@ -49,20 +52,20 @@ const peersOf = (state: NodeState.NodeState): Array<string> =>
   Array.from(PeerDirectory.peers(state).keys()).toSorted()
 
 describe("the peers of a node", () => {
-  it("are the members of the last configuration in its log, committed or not (paper, section 6)", () => {
+  it("include the members of the last configuration in its log, committed or not (paper, section 6)", () => {
     assert.includeMembers(peersOf(restarted), ["n4", "n5"])
   })
 
-  it("are also the members of the previous configuration while the last one may be truncated", () => {
+  it("include the members of the previous configuration while the last one may be truncated", () => {
     assert.include(peersOf(restarted), "n2")
-    const cut = {
+    const withoutLastChange = {
       ...restarted,
       configurations: Configurations.truncateFrom(restarted.configurations, LogIndex.LogIndex.make(3))
     }
-    assert.includeMembers(peersOf(cut), ["n2", "n4"])
+    assert.includeMembers(peersOf(withoutLastChange), ["n2", "n4"])
   })
 
-  it("are not the members of earlier configurations, because only the last change can be uncommitted", () => {
+  it("exclude the members of earlier configurations, because only the last change can be uncommitted", () => {
     assert.deepStrictEqual(peersOf(restarted), ["n2", "n4", "n5"])
   })
 
@@ -71,11 +74,14 @@ describe("the peers of a node", () => {
   })
 
   it("are found without reading earlier configurations, of which a log may hold thousands", () => {
+    // `later` lists the configurations in the log. Reading the first of them fails the test.
     const later = Object.defineProperty([...restarted.configurations.later], 0, {
       get: () => assert.fail("an earlier configuration was read")
     })
     const configurations = { ...restarted.configurations, later }
     assert.deepStrictEqual(peersOf({ ...restarted, configurations }), ["n2", "n4", "n5"])
+
+    // The same holds for `attachedFor`, which finds the newest configuration that contains both nodes.
     assert.strictEqual(
       Configurations.attachedFor(configurations, restarted.self, NodeId.make("n2")),
       later[1]
@@ -85,50 +91,47 @@ describe("the peers of a node", () => {
 
 describe("the address of a peer", () => {
   const n4 = NodeId.make("n4")
-  const atStartOf = new Map([["n4", "new:n4"]])
-  const addressAt = (state: () => NodeState.NodeState) => PeerDirectory.make(state, atStartOf)
+  /** The log has n4 at "memory:n4", but n1 was started with this address for it. */
+  const addressesInOptions = new Map([["n4", "new:n4"]])
+  const makeDirectory = (state: () => NodeState.NodeState) => PeerDirectory.make(state, addressesInOptions)
 
-  it("comes from the options at its start, because all members may return at new addresses", () => {
-    assert.strictEqual(
-      addressAt(() => restarted)
-        .peers()
-        .get(n4),
-      "new:n4"
-    )
+  /** The state `restarted`, after one more configuration has been appended to its log. */
+  const afterChangeTo = (membership: Membership.Membership): NodeState.NodeState => {
+    const { configurations } = restarted
+    const later = [...configurations.later, { index: LogIndex.LogIndex.make(4), membership }]
+    return { ...restarted, membership, configurations: { ...configurations, later } }
+  }
+
+  it("comes from the node's options at first, because all members may have returned at new addresses", () => {
+    const directory = makeDirectory(() => restarted)
+    assert.strictEqual(directory.peers().get(n4), "new:n4")
   })
 
   it("is the one that the peer sent when it was last connected", () => {
-    const directory = addressAt(() => restarted)
+    const directory = makeDirectory(() => restarted)
     directory.onAddress(n4, "newest:n4")
     assert.strictEqual(directory.peers().get(n4), "newest:n4")
   })
 
   it("comes from the log if the member was moved after the start and after its last connection", () => {
     let state = restarted
-    const directory = addressAt(() => state)
+    const directory = makeDirectory(() => state)
     directory.onAddress(n4, "newest:n4")
-    const moved = {
-      index: LogIndex.LogIndex.make(4),
-      membership: Membership.ofVoters({ n1: "n1", n4: "moved:n4" })
-    }
-    const { configurations } = restarted
-    state = {
-      ...restarted,
-      membership: moved.membership,
-      configurations: { ...configurations, later: [...configurations.later, moved] }
-    }
+
+    state = afterChangeTo(Membership.ofVoters({ n1: "n1", n4: "moved:n4" }))
+    // `onTurn` tells the directory the states before and after a change.
     directory.onTurn(restarted, state)
     assert.strictEqual(directory.peers().get(n4), "moved:n4")
   })
 
-  it("comes from the log if the member was removed and added again at the address that the log had", () => {
-    const directory = addressAt(() => restarted)
-    const membership = Membership.ofVoters({ n1: "n1" })
-    const { configurations } = restarted
-    const later = [...configurations.later, { index: LogIndex.LogIndex.make(4), membership }]
-    const without = { ...restarted, membership, configurations: { ...configurations, later } }
-    directory.onTurn(restarted, without)
-    directory.onTurn(without, restarted)
-    assert.strictEqual(directory.peers().get(n4), PeerDirectory.peers(restarted).get(n4))
+  it("comes from the log if the member was removed and added again, even at the same address as before", () => {
+    const directory = makeDirectory(() => restarted)
+    const withoutN4 = afterChangeTo(Membership.ofVoters({ n1: "n1" }))
+    directory.onTurn(restarted, withoutN4)
+    // Going back to the first state stands for adding n4 again.
+    directory.onTurn(withoutN4, restarted)
+
+    const addressInLog = PeerDirectory.peers(restarted).get(n4)
+    assert.strictEqual(directory.peers().get(n4), addressInLog)
   })
 })
