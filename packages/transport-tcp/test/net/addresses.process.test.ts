@@ -1,4 +1,8 @@
-/** Valid and invalid addresses, and the errors for the invalid ones. */
+/**
+ * Which addresses the transport accepts, and how it explains the ones that it rejects. The tests use real
+ * ports on this host. `openNode(transport, id, peers)` opens a node at a transport, and gives it the
+ * addresses of its peers.
+ */
 import { assert, describe, it } from "@effect/vitest"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import * as Effect from "effect/Effect"
@@ -7,7 +11,7 @@ import { a, b, message, portOf, openNode, anyPort } from "../support/Peers.ts"
 import { makeServer } from "../support/ClientLayers.ts"
 
 describe("addresses", () => {
-  it.live("a port in use is reported with an explanation", () =>
+  it.live("listening at a port that is in use fails, and the error says why", () =>
     Effect.gen(function* () {
       const first = yield* TcpTransport.make(anyPort)
       const error = yield* Effect.flip(TcpTransport.make({ listen: first.address }))
@@ -16,42 +20,53 @@ describe("addresses", () => {
     })
   )
 
-  it.live("invalid addresses are reported with an explanation", () =>
+  it.live("listening at a malformed address fails, and the error says what is expected", () =>
     Effect.gen(function* () {
-      const listen = yield* Effect.flip(TcpTransport.make({ listen: "7001" }))
-      assert.match(listen.message, /Cannot listen for peers at 7001: expected host:port/)
-      const bare = yield* Effect.flip(TcpTransport.make({ listen: "::1:7001" }))
-      assert.match(bare.message, /IPv6 addresses must be bracketed/)
-      const site = yield* TcpTransport.make(anyPort)
-      const peer = yield* Effect.flip(openNode(site, a, { b: "nowhere" }))
-      assert.match(peer.message, /Invalid address "nowhere" of node b: expected host:port/)
-      const node = yield* openNode(site, a, {})
-      const changed = yield* Effect.flip(node.setPeers(new Map([[b, "b:99999"]])))
-      assert.match(changed.message, /port must be an integer from 0 through 65535/)
+      const withoutHost = yield* Effect.flip(TcpTransport.make({ listen: "7001" }))
+      assert.match(withoutHost.message, /Cannot listen for peers at 7001: expected host:port/)
+      const withoutBrackets = yield* Effect.flip(TcpTransport.make({ listen: "::1:7001" }))
+      assert.match(withoutBrackets.message, /IPv6 addresses must be bracketed/)
     })
   )
 
-  it.live("those that stand for every address of a machine are not given to other nodes and clients", () =>
+  it.live("a malformed address of a peer is rejected, both when a node opens and when its peers change", () =>
+    Effect.gen(function* () {
+      const transport = yield* TcpTransport.make(anyPort)
+      const openError = yield* Effect.flip(openNode(transport, a, { b: "nowhere" }))
+      assert.match(openError.message, /Invalid address "nowhere" of node b: expected host:port/)
+      const node = yield* openNode(transport, a, {})
+      const changeError = yield* Effect.flip(node.setPeers(new Map([[b, "b:99999"]])))
+      assert.match(changeError.message, /port must be an integer from 0 through 65535/)
+    })
+  )
+
+  it.live("a wildcard address is not valid as the address of a peer", () =>
     Effect.gen(function* () {
       const node = yield* openNode(yield* TcpTransport.make(anyPort), a, {})
       for (const address of ["0.0.0.0:7001", "[::]:7001"])
         assert.include(node.validateAddress(address), "is a wildcard address")
       assert.isUndefined(node.validateAddress("127.0.0.1:7001"))
+    })
+  )
+
+  it.live("a server for clients at a wildcard address advertises no address, unless it is given one", () =>
+    Effect.gen(function* () {
       const listen = { listen: "0.0.0.0:0", insecure: true }
-      assert.isNull((yield* makeServer(listen)).listener.address)
+      const unnamed = yield* makeServer(listen)
+      assert.isNull(unnamed.listener.address)
       const named = yield* makeServer({ ...listen, address: "db-1:7201" })
       assert.strictEqual(named.listener.address, "db-1:7201")
     })
   )
 
-  it.live("a host name and an IPv6 address work too", () =>
+  it.live("a node that listens at a host name or an IPv6 address receives messages there", () =>
     Effect.gen(function* () {
       for (const listen of ["localhost:0", "[::1]:0"]) {
-        const one = yield* TcpTransport.make({ listen })
-        const other = yield* TcpTransport.make({ listen })
-        assert.isAbove(portOf(one.address), 0)
-        const node = yield* openNode(one, a, {})
-        const peer = yield* openNode(other, b, { a: one.address })
+        const transportA = yield* TcpTransport.make({ listen })
+        const transportB = yield* TcpTransport.make({ listen })
+        assert.isAbove(portOf(transportA.address), 0)
+        const node = yield* openNode(transportA, a, {})
+        const peer = yield* openNode(transportB, b, { a: transportA.address })
         peer.send(a, message(1))
         assert.deepStrictEqual(yield* Queue.take(node.received), message(1))
       }

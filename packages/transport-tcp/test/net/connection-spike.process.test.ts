@@ -1,4 +1,12 @@
-/** A listener at which many clients arrive at once, or whose own process is slow. */
+/**
+ * How a `Listener` copes when many clients arrive at once, as they do after a failover, or when its own
+ * process stalls. It spreads TLS handshakes over several _ticks_ (iterations of the event loop), so that they
+ * don't hold up heartbeats. It also makes them cheaper by sharing its parsed certificates, but must never let
+ * a client resume a TLS session, because the client's certificate would not be checked again.
+ *
+ * Sockets and TLS are real. Spies on Node's own classes show what the listener does with them, and
+ * `Effect.yieldNow` waits for the next tick.
+ */
 import { readFileSync } from "node:fs"
 import * as Net from "node:net"
 import { Duplex } from "node:stream"
@@ -9,11 +17,13 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import { temporaryDirectory } from "../../../../tests/support/Command.ts"
+import { tlsClientHello } from "../../src/internal/frames/Preamble.ts"
 import * as Handshake from "../../src/internal/net/Handshake.ts"
 import * as Listener from "../../src/internal/net/Listener.ts"
 import { maxEndsPerTick } from "../../src/internal/tls/HandshakePacer.ts"
 import { dialRaw } from "../support/Peers.ts"
 
+/** The limits are so high that no connection in these tests is closed because of them. */
 const options = {
   connectionsFrom: "clients",
   listen: "127.0.0.1:0",
@@ -21,24 +31,35 @@ const options = {
   maxConnections: 3000
 } as const
 
-it.live("the backlog follows maxConnections", () =>
+/** Creates the files of a certificate for the node `a`, signed by a new CA. */
+const issueCertificate = Effect.map(temporaryDirectory, (directory) =>
+  new Authority().issue(directory, { name: "a" })
+)
+
+it.live("the port's TCP backlog has room for `maxConnections` clients to connect at once", () =>
   Effect.gen(function* () {
     const listen = vi.spyOn(Net.Server.prototype, "listen")
     yield* Effect.addFinalizer(() => Effect.sync(() => listen.mockRestore()))
     yield* Listener.make(options)
-    assert.propertyVal(listen.mock.lastCall![0], "backlog", 3000)
+    assert.propertyVal(listen.mock.lastCall![0], "backlog", options.maxConnections)
   })
 )
 
 // Deno resumes sessions whatever the options say, and then reports even an untrusted certificate as valid.
-it.live("a session that the runtime has resumed anyway is closed before it is served", () =>
+it.live("a connection whose TLS session the runtime has resumed is closed before it is served", () =>
   Effect.gen(function* () {
-    const tls = new Authority().issue(yield* temporaryDirectory, { name: "a" })
+    const tls = yield* issueCertificate
     const { port, serve } = yield* Listener.make({ ...options, tls })
     let served = 0
-    yield* serve(() => Effect.sync(() => void (served += 1)))
+    yield* serve(() =>
+      Effect.sync(() => {
+        served += 1
+      })
+    )
     const isReused = vi.spyOn(Tls.TLSSocket.prototype, "isSessionReused").mockReturnValue(true)
     yield* Effect.addFinalizer(() => Effect.sync(() => isReused.mockRestore()))
+
+    // `toArray` reads until the listener closes the connection.
     yield* Effect.ignore(
       Effect.tryPromise(() => Tls.connect({ host: "127.0.0.1", port, rejectUnauthorized: false }).toArray())
     )
@@ -48,37 +69,48 @@ it.live("a session that the runtime has resumed anyway is closed before it is se
 
 it.live("a handshake survives a stall of the node that is longer than its time limit", () =>
   Effect.gen(function* () {
+    const timeoutMillis = 100
+    const stallMillis = 150
+    // This stands in for a handshake that needs two more ticks after the stall.
     const twoSteps = Effect.andThen(Effect.sleep(1), Effect.sleep(1))
-    const handshake = yield* Effect.forkChild(Handshake.timeout(100)(twoSteps), { startImmediately: true })
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 150)
+    const handshake = yield* Effect.forkChild(Handshake.timeout(timeoutMillis)(twoSteps), {
+      startImmediately: true
+    })
+    // Block the whole thread, so that no timer can fire.
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, stallMillis)
+    // This fails if the handshake has timed out.
     yield* Fiber.join(handshake)
   })
 )
 
 it.live("TLS handshakes that begin together are spread over ticks of the event loop", () =>
   Effect.gen(function* () {
-    const tls = new Authority().issue(yield* temporaryDirectory, { name: "a" })
+    const tls = yield* issueCertificate
     // A handshake begins when its socket is passed to a TLS server, so this spy can count them.
     const emit = vi.spyOn(Tls.Server.prototype, "emit")
     yield* Effect.addFinalizer(() => Effect.sync(() => emit.mockRestore()))
     const countStarted = () =>
       emit.mock.instances.filter(
-        (server, at) => server instanceof Tls.Server && emit.mock.calls[at]![0] === "connection"
+        (server, call) => server instanceof Tls.Server && emit.mock.calls[call]![0] === "connection"
       ).length
-    // A time slice is measured by the clock, and a fast host can begin most of these handshakes in one. So
-    // each handshake adds a millisecond to the listener's clock, which uses up a slice on any host.
+    // In each tick, the listener begins handshakes for a millisecond, and a fast host could begin most of
+    // these in that time. So each handshake adds a millisecond to the listener's clock, which uses up the
+    // tick's time on any host.
     const withSlowHandshakes = Effect.updateService(Clock.Clock, (clock): Clock.Clock =>
       Object.assign(Object.create(clock) as Clock.Clock, {
         monotonicTimeNanosUnsafe: () => clock.monotonicTimeNanosUnsafe() + BigInt(countStarted()) * 1_000_000n
       })
     )
     const { address } = yield* withSlowHandshakes(Listener.make({ ...options, tls }))
+
+    // Connect many callers that send nothing yet. No handshake begins before its first byte arrives.
     const callers = yield* Effect.replicateEffect(dialRaw(address, Buffer.alloc(0)), 60)
-    // This caller is refused, so the others were accepted before.
+    // One more caller does not use TLS, and is disconnected. By then the listener has accepted the others.
     yield* Effect.flatMap(dialRaw(address, Buffer.from("plain")), ({ closed }) => closed)
     assert.strictEqual(countStarted(), 0)
 
-    for (const { socket } of callers) socket.write(Uint8Array.of(0x16))
+    // All callers send the first byte of a TLS handshake at once. Each tick may begin only a few handshakes.
+    for (const { socket } of callers) socket.write(Uint8Array.of(tlsClientHello))
     while (countStarted() < callers.length) {
       const before = countStarted()
       yield* Effect.yieldNow
@@ -87,9 +119,13 @@ it.live("TLS handshakes that begin together are spread over ticks of the event l
   })
 )
 
-/** Does the first half of a handshake. Returns a function that sends the second half, and a greeting. */
+/**
+ * Connects a client that does the first half of a TLS handshake, and then holds back all that it writes: the
+ * second half, followed by a greeting. Returns a function that sends those bytes.
+ */
 const stallHalfway = Effect.fnUntraced(function* (port: number, secureContext: Tls.SecureContext) {
   const raw = Net.connect({ host: "127.0.0.1", port, noDelay: true })
+  // TLS writes to this stream instead of directly to `raw`, so that corking `raw` holds its bytes back.
   const wire = new Duplex({
     read: () => {},
     write: (bytes: Buffer, _, done) => {
@@ -97,64 +133,88 @@ const stallHalfway = Effect.fnUntraced(function* (port: number, secureContext: T
       done()
     }
   })
-  raw.once("data", () => raw.cork()).on("data", (bytes) => wire.push(bytes))
+  // The server's first answer ends the first half.
+  raw.once("data", () => raw.cork())
+  raw.on("data", (bytes) => wire.push(bytes))
   const socket = Tls.connect({ socket: wire, secureContext, rejectUnauthorized: false })
   yield* Effect.addFinalizer(() => Effect.sync(() => [socket, raw].forEach((each) => each.destroy())))
   yield* Effect.promise(() => new Promise((written) => socket.write("hello", written)))
   return () => raw.uncork()
 })
 
-it.live("TLS handshakes that end together are spread over ticks too, and stalled ones keep nobody out", () =>
+it.live("TLS handshakes that end together are spread over ticks, and stalled ones don't block them", () =>
   Effect.gen(function* () {
-    const tls = new Authority().issue(yield* temporaryDirectory, { name: "a" })
+    const tls = yield* issueCertificate
     const { port, serve } = yield* Listener.make({ ...options, tls })
-    let [accepted, greeted] = [0, 0]
+    let accepted = 0
+    let greeted = 0
     yield* serve(({ socket }) => {
       accepted += 1
-      socket.once("data", () => (greeted += 1))
+      socket.once("data", () => {
+        greeted += 1
+      })
       return Effect.never
     })
     const context = Tls.createSecureContext({
       cert: readFileSync(tls.certFile),
       key: readFileSync(tls.keyFile)
     })
-    const stalled = yield* Effect.replicateEffect(stallHalfway(port, context), 80)
+
+    // All clients stop halfway through their handshakes.
+    const finishers = yield* Effect.replicateEffect(stallHalfway(port, context), 80)
     assert.strictEqual(accepted, 0)
-    for (const finish of stalled.slice(40)) finish()
-    const tick = Effect.gen(function* () {
+
+    // The later half of them finish at once, while the earlier half stay stalled.
+    const finishing = finishers.slice(40)
+    for (const finish of finishing) finish()
+    const checkOneTick = Effect.gen(function* () {
       const before = accepted
       yield* Effect.yieldNow
       assert.isAtMost(accepted - before, maxEndsPerTick)
     })
-    yield* Effect.repeat(tick, { until: () => greeted === 40 })
+    yield* Effect.repeat(checkOneTick, { until: () => greeted === finishing.length })
   })
 )
 
-it.live("handshakes share one parsed context, but a client can't resume a session", () =>
+it.live("handshakes share the parsed certificates, but a client can't resume an earlier TLS session", () =>
   Effect.gen(function* () {
-    const tls = new Authority().issue(yield* temporaryDirectory, { name: "a" })
+    const tls = yield* issueCertificate
     const { port, serve } = yield* Listener.make({ ...options, tls })
+    // The server tells each client the name in that client's certificate.
     yield* serve(({ proof, socket }) =>
       Effect.andThen(
         Effect.sync(() => socket.write(proof.caller.id ?? "nobody")),
         Effect.never
       )
     )
-    const parse = vi.spyOn(Tls.Server.prototype, "setSecureContext")
-    yield* Effect.addFinalizer(() => Effect.sync(() => parse.mockRestore()))
+    const parseCertificates = vi.spyOn(Tls.Server.prototype, "setSecureContext")
+    yield* Effect.addFinalizer(() => Effect.sync(() => parseCertificates.mockRestore()))
+    /** The last session that the server has issued. The next connection tries to resume it. */
     let session: Buffer | undefined
-    const askName = (own: Tls.ConnectionOptions) =>
+    const askName = (certificate: Tls.ConnectionOptions) =>
       Effect.promise(async () => {
-        const socket = Tls.connect({ host: "127.0.0.1", port, rejectUnauthorized: false, session, ...own })
-        socket.on("session", (given: Buffer) => (session = given))
+        const socket = Tls.connect({
+          host: "127.0.0.1",
+          port,
+          rejectUnauthorized: false,
+          session,
+          ...certificate
+        })
+        socket.on("session", (issued: Buffer) => {
+          session = issued
+        })
         return String(await socket.take(1).toArray())
       })
+
+    // The first client has a certificate, and is given a session.
     assert.strictEqual(
       yield* askName({ cert: readFileSync(tls.certFile), key: readFileSync(tls.keyFile) }),
       "a"
     )
     assert.isDefined(session)
+
+    // The second has only that session. If it could resume it, the server would take it for `a`.
     assert.strictEqual(yield* askName({}), "nobody")
-    assert.lengthOf(parse.mock.calls, 1)
+    assert.lengthOf(parseCertificates.mock.calls, 1)
   })
 )

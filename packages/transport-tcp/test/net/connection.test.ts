@@ -1,5 +1,10 @@
 /**
- * Keep-alive and batching of a connection, without sockets: two ends joined in memory, under a test's clock.
+ * Tests `LinkConnection`, which runs one end of a connection between two nodes after the handshake: its
+ * keep-alives, how it batches and drops messages, and its checksums.
+ *
+ * There are no sockets. Each direction is a _pipe_ in memory, which a test can read, write or block in place
+ * of the peer, and time is the `TestClock`'s. `message(n)` is a short Raft message that carries the number
+ * `n`.
  */
 import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
 import { FrameReader } from "../../src/internal/frames/FrameReader.ts"
@@ -22,8 +27,9 @@ import { frameOf, message } from "../support/Peers.ts"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 
 /**
- * One direction: what was written, one item for each write, and what was not read yet. Writes wait while
- * `writable` is closed.
+ * One direction of a connection. `written` records every write, and `unread` holds the writes that nobody has
+ * read yet. While `writable` is closed, a write delivers its bytes but does not return, as if the socket's
+ * buffer were now full.
  */
 const makePipe = Effect.map(Queue.unbounded<Uint8Array>(), (unread) => ({
   written: [] as Array<Uint8Array>,
@@ -33,6 +39,7 @@ const makePipe = Effect.map(Queue.unbounded<Uint8Array>(), (unread) => ({
 
 type Pipe = Effect.Success<typeof makePipe>
 
+/** A fake of the socket-backed `Connection` on which a `LinkConnection` runs. */
 const connectionOver = (incoming: Pipe, outgoing: Pipe, hasChecksums = false): Connection => {
   const reader = new FrameReader(1024)
   reader.hasChecksums = hasChecksums
@@ -53,8 +60,9 @@ const connectionOver = (incoming: Pipe, outgoing: Pipe, hasChecksums = false): C
     }),
     write,
     writeLast: write,
-    close: (detail = "closed") =>
-      void Deferred.doneUnsafe(closed, Effect.fail(new ConnectionLost({ detail }))),
+    close: (detail = "closed") => {
+      Deferred.doneUnsafe(closed, Effect.fail(new ConnectionLost({ detail })))
+    },
     closed: Deferred.await(closed),
     isOpen: () => !Deferred.isDoneUnsafe(closed),
     isCongested: () => !Latch.isOpen(outgoing.writable),
@@ -62,6 +70,9 @@ const connectionOver = (incoming: Pipe, outgoing: Pipe, hasChecksums = false): C
   }
 }
 
+/**
+ * Once a second, an end checks whether to send a keep-alive, and whether its peer has been silent for 5 s.
+ */
 const defaults = {
   keepAliveIntervalMillis: 1000,
   idleTimeoutMillis: 5000,
@@ -69,14 +80,22 @@ const defaults = {
   maxUnsentBytes: 1024 * 1024
 }
 
-/** One end: it reads from `incoming` and writes to `outgoing`. */
+/**
+ * Runs one end, which reads from `incoming` and writes to `outgoing`. In the result:
+ *
+ * - `fiber` fails with the reason when the connection ends.
+ * - `received` collects the peer's messages and _introductions_ (`About`), in which a node describes itself.
+ * - `progressReports` counts how often the end has reported that more of a long message has arrived.
+ * - `send(n)` queues `message(n)`, and returns `false` if it is dropped. A second argument overrides the size
+ *   that counts against `maxUnsentBytes`.
+ */
 const openEnd = Effect.fnUntraced(function* (
   incoming: Pipe,
   outgoing: Pipe,
   settings: Partial<LinkConnection.Settings> & { readonly hasChecksums?: boolean } = {}
 ) {
   const received: Array<RaftMessage | About> = []
-  const reports = { count: 0 }
+  const progressReports = { count: 0 }
   const connection = yield* LinkConnection.make(connectionOver(incoming, outgoing, settings.hasChecksums), {
     ...defaults,
     ...settings
@@ -84,40 +103,46 @@ const openEnd = Effect.fnUntraced(function* (
   const fiber = yield* connection
     .run({
       onMessage: (message) => received.push(message),
-      onReceiving: () => (reports.count += 1),
+      onReceiving: () => {
+        progressReports.count += 1
+      },
       onIntroduced: (about) => received.push(about)
     })
     .pipe(Effect.forkScoped({ startImmediately: true }))
   const send = (round: number, byteLength = MessageFrame.encodedBytes(message(round))) =>
     connection.send({ message: message(round), byteLength })
-  return { send, introduce: connection.introduce, fiber, received, reports }
+  return { send, introduce: connection.introduce, fiber, received, progressReports }
 })
 
+/** The bytes of one write that holds the messages with these numbers. */
 const framesOf = (...rounds: ReadonlyArray<number>) =>
   Uint8Array.from(Buffer.concat(rounds.map((round) => frameOf(message(round)))))
 
-describe("Connection", () => {
-  it.effect("reports each 32 KiB of a long message, and nothing for short ones", () =>
+describe("a connection between two nodes", () => {
+  it.effect("reports progress for each 32 KiB of a long message that arrives, and none for short ones", () =>
     Effect.gen(function* () {
       const incoming = yield* makePipe
-      const { received, reports } = yield* openEnd(incoming, yield* makePipe)
+      const { received, progressReports } = yield* openEnd(incoming, yield* makePipe)
       const { term } = message(1)
       const frames = [100_000, 30_000, 30_000, 70_000].map((size) =>
         frameOf({ _tag: "ApplicationMessage", term, payload: new Uint8Array(size) })
       )
       const bytes = Buffer.concat(frames)
-      for (let at = 0; at < bytes.byteLength; at += 1400)
-        yield* Queue.offer(incoming.unread, bytes.subarray(at, at + 1400))
+      const packetBytes = 1400
+      for (let offset = 0; offset < bytes.byteLength; offset += packetBytes)
+        yield* Queue.offer(incoming.unread, bytes.subarray(offset, offset + packetBytes))
       yield* Effect.repeat(Effect.yieldNow, { until: () => received.length === frames.length })
-      assert.strictEqual(reports.count, 3 + 2)
+      // 32 KiB fit three times into the first message, twice into the last, and not at all into the others.
+      assert.strictEqual(progressReports.count, 3 + 2)
     })
   )
 
   it.effect("stays open while idle, as long as both ends run", () =>
     Effect.gen(function* () {
-      const [there, back] = [yield* makePipe, yield* makePipe]
-      const one = yield* openEnd(back, there)
-      const other = yield* openEnd(there, back)
+      const toOther = yield* makePipe
+      const toOne = yield* makePipe
+      const one = yield* openEnd(toOne, toOther)
+      const other = yield* openEnd(toOther, toOne)
       yield* TestClock.adjust(`${scaled(60)} minutes`)
       one.send(1)
       yield* TestClock.adjust(1)
@@ -127,10 +152,10 @@ describe("Connection", () => {
     })
   )
 
-  it.effect("ends when nothing was received for the configured time, and reports it", () =>
+  it.effect("ends when nothing was received for the idle timeout, and gives that as the reason", () =>
     Effect.gen(function* () {
       const { fiber } = yield* openEnd(yield* makePipe, yield* makePipe)
-      yield* TestClock.adjust(4999)
+      yield* TestClock.adjust(defaults.idleTimeoutMillis - 1)
       assert.isUndefined(fiber.pollUnsafe())
       yield* TestClock.adjust(1)
       const lost = yield* Effect.flip(Fiber.join(fiber))
@@ -138,73 +163,88 @@ describe("Connection", () => {
     })
   )
 
-  it.effect("checks at the same time as all others, regardless of when it was opened", () =>
+  // This lets one wake-up of an idle process serve all of its connections.
+  it.effect("sends keep-alives at the same moments as other connections, whenever it was opened", () =>
     Effect.gen(function* () {
       const pipes = [yield* makePipe, yield* makePipe, yield* makePipe]
-      const writes = () => pipes.map(({ written }) => written.length)
-      for (const there of pipes) {
-        yield* openEnd(yield* makePipe, there)
+      const keepAliveCounts = () => pipes.map(({ written }) => written.length)
+      // Open connections at 0, 300 and 600 ms. The clock is then at 900 ms.
+      for (const outgoing of pipes) {
+        yield* openEnd(yield* makePipe, outgoing)
         yield* TestClock.adjust(300)
       }
-      // 900 ms: the third one has not been open for half a period.
+
+      // At 1000 ms, the first two send a keep-alive. The third has been open for less than half the interval,
+      // so it skips this turn.
       yield* TestClock.adjust(99)
-      assert.deepStrictEqual(writes(), [0, 0, 0])
+      assert.deepStrictEqual(keepAliveCounts(), [0, 0, 0])
       yield* TestClock.adjust(1)
-      assert.deepStrictEqual(writes(), [1, 1, 0])
+      assert.deepStrictEqual(keepAliveCounts(), [1, 1, 0])
+
+      // At 2000 ms, all three send one.
       yield* TestClock.adjust(999)
-      assert.deepStrictEqual(writes(), [1, 1, 0])
+      assert.deepStrictEqual(keepAliveCounts(), [1, 1, 0])
       yield* TestClock.adjust(1)
-      assert.deepStrictEqual(writes(), [2, 2, 1])
+      assert.deepStrictEqual(keepAliveCounts(), [2, 2, 1])
     })
   )
 
-  it.effect("sends the messages of one tick in one write", () =>
+  it.effect("sends the messages that are queued in one tick of the event loop in one write", () =>
     Effect.gen(function* () {
-      const there = yield* makePipe
-      const { send } = yield* openEnd(yield* makePipe, there)
+      const outgoing = yield* makePipe
+      const { send } = yield* openEnd(yield* makePipe, outgoing)
       const rounds = Array.from({ length: 100 }, (_, round) => round)
       for (const round of rounds) send(round)
-      assert.strictEqual(there.written.length, 0, "nothing is written inside `send`")
-      assert.deepStrictEqual(yield* Queue.take(there.unread), framesOf(...rounds))
+      assert.strictEqual(outgoing.written.length, 0, "nothing is written inside `send`")
+      assert.deepStrictEqual(yield* Queue.take(outgoing.unread), framesOf(...rounds))
     })
   )
 
-  it.effect("sends nothing while the peer is behind, and the waiting messages together afterwards", () =>
+  it.effect("holds messages back while a write is blocked, and sends them together afterwards", () =>
     Effect.gen(function* () {
-      const there = yield* makePipe
-      const { send } = yield* openEnd(yield* makePipe, there)
-      yield* there.writable.close
+      const outgoing = yield* makePipe
+      const { send } = yield* openEnd(yield* makePipe, outgoing)
+      yield* outgoing.writable.close
       for (const round of [1, 2, 3]) {
         send(round)
         yield* TestClock.adjust(1)
       }
-      assert.deepStrictEqual(yield* Queue.takeAll(there.unread), [framesOf(1)])
-      yield* there.writable.open
-      assert.deepStrictEqual(yield* Queue.take(there.unread), framesOf(2, 3))
+      // The write of the first message has not returned yet.
+      assert.deepStrictEqual(yield* Queue.takeAll(outgoing.unread), [framesOf(1)])
+      yield* outgoing.writable.open
+      assert.deepStrictEqual(yield* Queue.take(outgoing.unread), framesOf(2, 3))
     })
   )
 
-  it.effect("drops the newest message above its limits, and accepts one message of any size when empty", () =>
+  it.effect("drops a message that would exceed the queue's limits, unless the queue is empty", () =>
     Effect.gen(function* () {
-      const there = yield* makePipe
-      const { send } = yield* openEnd(yield* makePipe, there, { maxUnsentMessages: 3, maxUnsentBytes: 100 })
+      const outgoing = yield* makePipe
+      const { send } = yield* openEnd(yield* makePipe, outgoing, {
+        maxUnsentMessages: 3,
+        maxUnsentBytes: 100
+      })
+      // Nothing is written until this test yields, so the accepted messages fill the queue.
       assert.isTrue(send(1, 32))
       assert.isTrue(send(2, 32))
       assert.isFalse(send(3, 40), "too many bytes")
       assert.isTrue(send(4, 32))
       assert.isFalse(send(5, 1), "too many messages")
-      assert.deepStrictEqual(yield* Queue.take(there.unread), framesOf(1, 2, 4))
+      assert.deepStrictEqual(yield* Queue.take(outgoing.unread), framesOf(1, 2, 4))
+
+      // The queue is empty again, so it takes even a message that exceeds `maxUnsentBytes` by itself.
       assert.isTrue(send(6, 1000))
     })
   )
 
   it.effect("ends when the peer sends pings and reads no pongs", () =>
     Effect.gen(function* () {
-      const [there, back] = [yield* makePipe, yield* makePipe]
-      const { fiber } = yield* openEnd(back, there)
-      yield* there.writable.close
+      const outgoing = yield* makePipe
+      const incoming = yield* makePipe
+      const { fiber } = yield* openEnd(incoming, outgoing)
+      yield* outgoing.writable.close
+      // At most 1024 pongs may wait to be written.
       yield* Queue.offerAll(
-        back.unread,
+        incoming.unread,
         Array.from({ length: 3000 }, () => ping)
       )
       assert.strictEqual(
@@ -216,9 +256,11 @@ describe("Connection", () => {
 
   it.effect("ends when the peer sends an invalid message, and delivers nothing after it", () =>
     Effect.gen(function* () {
-      const back = yield* makePipe
-      const { fiber, received, send } = yield* openEnd(back, yield* makePipe)
-      yield* Queue.offerAll(back.unread, [framesOf(1), Uint8Array.of(0, 0, 0, 0, 99, 0, 0, 0), framesOf(1)])
+      const incoming = yield* makePipe
+      const { fiber, received, send } = yield* openEnd(incoming, yield* makePipe)
+      // A header with a body length of 0 and the type 99, which does not exist.
+      const invalidFrame = Uint8Array.of(0, 0, 0, 0, 99, 0, 0, 0)
+      yield* Queue.offerAll(incoming.unread, [framesOf(1), invalidFrame, framesOf(1)])
       const lost = yield* Effect.flip(Fiber.join(fiber))
       assert.include(lost.message, "unknown type 99")
       assert.deepStrictEqual(received, [message(1)])
@@ -228,14 +270,17 @@ describe("Connection", () => {
 })
 
 describe("a connection with checksums", () => {
+  /** An introduction. Raft messages and introductions are the two kinds of frame with a body to check. */
   const about = { attributes: { http: "h" }, introduction: "i" }
 
+  /** Opens an end at which `bytes` have arrived. */
   const receive = Effect.fnUntraced(function* (bytes: Uint8Array, hasChecksums: boolean = true) {
     const incoming = yield* makePipe
     yield* Queue.offer(incoming.unread, bytes)
     return yield* openEnd(incoming, yield* makePipe, { hasChecksums })
   })
 
+  /** Returns the frame that an end writes for `sent`, which must be `message(1)` or an introduction. */
   const encode = Effect.fnUntraced(function* (sent: RaftMessage | About, hasChecksums: boolean = true) {
     const outgoing = yield* makePipe
     const end = yield* openEnd(yield* makePipe, outgoing, { hasChecksums })
@@ -244,36 +289,51 @@ describe("a connection with checksums", () => {
     return yield* Queue.take(outgoing.unread)
   })
 
+  const withFlippedBit = (bytes: Uint8Array, bit: number): Uint8Array => {
+    const byteIndex = Math.floor(bit / 8)
+    const mask = 1 << (bit % 8)
+    return bytes.map((byte, index) => (index === byteIndex ? byte ^ mask : byte))
+  }
+
+  const framesWithBody = [
+    { kind: "a message", sent: message(1) },
+    { kind: "an introduction", sent: about }
+  ]
+
   it("keeps the format of its frames, which other releases read", () => {
+    // Both expected values are recorded. The first is the checksum that a handshake carries.
     assert.propertyVal(withChecksum(about), "checksum", 2072683400)
-    const checked = Checksum.addTo(68, FrameWriter.frame(68, Buffer.from("abc")))
+    const introduceType = 68
+    const checked = Checksum.addTo(introduceType, FrameWriter.frame(introduceType, Buffer.from("abc")))
+    // Length 07000000, type 4400, checksum of the length 0700, CRC de64b742, and "abc".
     assert.strictEqual(Buffer.from(checked).toString("hex"), "0700000044000700de64b742616263")
   })
 
   // The clock stands still, so a flipped length that made the reader wait would hang this test.
-  it.effect.each([message(1), about])(
-    "ends at once and delivers nothing, whichever bit is flipped (%#)",
-    (sent) =>
+  it.effect.each(framesWithBody)(
+    "ends at once and delivers nothing, whichever bit of $kind is flipped",
+    ({ sent }) =>
       Effect.gen(function* () {
         const frame = yield* encode(sent)
         assert.deepStrictEqual((yield* receive(frame)).received, [sent])
         for (let bit = 0; bit < frame.byteLength * 8; bit++) {
-          const { fiber, received } = yield* receive(
-            frame.map((byte, at) => (at === bit >> 3 ? byte ^ (1 << (bit & 7)) : byte))
-          )
+          const { fiber, received } = yield* receive(withFlippedBit(frame, bit))
           assert.include((yield* Effect.flip(Fiber.join(fiber))).message, "a bad checksum")
           assert.isEmpty(received)
         }
       })
   )
 
-  it.effect.each([message(1), about])("ends if only one end uses them (%#)", (sent) =>
-    Effect.gen(function* () {
-      for (const isSentChecked of [false, true]) {
-        const { fiber, received } = yield* receive(yield* encode(sent, isSentChecked), !isSentChecked)
-        assert.isTrue((yield* Effect.flip(Fiber.join(fiber))).isMalformed)
-        assert.isEmpty(received)
-      }
-    })
+  it.effect.each(framesWithBody)(
+    "ends on receiving $kind if only one of the two ends uses checksums",
+    ({ sent }) =>
+      Effect.gen(function* () {
+        for (const senderHasChecksums of [false, true]) {
+          const frame = yield* encode(sent, senderHasChecksums)
+          const { fiber, received } = yield* receive(frame, !senderHasChecksums)
+          assert.isTrue((yield* Effect.flip(Fiber.join(fiber))).isMalformed)
+          assert.isEmpty(received)
+        }
+      })
   )
 })

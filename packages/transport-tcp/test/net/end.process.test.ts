@@ -1,4 +1,10 @@
-/** Sockets and servers that remain after a transport has closed. */
+/**
+ * Once a transport or a node has closed, none of its sockets and servers remains, and it delivers no more
+ * messages.
+ *
+ * The sockets are real. A peer that misbehaves is a raw socket that the test drives (`dialRaw`, `serveRaw`).
+ * `hello()` is the handshake with which such a socket presents itself to the node `a` as its peer `b`.
+ */
 import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
 import { Term } from "@effect-raft/core/internal/raft/model/Term"
@@ -10,67 +16,6 @@ import * as Queue from "effect/Queue"
 import * as Scope from "effect/Scope"
 import { a, anyPort, b, dialRaw, frameOf, hello, message, openNode, serveRaw } from "../support/Peers.ts"
 
-describe("closing a transport", () => {
-  /** Sockets and servers of this process that are not closed yet. */
-  const openHandles = () => process.getActiveResourcesInfo().filter((name) => name.startsWith("TCP"))
-
-  const noHandles = Effect.gen(function* () {
-    while (openHandles().length > 0) yield* Effect.sleep(10)
-  })
-
-  it.live("ends immediately and leaves nothing, even with peers that never read", () =>
-    Effect.gen(function* () {
-      yield* noHandles
-      yield* Effect.gen(function* () {
-        const stuck = yield* serveRaw(({ socket }) => socket.pause())
-        const listen = yield* Effect.gen(function* () {
-          const one = yield* TcpTransport.make(anyPort)
-          const other = yield* TcpTransport.make(anyPort)
-          const peers = { a: one.address, b: other.address, c: stuck, d: "127.0.0.1:1" }
-          const node = yield* openNode(one, a, peers)
-          const peer = yield* openNode(other, b, peers)
-          node.send(b, message(1))
-          yield* Queue.take(peer.received)
-          return one.address
-        }).pipe(Effect.scoped)
-
-        const site = yield* Scope.make()
-        const node = yield* Effect.flatMap(TcpTransport.make({ listen }), (one) => openNode(one, a, {})).pipe(
-          Scope.provide(site)
-        )
-        const reader = yield* dialRaw(listen, hello())
-        reader.socket.pause()
-        while (!node.send(b, large)) yield* Effect.yieldNow
-        while (node.send(b, large)) yield* Effect.yieldNow
-        yield* Scope.close(site, Exit.void)
-      }).pipe(Effect.scoped)
-      yield* noHandles
-    })
-  )
-
-  it.live("delivers nothing more, not even messages from the same packet", () =>
-    Effect.gen(function* () {
-      const site = yield* TcpTransport.make(anyPort)
-      const scope = yield* Scope.make()
-      const received: Array<RaftMessage> = []
-      const handler = {
-        onMessage: (_from: NodeId, message: RaftMessage) => {
-          received.push(message)
-          Effect.runFork(Scope.close(scope, Exit.void))
-        },
-        onPeerLost: () => {}
-      }
-      yield* openNode(site, a, {}, { handler }).pipe(Scope.provide(scope))
-      const peer = yield* dialRaw(
-        site.address,
-        Buffer.concat([hello(), frameOf(message(1)), frameOf(message(2))])
-      )
-      yield* peer.closed
-      assert.deepStrictEqual(received, [message(1)])
-    })
-  )
-})
-
 /** Eight megabytes, more than a socket buffers for a peer that does not read. */
 const large: RaftMessage = {
   _tag: "ForwardProposal",
@@ -80,3 +25,82 @@ const large: RaftMessage = {
   machine: 1,
   payload: new Uint8Array(8 * 1024 * 1024)
 }
+
+/** Sockets and servers of this process that are not closed yet. */
+const openHandles = () => process.getActiveResourcesInfo().filter((name) => name.startsWith("TCP"))
+
+/** If a socket or server has leaked, this waits until the test times out. */
+const awaitNoHandles = Effect.gen(function* () {
+  while (openHandles().length > 0) yield* Effect.sleep(10)
+})
+
+/**
+ * Opens a transport at `listen`, sends to a peer that never reads until no more messages are accepted, and
+ * closes the transport. The peer's own socket stays open until the caller's scope closes.
+ */
+const closeWithUnsentMessages = Effect.fnUntraced(function* (listen: string) {
+  const scope = yield* Scope.make()
+  const transport = yield* Scope.provide(TcpTransport.make({ listen }), scope)
+  const node = yield* Scope.provide(openNode(transport, a, {}), scope)
+  const peer = yield* dialRaw(transport.address, hello())
+  peer.socket.pause()
+  // `send` returns `false` until the peer has connected, and again once the queue for it is full.
+  while (!node.send(b, large)) yield* Effect.yieldNow
+  while (node.send(b, large)) yield* Effect.yieldNow
+  yield* Scope.close(scope, Exit.void)
+})
+
+describe("closing a transport", () => {
+  it.live("leaves no socket or server open, even with peers that never read", () =>
+    Effect.gen(function* () {
+      yield* awaitNoHandles
+      yield* Effect.gen(function* () {
+        // Close two nodes that are connected to each other, and that also dial `c`, which never answers, and
+        // `d`, whose port is closed.
+        const silentAddress = yield* serveRaw(({ socket }) => socket.pause())
+        const freedAddress = yield* Effect.gen(function* () {
+          const transportA = yield* TcpTransport.make(anyPort)
+          const transportB = yield* TcpTransport.make(anyPort)
+          const peers = { a: transportA.address, b: transportB.address, c: silentAddress, d: "127.0.0.1:1" }
+          const node = yield* openNode(transportA, a, peers)
+          const peer = yield* openNode(transportB, b, peers)
+          node.send(b, message(1))
+          yield* Queue.take(peer.received)
+          return transportA.address
+        }).pipe(Effect.scoped)
+
+        // The port is free again at once, so another transport can listen there.
+        yield* closeWithUnsentMessages(freedAddress)
+      }).pipe(Effect.scoped)
+      yield* awaitNoHandles
+    })
+  )
+
+  // The clock stands still, so waiting for the peer or for a timeout would hang this test.
+  it.effect("does not wait for a peer that never reads", () => closeWithUnsentMessages(anyPort.listen))
+})
+
+describe("closing a node", () => {
+  it.live("stops the delivery of messages, even of those that arrived in the same packet", () =>
+    Effect.gen(function* () {
+      const transport = yield* TcpTransport.make(anyPort)
+      const scope = yield* Scope.make()
+      const received: Array<RaftMessage> = []
+      // The node closes as soon as it receives its first message.
+      const handler = {
+        onMessage: (_from: NodeId, message: RaftMessage) => {
+          received.push(message)
+          Effect.runFork(Scope.close(scope, Exit.void))
+        },
+        onPeerLost: () => {}
+      }
+      yield* openNode(transport, a, {}, { handler }).pipe(Scope.provide(scope))
+      const peer = yield* dialRaw(
+        transport.address,
+        Buffer.concat([hello(), frameOf(message(1)), frameOf(message(2))])
+      )
+      yield* peer.closed
+      assert.deepStrictEqual(received, [message(1)])
+    })
+  )
+})

@@ -1,4 +1,8 @@
-/** Dials to a host name: its addresses are tried in turn, and TLS sends the name. */
+/**
+ * Dialling a host name with `SecureSocket.dial`: the name's addresses are tried in turn, and TLS sends the
+ * name to the server (SNI). The DNS lookup is mocked. Sockets and TLS are real, unless a test says
+ * otherwise.
+ */
 import Dns from "node:dns"
 import { once } from "node:events"
 import { readFileSync } from "node:fs"
@@ -17,13 +21,21 @@ import { makeSecurity } from "../../src/internal/tls/Security.ts"
 import * as SecureSocket from "../../src/internal/tls/SecureSocket.ts"
 
 const authority = new Authority()
-const issue = Effect.map(temporaryDirectory, (directory) => authority.issue(directory, { name: "a" }))
+const issueCertificate = Effect.map(temporaryDirectory, (directory) =>
+  authority.issue(directory, { name: "a" })
+)
 
 /** TCP can't connect to a multicast address, and the kernel says so at once. */
 const unroutable = "224.0.0.1"
 
-afterEach(() => void vi.restoreAllMocks())
+/** The time that the last address of a host gets to accept the connection. */
+const connectTimeoutMillis = 100
 
+afterEach(() => {
+  vi.restoreAllMocks()
+})
+
+/** Dials `endpoint` (`host:port`), while DNS resolves every host name to `addresses`. */
 const dial = Effect.fnUntraced(function* (
   endpoint: string,
   addresses: ReadonlyArray<string>,
@@ -32,21 +44,19 @@ const dial = Effect.fnUntraced(function* (
   vi.spyOn(Dns.promises, "lookup").mockResolvedValue(
     addresses.map((address) => ({ address, family: 4 })) as never
   )
-  const security = yield* makeSecurity(usesTls ? { tls: yield* issue } : { insecure: true })
-  return yield* SecureSocket.dial(
-    yield* Effect.orDie(Effect.fromResult(Address.parse(endpoint))),
-    security,
-    100
-  )
+  const security = yield* makeSecurity(usesTls ? { tls: yield* issueCertificate } : { insecure: true })
+  const target = yield* Effect.orDie(Effect.fromResult(Address.parse(endpoint)))
+  return yield* SecureSocket.dial(target, security, connectTimeoutMillis)
 })
 
-it.effect.each<[string, Array<string>]>([
-  ["n1.test", ["n1.test"]],
-  ["n1.test.", ["n1.test"]],
-  ["127.0.0.1", []]
-])("a TLS dial sends a host name, also to its second address, but no IP address: %s", ([host, expected]) =>
+// SNI allows neither a trailing dot nor an IP address.
+it.effect.each([
+  { host: "n1.test", expected: ["n1.test"] },
+  { host: "n1.test.", expected: ["n1.test"] },
+  { host: "127.0.0.1", expected: [] }
+])("a TLS dial to $host sends the server names $expected", ({ expected, host }) =>
   Effect.gen(function* () {
-    const { certFile, keyFile } = yield* issue
+    const { certFile, keyFile } = yield* issueCertificate
     const names: Array<string> = []
     const server = Tls.createServer({
       cert: readFileSync(certFile),
@@ -58,16 +68,20 @@ it.effect.each<[string, Array<string>]>([
     }).on("secureConnection", (socket) => socket.on("error", constVoid).resume())
     yield* Effect.addFinalizer(() => Effect.promise(() => once(server.close(), "close")))
     yield* Effect.promise(() => once(server.listen(0, "127.0.0.1"), "listening"))
-    yield* dial(`${host}:${(server.address() as Net.AddressInfo).port}`, [unroutable, "127.0.0.1"])
+    const { port } = server.address() as Net.AddressInfo
+
+    // A host name's first address fails, so Node must send the name on its second attempt too.
+    yield* dial(`${host}:${port}`, [unroutable, "127.0.0.1"])
     assert.deepStrictEqual(names, expected)
   })
 )
 
 describe.each([false, true])("with TLS: %s", (usesTls) => {
   it.effect.each([{ addresses: [unroutable] }, { addresses: [unroutable, "127.0.0.1"] }])(
-    "a dial that fails at $addresses gives the reason for each",
+    "a dial that fails at $addresses gives the reason for each address",
     ({ addresses }) =>
       Effect.gen(function* () {
+        // Nothing listens at port 1.
         const { message } = yield* Effect.flip(dial("failing.test:1", addresses, usesTls))
         for (const address of addresses) assert.match(message, new RegExp(`connect E[A-Z]+ ${address}:1`))
       })
@@ -86,16 +100,19 @@ describe.each([false, true])("with TLS: %s", (usesTls) => {
         Effect.forkChild
       )
       yield* hasBegun.await
-      const millis = 2 * Net.getDefaultAutoSelectFamilyAttemptTimeout() + 100
-      yield* TestClock.adjust(millis - 1)
+
+      // Node gives each of the first two addresses a fixed time before it tries the next.
+      const totalMillis = 2 * Net.getDefaultAutoSelectFamilyAttemptTimeout() + connectTimeoutMillis
+      yield* TestClock.adjust(totalMillis - 1)
       assert.isUndefined(dialling.pollUnsafe())
-      yield* TestClock.adjust(millis)
-      assert.include((yield* Fiber.join(dialling)).message, `did not answer within ${millis} ms`)
+      yield* TestClock.adjust(totalMillis)
+      assert.include((yield* Fiber.join(dialling)).message, `did not answer within ${totalMillis} ms`)
     })
   )
 })
 
-it("known addresses are not passed on while `tls.connect` is still setting up its socket", async () => {
+// Older versions of Node crash if a dial fails while `tls.connect` is still setting up its socket.
+it("`lookupFrom` answers asynchronously, although it already has the addresses", async () => {
   const callback = vi.fn<() => void>()
   Address.lookupFrom([{ address: unroutable, family: 4 }])("n1.test", { all: true }, callback)
   assert.lengthOf(callback.mock.calls, 0)

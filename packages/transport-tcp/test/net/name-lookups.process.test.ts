@@ -1,6 +1,9 @@
 /**
- * Members whose names cannot be resolved. getaddrinfo is replaced by one with two threads, as a process has,
- * in which a call for `dead.test` never returns.
+ * What happens when the name server does not answer for a member's host name.
+ *
+ * Node resolves names with getaddrinfo, for which a process has two threads, and a call cannot be cancelled.
+ * These tests replace it with a fake that has the same limit. The fake resolves each name to 127.0.0.1,
+ * except for those in `hangingHosts`. The sockets are real.
  */
 import Dns from "node:dns"
 import { Authority } from "@effect-raft/test-certificates/Authority"
@@ -21,57 +24,57 @@ import * as TestClock from "effect/testing/TestClock"
 import { a, anyPort, b, captureLog, logged, message, openNode, portOf, quietly } from "../support/Peers.ts"
 
 const authority = new Authority()
-const hanging = new Set<string>()
+
+/** A lookup of one of these names never returns, and occupies its thread for the rest of the test. */
+const hangingHosts = new Set<string>()
 
 beforeEach(() => {
-  hanging.clear()
-  hanging.add("dead.test")
-  let free = 2
-  const waiting: Array<() => void> = []
-  const getaddrinfo = (host: string, found: (addresses: Array<Dns.LookupAddress>) => void) => {
-    const run = () => {
-      if (hanging.has(host)) return void (free -= 1)
-      found([{ address: "127.0.0.1", family: 4 }])
-      if (free > 0) waiting.shift()?.()
-    }
-    // An IP address needs no lookup.
-    if (free > 0 || host === "127.0.0.1") run()
-    else waiting.push(run)
+  hangingHosts.clear()
+  hangingHosts.add("dead.test")
+  let freeThreads = 2
+  const getaddrinfo = (host: string, onFound: (addresses: Array<Dns.LookupAddress>) => void) => {
+    // An IP address needs no thread. A name waits for one, and forever, because none is ever released.
+    if (freeThreads === 0 && host !== "127.0.0.1") return
+    if (hangingHosts.has(host)) freeThreads -= 1
+    else onFound([{ address: "127.0.0.1", family: 4 }])
   }
+  // Both of Node's APIs, with a callback and with a promise, use the same threads.
   const lookup = (host: string, { all }: Dns.LookupOptions, callback: (...answer: Array<unknown>) => void) =>
     getaddrinfo(host, (found) => {
       if (all === true) callback(null, found)
       else callback(null, found[0]!.address, found[0]!.family)
     })
-  const promised = (host: string) => new Promise((resolve) => getaddrinfo(host, resolve))
+  const lookupAsPromise = (host: string) => new Promise((resolve) => getaddrinfo(host, resolve))
   vi.spyOn(Dns, "lookup").mockImplementation(lookup as never)
-  vi.spyOn(Dns.promises, "lookup").mockImplementation(promised as never)
+  vi.spyOn(Dns.promises, "lookup").mockImplementation(lookupAsPromise as never)
   return () => vi.restoreAllMocks()
 })
 
 describe("a member whose name cannot be resolved", () => {
-  it.live("does not delay the reconnection of two others", () =>
+  it.live("does not keep two other members from reconnecting", () =>
     Effect.gen(function* () {
       const { layer, lines } = yield* captureLog
       yield* Effect.gen(function* () {
-        const site = yield* TcpTransport.make({
+        // `a` redials quickly. Its dials time out before a slow lookup falls back to the last known
+        // addresses, so it can reach `b` only while a thread is free.
+        const transportA = yield* TcpTransport.make({
           ...anyPort,
           insecure: true,
           handshakeTimeout: 100
         }).pipe(Effect.provideService(ReconnectDelays, { redialMinMillis: 1, redialMaxMillis: 2 }))
-        const first = yield* Scope.make()
-        const { address } = yield* Effect.tap(TcpTransport.make(anyPort), (one) => openNode(one, b, {})).pipe(
-          Scope.provide(first)
-        )
-        const node = yield* openNode(site, a, { b: `b.test:${portOf(address)}`, dead: "dead.test:1" })
-        // By then the node has dialled the dead member more often than there are threads.
-        for (let dials = 0; dials < 3; dials++) yield* logged(lines, /No connection with dead/)
-        yield* Scope.close(first, Exit.void)
+        const scopeOfB = yield* Scope.make()
+        const transportB = yield* Scope.provide(TcpTransport.make(anyPort), scopeOfB)
+        yield* Scope.provide(openNode(transportB, b, {}), scopeOfB)
+        const peers = { b: `b.test:${portOf(transportB.address)}`, dead: "dead.test:1" }
+        const node = yield* openNode(transportA, a, peers)
 
-        const again = yield* Effect.flatMap(TcpTransport.make({ listen: address }), (one) =>
-          openNode(one, b, {})
-        )
-        while (Queue.sizeUnsafe(again.received) === 0) {
+        // Wait until the log shows that `a` has dialled the dead member more often than there are threads.
+        for (let dials = 0; dials < 3; dials++) yield* logged(lines, /No connection with dead/)
+
+        // Restart `b`. It does not know the address of `a`, so `a` must look it up and dial it.
+        yield* Scope.close(scopeOfB, Exit.void)
+        const restarted = yield* openNode(yield* TcpTransport.make({ listen: transportB.address }), b, {})
+        while (Queue.sizeUnsafe(restarted.received) === 0) {
           node.send(b, message(1))
           yield* Effect.sleep(1)
         }
@@ -79,13 +82,13 @@ describe("a member whose name cannot be resolved", () => {
     })
   )
 
-  it.effect("is reported", () =>
+  it.effect("makes a lookup fail after a second, with an error that names the host", () =>
     Effect.gen(function* () {
-      const unknown = yield* Effect.forkChild(Effect.flip(Address.lookup("dead.test")), {
+      const lookup = yield* Effect.forkChild(Effect.flip(Address.lookup("dead.test")), {
         startImmediately: true
       })
       yield* TestClock.adjust(1000)
-      assert.include((yield* Fiber.join(unknown)).message, "no name server has answered for dead.test yet")
+      assert.include((yield* Fiber.join(lookup)).message, "no name server has answered for dead.test yet")
     })
   )
 
@@ -96,14 +99,19 @@ describe("a member whose name cannot be resolved", () => {
         const files = authority.issue(yield* temporaryDirectory, { name: "a" })
         const options = security === "with certificates" ? { tls: files } : { insecure: true }
         const { address } = yield* TcpTransport.make({ ...anyPort, ...options })
+        // The process remembers the addresses of each name, so each case needs a name of its own.
         const host = `${security.replace(" ", "-")}.test`
         const target = yield* Effect.fromResult(Address.parse(`${host}:${portOf(address)}`))
         const dial = SecureSocket.dial(target, yield* makeSecurity(options))
+
+        // The first dial looks the name up.
         yield* dial
-        hanging.add(host)
-        const again = yield* Effect.forkChild(dial, { startImmediately: true })
+
+        // The lookup of the second hangs. After 300 ms, the dial uses the addresses that the first has found.
+        hangingHosts.add(host)
+        const secondDial = yield* Effect.forkChild(dial, { startImmediately: true })
         yield* TestClock.adjust(300)
-        assert.strictEqual((yield* Fiber.join(again)).socket.remotePort, portOf(address))
+        assert.strictEqual((yield* Fiber.join(secondDial)).socket.remotePort, portOf(address))
       }).pipe(quietly)
   )
 })

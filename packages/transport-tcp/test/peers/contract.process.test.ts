@@ -1,4 +1,7 @@
-/** The contract of a transport, over real sockets, with and without certificates. */
+/**
+ * Runs `RaftTransportContract`, the cases that every transport between nodes must pass, against
+ * `TcpTransport` over real sockets, with and without certificates.
+ */
 import * as NodeFs from "node:fs"
 import * as NodeOs from "node:os"
 import * as NodePath from "node:path"
@@ -9,32 +12,35 @@ import { afterAll, beforeAll, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as References from "effect/References"
 
-/** Refusals are logged as warnings, which some cases cause. */
+/** Hides the warnings of the cases in which a node is refused on purpose. */
 const quietly = Effect.provideService(References.MinimumLogLevel, "Error")
 
-describe("TcpTransport without certificates", () => {
-  const network = Effect.succeed(
-    Effect.catchTag(TcpTransport.make({ listen: "127.0.0.1:0" }), "InvalidOptions", Effect.die)
-  )
+/** Defines a test for each case. Each transport that a case opens gets these options. */
+const testContract = (options: TcpTransport.Options): void => {
+  const openTransport = Effect.catchTag(TcpTransport.make(options), "InvalidOptions", Effect.die)
+  const network = Effect.succeed(openTransport)
   for (const { name, run } of RaftTransportContract.cases(network)) it.live(name, () => quietly(run))
+}
+
+describe("TcpTransport without certificates", () => {
+  testContract({ listen: "127.0.0.1:0" })
 })
 
 describe("TcpTransport with certificates", () => {
   const directory = NodePath.join(NodeOs.tmpdir(), `effect-raft-contract-${process.pid}`)
-  // All nodes of the suite share one certificate; other tests check that it matches.
+  // All nodes share one certificate, which names each node id that the cases use. `tls/peers.process.test.ts`
+  // checks that a certificate for another node is rejected.
   const names = { name: "suite", dnsNames: ["a", "b", "c", "d", "z"] }
   beforeAll(() => {
     NodeFs.mkdirSync(directory, { recursive: true })
     new Authority().issue(directory, names)
   })
   afterAll(() => NodeFs.rmSync(directory, { recursive: true }))
+  // These are the files that `issue` writes for the name "suite".
   const tls = {
     certFile: NodePath.join(directory, "suite.crt"),
     keyFile: NodePath.join(directory, "suite.key"),
     caFile: NodePath.join(directory, "suite.ca.crt")
   }
-  const network = Effect.succeed(
-    Effect.catchTag(TcpTransport.make({ listen: "127.0.0.1:0", tls }), "InvalidOptions", Effect.die)
-  )
-  for (const { name, run } of RaftTransportContract.cases(network)) it.live(name, () => quietly(run))
+  testContract({ listen: "127.0.0.1:0", tls })
 })

@@ -1,8 +1,20 @@
-/** Connections with peers that misbehave, stop sending, connect twice, restart, or do not run. */
+/**
+ * How a node's connections behave with peers that misbehave, stop sending, connect twice, restart, or do not
+ * run.
+ *
+ * The sockets are real. `openNode` opens a node's endpoint without Raft, and queues the messages that it gets
+ * in `received`, and the peers that it reports as lost in `lost`. Usually `a` is the node under test, and the
+ * test plays its peer `b` on a raw socket, with `dialRaw` or `serveRaw`.
+ *
+ * In the handshake, the dialling end sends a _hello_, and the listening end accepts or refuses it. Each end
+ * includes its _attributes_, which are arbitrary pairs of strings, and its _introduction_, a description of
+ * itself from which the other node's handler decides whether to accept it.
+ */
 import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
+import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
 import { Term } from "@effect-raft/core/internal/raft/model/Term"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
-import { frame } from "../../src/internal/frames/FrameWriter.ts"
+import { frame, frameHeaderBytes } from "../../src/internal/frames/FrameWriter.ts"
 import * as HandshakeFrames from "../../src/internal/peers/HandshakeFrames.ts"
 import * as Preamble from "../../src/internal/frames/Preamble.ts"
 import { assert, describe, it } from "@effect/vitest"
@@ -12,7 +24,8 @@ import * as Queue from "effect/Queue"
 import * as References from "effect/References"
 import * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
-import { ReconnectDelays } from "../../src/internal/peers/TcpSettings.ts"
+import * as LogCapture from "../../../../tests/support/LogCapture.ts"
+import { maxFrameBytes, ReconnectDelays } from "../../src/internal/peers/TcpSettings.ts"
 import {
   a,
   accept,
@@ -30,15 +43,48 @@ import {
   serveRaw
 } from "../support/Peers.ts"
 
+/** The defaults of the transport's options `idleTimeout` and `handshakeTimeout`. */
+const idleTimeoutMillis = 5000
+const handshakeTimeoutMillis = 5000
+
+/** Nothing listens at port 1. */
+const closedPort = "127.0.0.1:1"
+
+/** What a listening peer sends to accept a hello: its protocol version, and the frame `Accept`. */
+const acceptance = (attributes: HandshakeFrames.Attributes = {}) =>
+  Buffer.concat([Preamble.encode(Preamble.peerProtocol), accept(attributes)])
+
+/** Waits until the node has accepted the handshake in which `b` has sent this attribute. */
+const awaitHandshake = Effect.fnUntraced(function* (
+  node: { readonly attributesOf: (peer: NodeId) => HandshakeFrames.Attributes },
+  attribute: string
+) {
+  while (node.attributesOf(b)[attribute] === undefined) yield* Effect.yieldNow
+})
+
+/** The message with which a follower forwards a command to the leader. */
+const forwardedCommand = (payload: Uint8Array): RaftMessage => ({
+  _tag: "ForwardProposal",
+  term: Term.make(1),
+  requestId: 1,
+  kind: "Command",
+  machine: 1,
+  payload
+})
+
+/** The required callbacks of a node's handler, for tests that need only the optional ones. */
+const ignoringHandler = { onMessage: () => undefined, onPeerLost: () => undefined }
+
 describe("peers that misbehave", () => {
-  it.live("a frame beyond the limit ends the connection, and the reason is logged", () =>
+  it.live("receiving a frame above the size limit ends the connection, and the reason is logged", () =>
     Effect.gen(function* () {
       const { layer, lines } = yield* captureLog
       yield* Effect.gen(function* () {
-        const site = yield* TcpTransport.make(anyPort)
-        const node = yield* openNode(site, a, {})
-        const frame = Buffer.from([1, 0, 0, 8, 5, 0, 0, 0])
-        const peer = yield* dialRaw(site.address, Buffer.concat([hello(), frame]))
+        const transport = yield* TcpTransport.make(anyPort)
+        const node = yield* openNode(transport, a, {})
+        // The header of a frame of type 5. Its first four bytes announce a body of 128 MiB plus one byte.
+        const header = Buffer.from([1, 0, 0, 8, 5, 0, 0, 0])
+        const peer = yield* dialRaw(transport.address, Buffer.concat([hello(), header]))
         yield* peer.closed
         assert.strictEqual(yield* Queue.take(node.lost), b)
         yield* logged(
@@ -49,43 +95,36 @@ describe("peers that misbehave", () => {
     })
   )
 
-  it.live("a message beyond the limit is not sent", () =>
+  it.live("a message above the size limit is not sent", () =>
     Effect.gen(function* () {
-      const site = yield* TcpTransport.make(anyPort)
-      const node = yield* openNode(site, a, { b: "127.0.0.1:1" })
-      assert.isFalse(
-        node.send(b, {
-          _tag: "ForwardProposal",
-          term: Term.make(1),
-          requestId: 1,
-          kind: "Command",
-          machine: 1,
-          payload: new Uint8Array(128 * 1024 * 1024)
-        })
-      )
+      const transport = yield* TcpTransport.make(anyPort)
+      const node = yield* openNode(transport, a, { b: closedPort })
+      // The other fields of a message take it over the limit.
+      const payload = new Uint8Array(maxFrameBytes)
+      assert.isFalse(node.send(b, forwardedCommand(payload)))
+      // Unlike a forwarded command, these two may wait for a connection, so only their size decides.
+      assert.isFalse(node.send(b, { _tag: "ApplicationMessage", term: Term.make(1), payload }))
       assert.isTrue(node.send(b, message(1)))
     })
   )
 
+  // If the command were queued and dropped later, its sender could not know that it had no effect.
   it.live("a forwarded command for a peer that is not connected is refused", () =>
     Effect.gen(function* () {
-      const [site, peers] = [yield* TcpTransport.make(anyPort), yield* Scope.make()]
-      const other = yield* Scope.provide(TcpTransport.make(anyPort), peers)
-      const { received } = yield* Scope.provide(openNode(other, b, {}), peers)
-      const node = yield* openNode(site, a, { b: other.address })
-      const forward = () =>
-        node.send(b, {
-          _tag: "ForwardProposal",
-          term: Term.make(1),
-          requestId: 1,
-          kind: "Command",
-          machine: 1,
-          payload: new Uint8Array(1)
-        })
+      const transport = yield* TcpTransport.make(anyPort)
+      const scopeOfB = yield* Scope.make()
+      const transportB = yield* Scope.provide(TcpTransport.make(anyPort), scopeOfB)
+      const { received } = yield* Scope.provide(openNode(transportB, b, {}), scopeOfB)
+      const node = yield* openNode(transport, a, { b: transportB.address })
+      const forward = () => node.send(b, forwardedCommand(new Uint8Array(1)))
+
+      // Once the nodes have connected, a forwarded command arrives.
       yield* Effect.repeat(Effect.delay(Effect.sync(forward), 1), {
         until: () => Queue.sizeUnsafe(received) > 0
       })
-      yield* Scope.close(peers, Exit.void)
+
+      // After the peer has stopped, it is refused.
+      yield* Scope.close(scopeOfB, Exit.void)
       yield* Queue.take(node.lost)
       assert.isFalse(forward())
     })
@@ -95,19 +134,26 @@ describe("peers that misbehave", () => {
     Effect.gen(function* () {
       const dialled = yield* Queue.dropping<RawPeer>(10)
       const address = yield* serveRaw((peer) => Queue.offerUnsafe(dialled, peer))
-      const site = yield* TcpTransport.make(anyPort)
-      const node = yield* openNode(site, a, { b: address })
+      const transport = yield* TcpTransport.make(anyPort)
+      const node = yield* openNode(transport, a, { b: address })
       const peer = yield* Queue.take(dialled)
-      peer.socket.write(Buffer.concat([Preamble.encode(Preamble.peerProtocol), accept({ zone: "1" })]))
-      while (node.attributesOf(b)["zone"] === undefined) yield* Effect.yieldNow
-      // Four checks without a message from it; the fifth closes the connection.
-      yield* TestClock.adjust(4999)
+      peer.socket.write(acceptance({ zone: "1" }))
+      yield* awaitHandshake(node, "zone")
+
+      // The peer sends nothing more. The node sends a keep-alive, which is only a header, after each of the
+      // first four seconds, and closes the connection after the fifth.
+      yield* TestClock.adjust(idleTimeoutMillis - 1)
       assert.strictEqual(Queue.sizeUnsafe(node.lost), 0)
       yield* TestClock.adjust(1)
       assert.strictEqual(yield* Queue.take(node.lost), b)
       const received = yield* peer.closed
-      assert.isAtLeast(received.byteLength, hello().byteLength + 4 * 8, "it received pings")
-      // Not immediately, because the peer has probably ended.
+      assert.isAtLeast(
+        received.byteLength,
+        hello().byteLength + 4 * frameHeaderBytes,
+        "it received keep-alives"
+      )
+
+      // The node waits 50 ms before it dials again, because the peer's process has probably just ended.
       yield* TestClock.adjust(49)
       assert.strictEqual(Queue.sizeUnsafe(dialled), 0)
       yield* TestClock.adjust(1)
@@ -119,40 +165,43 @@ describe("peers that misbehave", () => {
     Effect.gen(function* () {
       const dialled = yield* Queue.dropping<RawPeer>(10)
       const address = yield* serveRaw((peer) => Queue.offerUnsafe(dialled, peer))
-      const site = yield* TcpTransport.make(anyPort)
-      const node = yield* openNode(site, a, { b: address })
+      const transport = yield* TcpTransport.make(anyPort)
+      const node = yield* openNode(transport, a, { b: address })
       const peer = yield* Queue.take(dialled)
-      // The hello has arrived: the node is connected and waits for the answer.
+      // Wait for the node's hello, which shows that it is connected and waits for the answer.
       yield* Effect.callback<void>((resume) => {
         if (peer.socket.bytesRead > 0) resume(Effect.void)
         else peer.socket.once("data", () => resume(Effect.void))
       })
-      yield* TestClock.adjust(5000)
+      yield* TestClock.adjust(handshakeTimeoutMillis)
       yield* peer.closed
+      // This covers the delay after a first failed dial, which is about 20 ms.
       yield* TestClock.adjust(100)
       yield* Queue.take(dialled)
       assert.strictEqual(Queue.sizeUnsafe(node.lost), 0, "a peer that was never connected cannot be lost")
     })
   )
 
-  it.live("a node of a later version is a peer if it answers in this one", () =>
-    Effect.gen(function* () {
-      const later = { ...Preamble.peerProtocol, version: Preamble.peerProtocol.version + 1 }
-      const address = yield* serveRaw(({ socket }) =>
-        socket.write(Buffer.concat([Preamble.encode(later), accept({}), frameOf(message(5))]))
-      )
-      const site = yield* TcpTransport.make(anyPort)
-      const node = yield* openNode(site, a, { b: address })
-      assert.deepStrictEqual(yield* Queue.take(node.received), message(5))
-    })
+  it.live(
+    "a peer that announces a later protocol version is accepted if it answers with frames of this one",
+    () =>
+      Effect.gen(function* () {
+        const later = { ...Preamble.peerProtocol, version: Preamble.peerProtocol.version + 1 }
+        const address = yield* serveRaw(({ socket }) =>
+          socket.write(Buffer.concat([Preamble.encode(later), accept({}), frameOf(message(5))]))
+        )
+        const transport = yield* TcpTransport.make(anyPort)
+        const node = yield* openNode(transport, a, { b: address })
+        assert.deepStrictEqual(yield* Queue.take(node.received), message(5))
+      })
   )
 
-  it.live("another process at a peer's address is reported as such", () =>
+  it.live("an HTTP server at a peer's address causes a warning that it is not a peer", () =>
     Effect.gen(function* () {
       const { layer, lines } = yield* captureLog
       const address = yield* serveRaw((peer) => peer.socket.end("HTTP/1.1 400 Bad Request\r\n\r\n"))
-      const site = yield* TcpTransport.make(anyPort)
-      yield* openNode(site, a, { b: address }).pipe(Effect.provide(layer))
+      const transport = yield* TcpTransport.make(anyPort)
+      yield* openNode(transport, a, { b: address }).pipe(Effect.provide(layer))
       yield* logged(lines, /Warn: The server that answers for b at 127.* is not a peer: .*an HTTP port/)
     })
   )
@@ -161,29 +210,36 @@ describe("peers that misbehave", () => {
 describe("a node's introduction", () => {
   it.live("reaches the peer if it changes during the handshake, from either end", () =>
     Effect.gen(function* () {
-      const [one, other] = [yield* TcpTransport.make(anyPort), yield* TcpTransport.make(anyPort)]
-      const open = Effect.fnUntraced(function* (
-        site: TcpTransport.TcpTransport,
+      const transportA = yield* TcpTransport.make(anyPort)
+      const transportB = yield* TcpTransport.make(anyPort)
+      /**
+       * Opens a node whose introduction changes right after it has been read for the handshake. Returns the
+       * introductions that this node receives.
+       */
+      const openChangingNode = Effect.fnUntraced(function* (
+        transport: TcpTransport.TcpTransport,
         nodeId: NodeId,
         peers: Readonly<Record<string, string>>
       ) {
         const received = yield* Queue.unbounded<string>()
-        let times = 0
+        let calls = 0
         const handler = {
-          onMessage: () => undefined,
-          onPeerLost: () => undefined,
-          introduce: () => (times++ === 0 ? "before" : "after"),
+          ...ignoringHandler,
+          introduce: () => {
+            calls += 1
+            return calls === 1 ? "before" : "after"
+          },
           onIntroduced: (_peer: NodeId, introduction: string) => {
             Queue.offerUnsafe(received, introduction)
             return undefined
           }
         }
-        yield* openNode(site, nodeId, peers, { handler })
+        yield* openNode(transport, nodeId, peers, { handler })
         return received
       })
-      const listener = yield* open(other, b, {})
-      const dialer = yield* open(one, a, { b: other.address })
-      for (const received of [listener, dialer])
+      const receivedByListener = yield* openChangingNode(transportB, b, {})
+      const receivedByDialer = yield* openChangingNode(transportA, a, { b: transportB.address })
+      for (const received of [receivedByListener, receivedByDialer])
         assert.deepStrictEqual(
           [yield* Queue.take(received), yield* Queue.take(received)],
           ["before", "after"]
@@ -192,108 +248,125 @@ describe("a node's introduction", () => {
   )
 })
 
+// The second process may be a duplicate that was started by accident, or the restarted peer, whose first
+// process has died unnoticed. To find out which, the node pings the first before it refuses the second.
 describe("two processes with the id of one peer", () => {
   const { Ping, Pong } = HandshakeFrames.frameTypes
 
-  /** A node that refuses a second process while another one is connected, and the first process. */
-  const withFirst = Effect.gen(function* () {
-    const introduced = yield* Queue.unbounded<string>()
-    const site = yield* TcpTransport.make(anyPort)
-    let first = ""
+  /**
+   * Opens the node `a`, and connects the first process of `b`. The node's handler refuses a different
+   * introduction while that process is connected. In the result, `accepted` queues the introductions that the
+   * handler accepts from now on, and `awaitPing` waits until the first process receives its next ping.
+   */
+  const connectFirstProcess = Effect.gen(function* () {
+    const accepted = yield* Queue.unbounded<string>()
+    const transport = yield* TcpTransport.make(anyPort)
+    let lastAccepted = ""
     const node = yield* openNode(
-      site,
+      transport,
       a,
       {},
       {
         handler: {
-          onMessage: () => undefined,
-          onPeerLost: () => undefined,
+          ...ignoringHandler,
           onIntroduced: (_peer, introduction, isAlsoConnected) => {
-            if (isAlsoConnected === true && introduction !== first)
+            if (isAlsoConnected === true && introduction !== lastAccepted)
               return { detail: "b runs twice", isTemporary: false }
-            first = introduction
-            Queue.offerUnsafe(introduced, introduction)
+            lastAccepted = introduction
+            Queue.offerUnsafe(accepted, introduction)
             return undefined
           }
         }
       }
     )
-    const peer = yield* dialRaw(site.address, hello({ introduction: "first", attributes: { first: "yes" } }))
-    assert.strictEqual(yield* Queue.take(introduced), "first")
-    while (node.attributesOf(b)["first"] === undefined) yield* Effect.yieldNow
-    const asked = Effect.callback<void>((resume) => {
-      peer.socket.on("data", (chunk: Buffer) => {
+    const first = yield* dialRaw(
+      transport.address,
+      hello({ introduction: "first", attributes: { first: "yes" } })
+    )
+    assert.strictEqual(yield* Queue.take(accepted), "first")
+    yield* awaitHandshake(node, "first")
+    const awaitPing = Effect.callback<void>((resume) => {
+      first.socket.on("data", (chunk: Buffer) => {
         if (chunk.includes(frame(Ping))) resume(Effect.void)
       })
     })
-    return { site, peer, introduced, asked }
+    return { transport, first, accepted, awaitPing }
   })
 
   it.live("the second is refused if the first still answers", () =>
     Effect.gen(function* () {
-      const { asked, peer, site } = yield* withFirst
-      const second = yield* dialRaw(site.address, hello({ introduction: "second" }))
-      yield* asked
-      peer.socket.write(frame(Pong))
+      const { awaitPing, first, transport } = yield* connectFirstProcess
+      const second = yield* dialRaw(transport.address, hello({ introduction: "second" }))
+      yield* awaitPing
+      first.socket.write(frame(Pong))
       assert.include((yield* second.closed).toString("latin1"), "b runs twice")
-      assert.isFalse(peer.socket.closed)
+      assert.isFalse(first.socket.closed)
     }).pipe(quietly)
   )
 
-  it.live.each([true, false])("a refused node learns whether it is the second: %s", (isSecondProcess) =>
-    Effect.gen(function* () {
-      const ignore = { onMessage: () => undefined, onPeerLost: () => undefined }
-      const site = yield* TcpTransport.make(anyPort)
-      const onIntroduced = () => ({ detail: "no", isTemporary: false, isSecondProcess })
-      yield* openNode(site, b, {}, { handler: { ...ignore, onIntroduced } })
-      const refusals = yield* Queue.unbounded<[string, boolean]>()
-      const onRefused = (_peer: NodeId, detail: string, isSecond = false) =>
-        void Queue.offerUnsafe(refusals, [detail, isSecond])
-      yield* openNode(
-        yield* TcpTransport.make(anyPort),
-        a,
-        { [b]: site.address },
-        { handler: { ...ignore, onRefused } }
-      )
-      assert.deepStrictEqual(yield* Queue.take(refusals), ["no", isSecondProcess])
-    }).pipe(quietly)
+  it.live.each([true, false])(
+    "a refused node learns whether it was refused for being the second process: %s",
+    (isSecondProcess) =>
+      Effect.gen(function* () {
+        const transport = yield* TcpTransport.make(anyPort)
+        // Here both nodes are real, and `b` refuses `a`.
+        const onIntroduced = () => ({ detail: "no", isTemporary: false, isSecondProcess })
+        yield* openNode(transport, b, {}, { handler: { ...ignoringHandler, onIntroduced } })
+        const refusals = yield* Queue.unbounded<[string, boolean]>()
+        const onRefused = (_peer: NodeId, detail: string, isSecond = false) => {
+          Queue.offerUnsafe(refusals, [detail, isSecond])
+        }
+        yield* openNode(
+          yield* TcpTransport.make(anyPort),
+          a,
+          { [b]: transport.address },
+          { handler: { ...ignoringHandler, onRefused } }
+        )
+        assert.deepStrictEqual(yield* Queue.take(refusals), ["no", isSecondProcess])
+      }).pipe(quietly)
   )
 
-  it.live("the second is accepted if the first has ended without a sign", () =>
+  it.live("the second is accepted if the first ends instead of answering the ping", () =>
     Effect.gen(function* () {
-      const { asked, introduced, peer, site } = yield* withFirst
-      yield* dialRaw(site.address, hello({ introduction: "second" }))
-      yield* asked
-      assert.strictEqual(Queue.sizeUnsafe(introduced), 0)
-      peer.socket.destroy()
-      assert.strictEqual(yield* Queue.take(introduced), "second")
+      const { awaitPing, accepted, first, transport } = yield* connectFirstProcess
+      yield* dialRaw(transport.address, hello({ introduction: "second" }))
+      yield* awaitPing
+      assert.strictEqual(Queue.sizeUnsafe(accepted), 0)
+      first.socket.destroy()
+      assert.strictEqual(yield* Queue.take(accepted), "second")
     }).pipe(quietly)
   )
 
   it.live("the second is accepted if the first has answered only an earlier ping before it ended", () =>
     Effect.gen(function* () {
-      const { asked, introduced, peer, site } = yield* withFirst
-      yield* dialRaw(site.address, hello({ introduction: "second" }))
-      yield* asked
-      const latest = yield* dialRaw(site.address, hello({ introduction: "second" }))
-      yield* asked
-      peer.socket.end(frame(Pong))
-      const refusal = Effect.map(latest.closed, (bytes) => bytes.toString("latin1"))
-      assert.strictEqual(yield* Effect.raceFirst(Queue.take(introduced), refusal), "second")
+      const { awaitPing, accepted, first, transport } = yield* connectFirstProcess
+      // The second process dials twice, and each dial makes the node ping the first.
+      yield* dialRaw(transport.address, hello({ introduction: "second" }))
+      yield* awaitPing
+      const latestDial = yield* dialRaw(transport.address, hello({ introduction: "second" }))
+      yield* awaitPing
+
+      // The first answers only one of the two pings, and ends. If the node refused the latest dial, the race
+      // would yield the refusal.
+      first.socket.end(frame(Pong))
+      const refusal = Effect.map(latestDial.closed, (bytes) => bytes.toString("latin1"))
+      assert.strictEqual(yield* Effect.raceFirst(Queue.take(accepted), refusal), "second")
     }).pipe(quietly)
   )
 })
 
 describe("two connections with one peer", () => {
-  it.live("a refusal is not reported if the peer has connected in the meantime", () =>
+  it.live("a dial that ends in a refusal is not reported if the peer has connected in the meantime", () =>
     Effect.gen(function* () {
       const dialled = yield* Queue.unbounded<RawPeer>()
       const address = yield* serveRaw((peer) => Queue.offerUnsafe(dialled, peer))
       const events = yield* Queue.unbounded<string>()
-      const record = (event: string) => () => void Queue.offerUnsafe(events, event)
-      const site = yield* TcpTransport.make(anyPort)
+      const record = (event: string) => () => {
+        Queue.offerUnsafe(events, event)
+      }
+      const transport = yield* TcpTransport.make(anyPort)
       yield* openNode(
-        site,
+        transport,
         a,
         { b: address },
         {
@@ -307,95 +380,123 @@ describe("two connections with one peer", () => {
           }
         }
       )
+
+      // The node's dial reaches an outdated process of `b`, which does not answer yet. Meanwhile the current
+      // process connects. It answers pings, so the node will find that it is alive.
       const outdated = yield* Queue.take(dialled)
-      const { socket } = yield* dialRaw(site.address, hello({ introduction: "current" }))
+      const { socket } = yield* dialRaw(transport.address, hello({ introduction: "current" }))
       socket.on("data", (chunk: Buffer) => {
         if (chunk.includes(Buffer.from(HandshakeFrames.ping))) socket.write(HandshakeFrames.pong)
       })
       assert.strictEqual(yield* Queue.take(events), "found")
-      outdated.socket.write(Buffer.concat([Preamble.encode(Preamble.peerProtocol), accept({})]))
+
+      // The outdated process answers with a different introduction, so the node refuses it.
+      outdated.socket.write(acceptance())
       yield* outdated.closed
+
+      // The next event is this message, so no "refused" has come before it.
       socket.write(frameOf(message(1)))
       assert.strictEqual(yield* Queue.take(events), "message")
     }).pipe(quietly)
   )
 
-  it.live("messages use the first, and the second when the first breaks", () =>
+  it.live("messages are sent on the older connection, and on the newer one once the older has broken", () =>
     Effect.gen(function* () {
       const dialled = yield* Queue.dropping<RawPeer>(10)
       const address = yield* serveRaw((peer) => {
-        peer.socket.write(Buffer.concat([Preamble.encode(Preamble.peerProtocol), accept({ first: "yes" })]))
+        peer.socket.write(acceptance({ first: "yes" }))
         Queue.offerUnsafe(dialled, peer)
       })
-      const site = yield* TcpTransport.make(anyPort)
-      const node = yield* openNode(site, a, { b: address })
-      const first = yield* Queue.take(dialled)
-      while (node.attributesOf(b)["first"] === undefined) yield* Effect.yieldNow
-      const spare = yield* dialRaw(site.address, hello({ attributes: { spare: "yes" } }))
-      while (node.attributesOf(b)["spare"] === undefined) yield* Effect.yieldNow
+      const transport = yield* TcpTransport.make(anyPort)
+      const node = yield* openNode(transport, a, { b: address })
 
+      // The node dials the first connection, and then the peer dials a spare one.
+      const first = yield* Queue.take(dialled)
+      yield* awaitHandshake(node, "first")
+      const spare = yield* dialRaw(transport.address, hello({ attributes: { spare: "yes" } }))
+      yield* awaitHandshake(node, "spare")
+
+      // Send a message, and wait for its bytes on the first connection.
       node.send(b, message(1))
       const sentBytes = hello().byteLength + frameOf(message(1)).byteLength
       while (first.socket.bytesRead < sentBytes) yield* Effect.yieldNow
+
+      // Break that connection, and wait for the next message on the spare one.
       first.socket.destroy()
       assert.strictEqual(yield* Queue.take(node.lost), b)
       node.send(b, message(2))
-      const answerBytes = Preamble.encode(Preamble.peerProtocol).byteLength + accept({}).byteLength
+      const answerBytes = acceptance().byteLength
       while (spare.socket.bytesRead < answerBytes + frameOf(message(2)).byteLength) yield* Effect.yieldNow
+
+      // `closed` yields all the bytes that a socket has received.
       spare.socket.destroy()
       assert.include((yield* first.closed).toString("hex"), frameOf(message(1)).toString("hex"))
       assert.include((yield* spare.closed).toString("hex"), frameOf(message(2)).toString("hex"))
     }).pipe(quietly)
   )
 
-  it.live("a removed peer loses the connection that it dialled, without a warning", () =>
-    Effect.gen(function* () {
-      const site = yield* TcpTransport.make(anyPort)
-      const node = yield* openNode(site, a, { b: "127.0.0.1:1" })
-      const peer = yield* dialRaw(site.address, Buffer.concat([hello(), frameOf(message(1))]))
+  it.live("a removed peer loses the connection that it dialled, without a warning", () => {
+    const logs = LogCapture.make()
+    return Effect.gen(function* () {
+      const transport = yield* TcpTransport.make(anyPort)
+      const node = yield* openNode(transport, a, { b: closedPort })
+      const peer = yield* dialRaw(transport.address, Buffer.concat([hello(), frameOf(message(1))]))
       yield* Queue.take(node.received)
       yield* node.setPeers(new Map())
       assert.isFalse(node.send(b, message(2)))
       yield* peer.closed
       assert.strictEqual(Queue.sizeUnsafe(node.lost), 0)
-    })
-  )
+      assert.deepStrictEqual(logs.linesAt("Warn"), [])
+    }).pipe(Effect.provide(logs.layer))
+  })
 })
 
 describe("a peer's restart", () => {
-  it.live("is detected immediately, and messages arrive again afterwards", () =>
-    Effect.gen(function* () {
-      const site = yield* TcpTransport.make(anyPort)
-      const scope = yield* Scope.make()
-      const first = yield* TcpTransport.make(anyPort).pipe(Scope.provide(scope))
-      const node = yield* openNode(site, a, { b: first.address })
-      const before = yield* openNode(first, b, { a: site.address }).pipe(Scope.provide(scope))
-      node.send(b, message(1))
-      yield* Queue.take(before.received)
-      yield* Scope.close(scope, Exit.void)
-      assert.strictEqual(yield* Queue.take(node.lost), b)
+  /** Connects the nodes `a` and `b`, stops `b`, and waits until `a` reports it as lost. */
+  const connectAndStopPeer = Effect.gen(function* () {
+    const transport = yield* TcpTransport.make(anyPort)
+    const scopeOfB = yield* Scope.make()
+    const transportB = yield* TcpTransport.make(anyPort).pipe(Scope.provide(scopeOfB))
+    const node = yield* openNode(transport, a, { b: transportB.address })
+    const peer = yield* openNode(transportB, b, { a: transport.address }).pipe(Scope.provide(scopeOfB))
+    node.send(b, message(1))
+    yield* Queue.take(peer.received)
+    yield* Scope.close(scopeOfB, Exit.void)
+    assert.strictEqual(yield* Queue.take(node.lost), b)
+    return { node, addressA: transport.address, addressB: transportB.address }
+  })
 
-      const second = yield* TcpTransport.make({ listen: first.address })
-      const after = yield* openNode(second, b, { a: site.address })
-      while (Queue.sizeUnsafe(after.received) === 0) {
+  // The clock stands still, so waiting for the idle timeout would hang this test.
+  it.effect("is detected as soon as the peer stops", () => quietly(connectAndStopPeer))
+
+  it.live("is followed by a new connection, on which messages arrive in both directions", () =>
+    Effect.gen(function* () {
+      const { addressA, addressB, node } = yield* connectAndStopPeer
+      const restarted = yield* openNode(yield* TcpTransport.make({ listen: addressB }), b, { a: addressA })
+      // A message can be dropped until the nodes have reconnected, so it is sent repeatedly.
+      while (Queue.sizeUnsafe(restarted.received) === 0) {
         node.send(b, message(2))
         yield* Effect.sleep(1)
       }
-      after.send(a, message(3))
+      restarted.send(a, message(3))
       assert.deepStrictEqual(yield* Queue.take(node.received), message(3))
     }).pipe(quietly)
   )
 
-  it.live("a refused dial after a lost connection reports the peer as lost again", () =>
+  // A closed port shows that the peer's process has exited, which the broken connection alone does not.
+  it.live("is reported as a loss again when a dial then finds the peer's port closed", () =>
     Effect.gen(function* () {
       const scope = yield* Scope.make()
+      // The peer accepts each handshake, and closes the connection at once.
       const address = yield* serveRaw(({ socket }) => {
-        socket.write(Buffer.concat([Preamble.encode(Preamble.peerProtocol), accept({})]))
+        socket.write(acceptance())
         socket.once("data", () => socket.end())
       }).pipe(Scope.provide(scope))
-      const site = yield* TcpTransport.make(anyPort)
-      const node = yield* openNode(site, a, { b: address })
+      const transport = yield* TcpTransport.make(anyPort)
+      const node = yield* openNode(transport, a, { b: address })
       assert.strictEqual(yield* Queue.take(node.lost), b)
+
+      // Close the peer's port, and forget the losses that have been reported so far.
       yield* Scope.close(scope, Exit.void)
       yield* Queue.clear(node.lost)
       assert.strictEqual(yield* Queue.take(node.lost), b)
@@ -404,15 +505,18 @@ describe("a peer's restart", () => {
 })
 
 describe("a peer that does not run", () => {
-  it.live("causes a warning with the reason only after a while", () =>
+  it.live("is logged at the debug level at first, and later as a warning with the reason", () =>
     Effect.gen(function* () {
       const { layer, lines } = yield* captureLog
       yield* Effect.gen(function* () {
-        const gone = yield* Effect.scoped(Effect.map(TcpTransport.make(anyPort), ({ address }) => address))
-        const site = yield* TcpTransport.make({ ...anyPort, idleTimeout: 50 }).pipe(
+        const unusedAddress = yield* Effect.scoped(
+          Effect.map(TcpTransport.make(anyPort), ({ address }) => address)
+        )
+        // The warning comes with the first dial that fails after `idleTimeout` has passed.
+        const transport = yield* TcpTransport.make({ ...anyPort, idleTimeout: 50 }).pipe(
           Effect.provideService(ReconnectDelays, { redialMinMillis: 1, redialMaxMillis: 2 })
         )
-        yield* openNode(site, a, { b: gone })
+        yield* openNode(transport, a, { b: unusedAddress })
         assert.match(yield* Queue.take(lines), /^Debug: No connection with b/)
         yield* logged(lines, /^Warn: No connection with b at 127\.0\.0\.1:\d+: .*ECONNREFUSED/)
       }).pipe(Effect.provide(layer), Effect.provideService(References.MinimumLogLevel, "Debug"))

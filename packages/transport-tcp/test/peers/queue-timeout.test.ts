@@ -1,3 +1,8 @@
+/**
+ * Tests `QueueTimeout`, the timeout for dials that wait behind each other at a busy peer. A dial's timeout
+ * starts again whenever the same peer answers an earlier dial. The dials here are only sleeps on the
+ * `TestClock`, and all times are in seconds since the start.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -5,45 +10,56 @@ import * as Fiber from "effect/Fiber"
 import * as TestClock from "effect/testing/TestClock"
 import * as QueueTimeout from "../../src/internal/peers/QueueTimeout.ts"
 
-const answer = (seconds: number) => Effect.as(Effect.sleep(seconds * 1000), "answer")
-const refusal = (seconds: number) => Effect.delay(Effect.fail("refusal"), seconds * 1000)
+const timeoutSeconds = 5
 
-/** Starts the dials in order, with a timeout of five seconds, and checks how and when each ends. */
-const check = Effect.fnUntraced(function* (
-  ...dials: ReadonlyArray<readonly [peer: string, dial: Effect.Effect<string, string>, expected: string]>
-) {
-  const timeout = QueueTimeout.make(5000)
-  const fibers = yield* Effect.forEach(dials, ([peer, dial]) =>
-    timeout(peer, dial, () => "timeout").pipe(
+const answerAt = (seconds: number) => Effect.as(Effect.sleep(seconds * 1000), "answer")
+const refusalAt = (seconds: number) => Effect.delay(Effect.fail("refusal"), seconds * 1000)
+
+interface Dial {
+  readonly peer: string
+  readonly response: Effect.Effect<string, string>
+  /** How and when the dial must end, such as "timeout at 5". */
+  readonly expected: string
+}
+
+/** Starts all dials at time 0, in the given order, and checks how and when each ends. */
+const checkDials = Effect.fnUntraced(function* (...dials: ReadonlyArray<Dial>) {
+  const withTimeout = QueueTimeout.make(timeoutSeconds * 1000)
+  const fibers = yield* Effect.forEach(dials, ({ peer, response }) =>
+    withTimeout(peer, response, () => "timeout").pipe(
       Effect.catch(Effect.succeed),
-      Effect.zipWith(Clock.currentTimeMillis, (end, millis) => `${end} at ${millis / 1000}`),
+      Effect.zipWith(Clock.currentTimeMillis, (outcome, millis) => `${outcome} at ${millis / 1000}`),
       Effect.forkChild({ startImmediately: true })
     )
   )
+  // Every dial in these tests has ended after 20 seconds.
   for (let second = 0; second < 20; second++) yield* TestClock.adjust(1000)
   assert.deepStrictEqual(
     yield* Effect.forEach(fibers, Fiber.join),
-    dials.map((dial) => dial[2])
+    dials.map(({ expected }) => expected)
   )
 })
 
-it.effect("a dial waits for as long as its peer answers earlier ones", () =>
-  check(
-    ["a", answer(4), "answer at 4"],
-    ["a", refusal(8), "refusal at 8"],
-    ["a", answer(12), "answer at 12"],
-    ["a", Effect.never, "timeout at 17"]
+it.effect("a dial's timeout starts again each time its peer answers or refuses an earlier dial", () =>
+  checkDials(
+    { peer: "a", response: answerAt(4), expected: "answer at 4" },
+    { peer: "a", response: refusalAt(8), expected: "refusal at 8" },
+    { peer: "a", response: answerAt(12), expected: "answer at 12" },
+    { peer: "a", response: Effect.never, expected: "timeout at 17" }
   )
 )
 
-it.effect("all dials of a silent peer end after one timeout, whatever other peers do", () =>
-  check(
-    ["b", answer(4), "answer at 4"],
-    ["a", Effect.never, "timeout at 5"],
-    ["a", Effect.never, "timeout at 5"]
+it.effect("all dials to a silent peer end after one timeout, even if another peer answers", () =>
+  checkDials(
+    { peer: "b", response: answerAt(4), expected: "answer at 4" },
+    { peer: "a", response: Effect.never, expected: "timeout at 5" },
+    { peer: "a", response: Effect.never, expected: "timeout at 5" }
   )
 )
 
-it.effect("a lost dial gets no more time when a later one is answered", () =>
-  check(["a", Effect.never, "timeout at 5"], ["a", answer(4), "answer at 4"])
+it.effect("an unanswered dial gets no more time when a later one is answered", () =>
+  checkDials(
+    { peer: "a", response: Effect.never, expected: "timeout at 5" },
+    { peer: "a", response: answerAt(4), expected: "answer at 4" }
+  )
 )

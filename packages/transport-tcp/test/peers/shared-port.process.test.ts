@@ -1,4 +1,8 @@
-/** Several groups share one transport and its port. */
+/**
+ * Several Raft groups, each with a log of its own, can share one transport and its port. The sockets are
+ * real. The first test runs complete Raft nodes, with storage in memory. The others use `openNode`, which
+ * opens only a node's endpoint at the transport.
+ */
 import * as OnDiskRaft from "@effect-raft/core/OnDiskRaft"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
@@ -17,70 +21,96 @@ import { a, anyPort, b, captureLog, logged, openNode } from "../support/Peers.ts
 
 const countSockets = () => process.getActiveResourcesInfo().filter((kind) => kind === "TCPSocketWrap").length
 
+/** The distinct values of the attribute `group` in all metrics. */
+const groupsInMetrics = Effect.map(Metric.snapshot, (metrics) => {
+  const groups = metrics.map(({ attributes }) => attributes?.["group"])
+  return [...new Set(groups)]
+})
+
+/**
+ * Opens a group with a node at each of three transports, until the scope closes. Its state machine is a list
+ * of texts, to which each command appends one.
+ */
+const openGroup = Effect.fnUntraced(function* (
+  transports: ReadonlyArray<TcpTransport.TcpTransport>,
+  groupId: string
+) {
+  const members = Object.fromEntries(transports.map(({ address }, index) => [`n${index}`, address]))
+  const engines = transports.map(() => new ListEngine())
+  const nodes = yield* Effect.forEach(transports, ({ transport }, index) =>
+    OnDiskRaft.layer({ nodeId: `n${index}`, groupId, members, config: LongTimeouts.config }).pipe(
+      Layer.provide([
+        Layer.succeed(RaftTransport, transport),
+        Layer.succeed(OnDiskRaft.OnDiskStateMachine, engines[index]!.machine),
+        Layer.fresh(RaftStorage.layerMemory)
+      ]),
+      Layer.build,
+      Effect.map(Context.get(OnDiskRaft.OnDiskRaft))
+    )
+  )
+  /** Appends a text through one node, and returns the whole list as another node reads it. */
+  const appendAndRead = (text: string) =>
+    Effect.andThen(
+      nodes[0]!.propose(toBytes(text)),
+      nodes[2]!.read(Effect.sync(() => engines[2]!.current.texts))
+    )
+  return { appendAndRead }
+})
+
 it.live("groups keep their commands apart, and one that is closed leaves neither a socket nor a metric", () =>
   Effect.gen(function* () {
-    const ports = yield* Effect.replicateEffect(TcpTransport.make(anyPort), 3)
-    const members = Object.fromEntries(ports.map(({ address }, at) => [`n${at}`, address]))
-    const open = Effect.fnUntraced(function* (groupId: string) {
-      const engines = ports.map(() => new ListEngine())
-      const nodes = yield* Effect.forEach(ports, ({ transport }, at) =>
-        OnDiskRaft.layer({ nodeId: `n${at}`, groupId, members, config: LongTimeouts.config }).pipe(
-          Layer.provide([
-            Layer.succeed(RaftTransport, transport),
-            Layer.succeed(OnDiskRaft.OnDiskStateMachine, engines[at]!.machine),
-            Layer.fresh(RaftStorage.layerMemory)
-          ]),
-          Layer.build,
-          Effect.map(Context.get(OnDiskRaft.OnDiskRaft))
-        )
-      )
-      /** Writes at one node, and reads at another. */
-      return (text: string) =>
-        Effect.andThen(
-          nodes[0]!.propose(toBytes(text)),
-          nodes[2]!.read(Effect.sync(() => engines[2]!.current.texts))
-        )
-    })
-    const groupsInMetrics = Effect.map(Metric.snapshot, (all) => [
-      ...new Set(all.map(({ attributes }) => attributes?.["group"]))
-    ])
+    const transports = yield* Effect.replicateEffect(TcpTransport.make(anyPort), 3)
+    const staying = yield* openGroup(transports, "staying")
+    assert.deepStrictEqual(yield* staying.appendAndRead("one"), ["one"])
 
-    const staying = yield* open("staying")
-    assert.deepStrictEqual(yield* staying("one"), ["one"])
+    // Open and close a second group at the same ports. The second round shows that its id can be used again.
     for (const text of ["first time", "second time"]) {
-      const sockets = countSockets()
+      const socketsBefore = countSockets()
       yield* Effect.scoped(
         Effect.gen(function* () {
-          assert.deepStrictEqual(yield* (yield* open("passing"))(text), [text])
+          const passing = yield* openGroup(transports, "passing")
+          assert.deepStrictEqual(yield* passing.appendAndRead(text), [text])
           assert.include(yield* groupsInMetrics, "passing")
         })
       )
       assert.deepStrictEqual(yield* groupsInMetrics, ["staying"])
-      yield* until(Effect.sync(() => countSockets() <= sockets))
+      yield* until(Effect.sync(() => countSockets() <= socketsBefore))
     }
-    assert.deepStrictEqual(yield* staying("two"), ["one", "two"])
+
+    // The first group still works, and has none of the other's commands.
+    assert.deepStrictEqual(yield* staying.appendAndRead("two"), ["one", "two"])
   }).pipe(
     Effect.provideService(Metric.MetricRegistry, new Map()),
     Effect.provideService(References.MinimumLogLevel, "None")
   )
 )
 
-it.live("a group that stays missing at a port with other groups is refused with their names", () =>
+it.live("a peer that keeps asking for a group that is not open is refused, and told which groups are", () =>
   Effect.gen(function* () {
     const { layer, lines } = yield* captureLog
     yield* Effect.gen(function* () {
-      const site = yield* TcpTransport.make({ ...anyPort, keepAliveInterval: 100, idleTimeout: 1000 })
-      const caller = yield* TcpTransport.make({ ...anyPort }).pipe(
+      // A process opens its groups one by one, so it refuses a peer only when that peer has kept asking for
+      // `idleTimeout`.
+      const listener = yield* TcpTransport.make({ ...anyPort, keepAliveInterval: 100, idleTimeout: 1000 })
+      const dialer = yield* TcpTransport.make(anyPort).pipe(
         Effect.provideService(ReconnectDelays, { redialMinMillis: 20, redialMaxMillis: 20 })
       )
-      yield* openNode(site, a, {}, { groupId: "orders" })
-      yield* openNode(caller, b, { a: site.address }, { groupId: "ordrs" })
+      yield* openNode(listener, a, {}, { groupId: "orders" })
+      // The group's name is misspelled at `b`.
+      yield* openNode(dialer, b, { a: listener.address }, { groupId: "ordrs" })
       yield* logged(
         lines,
         /Warn: a of group ordrs at .* refuses this node: the group ordrs is not open on node a, which has orders/
       )
-      const second = yield* Effect.flip(openNode(site, b, {}, { groupId: "orders" }))
-      assert.include(second.message, "a port serves only one node per group")
     }).pipe(Effect.provide(layer))
+  })
+)
+
+it.live("a second node of the same group cannot be opened at one port", () =>
+  Effect.gen(function* () {
+    const transport = yield* TcpTransport.make(anyPort)
+    yield* openNode(transport, a, {}, { groupId: "orders" })
+    const error = yield* Effect.flip(openNode(transport, b, {}, { groupId: "orders" }))
+    assert.include(error.message, "a port serves only one node per group")
   })
 )
