@@ -1,6 +1,7 @@
 /**
- * The whole service on a real cluster: three nodes in this process, each with its HTTP API on a socket of its
- * own.
+ * Tests the key-value store's HTTP API on a cluster of three nodes, which run in this process on the real
+ * clock. Each node serves HTTP on a real socket of its own. Their storage and the transport between them are
+ * in memory.
  */
 import type { RaftConfig } from "@effect-raft/core/RaftConfig"
 import { RaftNode } from "@effect-raft/core/RaftNode"
@@ -48,7 +49,8 @@ const nodeLayer = (name: string, transport: RaftTransport["Service"], config: Ra
     Layer.provide([Layer.succeed(RaftTransport, transport), MemoryStorage.layer])
   )
 
-const start = (name: string, transport: RaftTransport["Service"], config: RaftConfig) =>
+/** Starts a node in a Scope of its own, so that a test can stop it while the others keep running. */
+const startNode = (name: string, transport: RaftTransport["Service"], config: RaftConfig) =>
   Effect.gen(function* () {
     const scope = yield* Scope.fork(yield* Effect.scope)
     const context = yield* Layer.buildWithScope(Layer.fresh(nodeLayer(name, transport, config)), scope)
@@ -57,15 +59,17 @@ const start = (name: string, transport: RaftTransport["Service"], config: RaftCo
     return { name, port, raft, stop: Scope.close(scope, Exit.void) } satisfies Node
   })
 
-const startAll = Effect.fnUntraced(function* (config: RaftConfig = LongTimeouts.config) {
+/** Starts the three nodes, and waits until each of them knows a leader. */
+const startCluster = Effect.fnUntraced(function* (config: RaftConfig = LongTimeouts.config) {
   const transport = yield* MemoryTransport.make
   const nodes: ReadonlyArray<Node> = yield* Effect.forEach(Object.keys(members), (name) =>
-    start(name, transport, config)
+    startNode(name, transport, config)
   )
   yield* Effect.forEach(nodes, ({ raft }) => awaitLeader(raft), { discard: true })
   return nodes
 })
 
+/** Waits until this node knows a leader, and returns its id. */
 const awaitLeader = (raft: Node["raft"]) =>
   raft.statusChanges.pipe(
     Stream.map(({ leader }) => leader),
@@ -75,9 +79,9 @@ const awaitLeader = (raft: Node["raft"]) =>
   )
 
 describe("a cluster", () => {
-  it.live("answers any request at any node", () =>
+  it.live("accepts a PUT at any node, and then returns its value and ETag at every node", () =>
     Effect.gen(function* () {
-      const nodes = yield* startAll()
+      const nodes = yield* startCluster()
       for (const { name, port } of nodes) {
         const put = yield* HttpProbe.ask({ port, method: "PUT", path: "/kv/written-by", body: name })
         assert.strictEqual(put.status, 200)
@@ -89,32 +93,40 @@ describe("a cluster", () => {
     }).pipe(Effect.scoped)
   )
 
-  it.live("/metrics has the roles of the nodes", () =>
+  it.live("names its leader in /metrics", () =>
     Effect.gen(function* () {
-      const [node] = yield* startAll()
+      const [node] = yield* startCluster()
       const leader = yield* awaitLeader(node!.raft)
       const { text } = yield* HttpProbe.ask({ port: node!.port, path: "/metrics" })
+      // The nodes share this process's metrics, so any node reports the leader's role. The pattern matches a
+      // line such as `raft_role{node="n1",role="Leader"} 1`, with the labels in any order.
       assert.match(text, new RegExp(`^raft_role\\{(?=.*role="Leader")(?=.*node="${leader}").*\\} 1$`, "m"))
     }).pipe(Effect.scoped)
   )
 
-  it.live("without a majority a write is answered with 503 or 504, and stale reads succeed", () =>
+  it.live("without a majority fails writes, reads and its health check, but serves stale reads", () =>
     Effect.gen(function* () {
-      // The calls without a majority wait for this timeout.
-      const [one, two, three] = yield* startAll({
+      // The calls that fail for lack of a majority wait for the request timeout, so it is shortened.
+      const [survivor, second, third] = yield* startCluster({
         ...LongTimeouts.config,
         requestTimeout: LongTimeouts.config.electionTimeout
       })
-      yield* HttpProbe.ask({ port: one!.port, method: "PUT", path: "/kv/a", body: "kept" })
-      yield* HttpProbe.ask({ port: one!.port, path: "/kv/a" })
-      yield* two!.stop
-      yield* three!.stop
-      const write = yield* HttpProbe.ask({ port: one!.port, method: "PUT", path: "/kv/a", body: "lost" })
+      const { port } = survivor!
+
+      // Write a value. The read makes sure that the survivor has applied it before the others stop.
+      yield* HttpProbe.ask({ port, method: "PUT", path: "/kv/a", body: "kept" })
+      yield* HttpProbe.ask({ port, path: "/kv/a" })
+      yield* second!.stop
+      yield* third!.stop
+
+      // The status is 503 if the write had no effect, and 504 if its outcome is unknown. Which one it is
+      // depends on timing, and on whether the survivor was the leader.
+      const write = yield* HttpProbe.ask({ port, method: "PUT", path: "/kv/a", body: "lost" })
       assert.oneOf(write.status, [503, 504])
-      assert.strictEqual((yield* HttpProbe.ask({ port: one!.port, path: "/kv/a" })).status, 503)
-      const stale = yield* HttpProbe.ask({ port: one!.port, path: "/kv/a?consistency=stale" })
+      assert.strictEqual((yield* HttpProbe.ask({ port, path: "/kv/a" })).status, 503)
+      const stale = yield* HttpProbe.ask({ port, path: "/kv/a?consistency=stale" })
       assert.strictEqual(stale.text, "kept")
-      assert.strictEqual((yield* HttpProbe.ask({ port: one!.port, path: "/health" })).status, 503)
+      assert.strictEqual((yield* HttpProbe.ask({ port, path: "/health" })).status, 503)
     }).pipe(Effect.scoped)
   )
 })

@@ -1,4 +1,9 @@
-/** Leases in a cluster that was restored: from a backup of the store, or from an import. */
+/**
+ * Tests that a lease keeps its remaining time when a cluster is restored from a backup, whatever the wall
+ * clock says by then. The backup comes either from a node of the key-value store, or from `KvImport`, which
+ * makes one from another system's data. The restored cluster is a single node with in-memory storage, on the
+ * test clock.
+ */
 import * as Backup from "@effect-raft/core/Backup"
 import * as Membership from "@effect-raft/core/Membership"
 import { RaftNode } from "@effect-raft/core/RaftNode"
@@ -18,34 +23,48 @@ import { Kv } from "../src/Kv.ts"
 import * as KvImport from "../src/internal/KvImport.ts"
 import { KvMachine } from "../src/KvMachine.ts"
 
-const [hourMillis, value] = [3_600_000, new Uint8Array(1)]
+const dayMillis = 24 * 3_600_000
+const value = new Uint8Array(1)
 
-/** Both have a key whose lease has 10 seconds left. */
+/** Just short of the 10 seconds that the lease has left in each backup. */
+const stillAliveMillis = 9_900
+
+/** Two ways to make the bytes of a backup. Each has the key "a", whose lease has 10 seconds left. */
 const backups = {
   "a backup": Effect.gen(function* () {
     const kv = yield* Kv
     yield* kv.put("a", value, { lease: yield* kv.leases.grant("30 seconds") })
     yield* TestClock.adjust("20 seconds")
-    return yield* Stream.runCollect((yield* (yield* RaftNode).backup).bytes)
+    const node = yield* RaftNode
+    const backup = yield* node.backup
+    return yield* Stream.runCollect(backup.bytes)
   }).pipe(Effect.scoped, Effect.provide(Layer.provideMerge(Kv.layer, KvMachine.layerMemory))),
 
   "an import": Effect.gen(function* () {
-    const imported = KvImport.make(7)
+    // The revision at which the other system was read. Any number would do.
+    const revision = 7
+    const imported = KvImport.make(revision)
     yield* imported.addLease(1n, 10_000)
-    yield* imported.add({ key: "a", value, revision: 7, createRevision: 7, version: 1, lease: 1n })
+    yield* imported.add({ key: "a", value, revision, createRevision: revision, version: 1, lease: 1n })
     // The import starts a node, whose election needs a clock that runs.
     return yield* TestClock.withLive(Stream.runCollect(imported.backup))
   })
 }
 
-/** Writes a store as `FileAdmin.restore` does, and starts the only member of the backup on it. */
+/**
+ * Restores a backup into in-memory storage, as `FileAdmin.restore` does into files, and provides the `Kv` of
+ * a single node that starts from it.
+ */
 const layerRestored = (bytes: ReadonlyArray<Uint8Array>) =>
   Effect.gen(function* () {
     const { contents, header } = yield* Backup.open(Stream.fromArray(bytes))
     const { clusterName, groupId, nodeId, snapshot } = header
     const members = { [nodeId]: `memory:${nodeId}` }
     const meta = { ...snapshot, membership: Membership.ofVoters(members) }
-    const store = yield* (yield* RaftStorage.RaftStorage).open({ clusterName, groupId, nodeId })
+    const storage = yield* RaftStorage.RaftStorage
+    const store = yield* storage.open({ clusterName, groupId, nodeId })
+
+    // The backup becomes the node's snapshot, and the log continues after it in a new term.
     const writer = yield* store.snapshots.writer({ meta, purpose: "Receive" })
     yield* Effect.andThen(Stream.runForEach(contents, writer.write), writer.commit)
     yield* store.write({
@@ -54,6 +73,7 @@ const layerRestored = (bytes: ReadonlyArray<Uint8Array>) =>
       blocks: []
     })
     yield* store.saveIdentity(yield* newStore)
+
     return Layer.provide(Kv.layer, KvMachine.layer({ clusterName, groupId, nodeId, members }))
   }).pipe(
     Effect.scoped,
@@ -62,24 +82,28 @@ const layerRestored = (bytes: ReadonlyArray<Uint8Array>) =>
   )
 
 describe.each(["a backup", "an import"] as const)("a lease in %s", (source) => {
+  // By `endedMillis` after the restore, the lease must have ended. That includes a margin for the election.
   it.effect.each([
-    [24, 13_000],
-    // The log's time runs at half speed while it is ahead of the wall clock.
-    [-24, 24_000]
-  ] as const)(
-    "has the rest of its time after a restore %i hours later, and then ends",
-    ([hours, endMillis]) =>
+    { clock: "a day ahead", shiftMillis: dayMillis, endedMillis: 13_000 },
+    // The log's time runs at half speed while it is ahead of the wall clock, so the lease lasts twice as
+    // long.
+    { clock: "a day behind", shiftMillis: -dayMillis, endedMillis: 24_000 }
+  ])(
+    "keeps its remaining time and then ends, if the clock is $clock at the restore",
+    ({ endedMillis, shiftMillis }) =>
       Effect.gen(function* () {
+        // An import is made on the real clock, so the test clock starts at the real time too.
         const nowMillis = yield* TestClock.withLive(Clock.currentTimeMillis)
         yield* TestClock.setTime(nowMillis)
         const bytes = yield* backups[source]
-        yield* TestClock.setTime(nowMillis + hours * hourMillis)
+
+        yield* TestClock.setTime(nowMillis + shiftMillis)
         yield* Effect.gen(function* () {
           const kv = yield* Kv
-          yield* TestClock.adjust(9_900)
-          assert.isTrue(Option.isSome(yield* kv.get("a")), "it has ended early")
-          yield* TestClock.adjust(endMillis - 9_900)
-          assert.isTrue(Option.isNone(yield* kv.get("a")), "it has not ended")
+          yield* TestClock.adjust(stillAliveMillis)
+          assert.isTrue(Option.isSome(yield* kv.get("a")), "the lease has ended early")
+          yield* TestClock.adjust(endedMillis - stillAliveMillis)
+          assert.isTrue(Option.isNone(yield* kv.get("a")), "the lease has not ended")
         }).pipe(Effect.provide(layerRestored(bytes)))
       })
   )

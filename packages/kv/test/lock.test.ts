@@ -1,4 +1,12 @@
-/** Locks and elections in a cluster in virtual time. */
+/**
+ * Tests `Lock.withLock` and `Election` on a cluster of three nodes in virtual time. Fibers play the competing
+ * processes, and record what happens to them in `events`.
+ *
+ * Each process that wants the lock `deploy` writes the key `deploy/ID`, which is attached to its lease with
+ * the id `ID`. These keys, in the order of their creation, are the lock's _queue_, and the first one holds
+ * the lock. An election works in the same way, and its leader is the holder. That leader has nothing to do
+ * with Raft's.
+ */
 import { Overloaded } from "@effect-raft/core/RaftError"
 import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import { NodeClock } from "@effect-raft/testing/internal/simulation/NodeProcess"
@@ -17,16 +25,24 @@ import * as KvNodes from "./support/KvNodes.ts"
 import { because } from "../src/internal/Errors.ts"
 import { includesSlow, scaled } from "../../../tools/vitest/Scale.ts"
 
-/** A cluster, and what happened to the holders of its locks. */
+/**
+ * Starts a cluster. Its `kv(nodeId)` is the service on a node, by default the first, and its `drive` runs an
+ * effect and advances the time until it ends.
+ */
 const start = Effect.gen(function* () {
   const cluster = yield* KvNodes.make("lock")
+  /** What has happened so far, in order. */
   const events: Array<string> = []
+  /** The fencing token of each task that has begun, in order. */
   const tokens: Array<number> = []
-  const note = (event: string) => Effect.sync(() => void events.push(event))
-  /** Begins to run a process at a node. */
-  const run = <A, E>(effect: Effect.Effect<A, E, Kv>, at?: NodeId) =>
+  const note = (event: string) =>
+    Effect.sync(() => {
+      events.push(event)
+    })
+  /** Starts a process in the background, with the `Kv` of the node `at`. */
+  const spawn = <A, E>(effect: Effect.Effect<A, E, Kv>, at?: NodeId) =>
     Effect.forkChild(Effect.provideService(effect, Kv, cluster.kv(at)), { startImmediately: true })
-  /** A task that notes when it begins and ends. */
+  /** Work to do under a lock. It takes `seconds`, and notes when it begins, ends or is interrupted. */
   const task =
     (name: string, seconds: number) =>
     ({ fencingToken }: Lock.Held) =>
@@ -36,24 +52,29 @@ const start = Effect.gen(function* () {
         yield* Effect.sleep(seconds * 1000)
         yield* note(`${name} ends`)
       }).pipe(Effect.onInterrupt(() => note(`${name} is interrupted`)))
-  return { ...cluster, events, tokens, note, run, task }
+  return { ...cluster, events, tokens, note, spawn, task }
 })
 
 describe("a lock", () => {
   if (includesSlow)
-    it.effect("is waited for as long as `wait` says, and a waiter that gives up leaves the queue", () =>
+    it.effect("fails a waiter with LockBusy when its `wait` is over, and passes to the next one", () =>
       Effect.gen(function* () {
-        const { advance, events, note, run, task } = yield* start
-        yield* run(Lock.withLock("deploy", { value: "first" })(task("first", 10)))
+        const { advance, events, note, spawn, task } = yield* start
+        // "first" holds the lock until second 10.
+        yield* spawn(Lock.withLock("deploy", { value: "first" })(task("first", 10)))
         yield* advance("1 second")
+
+        // "hasty" waits from second 1 to 6, and "patient" from second 2 to 11 at most.
         const onWait = (holder: string) => note(`waits for ${holder}`)
-        const hasty = yield* run(
+        const hasty = yield* spawn(
           Effect.flip(Lock.withLock("deploy", { wait: "5 seconds", onWait })(task("hasty", 1)))
         )
         yield* advance("1 second")
-        yield* run(Lock.withLock("deploy", { wait: "9 seconds" })(task("patient", 60)))
+        yield* spawn(Lock.withLock("deploy", { wait: "9 seconds" })(task("patient", 60)))
         yield* advance("3 seconds")
+        // At second 5, "hasty" is still waiting.
         assert.isUndefined(hasty.pollUnsafe())
+
         yield* advance("70 seconds")
         assert.deepInclude((yield* Fiber.join(hasty)).reason, { _tag: "LockBusy", holder: "first" })
         assert.deepStrictEqual(events, [
@@ -68,25 +89,34 @@ describe("a lock", () => {
 
   it.effect("is held by one process at a time, in the order in which they asked for it", () =>
     Effect.gen(function* () {
-      const { advance, events, kv, nodeIds, run, task, tokens } = yield* start
+      const { advance, events, kv, nodeIds, spawn, task, tokens } = yield* start
+      const taskSeconds = scaled(60)
+
+      // A process on each node asks for the lock, one after the other.
       for (const nodeId of nodeIds) {
-        yield* run(Lock.withLock("deploy")(task(nodeId, scaled(60))), nodeId)
+        yield* spawn(Lock.withLock("deploy")(task(nodeId, taskSeconds)), nodeId)
         yield* advance("100 millis")
       }
-      // It has another name.
-      yield* run(Lock.withLock("deploy/eu")(task("eu", 1)))
+
+      // "deploy/eu" is a different lock, although its keys also begin with "deploy/". So it is free.
+      yield* spawn(Lock.withLock("deploy/eu")(task("eu", 1)))
       yield* advance("500 millis")
       assert.deepStrictEqual(events.splice(0), ["n1 begins", "eu begins"])
+      // Forget the token of "eu", which says nothing about the lock "deploy".
       tokens.splice(1)
-      yield* advance(`${4 * scaled(60)} seconds`)
+
+      // The three take turns, and their fencing tokens rise.
+      yield* advance(`${4 * taskSeconds} seconds`)
       assert.deepStrictEqual(events, ["eu ends", "n1 ends", "n2 begins", "n2 ends", "n3 begins", "n3 ends"])
       assert.deepStrictEqual(
         tokens,
         tokens.toSorted((one, other) => one - other)
       )
-      const left = yield* Effect.forkChild(Stream.runCollect(kv().entries({ prefix: "" })))
+
+      // No key is left behind.
+      const remainingKeys = yield* Effect.forkChild(Stream.runCollect(kv().entries({ prefix: "" })))
       yield* advance("1 second")
-      assert.deepStrictEqual(yield* Fiber.join(left), [])
+      assert.deepStrictEqual(yield* Fiber.join(remainingKeys), [])
     })
   )
 
@@ -94,10 +124,16 @@ describe("a lock", () => {
     it.effect("is taken and passed on by clients that cannot open more streams", () =>
       Effect.gen(function* () {
         const { advance, events, kv, task } = yield* start
+        // Every stream is refused, as it is for a client that has reached its limit.
         const refused = Stream.fail(because(new Overloaded({ bound: "maxStreams", limit: 1024 })))
-        const full = { ...kv(), entries: () => refused, follow: () => refused, watch: () => refused }
+        const withoutStreams = {
+          ...kv(),
+          entries: () => refused,
+          follow: () => refused,
+          watch: () => refused
+        }
         for (const name of ["one", "two"]) {
-          const locked = Effect.provideService(Lock.withLock("deploy")(task(name, 5)), Kv, full)
+          const locked = Effect.provideService(Lock.withLock("deploy")(task(name, 5)), Kv, withoutStreams)
           yield* Effect.forkChild(locked, { startImmediately: true })
           yield* advance("100 millis")
         }
@@ -107,17 +143,18 @@ describe("a lock", () => {
     )
 
   if (includesSlow)
-    it.effect("passes on when its holder is cut off, after the holder was interrupted", () =>
+    it.effect("interrupts a holder that is cut off, and only then passes to the waiter", () =>
       Effect.gen(function* () {
         const cluster = yield* start
-        const { advance, events, network, nodeIds, run, task } = cluster
+        const { advance, events, network, nodeIds, spawn, task } = cluster
         const leader = yield* cluster.awaitLeader()
-        const [holder, waiter] = nodeIds.filter((nodeId) => nodeId !== leader) as [NodeId, NodeId]
-        yield* run(Effect.exit(Lock.withLock("deploy")(task("holder", 600))), holder)
+        const [holderNode, waiterNode] = nodeIds.filter((nodeId) => nodeId !== leader) as [NodeId, NodeId]
+        yield* spawn(Effect.exit(Lock.withLock("deploy")(task("holder", 600))), holderNode)
         yield* advance("1 second")
-        yield* run(Lock.withLock("deploy")(task("waiter", 1)), waiter)
+        yield* spawn(Lock.withLock("deploy")(task("waiter", 1)), waiterNode)
         yield* advance("1 minute")
-        network.partition([[holder], [leader, waiter]])
+
+        network.partition([[holderNode], [leader, waiterNode]])
         yield* advance("1 minute")
         assert.deepStrictEqual(events, [
           "holder begins",
@@ -129,29 +166,45 @@ describe("a lock", () => {
     )
 
   if (includesSlow)
-    it.effect("protects its data from a holder that was suspended and continues too late", () =>
+    it.effect("has a condition that refuses the write of a holder that was suspended and has lost it", () =>
       Effect.gen(function* () {
-        const { advance, kv, run } = yield* start
+        const { advance, kv, spawn } = yield* start
+        // The clock of the old holder. Pausing it stops that process's timers, and so the renewals of its
+        // lease.
         const clock = new NodeClock(yield* Clock.Clock, 0)
+        /** Who has tried to write, and whether the write succeeded. */
         const writes: Array<readonly [string, boolean]> = []
-        /** Nothing interrupts this task, like a request that was already sent. */
+        /**
+         * Writes after a second, if the lock is still held. The loss of the lock cannot interrupt this task,
+         * just as it cannot call back a request that was already sent.
+         */
         const write = (name: string) => (held: Lock.Held) =>
           kv()
             .txn({ if: [held.condition], then: [Txn.put("version", new TextEncoder().encode(name))] })
             .pipe(
-              Effect.tap(({ succeeded }) => Effect.sync(() => void writes.push([name, succeeded]))),
+              Effect.tap(({ succeeded }) =>
+                Effect.sync(() => {
+                  writes.push([name, succeeded])
+                })
+              ),
               Effect.delay("1 second"),
               Effect.uninterruptible
             )
+
+        // "old" gets the lock, and is suspended before it writes.
         const suspended = Lock.withLock("deploy")(write("old")).pipe(
           Effect.provideService(Clock.Clock, clock)
         )
-        yield* run(Effect.exit(suspended))
+        yield* spawn(Effect.exit(suspended))
         yield* advance("100 millis")
         clock.pause()
-        yield* run(Lock.withLock("deploy")(write("new")))
+
+        // Its lease expires, so "new" gets the lock and writes.
+        yield* spawn(Lock.withLock("deploy")(write("new")))
         yield* advance("1 minute")
         assert.deepStrictEqual(writes, [["new", true]])
+
+        // "old" continues with its write.
         clock.resume()
         yield* advance("2 seconds")
         assert.deepStrictEqual(writes, [
@@ -161,41 +214,54 @@ describe("a lock", () => {
       })
     )
 
-  it.effect.each(["deleted", "written"])(
-    "passes on when its key is %s, and interrupts its holder",
+  it.effect.each(["deleted", "overwritten"])(
+    "interrupts its holder and passes to the waiter when the holder's key is %s",
     (change) =>
       Effect.gen(function* () {
         const cluster = yield* start
-        const { advance, events, kv, run, task } = cluster
-        const holder = yield* run(Effect.flip(Lock.withLock("deploy")(task("a", 600))))
+        const { advance, events, kv, spawn, task } = cluster
+        const holder = yield* spawn(Effect.flip(Lock.withLock("deploy")(task("a", 600))))
         yield* advance("1 second")
-        yield* run(Lock.withLock("deploy")(task("b", 1)))
+        yield* spawn(Lock.withLock("deploy")(task("b", 1)))
         yield* advance("1 second")
-        const first = Effect.map(Stream.runHead(kv().entries({ prefix: "deploy/" })), Option.getOrThrow)
-        const { key } = yield* cluster.drive(first)
+
+        // The holder has the older lease, so its key sorts first.
+        const readFirstEntry = Effect.map(
+          Stream.runHead(kv().entries({ prefix: "deploy/" })),
+          Option.getOrThrow
+        )
+        const { key } = yield* cluster.drive(readFirstEntry)
         if (change === "deleted") yield* cluster.drive(kv().delete(key))
         else yield* cluster.drive(kv().put(key, new Uint8Array()))
         yield* advance("3 seconds")
+
         assert.strictEqual(events[1], "a is interrupted")
         assert.deepStrictEqual(events.toSorted(), ["a begins", "a is interrupted", "b begins", "b ends"])
         assert.match(
           (yield* Fiber.join(holder)).message,
+          // The message names the lease by its 16 hexadecimal digits, and the key that ends with the same id.
           /^Lease (\w{16}) was lost: deploy\/\1 was deleted or overwritten/
         )
       })
   )
 
-  it.effect("waits for a holder of etcd's client, also after that has proclaimed a new value", () =>
+  it.effect("waits for a holder that uses etcd's client, even after that holder has rewritten its key", () =>
     Effect.gen(function* () {
-      const { advance, drive, events, kv, run, task } = yield* start
+      const { advance, drive, events, kv, spawn, task } = yield* start
+
+      // Take the lock as etcd's client does. It writes the lease's id in hexadecimal, without leading zeros.
       const key = "deploy/94d7a1b2c3d4e0f"
       const lease = yield* drive(kv().leases.grant("1 hour", { id: 0x094d_7a1b_2c3d_4e0fn }))
       yield* drive(kv().put(key, new Uint8Array(), { lease }))
-      yield* run(Lock.withLock("deploy")(task("a", 1)))
+      yield* spawn(Lock.withLock("deploy")(task("a", 1)))
       yield* advance("1 second")
+
+      // etcd's `Proclaim` rewrites the key to publish a new value. The key keeps its place in the queue.
       yield* drive(kv().put(key, Uint8Array.of(1), { lease }))
       yield* advance("5 seconds")
       assert.deepStrictEqual(events, [])
+
+      // The condition for the rewritten key holds, so that holder can use it to release the lock.
       const { condition } = heldBy(Option.getOrThrow(yield* drive(kv().get(key))))
       assert.isTrue((yield* drive(kv().txn({ if: [condition], then: [Txn.delete(key)] }))).succeeded)
       yield* advance("2 seconds")
@@ -203,16 +269,19 @@ describe("a lock", () => {
     })
   )
 
-  it.effect("is not given to a process whose key was written while it waited", () =>
+  it.effect("is not given to a process whose key was overwritten while it waited", () =>
     Effect.gen(function* () {
       const cluster = yield* start
-      const { advance, events, kv, run, task } = cluster
-      yield* run(Lock.withLock("deploy")(task("a", 10)))
+      const { advance, events, kv, spawn, task } = cluster
+      yield* spawn(Lock.withLock("deploy")(task("a", 10)))
       yield* advance("1 second")
-      const waiting = yield* run(Effect.flip(Lock.withLock("deploy")(task("b", 1))))
+      const waiting = yield* spawn(Effect.flip(Lock.withLock("deploy")(task("b", 1))))
       yield* advance("1 second")
-      const keys = yield* cluster.drive(Stream.runCollect(kv().entries({ prefix: "deploy/" })))
-      const { key, lease } = keys.toSorted((one, other) => one.createRevision - other.createRevision)[1]!
+
+      // Overwrite the key of "b", the second in the queue, and leave it attached to its lease.
+      const entries = yield* cluster.drive(Stream.runCollect(kv().entries({ prefix: "deploy/" })))
+      const queue = entries.toSorted((one, other) => one.createRevision - other.createRevision)
+      const { key, lease } = queue[1]!
       yield* cluster.drive(kv().put(key, new Uint8Array(), { lease: lease! }))
       yield* advance("10 seconds")
       assert.deepStrictEqual(events, ["a begins", "a ends"])
@@ -220,18 +289,21 @@ describe("a lock", () => {
     })
   )
 
-  it.effect("does not wait for a process that was interrupted while it waited", () =>
+  it.effect("skips a process that was interrupted while it waited", () =>
     Effect.gen(function* () {
-      const { advance, events, run, task } = yield* start
-      yield* run(Lock.withLock("deploy")(task("a", 10)))
+      const { advance, events, spawn, task } = yield* start
+      yield* spawn(Lock.withLock("deploy")(task("a", 10)))
       yield* advance("1 second")
-      const interrupted = yield* run(Lock.withLock("deploy")(task("b", 10)))
+      const interrupted = yield* spawn(Lock.withLock("deploy")(task("b", 10)))
       yield* advance("1 second")
-      yield* run(Lock.withLock("deploy")(task("c", 10)))
+      yield* spawn(Lock.withLock("deploy")(task("c", 10)))
       yield* advance("1 second")
+
+      // "a" ends at second 10. At second 11, the lease of "b" could not have expired yet.
       yield* Fiber.interrupt(interrupted)
       yield* advance("8 seconds")
       assert.deepStrictEqual(events, ["a begins", "a ends", "c begins"])
+      // Let "c" finish and release the lock.
       yield* advance("10 seconds")
     })
   )
@@ -239,29 +311,33 @@ describe("a lock", () => {
 
 if (includesSlow)
   describe("an election", () => {
-    it.effect("has another leader when the first one is lost, and the first one tries again", () =>
+    it.effect("passes on when the leader's lease is revoked, and the old leader is elected again later", () =>
       Effect.gen(function* () {
         const cluster = yield* start
-        const { advance, events, kv, note, run, task } = cluster
-        const leaders = Election.observe("cron").pipe(
+        const { advance, events, kv, note, spawn, task } = cluster
+        const noteLeaders = Election.observe("cron").pipe(
           Stream.runForEach((leader) =>
             note(Option.match(leader, { onNone: () => "no leader", onSome: ({ value }) => `${value} leads` }))
           )
         )
-        const observer = yield* run(leaders)
+        const observer = yield* spawn(noteLeaders)
         yield* advance("1 second")
-        const programs = []
+
+        // Two candidates each want to lead for 30 seconds. "a" is the first.
+        const candidates = []
         for (const name of ["a", "b"]) {
-          programs.push(yield* run(Election.runWhileLeader("cron", { value: name })(task(name, 30))))
+          candidates.push(yield* spawn(Election.runWhileLeader("cron", { value: name })(task(name, 30))))
           yield* advance("1 second")
         }
-        const revoke = kv()
+
+        // Revoke the lease of "a", whose key sorts first. "b" takes over.
+        const revokeFirstLease = kv()
           .entries({ prefix: "cron/" })
           .pipe(
             Stream.runHead,
             Effect.flatMap((first) => kv().leases.revoke(Option.getOrThrow(first).lease!))
           )
-        yield* cluster.drive(revoke)
+        yield* cluster.drive(revokeFirstLease)
         yield* advance("20 seconds")
         assert.deepStrictEqual(events.splice(0), [
           "no leader",
@@ -271,9 +347,11 @@ if (includesSlow)
           "a is interrupted",
           "b begins"
         ])
+
+        // "a" has joined the queue again, so it starts over when "b" is done.
         yield* advance("1 minute")
         assert.deepStrictEqual(events, ["b ends", "a leads", "a begins", "a ends", "no leader"])
-        yield* Fiber.awaitAll(programs)
+        yield* Fiber.awaitAll(candidates)
         yield* Fiber.interrupt(observer)
       })
     )

@@ -1,4 +1,16 @@
-/** Clients behind a tunnel or a load balancer, which can't reach the addresses that the nodes advertise. */
+/**
+ * Tests remote clients that may be unable to reach the leader directly.
+ *
+ * Behind a tunnel or a load balancer, a client knows only one shared address, here `entry`, and cannot reach
+ * the addresses of the individual nodes. A tunnel always leads to the same node, and a load balancer to a
+ * random one for each connection. If that node is a follower, it _forwards_ the client's commands to the
+ * leader, while the client keeps searching for a direct way in the background. The last group of tests checks
+ * that a client which can reach the leader does not stay with a follower.
+ *
+ * The clients and the three nodes are real, and run in virtual time. The tests script which node a _dial_, an
+ * attempt to connect, reaches. `nodes.drive` runs an effect, and advances the time until it ends. A test's
+ * title is part of its seed.
+ */
 import type { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import * as Linearizability from "@effect-raft/testing/Linearizability"
 import { describe, expect, it } from "@effect/vitest"
@@ -16,14 +28,17 @@ import * as Lock from "../src/Lock.ts"
 import * as VirtualNodes from "./support/VirtualNodes.ts"
 
 const value = Uint8Array.of(1)
+/** Ample time for anything that these tests wait for. */
 const limit = { within: "2 minutes" } as const
 
+/** The address for clients that each node may advertise, and to which followers redirect while it leads. */
 const advertised = {
   "their own address": (nodeId: string) => ({ client: nodeId }),
   "the shared address": () => ({ client: "entry" }),
   "no address": () => ({})
 }
 
+/** Starts a cluster, waits for its leader, and returns the helpers that make and observe clients. */
 const start = Effect.fnUntraced(function* (seed: string, advertises: keyof typeof advertised) {
   const nodes = yield* VirtualNodes.make(
     seed,
@@ -35,8 +50,14 @@ const start = Effect.fnUntraced(function* (seed: string, advertises: keyof typeo
   const leader = yield* nodes.awaitLeader()
   yield* nodes.advance(500)
   const [follower, other] = nodes.nodeIds.filter((nodeId) => nodeId !== leader)
+
+  /** The endpoint of each dial that any client has made. */
   const dials: Array<string> = []
-  /** `route` gives the node that a dial reaches. */
+
+  /**
+   * Makes a client with sessions, so that a retried write is applied once. `route` gives the node that a dial
+   * to an endpoint reaches.
+   */
   const connect = (endpoints: ReadonlyArray<string>, route: (endpoint: string) => Effect.Effect<string>) =>
     nodes.kvFor({ endpoints, exactlyOnce: true }, (transport): RaftClientTransport["Service"] => ({
       ...transport,
@@ -47,23 +68,33 @@ const start = Effect.fnUntraced(function* (seed: string, advertises: keyof typeo
         )
       }
     }))
-  const through = (entry: Effect.Effect<string>) =>
+
+  /**
+   * Makes a client that knows only the shared address. `entry` chooses the node for each dial to that
+   * address, and a dial to any other never gets an answer.
+   */
+  const clientThrough = (entry: Effect.Effect<string>) =>
     connect(["entry"], (endpoint) => (endpoint === "entry" ? entry : Effect.never))
-  const anyNode = Effect.map(Random.shuffle(nodes.nodeIds), ([first]) => first!)
-  /** Writes for some seconds, and returns the longest time that a write took. */
-  const write = (kv: Kv["Service"], seconds: number) =>
-    Effect.map(
-      nodes.drive(
-        Effect.replicateEffect(Effect.delay(Effect.timed(kv.put("a", value)), 250), 4 * seconds),
-        limit
-      ),
-      (writes) => Math.max(...writes.map(([took]) => Duration.toMillis(took)))
-    )
+
+  const randomNode = Effect.map(Random.shuffle(nodes.nodeIds), ([first]) => first!)
+
+  /**
+   * Writes four times for each of `seconds`, with pauses of 250 ms. Returns how many milliseconds the slowest
+   * write took.
+   */
+  const writeFor = (kv: Kv["Service"], seconds: number) => {
+    const timedWrite = Effect.delay(Effect.timed(kv.put("a", value)), 250)
+    const writes = nodes.drive(Effect.replicateEffect(timedWrite, 4 * seconds), limit)
+    return Effect.map(writes, (timings) => Math.max(...timings.map(([took]) => Duration.toMillis(took))))
+  }
+
+  /** Writes for a second, and returns whether a follower has forwarded any of these writes to the leader. */
   const isForwarded = Effect.fnUntraced(function* (kv: Kv["Service"]) {
     nodes.network.resetTraffic()
-    yield* write(kv, 1)
+    yield* writeFor(kv, 1)
     return nodes.network.traffic({ tag: "ForwardProposal" }).messages > 0
   })
+
   return {
     nodes,
     leader,
@@ -71,89 +102,130 @@ const start = Effect.fnUntraced(function* (seed: string, advertises: keyof typeo
     other: other!,
     dials,
     connect,
-    through,
-    anyNode,
-    write,
+    clientThrough,
+    randomNode,
+    writeFor,
     isForwarded
   }
 })
 
+type World = Effect.Success<ReturnType<typeof start>>
+
+/** Declares a test whose `body` runs on a new cluster. */
 const test = (
   name: string,
   advertises: keyof typeof advertised,
-  body: (
-    world: Effect.Success<ReturnType<typeof start>>
-  ) => Generator<Effect.Effect<unknown, unknown, Scope.Scope>, void, never>
+  body: (world: World) => Generator<Effect.Effect<unknown, unknown, Scope.Scope>, void, never>
 ) =>
   it.effect(name, () =>
     virtually(
       name + advertises,
       Effect.gen(function* () {
         const world = yield* start(name, advertises)
-        // Closing a session takes time.
-        const clients = yield* Effect.acquireRelease(Scope.make(), (scope) =>
+        // The clients get a Scope of their own, because they close their sessions when it closes, and the
+        // virtual time must advance for that.
+        const clientScope = yield* Effect.acquireRelease(Scope.make(), (scope) =>
           Effect.orDie(world.nodes.drive(Scope.close(scope, Exit.void), limit))
         )
         yield* Scope.provide(
           Effect.gen(() => body(world)),
-          clients
+          clientScope
         )
       })
     )
   )
 
-/** A put raises the key's revision, and a get returns it. */
-const revisions = (initial: number): Linearizability.Model<number, "put" | "get", number> => ({
+type Operation = "put" | "get"
+
+/**
+ * The model of one key for the linearizability check. Its state is the key's revision, and so is the output
+ * of both operations: a put must return a higher revision, and a get the current one. `step` returns the next
+ * state, or `undefined` for an impossible output.
+ */
+const revisionModel = (initial: number): Linearizability.Model<number, Operation, number> => ({
   initial,
   key: String,
-  step: (revision, input, output) =>
-    output !== Linearizability.Unknown && (input === "put" ? output > revision : output === revision)
-      ? output
-      : undefined
+  step: (revision, operation, output) => {
+    // Every call in these tests must get an answer.
+    if (output === Linearizability.Unknown) return undefined
+    const isPossible = operation === "put" ? output > revision : output === revision
+    return isPossible ? output : undefined
+  }
+})
+
+/** How many pairs of a put and a get each caller makes in the test of linearizability. */
+const roundsPerCaller = 50
+
+/**
+ * Causes one fault after another while `isBusy` returns true, and returns their number. The faults alternate
+ * between a crash and an isolation, and each lasts 1.5 seconds. Two of three hit the leader, and the third a
+ * random node.
+ */
+const causeFaultsWhile = Effect.fnUntraced(function* (
+  { leader, nodes, randomNode }: World,
+  isBusy: () => boolean
+) {
+  let faults = 0
+  while (isBusy()) {
+    yield* nodes.advance(yield* Random.nextIntBetween(1500, 2000))
+    const victim = faults % 3 === 2 ? yield* randomNode : (nodes.leaders()[0] ?? leader)
+    if (faults % 2 === 0) {
+      yield* nodes.kill(victim)
+      yield* nodes.advance(1500)
+      yield* nodes.start(victim)
+    } else {
+      nodes.network.isolate(victim)
+      yield* nodes.advance(1500)
+      nodes.network.heal()
+    }
+    faults += 1
+  }
+  return faults
 })
 
 describe.each(["their own address", "the shared address", "no address"] as const)(
-  "nodes advertise %s",
+  "a client knows only a shared address, and the nodes advertise %s",
   (advertises) => {
     for (const way of ["a tunnel", "a balancer"]) {
       for (const seed of [1, 2])
         test(
           `calls through ${way} are linearizable under faults, and applied once (${seed})`,
           advertises,
-          function* ({ anyNode, follower, leader, nodes, other, through }) {
-            const clients = yield* Effect.forEach([follower, other, follower], (end) =>
-              through(way === "a tunnel" ? Effect.succeed(end) : anyNode)
+          function* (world) {
+            const { clientThrough, follower, nodes, other, randomNode } = world
+            const clients = yield* Effect.forEach([follower, other, follower], (tunnelEnd) =>
+              clientThrough(way === "a tunnel" ? Effect.succeed(tunnelEnd) : randomNode)
             )
-            const first = yield* nodes.drive(clients[0]!.put("a", value))
-            const recorder = yield* Linearizability.makeRecorder<"put" | "get", number>()
+            const firstRevision = yield* nodes.drive(clients[0]!.put("a", value))
+
+            // Two callers share each client. Each caller puts and gets in turn, and records its calls.
+            const recorder = yield* Linearizability.makeRecorder<Operation, number>()
             const callers = yield* Effect.forEach([...clients, ...clients], (kv, client) => {
-              const calls: Record<"put" | "get", Effect.Effect<number, KvError>> = {
+              const calls: Record<Operation, Effect.Effect<number, KvError>> = {
                 put: kv.put("a", value),
                 get: Effect.map(kv.get("a"), (entry) => Option.getOrThrow(entry).revision)
               }
-              const call = (input: "put" | "get") =>
+              const call = (input: Operation) =>
                 Effect.delay(
                   recorder.record(calls[input], { client, input, output: Number, didNotHappen: () => false }),
                   50
                 )
-              return Effect.forkChild(Effect.replicateEffect(Effect.andThen(call("put"), call("get")), 50))
+              return Effect.forkChild(
+                Effect.replicateEffect(Effect.andThen(call("put"), call("get")), roundsPerCaller)
+              )
             })
-            let faults = 0
-            for (; callers.some((caller) => caller.pollUnsafe() === undefined); faults++) {
-              yield* nodes.advance(yield* Random.nextIntBetween(1500, 2000))
-              const victim = faults % 3 === 2 ? yield* anyNode : (nodes.leaders()[0] ?? leader)
-              if (faults % 2 === 0) yield* nodes.kill(victim)
-              else nodes.network.isolate(victim)
-              yield* nodes.advance(1500)
-              if (faults % 2 === 0) yield* nodes.start(victim)
-              else nodes.network.heal()
-            }
+
+            const isAnyCallerRunning = () => callers.some((caller) => caller.pollUnsafe() === undefined)
+            const faults = yield* causeFaultsWhile(world, isAnyCallerRunning)
             yield* Fiber.joinAll(callers)
+            // Three faults include both kinds, and both ways to choose the victim.
             expect(faults).toBeGreaterThan(2)
-            expect(Linearizability.check(revisions(first), yield* recorder.operations)._tag).toBe(
-              "Linearizable"
-            )
-            expect(Option.getOrThrow(yield* nodes.drive(clients[0]!.get("a"))).version).toBe(1 + 6 * 50)
+
+            const verdict = Linearizability.check(revisionModel(firstRevision), yield* recorder.operations)
+            expect(verdict._tag).toBe("Linearizable")
+            // A key's version counts its writes, so a put that was applied twice would show here.
+            const { version } = Option.getOrThrow(yield* nodes.drive(clients[0]!.get("a")))
+            expect(version).toBe(1 + callers.length * roundsPerCaller)
           }
         )
 
@@ -161,8 +233,10 @@ describe.each(["their own address", "the shared address", "no address"] as const
         test(
           `a lock through ${way} survives when the leader is ${fault}`,
           advertises,
-          function* ({ anyNode, leader, nodes, other, through }) {
-            const kv = yield* through(way === "a tunnel" ? Effect.succeed(other) : anyNode)
+          function* ({ randomNode, leader, nodes, other, clientThrough }) {
+            const kv = yield* clientThrough(way === "a tunnel" ? Effect.succeed(other) : randomNode)
+            // The task takes three times the lock's default TTL, so the lease must be renewed under the next
+            // leader.
             const locked = Lock.withLock("l")(() => Effect.as(Effect.sleep("30 seconds"), "held"))
             const holder = yield* Effect.forkChild(Effect.provideService(locked, Kv, kv))
             yield* nodes.advance("4 seconds")
@@ -176,31 +250,38 @@ describe.each(["their own address", "the shared address", "no address"] as const
     test(
       "behind a tunnel, the search for the leader is rare and delays no call",
       advertises,
-      function* ({ dials, follower, through, write }) {
-        const kv = yield* through(Effect.succeed(follower))
-        yield* write(kv, 1)
-        expect(yield* write(kv, 60)).toBeLessThan(100)
+      function* ({ dials, follower, clientThrough, writeFor }) {
+        const kv = yield* clientThrough(Effect.succeed(follower))
+        yield* writeFor(kv, 1)
+        // The first second was for connecting. From now on, a write takes only a few messages of at most 15
+        // ms each.
+        expect(yield* writeFor(kv, 60)).toBeLessThan(100)
+        // The pause between two dials of the search doubles each time.
         expect(dials.length).toBeLessThan(10)
       }
     )
 
     test(
-      "a client dials again when its node has lost its leader",
+      "the client moves to another node when its node is cut off from the leader",
       advertises,
-      function* ({ follower, nodes, other, through, write }) {
-        let chosen = follower
-        const kv = yield* through(Effect.sync(() => chosen))
-        yield* write(kv, 1)
+      function* ({ follower, nodes, other, clientThrough, writeFor }) {
+        let nodeBehindEntry = follower
+        const kv = yield* clientThrough(Effect.sync(() => nodeBehindEntry))
+        yield* writeFor(kv, 1)
+
+        // Cut the client's node off from its peers, while the client keeps writing. The next dial reaches a
+        // healthy node.
         nodes.network.isolate(follower)
-        chosen = other
-        expect(yield* write(kv, 1)).toBeLessThan(1000)
+        nodeBehindEntry = other
+        expect(yield* writeFor(kv, 1)).toBeLessThan(1000)
         nodes.network.heal()
         yield* nodes.advance(1000)
-        // This time no command is on its way.
+
+        // Do the same to the second node, but let it lose its leader while the client is idle.
         nodes.network.isolate(other)
-        chosen = follower
+        nodeBehindEntry = follower
         yield* nodes.advance(1500)
-        expect(yield* write(kv, 1)).toBeLessThan(1000)
+        expect(yield* writeFor(kv, 1)).toBeLessThan(1000)
       }
     )
   }
@@ -210,17 +291,21 @@ describe.each(["their own address", "no address"] as const)(
   "a client reaches all nodes, which advertise %s",
   (advertises) => {
     test(
-      "it writes straight to the leader, also after a failover during many calls",
+      "it writes directly to the leader, even after a failover in the middle of many calls",
       advertises,
-      function* ({ connect, follower, isForwarded, leader, nodes, other, write }) {
+      function* ({ connect, follower, isForwarded, leader, nodes, other, writeFor }) {
         const kv = yield* connect([other, follower, leader], Effect.succeed)
         expect(yield* isForwarded(kv)).toBe(false)
-        const calls = Array.from({ length: 100 }, (_, at) => Effect.delay(kv.put("a", value), 3 * at))
+
+        // Start 100 writes, 3 ms apart, and kill the leader in the middle of them.
+        const calls = Array.from({ length: 100 }, (_, index) => Effect.delay(kv.put("a", value), 3 * index))
         const writing = yield* Effect.forkChild(Effect.all(calls, { concurrency: "unbounded" }))
         yield* nodes.advance(30)
         yield* nodes.kill(leader)
         yield* nodes.drive(Fiber.join(writing))
-        yield* write(kv, 1)
+
+        // A second later, the client has found the new leader.
+        yield* writeFor(kv, 1)
         expect(yield* isForwarded(kv)).toBe(false)
       }
     )
@@ -228,14 +313,16 @@ describe.each(["their own address", "no address"] as const)(
     test(
       "it moves to the leader after its first dials there have failed",
       advertises,
-      function* ({ connect, follower, isForwarded, leader, write }) {
+      function* ({ connect, follower, isForwarded, leader, writeFor }) {
         let isBlocked = true
         const kv = yield* connect([follower, leader], (endpoint) =>
           Effect.succeed(isBlocked && endpoint === leader ? "nowhere" : endpoint)
         )
         expect(yield* isForwarded(kv)).toBe(true)
+
         isBlocked = false
-        yield* write(kv, 15)
+        // Give the search time for several more dials.
+        yield* writeFor(kv, 15)
         expect(yield* isForwarded(kv)).toBe(false)
       }
     )

@@ -1,4 +1,10 @@
-/** The same tests for each layer of the service. */
+/**
+ * Runs the tests of `support/ServiceSuite.ts` against each way to get the service `Kv`, because all must
+ * behave alike: the in-memory layer, the leader of a cluster, and a remote client of a cluster.
+ *
+ * Each test is a `program` that gets an empty store. A cluster has three nodes in virtual time, and the
+ * test's name is its seed. `drive` runs the program, and advances the time until it ends.
+ */
 import { it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { Kv } from "../src/Kv.ts"
@@ -15,17 +21,20 @@ if (includesSlow)
     it.effect(name, () =>
       Effect.gen(function* () {
         const { awaitLeader, drive, kvAt } = yield* VirtualNodes.make(name)
-        yield* drive(program(yield* kvAt(yield* awaitLeader())), { within: "1 minute" })
+        const leader = yield* awaitLeader()
+        const kv = yield* kvAt(leader)
+        yield* drive(program(kv), { within: "1 minute" })
       })
     )
   )
 
 if (includesSlow)
-  ServiceSuite.add("of a native client", (name, program) =>
+  ServiceSuite.add("through a remote client", (name, program) =>
     it.effect(name, () =>
       Effect.gen(function* () {
-        const { drive, kv } = yield* VirtualNodes.make(name)
-        yield* drive(program(yield* kv), { within: "1 minute" })
+        const { drive, kv: makeClient } = yield* VirtualNodes.make(name)
+        const kv = yield* makeClient
+        yield* drive(program(kv), { within: "1 minute" })
       })
     )
   )
