@@ -1,4 +1,7 @@
-/** Encodes messages to bytes, and decodes such bytes in chunks. */
+/**
+ * Turns Raft messages into frames and back with the real `FrameWriter` and `FrameReader`, but without a
+ * socket.
+ */
 import { storeOf } from "@effect-raft/scripted/Build"
 import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
 import { Term } from "@effect-raft/core/internal/raft/model/Term"
@@ -7,44 +10,52 @@ import { FrameReader, MalformedFrame } from "../../src/internal/frames/FrameRead
 import { FrameWriter } from "../../src/internal/frames/FrameWriter.ts"
 import * as MessageFrame from "../../src/internal/frames/MessageFrame.ts"
 
+/** Encodes the messages as consecutive frames. */
 export const encode = (messages: ReadonlyArray<RaftMessage>): Buffer => {
   const writer = new FrameWriter()
   for (const message of messages) MessageFrame.encode(writer, message)
   return Buffer.from(writer.take())
 }
 
-/** All messages decoded from `bytes` when they arrive in chunks that end at `cuts`. */
+/**
+ * Feeds `bytes` to a reader in chunks, as a socket would, and returns the decoded messages. At the first
+ * malformed frame it stops, and that error is the last element of the result. A frame's body may have up to 1
+ * MiB.
+ *
+ * `cuts` are the offsets at which a chunk ends. They may be in any order, and those beyond the end wrap
+ * around, so a property test can pass arbitrary natural numbers.
+ */
 export const decode = (
   bytes: Uint8Array,
   cuts: ReadonlyArray<number> = []
 ): Array<RaftMessage | MalformedFrame> => {
   const reader = new FrameReader(1024 * 1024)
-  const ends = [...cuts.map((cut) => cut % (bytes.byteLength + 1)), bytes.byteLength].sort(
-    (one, other) => one - other
-  )
-  const seen: Array<RaftMessage | MalformedFrame> = []
+  const offsets = cuts.map((cut) => cut % (bytes.byteLength + 1))
+  const chunkEnds = [...offsets, bytes.byteLength].sort((one, other) => one - other)
+  const decoded: Array<RaftMessage | MalformedFrame> = []
   let start = 0
-  for (const end of ends) {
+  for (const end of chunkEnds) {
     reader.feed(bytes.slice(start, end))
     start = end
     try {
       while (reader.next()) {
         const message = MessageFrame.decode(reader)
-        seen.push(message)
-        if (message instanceof MalformedFrame) return seen
+        decoded.push(message)
+        if (message instanceof MalformedFrame) return decoded
       }
     } catch (error) {
       if (!(error instanceof MalformedFrame)) throw error
-      return [...seen, error]
+      return [...decoded, error]
     }
   }
-  return seen
+  return decoded
 }
 
-export const show = (seen: ReadonlyArray<RaftMessage | MalformedFrame>) =>
-  seen.map((one) => (one instanceof MalformedFrame ? one : fingerprint(one)))
+/** Makes messages comparable by their contents: each becomes a canonical text. Errors stay as they are. */
+export const show = (decoded: ReadonlyArray<RaftMessage | MalformedFrame>) =>
+  decoded.map((item) => (item instanceof MalformedFrame ? item : fingerprint(item)))
 
-/** A short message. */
+/** A short message, for tests in which the contents do not matter. */
 export const vote: RaftMessage = {
   _tag: "RequestVoteReply",
   candidateStoreId: storeOf("n9"),

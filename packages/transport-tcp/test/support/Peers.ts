@@ -1,6 +1,9 @@
 /**
- * Shared by the tests of the transport: nodes that record what they receive, readable logs, and raw sockets
- * for an end that misbehaves.
+ * Helpers for the tests of the transport between nodes.
+ *
+ * A "node" in these tests is only an endpoint of a real `TcpTransport`, which records what it receives. No
+ * Raft runs behind it. A _raw_ peer is a plain socket, with which a test plays an end that misbehaves.
+ * `hello`, `accept` and `frameOf` build the bytes that such a peer can send.
  */
 import * as Net from "node:net"
 import type { EndpointOptions } from "@effect-raft/core/RaftTransport"
@@ -13,14 +16,16 @@ import { FrameWriter } from "../../src/internal/frames/FrameWriter.ts"
 import * as MessageFrame from "../../src/internal/frames/MessageFrame.ts"
 import * as HandshakeFrames from "../../src/internal/peers/HandshakeFrames.ts"
 import * as Preamble from "../../src/internal/frames/Preamble.ts"
+import * as LogCapture from "../../../../tests/support/LogCapture.ts"
 import * as Effect from "effect/Effect"
-import * as Logger from "effect/Logger"
 import * as Queue from "effect/Queue"
 import * as References from "effect/References"
 
+/** The ids of two nodes. By default, `hello` is from `b` to `a`. */
 export const a = NodeId.make("a")
 export const b = NodeId.make("b")
 
+/** A small Raft message. `round` only serves to tell such messages apart. */
 export const message = (round: number): RaftMessage => ({
   _tag: "AppendEntriesAccepted",
   term: Term.make(1),
@@ -31,9 +36,16 @@ export const message = (round: number): RaftMessage => ({
   round
 })
 
+/** The port of an address such as `127.0.0.1:7001`. */
 export const portOf = (address: string): number => Number(address.slice(address.lastIndexOf(":") + 1))
 
-/** Opens a node and records the calls of its handler. */
+/**
+ * Opens a node of the cluster "test" on a transport. `peers` maps the ids of the nodes that it dials to their
+ * addresses.
+ *
+ * Returns the endpoint with two queues: `received` gets each message that arrives, and `lost` gets the id of
+ * each peer that is reported as lost. Both stay empty if `options` replaces the handler.
+ */
 export const openNode = Effect.fnUntraced(function* (
   { transport }: TcpTransport.TcpTransport,
   nodeId: NodeId,
@@ -56,25 +68,35 @@ export const openNode = Effect.fnUntraced(function* (
   return { ...endpoint, received, lost }
 })
 
-/** Queues log lines instead of printing them. */
-export const captureLog = Effect.map(Queue.dropping<string>(1000), (lines) => ({
-  lines,
-  layer: Logger.layer([
-    Logger.make(({ logLevel, message }) => Queue.offerUnsafe(lines, `${logLevel}: ${String(message)}`))
-  ])
-}))
+/**
+ * Creates a `layer` that captures the log instead of printing it.
+ *
+ * `lines` is a queue of texts such as "Warn: Refused a connection …", so that a test can wait for a line.
+ * `logs` is the underlying `LogCapture`, which also keeps the lines that have been taken from the queue.
+ */
+export const captureLog = Effect.map(Queue.dropping<string>(1000), (lines) => {
+  const logs = LogCapture.make({
+    onEntry: ({ level, text }) => Queue.offerUnsafe(lines, `${level}: ${text}`)
+  })
+  return { lines, layer: logs.layer, logs }
+})
 
-/** Waits for a log line that matches. */
+/**
+ * Waits for a log line that matches, and returns it. The lines before it are discarded. If no such line
+ * comes, the test times out.
+ */
 export const logged = (lines: Queue.Queue<string>, pattern: RegExp) =>
   Effect.repeat(Queue.take(lines), { until: (line) => pattern.test(line) })
 
+/** The test's end of a connection. */
 export interface RawPeer {
   readonly socket: Net.Socket
-  /** All received bytes, once the other end has closed. */
+  /** Waits until the connection has closed, and returns all bytes that have arrived on it. */
   readonly closed: Effect.Effect<Buffer>
 }
 
-const watch = (socket: Net.Socket): RawPeer => {
+/** Collects the bytes that arrive on a socket. An error, such as a reset, only closes it. */
+export const watch = (socket: Net.Socket): RawPeer => {
   const chunks: Array<Buffer> = []
   socket.on("data", (chunk: Buffer) => chunks.push(chunk))
   socket.on("error", () => socket.destroy())
@@ -86,7 +108,10 @@ const watch = (socket: Net.Socket): RawPeer => {
   return { socket, closed }
 }
 
-/** Connects a raw socket to a port and sends `bytes`. */
+/**
+ * Connects a raw socket to the port of `address` on this host, and sends `bytes`. It does not wait for the
+ * connection. The socket is destroyed when the scope closes.
+ */
 export const dialRaw = (address: string, bytes: Uint8Array) =>
   Effect.acquireRelease(
     Effect.sync(() => {
@@ -97,7 +122,10 @@ export const dialRaw = (address: string, bytes: Uint8Array) =>
     ({ socket }) => Effect.sync(() => socket.destroy())
   )
 
-/** A raw server. `onConnection` receives each socket. */
+/**
+ * Listens on a free port until the scope closes, and returns the address. The server sends nothing by itself,
+ * but passes each connection to `onConnection`.
+ */
 export const serveRaw = (onConnection: (peer: RawPeer) => void) =>
   Effect.gen(function* () {
     const sockets = new Set<Net.Socket>()
@@ -119,6 +147,10 @@ export const serveRaw = (onConnection: (peer: RawPeer) => void) =>
     return `127.0.0.1:${typeof address === "object" && address !== null ? address.port : 0}`
   })
 
+/**
+ * The bytes with which node `b` opens a connection to node `a`: the preamble, which names the protocol and
+ * its `version`, and the frame `Hello`. `changed` overrides fields of that frame.
+ */
 export const hello = (
   changed: Partial<HandshakeFrames.Hello> = {},
   version = Preamble.peerProtocol.version
@@ -135,15 +167,21 @@ export const hello = (
   return Buffer.concat([Preamble.encode({ ...Preamble.peerProtocol, version }), frame])
 }
 
+/** Hides the log below the level Error, for a test that provokes warnings. */
 export const quietly = Effect.provideService(References.MinimumLogLevel, "Error")
 
+/** The options for a transport that listens on a free port of this host. */
 export const anyPort = { listen: "127.0.0.1:0" } as const
 
+/** Encodes a message as a frame, which a raw peer can send after the handshake. */
 export const frameOf = (message: RaftMessage): Buffer => {
   const writer = new FrameWriter()
   MessageFrame.encode(writer, message)
   return writer.take()
 }
 
+/**
+ * The frame `Accept`, with which a listening node answers a valid hello. It does not include the preamble.
+ */
 export const accept = (attributes: HandshakeFrames.Attributes): Uint8Array =>
   HandshakeFrames.Accept.encode({ attributes, introduction: "" })

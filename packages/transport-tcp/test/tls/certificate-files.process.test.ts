@@ -1,4 +1,11 @@
-/** A node checks its certificate files at the start, and uses renewed ones. */
+/**
+ * Tests how a node treats its own TLS files: it checks them at the start, reloads them while it runs, and
+ * warns before a certificate expires.
+ *
+ * The files, the transport and the sockets are real. `Sites.start` opens a node's transport without Raft, and
+ * captures its log. `Authority` is a CA for tests, whose `fromMillis` and `toMillis` are relative to the real
+ * time. Tests that wait for a reload use the `TestClock`.
+ */
 import { assert, describe, it } from "@effect/vitest"
 import { Authority, strangeKey } from "@effect-raft/test-certificates/Authority"
 import type { Files } from "@effect-raft/test-certificates/Authority"
@@ -15,39 +22,57 @@ import * as Sites from "../support/Sites.ts"
 
 const authority = new Authority()
 
-/** Valid files for node a. */
-const good = Effect.map(temporaryDirectory, (directory) => ({
+const hourMillis = 3_600_000
+/** How often a node reads its TLS files again. See `Credentials.ts`. */
+const reloadMillis = 10_000
+
+/** What a reload may find in a file that is being replaced at that moment. */
+const halfWritten = "half a certific"
+
+/** Creates a temporary directory with valid TLS files for node a: `a.crt`, `a.key` and `a.ca.crt`. */
+const makeFilesOfA = Effect.map(temporaryDirectory, (directory) => ({
   directory,
   tls: authority.issue(directory, { name: "a" })
 }))
 
-describe("certificate files", () => {
-  const rejection = (tls: Files): Effect.Effect<string, never, Scope.Scope> =>
-    TcpTransport.make({ ...anyPort, tls }).pipe(
-      Effect.flip,
-      Effect.map((error) => error.message),
-      Effect.orDie
-    )
+/** Starts a transport that must reject these files, and returns the message of its error. */
+const rejection = (tls: Files): Effect.Effect<string, never, Scope.Scope> =>
+  TcpTransport.make({ ...anyPort, tls }).pipe(
+    Effect.flip,
+    Effect.map((error) => error.message),
+    Effect.orDie
+  )
 
-  it.live("unusable files prevent the start, and the error names them", () =>
+/** Opens a new connection, and returns the serial number of the certificate that the port presents. */
+const serialAt = (address: string) =>
+  Effect.map(dialTls(address), ({ socket }) => socket.getPeerX509Certificate()?.serialNumber)
+
+describe("at the start", () => {
+  it.live("unusable files prevent the start, and the error names the file and its problem", () =>
     Effect.gen(function* () {
-      const { directory, tls } = yield* good
+      const { directory, tls } = yield* makeFilesOfA
       const missing = { ...tls, certFile: `${directory}/nowhere.crt` }
       assert.match(yield* rejection(missing), /nowhere\.crt cannot be read: ENOENT/)
-      const noCertificate = { ...tls, caFile: tls.keyFile }
-      assert.match(yield* rejection(noCertificate), /a\.key contains no certificate in PEM/)
-      const noKey = { ...tls, keyFile: tls.certFile }
-      assert.match(yield* rejection(noKey), /a\.crt contains no private key in PEM/)
+
+      const keyAsCa = { ...tls, caFile: tls.keyFile }
+      assert.match(yield* rejection(keyAsCa), /a\.key contains no certificate in PEM/)
+
+      const certificateAsKey = { ...tls, keyFile: tls.certFile }
+      assert.match(yield* rejection(certificateAsKey), /a\.crt contains no private key in PEM/)
+
+      // `strangeKey` makes a valid key that belongs to no certificate.
       NodeFs.writeFileSync(tls.keyFile, strangeKey())
       assert.match(yield* rejection(tls), /a\.key is not the key of the certificate in .*a\.crt/)
-      const old = authority.issue(directory, { name: "old", fromMillis: -9999, toMillis: -999 })
-      assert.match(yield* rejection(old), /the certificate in .*old\.crt has expired: it was valid until/)
+
+      const expired = authority.issue(directory, { name: "old", fromMillis: -9999, toMillis: -999 })
+      assert.match(yield* rejection(expired), /the certificate in .*old\.crt has expired: it was valid until/)
     })
   )
 
   it.live("on Deno even valid files prevent the start, and the error says why", () =>
     Effect.gen(function* () {
-      const { tls } = yield* good
+      const { tls } = yield* makeFilesOfA
+      // This entry is how the library detects Deno.
       process.versions["deno"] = "2.9.6"
       yield* Effect.addFinalizer(() => Effect.sync(() => delete process.versions["deno"]))
       assert.match(yield* rejection(tls), /Deno, which accepts forged .* Node or Bun/)
@@ -56,7 +81,7 @@ describe("certificate files", () => {
 
   it.live("a certificate for another node prevents the start, and the error names both nodes", () =>
     Effect.gen(function* () {
-      const { tls } = yield* good
+      const { tls } = yield* makeFilesOfA
       const error = yield* Effect.flip(Sites.start("b", { tls }))
       assert.match(error.message, /this is node b, but the certificate in .*a\.crt names CN=a.* must be b/)
     })
@@ -64,7 +89,7 @@ describe("certificate files", () => {
 
   it.live("a certificate for servers only prevents the start", () =>
     Effect.gen(function* () {
-      const { directory } = yield* good
+      const { directory } = yield* makeFilesOfA
       const tls = authority.issue(directory, { name: "a", usages: ["serverAuth"] })
       const error = yield* Effect.flip(Sites.start("a", { tls }))
       assert.match(
@@ -73,108 +98,161 @@ describe("certificate files", () => {
       )
     })
   )
+})
 
-  it.effect("new connections use renewed files, unless they do not fit together", () =>
+describe("when the files change", () => {
+  it.effect("new connections use the renewed files, but only once they are complete and fit together", () =>
     Effect.gen(function* () {
-      const { directory, tls } = yield* good
-      const one = yield* Sites.start("a", { tls })
-      const serialOf = Effect.map(
-        dialTls(one.address),
-        ({ socket }) => socket.getPeerX509Certificate()?.serialNumber
-      )
-      const before = yield* serialOf
-      NodeFs.writeFileSync(tls.certFile, "half a certific")
-      yield* TestClock.adjust(10_000)
-      yield* logged(
-        one.lines,
-        /^Warn: .*a\.crt contains no certificate.*the previous certificate stays in use/
-      )
-      assert.strictEqual(yield* serialOf, before)
+      const { directory, tls } = yield* makeFilesOfA
+      const { address, lines } = yield* Sites.start("a", { tls })
+      const originalSerial = yield* serialAt(address)
+
+      // The certificate is only half written.
+      NodeFs.writeFileSync(tls.certFile, halfWritten)
+      yield* TestClock.adjust(reloadMillis)
+      yield* logged(lines, /^Warn: .*a\.crt contains no certificate.*the previous certificate stays in use/)
+      assert.strictEqual(yield* serialAt(address), originalSerial)
+
+      // The new certificate is complete, but the key does not belong to it.
+      NodeFs.writeFileSync(tls.certFile, authority.sign({ name: "a" }))
+      NodeFs.writeFileSync(tls.keyFile, strangeKey())
+      yield* TestClock.adjust(reloadMillis)
+      yield* logged(lines, /^Warn: .*a\.key is not the key of .*the previous certificate stays in use/)
+      assert.strictEqual(yield* serialAt(address), originalSerial)
+
+      // `issue` overwrites all three files with valid ones.
       authority.issue(directory, { name: "a" })
-      yield* TestClock.adjust(10_000)
-      yield* logged(one.lines, /^Info: New connections use the renewed certificate \(CN=a/)
-      assert.notStrictEqual(yield* serialOf, before)
+      yield* TestClock.adjust(reloadMillis)
+      yield* logged(lines, /^Info: New connections use the renewed certificate \(CN=a/)
+      assert.notStrictEqual(yield* serialAt(address), originalSerial)
     })
   )
 
-  for (const { name, problem, wanted } of [
+  const unsuitableRenewals = [
     {
-      name: "of another node",
-      wanted: { name: "b" },
+      name: "for another node",
+      certificate: { name: "b" },
       problem:
         /^Error: this is node a, but the certificate in .*a\.crt names CN=b.*the previous certificate stays/
     },
     {
-      name: "for one end of a connection only",
-      wanted: { name: "a", usages: ["clientAuth"] },
+      name: "for clients only",
+      certificate: { name: "a", usages: ["clientAuth"] },
       problem: /^Error: .*a\.crt may not be used for both ends .*the previous certificate stays/
     }
-  ] as const)
-    it.effect(`a renewed certificate ${name} is an error, and the previous one stays in use`, () =>
+  ] as const
+  for (const { certificate, name, problem } of unsuitableRenewals) {
+    it.effect(`a new certificate ${name} is logged as an error, and the previous one stays in use`, () =>
       Effect.gen(function* () {
-        const { directory, tls } = yield* good
-        const one = yield* Sites.start("a", { tls })
-        const serialOf = Effect.map(
-          dialTls(one.address),
-          ({ socket }) => socket.getPeerX509Certificate()?.serialNumber
-        )
-        const before = yield* serialOf
-        NodeFs.writeFileSync(tls.certFile, authority.sign(wanted))
-        yield* TestClock.adjust(10_000)
-        yield* logged(one.lines, problem)
-        assert.strictEqual(yield* serialOf, before)
+        const { directory, tls } = yield* makeFilesOfA
+        const { address, lines } = yield* Sites.start("a", { tls })
+        const originalSerial = yield* serialAt(address)
+
+        NodeFs.writeFileSync(tls.certFile, authority.sign(certificate))
+        yield* TestClock.adjust(reloadMillis)
+        yield* logged(lines, problem)
+        assert.strictEqual(yield* serialAt(address), originalSerial)
+
+        // A suitable certificate is still accepted afterwards.
         authority.issue(directory, { name: "a" })
-        yield* TestClock.adjust(10_000)
-        yield* logged(one.lines, /^Info: New connections use the renewed certificate \(CN=a/)
+        yield* TestClock.adjust(reloadMillis)
+        yield* logged(lines, /^Info: New connections use the renewed certificate \(CN=a/)
       })
     )
+  }
 
-  it.effect.each(["node", "writer"])("a certificate without a role does not replace that of a %s", (role) =>
-    Effect.gen(function* () {
-      const { directory } = yield* good
-      const tls = authority.issue(directory, { name: "a", role })
-      const { layer, lines } = yield* captureLog
-      yield* Effect.provide(TcpTransport.make({ ...anyPort, tls }), layer)
-      NodeFs.writeFileSync(tls.certFile, authority.sign({ name: "a" }))
-      yield* TestClock.adjust(10_000)
-      yield* logged(lines, /^Error: .*a\.crt has no role.*the previous certificate stays/)
-    })
-  )
-
-  it.live.each(["certFile", "caFile"] as const)(
-    "an intermediate authority in the %s that expires soon is named in a warning and in the metric",
-    (name) =>
+  // A port whose own certificate has no role gives full access to callers without a role. A renewal must not
+  // allow that by accident.
+  it.effect.each(["node", "writer"])(
+    "a certificate without a role does not replace one with the role %s",
+    (role) =>
       Effect.gen(function* () {
-        const { tls } = yield* good
-        const hour = 3_600_000
+        const { directory } = yield* makeFilesOfA
+        const tls = authority.issue(directory, { name: "a", role })
+        const { layer, lines } = yield* captureLog
+        // No node is opened on this transport, because a node would not start with the role writer.
+        const { address } = yield* Effect.provide(TcpTransport.make({ ...anyPort, tls }), layer)
+        const originalSerial = yield* serialAt(address)
+
+        NodeFs.writeFileSync(tls.certFile, authority.sign({ name: "a" }))
+        yield* TestClock.adjust(reloadMillis)
+        yield* logged(lines, /^Error: .*a\.crt has no role.*the previous certificate stays/)
+        assert.strictEqual(yield* serialAt(address), originalSerial)
+      })
+  )
+})
+
+// The warnings begin when less than 30 days and less than a third of a certificate's lifetime are left.
+describe("when a certificate expires soon", () => {
+  it.live.each(["certFile", "caFile"] as const)(
+    "an intermediate CA in the %s is named in a warning, and the file's metric shows the time that it has left",
+    (fileOption) =>
+      Effect.gen(function* () {
+        const { tls } = yield* makeFilesOfA
+        const file = tls[fileOption]
+        // It has an hour left, while the other certificate in the file has a day.
         const intermediate = new Authority("intermediate", authority, {
-          fromMillis: -700 * hour,
-          toMillis: hour
+          fromMillis: -700 * hourMillis,
+          toMillis: hourMillis
         })
-        NodeFs.appendFileSync(tls[name], intermediate.pem)
+        NodeFs.appendFileSync(file, intermediate.pem)
         const { lines } = yield* Sites.start("a", { tls })
-        const metric = (yield* Metric.snapshot).find(({ attributes }) => attributes?.["file"] === tls[name])
-        assert(metric?.type === "Gauge")
-        assert.isAtMost(Number(metric.state.value), 3_600)
+
+        const secondsLeft = (yield* Metric.snapshot).find(({ attributes }) => attributes?.["file"] === file)
+        assert(secondsLeft?.type === "Gauge")
+        assert.isAtMost(Number(secondsLeft.state.value), 3_600)
         yield* logged(lines, /^Warn: The certificate in .* is valid until .*CN=intermediate/)
       })
   )
 
-  it.effect(
-    "a certificate that expires soon causes a warning at the start, and each day until it is renewed",
-    () =>
-      Effect.gen(function* () {
-        const { directory } = yield* good
-        yield* TestClock.setTime(Date.now())
-        const hour = 3_600_000
-        const tls = authority.issue(directory, { name: "a", fromMillis: -700 * hour, toMillis: 300 * hour })
-        const { lines } = yield* Sites.start("a", { tls })
-        const warning = /^Warn: The certificate in .*a\.crt is valid until/
-        yield* logged(lines, warning)
-        NodeFs.writeFileSync(tls.certFile, "half a certific")
-        yield* TestClock.adjust("10 seconds")
-        assert.match(yield* logged(lines, /is valid until|stays in use/), /stays in use/)
-        yield* Effect.raceFirst(logged(lines, warning), Effect.forever(TestClock.adjust("1 day")))
-      })
+  /** The warning about node a's own certificate. The common name tells it from the one about `a.ca.crt`. */
+  const expiryWarning = /^Warn: The certificate in .*a\.crt is valid until .*\(CN=a,/
+
+  /**
+   * Starts node a with a certificate that has 300 of its 1,000 hours left, and waits for the first warning.
+   */
+  const startAndAwaitWarning = Effect.gen(function* () {
+    const { directory } = yield* makeFilesOfA
+    yield* TestClock.setTime(Date.now())
+    const tls = authority.issue(directory, {
+      name: "a",
+      fromMillis: -700 * hourMillis,
+      toMillis: 300 * hourMillis
+    })
+    const { address, lines } = yield* Sites.start("a", { tls })
+    yield* logged(lines, expiryWarning)
+    return { address, directory, lines, tls }
+  })
+
+  // The next two tests damage the file to see when a reload is over: it logs "stays in use" after any warning
+  // about the expiry.
+  it.effect("the warning at the start is repeated on a later day, but not at the next reload", () =>
+    Effect.gen(function* () {
+      const { lines, tls } = yield* startAndAwaitWarning
+
+      NodeFs.writeFileSync(tls.certFile, halfWritten)
+      yield* TestClock.adjust(reloadMillis)
+      assert.match(yield* logged(lines, /is valid until|stays in use/), /stays in use/)
+
+      // Reading the files takes real time, so we keep advancing the clock until the warning has come.
+      yield* Effect.raceFirst(logged(lines, expiryWarning), Effect.forever(TestClock.adjust("1 day")))
+    })
+  )
+
+  it.effect("the warnings end once the certificate is renewed", () =>
+    Effect.gen(function* () {
+      const { address, directory, lines, tls } = yield* startAndAwaitWarning
+      const originalSerial = yield* serialAt(address)
+
+      authority.issue(directory, { name: "a", toMillis: 100 * 24 * hourMillis })
+      yield* TestClock.adjust(reloadMillis)
+      yield* logged(lines, /^Info: New connections use the renewed certificate/)
+      assert.notStrictEqual(yield* serialAt(address), originalSerial)
+
+      // Two days later, the next warning about the old certificate would be due.
+      NodeFs.writeFileSync(tls.certFile, halfWritten)
+      yield* TestClock.adjust("2 days")
+      assert.match(yield* logged(lines, /is valid until .*\(CN=a,|stays in use/), /stays in use/)
+    })
   )
 })

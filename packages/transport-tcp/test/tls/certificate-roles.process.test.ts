@@ -1,6 +1,9 @@
 /**
- * Roles of certificates between nodes: a client cannot pass for a node, whatever the names in its
- * certificate.
+ * Tests that a client cannot pass for a node, even if its certificate has a node's name and the right CA.
+ *
+ * A certificate's _role_ is its organizational unit: `node`, or one of the roles for clients (`reader`,
+ * `writer`, `operator`). `Sites.start` opens a node's real transport without Raft. `dialTls` is a bare TLS
+ * client, and with `hello()` it claims to be node b.
  */
 import { Authority } from "@effect-raft/test-certificates/Authority"
 import { assert, describe, it } from "@effect/vitest"
@@ -15,37 +18,46 @@ const authority = new Authority()
 
 describe("a node", () => {
   for (const role of ["reader", "writer", "operator"]) {
-    for (const own of ["node", undefined]) {
-      it.live(`with ${own ?? "no role"} refuses a caller with another node's name and the role ${role}`, () =>
+    for (const ownRole of ["node", undefined]) {
+      const ownRoleText = ownRole === undefined ? "no role" : `the role ${ownRole}`
+      it.live(`with ${ownRoleText} refuses a caller that has a node's name but the role ${role}`, () =>
         Effect.gen(function* () {
           const directory = yield* temporaryDirectory
-          const tls = authority.issue(directory, { name: "a", ...(own === undefined ? {} : { role: own }) })
-          const one = yield* Sites.start("a", { tls })
-          const caller = yield* dialTls(one.address, authority.issue(directory, { name: "b", role }))
+          const tls = authority.issue(directory, {
+            name: "a",
+            ...(ownRole === undefined ? {} : { role: ownRole })
+          })
+          const nodeA = yield* Sites.start("a", { tls })
+          const caller = yield* dialTls(nodeA.address, authority.issue(directory, { name: "b", role }))
           caller.socket.write(hello())
           const reason = new RegExp(`has the role ${role}, which is not for nodes`)
-          assert.match((yield* caller.received).toString("latin1"), reason)
-          yield* logged(one.lines, reason)
-          assert.strictEqual(Queue.sizeUnsafe(one.received), 0)
+          assert.match((yield* caller.closed).toString("latin1"), reason)
+          yield* logged(nodeA.lines, reason)
+          assert.strictEqual(Queue.sizeUnsafe(nodeA.received), 0)
         })
       )
     }
   }
 
-  it.live("with the role node accepts another one, and refuses a certificate without a role", () =>
-    Effect.gen(function* () {
-      const directory = yield* temporaryDirectory
-      const one = yield* Sites.start("a", { tls: authority.issue(directory, { name: "a", role: "node" }) })
-      const caller = yield* dialTls(one.address, authority.issue(directory, { name: "b" }))
-      caller.socket.write(hello())
-      assert.match((yield* caller.received).toString("latin1"), /has no role, and this end requires one/)
-      const other = yield* Sites.start("b", {
-        tls: authority.issue(directory, { name: "b", role: "node" }),
-        peers: { a: one.address }
+  it.live(
+    "with the role node refuses a caller without a role, but accepts the same name with the role node",
+    () =>
+      Effect.gen(function* () {
+        const directory = yield* temporaryDirectory
+        const nodeA = yield* Sites.start("a", {
+          tls: authority.issue(directory, { name: "a", role: "node" })
+        })
+        const caller = yield* dialTls(nodeA.address, authority.issue(directory, { name: "b" }))
+        caller.socket.write(hello())
+        assert.match((yield* caller.closed).toString("latin1"), /has no role, and this end requires one/)
+
+        const nodeB = yield* Sites.start("b", {
+          tls: authority.issue(directory, { name: "b", role: "node" }),
+          peers: { a: nodeA.address }
+        })
+        nodeB.send(a, message(1))
+        assert.deepStrictEqual(yield* Queue.take(nodeA.received), message(1))
       })
-      other.send(a, message(1))
-      assert.deepStrictEqual(yield* Queue.take(one.received), message(1))
-    })
   )
 
   it.live("does not start with the certificate of a client", () =>

@@ -1,4 +1,13 @@
-/** Certificates at the port for clients: which clients are accepted, and the error that each side reports. */
+/**
+ * Tests TLS at the port for clients: which certificates each end accepts, and how it reports a refusal.
+ *
+ * The port, the client's transport and the sockets are real. Behind the port is a fake node with the id n1,
+ * which only completes the handshake (`SilentNode`). A certificate's _role_ is its organizational unit, such
+ * as `node` or `reader`. The certificates have none unless a test says so.
+ */
+import * as NodeFs from "node:fs"
+import type { AddressInfo } from "node:net"
+import * as Tls from "node:tls"
 import * as CertificateRole from "@effect-raft/core/CertificateRole"
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import { Authority, type Wanted } from "@effect-raft/test-certificates/Authority"
@@ -6,6 +15,7 @@ import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTranspo
 import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import type { TlsFiles } from "../../src/internal/tls/CredentialFiles.ts"
 import { assert, describe, it } from "@effect/vitest"
+import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import { captureLog, logged } from "../support/Peers.ts"
 import { listen, machineName, welcome } from "../support/SilentNode.ts"
@@ -14,17 +24,52 @@ import { makePlainTransport } from "../support/ClientLayers.ts"
 const authority = new Authority()
 const otherAuthority = new Authority("another authority")
 
-const filesOf = (name: string, by = authority, wanted: Partial<Wanted> = {}) =>
-  Effect.map(temporaryDirectory, (directory) => by.issue(directory, { name, ...wanted }))
+/** Writes the TLS files for a certificate with this common name. Their owner trusts only the CA `issuer`. */
+const filesOf = (name: string, issuer = authority, wanted: Partial<Wanted> = {}) =>
+  Effect.map(temporaryDirectory, (directory) => issuer.issue(directory, { name, ...wanted }))
 
-/** A listener with this certificate, or without TLS, and its log. */
+/** Starts the node with these files, or without TLS. Returns its address and the queue of its log lines. */
 const serve = Effect.fnUntraced(function* (tls: TlsFiles | undefined) {
   const { layer, lines } = yield* captureLog
   const address = yield* Effect.provide(listen(tls === undefined ? {} : { tls }), layer)
   return { address, lines }
 })
 
-const connect = (address: string, tls: TlsFiles | undefined, insecure?: boolean) =>
+/**
+ * Starts a bare TLS server for one client. `firstBytes` waits for the first data that the client sends over
+ * TLS, and is empty if the client hangs up without sending any.
+ */
+const serveEavesdropper = Effect.fnUntraced(function* ({ certFile, keyFile }: TlsFiles) {
+  const firstBytes = yield* Deferred.make<string>()
+  // Only the first call has an effect.
+  const record = (text: string) => Deferred.doneUnsafe(firstBytes, Effect.succeed(text))
+  const server = Tls.createServer({ cert: NodeFs.readFileSync(certFile), key: NodeFs.readFileSync(keyFile) })
+  server.on("secureConnection", (socket) => {
+    socket.on("data", (chunk: Buffer) => {
+      record(chunk.toString("latin1"))
+      socket.destroy()
+    })
+    socket.on("error", () => socket.destroy())
+    socket.on("close", () => record(""))
+  })
+  // The client may hang up before the server has finished its part of the TLS handshake.
+  server.on("tlsClientError", () => record(""))
+  yield* Effect.acquireRelease(
+    Effect.callback<void>((resume) => {
+      server.listen(0, "127.0.0.1", () => resume(Effect.void))
+    }),
+    () => Effect.sync(() => server.close())
+  )
+  const { port } = server.address() as AddressInfo
+  return { address: `127.0.0.1:${port}`, firstBytes: Deferred.await(firstBytes) }
+})
+
+/** Connects a client with these files, or without TLS, and completes the client protocol's handshake. */
+const connect = (
+  address: string,
+  tls: TlsFiles | undefined,
+  { insecure }: { readonly insecure?: boolean } = {}
+) =>
   RaftClientTransport.use((transport) =>
     transport.connect({
       endpoint: address,
@@ -36,8 +81,8 @@ const connect = (address: string, tls: TlsFiles | undefined, insecure?: boolean)
     })
   ).pipe(Effect.provide(TcpClientTransport.layer({ tls, insecure })))
 
-describe("clients with certificates", () => {
-  it.live("are accepted with a certificate of the right authority", () =>
+describe("a client", () => {
+  it.live("is accepted with a certificate from the CA that the node trusts", () =>
     Effect.gen(function* () {
       const { address } = yield* serve(yield* filesOf("n1"))
       const connection = yield* connect(address, yield* filesOf("me"))
@@ -45,28 +90,32 @@ describe("clients with certificates", () => {
     })
   )
 
-  it.live("are refused with a certificate of another authority, and both sides report it", () =>
+  it.live("is refused with a certificate from another CA, and both ends report the reason", () =>
     Effect.gen(function* () {
       const { address, lines } = yield* serve(yield* filesOf("n1"))
-      const mine = yield* filesOf("me")
-      const theirs = yield* filesOf("me", otherAuthority)
-      // The client's own certificate is from another authority, but it trusts the right one.
-      const error = yield* Effect.flip(connect(address, { ...theirs, caFile: mine.caFile }))
+      const trusted = yield* filesOf("me")
+      const untrusted = yield* filesOf("me", otherAuthority)
+      // The client's own certificate is from another CA, but it trusts the node's CA. So it is the node that
+      // refuses.
+      const error = yield* Effect.flip(connect(address, { ...untrusted, caFile: trusted.caFile }))
       assert.match(error.message, /refuses this client: .*authority that this end does not trust/)
       yield* logged(lines, /Closed a client's connection.*authority that this end does not trust/)
     })
   )
 
-  it.live("do not fall back to plain text if `insecure` is set too", () =>
+  it.live("with a certificate does not fall back to plain text, even if `insecure` is set", () =>
     Effect.gen(function* () {
       const files = yield* filesOf("me")
-      yield* connect((yield* serve(yield* filesOf("n1"))).address, files, true)
-      const error = yield* Effect.flip(connect((yield* serve(undefined)).address, files, true))
+      const nodeWithTls = yield* serve(yield* filesOf("n1"))
+      yield* connect(nodeWithTls.address, files, { insecure: true })
+
+      const nodeWithoutTls = yield* serve(undefined)
+      const error = yield* Effect.flip(connect(nodeWithoutTls.address, files, { insecure: true }))
       assert.strictEqual(error._tag, "ConnectFailed")
     })
   )
 
-  it.live("send nothing to a node of another authority", () =>
+  it.live("rejects a node whose certificate is from another CA", () =>
     Effect.gen(function* () {
       const { address } = yield* serve(yield* filesOf("n1", otherAuthority))
       const error = yield* Effect.flip(connect(address, yield* filesOf("me")))
@@ -74,7 +123,7 @@ describe("clients with certificates", () => {
     })
   )
 
-  it.live("refuse a node with another node's certificate", () =>
+  it.live("rejects node n1 if it presents the certificate of n2", () =>
     Effect.gen(function* () {
       const { address } = yield* serve(yield* filesOf("n2"))
       const error = yield* Effect.flip(connect(address, yield* filesOf("me")))
@@ -82,7 +131,7 @@ describe("clients with certificates", () => {
     })
   )
 
-  it.live("send nothing to a node with a client's certificate", () =>
+  it.live("rejects a node whose certificate has a role for clients", () =>
     Effect.gen(function* () {
       const { address } = yield* serve(yield* filesOf("n1", authority, { role: "reader" }))
       const error = yield* Effect.flip(connect(address, yield* filesOf("me")))
@@ -90,17 +139,39 @@ describe("clients with certificates", () => {
     })
   )
 
-  it.live("need a role, even at a port that was given a client's certificate", () =>
-    Effect.gen(function* () {
-      const { address } = yield* serve(yield* filesOf("n1", authority, { role: "writer" }))
-      // An attacker skips the checks at its own end.
-      const trustAll = CertificateRole.layer(() => "node")
-      const error = yield* Effect.flip(Effect.provide(connect(address, yield* filesOf("me")), trustAll))
-      assert.match(error.message, /refuses this client: .*has no role/)
-    })
+  // A client's first frame may contain a password.
+  for (const { name, serverFiles, reason } of [
+    { name: "is from another CA", serverFiles: filesOf("n1", otherAuthority), reason: /does not trust/ },
+    {
+      name: "has a role for clients",
+      serverFiles: filesOf("n1", authority, { role: "reader" }),
+      reason: /has the role reader/
+    }
+  ]) {
+    it.live(`sends nothing to a server whose certificate ${name}`, () =>
+      Effect.gen(function* () {
+        const { address, firstBytes } = yield* serveEavesdropper(yield* serverFiles)
+        const error = yield* connect(address, yield* filesOf("me")).pipe(Effect.scoped, Effect.flip)
+        assert.strictEqual(yield* firstBytes, "")
+        assert.match(error.message, reason)
+      })
+    )
+  }
+
+  it.live(
+    "without a role is refused by a port whose certificate has one, even if that is a role for clients",
+    () =>
+      Effect.gen(function* () {
+        const { address } = yield* serve(yield* filesOf("n1", authority, { role: "writer" }))
+        // An honest client would reject this port. An attacker skips that check, so ours takes every role for
+        // `node`.
+        const trustAll = CertificateRole.layer(() => "node")
+        const error = yield* Effect.flip(Effect.provide(connect(address, yield* filesOf("me")), trustAll))
+        assert.match(error.message, /refuses this client: .*has no role/)
+      })
   )
 
-  it.live("without a certificate receive an error that asks for one", () =>
+  it.live("without TLS is refused by a node with TLS, and both ends report the reason", () =>
     Effect.gen(function* () {
       const { address, lines } = yield* serve(yield* filesOf("n1"))
       const error = yield* Effect.flip(connect(address, undefined))
@@ -109,7 +180,7 @@ describe("clients with certificates", () => {
     })
   )
 
-  it.live("cannot use a node without TLS, which logs the reason", () =>
+  it.live("with TLS cannot connect to a node without it, and the node logs the reason", () =>
     Effect.gen(function* () {
       const { address, lines } = yield* serve(undefined)
       const error = yield* Effect.flip(connect(address, yield* filesOf("me")))
@@ -118,9 +189,12 @@ describe("clients with certificates", () => {
     })
   )
 
-  it("unencrypted connections to other machines must be allowed explicitly", () => {
-    assert.match(Effect.runSync(makePlainTransport()).validateAddress("db-1:7201") ?? "", /outside this host/)
-    assert.isUndefined(Effect.runSync(makePlainTransport({ insecure: true })).validateAddress("db-1:7201"))
-    assert.isUndefined(Effect.runSync(makePlainTransport()).validateAddress("127.0.0.1:7201"))
+  it("without TLS rejects the address of another host, unless `insecure` is set", () => {
+    const byDefault = Effect.runSync(makePlainTransport())
+    const insecure = Effect.runSync(makePlainTransport({ insecure: true }))
+    // `validateAddress` returns the problem, or `undefined` if there is none.
+    assert.match(byDefault.validateAddress("db-1:7201") ?? "", /outside this host/)
+    assert.isUndefined(insecure.validateAddress("db-1:7201"))
+    assert.isUndefined(byDefault.validateAddress("127.0.0.1:7201"))
   })
 })

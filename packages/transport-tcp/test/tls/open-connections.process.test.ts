@@ -1,6 +1,10 @@
 /**
- * Certificates that become invalid while a connection is open. Nodes and native clients connect through
- * `SecureSocket`.
+ * Tests that an open TLS connection is closed once the other end's certificate is no longer trusted. An end
+ * checks that after each reload of its own TLS files.
+ *
+ * The tests use `SecureSocket` over real sockets, which is how both nodes and native clients connect. The
+ * _checking_ end is the one under test, and the _other_ end has the certificate that loses its trust. Expiry
+ * is judged by the `TestClock`.
  */
 import * as NodeFs from "node:fs"
 import * as Net from "node:net"
@@ -19,19 +23,22 @@ import * as Result from "effect/Result"
 import * as TestClock from "effect/testing/TestClock"
 
 const hourMillis = 3_600_000
+/** The CA that the checking end trusts at first. */
 const root = new Authority()
 
-/** A connection between a checking end with a certificate of `root`, and another end with these files. */
-const connect = Effect.fnUntraced(function* (end: "accepting" | "dialling", other: TlsFiles) {
-  yield* TestClock.setTime(Date.now())
-  const own = root.issue(yield* temporaryDirectory, { name: "own" })
-  const requested = Latch.makeUnsafe()
-  const checking = yield* Effect.provideService(makeSecurity({ tls: own }), ReloadRequested, requested.await)
-  const checked = yield* makeSecurity({ tls: other })
-  const raw = Deferred.makeUnsafe<Net.Socket>()
+/**
+ * How many reloads a test requests. A few must leave a trusted connection open. The large number is only a
+ * limit for a slow host, because the requests end as soon as the connection is closed.
+ */
+const fewReloads = 10
+const manyReloads = 2_000
+
+/** Listens on a free port. `firstSocket` waits for the first connection. */
+const listen = Effect.gen(function* () {
+  const firstSocket = Deferred.makeUnsafe<Net.Socket>()
   const server = yield* Effect.acquireRelease(
     Effect.callback<Net.Server>((resume) => {
-      const server = Net.createServer((socket) => Deferred.doneUnsafe(raw, Effect.succeed(socket)))
+      const server = Net.createServer((socket) => Deferred.doneUnsafe(firstSocket, Effect.succeed(socket)))
       server.listen(0, "127.0.0.1", () => resume(Effect.succeed(server)))
     }),
     (server) => Effect.sync(() => server.close())
@@ -39,63 +46,86 @@ const connect = Effect.fnUntraced(function* (end: "accepting" | "dialling", othe
   const target = Result.getOrThrow(
     Host.hostPortFromString(`127.0.0.1:${(server.address() as Net.AddressInfo).port}`)
   )
+  return { target, firstSocket: Deferred.await(firstSocket) }
+})
+
+/** Opens a connection on which the checking end is the one named by `end`, and the other has `otherFiles`. */
+const connect = Effect.fnUntraced(function* (end: "accepting" | "dialling", otherFiles: TlsFiles) {
+  // The dates in the certificates are relative to the real time.
+  yield* TestClock.setTime(Date.now())
+  const ownFiles = root.issue(yield* temporaryDirectory, { name: "own" })
+  const reloadRequested = Latch.makeUnsafe()
+  const checking = yield* Effect.provideService(
+    makeSecurity({ tls: ownFiles }),
+    ReloadRequested,
+    reloadRequested.await
+  )
+  const other = yield* makeSecurity({ tls: otherFiles })
+
+  const { firstSocket, target } = yield* listen
   const isAccepting = end === "accepting"
   const [accepted, dialled] = yield* Effect.all(
     [
-      Effect.flatMap(Deferred.await(raw), (socket) =>
-        SecureSocket.accept(socket, isAccepting ? checking : checked)
-      ),
-      SecureSocket.dial(target, isAccepting ? checked : checking)
+      Effect.flatMap(firstSocket, (socket) => SecureSocket.accept(socket, isAccepting ? checking : other)),
+      SecureSocket.dial(target, isAccepting ? other : checking)
     ],
     { concurrency: 2 }
   )
   const { proof, socket } = isAccepting ? accepted : dialled
   assert.isUndefined(proof.authorizationError)
+
   /**
-   * Requests reloads for a moment of real time, and returns whether the checking end has closed the
-   * connection.
+   * Requests a reload, and repeats that up to `times` times, 5 ms of real time apart. Returns whether the
+   * checking end has closed the connection.
    */
   const isClosedByReload = (times: number) =>
     TestClock.withLive(Effect.sleep(5)).pipe(
-      Effect.andThen(requested.release),
+      Effect.andThen(reloadRequested.release),
       Effect.map(() => socket.destroyed),
       Effect.repeat({ until: (isClosed) => isClosed, times })
     )
-  return { isClosedByReload, own }
+  return { isClosedByReload, ownFiles }
 })
 
 describe.each(["accepting", "dialling"] as const)("the %s end closes an open connection", (end) => {
-  it.effect.each([
-    ["the other's certificate", root, hourMillis],
-    [
-      "an intermediate authority",
-      new Authority("intermediate", root, { toMillis: hourMillis }),
-      9 * hourMillis
-    ]
-  ] as const)("when %s expires, and not before", ([, signer, toMillis]) =>
-    Effect.gen(function* () {
-      const other = signer.issue(yield* temporaryDirectory, { name: "other", toMillis })
-      const { isClosedByReload } = yield* connect(end, other)
-      assert.isFalse(yield* isClosedByReload(10))
-      yield* TestClock.adjust(2 * hourMillis)
-      assert.isTrue(yield* isClosedByReload(2_000))
-    })
-  )
+  // In both cases, one certificate of the other end's chain expires in an hour.
+  const expiries = [
+    { expiring: "the other end's certificate", issuer: root, toMillis: hourMillis },
+    {
+      expiring: "the other end's intermediate CA",
+      issuer: new Authority("intermediate", root, { toMillis: hourMillis }),
+      toMillis: 9 * hourMillis
+    }
+  ]
+  for (const { expiring, issuer, toMillis } of expiries) {
+    it.effect(`when ${expiring} has expired, and not before`, () =>
+      Effect.gen(function* () {
+        const otherFiles = issuer.issue(yield* temporaryDirectory, { name: "other", toMillis })
+        const { isClosedByReload } = yield* connect(end, otherFiles)
+        assert.isFalse(yield* isClosedByReload(fewReloads))
+
+        yield* TestClock.adjust(2 * hourMillis)
+        assert.isTrue(yield* isClosedByReload(manyReloads))
+      })
+    )
+  }
 
   it.effect(
-    "when a requested reload finds that the other's authority was removed, not when one was added",
+    "when the other end's root CA is removed from the CA file, but not when a second CA is added",
     () =>
       Effect.gen(function* () {
         const intermediate = new Authority("intermediate", root)
-        const { isClosedByReload, own } = yield* connect(
-          end,
-          intermediate.issue(yield* temporaryDirectory, { name: "other" })
-        )
-        const { pem } = new Authority("next authority")
-        NodeFs.appendFileSync(own.caFile, pem)
-        assert.isFalse(yield* isClosedByReload(10))
-        NodeFs.writeFileSync(own.caFile, pem)
-        assert.isTrue(yield* isClosedByReload(2_000))
+        const otherFiles = intermediate.issue(yield* temporaryDirectory, { name: "other" })
+        const { isClosedByReload, ownFiles } = yield* connect(end, otherFiles)
+        const nextRoot = new Authority("next authority")
+
+        // The checking end trusts both root CAs.
+        NodeFs.appendFileSync(ownFiles.caFile, nextRoot.pem)
+        assert.isFalse(yield* isClosedByReload(fewReloads))
+
+        // It trusts only the new one.
+        NodeFs.writeFileSync(ownFiles.caFile, nextRoot.pem)
+        assert.isTrue(yield* isClosedByReload(manyReloads))
       })
   )
 })
