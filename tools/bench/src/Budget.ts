@@ -1,11 +1,26 @@
 /**
- * The performance budget: its rows with their limits, and the Markdown table of its runs for
- * docs/PERFORMANCE.md.
+ * The table that compares our key-value store with etcd. `pnpm bench compare` prints it, and `pnpm
+ * docs:performance` writes it into docs/PERFORMANCE.md.
+ *
+ * Each row shows one figure of one case, and the ratio of our value to etcd's. The performance budget is the
+ * set of limits that we have chosen for some of these ratios: `{ atLeast: 2.6 }` means "at least 2.6 times
+ * etcd's value". A missed limit is marked in the table, and does not fail the benchmark.
+ *
+ * The measurements have up to three subjects: "now" is this checkout, "etcd" is etcd, and "before" is the
+ * earlier checkout given with `--before`. `Measurement.ts` defines subject, case and figure.
  */
 import * as Measurement from "./Measurement.ts"
 import * as Runs from "./Runs.ts"
 
-/** The cases that the rows refer to. */
+/**
+ * The cases that `scenarios/Compare.ts` measures for the table. Recorded measurements are matched by these
+ * fields, in this order, so a case that is changed must be measured again.
+ *
+ * - `clients` is the number of concurrent callers. They share one instance of the client library, unless
+ *   `connections` spreads them over that many instances.
+ * - `api` is the API through which our servers are called. Without it, they are called by our native client.
+ * - `blow` is the signal that kills or freezes the leader in a failover.
+ */
 export const cases = {
   put1: { operation: "put", clients: 1 },
   put64: { operation: "put", clients: 64 },
@@ -24,45 +39,59 @@ export const cases = {
   etcdTxn: { api: "etcd", operation: "kubernetes txn", clients: 64 }
 } as const
 
+/** The cases with values of 2 to 50 KiB, which `scenarios/LargeValues.ts` measures. */
 export const largeCases = [
   { api: "native", operation: "put", clients: 16, values: "large" },
   { api: "etcd", operation: "put", clients: 16, values: "large" }
 ] as const
 
 interface Row {
+  /** A title that starts with "…" continues that of the row above. */
   readonly title: string
   readonly case: Measurement.Case
+  /** Selects the measurements in which our servers ran with these Node flags. */
   readonly nodeFlags?: string | undefined
+  /** The name of the figure that the row shows, such as "perSecond". */
   readonly figure: string
   readonly decimals?: number
+  /** The budget for the ratio of our figure to etcd's, if there is one. */
   readonly limit?: Runs.Limit
 }
 
-const throughput = (title: string, measured: Measurement.Case, atLeast: number): Row => ({
+const throughputRow = (title: string, measured: Measurement.Case, limit?: Runs.Limit): Row => ({
   title,
   case: measured,
   figure: "perSecond",
-  limit: { atLeast }
+  ...(limit !== undefined && { limit })
 })
 
-const speedAndCost = (title: string, measured: Measurement.Case, atLeast?: number): ReadonlyArray<Row> => [
-  { title, case: measured, figure: "perSecond", ...(atLeast !== undefined && { limit: { atLeast } }) },
+/** A row for the throughput, and one below it for the servers' CPU time per operation. */
+const throughputAndCpuRows = (
+  title: string,
+  measured: Measurement.Case,
+  limit?: Runs.Limit
+): ReadonlyArray<Row> => [
+  throughputRow(title, measured, limit),
   { title: "… server CPU time of each, µs", case: measured, figure: "serverCpuMicrosPerOp" }
 ]
 
-/** Only for the first load of an API, because later ones find its code warm. */
-const coldCost = (measured: Measurement.Case): Row => ({
+/**
+ * The servers' CPU time per operation in the first second of the warm-up. Use it only for the case that is
+ * measured first on an API, because by the later cases V8 has already optimized that API's code.
+ */
+const coldCpuRow = (measured: Measurement.Case): Row => ({
   title: "… in the first second, µs",
   case: measured,
   figure: "coldCpuMicrosPerOp"
 })
 
-const rows: ReadonlyArray<Row> = [
-  throughput("puts/s, 1 client", cases.put1, 0.7),
-  throughput("puts/s, 64 callers in one client", cases.put64, 2.6),
-  throughput("puts/s, 256 callers in one client", cases.put256, 3.5),
-  throughput("puts/s, 64 clients with a connection each", cases.put64Connections, 1.4),
-  ...speedAndCost("linearizable reads/s, 64 callers", cases.get64, 4.5),
+/** The rows that the table always has. Those for large values follow them; see `toLargeRows`. */
+const fixedRows: ReadonlyArray<Row> = [
+  throughputRow("puts/s, 1 client", cases.put1, { atLeast: 0.7 }),
+  throughputRow("puts/s, 64 callers in one client", cases.put64, { atLeast: 2.6 }),
+  throughputRow("puts/s, 256 callers in one client", cases.put256, { atLeast: 3.5 }),
+  throughputRow("puts/s, 64 clients with a connection each", cases.put64Connections, { atLeast: 1.4 }),
+  ...throughputAndCpuRows("linearizable reads/s, 64 callers", cases.get64, { atLeast: 4.5 }),
   {
     title: "p99 of a put, 64 callers, ms",
     case: cases.put64,
@@ -79,7 +108,7 @@ const rows: ReadonlyArray<Row> = [
   { title: "… and of a frozen leader, ms", case: cases.frozenLeader, figure: "longestGapMillis" },
   { title: "p50 of a put, 1 client, ms", case: cases.put1, figure: "p50Millis", decimals: 2 },
   { title: "server CPU time per put, 64 callers, µs", case: cases.put64, figure: "serverCpuMicrosPerOp" },
-  coldCost(cases.put64),
+  coldCpuRow(cases.put64),
   { title: "CPU time of the client per put, µs", case: cases.put64, figure: "clientCpuMicrosPerOp" },
   {
     title: "RSS of three servers, 256 callers, MB",
@@ -89,18 +118,18 @@ const rows: ReadonlyArray<Row> = [
   },
   { title: "CPU of an idle server, % of a core", case: cases.idle, figure: "cpuPercentOfACore", decimals: 1 },
   { title: "RSS of three idle servers, MB", case: cases.idle, figure: "serverResidentMb" },
-  ...speedAndCost("HTTP puts/s, 64 clients (etcd: JSON gateway)", cases.httpPut),
-  coldCost(cases.httpPut),
-  ...speedAndCost("HTTP gets/s, 64 clients (etcd: JSON gateway)", cases.httpGet),
-  ...speedAndCost("etcd API: puts/s, 64 callers", cases.etcdPut, 0.8),
-  coldCost(cases.etcdPut),
-  throughput("etcd API: puts/s, 256 callers", cases.etcdPut256, 0.8),
-  throughput("etcd API: puts/s, 64 connections", cases.etcdPut64Connections, 0.8),
-  ...speedAndCost("etcd API: gets/s, 64 callers", cases.etcdGet, 0.65),
-  ...speedAndCost("etcd API: transactions of Kubernetes/s, 64 callers", cases.etcdTxn)
+  ...throughputAndCpuRows("HTTP puts/s, 64 clients (etcd: JSON gateway)", cases.httpPut),
+  coldCpuRow(cases.httpPut),
+  ...throughputAndCpuRows("HTTP gets/s, 64 clients (etcd: JSON gateway)", cases.httpGet),
+  ...throughputAndCpuRows("etcd API: puts/s, 64 callers", cases.etcdPut, { atLeast: 0.8 }),
+  coldCpuRow(cases.etcdPut),
+  throughputRow("etcd API: puts/s, 256 callers", cases.etcdPut256, { atLeast: 0.8 }),
+  throughputRow("etcd API: puts/s, 64 connections", cases.etcdPut64Connections, { atLeast: 0.8 }),
+  ...throughputAndCpuRows("etcd API: gets/s, 64 callers", cases.etcdGet, { atLeast: 0.65 }),
+  ...throughputAndCpuRows("etcd API: transactions of Kubernetes/s, 64 callers", cases.etcdTxn)
 ]
 
-/** A row for each API and each set of flags with which it was measured. */
+/** The rows for large values: one for each API and each set of Node flags with which it was measured. */
 export const toLargeRows = (measurements: ReadonlyArray<Measurement.Measurement>): ReadonlyArray<Row> =>
   largeCases.flatMap((measured) => {
     const flagSets = new Set(
@@ -115,7 +144,10 @@ export const toLargeRows = (measurements: ReadonlyArray<Measurement.Measurement>
     }))
   })
 
-/** The measurements of one subject in a row. Rows that differ only in their flags share those of etcd. */
+/**
+ * Returns the measurements of one subject that belong to a row. Node flags do not apply to etcd, so rows that
+ * differ only in their flags are compared with the same measurements of etcd.
+ */
 export const select = (
   measurements: ReadonlyArray<Measurement.Measurement>,
   subject: string,
@@ -125,24 +157,43 @@ export const select = (
     ({ nodeFlags }) => subject === "etcd" || nodeFlags === row.nodeFlags
   )
 
+/**
+ * Formats the table as Markdown. If an earlier checkout was measured, a last column has its ratio to etcd.
+ */
 export const table = (measurements: ReadonlyArray<Measurement.Measurement>): string => {
   const hasBefore = measurements.some(({ subject }) => subject === "before")
-  const toCells = ({ decimals, figure, limit, title, ...row }: Row) => {
-    const of = (subject: string) => select(measurements, subject, row)
-    const toRatios = (subject: string) => Runs.ratiosOf(of(subject), of("etcd"), figure)
+  const heading = [
+    "",
+    "effect-raft",
+    "etcd",
+    "ratio",
+    "result",
+    "budget",
+    ...(hasBefore ? ["ratio before"] : [])
+  ]
+
+  const toCells = (row: Row) => {
+    const { decimals, figure, limit, title } = row
+    const ours = select(measurements, "now", row)
+    const etcd = select(measurements, "etcd", row)
+    const before = select(measurements, "before", row)
+    const ratios = Runs.ratiosOf(ours, etcd, figure)
+    // Every figure other than the throughput is a time or a use of resources.
+    const better = figure === "perSecond" ? "higher" : "lower"
     return [
       title,
-      ...["now", "etcd"].map((subject) => Runs.format(Runs.medianOf(of(subject), figure), decimals)),
-      Runs.formatRange(toRatios("now"), 2),
-      Runs.formatResult(toRatios("now"), figure === "perSecond" ? "higher" : "lower"),
-      limit === undefined ? "" : Runs.formatVerdict(toRatios("now"), limit),
-      ...(hasBefore ? [Runs.formatRange(toRatios("before"), 2)] : [])
+      Runs.format(Runs.medianOf(ours, figure), decimals),
+      Runs.format(Runs.medianOf(etcd, figure), decimals),
+      Runs.formatRange(ratios, 2),
+      Runs.formatResult(ratios, better),
+      limit === undefined ? "" : Runs.formatVerdict(ratios, limit),
+      ...(hasBefore ? [Runs.formatRange(Runs.ratiosOf(before, etcd, figure), 2)] : [])
     ]
   }
-  return Runs.markdown(
-    ["", "effect-raft", "etcd", "ratio", "result", "budget", ...(hasBefore ? ["ratio before"] : [])],
-    [...rows, ...toLargeRows(measurements)].map(toCells),
-    // Writes are expected to fail during a failover.
-    measurements.filter((one) => !("blow" in one.case))
-  )
+
+  const rows = [...fixedRows, ...toLargeRows(measurements)]
+  // Failed operations are listed below the table, except those of a failover, where writes are expected to
+  // fail.
+  const withoutFailovers = measurements.filter((measurement) => !("blow" in measurement.case))
+  return Runs.markdown(heading, rows.map(toCells), withoutFailovers)
 }

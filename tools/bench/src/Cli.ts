@@ -1,5 +1,13 @@
 /**
- * The command line of the benchmark: which scenarios, how thorough, and where the lines go.
+ * The command line of `pnpm bench`. It runs the chosen scenarios one after the other, prints each measurement
+ * as a line of JSON, and prints a table at the end of each scenario. With `--json`, it also appends the
+ * measurements to a file.
+ *
+ * A scenario is one benchmark. It is executed `--runs` times, each time with new servers, and within a run
+ * each measurement is repeated `--rounds` times. `Measurement.ts` defines the other terms.
+ *
+ * If a scenario fails, the command stops. The `--json` file keeps the runs that had finished, and gets
+ * nothing of the failed one.
  */
 import * as Argument from "effect/cli/Argument"
 import * as Command from "effect/cli/Command"
@@ -37,6 +45,9 @@ const scenarios: ReadonlyArray<Scenario> = [
   startCheck,
   sqliteFaults
 ]
+
+/** For a scenario without `defaults` of its own. The help texts below repeat these numbers. */
+const standardDefaults = { rounds: 5, seconds: 4 }
 
 const flags = {
   names: Argument.Literals(
@@ -109,7 +120,7 @@ const flags = {
   )
 }
 
-const bench = Command.make(
+const command = Command.make(
   "bench",
   flags,
   Effect.fnUntraced(function* (input) {
@@ -122,10 +133,10 @@ const bench = Command.make(
     if (Option.isSome(input.before)) yield* requireCheckout(input.before.value)
     const chosen =
       input.names.length === 0 ? [compare] : scenarios.filter(({ name }) => input.names.includes(name))
-    let found = 0
+    let measurementCount = 0
     for (const scenario of chosen) {
-      const { rounds, seconds } = scenario.defaults ?? { rounds: 5, seconds: 4 }
-      found += yield* runScenario(scenario, input.runs, Option.getOrUndefined(input.json), {
+      const { rounds, seconds } = scenario.defaults ?? standardDefaults
+      const options = {
         directory: input.directory,
         isQuick: input.quick,
         only: input.only,
@@ -133,9 +144,10 @@ const bench = Command.make(
         subscribers: input.subscribers.length > 0 ? input.subscribers : undefined,
         rounds: Option.getOrElse(input.rounds, () => (input.quick ? 1 : rounds)),
         seconds: Option.getOrElse(input.seconds, () => (input.quick ? 1 : seconds))
-      })
+      }
+      measurementCount += yield* runScenario(scenario, input.runs, Option.getOrUndefined(input.json), options)
     }
-    if (found === 0) {
+    if (measurementCount === 0) {
       const names = chosen.map(({ name }) => name).join(", ")
       return yield* new BenchFailed({
         message:
@@ -152,6 +164,7 @@ const bench = Command.make(
   )
 )
 
+/** Fails unless `directory` is a checkout from which `Program.bundle` can build a server. */
 const requireCheckout = Effect.fnUntraced(function* (directory: string) {
   const fs = yield* FileSystem.FileSystem
   for (const needed of ["tools/build/bundle.ts", "node_modules"]) {
@@ -162,42 +175,59 @@ const requireCheckout = Effect.fnUntraced(function* (directory: string) {
   }
 })
 
-/** Returns the number of new measurements. Each run gets an empty directory in that of `options`. */
+/**
+ * Runs a scenario `runs` times, and prints its table. The table also covers the runs of this scenario that
+ * `jsonFile` already holds. Returns the number of new measurements.
+ */
 const runScenario = Effect.fnUntraced(function* (
   scenario: Scenario,
   runs: number,
-  file: string | undefined,
+  jsonFile: string | undefined,
   options: Omit<Bench, "report">
 ) {
   const fs = yield* FileSystem.FileSystem
-  const recorded = file === undefined ? [] : yield* MeasurementFile.read(file)
-  // Appending nothing fails now if the file cannot be written, and not after a run of a quarter of an hour.
-  if (file !== undefined) yield* MeasurementFile.append(file, [])
-  const earlier = recorded.filter((one) => one.scenario === scenario.name)
-  const found = Array.from(earlier)
+  const recorded = jsonFile === undefined ? [] : yield* MeasurementFile.read(jsonFile)
+  // Append nothing, so that a file that cannot be written fails now, and not after a run of 15 minutes.
+  if (jsonFile !== undefined) yield* MeasurementFile.append(jsonFile, [])
+  const earlier = recorded.filter((measurement) => measurement.scenario === scenario.name)
+  /** The earlier measurements, followed by the new ones as the scenario reports them. */
+  const measurements = Array.from(earlier)
+
+  /** Does one run in a new temporary directory. Its servers and that directory are gone when it returns. */
   const runOnce = Effect.fnUntraced(function* (run: number) {
     const directory = yield* fs.makeTempDirectoryScoped({ directory: options.directory, prefix: ".bench-" })
-    const first = found.length
+    const countBeforeRun = measurements.length
     const report = (finding: Finding) => {
       const measurement = { ...finding, scenario: scenario.name, run, machineLoad: Os.loadavg()[0] ?? 0 }
-      found.push(measurement)
+      measurements.push(measurement)
       return Console.log(Measurement.encodeLine(measurement))
     }
     const caption = yield* scenario.run({ ...options, directory, report })
-    if (file !== undefined) yield* MeasurementFile.append(file, found.slice(first))
+    if (jsonFile !== undefined) yield* MeasurementFile.append(jsonFile, measurements.slice(countBeforeRun))
     return caption
   }, Effect.scoped)
+
+  // The tables group measurements by the number of their run, so continue the numbering of the file.
   const firstRun = (earlier.at(-1)?.run ?? 0) + 1
-  let caption: string | void = undefined
-  for (let run = firstRun; run < firstRun + runs; run++) caption = yield* runOnce(run)
-  if (found.length > 0) {
-    const { layout } = scenario
-    const table = typeof layout === "function" ? layout(found) : Summary.table(found, layout)
-    const heading = `${scenario.name}: ${scenario.summary}\n${caption === undefined ? "" : `\n${caption}\n\n`}`
-    yield* Console.log(`\n${heading}${table}\n`)
+  let lastCaption: string | void = undefined
+  for (let run = firstRun; run < firstRun + runs; run++) {
+    lastCaption = yield* runOnce(run)
   }
-  return found.length - earlier.length
+
+  if (measurements.length > 0) yield* Console.log(formatResults(scenario, measurements, lastCaption))
+  return measurements.length - earlier.length
 })
 
-/** Runs the benchmark with these arguments, those after the command's name. */
-export const run = (args: ReadonlyArray<string>) => Command.runWith(bench, { version: "0.0.0" })(args)
+/** The text at the end of a scenario: its name and summary, the caption if there is one, and the table. */
+const formatResults = (
+  { layout, name, summary }: Scenario,
+  measurements: ReadonlyArray<Measurement.Measurement>,
+  caption: string | void
+): string => {
+  const table = typeof layout === "function" ? layout(measurements) : Summary.table(measurements, layout)
+  const captionParagraph = caption === undefined ? "" : `\n${caption}\n\n`
+  return `\n${name}: ${summary}\n${captionParagraph}${table}\n`
+}
+
+/** Runs the benchmark with the arguments that follow `pnpm bench`. */
+export const run = (args: ReadonlyArray<string>) => Command.runWith(command, { version: "0.0.0" })(args)

@@ -1,111 +1,153 @@
 /**
- * Load by a number of clients, each of which asks again as soon as it was answered, for a given time; and
- * beside them, where that is asked for, operations that begin at a steady pace.
+ * Generates a closed-loop load: a fixed number of clients, each of which sends its next operation as soon as
+ * the previous one is answered. It measures throughput, latency, and the longest time without a success. The
+ * load generator (`load/LoadGenerator.ts`) and the comparison with PostgreSQL use it.
  *
- * A failed operation is counted and its client continues, after a short pause, as a real one would: how long
- * a cluster gives no answer is a figure too.
+ * A load has a warm-up, which is not counted, and then the measured period. A failed operation does not end
+ * the load: it is counted, and its client continues after a short pause, as a real client would. That is how
+ * a failover can be measured.
  */
 import * as Effect from "effect/Effect"
 import * as NodePerfHooks from "node:perf_hooks"
 
 export interface Load<A, E, R> {
   readonly clients: number
+  /** The length of the measured period. */
   readonly seconds: number
-  /** Runs before it counts, so that code is compiled and caches are warm. */
+  /** How long the load runs before the measured period, so that code is compiled and caches are warm. */
   readonly warmUpSeconds: number
-  /** One more operation begins this often, whatever became of those before; none where it is left out. */
+  /**
+   * If set, an extra operation starts at this interval, whether or not the earlier ones have been answered.
+   * In a failover all clients may be stuck on the old leader, and these operations then show when the cluster
+   * works again.
+   */
   readonly paceMillis?: number
-  /** One operation of the client with this number. */
+  /** Does one operation. Clients are numbered from 0, and the extra operations get the number `clients`. */
   readonly operation: (client: number) => Effect.Effect<A, E, R>
   /**
-   * What is wrong with an answer, if anything: a defect of the measured subject. Checked here, because
-   * another effect around each operation would cost as much as a third of a quick one.
+   * Returns what is wrong with an answer, or `undefined` if it is right. A wrong answer is a bug in the
+   * measured system, so it ends the load with a defect. This is a callback because wrapping each operation in
+   * another Effect would cost as much as a third of a fast operation.
    */
   readonly validateAnswer?: (answer: A) => string | undefined
-  /** Called when the warm-up is over. */
+  /** Called once, just before the first operation that is sent after the warm-up. */
   readonly onBegin?: () => void
 }
 
+/** What happened in the measured period. */
 export interface LoadResult {
   readonly seconds: number
+  /** The number of successful operations whose answer arrived in the period. */
   readonly operations: number
+  /** The number of operations that were sent in the period and failed. */
   readonly failed: number
-  /** Of operations that succeeded, in nanoseconds. */
+  /** The latencies of the successful operations, in nanoseconds. */
   readonly latencies: NodePerfHooks.RecordableHistogram
-  /** The longest time in which nothing succeeded. */
+  /** The longest time in which no operation succeeded. */
   readonly longestGapMillis: number
 }
 
+/** How long a client pauses after a failed operation. */
 const backoffMillis = 5
 
-/** Runs the load; ends when all clients have their last answer. */
+const nanosPerMilli = 1_000_000
+
+/**
+ * Runs the load. After the measured period, it waits for the outcome of each client's last operation, and
+ * interrupts the extra operations that are still running.
+ */
 export const run = <A, E, R>(load: Load<A, E, R>): Effect.Effect<LoadResult, never, R> =>
   Effect.scoped(
     Effect.gen(function* () {
       const latencies = NodePerfHooks.createHistogram()
-      const startMillis = performance.now()
-      const beginMillis = startMillis + load.warmUpSeconds * 1000
+      // The measured period, by the clock of `performance.now()`.
+      const beginMillis = performance.now() + load.warmUpSeconds * 1000
       const endMillis = beginMillis + load.seconds * 1000
       let hasBegun = false
       let failed = 0
-      let succeededMillis = Number.POSITIVE_INFINITY
+      /**
+       * When the current gap started: at the latest success, or else at the end of the warm-up. Until then it
+       * is infinite, so that no gap in the warm-up can become the longest.
+       */
+      let gapStartMillis = Number.POSITIVE_INFINITY
       let longestGapMillis = 0
 
-      const begin = (): void => {
+      const beginMeasuring = (): void => {
         hasBegun = true
-        succeededMillis = performance.now()
+        gapStartMillis = performance.now()
         load.onBegin?.()
       }
 
-      /** Where `again` is false it is one operation and no loop. */
-      const client = (number: number, again = true): Effect.Effect<void, never, R> => {
-        let sentMillis = 0
-        const next: Effect.Effect<void, never, R> = Effect.suspend(() => ask(performance.now()))
-        const ask = (nowMillis: number): Effect.Effect<void, never, R> => {
-          if (nowMillis >= endMillis) return Effect.void
-          if (!hasBegun && nowMillis >= beginMillis) begin()
-          sentMillis = nowMillis
-          return Effect.matchEffect(load.operation(number), answered)
+      const recordSuccess = (sentMillis: number, answeredMillis: number): void => {
+        if (answeredMillis > endMillis) return
+        longestGapMillis = Math.max(longestGapMillis, answeredMillis - gapStartMillis)
+        if (hasBegun) gapStartMillis = answeredMillis
+        // An operation counts even if it was sent during the warm-up. Leaving those out would take a larger
+        // share of its operations from a slow system than from a fast one.
+        if (answeredMillis >= beginMillis) {
+          // The histogram accepts only positive integers.
+          latencies.record(Math.max(1, Math.round((answeredMillis - sentMillis) * nanosPerMilli)))
         }
-        const answered = {
+      }
+
+      /**
+       * Runs one client, either for a single operation or until the end of the measured period. The loop is
+       * made of callbacks that are created once, because its own CPU time is part of what is measured.
+       */
+      const runClient = (client: number, mode: "once" | "loop"): Effect.Effect<void, never, R> => {
+        /**
+         * When this client sent its latest operation. All extra operations share one client, so if they
+         * overlap, their latencies are measured from the latest of them, and come out too short.
+         */
+        let sentMillis = 0
+        const sendNow: Effect.Effect<void, never, R> = Effect.suspend(() => send(performance.now()))
+        const send = (nowMillis: number): Effect.Effect<void, never, R> => {
+          if (nowMillis >= endMillis) return Effect.void
+          if (!hasBegun && nowMillis >= beginMillis) beginMeasuring()
+          sentMillis = nowMillis
+          return Effect.matchEffect(load.operation(client), outcomeHandlers)
+        }
+        const outcomeHandlers = {
           onSuccess: (answer: A): Effect.Effect<void, never, R> => {
             const problem = load.validateAnswer?.(answer)
             if (problem !== undefined) return Effect.die(new Error(problem))
+            // One reading of the clock serves as the end of this operation and the start of the next.
             const nowMillis = performance.now()
-            if (nowMillis <= endMillis) {
-              longestGapMillis = Math.max(longestGapMillis, nowMillis - succeededMillis)
-              if (hasBegun) succeededMillis = nowMillis
-              // By the time of the answer. Leaving out what was sent before the start would cost a slow
-              // subject more than a fast one.
-              if (nowMillis >= beginMillis) {
-                latencies.record(Math.max(1, Math.round((nowMillis - sentMillis) * 1_000_000)))
-              }
-            }
-            // The next one begins at the moment in which this one ended: one look at the clock for both.
-            return again ? ask(nowMillis) : Effect.void
+            recordSuccess(sentMillis, nowMillis)
+            return mode === "loop" ? send(nowMillis) : Effect.void
           },
           onFailure: (): Effect.Effect<void, never, R> => {
             if (sentMillis >= beginMillis) failed += 1
-            return again ? Effect.delay(next, backoffMillis) : Effect.void
+            return mode === "loop" ? Effect.delay(sendNow, backoffMillis) : Effect.void
           }
         }
-        return next
+        return sendNow
       }
 
-      const clients = Array.from({ length: load.clients }, (_, number) => client(number))
-      const paced =
+      const clients = Array.from({ length: load.clients }, (_, client) => runClient(client, "loop"))
+      // This never ends by itself, so the race below ends when the clients are done.
+      const startExtraOperations =
         load.paceMillis === undefined
           ? Effect.never
           : Effect.forever(
-              Effect.andThen(Effect.forkScoped(client(load.clients, false)), Effect.sleep(load.paceMillis))
+              Effect.andThen(
+                Effect.forkScoped(runClient(load.clients, "once")),
+                Effect.sleep(load.paceMillis)
+              )
             )
-      yield* Effect.raceFirst(Effect.all(clients, { concurrency: "unbounded", discard: true }), paced)
-      longestGapMillis = Math.max(longestGapMillis, endMillis - succeededMillis)
+      yield* Effect.raceFirst(
+        Effect.all(clients, { concurrency: "unbounded", discard: true }),
+        startExtraOperations
+      )
+
+      // The time from the last success to the end is a gap too, and the longest if the system never
+      // recovered.
+      longestGapMillis = Math.max(longestGapMillis, endMillis - gapStartMillis)
       return { seconds: load.seconds, operations: latencies.count, failed, latencies, longestGapMillis }
     })
   )
 
-/** The usual figures of a load. */
+/** Converts the result of a load into the figures of a `Measurement`. */
 export const figuresOf = ({ failed, latencies, longestGapMillis, operations, seconds }: LoadResult) => ({
   perSecond: operations / seconds,
   p50Millis: millisAt(latencies, 50),
@@ -115,5 +157,9 @@ export const figuresOf = ({ failed, latencies, longestGapMillis, operations, sec
   failed
 })
 
+/**
+ * The latency at a percentile. If nothing succeeded, it returns a huge number in place of infinity, because a
+ * figure must be finite to be written as JSON.
+ */
 const millisAt = (latencies: NodePerfHooks.RecordableHistogram, percentile: number): number =>
-  latencies.count === 0 ? Number.MAX_SAFE_INTEGER : latencies.percentile(percentile) / 1_000_000
+  latencies.count === 0 ? Number.MAX_SAFE_INTEGER : latencies.percentile(percentile) / nanosPerMilli

@@ -1,12 +1,17 @@
 /**
- * A file with one measurement in each line: what `--json` writes, and what the documentation is made from.
+ * Reads and appends to a file that has one measurement per line, as JSON. `pnpm bench --json FILE` writes
+ * such files, and `pnpm docs:performance` makes the tables and charts of the docs from those in
+ * `docs/measurements`.
  */
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
 import * as Measurement from "./Measurement.ts"
 import { BenchFailed } from "./Scenario.ts"
 
-/** A file that does not exist has no measurements. */
+/**
+ * Returns all measurements in the file, or none if it does not exist. Fails with `BenchFailed` if the file
+ * cannot be read, or has a line that is neither empty nor a measurement.
+ */
 export const read = Effect.fnUntraced(function* (file: string) {
   const text = yield* FileSystem.FileSystem.use((fs) => fs.readFileString(file)).pipe(
     Effect.catch(({ message, reason }) =>
@@ -16,20 +21,20 @@ export const read = Effect.fnUntraced(function* (file: string) {
     )
   )
   const measurements: Array<Measurement.Measurement> = []
-  for (const [at, line] of text.split("\n").entries()) {
+  for (const [index, line] of text.split("\n").entries()) {
     if (line === "") continue
     const toFailure = () =>
       new BenchFailed({
-        message: `Line ${at + 1} of ${file} is no measurement; expected the JSON that \`pnpm bench\` prints. Delete the line, or use another file`
+        message: `Line ${index + 1} of ${file} is no measurement; expected the JSON that \`pnpm bench\` prints. Delete the line, or use another file`
       })
     measurements.push(yield* Effect.mapError(Measurement.decodeLine(line), toFailure))
   }
   return measurements
 })
 
-/** Creates the file if it does not exist. */
+/** Appends the measurements, and creates the file if necessary. Fails with `BenchFailed` if it cannot. */
 export const append = (file: string, measurements: ReadonlyArray<Measurement.Measurement>) => {
-  const lines = measurements.map((one) => `${Measurement.encodeLine(one)}\n`).join("")
+  const lines = measurements.map((measurement) => `${Measurement.encodeLine(measurement)}\n`).join("")
   return Effect.mapError(
     FileSystem.FileSystem.use((fs) => fs.writeFileString(file, lines, { flag: "a" })),
     ({ reason }) =>

@@ -1,6 +1,10 @@
 /**
- * What a scenario is, and what it is given: how long to measure, a directory on the disk to be measured, and
- * somewhere to put what it finds. A scenario is a file in `scenarios/`.
+ * The interface between the command line (`Cli.ts`) and the benchmarks in `scenarios/`. Each benchmark is a
+ * `Scenario`. For each of its runs it is given a `Bench`, which has the user's settings and takes the
+ * results.
+ *
+ * This file also has the two loops with which scenarios measure several systems fairly: `inTurns`, and
+ * `warmInTurns`, which warms them up first. `Measurement.ts` defines subject, case, figure, run and round.
  */
 import * as CliError from "effect/cli/CliError"
 import * as Console from "effect/Console"
@@ -12,7 +16,7 @@ import { type Case, describe, type Measurement } from "./Measurement.ts"
 import type { Layout } from "./Summary.ts"
 import * as WarmUp from "./WarmUp.ts"
 
-/** A measurement that could not be made, in words for the person who asked for it. */
+/** The benchmark cannot go on. The command line prints the message for the user. */
 export class BenchFailed extends Schema.TaggedError<BenchFailed>()("BenchFailed", {
   message: Schema.String
 }) {
@@ -21,7 +25,9 @@ export class BenchFailed extends Schema.TaggedError<BenchFailed>()("BenchFailed"
   }
 }
 
-/** A measurement, but for what the bench adds to it by itself. */
+/**
+ * What a scenario reports. `Cli.ts` makes it a `Measurement` by adding the scenario, run and load average.
+ */
 export interface Finding {
   readonly subject: string
   readonly case: Case
@@ -30,81 +36,66 @@ export interface Finding {
   readonly figures: Figures
 }
 
+/** What a scenario is given for one run. */
 export interface Bench {
-  /** Repetitions of each measurement. */
+  /** How often each measurement is repeated. */
   readonly rounds: number
   /** How long one measurement takes, without its warm-up. */
   readonly seconds: number
-  /** A fraction of the usual sizes will do: a look whether it works, not a figure to be quoted. */
+  /**
+   * Set by `--quick`, which only checks that the scenario works. It may then use small sizes and skip
+   * warm-ups.
+   */
   readonly isQuick: boolean
-  /** Only the cases whose description contains this are measured. */
+  /** Only the cases whose description contains this text are to be measured; see `isChosen`. */
   readonly only: string
-  /** An earlier checkout to compare with. */
+  /** For the scenario `compare`: the directory of an earlier checkout, which is measured too. */
   readonly before?: string | undefined
-  /** The numbers of live queries to measure. */
+  /** For the scenario `postgres`: the numbers of live queries with which to measure. */
   readonly subscribers?: ReadonlyArray<number> | undefined
-  /** An empty directory of this scenario's own. */
+  /** An empty directory for the servers' data, on the disk to be measured. It is deleted after the run. */
   readonly directory: string
+  /** Prints a result, and keeps it for the table and the `--json` file. */
   readonly report: (finding: Finding) => Effect.Effect<void>
 }
 
+/** Whether `--only` selects this case. Without that flag, all cases are selected. */
 export const isChosen = (bench: Bench, measured: Case): boolean => describe(measured).includes(bench.only)
 
 export type Figures = Measurement["figures"]
 
-/** What a scenario may use. */
+/** The services that a scenario may use. The Scope closes at the end of the run. */
 export type Needs = Scope.Scope | FileSystem.FileSystem
 
 export interface Scenario {
+  /** The argument of `pnpm bench` that selects this scenario. */
   readonly name: string
+  /** One line, for `--help` and for the heading of the table. */
   readonly summary: string
-  /** Replaces the usual 5 rounds of 4 seconds. */
+  /** The defaults of `--rounds` and `--seconds`. Without this, they are 5 rounds of 4 seconds. */
   readonly defaults?: Pick<Bench, "rounds" | "seconds">
-  /** The columns of the usual table, or a function that prints another. */
+  /** The layout for `Summary.table`, or a function that formats the scenario's own table. */
   readonly layout: Layout | ((measurements: ReadonlyArray<Measurement>) => string)
-  /** May return a caption for the table. */
+  /** Does one run, and passes its results to `bench.report`. It may return a caption for the table. */
   readonly run: (bench: Bench) => Effect.Effect<string | void, BenchFailed, Needs>
 }
 
-/** Something to be measured in every round. */
+/** One subject in one case, with the Effect that measures it for one round. */
 export interface Variant<E, R> extends Omit<Finding, "round" | "figures"> {
   readonly measure: Effect.Effect<Figures, E, R>
 }
 
-/** A variant whose rounds can have any length. */
+/**
+ * A variant that can be measured for any number of seconds, as a warm-up requires. Its figures must include
+ * `perSecond` and `serverCpuMicrosPerOp`, from which the warm-up decides when to stop.
+ */
 export interface Load<E, R> extends Omit<Variant<E, R>, "measure"> {
   readonly measure: (seconds: number) => Effect.Effect<Figures, E, R>
 }
 
 /**
- * Warms up all subjects of one case, and measures them at once afterwards, before another case makes V8
- * discard code.
- */
-export const warmInTurns = Effect.fnUntraced(function* <E, R>(
-  bench: Bench,
-  position: WarmUp.Position,
-  loads: ReadonlyArray<Load<E, R>>
-) {
-  // The first warm-up takes minutes. These lines show that it is running, and how the CPU time falls.
-  const subjects = loads.map(
-    (load) => (seconds: number) =>
-      Effect.tap(load.measure(seconds), (figures) =>
-        Console.error(
-          `warm-up: ${describe(load.case)}, ${load.subject}: ${Math.round(figures["serverCpuMicrosPerOp"]!)} µs`
-        )
-      )
-  )
-  const ofWarmUp = bench.isQuick ? [] : yield* WarmUp.untilSteady(position, subjects)
-  const variants = loads.map((load, at) => ({
-    ...load,
-    measure: Effect.map(load.measure(bench.seconds), (figures) => ({ ...figures, ...ofWarmUp[at] }))
-  }))
-  yield* inTurns(bench, variants)
-})
-
-/**
- * Measures the variants in turns, round after round, so that what the machine does besides falls on all of
- * them alike.
+ * Measures each variant once per round, and reports the results. The variants take turns (A, B, A, B, …), so
+ * that other activity on the host affects all of them alike.
  */
 export const inTurns = <E, R>(
   bench: Bench,
@@ -118,3 +109,38 @@ export const inTurns = <E, R>(
       }
     }
   })
+
+/**
+ * Warms up the subjects of one case, and then measures them with `inTurns`. The measurement follows at once,
+ * because another case in between could make V8 discard the code that it has just optimized. Each reported
+ * round also gets the figures of its subject's warm-up. `--quick` skips the warm-up.
+ *
+ * `position` says whether this is the first case that the servers run, which needs a longer warm-up.
+ */
+export const warmInTurns = Effect.fnUntraced(function* <E, R>(
+  bench: Bench,
+  position: WarmUp.Position,
+  loads: ReadonlyArray<Load<E, R>>
+) {
+  const warmUpFigures = bench.isQuick
+    ? []
+    : yield* WarmUp.untilSteady(position, loads.map(measureWithProgress))
+  const variants = loads.map((load, index) => ({
+    ...load,
+    measure: Effect.map(load.measure(bench.seconds), (figures) => ({ ...figures, ...warmUpFigures[index] }))
+  }))
+  yield* inTurns(bench, variants)
+})
+
+/**
+ * Returns the load's `measure`, extended to print the CPU time per operation to stderr. The first warm-up
+ * takes minutes, and these lines show the user that it is making progress.
+ */
+const measureWithProgress =
+  <E, R>(load: Load<E, R>) =>
+  (seconds: number) =>
+    Effect.tap(load.measure(seconds), (figures) =>
+      Console.error(
+        `warm-up: ${describe(load.case)}, ${load.subject}: ${Math.round(figures["serverCpuMicrosPerOp"]!)} µs`
+      )
+    )

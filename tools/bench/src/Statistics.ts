@@ -1,8 +1,8 @@
 /**
- * What a list of repetitions amounts to: the median, and how far the others lie from it.
+ * Statistics for the benchmark's results. Each function takes values in any order, and returns NaN for none.
  */
 
-/** The value in the middle; the mean of the two in the middle where there are two. */
+/** The middle value, or the mean of the two middle values if their number is even. */
 export const median = (values: ReadonlyArray<number>): number => {
   const sorted = values.toSorted((a, b) => a - b)
   const middle = Math.floor(sorted.length / 2)
@@ -11,10 +11,13 @@ export const median = (values: ReadonlyArray<number>): number => {
   return sorted.length % 2 === 1 ? upper : ((sorted[middle - 1] ?? upper) + upper) / 2
 }
 
-/** How far the smallest and the largest value lie apart, as a part of the median: 0.1 is ten per cent. */
+/** The distance from the smallest to the largest value, as a fraction of the median: 0.1 means 10 %. */
 export const spread = (values: ReadonlyArray<number>): number =>
   values.length === 0 ? Number.NaN : (Math.max(...values) - Math.min(...values)) / median(values)
 
-/** The smallest value that `percent` per cent of the values do not exceed. */
-export const percentile = (values: ReadonlyArray<number>, percent: number): number =>
-  values.toSorted((a, b) => a - b)[Math.ceil((values.length * percent) / 100) - 1] ?? Number.NaN
+/** The nearest-rank percentile: the smallest value that at least `percent` % of the values do not exceed. */
+export const percentile = (values: ReadonlyArray<number>, percent: number): number => {
+  const sorted = values.toSorted((a, b) => a - b)
+  const rank = Math.ceil((values.length * percent) / 100)
+  return sorted[rank - 1] ?? Number.NaN
+}

@@ -1,5 +1,5 @@
 #!/usr/bin/env node
-/** `pnpm bench`: the process around the command line. */
+/** The entry point of `pnpm bench`. The command itself is defined in `Cli.ts`. */
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as NodeServices from "@effect/platform-node/NodeServices"
 import * as Effect from "effect/Effect"

@@ -1,6 +1,7 @@
 /**
- * etcd servers on the loopback interface, from the `etcd` on the PATH, with their defaults but for what a
- * scenario asks for.
+ * A cluster of real etcd servers on the loopback interface, with which the benchmarks compare effect-raft. It
+ * runs the `etcd` on the PATH. The servers log only errors, and otherwise have etcd's default settings,
+ * unless a scenario sets the timing or the quota.
  */
 import * as EtcdCalls from "@effect-raft/cost/EtcdCalls"
 import { methods } from "@effect-raft/etcd/internal/protocol/Methods"
@@ -10,35 +11,44 @@ import * as NodePath from "node:path"
 import * as Cluster from "./Cluster.ts"
 import * as Member from "./Member.ts"
 
+/** Raft's heartbeat interval and election timeout. `RaftCluster.ts` takes the same settings. */
 export interface Timing {
   readonly heartbeatMillis: number
   readonly electionMillis: number
 }
 
-/** The cluster, not started yet. */
+/** One port for clients, and one for peers. */
+const portsPerMember = 2
+
+/**
+ * Prepares a cluster, which `Cluster.startAll` then starts. Its processes are killed when the Scope closes.
+ */
 export const make = Effect.fnUntraced(function* (options: {
+  /** Gets a data directory and a log file for each member. */
   readonly directory: string
+  /** The number of members. */
   readonly size: number
   readonly timing?: Timing
+  /** The size of its database at which etcd starts to refuse writes. */
   readonly quotaBytes?: number
 }) {
   const fs = yield* FileSystem.FileSystem
   yield* Effect.orDie(fs.makeDirectory(options.directory, { recursive: true }))
-  const ports = yield* Cluster.reservePorts(2 * options.size)
-  const places = Array.from({ length: options.size }, (_, at) => ({
-    id: `e${at + 1}`,
-    client: `127.0.0.1:${ports[2 * at]}`,
-    peer: `127.0.0.1:${ports[2 * at + 1]}`
+  const ports = yield* Cluster.reservePorts(portsPerMember * options.size)
+  const nodeSpecs = Array.from({ length: options.size }, (_, index) => ({
+    id: `e${index + 1}`,
+    client: `127.0.0.1:${ports[portsPerMember * index]}`,
+    peer: `127.0.0.1:${ports[portsPerMember * index + 1]}`
   }))
-  const initialCluster = places.map(({ id, peer }) => `${id}=http://${peer}`).join(",")
-  const timing =
+  const initialCluster = nodeSpecs.map(({ id, peer }) => `${id}=http://${peer}`).join(",")
+  const timingFlags =
     options.timing === undefined
       ? []
       : [
           `--heartbeat-interval=${options.timing.heartbeatMillis}`,
           `--election-timeout=${options.timing.electionMillis}`
         ]
-  const members = yield* Effect.forEach(places, ({ client, id, peer }) =>
+  const members = yield* Effect.forEach(nodeSpecs, ({ client, id, peer }) =>
     Member.make({
       id,
       command: "etcd",
@@ -52,7 +62,7 @@ export const make = Effect.fnUntraced(function* (options: {
         `--initial-cluster=${initialCluster}`,
         "--log-level=error",
         ...(options.quotaBytes === undefined ? [] : [`--quota-backend-bytes=${options.quotaBytes}`]),
-        ...timing
+        ...timingFlags
       ],
       logFile: NodePath.join(options.directory, `${id}.log`),
       clientAddress: client,
@@ -68,6 +78,10 @@ export const make = Effect.fnUntraced(function* (options: {
   } satisfies Cluster.Cluster
 })
 
+/**
+ * Asks a member whether it is the leader. Its status has its own id and the leader's, which is 0 if it knows
+ * of no leader. A member that does not answer in time, such as a frozen one, counts as not the leader.
+ */
 const isLeader = (member: Member.Member): Effect.Effect<boolean> =>
   EtcdCalls.connect({ endpoints: [member.clientAddress], timeoutMillis: 500 }).pipe(
     Effect.flatMap((call) => call("Status", {})),

@@ -1,6 +1,11 @@
 /**
- * The launcher of all tools: a server process that can be started, killed, frozen and restarted. It ends with
- * its scope.
+ * One server process of a benchmark, which can be started, killed, frozen and started again. The benchmarks
+ * run our servers, etcd and PostgreSQL this way. The output of the process goes to a log file, and the
+ * process is killed when the Scope of `make` closes.
+ *
+ * A Node process can have a **probe**: a handler that answers messages from the benchmark over Node's IPC
+ * channel, usually with figures from inside the process, such as the size of its heap. `probe/ProbedNode.ts`
+ * is an example.
  */
 import * as Effect from "effect/Effect"
 import * as Host from "effect/net/Host"
@@ -14,14 +19,15 @@ export interface MemberOptions {
   readonly id: string
   readonly command: string
   readonly args: ReadonlyArray<string>
+  /** Variables in addition to those that it inherits from the benchmark. */
   readonly env?: Readonly<Record<string, string>>
   /** Runs the process as another user. */
   readonly user?: { readonly uid: number; readonly gid: number } | undefined
-  /** Gets what the process says. */
+  /** The file to which its stdout and stderr are appended. */
   readonly logFile: string
-  /** Something listens here when the process serves clients: "127.0.0.1:7101". */
+  /** The process counts as started once it accepts TCP connections here, such as at "127.0.0.1:7101". */
   readonly clientAddress: string
-  /** A process of Node that answers messages, as `probe/ProbedNode.ts` does. */
+  /** Whether the process has a probe, and so needs an IPC channel. */
   readonly hasProbe: boolean
 }
 
@@ -29,58 +35,95 @@ export interface Member {
   readonly id: string
   readonly clientAddress: string
   readonly logFile: string
-  /** 0 while it does not run. */
+  /**
+   * The id of the process that was started last, even if it has exited since. It is 0 before the first start.
+   */
   readonly pid: () => number
-  /** Starts the process and waits until it listens for clients. */
+  /**
+   * Starts the process, and waits until it listens for clients. Fails if it exits first, or takes too long.
+   */
   readonly start: Effect.Effect<void, BenchFailed>
-  /** Sends the signal and waits for the process to exit. */
+  /** Sends the signal, and waits for the process to exit. Does nothing if it is not running. */
   readonly kill: (signal: "SIGINT" | "SIGKILL" | "SIGQUIT" | "SIGTERM") => Effect.Effect<void>
-  /** Waits until the process has exited. Returns its exit code, or the signal that killed it. */
+  /**
+   * Waits until the process has exited. Returns its exit code, the signal that killed it, or "not started".
+   */
   readonly exited: Effect.Effect<number | string>
-  /** Freezes the process, or resumes it. */
+  /** Freezes the process with SIGSTOP if `isFrozen` is true, and otherwise resumes it with SIGCONT. */
   readonly freeze: (isFrozen: boolean) => void
   /**
-   * Sends a message to a process with `hasProbe`, and returns the next one from it. Fails if the process
-   * exits first.
+   * Sends a message to the probe, and returns the next message from it. Fails if the process exits first.
+   * Answers are not matched to questions, so ask one question at a time.
    */
   readonly ask: <Answer>(message: string | object) => Effect.Effect<Answer, BenchFailed>
-  /** Asks the probe inside; an empty record where there is none. */
+  /**
+   * Asks the probe for its figures. The record is empty if there is no probe, if the process is not running,
+   * or if it does not answer in time.
+   */
   readonly probe: Effect.Effect<Readonly<Record<string, number>>>
 }
 
-/** How long to wait for a line in the log of a process before looking whether it listens. */
-const silenceMillis = 100
-const startMillis = 60_000
+/** While a process starts, the longest pause between two checks of whether it listens. */
+const maxCheckIntervalMillis = 100
+const startTimeoutMillis = 60_000
+const probeTimeoutMillis = 1000
 
+/** Creates a member without starting its process. */
 export const make = (options: MemberOptions): Effect.Effect<Member, never, Scope.Scope> =>
   Effect.gen(function* () {
+    /** The process that was started last. It stays here after it has exited, until the next start. */
     let child: NodeChildProcess.ChildProcess | undefined
 
     const spawn = Effect.sync(() => {
-      const log = NodeFs.openSync(options.logFile, "a")
+      const logDescriptor = NodeFs.openSync(options.logFile, "a")
       const started = NodeChildProcess.spawn(options.command, options.args, {
         ...options.user,
         env: { ...process.env, ...options.env },
-        // The writing end of its input is ours: it stops when we are gone.
-        stdio: ["pipe", log, log, ...(options.hasProbe ? ["ipc" as const] : [])]
+        // Its stdin is a pipe that closes if the benchmark dies. A server that watches its stdin, as ours do
+        // with `--stop-with-stdin`, then stops too.
+        stdio: ["pipe", logDescriptor, logDescriptor, ...(options.hasProbe ? ["ipc" as const] : [])]
       })
-      NodeFs.closeSync(log)
+      // The child process has its own copy of the descriptor.
+      NodeFs.closeSync(logDescriptor)
+      // Without a listener, an error such as a missing program would crash the benchmark. `awaitListening`
+      // reports that the child process is not running.
       started.on("error", () => undefined)
       child = started
     })
 
+    const awaitListening: Effect.Effect<void, BenchFailed> = Effect.suspend(() => {
+      if (isRunning(child)) return isListening(options.clientAddress)
+      return Effect.fail(
+        new BenchFailed({ message: `${options.id} has ended before it was ready: see ${options.logFile}` })
+      )
+    }).pipe(
+      Effect.flatMap((listens) =>
+        listens ? Effect.void : Effect.andThen(pauseUntilLogChanges(options.logFile), awaitListening)
+      )
+    )
+
+    const start = Effect.andThen(
+      spawn,
+      Effect.timeoutOrElse(awaitListening, {
+        duration: startTimeoutMillis,
+        orElse: () =>
+          Effect.fail(
+            new BenchFailed({ message: `${options.id} was not ready within ${startTimeoutMillis} ms` })
+          )
+      })
+    )
+
     const kill = (signal: NodeJS.Signals): Effect.Effect<void> =>
       Effect.callback((resume) => {
-        if (child === undefined || child.exitCode !== null || child.signalCode !== null) {
-          return resume(Effect.void)
-        }
+        if (child === undefined || !isRunning(child)) return resume(Effect.void)
         child.once("exit", () => resume(Effect.void))
         child.kill(signal)
-        // A frozen process takes no signal other than SIGKILL until it resumes.
+        // A frozen process reacts to no signal other than SIGKILL, so resume it in case it is frozen.
         child.kill("SIGCONT")
       })
 
     const exited = Effect.callback<number | string>((resume) => {
+      // The status is null while the process is running.
       const status = child === undefined ? "not started" : (child.exitCode ?? child.signalCode)
       if (status !== null) return resume(Effect.succeed(status))
       const onExit = (code: number | null, signal: string | null) =>
@@ -89,15 +132,9 @@ export const make = (options: MemberOptions): Effect.Effect<Member, never, Scope
       return Effect.sync(() => child?.off("exit", onExit))
     })
 
-    const listening: Effect.Effect<void, BenchFailed> = Effect.suspend(() => {
-      if (child?.exitCode === null && child.signalCode === null) return isListening(options.clientAddress)
-      return Effect.fail(
-        new BenchFailed({ message: `${options.id} has ended before it was ready: see ${options.logFile}` })
-      )
-    }).pipe(
-      Effect.flatMap((isThere) =>
-        isThere ? Effect.void : Effect.andThen(untilWritten(options.logFile), listening)
-      )
+    const failOnExit = Effect.flatMap(
+      exited,
+      (status) => new BenchFailed({ message: `${options.id} has exited with ${status}` })
     )
 
     yield* Effect.addFinalizer(() => kill("SIGKILL"))
@@ -106,32 +143,28 @@ export const make = (options: MemberOptions): Effect.Effect<Member, never, Scope
       clientAddress: options.clientAddress,
       logFile: options.logFile,
       pid: () => child?.pid ?? 0,
-      start: Effect.andThen(
-        spawn,
-        Effect.timeoutOrElse(listening, {
-          duration: startMillis,
-          orElse: () =>
-            Effect.fail(new BenchFailed({ message: `${options.id} was not ready within ${startMillis} ms` }))
-        })
-      ),
+      start,
       kill,
       exited,
-      freeze: (isFrozen) => void child?.kill(isFrozen ? "SIGSTOP" : "SIGCONT"),
+      freeze: (isFrozen) => {
+        child?.kill(isFrozen ? "SIGSTOP" : "SIGCONT")
+      },
       ask: <Answer>(message: string | object) =>
         Effect.raceFirst(
-          Effect.flatMap(
-            exited,
-            (status) => new BenchFailed({ message: `${options.id} has exited with ${status}` })
-          ),
-          Effect.suspend(() => ask<Answer>(child!, message))
+          failOnExit,
+          Effect.suspend(() => sendAndAwaitAnswer<Answer>(child!, message))
         ),
       probe: Effect.suspend(() =>
-        options.hasProbe && child?.connected === true ? askProbe(child) : Effect.succeed({})
+        options.hasProbe && child?.connected === true ? askForFigures(child) : Effect.succeed({})
       )
     }
   })
 
-const ask = <Answer>(child: NodeChildProcess.ChildProcess, message: string | object) =>
+/** A frozen process counts as running. */
+const isRunning = (child: NodeChildProcess.ChildProcess | undefined): boolean =>
+  child !== undefined && child.exitCode === null && child.signalCode === null
+
+const sendAndAwaitAnswer = <Answer>(child: NodeChildProcess.ChildProcess, message: string | object) =>
   Effect.callback<Answer>((resume) => {
     const onAnswer = (answer: Answer) => resume(Effect.succeed(answer))
     child.once("message", onAnswer)
@@ -139,24 +172,26 @@ const ask = <Answer>(child: NodeChildProcess.ChildProcess, message: string | obj
     return Effect.sync(() => child.off("message", onAnswer))
   })
 
-const askProbe = (child: NodeChildProcess.ChildProcess) =>
-  ask<Readonly<Record<string, number>>>(child, "probe").pipe(
-    Effect.timeoutOrElse({ duration: 1000, orElse: () => Effect.succeed({}) })
+const askForFigures = (child: NodeChildProcess.ChildProcess) =>
+  sendAndAwaitAnswer<Readonly<Record<string, number>>>(child, "probe").pipe(
+    Effect.timeoutOrElse({ duration: probeTimeoutMillis, orElse: () => Effect.succeed({}) })
   )
 
 /**
- * Waits for the next change of a file. To ask all servers a hundred times a second whether they listen took a
- * twentieth of the CPU time that they need to start.
+ * Waits until the log file changes, but at most for `maxCheckIntervalMillis`. A server usually logs a line
+ * when it begins to listen, so this notices a start promptly without frequent polling. Polling all servers
+ * 100 times a second cost 5 % of the CPU time that they need to start.
  */
-const untilWritten = (file: string): Effect.Effect<void> =>
+const pauseUntilLogChanges = (logFile: string): Effect.Effect<void> =>
   Effect.callback<void>((resume) => {
-    const watcher = NodeFs.watch(file, () => {
+    const watcher = NodeFs.watch(logFile, () => {
       watcher.close()
       resume(Effect.void)
     })
     return Effect.sync(() => watcher.close())
-  }).pipe(Effect.timeoutOption(silenceMillis), Effect.asVoid)
+  }).pipe(Effect.timeoutOption(maxCheckIntervalMillis), Effect.asVoid)
 
+/** Whether a TCP connection to this address succeeds. */
 const isListening = (address: string): Effect.Effect<boolean> =>
   Effect.callback((resume) => {
     const { host, port } = Host.hostPortFromStringUnsafe(address)
