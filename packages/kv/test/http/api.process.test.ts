@@ -1,6 +1,10 @@
 /**
- * The HTTP API over a real loopback socket, except keys and values: answers when the node fails, metrics, the
- * documentation, and invalid requests.
+ * Tests the parts of the store's HTTP API that `keys.process.test.ts` and `ranges.process.test.ts` leave out:
+ * answers when the node fails, metrics, the OpenAPI document, leases, and invalid requests.
+ *
+ * `serving` gives each test a real HTTP server on a loopback port, in front of the real state machine on a
+ * fake node (`FakeRaft`). `ask` sends a request to it. `raft.failWith` makes all calls of the node fail, and
+ * `raft.commands` lists the commands that have reached its log.
  */
 import { fromReason, NoLeader, OutcomeUnknown } from "@effect-raft/core/RaftError"
 import * as LogIndex from "@effect-raft/core/internal/raft/model/LogIndex"
@@ -9,14 +13,27 @@ import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
 import * as FakeRaft from "../support/FakeRaft.ts"
 import * as HttpProbe from "../../../../tests/support/HttpProbe.ts"
-import { serving } from "../support/Serving.ts"
+import { type Asking, serving } from "../support/Serving.ts"
 import * as Admin from "@effect-raft/node/Admin"
 import * as OpenApi from "effect/http-api/OpenApi"
 import * as Lease from "../../src/Lease.ts"
 import * as KvHttp from "../../src/KvHttp.ts"
 
-describe("failures", () => {
-  it.live("a write with outcome none is answered with 503 and Retry-After", () =>
+/** The part of an OpenAPI document that these tests read: the operations by path and by lower-case method. */
+interface ApiDocument {
+  readonly openapi: string
+  readonly paths: Record<string, Record<string, { readonly responses: Record<string, unknown> }>>
+}
+
+/** The paths for which the server's OpenAPI document lists this method. */
+const pathsWithMethod = Effect.fnUntraced(function* (ask: Asking, method: "get" | "post") {
+  const { paths } = (yield* ask("GET", "/openapi.json")).json as ApiDocument
+  return Object.keys(paths).filter((path) => method in paths[path]!)
+})
+
+// An error's `outcome` is "none" if the call certainly had no effect, and "unknown" if it may have had one.
+describe("when the node fails", () => {
+  it.live("a write that had no effect is answered with 503 and Retry-After", () =>
     serving(({ ask, raft }) =>
       Effect.gen(function* () {
         raft.failWith = fromReason(new NoLeader({ waitedMillis: 3000 }))
@@ -52,6 +69,7 @@ describe("failures", () => {
   it.live("a failed read is answered with 503, even if the node reports an unknown outcome", () =>
     serving(({ ask, raft }) =>
       Effect.gen(function* () {
+        // A read changes nothing, so it is always safe to retry.
         raft.failWith = fromReason(new OutcomeUnknown({ detail: "lost" }))
         const answer = yield* ask("GET", "/kv/a")
         assert.strictEqual(answer.status, 503)
@@ -61,8 +79,8 @@ describe("failures", () => {
   )
 })
 
-describe("the node", () => {
-  it.live("/metrics has the number of operations and of keys", () =>
+describe("metrics", () => {
+  it.live("/metrics reports the counts and durations of operations, and the number of keys", () =>
     serving(({ ask }) =>
       Effect.gen(function* () {
         yield* ask("PUT", "/kv/a", { body: "x" })
@@ -78,100 +96,79 @@ describe("the node", () => {
     )
   )
 
-  it.live("a request reuses the metric series of the previous one", () =>
+  it.live("a repeated request reuses its metric series instead of looking them up again", () =>
     serving(({ ask }) =>
       Effect.gen(function* () {
-        // Effect serializes the attributes of each series that it has not resolved before.
+        // Effect serializes the attributes of each series that it has not resolved before. So the calls of
+        // `JSON.stringify` with the attribute `operation` count the lookups.
         using stringify = vi.spyOn(JSON, "stringify")
-        const countSeries = () =>
+        const countLookups = () =>
           stringify.mock.calls.filter(([value]) => Predicate.hasProperty(value, "operation")).length
         yield* ask("GET", "/kv/missing")
-        const built = countSeries()
+        const afterFirstRequest = countLookups()
         yield* ask("GET", "/kv/missing")
-        assert.isAbove(built, 0)
-        assert.strictEqual(countSeries(), built)
+        assert.isAbove(afterFirstRequest, 0)
+        assert.strictEqual(countLookups(), afterFirstRequest)
       })
     )
   )
 })
 
-describe("documents", () => {
-  it.live("/openapi.json describes every path, its methods and its answers", () =>
+describe("/openapi.json", () => {
+  it.live("lists exactly the paths of the store's API and of the admin API", () =>
     serving(({ ask }) =>
       Effect.gen(function* () {
         const answer = yield* ask("GET", "/openapi.json")
         assert.strictEqual(answer.status, 200)
-        const { openapi, paths } = answer.json as {
-          openapi: string
-          paths: Record<
-            string,
-            Record<string, { responses: Record<string, unknown>; parameters: Array<unknown> }>
-          >
-        }
+        const { openapi, paths } = answer.json as ApiDocument
         assert.match(openapi, /^3\.1/)
-        const described = [OpenApi.fromApi(KvHttp.api), OpenApi.fromApi(Admin.api)].flatMap((api) =>
+        const declaredPaths = [OpenApi.fromApi(KvHttp.api), OpenApi.fromApi(Admin.api)].flatMap((api) =>
           Object.keys(api.paths)
         )
-        assert.sameMembers(Object.keys(paths), described)
-        const key = paths["/kv/{key}"]!
-        assert.sameMembers(Object.keys(key), ["get", "put", "delete"])
-        assert.sameMembers(Object.keys(key["get"]!.responses), [
-          "200",
-          "400",
-          "401",
-          "403",
-          "404",
-          "500",
-          "503"
-        ])
-        assert.sameMembers(Object.keys(key["put"]!.responses), [
-          "200",
-          "400",
-          "401",
-          "403",
-          "404",
-          "412",
-          "413",
-          "500",
-          "503",
-          "504"
-        ])
-        assert.sameMembers(Object.keys(key["delete"]!.responses), [
-          "200",
-          "400",
-          "401",
-          "403",
-          "404",
-          "412",
-          "413",
-          "500",
-          "503",
-          "504"
-        ])
+        assert.sameMembers(Object.keys(paths), declaredPaths)
+      })
+    )
+  )
+
+  it.live("lists the methods of /kv/{key}, and the statuses with which each can answer", () =>
+    serving(({ ask }) =>
+      Effect.gen(function* () {
+        const { paths } = (yield* ask("GET", "/openapi.json")).json as ApiDocument
+        const operations = paths["/kv/{key}"]!
+        const statusesOf = (method: string) => Object.keys(operations[method]!.responses)
+        const readStatuses = ["200", "400", "401", "403", "404", "500", "503"]
+        // A write can also fail its condition, be too large, or have an unknown outcome.
+        const writeStatuses = [...readStatuses, "412", "413", "504"]
+        assert.sameMembers(Object.keys(operations), ["get", "put", "delete"])
+        assert.sameMembers(statusesOf("get"), readStatuses)
+        assert.sameMembers(statusesOf("put"), writeStatuses)
+        assert.sameMembers(statusesOf("delete"), writeStatuses)
       })
     )
   )
 })
 
-it.live("no GET adds an entry to the log", () =>
+it.live("no GET of a documented path adds an entry to the log", () =>
   serving(({ ask, raft }) =>
     Effect.gen(function* () {
+      // This must remain the only command in the log.
       yield* ask("PUT", "/kv/a", { body: "x" })
-      const { paths } = (yield* ask("GET", "/openapi.json")).json as { paths: Record<string, object> }
-      for (const path of Object.keys(paths).filter((each) => "get" in paths[each]!)) {
-        const asked = path
+      for (const path of yield* pathsWithMethod(ask, "get")) {
+        // Fill in the required parameters.
+        const url = path
           .replace("{key}", "a")
           .replace("/history", "/history?key=a")
           .replace("/item", "/item?id=a")
-        // This node has no autopilot.
-        assert.strictEqual((yield* ask("GET", asked)).status, path === "/ok-to-stop" ? 409 : 200, path)
+        // `/ok-to-stop` needs the autopilot, which this node does not have.
+        const expectedStatus = path === "/ok-to-stop" ? 409 : 200
+        assert.strictEqual((yield* ask("GET", url)).status, expectedStatus, path)
         assert.lengthOf(raft.commands, 1, path)
       }
     })
   )
 )
 
-it.live("a key is written with a lease that exists, and a lease that does not answers 404", () =>
+it.live("a put attaches its key to the given lease, or answers 404 if that lease does not exist", () =>
   serving(({ ask, kv }) =>
     Effect.gen(function* () {
       const lease = Lease.formatId(yield* kv.leases.grant(60_000))
@@ -185,11 +182,10 @@ it.live("a key is written with a lease that exists, and a lease that does not an
 )
 
 describe("invalid requests", () => {
-  it.live("a body is accepted only with its content type, at each path that accepts POST", () =>
+  it.live("a POST without the JSON content type is answered with 415, at every documented path", () =>
     serving(({ ask, raft }) =>
       Effect.gen(function* () {
-        const { paths } = (yield* ask("GET", "/openapi.json")).json as { paths: Record<string, object> }
-        const posts = Object.keys(paths).filter((path) => "post" in paths[path]!)
+        const posts = yield* pathsWithMethod(ask, "post")
         assert.includeMembers(posts, ["/membership", "/leadership"])
         for (const path of posts) {
           const answer = yield* ask("POST", path, { body: "{}" })
@@ -201,7 +197,7 @@ describe("invalid requests", () => {
     )
   )
 
-  it.live("an unknown path answers 404, a wrong method 405, both in JSON", () =>
+  it.live("an unknown path is answered with 404 and an error in JSON", () =>
     serving(({ ask }) =>
       Effect.gen(function* () {
         for (const path of ["/nothing", "/KV/a", "/status/x", "/kvs"]) {
@@ -209,8 +205,16 @@ describe("invalid requests", () => {
           assert.strictEqual(answer.status, 404, path)
           assert.propertyVal(answer.json as object, "error", "NoSuchPath")
         }
+      })
+    )
+  )
+
+  it.live("a wrong method is answered with 405, the allowed methods, and an error in JSON", () =>
+    serving(({ ask }) =>
+      Effect.gen(function* () {
         const post = yield* ask("POST", "/kv/a", { body: "x" })
         assert.strictEqual(post.status, 405)
+        assert.propertyVal(post.json as object, "error", "MethodNotAllowed")
         assert.strictEqual(post.headers.allow, "GET, HEAD, PUT, DELETE")
         assert.strictEqual((yield* ask("PUT", "/status", { body: "x" })).status, 405)
         assert.strictEqual((yield* ask("PATCH", "/kv/a/b")).status, 405)
@@ -221,12 +225,14 @@ describe("invalid requests", () => {
   it.live("a client that disconnects in the middle of a value writes nothing", () =>
     serving(({ ask, port, raft }) =>
       Effect.gen(function* () {
+        // The raw request announces 100 bytes and sends 4, so it gets no answer. It loses the race, and its
+        // interruption closes the connection.
         yield* Effect.raceFirst(
           HttpProbe.sendRaw(
             port,
             "PUT /kv/half HTTP/1.1\r\nhost: localhost\r\ncontent-length: 100\r\n\r\nhalf"
           ),
-          // One answer on another connection later, the half-sent request has been seen.
+          // A round trip on another connection gives the server time to read the incomplete request.
           ask("GET", "/health")
         )
         assert.strictEqual((yield* ask("GET", "/kv/half")).status, 404)

@@ -1,6 +1,13 @@
 /**
- * Keys and values over a real loopback socket: unchanged bytes, unusual keys, conditions, and the status of
- * each answer.
+ * Tests `/kv/{key}` of the store's HTTP API: values, conditional writes, read consistency, unusual keys, and
+ * the size limit.
+ *
+ * `serving` gives each test a real HTTP server on a loopback port, in front of the real state machine on a
+ * fake node (`FakeRaft`). `ask` sends a request to it. `raft.commands` lists the commands that have reached
+ * the node's log, and `raft.reads` the consistency of each read.
+ *
+ * A key's _revision_ is the log index of its last write, and its ETag is that number in quotes. The fake
+ * node's log starts empty, so the first write of each test has the revision 1.
  */
 import { assert, describe, it } from "@effect/vitest"
 import * as Arbitrary from "effect/Arbitrary"
@@ -26,7 +33,7 @@ describe("values", () => {
     )
   )
 
-  it.live("the content type of a put changes nothing", () =>
+  it.live("a value is stored unchanged, whatever the content type of its put is", () =>
     serving(({ ask }) =>
       Effect.gen(function* () {
         const types = [
@@ -36,10 +43,12 @@ describe("values", () => {
           "text/plain; charset=utf-16",
           "nonsense"
         ]
+        // A parser of forms would change this text, and a parser of JSON would refuse it.
+        const body = "a=1&b=%20{"
         for (const type of types) {
-          const put = yield* ask("PUT", "/kv/a", { body: "a=1&b=%20{", headers: { "content-type": type } })
+          const put = yield* ask("PUT", "/kv/a", { body, headers: { "content-type": type } })
           assert.strictEqual(put.status, 200, type)
-          assert.strictEqual((yield* ask("GET", "/kv/a")).text, "a=1&b=%20{", type)
+          assert.strictEqual((yield* ask("GET", "/kv/a")).text, body, type)
         }
       })
     )
@@ -65,7 +74,7 @@ describe("values", () => {
     )
   )
 
-  it.live("HEAD answers as GET without the bytes", () =>
+  it.live("HEAD returns the ETag and the length of a value, but not its bytes", () =>
     serving(({ ask }) =>
       Effect.gen(function* () {
         yield* ask("PUT", "/kv/a", { body: "four" })
@@ -110,15 +119,12 @@ describe("values", () => {
 })
 
 describe("conditions", () => {
-  const outcomes = (path: string, headers?: Record<string, string>) =>
-    serving(({ ask, raft }) =>
+  /** The key `current` has the revision 1, and the key `absent` does not exist. */
+  const putAfterFirstWrite = (path: string, headers: Record<string, string>) =>
+    serving(({ ask }) =>
       Effect.gen(function* () {
         yield* ask("PUT", "/kv/current", { body: "first" })
-        const answer = yield* ask("PUT", path, {
-          body: "second",
-          ...(headers === undefined ? {} : { headers })
-        })
-        return { status: answer.status, json: answer.json, commands: raft.commands.length }
+        return yield* ask("PUT", path, { body: "second", headers })
       })
     )
 
@@ -135,13 +141,14 @@ describe("conditions", () => {
     ["/kv/current", { "if-match": '"7"' }, 412],
     ["/kv/absent", { "if-none-match": "*" }, 200],
     ["/kv/current", { "if-none-match": "*" }, 412]
-  ] as const)("PUT %s %j", ([path, headers, status]) =>
+  ] as const)("PUT %s with the headers %j is answered with %i", ([path, headers, status]) =>
     Effect.gen(function* () {
-      const outcome = yield* outcomes(path, headers)
-      assert.strictEqual(outcome.status, status)
+      const answer = yield* putAfterFirstWrite(path, headers)
+      assert.strictEqual(answer.status, status)
       if (status === 412) {
-        assert.propertyVal(outcome.json as object, "error", "ConditionFailed")
-        assert.propertyVal(outcome.json as object, "revision", path.includes("current") ? 1 : null)
+        assert.propertyVal(answer.json as object, "error", "ConditionFailed")
+        const currentRevision = path.includes("current") ? 1 : null
+        assert.propertyVal(answer.json as object, "revision", currentRevision)
       }
     })
   )
@@ -155,24 +162,30 @@ describe("conditions", () => {
     ["/kv/a?ifMatch=1&ifMatch=2", {}, /ifMatch/],
     ["/kv/a?ifAbsent=maybe", {}, /ifAbsent/],
     ["/kv/a?ifMatch=1&ifAbsent=true", {}, /cannot be used together/],
+    // Unknown parameters. If a misspelled condition were ignored, the write would be unconditional.
     ["/kv/a?ifmatch=1", {}, /ifmatch/],
     ["/kv/a?ttl=1", {}, /ttl/],
+    // An ETag without quotes, one that is too large for a safe integer, and a weak one.
     ["/kv/a", { "if-match": "17" }, /If-Match/],
     ["/kv/a", { "if-match": '"9999999999999999"' }, /If-Match/],
     ["/kv/a", { "if-match": 'W/"17"' }, /If-Match/],
+    // On a write, this header can only be "*".
     ["/kv/a", { "if-none-match": '"17"' }, /If-None-Match/],
+    // A request may have only one condition.
     ["/kv/a?ifMatch=1", { "if-match": '"1"' }, /one/]
-  ] as const)("PUT %s %j is refused, and the error names the wrong part", ([path, headers, name]) =>
-    serving(({ ask, raft }) =>
-      Effect.gen(function* () {
-        const answer = yield* ask("PUT", path, { body: "x", headers })
-        assert.strictEqual(answer.status, 400)
-        const { error, message } = answer.json as { error: string; message: string }
-        assert.strictEqual(error, "BadRequest")
-        assert.match(message, name)
-        assert.deepStrictEqual(raft.commands, [])
-      })
-    )
+  ] as const)(
+    "PUT %s with the headers %j is answered with 400, and the message names the problem",
+    ([path, headers, problem]) =>
+      serving(({ ask, raft }) =>
+        Effect.gen(function* () {
+          const answer = yield* ask("PUT", path, { body: "x", headers })
+          assert.strictEqual(answer.status, 400)
+          const { error, message } = answer.json as { error: string; message: string }
+          assert.strictEqual(error, "BadRequest")
+          assert.match(message, problem)
+          assert.deepStrictEqual(raft.commands, [])
+        })
+      )
   )
 
   it.live("a delete accepts ifMatch as a query parameter and as a header", () =>
@@ -182,13 +195,24 @@ describe("conditions", () => {
         assert.strictEqual((yield* ask("DELETE", "/kv/a?ifMatch=9")).status, 412)
         assert.strictEqual((yield* ask("DELETE", "/kv/a", { headers: { "if-match": '"9"' } })).status, 412)
         assert.deepStrictEqual((yield* ask("DELETE", "/kv/a?ifMatch=1")).json, { deleted: true })
+
+        const { etag } = (yield* ask("PUT", "/kv/a", { body: "x" })).headers
+        const matching = yield* ask("DELETE", "/kv/a", { headers: { "if-match": etag! } })
+        assert.deepStrictEqual(matching.json, { deleted: true })
+      })
+    )
+  )
+
+  it.live("a delete with ifAbsent is answered with 400", () =>
+    serving(({ ask }) =>
+      Effect.gen(function* () {
         assert.strictEqual((yield* ask("DELETE", "/kv/a?ifAbsent=true")).status, 400)
       })
     )
   )
 })
 
-describe("consistency", () => {
+describe("the consistency of a get", () => {
   it.live("is linearizable by default, and an unknown one is refused with the valid names", () =>
     serving(({ ask, raft }) =>
       Effect.gen(function* () {
@@ -208,10 +232,11 @@ describe("consistency", () => {
 describe("keys", () => {
   const anyKey = Arbitrary.filter(Arbitrary.schema(Schema.String), (key) => KvKey.validate(key) === undefined)
 
-  it.live("any key can be written and read, and is different from the others", () =>
+  it.live("random, awkward and very long keys reach the log unchanged, and each keeps its own value", () =>
     serving(({ ask, raft }) =>
       Effect.gen(function* () {
         const samples = yield* Arbitrary.sampleEffect(anyKey, { count: 60, seed: "keys over HTTP" })
+        // Keys that a router or a URL parser might split, decode twice, or confuse with each other.
         const awkward = [
           "a/b",
           "a//b",
@@ -228,7 +253,9 @@ describe("keys", () => {
           "\n",
           "a b"
         ]
-        const keys = Array.from(new Set([...samples, ...awkward, "k".repeat(4096), "\u{1F511}".repeat(1024)]))
+        // Both have 4096 bytes, which is the limit.
+        const longest = ["k".repeat(4096), "\u{1F511}".repeat(1024)]
+        const keys = Array.from(new Set([...samples, ...awkward, ...longest]))
         for (const key of keys) {
           const put = yield* ask("PUT", `/kv/${encodeURIComponent(key)}`, { body: `value of ${key}` })
           assert.strictEqual(put.status, 200, JSON.stringify(key))
@@ -244,7 +271,7 @@ describe("keys", () => {
     )
   )
 
-  it.live("slashes need no encoding", () =>
+  it.live("a key is the same whether or not its slashes are percent-encoded", () =>
     serving(({ ask, raft }) =>
       Effect.gen(function* () {
         yield* ask("PUT", "/kv/a/b//c/?ifAbsent=true", { body: "x" })
@@ -256,13 +283,13 @@ describe("keys", () => {
 
   it.live.each([
     ["the empty key", "/kv/"],
-    [".", "/kv/."],
-    ["..", "/kv/%2E%2E"],
+    ['the path segment "."', "/kv/."],
+    ['the path segment ".."', "/kv/%2E%2E"],
     ["a lone %", "/kv/%"],
     ["a byte that is not UTF-8", "/kv/%ff"],
     ["a sequence that is not UTF-8", "/kv/%C3%28"],
-    ["4097 bytes", `/kv/${"k".repeat(4097)}`]
-  ] as const)("%s is refused", ([, path]) =>
+    ["a key of 4097 bytes", `/kv/${"k".repeat(4097)}`]
+  ] as const)("%s is answered with 400 by GET, PUT and DELETE", ([, path]) =>
     serving(({ ask }) =>
       Effect.gen(function* () {
         for (const method of ["GET", "PUT", "DELETE"]) {
@@ -275,7 +302,8 @@ describe("keys", () => {
   )
 })
 
-describe("too large", () => {
+describe("the size limit of values", () => {
+  /** The node's default `maxCommandBytes`, minus what a put needs besides its value (`maxOverheadBytes`). */
   const limit = 1024 * 1024 - 4397
 
   it.live("the largest value is accepted", () =>
@@ -288,20 +316,22 @@ describe("too large", () => {
     )
   )
 
-  it.live.each([{ chunked: false }, { chunked: true }])("one byte more answers 413 (%j)", ({ chunked }) =>
-    serving(({ ask, raft }) =>
-      Effect.gen(function* () {
-        const answer = yield* ask("PUT", "/kv/a", { body: Buffer.alloc(limit + 1), chunked })
-        assert.strictEqual(answer.status, 413)
-        assert.deepInclude(answer.json as object, {
-          error: "ValueTooLarge",
-          limitBytes: limit,
-          sizeBytes: limit + 1
+  it.live.each([{ chunked: false }, { chunked: true }])(
+    "a value that is one byte too large is answered with 413, and the next put succeeds (%j)",
+    ({ chunked }) =>
+      serving(({ ask, raft }) =>
+        Effect.gen(function* () {
+          const answer = yield* ask("PUT", "/kv/a", { body: Buffer.alloc(limit + 1), chunked })
+          assert.strictEqual(answer.status, 413)
+          assert.deepInclude(answer.json as object, {
+            error: "ValueTooLarge",
+            limitBytes: limit,
+            sizeBytes: limit + 1
+          })
+          assert.deepStrictEqual(raft.commands, [])
+          assert.strictEqual((yield* ask("PUT", "/kv/a", { body: "small" })).status, 200)
         })
-        assert.deepStrictEqual(raft.commands, [])
-        assert.strictEqual((yield* ask("PUT", "/kv/a", { body: "small" })).status, 200)
-      })
-    )
+      )
   )
 
   it.live("a body without a length is read only until it exceeds the limit", () =>
@@ -309,6 +339,7 @@ describe("too large", () => {
       Effect.gen(function* () {
         const answer = yield* ask("PUT", "/kv/a", { body: Buffer.alloc(3 * limit), chunked: true })
         assert.strictEqual(answer.status, 413)
+        // The server reports only what it knows when it stops reading, and not the real size.
         assert.propertyVal(answer.json as object, "sizeBytes", limit + 1)
       })
     )

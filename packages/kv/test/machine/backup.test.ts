@@ -1,4 +1,7 @@
-/** The contents of the store's backups. */
+/**
+ * Tests what a backup of the key-value store contains. A real node in memory takes the backup, and a state
+ * machine without a node (`Fixture.make`) restores it.
+ */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Backup from "@effect-raft/core/Backup"
 import { backupStateBytes } from "@effect-raft/core/unstable"
@@ -12,13 +15,13 @@ import { Kv } from "../../src/Kv.ts"
 import { KvMachine } from "../../src/KvMachine.ts"
 import * as Fixture from "../../../../tests/support/fixtures/KvFixture.ts"
 
-/** The machine that a backup restores. */
-const restored = (bytes: Stream.Stream<Uint8Array, unknown>) =>
+/** Restores a backup into a new state machine. Returns the header of the backup, and the restored state. */
+const restore = (bytes: Stream.Stream<Uint8Array, unknown>) =>
   Effect.gen(function* () {
     const backup = yield* Backup.open(bytes)
     const instance = Fixture.make()
     restoreFrom(instance, yield* Stream.runCollect(backupStateBytes(backup, KvMachine.key)))
-    return { header: backup.header, view: instance.view() }
+    return { header: backup.header, state: instance.view() }
   }).pipe(Effect.scoped, Effect.provide(Digest.layerWebCrypto))
 
 it.live(
@@ -26,20 +29,28 @@ it.live(
   () =>
     Effect.gen(function* () {
       const kv = yield* Kv
+      // This value spans several chunks of a snapshot, which have 256 KiB each.
       const large = new Uint8Array(700_000).fill(7)
-      yield* kv.put("large", large)
-      const revision = yield* kv.put("small", Uint8Array.of(1, 2))
-      const { bytes } = yield* (yield* RaftNode).backup
+      const largeRevision = yield* kv.put("large", large)
+      const smallRevision = yield* kv.put("small", Uint8Array.of(1, 2))
+
+      // Take the backup, but change the store before reading its bytes.
+      const node = yield* RaftNode
+      const { bytes } = yield* node.backup
       yield* kv.put("small", Uint8Array.of(3))
       yield* kv.put("new", Uint8Array.of(4))
-      const { header, view } = yield* restored(bytes)
+      const { header, state } = yield* restore(bytes)
+
       assert.deepStrictEqual(
         header.snapshot.machines?.map(({ name }) => name),
         ["effect-raft/kv/KvMachine"]
       )
-      assert.strictEqual(header.snapshot.lastIndex, revision)
-      assert.strictEqual(view.size, 2)
-      assert.deepStrictEqual(Uint8Array.from(view.get("large")?.value ?? []), large)
-      assert.strictEqual(view.get("small")?.revision, revision)
+      // A revision is the log index of its write.
+      assert.strictEqual(header.snapshot.lastIndex, smallRevision)
+      assert.strictEqual(state.size, 2)
+      assert.deepStrictEqual(Uint8Array.from(state.get("large")?.value ?? []), large)
+      assert.strictEqual(state.get("large")?.revision, largeRevision)
+      assert.deepStrictEqual(Uint8Array.from(state.get("small")?.value ?? []), Uint8Array.of(1, 2))
+      assert.strictEqual(state.get("small")?.revision, smallRevision)
     }).pipe(Effect.provide(Layer.provideMerge(Kv.layer, KvMachine.layerMemory)))
 )

@@ -1,4 +1,10 @@
-/** The binary form of commands and replies, invalid bytes, and the limits of keys. */
+/**
+ * Tests the binary form of the store's commands, and which keys are valid. No node is involved.
+ *
+ * `codec` is the codec of whole commands, as they are in the log. `KeyCodecs` has the hand-written codecs for
+ * the payload of a put and for its reply, and describes their layout.
+ */
+import * as Caller from "@effect-raft/core/Caller"
 import { restoreFrom } from "@effect-raft/testing/internal/disk/SimulatedDatabases"
 import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
@@ -15,13 +21,17 @@ const { command: codec } = Fixture.machine
 const encode = (command: KvCommand) => codec.encode(command)
 const bytes = (text: string) => new TextEncoder().encode(text)
 
+// The layout of a put's payload: a header, then the lease if there is one, then the key and the value.
+const putHeaderBytes = 11
+const leaseBytes = 8
+
 describe("the codecs", () => {
   it.prop("every command is the same after encoding and decoding", [Commands.command], ([command]) => {
     assert.deepStrictEqual(codec.decode(encode(command)), command)
   })
 
   it.prop(
-    "random bytes give a command or a SchemaError",
+    "decoding random bytes as a put or as its reply throws nothing but a SchemaError",
     [Schema.Array(Schema.Int.check(Schema.isBetween({ minimum: 0, maximum: 255 })))],
     ([noise]) => {
       for (const { decode } of [KeyCodecs.put, KeyCodecs.revision]) {
@@ -34,31 +44,41 @@ describe("the codecs", () => {
     }
   )
 
-  it("an invalid revision or lease cannot be decoded, so a node keeps its command out of the log", () => {
+  // A node decodes a command before it proposes it, so what the codec refuses stays out of the log.
+  it("a command with an invalid revision is refused by the codec", () => {
     const value = new Uint8Array()
     for (const revision of [0, -1, 1.5, Number.NaN, 2 ** 53]) {
       const condition = { _tag: "IfMatch", revision } as const
       for (const command of [
         { _tag: "Put", key: "a", value, condition },
-        { _tag: "Put", key: "a", value, lease: 0n },
         { _tag: "Delete", key: "a", condition }
       ] as const)
-        assert.throws(() => Fixture.machine.command.decode(encode(command)), Schema.SchemaError)
+        assert.throws(() => codec.decode(encode(command)), Schema.SchemaError)
     }
   })
 
-  it.prop("a command that is truncated in its key is refused", [Commands.write], ([{ key }]) => {
+  it("a put with the invalid lease id 0 can be neither encoded nor decoded", () => {
+    const put = { key: "a", value: new Uint8Array() }
+    assert.throws(() => encode({ _tag: "Put", ...put, lease: 0n }), Schema.SchemaError)
+
+    const payload = KeyCodecs.put.encode({ ...put, lease: 1n })
+    payload.fill(0, putHeaderBytes, putHeaderBytes + leaseBytes)
+    assert.throws(() => KeyCodecs.put.decode(payload), Schema.SchemaError, /invalid lease id 0/)
+  })
+
+  it.prop("a put that is cut off before the end of its key is refused", [Commands.write], ([{ key }]) => {
     const command = { key, value: new Uint8Array(1) }
     const encoded = KeyCodecs.put.encode(command)
-    const keyEnd = 11 + Key.toBytes(command.key).byteLength
+    const keyEnd = putHeaderBytes + Key.toBytes(command.key).byteLength
     for (let length = 0; length < keyEnd; length++) {
       assert.throws(() => KeyCodecs.put.decode(encoded.subarray(0, length)), Schema.SchemaError)
     }
   })
 
-  it("a command takes no more than the stated overhead beyond its value", () => {
+  it("a put with the longest key and caller, and all options, takes maxOverheadBytes besides its value", () => {
     const key = "k".repeat(KvKey.maxKeyBytes)
-    const longestCaller = { "~caller": { kind: "client" as const, id: "n".repeat(272) } }
+    // A command names its caller in the field `~caller`.
+    const longestCaller = { "~caller": { kind: "client" as const, id: "n".repeat(Caller.maxIdBytes) } }
     const encoded = encode({
       _tag: "Put",
       key,
@@ -77,33 +97,45 @@ describe("the codecs", () => {
   })
 })
 
+/** Characters of 1, 2, 2, 3 and 4 bytes in UTF-8. V8 stores the first two in one byte each. */
+const characters = ["a", "é", "ж", "漢", "\u{1F511}"]
+
 /**
- * Texts of about the maximum length of a key, with different characters near the end, in both string
- * representations of V8.
+ * Yields texts whose size is close to the limit for keys, on either side of it. They show whether an encoder
+ * loses a last character that only just fits, as Node's `encodeInto` can (see `capacityBytes` in
+ * `KvKey.ts`).
+ *
+ * Each text repeats the character `filler`, continues with up to four ASCII characters that shift the
+ * alignment, and ends with the character `last`.
  */
-const longTexts = function* () {
-  const characters = ["a", "é", "ж", "漢", "\u{1F511}"]
-  for (const [first, last] of characters.flatMap((one) => characters.map((other) => [one, other] as const))) {
-    for (let size = KvKey.maxKeyBytes - 5; size <= KvKey.maxKeyBytes + 5; size++) {
-      for (let between = 0; between < 5; between++) {
-        const left = size - between - bytes(last).byteLength
-        const text = first.repeat(Math.floor(left / bytes(first).byteLength)) + "a".repeat(between) + last
-        yield text
-        yield Buffer.from(text).toString()
+const textsNearKeyLimit = function* () {
+  for (const filler of characters) {
+    for (const last of characters) {
+      for (let size = KvKey.maxKeyBytes - 5; size <= KvKey.maxKeyBytes + 5; size++) {
+        for (let padding = 0; padding < 5; padding++) {
+          const fillerBytes = size - padding - bytes(last).byteLength
+          const fillerCount = Math.floor(fillerBytes / bytes(filler).byteLength)
+          const text = filler.repeat(fillerCount) + "a".repeat(padding) + last
+          // V8 represents a concatenated string differently from a decoded one, so yield both.
+          yield text
+          yield Buffer.from(text).toString()
+        }
       }
     }
   }
 }
 
 describe("keys", () => {
-  it("of up to 4096 bytes are valid everywhere, whatever their last character is", () => {
-    let keys = 0
+  it("a key of up to 4096 bytes survives the codec and a snapshot, and a longer one is invalid", () => {
+    let validKeys = 0
     const isAtLimit = (key: string) => [4096, 4097].includes(Buffer.byteLength(key))
-    for (const key of sample(Array.from(longTexts()), isAtLimit)) {
+    // A small `TEST_SCALE` skips some texts, but never those at the limit.
+    for (const key of sample(Array.from(textsNearKeyLimit()), isAtLimit)) {
       const size = Buffer.byteLength(key)
       assert.strictEqual(KvKey.validate(key) === undefined, size <= 4096, `${size} bytes, ${key.slice(-6)}`)
       if (size > 4096) continue
-      keys++
+      validKeys++
+
       const command = { _tag: "Put", key, value: bytes("x") } as const
       const instance = Fixture.make()
       const decoded = codec.decode(encode(command)) as KvCommand
@@ -114,11 +146,11 @@ describe("keys", () => {
       restoreFrom(restored, chunks)
       for (const { view } of [instance, restored]) assert.strictEqual(view().get(key)?.revision, 1)
     }
-    assert.isAbove(keys, scaled(1000))
+    assert.isAbove(validKeys, scaled(1000))
   })
 
   it.each(["a", "a/b", "../a", " ", "\n", "\uFEFFbom", "ключ", "k".repeat(4096), "é".repeat(2048)])(
-    "%j is valid",
+    "%j is valid, and survives the codec",
     (key) => {
       assert.isUndefined(KvKey.validate(key))
       const command = { _tag: "Delete", key } as const
@@ -126,8 +158,11 @@ describe("keys", () => {
     }
   )
 
+  // A lone surrogate from U+DC80 to U+DCFF stands for a byte that is not UTF-8. The second key is invalid
+  // because its two bytes are the UTF-8 of "é", and each key has only one spelling. The third stands for no
+  // byte at all.
   it.each(["", "\udcc3\udca9", "\uD800", "k".repeat(4097), "é".repeat(2049), "x".repeat(4095) + "é"])(
-    "%j is invalid",
+    "%j is invalid, and cannot be encoded",
     (key) => {
       assert.isString(KvKey.validate(key))
       assert.throws(() => encode({ _tag: "Delete", key }), Schema.SchemaError)

@@ -1,4 +1,10 @@
-/** Each handler must enforce the store's limits itself, so every command has a case here. */
+/**
+ * Tests that each command of the key-value store respects its two limits: the _quota_ on the total size of
+ * the store, and the size limit of a single value.
+ *
+ * Each handler must enforce these itself, so a new command could forget them. Therefore the first test fails
+ * until the command has an example in `cases`. The commands are applied to the state machine without a node.
+ */
 import { assert, describe, it } from "@effect/vitest"
 import { defaultMaxValueBytes } from "../../src/Kv.ts"
 import type { KvCommand } from "../../src/KvMachine.ts"
@@ -9,7 +15,10 @@ const key = "a"
 const lease = 1n
 const value = new Uint8Array(1000)
 
-/** Each command must succeed. If it can write, it must make the value of `key` longer. */
+/**
+ * One example of each command. It must succeed in the store that `run` prepares by default. If the command
+ * can write a value, its example must make the value of `key` longer.
+ */
 const cases: ReadonlyArray<KvCommand> = [
   { _tag: "Put", key, value },
   { _tag: "Txn", if: [], then: [{ _tag: "Put", key, value, lease, previous: false }], else: [] },
@@ -24,15 +33,25 @@ const cases: ReadonlyArray<KvCommand> = [
   { _tag: "LeaseExpire" }
 ]
 
-/** Applies a command to a store that has `lease`, and a value of `valueBytes` under `storedKey`. */
-const run = (command: KvCommand, { isFull = false, storedKey = key, valueBytes = 0 } = {}) => {
+/**
+ * Applies a command to a new store that has `lease`, and a value of `storedBytes` under `storedKey`. With
+ * `isFull`, the quota is exactly what the store already uses.
+ *
+ * Returns the tag of the reply ("Done" for a success), whether the store now uses more bytes, and the
+ * resulting size of the value of `key`.
+ */
+const run = (command: KvCommand, { isFull = false, storedKey = key, storedBytes = 0 } = {}) => {
   const { apply, view } = Fixture.make()
   apply({ _tag: "LeaseGrant", ttlMillis: 1000, id: lease }, metaAt(1))
-  apply({ _tag: "Put", key: storedKey, value: new Uint8Array(valueBytes) }, metaAt(2))
-  const { bytes } = view().usage()
-  if (isFull) apply({ _tag: "SetQuota", bytes }, metaAt(3))
+  apply({ _tag: "Put", key: storedKey, value: new Uint8Array(storedBytes) }, metaAt(2))
+  const bytesBefore = view().usage().bytes
+  if (isFull) apply({ _tag: "SetQuota", bytes: bytesBefore }, metaAt(3))
   const reply = apply(command, metaAt(4))._tag
-  return { reply, hasGrown: view().usage().bytes > bytes, valueBytes: view().get(key)?.value.byteLength ?? 0 }
+  return {
+    reply,
+    hasGrown: view().usage().bytes > bytesBefore,
+    valueBytes: view().get(key)?.value.byteLength ?? 0
+  }
 }
 
 it("each command of the store has a case", () => {
@@ -44,27 +63,31 @@ it("each command of the store has a case", () => {
 })
 
 describe.each(cases)("$_tag", (command) => {
-  it("has a case that the other tests can use", () => {
+  it("succeeds in a store that has space, and uses more space only by writing to `key`", () => {
     const { hasGrown, reply, valueBytes } = run(command)
     assert.strictEqual(reply, "Done", "The case must succeed in a store that has space")
     assert(!hasGrown || valueBytes > 0, "The case must write to `key`")
   })
 
   it.each([
-    ["a new key", { storedKey: "other" }],
-    ["an empty value", {}],
-    ["a value as long as its own", { valueBytes: value.byteLength }]
-  ])("for %s, is refused by a full store only if it needs space, and then writes nothing", (_, stored) => {
-    const { hasGrown, reply } = run(command, stored)
-    assert.include(
-      run(command, { ...stored, isFull: true }),
-      { reply: hasGrown ? "QuotaExceeded" : reply, hasGrown: false },
-      "Before writing, pass the whole new value to `store.hasCapacityFor`, as `KeyCommand.put` does"
-    )
-  })
+    ["does not exist", { storedKey: "other" }],
+    ["has an empty value", {}],
+    ["has a value of the same size", { storedBytes: value.byteLength }]
+  ])(
+    "if the key %s, a full store refuses the command only if it needs space, and does not grow",
+    (_, stored) => {
+      const withSpace = run(command, stored)
+      const expectedReply = withSpace.hasGrown ? "QuotaExceeded" : withSpace.reply
+      assert.include(
+        run(command, { ...stored, isFull: true }),
+        { reply: expectedReply, hasGrown: false },
+        "Before writing, pass the whole new value to `store.hasCapacityFor`, as `KeyCommand.put` does"
+      )
+    }
+  )
 
   it("does not grow a value beyond the size limit", () => {
-    const { valueBytes } = run(command, { valueBytes: defaultMaxValueBytes })
+    const { valueBytes } = run(command, { storedBytes: defaultMaxValueBytes })
     assert.isAtMost(valueBytes, defaultMaxValueBytes, "Return `ValueTooLarge` instead of writing this value")
   })
 })

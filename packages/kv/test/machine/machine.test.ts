@@ -1,4 +1,14 @@
-/** The key-value machine: replies compared with a plain Map, and snapshots. */
+/**
+ * Tests the key-value store's state machine without a node: its replies to writes, its revisions, its
+ * snapshots, and its _digest_, a checksum of the state that nodes compare to detect that they have diverged.
+ *
+ * `Fixture.make` creates an empty instance, to which a test applies commands by hand. `metaAt(position)`
+ * places a command at the log index `position + 1`. A _revision_ is the log index of a write.
+ *
+ * A snapshot is a sequence of _chunks_. It has a header, a preamble with the quota, users and leases, a
+ * _record_ for each key with its value and revisions, and then all keys again in sorted order.
+ * `KvSnapshot.ts` has the layout.
+ */
 import { makeRng } from "@effect-raft/testing/Faults"
 import { restoreFrom } from "@effect-raft/testing/internal/disk/SimulatedDatabases"
 import { assert, describe, it } from "@effect/vitest"
@@ -8,156 +18,183 @@ import { includesSlow, sample, scaled } from "../../../../tools/vitest/Scale.ts"
 import { metaAt } from "../../../../tests/support/fixtures/Meta.ts"
 import type { KvCommand, KvState } from "../../src/KvMachine.ts"
 import * as KvSnapshot from "../../src/internal/machine/KvSnapshot.ts"
+import * as RecordFormat from "../../src/internal/store/RecordFormat.ts"
 import { KvStore } from "../../src/internal/store/KvStore.ts"
 import * as Commands from "../support/Commands.ts"
 import * as Fixture from "../../../../tests/support/fixtures/KvFixture.ts"
 
+type Instance = ReturnType<typeof Fixture.make>
+
 const { machine } = Fixture
 const bytes = (text: string) => new TextEncoder().encode(text)
-const plain = (stored: ReturnType<KvState["get"]>) =>
-  stored === undefined ? undefined : { value: stored.value, revision: stored.revision }
 
-/** A simple model of the machine, which returns the expected replies. */
-const model = () => {
+/** The `meta` of the command at this log index. */
+const atIndex = (index: number) => metaAt(index - 1)
+
+const valueAndRevision = (entry: ReturnType<KvState["get"]>) =>
+  entry === undefined ? undefined : { value: entry.value, revision: entry.revision }
+
+/** Creates a new instance from the chunks of a snapshot. */
+const restoredFrom = (chunks: Iterable<Uint8Array>): Instance => {
+  const instance = Fixture.make()
+  restoreFrom(instance, chunks)
+  return instance
+}
+
+/** Turns a counter into a byte. 251 is prime, so the pattern does not repeat in step with chunks or pages. */
+const patternByte = (counter: number) => counter % 251
+
+/** A model of the store as a plain `Map`. `apply` returns the reply that the state machine must give. */
+const makeModel = () => {
   const map = new Map<string, { readonly value: Uint8Array; readonly revision: number }>()
   const apply = (command: Commands.KvWrite, index: number): object => {
     const current = map.get(command.key)
-    const fails =
+    const failsCondition =
       (command.condition?._tag === "IfAbsent" && current !== undefined) ||
       (command.condition?._tag === "IfMatch" && current?.revision !== command.condition.revision)
-    if (fails) return { _tag: "ConditionFailed", key: command.key, revision: current?.revision ?? null }
-    if (command._tag === "Delete") return { _tag: "Done", value: map.delete(command.key) }
+    if (failsCondition)
+      return { _tag: "ConditionFailed", key: command.key, revision: current?.revision ?? null }
+    if (command._tag === "Delete") {
+      const existed = map.delete(command.key)
+      return { _tag: "Done", value: existed }
+    }
     map.set(command.key, { value: command.value, revision: index })
     return { _tag: "Done", value: index }
   }
   return { map, apply }
 }
 
-describe("the machine", () => {
-  it.prop("replies like a plain map", [Arbitrary.array(Commands.write, { maxLength: 40 })], ([commands]) => {
-    const instance = Fixture.make()
-    const { apply, map } = model()
-    commands.forEach((command, position) => {
-      const meta = metaAt(position)
-      assert.deepStrictEqual(instance.apply(command, meta), apply(command, meta.index))
-    })
-    assert.strictEqual(instance.view().size, map.size)
-    for (const [key, stored] of map) assert.deepStrictEqual(plain(instance.view().get(key)), stored)
-  })
+describe("writes", () => {
+  it.prop(
+    "random puts and deletions give the same replies and contents as in a plain Map",
+    [Arbitrary.array(Commands.write, { maxLength: 40 })],
+    ([commands]) => {
+      const instance = Fixture.make()
+      const model = makeModel()
+      commands.forEach((command, position) => {
+        const meta = metaAt(position)
+        assert.deepStrictEqual(instance.apply(command, meta), model.apply(command, meta.index))
+      })
+      assert.strictEqual(instance.view().size, model.map.size)
+      for (const [key, stored] of model.map)
+        assert.deepStrictEqual(valueAndRevision(instance.view().get(key)), stored)
+    }
+  )
 
   it("a key's revision is the log index of its last write", () => {
     const instance = Fixture.make()
-    const put = (key: string, position: number) =>
-      instance.apply({ _tag: "Put", key, value: bytes("v") }, metaAt(position))
-    put("a", 4)
-    put("b", 6)
-    put("a", 9)
+    const put = (key: string) => ({ _tag: "Put", key, value: bytes("v") }) as const
+    instance.apply(put("a"), atIndex(5))
+    instance.apply(put("b"), atIndex(7))
+    instance.apply(put("a"), atIndex(10))
     assert.strictEqual(instance.view().get("a")?.revision, 10)
     assert.strictEqual(instance.view().get("b")?.revision, 7)
   })
 
-  it("an entry counts the writes since its key was created, also after a restore", () => {
+  it("a key's version counts the writes since it was created, also after a restore", () => {
     const instance = Fixture.make()
-    const apply = (command: KvCommand, position: number) => instance.apply(command, metaAt(position))
     const put = { _tag: "Put", key: "a", value: bytes("v") } as const
-    const numbersOf = ({ view }: typeof instance) => {
+    const numbersOf = ({ view }: Instance) => {
       const { createRevision, revision, version } = view().get("a")!
       return { createRevision, revision, version }
     }
-    apply(put, 1)
-    apply(put, 4)
-    apply(put, 6)
+    instance.apply(put, atIndex(2))
+    instance.apply(put, atIndex(5))
+    instance.apply(put, atIndex(7))
     assert.deepStrictEqual(numbersOf(instance), { createRevision: 2, revision: 7, version: 3 })
-    const restored = Fixture.make()
-    restoreFrom(restored, instance.snapshot())
+    const restored = restoredFrom(instance.snapshot())
     assert.deepStrictEqual(numbersOf(restored), { createRevision: 2, revision: 7, version: 3 })
-    apply({ _tag: "Delete", key: "a" }, 7)
-    apply(put, 8)
+
+    // After a deletion, the count starts again.
+    instance.apply({ _tag: "Delete", key: "a" }, atIndex(8))
+    instance.apply(put, atIndex(9))
     assert.deepStrictEqual(numbersOf(instance), { createRevision: 9, revision: 9, version: 1 })
   })
 
-  it("the state has the revision of the last change, also after a restore", () => {
+  it("the store's revision is that of the last command that changed a key, also after a restore", () => {
     const instance = Fixture.make()
-    const revisionAfter = (command: KvCommand, position: number) => {
-      instance.apply(command, metaAt(position))
-      const restored = Fixture.make()
-      restoreFrom(restored, instance.snapshot())
+    /** Applies the command, and returns the store's revision. It also checks that a snapshot keeps it. */
+    const revisionAfter = (command: KvCommand, index: number) => {
+      instance.apply(command, atIndex(index))
+      const restored = restoredFrom(instance.snapshot())
       assert.strictEqual(restored.view().revision, instance.view().revision)
       return instance.view().revision
     }
     assert.strictEqual(instance.view().revision, 0)
-    assert.strictEqual(revisionAfter({ _tag: "Delete", key: "a" }, 0), 0)
-    assert.strictEqual(revisionAfter({ _tag: "Put", key: "a", value: bytes("v") }, 2), 3)
+    // Only the commands at the indexes 3 and 6 change a key. The others miss it, or fail their condition.
+    assert.strictEqual(revisionAfter({ _tag: "Delete", key: "a" }, 1), 0)
+    assert.strictEqual(revisionAfter({ _tag: "Put", key: "a", value: bytes("v") }, 3), 3)
     const condition = { _tag: "IfAbsent" } as const
-    assert.strictEqual(revisionAfter({ _tag: "Put", key: "a", value: bytes("v"), condition }, 3), 3)
-    assert.strictEqual(revisionAfter({ _tag: "Delete", key: "b" }, 4), 3)
-    assert.strictEqual(revisionAfter({ _tag: "Delete", key: "a" }, 5), 6)
+    assert.strictEqual(revisionAfter({ _tag: "Put", key: "a", value: bytes("v"), condition }, 4), 3)
+    assert.strictEqual(revisionAfter({ _tag: "Delete", key: "b" }, 5), 3)
+    assert.strictEqual(revisionAfter({ _tag: "Delete", key: "a" }, 6), 6)
   })
 
-  it("a failed condition changes nothing and returns the current revision", () => {
+  it("a put whose condition fails changes nothing, and returns the key's current revision", () => {
     const instance = Fixture.make()
-    const apply = (command: KvCommand, position: number) => instance.apply(command, metaAt(position))
-    apply({ _tag: "Put", key: "a", value: bytes("first") }, 0)
+    instance.apply({ _tag: "Put", key: "a", value: bytes("first") }, atIndex(1))
     const late = { _tag: "Put", key: "a", value: bytes("late") } as const
-    assert.deepStrictEqual(apply({ ...late, condition: { _tag: "IfAbsent" } }, 1), {
-      _tag: "ConditionFailed",
-      key: "a",
-      revision: 1
-    })
-    assert.deepStrictEqual(apply({ ...late, condition: { _tag: "IfMatch", revision: 9 } }, 2), {
-      _tag: "ConditionFailed",
-      key: "a",
-      revision: 1
-    })
-    assert.deepStrictEqual(apply({ ...late, key: "b", condition: { _tag: "IfMatch", revision: 1 } }, 3), {
-      _tag: "ConditionFailed",
-      key: "b",
-      revision: null
-    })
-    assert.deepStrictEqual(plain(instance.view().get("a")), { value: bytes("first"), revision: 1 })
+
+    const ifAbsent = instance.apply({ ...late, condition: { _tag: "IfAbsent" } }, atIndex(2))
+    assert.deepStrictEqual(ifAbsent, { _tag: "ConditionFailed", key: "a", revision: 1 })
+
+    const wrongRevision = instance.apply({ ...late, condition: { _tag: "IfMatch", revision: 9 } }, atIndex(3))
+    assert.deepStrictEqual(wrongRevision, { _tag: "ConditionFailed", key: "a", revision: 1 })
+
+    const missingKey = instance.apply(
+      { ...late, key: "b", condition: { _tag: "IfMatch", revision: 1 } },
+      atIndex(4)
+    )
+    assert.deepStrictEqual(missingKey, { _tag: "ConditionFailed", key: "b", revision: null })
+
+    assert.deepStrictEqual(valueAndRevision(instance.view().get("a")), { value: bytes("first"), revision: 1 })
   })
 
-  it("keeps no reference to a Node Buffer from which a command was decoded", () => {
+  it("a stored value does not change when the Buffer from which its command was decoded is overwritten", () => {
     const instance = Fixture.make()
     const put: KvCommand = { _tag: "Put", key: "a", value: bytes("kept") }
+    // Unlike that of a `Uint8Array`, the `slice` of a `Buffer` makes no copy.
     const payload = Buffer.from(machine.command.encode(put))
     instance.apply(machine.command.decode(payload) as KvCommand, metaAt(0))
     payload.fill(0)
     assert.deepStrictEqual(instance.view().get("a")?.value, bytes("kept"))
   })
+})
 
-  it("the chunks of a snapshot are bounded, and a value larger than a chunk survives", () => {
+describe("snapshots", () => {
+  it("no chunk exceeds the size limit, and a value that is larger than a chunk is restored", () => {
     const instance = Fixture.make()
-    const large = new Uint8Array(2 * KvSnapshot.maxChunkBytes + 17).map((_, at) => at % 251)
+    const large = new Uint8Array(2 * KvSnapshot.maxChunkBytes + 17).map((_, at) => patternByte(at))
     instance.apply({ _tag: "Put", key: "large", value: large }, metaAt(0))
     instance.apply({ _tag: "Put", key: "small", value: bytes("x") }, metaAt(1))
     const chunks = Array.from(instance.snapshot())
     assert.isAbove(chunks.length, 2)
     for (const chunk of chunks) assert.isAtMost(chunk.byteLength, KvSnapshot.maxChunkBytes)
-    const restored = Fixture.make()
-    restoreFrom(restored, chunks)
-    assert.deepStrictEqual(plain(restored.view().get("large")), { value: large, revision: 1 })
-    assert.deepStrictEqual(plain(restored.view().get("small")), { value: bytes("x"), revision: 2 })
+    const restored = restoredFrom(chunks)
+    assert.deepStrictEqual(valueAndRevision(restored.view().get("large")), { value: large, revision: 1 })
+    assert.deepStrictEqual(valueAndRevision(restored.view().get("small")), { value: bytes("x"), revision: 2 })
   })
 
-  it.each(sample(Array.from({ length: 60 }, (_, left) => left)))(
-    "a record that leaves %i bytes of its chunk is restored, and so is the next record",
-    (left) => {
-      // The header and the key take 39 bytes.
-      const value = new Uint8Array(KvSnapshot.maxChunkBytes - 39 - left).fill(left)
+  // The first record follows the 48 bytes of the snapshot's header and preamble. So these sizes move the
+  // boundary between two chunks through the end of the first record, and into the header of the second.
+  it.each(sample(Array.from({ length: 60 }, (_, shortfall) => shortfall)))(
+    "one or two records that are %i bytes smaller than a chunk are restored",
+    (shortfall) => {
+      const headerAndKeyBytes = RecordFormat.headerBytes + "a".length
+      const value = new Uint8Array(KvSnapshot.maxChunkBytes - headerAndKeyBytes - shortfall).fill(shortfall)
       const instance = Fixture.make()
       for (const [position, key] of ["a", "b"].entries()) {
         instance.apply({ _tag: "Put", key, value }, metaAt(position))
         const chunks = Array.from(instance.snapshot())
         for (const chunk of chunks) assert.isAtMost(chunk.byteLength, KvSnapshot.maxChunkBytes)
-        const restored = Fixture.make()
-        restoreFrom(restored, chunks)
+        const restored = restoredFrom(chunks)
         assert.strictEqual(restored.view().size, position + 1)
-        assert.deepStrictEqual(plain(restored.view().get(key)), { value, revision: position + 1 })
+        assert.deepStrictEqual(valueAndRevision(restored.view().get(key)), { value, revision: position + 1 })
       }
     }
   )
 
+  // A state of up to 2048 keys and 1 MiB is encoded at once. A larger one is encoded as its chunks are read.
   it.each([
     { what: "a small state", keys: 100, valueBytes: 100 },
     { what: "a state with many keys", keys: 5000, valueBytes: 10 },
@@ -166,85 +203,62 @@ describe("the machine", () => {
     const instance = Fixture.make()
     const write = (key: number, position: number) =>
       instance.apply(
-        { _tag: "Put", key: `k${key}`, value: new Uint8Array(valueBytes).fill(position % 251) },
+        { _tag: "Put", key: `k${key}`, value: new Uint8Array(valueBytes).fill(patternByte(position)) },
         metaAt(position)
       )
     for (let key = 0; key < keys; key++) write(key, key)
-    const before = Array.from(instance.snapshot())
-    const taken = instance.snapshot()
+    const readAtOnce = Array.from(instance.snapshot())
+
+    // Take a second snapshot, but overwrite every other key and delete one before reading it.
+    const unread = instance.snapshot()
     for (let key = 0; key < keys; key += 2) write(key, keys + key)
     instance.apply({ _tag: "Delete", key: "k1" }, metaAt(2 * keys))
-    const chunks = Array.from(taken)
-    assert.isTrue(Buffer.concat(chunks).equals(Buffer.concat(before)))
-    const restored = Fixture.make()
-    restoreFrom(restored, chunks)
+    const readLate = Array.from(unread)
+
+    assert.isTrue(Buffer.concat(readLate).equals(Buffer.concat(readAtOnce)))
+    const restored = restoredFrom(readLate)
     assert.strictEqual(restored.view().get("k0")?.revision, 1)
     assert.strictEqual(restored.view().size, keys)
   })
 
   if (includesSlow)
-    it("writes between the chunks of a snapshot do not change it, nor do writes to a machine that was restored from it", () => {
+    it("a snapshot is changed neither by writes while it is read, nor by writes after it is restored", () => {
       const rng = makeRng(7)
       const keys = scaled(4000, 1000)
       let position = 0
-      const write = (instance: ReturnType<typeof Fixture.make>, key: number) =>
-        instance.apply(
-          { _tag: "Put", key: `k${key}`, value: new Uint8Array(1000).fill(position % 251) },
-          metaAt(position++)
-        )
+      const write = (instance: Instance, key: number) => {
+        const value = new Uint8Array(1000).fill(patternByte(position))
+        instance.apply({ _tag: "Put", key: `k${key}`, value }, metaAt(position))
+        position += 1
+      }
       const instance = Fixture.make()
       for (let key = 0; key < keys; key++) write(instance, key)
-      const before = Buffer.concat(Array.from(instance.snapshot()))
+      const expected = Buffer.concat(Array.from(instance.snapshot()))
+
+      // Overwrite random keys after each chunk. The store must not reuse memory that the snapshot still
+      // needs.
       const taken: Array<Uint8Array> = []
       for (const chunk of instance.snapshot()) {
         taken.push(chunk)
         for (let writes = 0; writes < 2000; writes++) write(instance, rng.below(keys))
       }
-      assert.isTrue(Buffer.concat(taken).equals(before))
+      assert.isTrue(Buffer.concat(taken).equals(expected))
 
-      // As large as the pages in which a machine keeps what is written to it.
+      // A restored store leaves its records in the chunks, and must never write to those. Give the chunks the
+      // size of the pages that the store allocates and reuses itself (`RecordHeap.ts`), so that they look
+      // alike.
       const pageBytes = 64 * 1024
-      const chunks = Array.from({ length: Math.ceil(before.byteLength / pageBytes) }, (_, at) =>
-        Uint8Array.from(before.subarray(at * pageBytes, (at + 1) * pageBytes))
+      const chunks = Array.from({ length: Math.ceil(expected.byteLength / pageBytes) }, (_, at) =>
+        Uint8Array.from(expected.subarray(at * pageBytes, (at + 1) * pageBytes))
       )
-      const restored = Fixture.make()
-      restoreFrom(restored, chunks)
+      const restored = restoredFrom(chunks)
       for (let writes = 0; writes < 10 * keys; writes++) write(restored, writes % keys)
-      assert.isTrue(Buffer.concat(chunks).equals(before))
+      assert.isTrue(Buffer.concat(chunks).equals(expected))
     })
 
-  it("copies with the same contents have the same digest, whatever their history is", () => {
-    const digestOf = (copy: ReturnType<typeof Fixture.make>): number => {
-      const steps = copy.digest()
-      for (let step = 0; step < 10_000; step++) {
-        const digest = steps()
-        if (digest !== undefined) return digest
-      }
-      return assert.fail("it does not end")
-    }
-    const original = Fixture.make()
-    const put = (copy: typeof original, key: number, index: number, value = `${index}`) =>
-      copy.apply({ _tag: "Put", key: `key ${key}`, value: bytes(value) }, metaAt(index))
-    for (let index = 1; index <= 9000; index++) put(original, (index * 7) % 5000, index)
-    for (let key = 0; key < 4000; key++)
-      original.apply({ _tag: "Delete", key: `key ${key}` }, metaAt(9001 + key))
-    const restored = Fixture.make()
-    restoreFrom(restored, original.snapshot())
-    for (const copy of [original, restored])
-      for (let index = 20_000; index < 23_000; index++) put(copy, index % 4500, index)
-
-    assert.strictEqual(digestOf(original), digestOf(restored))
-    const before = digestOf(original)
-    const begun = original.digest()
-    put(original, 1, 30_000, "another value")
-    assert.notStrictEqual(digestOf(original), digestOf(restored))
-    // The digest is that of the state at its beginning.
-    let digest = begun()
-    while (digest === undefined) digest = begun()
-    assert.strictEqual(digest, before)
-  })
-
-  it("a second reading of a snapshot of many keys throws", () => {
+  it("reading a large snapshot a second time throws", () => {
+    // With more than 2048 keys, the chunks are encoded as they are read, and the store then reuses the
+    // memory.
     const instance = Fixture.make()
     for (let key = 0; key < 3000; key++) {
       const command = { _tag: "Put", key: `k${key}`, value: new Uint8Array(8) } as const
@@ -255,60 +269,87 @@ describe("the machine", () => {
     assert.throws(() => Array.from(taken), "A snapshot can be read only once")
   })
 
-  it("a small state is encoded immediately, and a larger one chunk by chunk, so that the event loop is not blocked", () => {
-    const encodeSmall = (keys: number, valueBytes: number) => {
+  // Encoding a larger state at once would block the event loop for too long.
+  it("a state is encoded at once only up to 2048 keys and 1 MiB, with the same bytes as chunk by chunk", () => {
+    /** The number of chunks that `encodeSmall` makes of such a state, or `undefined` if it declines. */
+    const chunksAtOnce = (keys: number, valueBytes: number) => {
       const store = new KvStore()
       for (let key = 0; key < keys; key++) store.put(`k${key}`, new Uint8Array(valueBytes), key + 1)
-      const chunks = KvSnapshot.encodeSmall(store.current, new Uint8Array())
+      const noPreamble = new Uint8Array()
+      const chunks = KvSnapshot.encodeSmall(store.current, noPreamble)
       if (chunks === undefined) return undefined
-      const asked = Array.from(KvSnapshot.encode(store.fork(), new Uint8Array()))
-      assert.isTrue(Buffer.concat(chunks).equals(Buffer.concat(asked)))
+      const chunkByChunk = Array.from(KvSnapshot.encode(store.fork(), noPreamble))
+      assert.isTrue(Buffer.concat(chunks).equals(Buffer.concat(chunkByChunk)))
       return chunks.length
     }
-    assert.strictEqual(encodeSmall(0, 0), 1)
-    assert.deepStrictEqual([encodeSmall(2048, 256), encodeSmall(2049, 256)], [3, undefined])
-    // The header and the key of a record take 40 bytes.
-    assert.deepStrictEqual([encodeSmall(8, 128 * 1024 - 40), encodeSmall(8, 128 * 1024 - 39)], [5, undefined])
+    assert.strictEqual(chunksAtOnce(0, 0), 1)
+
+    // The limit on keys. These take about 600 KiB, and a chunk has 256 KiB.
+    assert.strictEqual(chunksAtOnce(2048, 256), 3)
+    assert.isUndefined(chunksAtOnce(2049, 256))
+
+    // The limit on bytes. Eight records of 128 KiB fill four chunks, and the header and the keys need a
+    // fifth.
+    const valueBytes = 128 * 1024 - RecordFormat.headerBytes - "k0".length
+    assert.strictEqual(chunksAtOnce(8, valueBytes), 5)
+    assert.isUndefined(chunksAtOnce(8, valueBytes + 1))
   })
 
   describe("a snapshot with the keys a and b", () => {
-    // The header and the preamble take 48 bytes, a record 39, and a key 3.
-    const [secondRecord, firstKey] = [48 + 39, 48 + 2 * 39]
-    const whole = () => {
+    // The offsets in this snapshot. Its header and its preamble take 24 bytes each, and its values are empty.
+    const recordBytes = RecordFormat.headerBytes + "a".length
+    const firstRecordAt = 48
+    const secondRecordAt = firstRecordAt + recordBytes
+    const sortedKeysAt = secondRecordAt + recordBytes
+
+    const validSnapshot = () => {
       const original = Fixture.make()
-      for (const [at, key] of ["a", "b"].entries())
-        original.apply({ _tag: "Put", key, value: bytes("") }, metaAt(at))
+      for (const [position, key] of ["a", "b"].entries())
+        original.apply({ _tag: "Put", key, value: bytes("") }, metaAt(position))
       return Buffer.concat(Array.from(original.snapshot()))
     }
     const assertRefused = (chunks: ReadonlyArray<Uint8Array>, reason: RegExp) =>
-      assert.throws(() => restoreFrom(Fixture.make(), chunks), Schema.SchemaError, reason)
+      assert.throws(() => restoredFrom(chunks), Schema.SchemaError, reason)
 
     it("is refused if a key has two records", () => {
-      assertRefused([whole().copyWithin(secondRecord, 48, secondRecord)], /the key "[ab]" has two records/)
+      const snapshot = validSnapshot()
+      // Overwrite the second record with the first.
+      snapshot.copyWithin(secondRecordAt, firstRecordAt, secondRecordAt)
+      assertRefused([snapshot], /the key "[ab]" has two records/)
     })
 
-    it.each([1.5, -1, NaN])("is refused if its header announces %d keys", (size) => {
-      const snapshot = whole()
-      snapshot.writeDoubleLE(size)
+    it.each([1.5, -1, NaN])("is refused if its header announces %d keys", (keyCount) => {
+      const snapshot = validSnapshot()
+      // The number of keys is the first field.
+      snapshot.writeDoubleLE(keyCount)
       assertRefused([snapshot], /invalid number of keys/)
     })
 
-    it("is restored with empty chunks between its parts and at its end, and keeps none of them", () => {
-      const [snapshot, reading] = [whole(), new KvSnapshot.Decoder()]
+    it("is restored despite empty chunks in the middle and at the end, and the store keeps none of those", () => {
+      const snapshot = validSnapshot()
+      const decoder = new KvSnapshot.Decoder()
       const empty = new Uint8Array()
-      for (const chunk of [snapshot.subarray(0, 40), empty, snapshot.subarray(40), empty]) reading.add(chunk)
-      const { current } = reading.finish()
+      const inPreamble = 40
+      const chunks = [snapshot.subarray(0, inPreamble), empty, snapshot.subarray(inPreamble), empty]
+      for (const chunk of chunks) decoder.add(chunk)
+      const { current } = decoder.finish()
       assert.strictEqual(current.size, 2)
-      for (const { bytes } of current.index.keptPages) assert.isAbove(bytes.byteLength, 0)
+      // The store keeps the chunks that contain its records as its pages.
+      for (const page of current.index.keptPages) assert.isAbove(page.bytes.byteLength, 0)
     })
 
-    it("is refused if a third key follows", () => {
-      assertRefused([Buffer.concat([whole(), Uint8Array.of(1, 0), bytes("c")])], /the key "c" has no record/)
+    it("is refused if its sorted keys include a third one, which has no record", () => {
+      // Each of the sorted keys follows its length, which is a little-endian uint16.
+      assertRefused(
+        [Buffer.concat([validSnapshot(), Uint8Array.of(1, 0), bytes("c")])],
+        /the key "c" has no record/
+      )
     })
 
-    it("is refused if a key is larger than a leaf of the key order", () => {
-      const snapshot = Buffer.concat([whole(), new Uint8Array(20_000)])
-      snapshot.writeUInt16LE(20_000, firstKey)
+    it("is refused if one of its sorted keys is too large for the index of keys", () => {
+      // The index keeps the keys in leaves of 16 KiB (`KeyLeaf.ts`), so this one fits into none.
+      const snapshot = Buffer.concat([validSnapshot(), new Uint8Array(20_000)])
+      snapshot.writeUInt16LE(20_000, sortedKeysAt)
       assertRefused([snapshot], /this one is 20000/)
     })
   })
@@ -319,16 +360,64 @@ describe("the machine", () => {
     const whole = Array.from(original.snapshot())[0]!
     const instance = Fixture.make()
     instance.apply({ _tag: "Put", key: "own", value: bytes("mine") }, metaAt(0))
+
+    // Truncated at each byte.
     for (let length = 0; length < whole.byteLength; length++) {
       assert.throws(() => restoreFrom(instance, [whole.subarray(0, length)]), Schema.SchemaError)
     }
+
+    // Additional bytes in a chunk of their own.
     assert.throws(() => restoreFrom(instance, [whole, whole]), Schema.SchemaError)
+
+    // Additional bytes, wherever the boundary between two chunks is.
     const thrice = Buffer.concat([whole, whole, whole])
     for (let cut = 0; cut < thrice.byteLength; cut++) {
       const chunks = [thrice.subarray(0, cut), thrice.subarray(cut)]
       assert.throws(() => restoreFrom(instance, chunks), Schema.SchemaError)
     }
+
     assert.strictEqual(instance.view().get("own")?.revision, 1)
     assert.strictEqual(instance.view().size, 1)
+  })
+})
+
+describe("the digest", () => {
+  /**
+   * A digest is computed in steps. Each call of `step` returns `undefined`, until the last returns the
+   * digest.
+   */
+  const finishDigest = (step: () => number | undefined): number => {
+    for (let steps = 0; steps < 10_000; steps++) {
+      const digest = step()
+      if (digest !== undefined) return digest
+    }
+    return assert.fail("the computation of the digest does not end")
+  }
+  const digestOf = (instance: Instance) => finishDigest(instance.digest())
+
+  it("depends only on the contents that the store has when the computation begins", () => {
+    const put = (instance: Instance, key: number, position: number, value = `${position}`) =>
+      instance.apply({ _tag: "Put", key: `key ${key}`, value: bytes(value) }, metaAt(position))
+
+    // The original writes 5000 keys in a scattered order, most of them twice, and deletes 4000 again. A
+    // restored instance has the same contents, but not the memory layout that those commands have left
+    // behind.
+    const original = Fixture.make()
+    for (let position = 1; position <= 9000; position++) put(original, (position * 7) % 5000, position)
+    for (let key = 0; key < 4000; key++)
+      original.apply({ _tag: "Delete", key: `key ${key}` }, metaAt(9001 + key))
+    const restored = restoredFrom(original.snapshot())
+
+    // After the same further writes, which create some keys and overwrite others, their digests are equal.
+    for (const instance of [original, restored])
+      for (let position = 20_000; position < 23_000; position++) put(instance, position % 4500, position)
+    assert.strictEqual(digestOf(original), digestOf(restored))
+
+    // One more write changes the digest, but not the result of a computation that began before it.
+    const digestBeforeWrite = digestOf(original)
+    const begunBeforeWrite = original.digest()
+    put(original, 1, 30_000, "another value")
+    assert.notStrictEqual(digestOf(original), digestOf(restored))
+    assert.strictEqual(finishDigest(begunBeforeWrite), digestBeforeWrite)
   })
 })

@@ -1,4 +1,10 @@
-/** The codecs of queries and answers, and the slab from which their bytes are allocated. */
+/**
+ * Tests the hand-written codecs of the query `Get` and its answer, and the `ByteSlab` from which the codecs
+ * allocate.
+ *
+ * A _slab_ is a large buffer that is handed out in small parts, which is faster than allocating each of them.
+ * Its risks are that two parts overlap, and that a small part keeps a large buffer in memory.
+ */
 import { ByteSlab } from "@effect-raft/core/internal/util/ByteSlab"
 import * as KeyCodecs from "../../src/internal/machine/KeyCodecs.ts"
 import { Entry, Key } from "../../src/internal/store/Entry.ts"
@@ -7,75 +13,96 @@ import * as Schema from "effect/Schema"
 import { created } from "../support/Records.ts"
 import type { Put } from "../../src/internal/machine/KeyCommand.ts"
 
-describe("the codec of queries", () => {
-  it.prop("decodes encoded queries", [Schema.Struct({ key: Key })], ([query]) => {
+describe("the codecs of Get", () => {
+  it.prop("a query is the same after encoding and decoding", [Schema.Struct({ key: Key })], ([query]) => {
     assert.deepStrictEqual(KeyCodecs.get.decode(KeyCodecs.get.encode(query)), query)
   })
 
-  it.prop("decodes encoded answers", [Schema.NullOr(Entry)], ([answer]) => {
+  it.prop("an answer is the same after encoding and decoding", [Schema.NullOr(Entry)], ([answer]) => {
     assert.deepStrictEqual(KeyCodecs.entry.decode(KeyCodecs.entry.encode(answer)), answer)
   })
 
-  it.prop("refuses invalid bytes", [Schema.Uint8Array], ([bytes]) => {
-    for (const { decode, encode } of [KeyCodecs.get, KeyCodecs.entry] as const) {
-      let decoded: unknown
-      try {
-        decoded = decode(bytes)
-      } catch (error) {
-        assert.isTrue(Schema.isSchemaError(error), String(error))
-        continue
+  it.prop(
+    "random bytes either throw a SchemaError, or decode to something that encodes to the same bytes",
+    [Schema.Uint8Array],
+    ([bytes]) => {
+      for (const { decode, encode } of [KeyCodecs.get, KeyCodecs.entry] as const) {
+        let decoded: unknown
+        try {
+          decoded = decode(bytes)
+        } catch (error) {
+          assert.isTrue(Schema.isSchemaError(error), String(error))
+          continue
+        }
+        assert.deepStrictEqual(Array.from(encode(decoded as never)), Array.from(bytes))
       }
-      assert.deepStrictEqual(Array.from(encode(decoded as never)), Array.from(bytes))
     }
-  })
+  )
 
-  it("returns a value that the caller may change, and that keeps at most a few kilobytes in memory", () => {
-    const frame = new Uint8Array(256 * 1024)
+  describe("decoded values", () => {
+    /** The size of the slab for decoded values. A value of more than an eighth of it gets its own buffer. */
+    const valueSlabBytes = 8 * 1024
     const lengths = [0, 3, 64, 256, 1024, 1025, 9000]
-    const values = lengths.map((length, revision) => {
-      const answer = created("key", new Uint8Array(length).fill(revision + 1), revision + 1)
-      const encoded = KeyCodecs.entry.encode(answer)
-      frame.set(encoded)
-      const decoded = KeyCodecs.entry.decode(frame.subarray(0, encoded.byteLength))
-      return decoded !== null && "value" in decoded ? decoded.value : assert.fail("no entry")
-    })
-    frame.fill(0xff)
-    for (const value of values) {
-      assert.isAtMost(value.buffer.byteLength, Math.max(8 * 1024, value.byteLength))
-      const before = values.map((other) => (other === value ? undefined : Array.from(other)))
-      const mine = Array.from(value)
-      value.fill(0xee)
-      assert.deepStrictEqual(
-        values.map((other) => (other === value ? undefined : Array.from(other))),
-        before
-      )
-      value.set(mine)
+    /** Each value is filled with a byte of its own, so that the values can be told apart. */
+    const originalValue = (index: number) => new Uint8Array(lengths[index]!).fill(index + 1)
+
+    /**
+     * Decodes one answer for each of `lengths` from the same large buffer, as from a connection's receive
+     * buffer, and overwrites that buffer afterwards. Returns the decoded values.
+     */
+    const decodeFromReusedBuffer = () => {
+      const receiveBuffer = new Uint8Array(256 * 1024)
+      const values = lengths.map((_, index) => {
+        const revision = index + 1
+        const encoded = KeyCodecs.entry.encode(created("key", originalValue(index), revision))
+        receiveBuffer.set(encoded)
+        const decoded = KeyCodecs.entry.decode(receiveBuffer.subarray(0, encoded.byteLength))
+        return decoded?.value ?? assert.fail("no entry")
+      })
+      receiveBuffer.fill(0xff)
+      return values
     }
-    assert.deepStrictEqual(
-      values.map((value, at) => [value.byteLength, value.every((byte) => byte === at + 1)]),
-      lengths.map((length) => [length, true])
-    )
+
+    it("a value keeps at most 8 KiB in memory, or its own size if that is larger", () => {
+      for (const value of decodeFromReusedBuffer())
+        assert.isAtMost(value.buffer.byteLength, Math.max(valueSlabBytes, value.byteLength))
+    })
+
+    it("a value does not change when the receive buffer or another value is overwritten", () => {
+      const values = decodeFromReusedBuffer()
+      const originals = lengths.map((_, index) => originalValue(index))
+      assert.deepStrictEqual(values, originals)
+      for (const [index, value] of values.entries()) {
+        value.fill(0xee)
+        assert.deepStrictEqual(values.toSpliced(index, 1), originals.toSpliced(index, 1))
+        value.set(originals[index]!)
+      }
+      assert.deepStrictEqual(values, originals)
+    })
   })
 })
 
+// Multiplying by a prime scatters the sizes in these tests. They lie on both sides of 8 KiB, above which a
+// part gets a buffer of its own.
 describe("the slab", () => {
-  it("returns chunks of any size that do not overlap", () => {
+  it("returns parts of any size that do not overlap", () => {
     const slab = new ByteSlab()
-    const chunks = Array.from({ length: 500 }, (_, i) => ({
-      chunk: slab.take((i * 7919) % 12_000),
-      byte: i % 251
+    const parts = Array.from({ length: 500 }, (_, index) => ({
+      part: slab.take((index * 7919) % 12_000),
+      marker: index % 251
     }))
-    for (const { byte, chunk } of chunks) chunk.fill(byte)
-    for (const { byte, chunk } of chunks) assert.isTrue(chunk.every((found) => found === byte))
+    for (const { marker, part } of parts) part.fill(marker)
+    for (const { marker, part } of parts) assert.isTrue(part.every((byte) => byte === marker))
   })
 
   it("does not change encoded commands when others are encoded", () => {
-    const put = (i: number): Put => ({
-      key: `k${i}`,
-      value: new Uint8Array((i * 977) % 9000).fill(i),
-      ...(i % 2 === 0 ? {} : { condition: { _tag: "IfMatch", revision: i } })
+    const put = (index: number): Put => ({
+      key: `k${index}`,
+      value: new Uint8Array((index * 977) % 9000).fill(index),
+      ...(index % 2 === 0 ? {} : { condition: { _tag: "IfMatch", revision: index } })
     })
-    const encoded = Array.from({ length: 200 }, (_, i) => KeyCodecs.put.encode(put(i)))
-    for (const [i, bytes] of encoded.entries()) assert.deepStrictEqual(KeyCodecs.put.decode(bytes), put(i))
+    const encoded = Array.from({ length: 200 }, (_, index) => KeyCodecs.put.encode(put(index)))
+    for (const [index, bytes] of encoded.entries())
+      assert.deepStrictEqual(KeyCodecs.put.decode(bytes), put(index))
   })
 })

@@ -1,6 +1,7 @@
 /**
- * Limits that keep a single request cheap are checked by the node, whichever API the request has come
- * through.
+ * Tests limits that keep a single request or option from making a node slow or exhausting its memory. They
+ * are in the state machine and its codecs, so they hold whichever API a request comes through. The tests call
+ * those directly, without a node.
  */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import { assert, it } from "@effect/vitest"
@@ -14,16 +15,20 @@ import { Watches } from "../../src/internal/watch/Watches.ts"
 import * as Fixture from "../../../../tests/support/fixtures/KvFixture.ts"
 import { KvState, structure } from "../../src/internal/machine/KvState.ts"
 
+/** 2731 characters of 3 bytes are 8193 bytes, which is one more than a bound may have. */
 const range = { from: "\uffff".repeat(2731), to: null }
 const tooLong = /a range bound is 8193 bytes/
 
-it("a bound that is too long is refused in a transaction, a query and a watch", () => {
+it("a transaction or a query with a range bound that is too long cannot be encoded", () => {
+  const { command, query } = Fixture.machine
   const txn = { _tag: "Txn", if: [], then: [{ _tag: "Delete", range, previous: false }], else: [] } as const
-  const { command } = Fixture.machine
   assert.throws(() => command.encode(txn), tooLong)
-  const query = { _tag: "Range", range }
-  assert.throws(() => Fixture.machine.query.encode(query), tooLong)
-  // As a client without these checks encodes it.
+  const rangeQuery = { _tag: "Range", range }
+  assert.throws(() => query.encode(rangeQuery), tooLong)
+})
+
+it("the state machine refuses a watch with a range bound that is too long", () => {
+  // The real client would refuse to encode the request. This one has the same `Watch`, but without the limit.
   class Unchecked extends StateMachine.Service<Unchecked>()("Unchecked", {
     state: structure,
     initial: () => new KvState(0),
@@ -43,10 +48,14 @@ it("a bound that is too long is refused in a transaction, a query and a watch", 
   assert.throws(() => Fixture.make().subscribe(request, () => {}), tooLong)
 })
 
-it("a command with many changes wakes a watch a bounded number of times, and each watch gets its changes once", () => {
+it("a command with many changes causes a bounded number of wake-ups, and each watch gets its changes once", () => {
   const store = new KvStore()
+  // The change history is large enough for all changes of this test.
   const watches = new Watches(store, 8 * 1024 * 1024)
   const keyOf = (at: number) => `k/${String(at).padStart(4, "0")}`
+  // The node looks up the matching watches only for the first 128 changes of a command (`maxLookups`). It
+  // then wakes each watch once, to search the rest itself. These ranges lie before, after and across that
+  // boundary.
   const ranges = [
     { prefix: "k/" },
     keyOf(5),
@@ -64,22 +73,35 @@ it("a command with many changes wakes a watch a bounded number of times, and eac
         entries: "None",
         previous: false
       },
-      () => void (wakeUps += 1)
+      () => {
+        wakeUps += 1
+      }
     )
   )
+
+  // Two commands write 1000 keys each. All writes of a command have the same revision.
   for (const revision of [1, 2])
     for (let at = 0; at < 1000; at++) store.put(keyOf(at), Uint8Array.of(1), revision)
+  // One wake-up for each matching change would make more than 2000.
   assert.isBelow(wakeUps, 400)
 
-  const received = subscriptions.map((subscription) =>
-    Array.from({ length: 10 }, () => subscription.next()).flatMap((bytes) => {
-      const item = bytes && WatchCodec.decode(bytes)
-      return item?._tag === "Changes" && item.changes.length > 0 ? [item.changes.length] : []
-    })
-  )
+  /** Reads a watch to its end, and returns the number of changes in each item that has any. */
+  const readChangeCounts = (subscription: (typeof subscriptions)[number]) => {
+    const counts: Array<number> = []
+    // While a watch searches, it may return nothing although it has more. Ten calls are enough here.
+    for (let call = 0; call < 10; call++) {
+      const bytes = subscription.next()
+      if (bytes === undefined) continue
+      const item = WatchCodec.decode(bytes)
+      if (item._tag === "Changes" && item.changes.length > 0) counts.push(item.changes.length)
+    }
+    return counts
+  }
+  // For each of `ranges`, there is one item per command, with all keys that the command wrote in the range.
+  const received = subscriptions.map(readChangeCounts)
   assert.deepStrictEqual(received, [[1000, 1000], [1, 1], [1, 1], [1, 1], [100, 100], []])
 })
 
-it("a history that could not be allocated is refused before a node starts", () => {
+it("a change history that is too large to allocate is refused before a node starts", () => {
   assert.throws(() => KvMachine.withHistory(Number.MAX_SAFE_INTEGER), /expected 0 to 1 GiB/)
 })
