@@ -1,5 +1,7 @@
 /**
- * A common client interface for the benchmarked systems: a put, and a read of a given kind.
+ * Gives the load generator one interface, a _driver_, for every protocol that it measures: etcd's gRPC API
+ * (served by etcd or by us), etcd's JSON gateway, our HTTP API, and our native client. The two drivers that
+ * use HTTP are in `PlainHttp.ts`.
  */
 import * as EtcdCalls from "@effect-raft/cost/EtcdCalls"
 import * as Table from "@effect-raft/etcd/internal/protocol/Table"
@@ -20,38 +22,55 @@ export interface Driver {
     key: string,
     consistency: "linearizable" | "stale"
   ) => Effect.Effect<unknown, { readonly message: string }>
-  /** A put as Kubernetes sends it. */
+  /** Puts the key in a conditional transaction, as Kubernetes does. Only the gRPC driver has this. */
   readonly txn?: Driver["put"]
-  /** Whether this is what `get` answers where there is no such key. */
+  /** Whether this result of `get` means "there is no such key". Each protocol says that differently. */
   readonly isNothing: (answer: unknown) => boolean
 }
 
-/** One instance of the client library for `spec.clients` callers, until the scope closes. */
+/**
+ * Creates one instance of the client library for `spec.protocol`, which `spec.clients` concurrent callers
+ * will share. Its connections close with the scope.
+ */
 export const make = (spec: LoadSpec): Effect.Effect<Driver, BenchFailed, Scope.Scope> => {
   switch (spec.protocol) {
     case "etcd":
-      return etcd(spec)
+      return makeEtcdDriver(spec)
     case "gateway":
-      return PlainHttp.gateway(spec.endpoints[0]!)
+      return PlainHttp.makeGatewayDriver(spec.endpoints[0]!)
     case "http":
-      return PlainHttp.ours(spec.endpoints[0]!)
+      return PlainHttp.makeHttpDriver(spec.endpoints[0]!)
     case "native":
-      return native(spec)
+      return makeNativeDriver(spec)
   }
 }
 
-/** What is wrong with this answer to `get` for a key that was written, if anything. */
+/**
+ * Returns an error message if the answer says that a key is missing, and otherwise `undefined`. The load
+ * generator writes all keys before it reads any, so a missing key is a bug in the measured system.
+ */
 export const validateAnswer = (driver: Driver, answer: unknown): string | undefined =>
   driver.isNothing(answer) ? "A key that was written was not found" : undefined
 
-const maxConnections = 8
+// The gRPC driver opens one HTTP/2 connection for every `clientsPerConnection` callers, up to a maximum.
 const clientsPerConnection = 32
+const maxConnections = 8
+
+/** A gRPC call that takes longer than this fails, and the driver moves on to the next endpoint. */
 const timeoutMillis = 5000
-const [notEqual, modRevision] = [3, 2]
-/** Only the count of a `RangeResponse`, because decoding all of it would slow the generator down. */
+
+/** `Compare.CompareResult.NOT_EQUAL` in etcd's protocol. */
+const notEqual = 3
+/** `Compare.CompareTarget.MOD` in etcd's protocol: the revision at which the key was last modified. */
+const modRevision = 2
+
+/**
+ * Decodes only field 4 of a `RangeResponse`, the number of keys found. Decoding the whole response would slow
+ * the load generator down.
+ */
 const rangeCount = Table.codec(Table.message("RangeCount", { count: [4, Table.int] }))
 
-const etcd = ({ clients, endpoints }: LoadSpec) =>
+const makeEtcdDriver = ({ clients, endpoints }: LoadSpec) =>
   Effect.map(
     EtcdCalls.connect({
       endpoints,
@@ -60,9 +79,10 @@ const etcd = ({ clients, endpoints }: LoadSpec) =>
     }),
     (call): Driver => ({
       put: (key, value) => call("Put", { key: Buffer.from(key), value }),
-      // The comparison holds, so the key is put; otherwise it would be read.
-      txn: (text, value) => {
-        const key = Buffer.from(text)
+      // "If the key's last modification is not revision 1, put it; otherwise read it." Revision 1 is that of
+      // the empty store, so the comparison always holds, and the key is always put.
+      txn: (keyText, value) => {
+        const key = Buffer.from(keyText)
         return call("Txn", {
           compare: [
             { result: notEqual, target: modRevision, key, target_union: { _tag: "mod_revision", value: 1 } }
@@ -80,39 +100,42 @@ const etcd = ({ clients, endpoints }: LoadSpec) =>
     })
   )
 
-/** Like a put of etcd, one whose reply is lost is not sent again. */
-const native = ({ endpoints, stallTimeoutMillis }: LoadSpec) =>
-  Effect.tap(
-    overKv(
-      NodeRaft.layerClient(KvMachine, {
-        endpoints,
-        queryAt: "leader",
-        exactlyOnce: false,
-        ...(stallTimeoutMillis !== undefined && { stallTimeout: stallTimeoutMillis })
-      })
-    ),
-    connected
-  )
+/**
+ * The driver for our native client. It turns `exactlyOnce` off to match etcd, where a put whose reply is lost
+ * is not sent again.
+ */
+const makeNativeDriver = ({ endpoints, stallTimeoutMillis }: LoadSpec) => {
+  const client = NodeRaft.layerClient(KvMachine, {
+    endpoints,
+    queryAt: "leader",
+    exactlyOnce: false,
+    ...(stallTimeoutMillis !== undefined && { stallTimeout: stallTimeoutMillis })
+  })
+  return Effect.tap(buildKvDriver(client), connectNow)
+}
 
 /**
- * A client connects when it is first asked. That thousands do so at once, from one process, is not what is
- * measured.
+ * Makes the native client connect, by sending a read whose result is ignored. The client connects only on its
+ * first call. Without this read, all clients of a load, possibly thousands in one process, would connect at
+ * once when the load begins, which is not what we want to measure.
  */
-const connected = (driver: Driver) =>
+const connectNow = (driver: Driver) =>
   Effect.mapError(driver.get("any", "stale"), ({ message }) => new BenchFailed({ message }))
 
-const overKv = (layer: Layer.Layer<KvMachine, { readonly message: string }>) =>
-  Layer.build(Layer.fresh(Layer.provide(Kv.layer, layer))).pipe(
+/** Builds a `Kv` service on top of `client`. `Layer.fresh` keeps drivers from sharing one instance. */
+const buildKvDriver = (client: Layer.Layer<KvMachine, { readonly message: string }>) =>
+  Layer.build(Layer.fresh(Layer.provide(Kv.layer, client))).pipe(
     Effect.flatMap((context) => Effect.provide(Kv, context)),
-    Effect.map(ofKv),
+    Effect.map(toDriver),
     Effect.mapError((error) => new BenchFailed({ message: error.message }))
   )
 
-const ofKv = (kv: Kv["Service"]): Driver => ({
+const toDriver = (kv: Kv["Service"]): Driver => ({
   put: kv.put,
   get: (key, consistency) => kv.get(key, consistency === "stale" ? stale : linearizable),
   isNothing: (entry) => Option.isOption(entry) && Option.isNone(entry)
 })
 
+// The options of `kv.get` are constants, so that a read does not allocate them.
 const stale = { consistency: "stale" } as const
 const linearizable = { consistency: "linearizable" } as const

@@ -1,6 +1,10 @@
 /**
- * The load generator. For each `LoadSpec` on its standard input, it writes the keys that reads will look for,
- * runs the clients, and reports the figures. It ends with its input.
+ * The load generator: the process in which the clients of a key-value benchmark run. `LoadRun.ts` starts it,
+ * by way of `LoadProcess.ts`.
+ *
+ * Each line on its standard input is a `LoadSpec`, which describes one load. The generator runs that load,
+ * and reports its progress and its results as `LoadProgress` lines on its standard output. If a load fails,
+ * it reports that, and waits for the next line. It exits when its standard input is closed.
  */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -17,102 +21,128 @@ const report = (progress: LoadProgress): void => {
   process.stdout.write(`${encodeProgress(progress)}\n`)
 }
 
+/** The total time that this process has spent in garbage collections so far. */
 let gcMillis = 0
 new NodePerfHooks.PerformanceObserver((list) => {
   for (const { duration } of list.getEntries()) gcMillis += duration
 }).observe({ entryTypes: ["gc"] })
 
-const keyOf = (number: number): string => `key-${String(number).padStart(8, "0")}`
-
-/** A prime, so that a key gets a different size each time. */
-const sizeCount = 97
-
-/** The sizes are shuffled, the same way for every system. */
-const makeValues = ({ valueBytes, maxValueBytes = valueBytes }: LoadSpec): ReadonlyArray<Uint8Array> => {
-  const largest = new Uint8Array(maxValueBytes).map((_, at) => (at * 131) % 251)
-  const stepBytes = (maxValueBytes - valueBytes) / (sizeCount - 1)
-  return Array.from({ length: sizeCount }, (_, at) =>
-    largest.subarray(0, valueBytes + Math.round(((at * 37) % sizeCount) * stepBytes))
-  )
-}
-
-const load = Effect.fnUntraced(function* (spec: LoadSpec) {
-  const { connections = 1 } = spec
-  const connect = Drivers.make({ ...spec, clients: Math.ceil(spec.clients / connections) })
-  const drivers = yield* Effect.replicateEffect(connect, connections, { concurrency: 64 })
-  const driver = drivers[0]!
-  const values = makeValues(spec)
-  if (spec.operation !== "put") yield* writeKeys(driver, spec, values[0]!)
-  if (spec.operation === "fill") return { operations: spec.keys }
-  let startedAt = usage()
-  const result = yield* ClosedLoop.run({
-    ...spec,
-    operation: operationOf(drivers, spec, values),
-    validateAnswer: (answer) => Drivers.validateAnswer(driver, answer),
-    onBegin: () => {
-      startedAt = usage()
-      report({ _tag: "Begun" })
-    }
-  })
-  const endedAt = usage()
-  const operations = Math.max(1, result.operations)
-  return {
-    ...ClosedLoop.figuresOf(result),
-    clientCpuMicrosPerOp: (endedAt.cpuMicros - startedAt.cpuMicros) / operations,
-    clientGcShare: (endedAt.gcMillis - startedAt.gcMillis) / (endedAt.busyMillis - startedAt.busyMillis),
-    operations: result.operations
-  }
-})
-
-const usage = () => {
+/** The running totals of this process. `busyMillis` is the time in which its event loop was not idle. */
+const readUsage = () => {
   const { system, user } = process.cpuUsage()
   return { cpuMicros: system + user, gcMillis, busyMillis: performance.eventLoopUtilization().active }
 }
 
-const writers = 64
+/**
+ * Runs one load, and returns its figures together with the number of operations that succeeded. The figures
+ * include what the load has cost this process after the warm-up.
+ */
+const runLoad = Effect.fnUntraced(function* (spec: LoadSpec) {
+  const { connections = 1 } = spec
+  const connect = Drivers.make({ ...spec, clients: Math.ceil(spec.clients / connections) })
+  const drivers = yield* Effect.replicateEffect(connect, connections, { concurrency: 64 })
+  const firstDriver = drivers[0]!
+  const values = makeValues(spec)
 
-const writeKeys = (driver: Drivers.Driver, { keys }: LoadSpec, value: Uint8Array) =>
-  Effect.forEach(
-    Array.from({ length: keys }, (_, at) => at),
-    (at) => driver.put(keyOf(at), value),
-    {
-      concurrency: writers,
-      discard: true
+  // Every operation except a plain put expects its key to exist. For a fill, writing the keys is all there is
+  // to do.
+  if (spec.operation !== "put") yield* writeAllKeys(firstDriver, spec, values[0]!)
+  if (spec.operation === "fill") return { operations: spec.keys }
+
+  let before = readUsage()
+  const result = yield* ClosedLoop.run({
+    ...spec,
+    operation: makeOperation(drivers, spec, values),
+    validateAnswer: (answer) => Drivers.validateAnswer(firstDriver, answer),
+    // The warm-up is over, so the measurement starts here.
+    onBegin: () => {
+      before = readUsage()
+      report({ _tag: "Begun" })
     }
+  })
+  const after = readUsage()
+  return {
+    ...ClosedLoop.figuresOf(result),
+    clientCpuMicrosPerOp: (after.cpuMicros - before.cpuMicros) / Math.max(1, result.operations),
+    clientGcShare: (after.gcMillis - before.gcMillis) / (after.busyMillis - before.busyMillis),
+    operations: result.operations
+  }
+})
+
+const keyOf = (number: number): string => `key-${String(number).padStart(8, "0")}`
+
+/**
+ * The number of values that the puts cycle through while they also cycle through the keys. It is a prime, so
+ * that the two cycles don't line up, and a key gets a value of a different size each time.
+ */
+const valueCount = 97
+
+// Stepping through a range by a prime, modulo its length, visits it in a scattered order. Unlike a random
+// order, that is the same for every measured system.
+const sizeStride = 37
+const keyStride = 7919
+
+/**
+ * Returns the values for the puts. Their sizes are evenly spaced from `valueBytes` to `maxValueBytes`, and
+ * shuffled.
+ */
+const makeValues = ({ valueBytes, maxValueBytes = valueBytes }: LoadSpec): ReadonlyArray<Uint8Array> => {
+  // Each value is a prefix of this one, whose bytes are an arbitrary pattern.
+  const largest = new Uint8Array(maxValueBytes).map((_, index) => (index * 131) % 251)
+  const stepBytes = (maxValueBytes - valueBytes) / (valueCount - 1)
+  return Array.from({ length: valueCount }, (_, index) => {
+    const steps = (index * sizeStride) % valueCount
+    return largest.subarray(0, valueBytes + Math.round(steps * stepBytes))
+  })
+}
+
+const writeAllKeys = (driver: Drivers.Driver, { keys }: LoadSpec, value: Uint8Array) =>
+  Effect.forEach(
+    Array.from({ length: keys }, (_, number) => number),
+    (number) => driver.put(keyOf(number), value),
+    { concurrency: 64, discard: true }
   )
 
-const operationOf = (
+/**
+ * Returns the function that `ClosedLoop` calls for each operation, with the number of the client that sends
+ * it. All clients take their keys and values from one shared sequence.
+ */
+const makeOperation = (
   drivers: ReadonlyArray<Drivers.Driver>,
   { keys, operation }: LoadSpec,
   values: ReadonlyArray<Uint8Array>
 ) => {
-  let count = 0
-  // Spread over the keys, the same way for every system; made before, for it is the clients that are
-  // measured.
-  const sequence = Array.from({ length: keys }, (_, at) => keyOf((at * 7919) % keys))
-  const nextKey = () => sequence[count++ % keys]!
-  const currentValue = () => values[count % values.length]!
-  const makeDriver = (client: number) => drivers[client % drivers.length]!
-  const put = (client: number) => makeDriver(client).put(nextKey(), currentValue())
-  const get = (client: number, consistency: "linearizable" | "stale") =>
-    makeDriver(client).get(nextKey(), consistency)
+  // The keys are formatted in advance, so that formatting them does not count towards the clients' CPU time.
+  const keySequence = Array.from({ length: keys }, (_, index) => keyOf((index * keyStride) % keys))
+  /** The number of operations that all clients together have begun. `nextKey` increments it. */
+  let begun = 0
+  const nextKey = () => {
+    const key = keySequence[begun % keys]!
+    begun += 1
+    return key
+  }
+  const currentValue = () => values[begun % values.length]!
+  const driverOf = (client: number) => drivers[client % drivers.length]!
+  const put = (client: number) => driverOf(client).put(nextKey(), currentValue())
+  const get = (client: number) => driverOf(client).get(nextKey(), "linearizable")
   switch (operation) {
     case "put":
     case "fill":
       return put
     case "kubernetes txn":
-      return (client: number) => makeDriver(client).txn!(nextKey(), currentValue())
+      return (client: number) => driverOf(client).txn!(nextKey(), currentValue())
     case "linearizable get":
-      return (client: number) => get(client, "linearizable")
+      return get
     case "mix 90:10":
       return (client: number): Effect.Effect<unknown, { readonly message: string }> =>
-        count % 10 === 0 ? put(client) : get(client, "linearizable")
+        begun % 10 === 0 ? put(client) : get(client)
   }
 }
 
+/** Runs the load that a line of input describes, and reports either `Done` or `Failed`. */
 const runLine = (line: string) =>
   Schema.decodeEffect(SpecLine)(line).pipe(
-    Effect.flatMap(load),
+    Effect.flatMap(runLoad),
     Effect.scoped,
     Effect.match({
       onSuccess: ({ operations, ...figures }) => report({ _tag: "Done", figures, operations }),

@@ -1,5 +1,7 @@
 /**
- * Starts a load generator, runs its loads against a cluster, and reads what the servers use while it counts.
+ * The benchmark's side of the load generator. `start` spawns the generator's process (see
+ * `LoadGenerator.ts`), and returns a function that has it run a load. `measure` runs a load, and also
+ * measures the CPU time and the memory that the servers use for it.
  */
 import * as Cause from "effect/Cause"
 import * as Deferred from "effect/Deferred"
@@ -16,9 +18,13 @@ import { BenchFailed } from "../Scenario.ts"
 import { ProgressLine, SpecLine } from "./LoadSpec.ts"
 import type { LoadProgress, LoadSpec } from "./LoadSpec.ts"
 
-const module = NodeUrl.fileURLToPath(new URL("LoadProcess.ts", import.meta.url))
+const generatorProgram = NodeUrl.fileURLToPath(new URL("LoadProcess.ts", import.meta.url))
 
-/** Runs one load to its end; `onBegun` is called when its warm-up is over. */
+/**
+ * Runs one load to its end, and calls `onBegun` when its warm-up is over. Fails if the load fails or the
+ * generator exits. Run only one load at a time, because the generator's reports don't say which load they
+ * belong to.
+ */
 export type Generate = (
   spec: LoadSpec,
   onBegun?: () => void
@@ -27,25 +33,30 @@ export type Generate = (
 const toFailure = (message: string) => new BenchFailed({ message: `The load generator failed: ${message}` })
 
 /**
- * Starts a process that runs one load after the other, so that its code warms up together with that of the
- * servers.
+ * Starts a load generator, which exits when the scope closes. One process can run many loads in a row, so
+ * that the JIT compiler warms up the clients' code together with that of the servers.
  */
 export const start = Effect.fnUntraced(function* (
   nodeFlags: ReadonlyArray<string> = []
 ): Effect.fn.Return<Generate, never, Scope.Scope> {
+  // The lines that the generator has printed. The queue fails once the generator is gone.
   const lines = yield* Queue.unbounded<string, BenchFailed>()
   const exited = yield* Deferred.make<void>()
   const child = yield* Effect.acquireRelease(
     Effect.sync(() =>
-      NodeChildProcess.spawn(process.execPath, [...nodeFlags, module], { stdio: ["pipe", "pipe", "inherit"] })
+      NodeChildProcess.spawn(process.execPath, [...nodeFlags, generatorProgram], {
+        stdio: ["pipe", "pipe", "inherit"]
+      })
     ),
-    // A process that is killed writes no profile.
+    // Closing its input makes the generator exit. If we killed it instead, it would not write the profile
+    // that `nodeFlags` may have asked for.
     ({ stdin }) =>
       Effect.andThen(
         Effect.sync(() => stdin.end()),
         Deferred.await(exited)
       )
   )
+
   const fail = (message: string) => Queue.failCauseUnsafe(lines, Cause.fail(toFailure(message)))
   NodeReadline.createInterface({ input: child.stdout }).on("line", (line) => Queue.offerUnsafe(lines, line))
   for (const emitter of [child, child.stdin]) emitter.on("error", (error: Error) => fail(error.message))
@@ -53,21 +64,26 @@ export const start = Effect.fnUntraced(function* (
     fail(`it ended with ${code}`)
     Deferred.doneUnsafe(exited, Effect.void)
   })
-  const next = Effect.flatMap(Queue.take(lines), (line) =>
+
+  const nextProgress = Effect.flatMap(Queue.take(lines), (line) =>
     Effect.mapError(Schema.decodeEffect(ProgressLine)(line), () => toFailure(`it said ${line}`))
   )
   return Effect.fnUntraced(function* (spec, onBegun) {
     child.stdin.write(`${Schema.encodeSync(SpecLine)(spec)}\n`)
     while (true) {
-      const progress = yield* next
+      const progress = yield* nextProgress
       if (progress._tag === "Done") return progress
       if (progress._tag === "Failed") return yield* toFailure(progress.message)
+      // The only other report is `Begun`.
       onBegun?.()
     }
   })
 })
 
-/** Runs the load, and adds to its figures what an operation costs the servers. */
+/**
+ * Runs a load, and adds two figures about all servers together to its results: their CPU time per successful
+ * operation, and their resident memory at the end.
+ */
 export const measure = Effect.fnUntraced(function* (
   generate: Generate,
   cluster: Cluster,
@@ -75,7 +91,10 @@ export const measure = Effect.fnUntraced(function* (
 ): Effect.fn.Return<Readonly<Record<string, number>>, BenchFailed> {
   const pids = cluster.members.map(({ pid }) => pid())
   let before = ProcessUsage.ofAll(pids)
-  const { figures, operations } = yield* generate(spec, () => void (before = ProcessUsage.ofAll(pids)))
+  const { figures, operations } = yield* generate(spec, () => {
+    // Start counting anew, to leave out the warm-up.
+    before = ProcessUsage.ofAll(pids)
+  })
   const after = ProcessUsage.ofAll(pids)
   return {
     ...figures,

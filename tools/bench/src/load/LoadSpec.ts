@@ -1,44 +1,66 @@
 /**
- * What the load generator is told, and what it answers: one line of JSON each way. It is a process of its
- * own, so that its CPU time, its memory and its garbage are told apart from the bench's.
+ * The messages between the benchmark (`LoadRun.ts`) and its load generator (`LoadGenerator.ts`). Each message
+ * is one line of JSON. The benchmark sends a `LoadSpec`, and the generator answers with `LoadProgress`
+ * messages.
+ *
+ * The generator is a process of its own, so that its CPU time, its memory and its garbage collections can be
+ * told apart from the benchmark's.
  */
 import * as Schema from "effect/Schema"
 
 /**
- * What the clients do. A mix is nine reads to one put; a fill writes every key once and ends. Only etcd's API
- * has the transaction.
+ * What the clients do. Three of the names need an explanation:
+ *
+ * - "mix 90:10" sends nine linearizable reads for each put.
+ * - "fill" writes every key once and then ends, without measuring anything.
+ * - "kubernetes txn" puts a key in a conditional transaction. It needs the protocol "etcd".
  */
 export const operations = ["put", "linearizable get", "mix 90:10", "fill", "kubernetes txn"] as const
 export const Operation = Schema.Literals(operations)
 export type Operation = typeof Operation.Type
 
+/** One load. Each of its clients sends its next operation as soon as the previous one is answered. */
 export const LoadSpec = Schema.Struct({
-  /** "http" and "gateway" are in `PlainHttp.ts`. */
+  /**
+   * "etcd" is etcd's gRPC API and "gateway" its JSON gateway. "http" is our HTTP API, and "native" the
+   * protocol of our own client.
+   */
   protocol: Schema.Literals(["etcd", "gateway", "http", "native"]),
-  /** Where the clients connect, the first before the others. */
+  /**
+   * The addresses of the servers, in the order in which they are tried. "http" and "gateway" use only the
+   * first.
+   */
   endpoints: Schema.Array(Schema.String),
   operation: Operation,
   clients: Schema.Int,
   /**
-   * The clients are divided among this many instances of the client library; 1 by default. An instance of
-   * ours has one connection. One of etcd has a connection for every 32 of its clients, at most 8.
+   * The number of instances of the client library among which the clients are divided. Default: 1. An
+   * instance of our native client has one connection. An instance of the gRPC client has one for every 32 of
+   * its clients, and at most 8.
    */
   connections: Schema.optionalKey(Schema.Int),
-  /** Beside the clients one more operation begins this often. */
+  /**
+   * If set, an extra operation begins at this interval, even while all clients are waiting for answers. The
+   * failover scenario uses it.
+   */
   paceMillis: Schema.optionalKey(Schema.Finite),
-  /** Replaces the default of our native client. */
+  /** Overrides the `stallTimeout` of our native client. */
   stallTimeoutMillis: Schema.optionalKey(Schema.Finite),
   valueBytes: Schema.Int,
-  /** With it, the sizes of the measured writes are spread evenly from `valueBytes` to this. */
+  /** If set, the sizes of the measured writes are spread evenly between `valueBytes` and this. */
   maxValueBytes: Schema.optionalKey(Schema.Int),
-  /** How many keys there are. Reads find all of them written. */
+  /** The number of different keys. A load that reads them writes them all first. */
   keys: Schema.Int,
+  /** How long the measurement lasts, not counting the warm-up that comes before it. */
   seconds: Schema.Finite,
   warmUpSeconds: Schema.Finite
 })
 export type LoadSpec = typeof LoadSpec.Type
 
-/** What the load generator says: that its warm-up is over, and at the end what came out. */
+/**
+ * What the load generator reports: `Begun` when the warm-up is over, and `Done` or `Failed` at the end.
+ * `figures` are the measurements by name, and `operations` counts the measured operations that succeeded.
+ */
 export const LoadProgress = Schema.Union([
   Schema.TaggedStruct("Begun", {}),
   Schema.TaggedStruct("Done", {

@@ -1,14 +1,19 @@
 /**
- * Our HTTP API and etcd's JSON gateway through the same client: `node:http`, with a connection for each
- * caller. It is too expensive for callers that give up in a spike, so those are in `overload/HttpUsers.ts`.
+ * A minimal HTTP client on `node:http`, with one keep-alive connection for each concurrent request. On top of
+ * it are the drivers (see `Drivers.ts`) for our HTTP API and for etcd's JSON gateway, so that both are
+ * measured through the same client. The PostgreSQL benchmark uses the client too.
+ *
+ * The overload benchmark uses `overload/HttpUsers.ts` instead, because abandoning many requests costs too
+ * much CPU time with `node:http`.
  */
 import * as Effect from "effect/Effect"
 import * as NodeHttp from "node:http"
 import { BenchFailed } from "../Scenario.ts"
 
 /**
- * Returns a function that sends a request, and returns the body of the response; `undefined` for a 404. An
- * interrupted request hangs up.
+ * Returns a function that sends a request to `endpoint` ("host:port"), with `headers` and any extra headers
+ * of its own. That function returns the response's body for status 200 and `undefined` for status 404, and
+ * fails for any other status. Interrupting a request closes its connection.
  */
 export const connect = Effect.fnUntraced(function* (
   endpoint: string,
@@ -19,7 +24,12 @@ export const connect = Effect.fnUntraced(function* (
     Effect.sync(() => new NodeHttp.Agent({ keepAlive: true })),
     (opened) => Effect.sync(() => opened.destroy())
   )
-  return (method: string, path: string, body?: Uint8Array | string, more?: NodeHttp.OutgoingHttpHeaders) =>
+  return (
+    method: string,
+    path: string,
+    body?: Uint8Array | string,
+    extraHeaders?: NodeHttp.OutgoingHttpHeaders
+  ) =>
     Effect.callback<string | undefined, BenchFailed>((resume) => {
       const fail = ({ message }: { readonly message: string }) =>
         resume(Effect.fail(new BenchFailed({ message: `${method} ${path}: ${message}` })))
@@ -29,11 +39,13 @@ export const connect = Effect.fnUntraced(function* (
         port,
         method,
         path,
-        headers: more ? { ...headers, ...more } : headers
+        headers: extraHeaders ? { ...headers, ...extraHeaders } : headers
       }
       const request = NodeHttp.request(options, (response) => {
         let text = ""
-        response.setEncoding("latin1").on("data", (part: string) => (text += part))
+        response.setEncoding("latin1").on("data", (chunk: string) => {
+          text += chunk
+        })
         response.on("error", fail).on("end", () => {
           if (response.statusCode === 200) resume(Effect.succeed(text))
           else if (response.statusCode === 404) resume(Effect.undefined)
@@ -45,14 +57,16 @@ export const connect = Effect.fnUntraced(function* (
     })
 })
 
-const written = (body: string | undefined) =>
+/** Status 404 is a valid answer to a read, but after a put it means that nothing was written. */
+const failIfNotFound = (body: string | undefined) =>
   body === undefined
     ? Effect.fail(new BenchFailed({ message: "A put was answered with 404" }))
     : Effect.succeed(body)
 
-export const ours = (endpoint: string) =>
+/** The driver for the HTTP API of our key-value store. */
+export const makeHttpDriver = (endpoint: string) =>
   Effect.map(connect(endpoint), (send) => ({
-    put: (key: string, value: Uint8Array) => Effect.flatMap(send("PUT", `/kv/${key}`, value), written),
+    put: (key: string, value: Uint8Array) => Effect.flatMap(send("PUT", `/kv/${key}`, value), failIfNotFound),
     get: (key: string, consistency: string) =>
       send("GET", consistency === "stale" ? `/kv/${key}?consistency=stale` : `/kv/${key}`),
     isNothing: (body: unknown) => body === undefined
@@ -60,12 +74,13 @@ export const ours = (endpoint: string) =>
 
 const base64 = (data: Uint8Array | string) => Buffer.from(data).toString("base64")
 
-export const gateway = (endpoint: string) =>
+/** The driver for etcd's JSON gateway, which takes keys and values in base64. */
+export const makeGatewayDriver = (endpoint: string) =>
   Effect.map(connect(endpoint), (send) => ({
     put: (key: string, value: Uint8Array) =>
       Effect.flatMap(
         send("POST", "/v3/kv/put", JSON.stringify({ key: base64(key), value: base64(value) })),
-        written
+        failIfNotFound
       ),
     get: (key: string, consistency: string) =>
       Effect.map(
@@ -74,6 +89,7 @@ export const gateway = (endpoint: string) =>
           "/v3/kv/range",
           JSON.stringify({ key: base64(key), serializable: consistency === "stale" })
         ),
+        // For a missing key, the gateway answers with status 200 and leaves out the field `kvs`.
         (body) => (body?.includes('"kvs"') === true ? body : undefined)
       ),
     isNothing: (body: unknown) => body === undefined

@@ -1,6 +1,16 @@
 /**
- * The ways into a cluster. Each starts three servers, and has callers that give up as real ones of its kind
- * do.
+ * The APIs that the overload benchmark (`scenarios/Overload.ts`) measures. The benchmark and its recorded
+ * results call each of them a _door_:
+ *
+ * - `etcd`: etcd itself, for comparison.
+ * - `etcd-api`: our implementation of etcd's gRPC API.
+ * - `method`: the methods of the `Bank` service, called inside the nodes' own processes.
+ * - `native`: `Bank` through our native client.
+ * - `http`: `Bank` through HTTP requests.
+ * - `sockets`: `Bank` through WebSockets, as web pages call it.
+ *
+ * Each door starts a cluster of three servers, and runs loads of patient and impatient callers (see
+ * `Callers.ts`) against it. A caller that gives up does so in the same way as a real client of that API.
  */
 import * as EtcdCalls from "@effect-raft/cost/EtcdCalls"
 import { methods } from "@effect-raft/etcd/internal/protocol/Methods"
@@ -22,48 +32,64 @@ import * as Callers from "./Callers.ts"
 import * as HttpUsers from "./HttpUsers.ts"
 import * as Pages from "./Pages.ts"
 
+/** A running cluster, together with the clients of one door. */
 export interface Servers {
   readonly members: ReadonlyArray<Member.Member>
-  /** The term of each member. */
+  /** Reads each member's Raft term, by which the benchmark counts elections. */
   readonly terms: Effect.Effect<ReadonlyArray<number>, BenchFailed>
+  /** Runs a load to its end, and returns the result of each call. */
   readonly run: (load: Callers.Load) => Effect.Effect<ReadonlyArray<Callers.Result>, BenchFailed>
 }
 
 export interface Door {
   readonly name: string
+  /** The system that is measured: "etcd" or "effect-raft". */
   readonly subject: string
-  /** The CPU limit of each server. */
+  /** The CPU limit of each server, as a fraction of one core. See `CpuLimit.ts`. */
   readonly shareOfCore: number
+  /** Starts the servers, with their files in `directory`. They stop when the scope closes. */
   readonly start: (directory: string) => Effect.Effect<Servers, BenchFailed, Needs>
 }
 
-const [nativeClients, httpUsers, pagesPerNode, etcdConnectionsPerNode] = [4, 2000, 100, 4]
+// The numbers of clients, users and connections over which the doors spread their calls.
+const nativeClients = 4
+const httpUsers = 2000
+const pagesPerNode = 100
+const etcdConnectionsPerNode = 4
 
 const toBenchFailed = ({ message }: { readonly message: string }) => new BenchFailed({ message })
 
-const pick = <A>(all: ReadonlyArray<A>, number: number): A => all[number % all.length]!
+const roundRobin = <A>(items: ReadonlyArray<A>, turn: number): A => items[turn % items.length]!
 
+/**
+ * Starts three processes of `BankProcess.ts`. Each member's `clientAddress` is that of its web server, while
+ * `endpoints` are the addresses for native clients.
+ */
 const startBank = Effect.fnUntraced(function* (directory: string) {
   NodeFs.mkdirSync(directory, { recursive: true })
   const program = yield* Program.bundleApp(NodePath.join(import.meta.dirname, "BankProcess.ts"), directory)
+  const toAddress = (port: number) => `127.0.0.1:${port}`
   const ports = yield* Cluster.reservePorts(9)
-  const addresses = ports.map((port) => `127.0.0.1:${port}`)
+  const webPorts = ports.slice(0, 3)
+  const peerAddresses = ports.slice(3, 6).map(toAddress)
+  const endpoints = ports.slice(6).map(toAddress)
   const ids = ["n1", "n2", "n3"]
-  const peers = Object.fromEntries(ids.map((id, at) => [id, addresses[3 + at]]))
-  const endpoints = addresses.slice(6)
-  const members = yield* Effect.forEach(ids, (id, at) => {
+  const peers = Object.fromEntries(ids.map((id, index) => [id, peerAddresses[index]]))
+  const members = yield* Effect.forEach(ids, (id, index) => {
+    const webPort = webPorts[index]!
     const options = {
       nodeId: id,
       members: peers,
-      clients: endpoints[at],
+      clients: endpoints[index],
       directory: NodePath.join(directory, id)
     }
     return Member.make({
       id,
       command: process.execPath,
-      args: [program, `${ports[at]}`, JSON.stringify(options)],
+      args: [program, `${webPort}`, JSON.stringify(options)],
       logFile: NodePath.join(directory, `${id}.log`),
-      clientAddress: addresses[at]!,
+      clientAddress: toAddress(webPort),
+      // This opens the IPC channel that `ask` uses.
       hasProbe: true
     })
   })
@@ -71,11 +97,12 @@ const startBank = Effect.fnUntraced(function* (directory: string) {
   return { members, endpoints, terms: Effect.forEach(members, ({ ask }) => ask<number>("term")) }
 })
 
-/** Each node runs a third of the callers. They interrupt their fibers. */
+/** Each node runs a third of the load in its own process. A caller gives up by interrupting its fiber. */
 const startMethod = Effect.fnUntraced(function* (directory: string) {
   const bank = yield* startBank(directory)
-  const runAt = (load: Callers.Load, member: Member.Member, at: number) => {
-    const third = (count: number) => Math.floor((count + at) / 3)
+  const runThirdOf = (load: Callers.Load, member: Member.Member, index: number) => {
+    // Adding the member's index spreads the remainder, so that the three parts add up to `count`.
+    const third = (count: number) => Math.floor((count + index) / 3)
     return member.ask<ReadonlyArray<Callers.Result>>(
       load._tag === "LongTimeouts"
         ? { ...load, callers: third(load.callers) }
@@ -83,13 +110,13 @@ const startMethod = Effect.fnUntraced(function* (directory: string) {
     )
   }
   const run = (load: Callers.Load) =>
-    Effect.forEach(bank.members, (member, at) => runAt(load, member, at), { concurrency: "unbounded" }).pipe(
-      Effect.map((parts) => parts.flat())
-    )
+    Effect.forEach(bank.members, (member, index) => runThirdOf(load, member, index), {
+      concurrency: "unbounded"
+    }).pipe(Effect.map((parts) => parts.flat()))
   return { ...bank, run }
 })
 
-/** Callers interrupt their fibers. */
+/** The callers share a few native clients. A caller gives up by interrupting its fiber. */
 const startNative = Effect.fnUntraced(function* (directory: string) {
   const bank = yield* startBank(directory)
   const connect = Layer.build(Layer.fresh(NodeRaft.layerClient(Bank, { endpoints: bank.endpoints })))
@@ -97,88 +124,98 @@ const startNative = Effect.fnUntraced(function* (directory: string) {
     Effect.mapError(toBenchFailed)
   )
   const call: Callers.Call = (number) =>
-    Effect.mapError(pick(clients, number).Transfer(makeTransfer(number)), Callers.toFailure)
+    Effect.mapError(roundRobin(clients, number).Transfer(makeTransfer(number)), Callers.toFailure)
   return { ...bank, run: (load: Callers.Load) => Callers.run(call, load) }
 })
 
-/** A caller takes an idle connection or opens one, and closes it to give up. */
+/** A caller takes an idle connection or opens a new one, and gives up by closing it. */
 const startHttp = Effect.fnUntraced(function* (directory: string) {
   const bank = yield* startBank(directory)
   const senders = yield* Effect.forEach(bank.members, ({ clientAddress }) => HttpUsers.make(clientAddress))
   const call: Callers.Call = (number) =>
-    pick(senders, number)("/bank/Transfer", `user-${number % httpUsers}`, makeTransfer(number))
+    roundRobin(senders, number)("/bank/Transfer", `user-${number % httpUsers}`, makeTransfer(number))
   return { ...bank, run: (load: Callers.Load) => Callers.run(call, load) }
 })
 
+/** The callers share the WebSockets of simulated web pages. A caller gives up by sending `Interrupt`. */
 const startSockets = Effect.fnUntraced(function* (directory: string) {
   const bank = yield* startBank(directory)
   const pages = yield* Effect.forEach(
-    Array.from({ length: 3 * pagesPerNode }, (_, at) => at),
-    (at) => Pages.make(`ws://${pick(bank.members, at).clientAddress}/bank`, `user-${at}`)
+    Array.from({ length: 3 * pagesPerNode }, (_, page) => page),
+    (page) => Pages.make(`ws://${roundRobin(bank.members, page).clientAddress}/bank`, `user-${page}`)
   )
-  const call: Callers.Call = (number) => pick(pages, number)("Transfer", makeTransfer(number))
+  const call: Callers.Call = (number) => roundRobin(pages, number)("Transfer", makeTransfer(number))
   return { ...bank, run: (load: Callers.Load) => Callers.run(call, load) }
 })
 
-/** The statuses RESOURCE_EXHAUSTED and UNAVAILABLE are refusals. */
+/** Counts the gRPC statuses 8 (RESOURCE_EXHAUSTED) and 14 (UNAVAILABLE) as refusals. */
 const toEtcdFailure = ({ message }: { readonly message: string }): Callers.Failure => ({
   outcome: /status (8|14):/.test(message) ? "refused" : "failed",
   message
 })
 
 /**
- * Puts of 256 bytes to 1,000 keys. An impatient caller sends its deadline, and cancels its stream, as gRPC's
- * clients do.
+ * Starts a cluster that serves etcd's API, be it ours or etcd's own, and connects to it. Each call puts 256
+ * bytes to one of 1,000 keys. As gRPC's clients do, a caller tells the server its deadline, and gives up by
+ * cancelling its stream.
  */
-const connectEtcd = Effect.fnUntraced(function* (cluster: Cluster.Cluster) {
+const startAndConnectEtcd = Effect.fnUntraced(function* (cluster: Cluster.Cluster) {
   yield* Cluster.startAll(cluster)
   const { addressOf, members } = cluster
+  // A client has a fixed deadline, so patient and impatient callers need separate clients.
   const connectAll = (deadlineMillis: number) =>
     Effect.forEach(
-      Array.from({ length: 3 * etcdConnectionsPerNode }, (_, at) => addressOf(pick(members, at))),
+      Array.from({ length: 3 * etcdConnectionsPerNode }, (_, index) => addressOf(roundRobin(members, index))),
       (address) => EtcdCalls.connect({ endpoints: [address], deadlineMillis })
     )
-  const clients = {
-    LongTimeouts: yield* connectAll(60_000),
-    Impatient: yield* connectAll(Callers.timeoutMillis)
-  }
+  const patientClients = yield* connectAll(60_000)
+  const impatientClients = yield* connectAll(Callers.timeoutMillis)
+
   const value = new Uint8Array(256)
-  const run = (load: Callers.Load) =>
-    Callers.run(
-      (number, isPatient) =>
-        pick(isPatient ? clients.LongTimeouts : clients.Impatient, number)("Put", {
-          key: Buffer.from(`key-${number % 1000}`),
-          value
-        }).pipe(Effect.mapError(toEtcdFailure)),
-      load
-    )
-  const terms = Effect.forEach(clients.LongTimeouts.slice(0, 3), (call) =>
-    Effect.map(call("Status", {}), (bytes) => methods.Status.response().decode(bytes).raftTerm)
+  const put: Callers.Call = (number, isPatient) => {
+    const client = roundRobin(isPatient ? patientClients : impatientClients, number)
+    const request = { key: Buffer.from(`key-${number % 1000}`), value }
+    return client("Put", request).pipe(Effect.mapError(toEtcdFailure))
+  }
+  const run = (load: Callers.Load) => Callers.run(put, load)
+
+  // The first three clients are connected to one member each.
+  const terms = Effect.forEach(patientClients.slice(0, 3), (client) =>
+    Effect.map(client("Status", {}), (bytes) => methods.Status.response().decode(bytes).raftTerm)
   )
   return { members, run, terms: Effect.mapError(terms, toBenchFailed) }
 })
 
 const startEtcdApi = (directory: string) =>
-  Effect.flatMap(RaftCluster.make({ directory, size: 3, hasEtcd: true }), ({ etcd }) => connectEtcd(etcd))
+  Effect.flatMap(RaftCluster.make({ directory, size: 3, hasEtcd: true }), ({ etcd }) =>
+    startAndConnectEtcd(etcd)
+  )
 
 const startEtcd = (directory: string) =>
   EtcdVersion.requireReference.pipe(
     Effect.andThen(EtcdCluster.make({ directory, size: 3 })),
-    Effect.flatMap(connectEtcd)
+    Effect.flatMap(startAndConnectEtcd)
   )
 
 const ours = { subject: "effect-raft", shareOfCore: 0.4 }
 
+/**
+ * The doors, in the order in which they are measured.
+ *
+ * The callers run on the same host as the servers. So each CPU limit must be low enough for the callers to
+ * offer three times what the servers can answer. The more a call costs the caller, compared with the server,
+ * the lower the limit has to be.
+ */
 export const all: ReadonlyArray<Door> = [
-  // First, so that a run without etcd fails at once. A put costs a server little more than it costs the load
-  // generator, so these two limits must be lower.
+  // etcd comes first, so that a run fails at once if etcd is missing. A put costs a server little more than
+  // it costs the caller, so the two doors with etcd's API have the lowest limits.
   { subject: "etcd", shareOfCore: 0.1, name: "etcd", start: startEtcd },
   { ...ours, shareOfCore: 0.25, name: "etcd-api", start: startEtcdApi },
-  // Its callers run in the servers, so there is no load generator to leave capacity for.
+  // These callers run inside the servers, so no CPU time has to be left for another process.
   { ...ours, shareOfCore: 1, name: "method", start: startMethod },
   { ...ours, name: "native", start: startNative },
-  // Callers that give up must open new connections, which costs the load generator as much as it costs the
-  // servers.
+  // Each caller that gives up closes its connection. Opening a new one costs the callers as much as it costs
+  // the servers.
   { ...ours, shareOfCore: 0.3, name: "http", start: startHttp },
   { ...ours, name: "sockets", start: startSockets }
 ]

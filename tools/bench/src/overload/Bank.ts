@@ -1,4 +1,8 @@
-/** The application that is overloaded: transfers between accounts in SQLite. */
+/**
+ * The application that the overload benchmark runs: a SQL state machine with one command, which transfers
+ * money between two accounts and returns the sender's new balance. Balances start at zero and may become
+ * negative, so no transfer is rejected for lack of money.
+ */
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import * as Schema from "effect/Schema"
 
@@ -31,7 +35,10 @@ export class Bank extends SqlMachine.Service<Bank>()("bench/Bank", {
   })
 }) {}
 
-/** The payload of the call with this number. */
+/**
+ * Returns the payload of the call with this number. Multiplying by two primes scatters the senders and the
+ * recipients over the accounts, in the same way in every run.
+ */
 export const makeTransfer = (number: number) => ({
   from: (number * 7919) % accounts,
   to: (number * 104_729 + 1) % accounts,

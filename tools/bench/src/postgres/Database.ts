@@ -1,6 +1,8 @@
 /**
- * A PostgreSQL primary with two standbys. A commit waits for the fsync of the primary and of one standby, as
- * ours waits for two of three nodes. The other settings are PostgreSQL's defaults.
+ * Runs the database that the PostgreSQL benchmark compares us with: a primary and two standbys on this host.
+ *
+ * To make the comparison fair, a commit waits for the fsync of the primary and of one standby, just as ours
+ * waits for two of three nodes. All other settings that affect performance are PostgreSQL's defaults.
  */
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
@@ -16,36 +18,37 @@ import * as Waiting from "./Waiting.ts"
 
 const isRoot = process.getuid?.() === 0
 
-/** PostgreSQL refuses to run as root, so root runs it as nobody. */
+/** PostgreSQL refuses to run as root. So if we are root, its programs run as the user `nobody`. */
 const user = isRoot ? { uid: 65_534, gid: 65_534 } : undefined
 
 /** Where .ci/install-clients puts PostgreSQL. */
-const installed = NodePath.join(
+const installDirectory = NodePath.join(
   isRoot ? "/var/cache" : NodePath.join(NodeOs.homedir(), ".cache"),
   "effect-raft-clients/bin"
 )
 
 /**
- * The installed server comes first, because it has the version that we publish. Its other programs are beside
- * the target of its link.
+ * Finds the directory with `postgres`, `initdb` and the other programs. `installDirectory` is searched before
+ * the PATH, because it has the version for which we publish results. The `postgres` that we find may be a
+ * symbolic link, and then the other programs are next to its target.
  */
-const findBinaries = (): string => {
-  const server = [installed, ...(process.env["PATH"] ?? "").split(NodePath.delimiter)]
+const findProgramDirectory = (): string => {
+  const server = [installDirectory, ...(process.env["PATH"] ?? "").split(NodePath.delimiter)]
     .map((directory) => NodePath.join(directory, "postgres"))
     .find(NodeFs.existsSync)
-  return server === undefined ? installed : NodePath.dirname(NodeFs.realpathSync(server))
+  return server === undefined ? installDirectory : NodePath.dirname(NodeFs.realpathSync(server))
 }
 
-const binaries = findBinaries()
+const programDirectory = findProgramDirectory()
 
 /**
- * Returns the output of one of PostgreSQL's programs. It is not interrupted, so that it leaves no files after
- * the cleanup.
+ * Runs one of PostgreSQL's programs, and returns its output. It is uninterruptible, because an abandoned
+ * program would keep running, and could create files after the benchmark has deleted its directory.
  */
-const run = (program: string, args: ReadonlyArray<string>) =>
+const runProgram = (program: string, args: ReadonlyArray<string>) =>
   Effect.callback<string, BenchFailed>((resume) => {
     NodeChildProcess.execFile(
-      NodePath.join(binaries, program),
+      NodePath.join(programDirectory, program),
       args,
       { ...user, cwd: "/", timeout: 120_000 },
       (error, stdout, stderr) => {
@@ -61,6 +64,10 @@ const run = (program: string, args: ReadonlyArray<string>) =>
     )
   }).pipe(Effect.uninterruptible)
 
+/**
+ * Prepares a server with an empty data directory, `data`, which the caller must fill before it starts the
+ * server. The server's `start` waits until it accepts sessions.
+ */
 const makeServer = Effect.fnUntraced(function* (directory: string, id: string, port: number) {
   const data = NodePath.join(directory, id)
   NodeFs.mkdirSync(data, { mode: 0o700 })
@@ -68,9 +75,10 @@ const makeServer = Effect.fnUntraced(function* (directory: string, id: string, p
   const member = yield* Member.make({
     id,
     user,
-    command: NodePath.join(binaries, "postgres"),
+    command: NodePath.join(programDirectory, "postgres"),
     args: [
-      ...["-D", data],
+      "-D",
+      data,
       `--port=${port}`,
       `--cluster_name=${id}`,
       "--listen_addresses=127.0.0.1",
@@ -81,9 +89,11 @@ const makeServer = Effect.fnUntraced(function* (directory: string, id: string, p
     clientAddress: `127.0.0.1:${port}`,
     hasProbe: false
   })
-  // After the SIGKILL of `Member`, the backends and the shared memory would stay behind.
+  // `Member` ends its process with SIGKILL, which would leave PostgreSQL's child processes and shared memory
+  // behind. This finalizer runs first, and SIGQUIT makes the server clean them up and exit at once.
   yield* Effect.addFinalizer(() => member.kill("SIGQUIT"))
-  // A server listens before it accepts sessions. pg_ctl waits for the same line.
+  // `member.start` only waits until the server listens, which it does before it accepts sessions. So we also
+  // wait, as pg_ctl does, until the status line in its pid file says "ready".
   const isReady = Effect.sync(() =>
     /^ready/m.test(NodeFs.readFileSync(NodePath.join(data, "postmaster.pid"), "utf8"))
   )
@@ -94,23 +104,27 @@ const makeServer = Effect.fnUntraced(function* (directory: string, id: string, p
   }
 })
 
-/** Creates and starts the three servers in `directory`, an absolute path. They end with the scope. */
+/**
+ * Creates and starts the three servers in `directory`, which must be an absolute path. They stop when the
+ * scope closes. Fails if PostgreSQL is not installed.
+ */
 export const start = Effect.fnUntraced(function* (directory: string) {
-  if (!NodeFs.existsSync(NodePath.join(binaries, "postgres"))) {
+  if (!NodeFs.existsSync(NodePath.join(programDirectory, "postgres"))) {
     return yield* new BenchFailed({
       message:
         "Found no postgres on the PATH. On Debian, run .ci/install-clients. Or measure without PostgreSQL: --only live"
     })
   }
-  yield* Console.error(`Found ${yield* run("postgres", ["--version"])}`)
+  yield* Console.error(`Found ${yield* runProgram("postgres", ["--version"])}`)
+  // The user `nobody` must be able to reach the data directories.
   if (user !== undefined) NodeFs.chmodSync(directory, 0o711)
   const ports = yield* Cluster.reservePorts(3)
   const url = `postgres://bench@127.0.0.1:${ports[0]}/postgres`
   const execute = (statements: string) =>
-    run("psql", ["--no-psqlrc", "--tuples-only", "--command", statements, url])
+    runProgram("psql", ["--no-psqlrc", "--tuples-only", "--command", statements, url])
 
   const primary = yield* makeServer(directory, "primary", ports[0]!)
-  yield* run("initdb", [
+  yield* runProgram("initdb", [
     primary.data,
     "--username=bench",
     "--auth=trust",
@@ -119,10 +133,12 @@ export const start = Effect.fnUntraced(function* (directory: string) {
     "--no-sync"
   ])
   yield* primary.start
+
+  // Each standby begins as a copy of the running primary.
   const servers = [primary]
   for (const number of [1, 2]) {
     const standby = yield* makeServer(directory, `standby${number}`, ports[number]!)
-    yield* run("pg_basebackup", [
+    yield* runProgram("pg_basebackup", [
       `--pgdata=${standby.data}`,
       `--dbname=${url}`,
       "--write-recovery-conf",
@@ -132,18 +148,24 @@ export const start = Effect.fnUntraced(function* (directory: string) {
     yield* standby.start
     servers.push(standby)
   }
-  const inQuorum = execute("SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'")
+  const countSyncStandbys = execute("SELECT count(*) FROM pg_stat_replication WHERE sync_state = 'quorum'")
   yield* Waiting.until(
     "both standbys",
-    Effect.map(inQuorum, (count) => count === "2")
+    Effect.map(countSyncStandbys, (count) => count === "2")
   )
 
   return {
+    /** The connection URL of the primary. */
     url,
+    /** Runs SQL on the primary, and returns what psql prints. */
     execute,
+    /** Starts the servers again after `stop`. */
     start: Effect.forEach(servers, (server) => server.start, { concurrency: "unbounded", discard: true }),
-    // The primary stops first, so that the standbys get its last checkpoint.
+    /**
+     * Shuts the servers down cleanly. The primary stops first, so that the standbys get its last checkpoint.
+     */
     stop: Effect.forEach(servers, (server) => server.kill("SIGINT"), { discard: true }),
+    /** The ids of the servers' processes, including the child processes in which PostgreSQL does its work. */
     pids: () => {
       const parents = servers.map((server) => server.pid())
       return [...parents, ...ProcessUsage.findChildren(parents)]
