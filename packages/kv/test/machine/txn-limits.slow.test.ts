@@ -1,4 +1,11 @@
-/** The limits of transactions and ranges: what is above them is refused, and nothing is changed. */
+/**
+ * Tests the limits on transactions and range reads. A transaction that exceeds one is refused and changes
+ * nothing, whereas a read that finds too much is cut short. The state machine runs without a node, and the
+ * tests apply each command by hand.
+ *
+ * The limits are defined in `TxnCommand` and `RangeRequest`. They are written out here, so that changing one
+ * fails a test. A _record_ is an entry as the store keeps it: a header, the key and the value.
+ */
 import { QuotaExceeded } from "@effect-raft/core/RaftError"
 import { assert, describe, it } from "@effect/vitest"
 import { metaAt } from "../../../../tests/support/fixtures/Meta.ts"
@@ -10,7 +17,11 @@ import * as TxnValidation from "../../src/internal/machine/TxnValidation.ts"
 import { KvStore } from "../../src/internal/store/KvStore.ts"
 import * as Fixture from "../../../../tests/support/fixtures/KvFixture.ts"
 
-const all = { from: "", to: null }
+const MiB = 1024 * 1024
+
+const allKeys = { from: "", to: null }
+const readAll = { _tag: "Range", range: allKeys } as const
+
 const put = (key: string, valueBytes = 1): TxnCommand.Operation => ({
   _tag: "Put",
   key,
@@ -18,17 +29,25 @@ const put = (key: string, valueBytes = 1): TxnCommand.Operation => ({
   lease: null,
   previous: false
 })
+
+/** Deletes the keys from `from` up to but excluding `to`. By default, that is only the key `from`. */
 const remove = (from: string, to: string | null = `${from}\0`): TxnCommand.Operation => ({
   _tag: "Delete",
   range: { from, to },
   previous: false
 })
+
+/** A transaction without comparisons, which therefore runs `then`. */
 const txn = (
   then: ReadonlyArray<TxnCommand.Operation>,
   otherwise: ReadonlyArray<TxnCommand.Operation> = []
 ): TxnCommand.TxnOperation => ({ _tag: "Txn", if: [], then, else: otherwise })
 
-const storeOf = (keys: number, valueBytes: number) => {
+/**
+ * A state machine with the keys `k100000`, `k100001` and so on. Their numbers have the same length, so they
+ * sort numerically. `view` always shows the current state.
+ */
+const storeOf = ({ keys, valueBytes = 1 }: { readonly keys: number; readonly valueBytes?: number }) => {
   const instance = Fixture.make()
   let position = 0
   const apply = (command: KvCommand) => instance.apply(command, metaAt(position++))
@@ -37,200 +56,264 @@ const storeOf = (keys: number, valueBytes: number) => {
   return { apply, view: instance.view() }
 }
 
-const tagOf = (operations: TxnCommand.Txn) => TxnValidation.validate(operations)?._tag
-
-describe("a transaction is refused before the log", () => {
-  const keys = (count: number) => Array.from({ length: count }, (_, at) => put(`k${at}`))
+describe("before it reaches the log, a transaction", () => {
+  const puts = (count: number) => Array.from({ length: count }, (_, at) => put(`k${at}`))
   const nested = (depth: number): TxnCommand.TxnOperation => txn(depth === 1 ? [] : [nested(depth - 1)])
 
+  // A branch may have 128 operations. A nested transaction gets that limit minus the length of its parent's
+  // longest branch, which leaves 126 in the cases with `puts(2)`.
   it.each([
-    ["with more than 128 operations", txn(keys(129)), "TooManyOperations"],
+    ["has more than 128 operations", txn(puts(129)), "TooManyOperations"],
     [
-      "whose nested transaction has more operations than its parent leaves",
-      txn([txn(keys(127))], keys(2)),
+      "nests one with more operations than it leaves unused",
+      txn([txn(puts(127))], puts(2)),
       "TooManyOperations"
     ],
-    ["whose nested transaction has as many as its parent leaves", txn([txn(keys(126))], keys(2)), undefined],
-    ["with 128 operations in each branch", txn(keys(128), keys(128)), undefined],
     [
-      "with more than 1,024 operations in all",
-      txn(Array.from({ length: 32 }, () => txn(keys(32)))),
+      "has more than 1,024 operations, including nested ones",
+      txn(Array.from({ length: 32 }, () => txn(puts(32)))),
       "TooManyOperations"
     ],
-    ["nested 9 deep", nested(9), "TooManyOperations"],
-    ["nested 8 deep", nested(8), undefined],
-    ["that writes a key twice", txn([put("a"), put("a")]), "DuplicateKey"],
-    ["that writes a key and deletes it", txn([put("a"), remove("a")]), "DuplicateKey"],
-    ["that deletes a range and writes a key in it", txn([remove("a", "c"), put("b")]), "DuplicateKey"],
-    ["that deletes a key twice", txn([remove("a", "c"), remove("b")]), undefined],
-    ["whose nested transaction writes a key again", txn([put("a"), txn([], [put("a")])]), "DuplicateKey"],
-    ["that writes a key after a nested one", txn([txn([], [put("a")]), put("a")]), "DuplicateKey"],
-    ["whose branches write the same key", txn([put("a")], [put("a")]), undefined],
-    ["whose nested branches write the same key", txn([txn([put("a")], [put("a")])]), undefined]
-  ] as const)("%s: %o %s", (_, operations, problem) => {
-    assert.strictEqual(tagOf(operations), problem)
-    const encode = () => Fixture.machine.command.encode(operations)
-    if (problem === undefined) encode()
-    else assert.throws(encode)
+    ["is nested 9 deep", nested(9), "TooManyOperations"],
+    ["writes a key twice", txn([put("a"), put("a")]), "DuplicateKey"],
+    ["writes a key and deletes it", txn([put("a"), remove("a")]), "DuplicateKey"],
+    ["deletes a range and writes a key in it", txn([remove("a", "c"), put("b")]), "DuplicateKey"],
+    [
+      "writes a key, and then nests one that may write it",
+      txn([put("a"), txn([], [put("a")])]),
+      "DuplicateKey"
+    ],
+    [
+      "nests one that may write a key, and then writes it",
+      txn([txn([], [put("a")]), put("a")]),
+      "DuplicateKey"
+    ]
+  ] as const)("is refused if it %s", (_, transaction, problem) => {
+    assert.strictEqual(TxnValidation.validate(transaction)?._tag, problem)
+    assert.throws(() => Fixture.machine.command.encode(transaction))
+  })
+
+  it.each([
+    ["nests one with as many operations as it leaves unused", txn([txn(puts(126))], puts(2))],
+    ["has 128 operations in each branch", txn(puts(128), puts(128))],
+    ["is nested 8 deep", nested(8)],
+    ["deletes a key twice", txn([remove("a", "c"), remove("b")])],
+    ["writes the same key in both branches", txn([put("a")], [put("a")])],
+    ["nests one that writes the same key in both branches", txn([txn([put("a")], [put("a")])])]
+  ] as const)("is accepted if it %s", (_, transaction) => {
+    assert.isUndefined(TxnValidation.validate(transaction))
+    assert.doesNotThrow(() => Fixture.machine.command.encode(transaction))
   })
 })
 
-describe("a transaction changes nothing", () => {
-  it("if it removes more than 20,000 keys", () => {
-    const { apply, view } = storeOf(20_001, 1)
+describe("when it is applied, a transaction is refused and changes nothing", () => {
+  it("if it deletes more than 20,000 keys", () => {
+    const { apply, view } = storeOf({ keys: 20_001 })
     assert.deepStrictEqual(apply(txn([put("a"), remove("k", "l")])), { _tag: "RangeTooLarge", count: 20_001 })
     assert.strictEqual(view.size, 20_001)
+
+    // Without the first key, the range is exactly at the limit.
     assert.strictEqual(apply(txn([remove("k100001", "l")]))._tag, "Done")
     assert.strictEqual(view.size, 1)
   })
 
   it("if it compares more than 20,000 keys", () => {
-    const { apply, view } = storeOf(20_001, 1)
-    const depending = (from: string, relation: ">" | "=") =>
+    const { apply, view } = storeOf({ keys: 20_001 })
+    /** Applies a transaction that compares the version of each key from `from` on with 0. */
+    const compareVersions = (from: string, relation: ">" | "=") =>
       apply({
         ...txn([put("a")], [put("b")]),
         if: [{ range: { from, to: null }, field: "version", relation, to: 0 }]
       })
-    assert.deepStrictEqual(depending("", ">"), { _tag: "RangeTooLarge", count: 20_001 })
+    assert.deepStrictEqual(compareVersions("", ">"), { _tag: "RangeTooLarge", count: 20_001 })
     assert.strictEqual(view.size, 20_001)
-    // The first key decides it.
-    assert.deepInclude(depending("", "=").value, { succeeded: false })
-    assert.deepInclude(depending("k100001", ">").value, { succeeded: true })
+
+    // This comparison fails at the first key, so the other keys do not count.
+    assert.deepInclude(compareVersions("", "=").value, { succeeded: false })
+    // This range is exactly at the limit.
+    assert.deepInclude(compareVersions("k100001", ">").value, { succeeded: true })
   })
 
-  it("if its previous entries take more than 12 MiB", () => {
-    const { apply, view } = storeOf(12, 1024 * 1024)
-    const operation = { _tag: "Delete", range: all, previous: true } as const
-    assert.strictEqual(apply(txn([operation]))._tag, "ResultTooLarge")
+  it("if it asks for more than 12 MiB of previous entries", () => {
+    // The headers and keys bring the records above the limit.
+    const { apply, view } = storeOf({ keys: 12, valueBytes: MiB })
+    const deleteAll = { _tag: "Delete", range: allKeys, previous: true } as const
+    assert.strictEqual(apply(txn([deleteAll]))._tag, "ResultTooLarge")
     assert.strictEqual(view.size, 12)
-    assert.strictEqual(apply(txn([{ ...operation, previous: false }]))._tag, "Done")
+
+    assert.strictEqual(apply(txn([{ ...deleteAll, previous: false }]))._tag, "Done")
   })
 
-  it("if a complete range, with the writes before it, takes more than 12 MiB", () => {
-    const { apply, view } = storeOf(11, 1024 * 1024)
-    const range = { _tag: "Range", range: all, complete: true } as const
-    assert.strictEqual(apply(txn([put("a", 1024 * 1024), range]))._tag, "ResultTooLarge")
+  it("if its own put brings a range that it reads with `complete` above 12 MiB", () => {
+    const { apply, view } = storeOf({ keys: 11, valueBytes: MiB })
+    const readComplete = { ...readAll, complete: true } as const
+    assert.strictEqual(apply(txn([put("a", MiB), readComplete]))._tag, "ResultTooLarge")
     assert.strictEqual(view.size, 11)
-    const { results } = apply(txn([put("a", 1024 * 1024), remove("k100000"), range]))
+
+    // The range fits if the transaction also deletes a key before it reads.
+    const { results } = apply(txn([put("a", MiB), remove("k100000"), readComplete]))
       .value as TxnCommand.TxnDone
     assert.deepInclude(results[2], { count: 11, more: false, next: null })
   })
 
-  it("if it sorts or filters more than 20,000 keys, or sorts by more than 12 MiB of values", () => {
-    const { apply, view } = storeOf(1000, 13_000)
-    const first = { _tag: "Range", range: all, sortBy: "createRevision", limit: 1 } as const
-    const filtered = { _tag: "Range", range: all, minRevision: 1, limit: 1 } as const
-    const twenty = Array.from({ length: 20 }, () => first)
-    assert.deepStrictEqual(apply(txn([...twenty, filtered, put("a")])), {
+  it("if its reads together sort or filter more than 20,000 keys", () => {
+    const { apply, view } = storeOf({ keys: 1000, valueBytes: 13_000 })
+    // Each of these reads scans all 1,000 keys, although it returns only one.
+    const sorted = { ...readAll, sortBy: "createRevision", limit: 1 } as const
+    const filtered = { ...readAll, minRevision: 1, limit: 1 } as const
+    const twentySorted = Array.from({ length: 20 }, () => sorted)
+    assert.deepStrictEqual(apply(txn([...twentySorted, filtered, put("a")])), {
       _tag: "RangeTooLarge",
       count: 21_000
     })
-    assert.strictEqual(apply(txn([put("a"), { ...first, sortBy: "value" }]))._tag, "ResultTooLarge")
     assert.strictEqual(view.size, 1000)
-    assert.strictEqual(apply(txn(twenty))._tag, "Done")
+
+    assert.strictEqual(apply(txn(twentySorted))._tag, "Done")
   })
 
-  it("if its lease does not exist", () => {
-    const { apply, view } = storeOf(1, 1)
+  it("if it sorts by more than 12 MiB of values", () => {
+    // The values take 12.4 MiB.
+    const { apply, view } = storeOf({ keys: 1000, valueBytes: 13_000 })
+    const sortedByValue = { ...readAll, sortBy: "value", limit: 1 } as const
+    assert.strictEqual(apply(txn([put("a"), sortedByValue]))._tag, "ResultTooLarge")
+    assert.strictEqual(view.size, 1000)
+  })
+
+  it("if one of its puts names a lease that does not exist", () => {
+    const { apply, view } = storeOf({ keys: 1 })
     const leased = { ...put("b"), lease: 7n } as TxnCommand.Operation
     assert.deepStrictEqual(apply(txn([put("a"), leased])), { _tag: "LeaseNotFound", lease: 7n })
     assert.strictEqual(view.size, 1)
   })
 
-  it("if the records would grow beyond the quota, to the byte", () => {
-    const store = new KvStore(20_000)
-    const tag = (...operations: ReadonlyArray<TxnCommand.Operation>) => {
-      const reply = TxnApply.apply(store, txn(operations), 7)
+  it("if its puts would exceed the store's quota, even by one byte", () => {
+    const quotaBytes = 20_000
+    const anyRevision = 7
+    const store = new KvStore(quotaBytes)
+    const usedBytes = () => store.current.index.byteLength
+    const outcomeOf = (...operations: ReadonlyArray<TxnCommand.Operation>) => {
+      const reply = TxnApply.apply(store, txn(operations), anyRevision)
       return reply instanceof Error ? reply._tag : "Done"
     }
-    for (let key = 0; key < 19; key++) assert.strictEqual(tag(put(`k${key}`, 1000)), "Done")
-    const free = 20_000 - store.current.index.byteLength
-    assert.throws(() => tag(put("é", free - 39)), QuotaExceeded)
-    assert.strictEqual(tag(put("é", free - 41)), "Done")
-    assert.throws(() => tag(put("k1", 1002)), QuotaExceeded)
-    assert.strictEqual(tag(put("k1", 1001)), "Done")
-    assert.strictEqual(store.current.index.byteLength, 20_000)
+    const assertOverQuota = (...operations: ReadonlyArray<TxnCommand.Operation>) => {
+      const usedBefore = usedBytes()
+      assert.throws(() => outcomeOf(...operations), QuotaExceeded)
+      assert.strictEqual(usedBytes(), usedBefore)
+    }
+
+    // Almost fill the store.
+    for (let key = 0; key < 19; key++) assert.strictEqual(outcomeOf(put(`k${key}`, 1000)), "Done")
+
+    // A new key needs space for its whole record: a header of 38 bytes, 2 bytes for "é", and the value.
+    const fittingValueBytes = quotaBytes - usedBytes() - 38 - 2
+    assertOverQuota(put("é", fittingValueBytes + 1))
+    assert.strictEqual(outcomeOf(put("é", fittingValueBytes - 1)), "Done")
+
+    // One byte is free now. An existing key needs space only for the growth of its value.
+    assertOverQuota(put("k1", 1002))
+    assert.strictEqual(outcomeOf(put("k1", 1001)), "Done")
+    assert.strictEqual(usedBytes(), quotaBytes)
+
+    // A store that is over its quota still accepts puts that add no bytes in total.
     store.quotaBytes = 19_000
-    assert.strictEqual(tag(put("k1", 1002), put("k2", 999)), "Done")
-    // A deletion frees no space for its own transaction. Every release must decide that in the same way.
-    assert.throws(() => tag(remove("k3"), remove("k4"), put("new", 50)), QuotaExceeded)
-    assert.strictEqual(tag(remove("k3"), remove("k4")), "Done")
-    assert.strictEqual(tag(put("new", 1000)), "Done")
+    assert.strictEqual(outcomeOf(put("k1", 1002), put("k2", 999)), "Done")
+
+    // A deletion frees no space for its own transaction. Every release must decide that in the same way, or
+    // the nodes of a cluster would diverge during an upgrade.
+    assertOverQuota(remove("k3"), remove("k4"), put("new", 50))
+    assert.strictEqual(outcomeOf(remove("k3"), remove("k4")), "Done")
+    assert.strictEqual(outcomeOf(put("new", 1000)), "Done")
   })
 })
 
-describe("an answer", () => {
-  it("has at most 10,000 entries, and says where the rest begins", () => {
-    const { view } = storeOf(10_001, 1)
-    const answer = view.range({ range: all, limit: 20_000 })
+describe("the answer", () => {
+  /** How many entries each range in these results has returned, including those of nested transactions. */
+  const entryCountsOf = (results: ReadonlyArray<TxnCommand.Result>): ReadonlyArray<number> =>
+    results.flatMap((result) => {
+      if (result._tag === "Txn") return entryCountsOf(result.results)
+      return result._tag === "Range" ? [RangeRequest.entriesOf(result.records).length] : []
+    })
+
+  it("to a range read has at most 10,000 entries, and says where the rest begins", () => {
+    const { view } = storeOf({ keys: 10_001 })
+    const answer = view.range({ range: allKeys, limit: 20_000 })
     assert.isTrue(answer._tag === "Entries")
     if (answer._tag !== "Entries") return
     assert.strictEqual(RangeRequest.entriesOf(answer.records).length, 10_000)
     assert.strictEqual(answer.count, 10_001)
+    // The rest begins right after the last key that was returned.
     assert.deepStrictEqual(answer.next, { from: "k109999\0", to: null })
   })
 
   it("to a transaction has at most 10,000 entries, however many ranges it reads", () => {
-    const { apply } = storeOf(3000, 1)
-    const range = { _tag: "Range", range: all } as const
-    const reply = apply(txn([range, txn([range]), range, range, range])).value as TxnCommand.TxnDone
-    const entriesOf = (result: TxnCommand.Result): ReadonlyArray<number> => {
-      if (result._tag === "Txn") return result.results.flatMap(entriesOf)
-      return result._tag === "Range" ? [RangeRequest.entriesOf(result.records).length] : []
-    }
-    const entries = reply.results.flatMap(entriesOf)
-    assert.deepStrictEqual(entries, [3000, 3000, 3000, 1000, 0])
+    const { apply } = storeOf({ keys: 3000 })
+    const { results } = apply(txn([readAll, txn([readAll]), readAll, readAll, readAll]))
+      .value as TxnCommand.TxnDone
+    assert.deepStrictEqual(entryCountsOf(results), [3000, 3000, 3000, 1000, 0])
   })
 
-  it("takes at most 4 MiB, but can be one larger entry, and a transaction has this space once", () => {
-    const { apply } = storeOf(10, 1024 * 1024)
-    const range = { _tag: "Range", range: all } as const
-    const reply = apply(txn([range, range])).value as TxnCommand.TxnDone
-    assert.deepStrictEqual(
-      reply.results.map((result) =>
-        result._tag === "Range" ? RangeRequest.entriesOf(result.records).length : 0
-      ),
-      [3, 0]
-    )
-    const [, second] = reply.results
-    assert.deepInclude(second, { count: 10, next: all })
-    const large = storeOf(1, 5 * 1024 * 1024).view.range({ range: all })
-    assert.isTrue(large._tag === "Entries" && large.next === null && large.records.byteLength > 5_000_000)
+  it("to a transaction has at most 4 MiB of entries, however many ranges it reads", () => {
+    const { apply } = storeOf({ keys: 10, valueBytes: MiB })
+    const { results } = apply(txn([readAll, readAll])).value as TxnCommand.TxnDone
+    // With their headers and keys, four records would take slightly more than 4 MiB.
+    assert.deepStrictEqual(entryCountsOf(results), [3, 0])
+    assert.deepInclude(results[1], { count: 10, next: allKeys })
+  })
+
+  it("to a range read has its first entry even if that is larger than 4 MiB", () => {
+    const { view } = storeOf({ keys: 1, valueBytes: 5 * MiB })
+    const answer = view.range({ range: allKeys })
+    assert.isTrue(answer._tag === "Entries")
+    if (answer._tag !== "Entries") return
+    assert.isNull(answer.next)
+    assert.isAbove(answer.records.byteLength, 5_000_000)
   })
 })
 
-describe("a key counts once for each 512 characters", () => {
-  /** 2,500 of these keys count as 20,000. */
+describe("a long key counts once for each 512 characters towards the limit of 20,000 keys", () => {
+  /** A key of 4,096 characters, which counts as 8 keys. */
   const longKey = (at: number) => `${100_000 + at}`.padEnd(4096, "k")
-  const storeWith = (count: number, lease: bigint | null = null) => {
+  const longKeysAtLimit = 20_000 / 8
+  /** This revision is after all writes of `storeWithLongKeys`. */
+  const revision = 3000
+  const ttlMillis = 1000
+
+  /** A store with the lease 1 and `count` long keys, which are attached to `lease`. */
+  const storeWithLongKeys = (count: number, lease: bigint | null = null) => {
     const store = new KvStore()
-    store.leases.grant(1n, 1000, 0)
+    store.leases.grant(1n, ttlMillis, 0)
     for (let at = 0; at < count; at++) store.put(longKey(at), new Uint8Array(), at + 1, lease)
     return store
   }
 
   it.each<[string, TxnCommand.Txn]>([
-    ["deleted", txn([remove("", null)])],
-    ["compared", { ...txn([]), if: [{ range: all, field: "version", relation: ">", to: 0 }] }],
-    ["sorted", txn([{ _tag: "Range", range: all, sortBy: "version", limit: 1 }])]
-  ])("when it is %s", (_, operations) => {
-    assert.notInstanceOf(TxnApply.apply(storeWith(2500), operations, 3000), Error)
-    const store = storeWith(2501)
-    assert.propertyVal(TxnApply.apply(store, operations, 3000), "_tag", "RangeTooLarge")
-    assert.strictEqual(store.current.size, 2501)
+    ["deletes", txn([remove("", null)])],
+    ["compares", { ...txn([]), if: [{ range: allKeys, field: "version", relation: ">", to: 0 }] }],
+    ["sorts", txn([{ ...readAll, sortBy: "version", limit: 1 }])]
+  ])("that a transaction %s", (_, transaction) => {
+    const atLimit = storeWithLongKeys(longKeysAtLimit)
+    assert.notInstanceOf(TxnApply.apply(atLimit, transaction, revision), Error)
+
+    const overLimit = storeWithLongKeys(longKeysAtLimit + 1)
+    assert.propertyVal(TxnApply.apply(overLimit, transaction, revision), "_tag", "RangeTooLarge")
+    assert.strictEqual(overLimit.current.size, longKeysAtLimit + 1)
   })
 
-  it("in a lease, and in the leases that expire together", () => {
-    const store = storeWith(2500, 1n)
-    const attach = txn([
+  it("that a lease can have, and that one expiry of leases deletes", () => {
+    const store = storeWithLongKeys(longKeysAtLimit, 1n)
+    const attachOneMore = txn([
       { _tag: "Put", key: "one more", value: new Uint8Array(), lease: 1n, previous: false }
     ])
-    assert.propertyVal(TxnApply.apply(store, attach, 3000), "_tag", "LeaseFull")
-    store.leases.grant(2n, 1000, 0)
-    store.put("short", new Uint8Array(), 3001, 2n)
-    const later = { timestampMillis: 1e6, termStartMillis: 0, uptimeMillis: 1e6 }
-    assert.lengthOf(store.leases.ended(later), 1)
-    store.delete(longKey(0), 3002)
-    assert.lengthOf(store.leases.ended(later), 2)
+    assert.propertyVal(TxnApply.apply(store, attachOneMore, revision), "_tag", "LeaseFull")
+
+    // `ended` returns the leases for one expiry. Next to the full lease, it has no room for a second one.
+    store.leases.grant(2n, ttlMillis, 0)
+    store.put("short", new Uint8Array(), revision + 1, 2n)
+    const longAfterTtl = { timestampMillis: 1e6, termStartMillis: 0, uptimeMillis: 1e6 }
+    assert.lengthOf(store.leases.ended(longAfterTtl), 1)
+
+    // Deleting a long key makes room for the second lease.
+    store.delete(longKey(0), revision + 2)
+    assert.lengthOf(store.leases.ended(longAfterTtl), 2)
   })
 })

@@ -1,4 +1,10 @@
-/** A hash table that can be forked behaves like a `Map`, also if many keys have the same hash. */
+/**
+ * Tests `HashIndex`, the hash table that finds the _record_ of a key (its entry in the form of bytes). The
+ * table keeps its keys in _buckets_, which it splits when they are full. A _fork_ is a read-only copy that
+ * shares those buckets until they change.
+ *
+ * Anybody who can choose keys can make their hashes collide, so the tests also use bad hash functions.
+ */
 import { makeRng } from "@effect-raft/testing/Faults"
 import { assert, describe, it } from "@effect/vitest"
 import { sample, scaled } from "../../../../tools/vitest/Scale.ts"
@@ -7,108 +13,133 @@ import { KeyProbe } from "../../src/internal/store/KvKey.ts"
 import { Page } from "../../src/internal/store/Page.ts"
 import { recordsOf } from "../support/Records.ts"
 
+/** All records have this value. The tests tell them apart by their revisions. */
 const value = new Uint8Array(1)
 
-/** A table whose records are all in one page. */
-const tableOf = (hashOf?: (key: string) => number) => {
-  const table = new HashIndex()
+/**
+ * An empty index, with methods that take keys as text. Its records go to one page, which is a buffer that is
+ * large enough for any test. `hashOf` replaces the real hash function.
+ */
+const makeTable = (hashOf?: (key: string) => number) => {
+  const index = new HashIndex()
   const page = new Page(new Uint8Array(4 * 1024 * 1024))
-  table.addPage(page)
-  const key = new KeyProbe()
-  const probeOf = (text: string): KeyProbe => {
-    key.loadText(text)
-    if (hashOf !== undefined) key.hash = hashOf(text)
-    return key
+  index.addPage(page)
+  const probe = new KeyProbe()
+  /** The index takes a key as a probe, which holds its bytes and its hash. */
+  const probeOf = (key: string): KeyProbe => {
+    probe.loadText(key)
+    if (hashOf !== undefined) probe.hash = hashOf(key)
+    return probe
   }
   return {
-    table,
-    set: (text: string, revision: number) =>
-      table.set(probeOf(text), page, page.write(probeOf(text), value, revision)),
-    delete: (text: string) => table.delete(probeOf(text)) !== undefined,
-    get: (text: string, from = table) => from.find(probeOf(text), (page, start) => page.revisionOf(start))
+    index,
+    /** Returns the position of the key's previous record, or `undefined` if the key is new. */
+    set: (key: string, revision: number) => {
+      const start = page.write(probeOf(key), value, revision)
+      return index.set(probeOf(key), page, start)
+    },
+    /** Returns whether the key existed. */
+    delete: (key: string) => index.delete(probeOf(key)) !== undefined,
+    /** Looks a key up in the index, or in one of its forks. */
+    revisionOf: (key: string, from = index) =>
+      from.find(probeOf(key), (page, start) => page.revisionOf(start))
   }
 }
 
-const contentsOf = (table: HashIndex) => recordsOf(table).map(({ key, revision }) => [key, revision] as const)
+/** The keys with their revisions, in the order in which the index lists them. */
+const contentsOf = (index: HashIndex) => recordsOf(index).map(({ key, revision }) => [key, revision] as const)
 
-const sorted = (entries: Iterable<readonly [string, number]>) =>
+const sortedByKey = (entries: Iterable<readonly [string, number]>) =>
   Array.from(entries).toSorted(([one], [other]) => (one < other ? -1 : 1))
 
-const assertHolds = (
-  { get }: Pick<ReturnType<typeof tableOf>, "get">,
-  table: HashIndex,
-  model: ReadonlyMap<string, number>
-): void => {
-  assert.strictEqual(table.size, model.size)
-  assert.deepStrictEqual(sorted(contentsOf(table)), sorted(model))
-  for (const [key, revision] of model) assert.strictEqual(get(key, table), revision)
+/** The highest of a hash's 31 bits. */
+const firstBit = 2 ** 30
+
+/**
+ * Hash functions for keys of the form `key 123`. A bucket is split by the leading bits of its hashes, so with
+ * the bad functions, a split soon fails to separate any keys.
+ */
+const hashFunctions = {
+  "with the real hash function": undefined,
+  "if all hashes are equal": () => 7,
+  "if there are only two hashes": (key: string) => (key.length % 2) * firstBit,
+  "if the hashes differ only in their last bits": (key: string) => firstBit + Number(key.slice("key ".length))
 }
 
-// Also if all hashes are equal or have equal first bits, so that no leaf can be split.
-const hashes = {
-  "its own": undefined,
-  "always the same": () => 7,
-  "only two": (key: string) => (key.length % 2) * 2 ** 30,
-  "alike but for their last bits": (key: string) => 2 ** 30 + Number(key.slice(4))
-}
-
-describe("a table of records", () => {
-  for (const [name, hashOf] of sample(Object.entries(hashes))) {
-    it(`has the contents of a map, and its forks those of their time, with hashes that are ${name}`, () => {
+describe("HashIndex", () => {
+  for (const [condition, hashOf] of sample(Object.entries(hashFunctions))) {
+    it(`behaves like a Map, and later writes do not change its forks, ${condition}`, () => {
       const rng = makeRng(3)
-      const keys = scaled(8000)
-      const tested = tableOf(hashOf)
-      const { table } = tested
+      const keyCount = scaled(8000)
+      const steps = 6 * keyCount
+      const table = makeTable(hashOf)
+      /** The revision of each key. */
       const model = new Map<string, number>()
-      const forks: Array<readonly [HashIndex, ReadonlyMap<string, number>]> = []
-      for (let i = 1; i <= 6 * keys; i++) {
-        const key = `key ${rng.below(keys)}`
-        // It grows, and then shrinks to almost nothing.
-        if (rng.below(8) < (i < 3 * keys ? 1 : 7)) {
-          assert.strictEqual(tested.delete(key), model.delete(key))
+      const forks: Array<{ readonly index: HashIndex; readonly expected: ReadonlyMap<string, number> }> = []
+
+      for (let step = 1; step <= steps; step++) {
+        const key = `key ${rng.below(keyCount)}`
+        // The index grows in the first half of the steps, and shrinks in the second.
+        const deletionsInEight = step < steps / 2 ? 1 : 7
+        if (rng.below(8) < deletionsInEight) {
+          assert.strictEqual(table.delete(key), model.delete(key))
         } else {
-          const isNew = !model.has(key)
-          assert.strictEqual(tested.set(key, i) === undefined, isNew)
-          model.set(key, i)
+          const isNew = table.set(key, step) === undefined
+          assert.strictEqual(isNew, !model.has(key))
+          model.set(key, step)
         }
-        if ((2 * i) % (3 * keys) === 0) forks.push([table.fork(), new Map(model)])
+        const endsQuarter = step % (steps / 4) === 0
+        if (endsQuarter) forks.push({ index: table.index.fork(), expected: new Map(model) })
       }
-      assert.strictEqual(tested.get("no such key"), undefined)
-      assert.isFalse(tested.delete("no such key"))
-      assert.isAbove(Math.max(...forks.map(([{ size }]) => size)), keys / 2)
-      for (const [fork, then] of [...forks, [table, model] as const]) assertHolds(tested, fork, then)
+
+      assert.isUndefined(table.revisionOf("no such key"))
+      assert.isFalse(table.delete("no such key"))
+      const largestFork = Math.max(...forks.map(({ index }) => index.size))
+      assert.isAbove(largestFork, keyCount / 2, "a fork was taken while the index was large")
+      for (const { expected, index } of [...forks, { index: table.index, expected: model }]) {
+        assert.strictEqual(index.size, expected.size)
+        assert.deepStrictEqual(sortedByKey(contentsOf(index)), sortedByKey(expected))
+        for (const [key, revision] of expected) assert.strictEqual(table.revisionOf(key, index), revision)
+      }
     })
 
-    it(`has its records in an order that depends only on its keys, with hashes that are ${name}`, () => {
+    it(`lists the same keys in the same order, whatever the order of the writes, ${condition}`, () => {
       const rng = makeRng(8)
-      const one = tableOf(hashOf)
-      for (let i = 0; i < scaled(20_000); i++) {
-        if (rng.below(4) === 0) one.delete(`key ${rng.below(9000)}`)
-        else one.set(`key ${rng.below(9000)}`, i)
+      const randomKey = () => `key ${rng.below(9000)}`
+      const writtenAtRandom = makeTable(hashOf)
+      for (let step = 0; step < scaled(20_000); step++) {
+        if (rng.below(4) === 0) writtenAtRandom.delete(randomKey())
+        else writtenAtRandom.set(randomKey(), step)
       }
-      const other = tableOf(hashOf)
-      for (const [key, revision] of sorted(contentsOf(one.table))) other.set(key, revision)
-      assert.deepStrictEqual(contentsOf(other.table), contentsOf(one.table))
+      const contents = contentsOf(writtenAtRandom.index)
+
+      const writtenInOrder = makeTable(hashOf)
+      for (const [key, revision] of sortedByKey(contents)) writtenInOrder.set(key, revision)
+      assert.deepStrictEqual(contentsOf(writtenInOrder.index), contents)
     })
   }
 
-  it("does not split a leaf endlessly if all its hashes are equal", () => {
-    const { set, table } = tableOf(() => 7)
-    for (let i = 0; i < 20_000; i++) set(`key ${i}`, i)
-    assert.strictEqual(table.size, 20_000)
-    assert.isAtMost(Array.from(table.buckets()).length, 12)
+  it("does not split a bucket endlessly if all its hashes are equal", () => {
+    const { index, set } = makeTable(() => 7)
+    for (let at = 0; at < 20_000; at++) set(`key ${at}`, at)
+    assert.strictEqual(index.size, 20_000)
+    // The directory of buckets must keep 32 keys for each of its slots, so it can double at most 9 times.
+    // Each doubling allows one futile split, which adds an empty bucket. The bound has a small margin.
+    assert.isAtMost(Array.from(index.buckets()).length, 12)
   })
 
-  it("does not copy shared leaves when an absent key is deleted", () => {
-    const tested = tableOf()
-    for (let i = 0; i < 10_000; i++) tested.set(`key ${i}`, i)
-    const fork = tested.table.fork()
-    for (let i = 10_000; i < scaled(20_000); i++) assert.isFalse(tested.delete(`key ${i}`))
-    assert.deepStrictEqual(
-      Array.from(tested.table.buckets(), (leaf, at) => leaf === Array.from(fork.buckets())[at]).filter(
-        (is) => !is
-      ),
-      []
+  it("copies no bucket that it shares with a fork when a missing key is deleted", () => {
+    const table = makeTable()
+    for (let at = 0; at < 10_000; at++) table.set(`key ${at}`, at)
+    const fork = table.index.fork()
+
+    const missingKeys = scaled(10_000)
+    for (let at = 0; at < missingKeys; at++) assert.isFalse(table.delete(`key ${10_000 + at}`))
+
+    const forkedBuckets = Array.from(fork.buckets())
+    const copiedBuckets = Array.from(table.index.buckets()).filter(
+      (bucket, at) => bucket !== forkedBuckets[at]
     )
+    assert.strictEqual(copiedBuckets.length, 0)
   })
 })

@@ -1,4 +1,11 @@
-/** The journal of changes, compared with an array of all changes. */
+/**
+ * Tests `Journal`, the change history that a node keeps in memory, up to a limit in bytes. A fake store
+ * writes each change both to a journal and to a plain array, and the tests compare the two.
+ *
+ * A _change_ is the put or the deletion of one key, and one revision can have several. It holds the key's new
+ * _record_ (an entry in the form of bytes) and its previous one. The journal promises all changes after the
+ * revision `oldest`, but their previous records only after the revision `oldestState`.
+ */
 import { makeRng, type Rng } from "@effect-raft/testing/Faults"
 import { assert, describe, it } from "@effect/vitest"
 import * as Key from "../../src/Key.ts"
@@ -9,6 +16,7 @@ import * as KeyRange from "../../src/internal/store/KeyRange.ts"
 import * as RecordFormat from "../../src/internal/store/RecordFormat.ts"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 
+/** Encodes an entry as the real store would. */
 const recordOf = (entry: Entry): Uint8Array => {
   const key = Key.toBytes(entry.key)
   const bytes = new Uint8Array(RecordFormat.headerBytes + key.byteLength + entry.value.byteLength)
@@ -19,146 +27,168 @@ const recordOf = (entry: Entry): Uint8Array => {
   return bytes
 }
 
+/** Decodes a record. The value is copied, because the journal reuses its memory. */
 const entryOf = (bytes: Uint8Array): Entry => {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
   const key = RecordFormat.keyOf(bytes, view, 0)
   return RecordFormat.entryOf(view, 0, key, RecordFormat.valueOf(bytes, view, 0).slice())
 }
 
+/** A change with its records decoded. */
 interface Change {
   readonly revision: number
   readonly key: string
   /** `undefined` for a deletion. */
   readonly entry: Entry | undefined
+  /** `undefined` for a new key, or if the journal has left the record out. */
   readonly previous: Entry | undefined
 }
 
+/** Some keys share a prefix, and some are not ASCII. The last is the byte 0xff, which is not even UTF-8. */
 const keys = ["a", "a/1", "a/2", "b", "ключ", "\u{1F511}", "\udcff"]
 
-/** A store that writes all changes to a journal and to an array. */
-const storeWith = (maxBytes: number, rng: Rng) => {
+/** The ranges in which the tests search for changes. The first has all keys. */
+const ranges: ReadonlyArray<KeyRange.KeyRange> = [{}, { prefix: "a" }, { prefix: "a/" }, "a", { from: "b" }]
+
+/** A fake store that writes each change to `journal`, which has this limit, and to the array `changes`. */
+const makeStore = (maxBytes: number, rng: Rng) => {
   const journal = new Journal(maxBytes, 0)
   const entries = new Map<string, Entry>()
   const changes: Array<Change> = []
   let revision = 0
 
-  const change = (key: string, value: Uint8Array | undefined) => {
+  const put = (key: string, value: Uint8Array) => {
     const previous = entries.get(key)
-    const before = previous === undefined ? undefined : recordOf(previous)
-    if (value === undefined) {
-      if (before === undefined) return
-      entries.delete(key)
-      journal.add(revision, undefined, before)
-      changes.push({ revision, key, entry: undefined, previous })
-      return
-    }
     const createRevision = previous?.createRevision ?? revision
     const entry = { key, value, revision, createRevision, version: (previous?.version ?? 0) + 1, lease: null }
     entries.set(key, entry)
-    journal.add(revision, recordOf(entry), before)
+    journal.add(revision, recordOf(entry), previous && recordOf(previous))
     changes.push({ revision, key, entry, previous })
   }
 
-  /** Changes one or several keys at one revision. */
-  const write = (maxValueBytes: number) => {
+  const remove = (key: string) => {
+    const previous = entries.get(key)
+    if (previous === undefined) return
+    entries.delete(key)
+    journal.add(revision, undefined, recordOf(previous))
+    changes.push({ revision, key, entry: undefined, previous })
+  }
+
+  /** Puts or deletes one key, or sometimes several, at a new revision. */
+  const writeAtRandom = (maxValueBytes: number) => {
+    // Revisions are log indexes, so they have gaps.
     revision += 1 + rng.below(3)
     const first = rng.below(keys.length)
     const count = rng.below(4) === 0 ? 1 + rng.below(keys.length) : 1
     for (let at = first; at < first + count; at++) {
-      const value =
-        rng.below(4) === 0 ? undefined : new Uint8Array(rng.below(maxValueBytes)).fill(rng.below(256))
-      change(keys[at % keys.length]!, value)
+      const key = keys[at % keys.length]!
+      if (rng.below(4) === 0) remove(key)
+      else put(key, new Uint8Array(rng.below(maxValueBytes)).fill(rng.below(256)))
     }
   }
-  return { changes, entries, journal, write }
+  return { changes, journal, writeAtRandom }
 }
 
-const changesIn = (journal: Journal, from: number, range = new ByteRange(KeyRange.from({}))) => {
+/** Reads the changes after a revision whose keys are in `range`. The journal gives each change a number. */
+const changesAfter = (journal: Journal, revision: number, range = KeyRange.from({})) => {
+  const byteRange = new ByteRange(range)
   const found: Array<Change> = []
-  for (let at = journal.find(range, from, journal.end); at < journal.end;) {
-    const { previous, record } = journal.changeAt(at)
+  let number = journal.find(byteRange, journal.after(revision), journal.end)
+  while (number < journal.end) {
+    const { previous, record } = journal.changeAt(number)
     const entry = entryOf(record)
+    const isDeletion = entry.version === 0
     found.push({
-      revision: journal.revisionAt(at),
+      revision: journal.revisionAt(number),
       key: entry.key,
-      entry: entry.version === 0 ? undefined : entry,
-      previous: previous === undefined ? undefined : entryOf(previous)
+      entry: isDeletion ? undefined : entry,
+      previous: previous && entryOf(previous)
     })
-    at = journal.find(range, at + 1, journal.end)
+    number = journal.find(byteRange, number + 1, journal.end)
   }
   return found
 }
 
+const withoutPrevious = ({ entry, key, revision }: Change) => ({ entry, key, revision })
+
+const recordBytesOf = (entry: Entry | undefined) => (entry === undefined ? 0 : recordOf(entry).byteLength)
+
 describe("the journal", () => {
+  // The smallest limits cannot hold even one revision, and the largest holds all changes of the test.
   it.each([
-    { maxBytes: 0, maxValueBytes: 10 },
-    { maxBytes: 500, maxValueBytes: 300 },
-    { maxBytes: 4000, maxValueBytes: 40 },
-    { maxBytes: 20_000, maxValueBytes: 4000 },
-    { maxBytes: 90_000, maxValueBytes: 16_000 },
-    { maxBytes: 1_000_000, maxValueBytes: 100 }
-  ])("of $maxBytes bytes has all changes after its oldest revision", ({ maxBytes, maxValueBytes }) => {
-    const rng = makeRng(maxBytes + 1)
-    const { changes, journal, write } = storeWith(maxBytes, rng)
-    for (let round = 0; round < scaled(1000, 300); round++) {
-      write(maxValueBytes)
-      if (rng.below(10) > 0) continue
-      const last = changes.at(-1)?.revision ?? 0
-      const after = journal.oldest + rng.below(last - journal.oldest + 2)
-      const range = KeyRange.from([{}, { prefix: "a" }, { prefix: "a/" }, "a", { from: "b" }][rng.below(5)]!)
-      const expected = changes.filter(
-        (change) => change.revision > after && KeyRange.contains(range, change.key)
-      )
-      const isComplete = (change: Change) => change.revision > journal.oldestState
-      const found = changesIn(journal, journal.after(after), new ByteRange(range))
-      assert.deepStrictEqual(found.filter(isComplete), expected.filter(isComplete))
-      assert.deepStrictEqual(
-        found.map(({ entry, key, revision }) => ({ entry, key, revision })),
-        expected.map(({ entry, key, revision }) => ({ entry, key, revision }))
-      )
+    { maxBytes: 0, maxValueBytes: 10, dropsChanges: true },
+    { maxBytes: 500, maxValueBytes: 300, dropsChanges: true },
+    { maxBytes: 4000, maxValueBytes: 40, dropsChanges: true },
+    { maxBytes: 20_000, maxValueBytes: 4000, dropsChanges: true },
+    { maxBytes: 90_000, maxValueBytes: 16_000, dropsChanges: true },
+    { maxBytes: 1_000_000, maxValueBytes: 100, dropsChanges: false }
+  ])(
+    "with a limit of $maxBytes bytes finds all changes of a range after its oldest revision",
+    ({ dropsChanges, maxBytes, maxValueBytes }) => {
+      const rng = makeRng(maxBytes + 1)
+      const { changes, journal, writeAtRandom } = makeStore(maxBytes, rng)
+      const mustHavePrevious = (change: Change) => change.revision > journal.oldestState
+
+      for (let round = 0; round < scaled(1000, 300); round++) {
+        writeAtRandom(maxValueBytes)
+        if (rng.below(10) > 0) continue
+
+        // In one round of ten, search after a revision between the oldest one and one past the last.
+        const lastRevision = changes.at(-1)?.revision ?? 0
+        const after = journal.oldest + rng.below(lastRevision - journal.oldest + 2)
+        const range = KeyRange.from(rng.oneOf(ranges))
+        const expected = changes.filter(
+          (change) => change.revision > after && KeyRange.contains(range, change.key)
+        )
+        const found = changesAfter(journal, after, range)
+        assert.deepStrictEqual(found.filter(mustHavePrevious), expected.filter(mustHavePrevious))
+        assert.deepStrictEqual(found.map(withoutPrevious), expected.map(withoutPrevious))
+      }
+      assert.strictEqual(journal.oldest > 0, dropsChanges, "it drops changes only at its limit")
     }
-    const isSmall = maxBytes < 100_000
-    assert.strictEqual(journal.oldest > 0, isSmall, "it drops changes only at its limit")
+  )
+
+  it("holds records of more than half its limit once it is full, but stays below the limit", () => {
+    const maxBytes = 100_000
+    const maxValueBytes = 100
+    const { changes, journal, writeAtRandom } = makeStore(maxBytes, makeRng(5))
+    for (let round = 0; round < 5000; round++) writeAtRandom(maxValueBytes)
+
+    let keptBytes = 0
+    for (const { entry, previous, revision } of changes)
+      if (revision > journal.oldest) keptBytes += recordBytesOf(entry) + recordBytesOf(previous)
+    assert.isBelow(keptBytes, maxBytes)
+    assert.isAbove(keptBytes, maxBytes / 2)
   })
 
-  it("keeps most of the changes that fit into its limit", () => {
-    const rng = makeRng(5)
-    const { changes, journal, write } = storeWith(100_000, rng)
-    for (let round = 0; round < 5000; round++) write(100)
-    const kept = changes.filter(({ revision }) => revision > journal.oldest)
-    const bytes = kept.reduce(
-      (total, { entry, previous }) =>
-        total +
-        (entry === undefined ? 0 : recordOf(entry).byteLength) +
-        (previous === undefined ? 0 : recordOf(previous).byteLength),
-      0
-    )
-    assert.isBelow(bytes, 100_000)
-    assert.isAbove(bytes, 50_000)
-  })
-
-  it("leaves out the replaced records of a revision if they are large, and keeps the changes", () => {
+  it("keeps all changes of a revision, but its previous records only up to half of the limit", () => {
+    // Half of the limit has space for two of these records, but not for three.
     const journal = new Journal(100_000, 0)
-    const put = (key: string, revision: number, previous: Entry | undefined): Entry => {
-      const version = previous === undefined ? 1 : previous.version + 1
-      const createRevision = previous?.createRevision ?? revision
-      const entry = { key, value: new Uint8Array(20_000), revision, createRevision, version, lease: null }
-      journal.add(revision, recordOf(entry), previous && recordOf(previous))
+    const create = (key: string, revision: number): Entry => {
+      const value = new Uint8Array(20_000)
+      const entry = { key, value, revision, createRevision: revision, version: 1, lease: null }
+      journal.add(revision, recordOf(entry), undefined)
       return entry
     }
-    const written = ["a", "b", "c"].map((key, at) => put(key, at + 1, undefined))
-    for (const entry of written) journal.add(4, undefined, recordOf(entry))
-    assert.deepStrictEqual([journal.oldest < 4, journal.oldestState], [true, 4])
-    const deleted = changesIn(journal, journal.after(3))
+    const entries = [create("a", 1), create("b", 2), create("c", 3)]
+
+    // One revision deletes all three keys. Its changes are kept, but the state before it cannot be rebuilt.
+    const deletionRevision = 4
+    for (const entry of entries) journal.add(deletionRevision, undefined, recordOf(entry))
+    assert.isBelow(journal.oldest, deletionRevision)
+    assert.strictEqual(journal.oldestState, deletionRevision)
+    const deletions = changesAfter(journal, deletionRevision - 1)
     assert.deepStrictEqual(
-      deleted.map(({ entry, previous, key }) => [key, entry, previous?.key]),
+      deletions.map(({ entry, key, previous }) => ({ key, entry, previousKey: previous?.key })),
       [
-        ["a", undefined, "a"],
-        ["b", undefined, "b"],
-        ["c", undefined, undefined]
+        { key: "a", entry: undefined, previousKey: "a" },
+        { key: "b", entry: undefined, previousKey: "b" },
+        { key: "c", entry: undefined, previousKey: undefined }
       ]
     )
-    put("a", 5, undefined)
-    assert.deepStrictEqual(journal.oldestState, 4)
+
+    // The next revision has its own allowance, so it does not count as incomplete.
+    create("a", deletionRevision + 1)
+    assert.strictEqual(journal.oldestState, deletionRevision)
   })
 })

@@ -1,4 +1,10 @@
-/** Keys in the order of their UTF-8 bytes, and ranges of them, compared with sorted arrays of bytes. */
+/**
+ * Tests `KeyOrder`, the store's sorted index of keys, and `KeyRange`. Keys sort by their UTF-8 bytes, as in
+ * etcd, so the tests take the expected order from `Buffer.compare`.
+ *
+ * The index keeps its keys in _leaves_ of a fixed size, each with at most 1,024 keys and 16 KiB. A _fork_ is
+ * a read-only copy that shares those leaves until they change.
+ */
 import { makeRng, type Rng } from "@effect-raft/testing/Faults"
 import { assert, describe, it } from "@effect/vitest"
 import { includesSlow, scaled } from "../../../../tools/vitest/Scale.ts"
@@ -6,37 +12,52 @@ import { KeyOrder } from "../../src/internal/store/KeyOrder.ts"
 import * as KeyRange from "../../src/internal/store/KeyRange.ts"
 import * as KvKey from "../../src/internal/store/KvKey.ts"
 
-// In the order of UTF-16 code units, the characters above U+FFFF come before U+E000.
+/**
+ * Characters of every length in UTF-8, in the order of their bytes. JavaScript's own order of strings
+ * differs: it compares UTF-16 code units, and so puts the characters above U+FFFF before U+E000.
+ */
 const characters = ["\0", "a", "b", "\u007f", "é", "\ud7ff", "\ue000", "\uffff", "\u{10000}", "\u{10ffff}"]
 
-const textFrom = (rng: Rng, maxLength: number): string =>
-  Array.from({ length: rng.below(maxLength + 1) }, () => characters[rng.below(characters.length)]!).join("")
+/** A text of up to `maxLength` characters, which may be empty. */
+const randomText = (rng: Rng, maxLength: number): string =>
+  Array.from({ length: rng.below(maxLength + 1) }, () => rng.oneOf(characters)).join("")
 
 const compareBytes = (one: string, other: string) => Buffer.compare(Buffer.from(one), Buffer.from(other))
 
 const isWithin = ({ from, to }: KeyRange.Bounds, key: string) =>
   compareBytes(from, key) <= 0 && (to === null || compareBytes(key, to) < 0)
 
-describe("the order of keys", () => {
-  it("has the keys of every range in the order of their bytes, and so have its forks", () => {
+/** An index, with the keys that it should have. */
+interface Tracked {
+  readonly order: KeyOrder
+  readonly keys: ReadonlySet<string>
+}
+
+/** Draws a range, and checks that the index lists it in both directions, and counts it, correctly. */
+const checkRandomRange = (rng: Rng, { keys, order }: Tracked) => {
+  const bounds = { from: randomText(rng, 2), to: rng.below(4) === 0 ? null : randomText(rng, 2) }
+  const expected = Array.from(keys)
+    .filter((key) => isWithin(bounds, key))
+    .toSorted(compareBytes)
+  assert.deepStrictEqual(Array.from(order.within(bounds)), expected)
+  assert.deepStrictEqual(Array.from(order.withinReversed(bounds)), expected.toReversed())
+  assert.strictEqual(order.count(bounds), expected.length)
+  assert.strictEqual(order.size, keys.size)
+}
+
+describe("KeyOrder", () => {
+  it("lists and counts ranges in the order of bytes, and later changes do not affect its forks", () => {
     const rng = makeRng(17)
     const order = new KeyOrder()
     const keys = new Set<string>()
-    const forks: Array<readonly [KeyOrder, ReadonlySet<string>]> = []
-    const check = (order: KeyOrder, keys: ReadonlySet<string>) => {
-      const bounds = { from: textFrom(rng, 2), to: rng.below(4) === 0 ? null : textFrom(rng, 2) }
-      const expected = Array.from(keys)
-        .filter((key) => isWithin(bounds, key))
-        .toSorted(compareBytes)
-      assert.deepStrictEqual(Array.from(order.within(bounds)), expected)
-      assert.deepStrictEqual(Array.from(order.withinReversed(bounds)), expected.toReversed())
-      assert.strictEqual(order.count(bounds), expected.length)
-      assert.strictEqual(order.size, keys.size)
-    }
-    check(order, keys)
+    const forks: Array<Tracked> = []
+    checkRandomRange(rng, { order, keys })
+
     for (let round = 0; round < scaled(4000, 2000); round++) {
-      const key = textFrom(rng, 4).repeat(rng.below(10) === 0 ? 60 : 1)
-      if (KvKey.validate(key) !== undefined) continue
+      // One key in ten is long, so that leaves fill up and are split.
+      const key = randomText(rng, 4).repeat(rng.below(10) === 0 ? 60 : 1)
+      const isValid = KvKey.validate(key) === undefined
+      if (!isValid) continue
       if (keys.has(key)) {
         order.delete(key)
         keys.delete(key)
@@ -44,81 +65,85 @@ describe("the order of keys", () => {
         order.add(key)
         keys.add(key)
       }
-      if (rng.below(20) === 0) check(order, keys)
-      if (rng.below(400) === 0) forks.push([order.fork(), new Set(keys)])
-      if (rng.below(40) === 0 && forks.length > 0) check(...forks[rng.below(forks.length)]!)
+      // Now and then, check the index, take a fork, or check an earlier fork.
+      if (rng.below(20) === 0) checkRandomRange(rng, { order, keys })
+      if (rng.below(400) === 0) forks.push({ order: order.fork(), keys: new Set(keys) })
+      if (rng.below(40) === 0 && forks.length > 0) checkRandomRange(rng, forks[rng.below(forks.length)]!)
     }
-    assert.isAbove(forks.length, 3)
+    assert.isAbove(forks.length, 3, "the run has taken enough forks to show anything")
   })
 })
 
-describe("the memory of the order", () => {
-  const leavesAfter = (changes: (order: KeyOrder) => void): number => {
-    const order = new KeyOrder()
-    changes(order)
-    return order["leaves"].length
-  }
+describe("to save memory, KeyOrder", () => {
+  /** All leaves have the same size, so their number measures the memory. The field is private. */
+  const leafCountOf = (order: KeyOrder): number => order["leaves"].length
+  /** The most leaves that an index with at most 100 keys may keep. */
+  const fewLeaves = 5
+  const maxKeysPerLeaf = 1024
+  const manyKeys = 50_000
+  /** All these keys have seven digits, so they sort as their numbers do. */
+  const ascendingKey = (number: number) => `${1e6 + number}`
 
   if (includesSlow)
     it.each([8, 300, 4096])(
-      "does not grow if few keys of %i bytes are created and deleted often",
-      (length) => {
-        const leaves = leavesAfter((order) => {
-          const keyOf = (number: number) => `${number}`.padStart(length, "0")
-          for (let number = 0; number < scaled(20_000, 3000); number++) {
-            order.add(keyOf((number * 7) % 1000))
-            if (number < 3) continue
-            const old = keyOf(((number - 3) * 7) % 1000)
-            order.delete(old)
-          }
-        })
-        assert.isAtMost(leaves, 5)
+      "stays small while keys of %i bytes come and go, if only a few exist at a time",
+      (keyBytes) => {
+        const order = new KeyOrder()
+        // The steps cycle through 1,000 different keys, and each key is deleted three steps after it was
+        // added.
+        const keyOfStep = (step: number) => `${(step * 7) % 1000}`.padStart(keyBytes, "0")
+        for (let step = 0; step < scaled(20_000, 3000); step++) {
+          order.add(keyOfStep(step))
+          if (step >= 3) order.delete(keyOfStep(step - 3))
+        }
+        assert.isAtMost(leafCountOf(order), fewLeaves)
       }
     )
 
-  it("is returned when most keys are deleted", () => {
-    const leaves = leavesAfter((order) => {
-      for (let number = 0; number < 50_000; number++) order.add(`${1e6 + number}`)
-      for (let number = 0; number < 50_000; number++) if (number % 500 > 0) order.delete(`${1e6 + number}`)
-    })
-    assert.isAtMost(leaves, 5)
+  it("shrinks to a few leaves when most of its keys are deleted", () => {
+    const order = new KeyOrder()
+    for (let number = 0; number < manyKeys; number++) order.add(ascendingKey(number))
+    // Every 500th key stays, so no leaf becomes empty, and the index can shrink only by merging leaves.
+    for (let number = 0; number < manyKeys; number++) if (number % 500 > 0) order.delete(ascendingKey(number))
+    assert.isAtMost(leafCountOf(order), fewLeaves)
   })
 
-  it("is used fully by keys that are created in order", () => {
-    const leaves = leavesAfter((order) => {
-      for (let number = 0; number < 50_000; number++) order.add(`${1e6 + number}`)
-    })
-    assert.strictEqual(leaves, Math.ceil(50_000 / 1024))
+  it("fills each leaf completely if keys are added in ascending order", () => {
+    const order = new KeyOrder()
+    for (let number = 0; number < manyKeys; number++) order.add(ascendingKey(number))
+    assert.strictEqual(leafCountOf(order), Math.ceil(manyKeys / maxKeysPerLeaf))
   })
 })
 
 describe("a range", () => {
-  it("of a prefix has exactly the keys that begin with it", () => {
+  const keysWithin = (range: KeyRange.KeyRange, keys: ReadonlyArray<string>) =>
+    keys.filter((key) => KeyRange.contains(KeyRange.from(range), key))
+  /** The last of these keys is the highest character of Unicode. */
+  const keys = ["a", "b", "c", "\u{10ffff}"]
+
+  it("that is given by a prefix has exactly the keys that begin with it", () => {
     const rng = makeRng(3)
-    let found = 0
+    let matches = 0
     for (let round = 0; round < 20_000; round++) {
-      const [prefix, key] = [textFrom(rng, 2), textFrom(rng, 4)]
+      const prefix = randomText(rng, 2)
+      const key = randomText(rng, 4)
       assert.strictEqual(KeyRange.contains(KeyRange.from({ prefix }), key), key.startsWith(prefix))
-      if (key.startsWith(prefix)) found++
+      if (key.startsWith(prefix)) matches++
     }
-    assert.isAbove(found, 1000)
+    assert.isAbove(matches, 1000, "enough keys had the prefix to show anything")
   })
 
-  it("of one key has only this key", () => {
-    const range = KeyRange.from("a")
-    assert.deepStrictEqual(
-      ["", "Z", "a", "a\0", "aa", "b"].filter((key) => KeyRange.contains(range, key)),
-      ["a"]
-    )
+  it("that is given by one key has only that key", () => {
+    assert.deepStrictEqual(keysWithin("a", ["", "Z", "a", "a\0", "aa", "b"]), ["a"])
   })
 
-  it("without bounds has all keys, and its end is not part of it", () => {
-    const keys = ["a", "b", "c", "\u{10ffff}"]
-    const within = (range: KeyRange.KeyRange) =>
-      keys.filter((key) => KeyRange.contains(KeyRange.from(range), key))
-    assert.deepStrictEqual(within({}), keys)
-    assert.deepStrictEqual(within({ from: "b" }), ["b", "c", "\u{10ffff}"])
-    assert.deepStrictEqual(within({ to: "b" }), ["a"])
-    assert.deepStrictEqual(within({ from: "b", to: "c" }), ["b"])
+  it("without bounds has all keys", () => {
+    assert.deepStrictEqual(keysWithin({}, keys), keys)
+  })
+
+  it("includes its bound `from`, and excludes its bound `to`", () => {
+    assert.deepStrictEqual(keysWithin({ from: "b" }, keys), ["b", "c", "\u{10ffff}"])
+    assert.deepStrictEqual(keysWithin({ to: "b" }, keys), ["a"])
+    assert.deepStrictEqual(keysWithin({ from: "b", to: "c" }, keys), ["b"])
   })
 })

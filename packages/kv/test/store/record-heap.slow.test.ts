@@ -1,257 +1,344 @@
 /**
- * Records in pages: a value that was returned never changes, and live records never keep much more memory
- * than it has bytes.
+ * Tests `RecordHeap`, the memory manager of the key-value store, through a real `KvStore`. A value that the
+ * store has returned must never change, and the heap must not hold much more memory than its data needs.
+ *
+ * - A _record_ is an entry in the form of bytes. It is _live_ until its key is overwritten or deleted.
+ * - Records are appended to _pages_ of 64 KiB. A record of more than 8 KiB gets a page of its own.
+ * - The 8 newest pages are the _nursery_. When any other page is less than half live, the heap moves the live
+ *   records out of it, and reuses it.
+ * - `get` returns a view of a page, and so _pins_ that page, which is then never reused.
+ * - A _fork_ is a read-only copy of the store, as for a snapshot. Its pages are not reused before `endFork`.
  */
 import { makeRng } from "@effect-raft/testing/Faults"
 import { assert, describe, it } from "@effect/vitest"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as KvSnapshot from "../../src/internal/machine/KvSnapshot.ts"
-import type { HashIndex } from "../../src/internal/store/HashIndex.ts"
+import type { Entry } from "../../src/internal/store/Entry.ts"
 import { KeyProbe } from "../../src/internal/store/KvKey.ts"
 import { KvStore } from "../../src/internal/store/KvStore.ts"
+import * as RecordFormat from "../../src/internal/store/RecordFormat.ts"
 import type { Records } from "../../src/internal/store/Records.ts"
 import { created, heldBytes, recordsOf } from "../support/Records.ts"
 
-const valueBytes = 1024
 const pageBytes = 64 * 1024
-/** Header, key and value of a record with a short key. */
-const recordBytes = (bytes = valueBytes) => 38 + 10 + bytes
+const nurseryPages = 8
 
+/** The default size of a value. A page holds 61 records with such values, and the nursery holds 488. */
+const valueBytes = 1024
+
+/** An upper bound for the size of a record whose key has at most 10 bytes. */
+const recordBytes = (bytes = valueBytes) => RecordFormat.headerBytes + 10 + bytes
+
+/**
+ * The most memory that the heap may hold for live records of this total size. Most pages are at least half
+ * live. The 16 further pages allow for those that need not be, such as the pages of the nursery.
+ */
+const maxHeldBytes = (liveBytes: number) => 2 * liveBytes + 16 * pageBytes
+
+/** The value that is written at a revision. Its bytes depend on the revision, so a mix-up is noticed. */
 const valueOf = (bytes: number, revision: number) => new Uint8Array(bytes).fill(revision % 251)
 
-/** Writes a value whose bytes are overwritten afterwards, like those of a command. */
-const put = (records: KvStore, key: string, revision: number, bytes = valueBytes): void => {
+/** Puts a value, and then overwrites the array, so that the tests fail if the store has not copied it. */
+const put = (store: KvStore, key: string, revision: number, bytes = valueBytes): void => {
   const value = valueOf(bytes, revision)
-  records.put(key, value, revision)
+  store.put(key, value, revision)
   value.fill(0xee)
 }
 
-/** The buffer where the record of a key is; without returning its value. */
-const bufferOf = (table: HashIndex, key: string): ArrayBufferLike =>
-  table.find(new KeyProbe().loadText(key), ({ bytes }) => bytes.buffer)!
+/** The buffer of the page that holds a key's record. Unlike `get`, this does not pin the page. */
+const bufferOf = (store: KvStore, key: string): ArrayBufferLike =>
+  store.current.index.find(new KeyProbe().loadText(key), ({ bytes }) => bytes.buffer)!
 
-const assertValue = (value: Uint8Array | undefined, expected: Uint8Array, what: string): void =>
-  assert.isTrue(value !== undefined && Buffer.compare(value, expected) === 0, what)
+/** Compares large arrays much faster than `deepStrictEqual` does. */
+const assertSameBytes = (actual: Uint8Array | undefined, expected: Uint8Array, message: string): void =>
+  assert.isTrue(actual !== undefined && Buffer.compare(actual, expected) === 0, message)
 
 describe("RecordHeap", () => {
-  it("keeps values of any size", () => {
-    const records = new KvStore()
+  it("returns the values that were put, from empty ones to those that are larger than a page", () => {
+    const store = new KvStore()
     const count = scaled(6000)
     const sizes = [0, 1, 255, 4096, 8192, 70_000]
     const bytesOf = (i: number) => sizes[i % sizes.length]!
-    for (let i = 0; i < count; i++) put(records, `k${i}`, i, bytesOf(i))
-    assert.strictEqual(records.current.size, count)
+    for (let i = 0; i < count; i++) put(store, `k${i}`, i, bytesOf(i))
+
+    assert.strictEqual(store.current.size, count)
     for (let i = 0; i < count; i++) {
-      const { revision, value } = records.current.get(`k${i}`)!
+      const { revision, value } = store.current.get(`k${i}`)!
       assert.strictEqual(revision, i)
-      assertValue(value, valueOf(bytesOf(i), i), `k${i}`)
+      assertSameBytes(value, valueOf(bytesOf(i), i), `k${i}`)
     }
   })
 
-  it("finds a key only if all its bytes are equal, and accepts no invalid key", () => {
-    const records = new KvStore()
+  describe("with keys that resemble each other", () => {
     const keys = ["a", "ключ", "\uFFFD", "a".repeat(4096), "a".repeat(100)]
-    for (const [at, key] of keys.entries()) put(records, key, at + 1)
-    assert.deepStrictEqual(
-      keys.map((key) => records.current.revisionOf(key)),
-      [1, 2, 3, 4, 5]
-    )
-    for (const key of ["", "\uD800", "a".repeat(4097), "aa", "кл"]) {
-      assert.isUndefined(records.current.get(key), key)
-      assert.isFalse(records.delete(key, 6), key)
+    /**
+     * A lone surrogate is an invalid key. `TextEncoder` would turn it into U+FFFD, which is one of `keys`.
+     */
+    const loneSurrogate = "\uD800"
+    const nextRevision = keys.length + 1
+    const storeWithKeys = () => {
+      const store = new KvStore()
+      for (const [at, key] of keys.entries()) put(store, key, at + 1)
+      return store
     }
-    assert.throws(() => put(records, "\uD800", 6), "invalid key")
-    assert.strictEqual(records.current.size, 5)
-  })
 
-  it("does not move records while most of their page is in use", () => {
-    const records = new KvStore()
-    put(records, "k0", 0)
-    const first = bufferOf(records.current.index, "k0")
-    for (let i = 1; i < 6000; i++) put(records, `k${i}`, i)
-    assert.strictEqual(bufferOf(records.current.index, "k0"), first)
-    assert.isAtMost(heldBytes(records.current.index), 6000 * recordBytes() * 1.02 + 10 * pageBytes)
-  })
-
-  it("moves a record out of a page whose other records were overwritten", () => {
-    const records = new KvStore()
-    put(records, "old", 7)
-    const before = bufferOf(records.current.index, "old")
-    for (let i = 0; i < 430; i++) put(records, "hot", i)
-    assert.strictEqual(bufferOf(records.current.index, "old"), before)
-    for (let i = 0; i < 200; i++) put(records, "hot", i)
-    assert.notStrictEqual(bufferOf(records.current.index, "old"), before)
-    assert.deepStrictEqual(records.current.get("old"), created("old", valueOf(valueBytes, 7), 7))
-  })
-
-  it("reuses pages that are not referenced, and only those", () => {
-    const records = new KvStore()
-    const buffers = (puts: number, isPinned: boolean) => {
-      const found = new Set<ArrayBufferLike>()
-      for (let i = 0; i < puts; i++) {
-        put(records, "hot", i)
-        if (isPinned) records.current.get("hot")
-        found.add(bufferOf(records.current.index, "hot"))
+    it("finds or deletes a key only if all its bytes match", () => {
+      const store = storeWithKeys()
+      assert.deepStrictEqual(
+        keys.map((key) => store.current.revisionOf(key)),
+        [1, 2, 3, 4, 5]
+      )
+      const oneByteTooLong = "a".repeat(4097)
+      for (const missingKey of ["", loneSurrogate, oneByteTooLong, "aa", "кл"]) {
+        assert.isUndefined(store.current.get(missingKey), missingKey)
+        assert.isFalse(store.delete(missingKey, nextRevision), missingKey)
       }
-      return found.size
-    }
-    assert.strictEqual(buffers(60 * 40, false), 8)
-    assert.isAtLeast(buffers(60 * 40, true), 37)
+      assert.strictEqual(store.current.size, keys.length)
+    })
+
+    it("refuses to put an invalid key", () => {
+      const store = storeWithKeys()
+      assert.throws(() => put(store, loneSurrogate, nextRevision), "invalid key")
+      assert.strictEqual(store.current.size, keys.length)
+    })
   })
 
-  it("reuses pages whose values were all overwritten, except those of a fork", () => {
-    const buffersOf = (forks: "None" | "Kept" | "Ended" | "EndedLater") => {
-      const records = new KvStore()
-      const found = new Set<ArrayBufferLike>()
-      let underWay: Records | undefined
+  it("moves no record and wastes little memory if no key is overwritten", () => {
+    const store = new KvStore()
+    const count = 6000
+    put(store, "k0", 0)
+    const firstBuffer = bufferOf(store, "k0")
+    for (let i = 1; i < count; i++) put(store, `k${i}`, i)
+
+    assert.strictEqual(bufferOf(store, "k0"), firstBuffer)
+    // The 2 % allow for the unused end of each page, and the 10 pages for those that are not yet full.
+    assert.isAtMost(heldBytes(store.current.index), count * recordBytes() * 1.02 + 10 * pageBytes)
+  })
+
+  it("moves the only live record out of a page when that page leaves the nursery", () => {
+    const store = new KvStore()
+    put(store, "old", 7)
+    const firstBuffer = bufferOf(store, "old")
+
+    // These writes still fit into the nursery.
+    for (let i = 0; i < 430; i++) put(store, "hot", i)
+    assert.strictEqual(bufferOf(store, "old"), firstBuffer)
+
+    // These push the first page out of it.
+    for (let i = 0; i < 200; i++) put(store, "hot", i)
+    assert.notStrictEqual(bufferOf(store, "old"), firstBuffer)
+    assert.deepStrictEqual(store.current.get("old"), created("old", valueOf(valueBytes, 7), 7))
+  })
+
+  it("reuses a page without live records, unless a read has pinned it", () => {
+    const store = new KvStore()
+    /** Overwrites one key often enough to fill almost 40 pages, and counts the buffers that it was in. */
+    const countBuffers = ({ readsEachValue }: { readonly readsEachValue: boolean }) => {
+      const buffers = new Set<ArrayBufferLike>()
+      for (let i = 0; i < 2400; i++) {
+        put(store, "hot", i)
+        if (readsEachValue) store.current.get("hot")
+        buffers.add(bufferOf(store, "hot"))
+      }
+      return buffers.size
+    }
+    assert.strictEqual(countBuffers({ readsEachValue: false }), nurseryPages)
+    assert.isAtLeast(countBuffers({ readsEachValue: true }), 37)
+  })
+
+  it("reuses a page without live records, unless a fork may still read it", () => {
+    const forkInterval = 500
+    /**
+     * Overwrites 1,000 keys in turn, and counts the buffers that they were in. Unless `forks` is "None", it
+     * takes a fork after every 500 writes. "EndedLater" ends that fork halfway to the next one.
+     */
+    const countBuffers = (forks: "None" | "NeverEnded" | "EndedAtOnce" | "EndedLater") => {
+      const store = new KvStore()
+      const buffers = new Set<ArrayBufferLike>()
+      let forkToEnd: Records | undefined
       for (let i = 0; i < scaled(20_000, 5000); i++) {
-        put(records, `k${i % 1000}`, i)
-        found.add(bufferOf(records.current.index, `k${i % 1000}`))
-        // As many writes while there is a fork as without one.
-        if (i % 500 === 250 && underWay !== undefined) records.endFork(underWay)
-        if (forks === "None" || i % 500 > 0) continue
-        const fork = records.fork()
-        if (forks === "Ended") records.endFork(fork)
-        if (forks === "EndedLater") underWay = fork
+        const key = `k${i % 1000}`
+        put(store, key, i)
+        buffers.add(bufferOf(store, key))
+        if (i % forkInterval === forkInterval / 2 && forkToEnd !== undefined) store.endFork(forkToEnd)
+        if (forks === "None" || i % forkInterval > 0) continue
+        const fork = store.fork()
+        if (forks === "EndedAtOnce") store.endFork(fork)
+        if (forks === "EndedLater") forkToEnd = fork
       }
-      return found.size
+      return buffers.size
     }
-    // 1,000 values fill 17 pages, and twice as many may be in use.
-    assert.isAtMost(buffersOf("None"), 42)
-    assert.isAtMost(buffersOf("Ended"), 42)
-    assert.isAtMost(buffersOf("EndedLater"), 50)
-    assert.isAtLeast(buffersOf("Kept"), scaled(300, 75))
+    // The 1,000 records fill 17 pages. The heap may use twice as many, and the nursery.
+    const maxPages = 2 * 17 + nurseryPages
+    assert.isAtMost(countBuffers("None"), maxPages)
+    assert.isAtMost(countBuffers("EndedAtOnce"), maxPages)
+    // The pages that are emptied during a fork can be reused only after it, so a few more are needed.
+    assert.isAtMost(countBuffers("EndedLater"), maxPages + 8)
+    // Without any reuse, 20,000 records fill 328 pages.
+    assert.isAtLeast(countBuffers("NeverEnded"), scaled(300, 75))
   })
 
-  it("needs at most about twice the memory of its records, whatever is overwritten and deleted", () => {
-    const records = new KvStore()
+  it("holds at most about twice the size of its live records, after random overwrites and deletions", () => {
+    const store = new KvStore()
     const rng = makeRng(5)
-    const live = new Map<string, number>()
-    const check = () => {
-      const liveBytes = Array.from(live.values()).reduce((total, bytes) => total + recordBytes(bytes), 0)
-      assert.isAtMost(heldBytes(records.current.index), 2 * liveBytes + 16 * pageBytes)
+    const keyCount = 3000
+    const writes = 40_000
+    const valueBytesByKey = new Map<string, number>()
+    const assertMemoryIsBounded = () => {
+      let liveBytes = 0
+      for (const bytes of valueBytesByKey.values()) liveBytes += recordBytes(bytes)
+      assert.isAtMost(heldBytes(store.current.index), maxHeldBytes(liveBytes))
     }
-    for (let revision = 1; revision <= 40_000; revision++) {
-      const key = `key ${rng.below(3000)}`
-      const bytes = [40, 300, 4000, 9000][rng.below(4)]!
-      put(records, key, revision, bytes)
-      live.set(key, bytes)
-      if (revision % 8000 === 0) check()
+
+    // Overwrite random keys with values of mixed sizes.
+    for (let revision = 1; revision <= writes; revision++) {
+      const key = `key ${rng.below(keyCount)}`
+      const bytes = rng.oneOf([40, 300, 4000, 9000])
+      put(store, key, revision, bytes)
+      valueBytesByKey.set(key, bytes)
+      if (revision % 8000 === 0) assertMemoryIsBounded()
     }
-    for (let i = 0; i < 3000; i++) {
+
+    // Keep only every 17th key, which leaves a few live records scattered over many pages.
+    for (let i = 0; i < keyCount; i++) {
       if (i % 17 === 0) continue
-      records.delete(`key ${i}`, 40_001)
-      live.delete(`key ${i}`)
+      store.delete(`key ${i}`, writes + 1)
+      valueBytesByKey.delete(`key ${i}`)
     }
-    assert.strictEqual(records.current.size, live.size)
-    check()
+    assert.strictEqual(store.current.size, valueBytesByKey.size)
+    assertMemoryIsBounded()
   })
 
-  it("loses no record if moved records have to move again", () => {
-    for (const [keys, bytes] of [
-      [1000, 4096],
-      [100, 4096],
-      [300, 1000],
-      [10, 6000]
-    ] as const) {
-      const rng = makeRng(keys)
-      const records = new KvStore()
-      const model = new Map<string, number>()
+  // The page to which records are moved can itself be less than half live by the time it is full. The heap
+  // then empties it in the middle of moving a record.
+  it.each([
+    { keyCount: 1000, bytes: 4096 },
+    { keyCount: 100, bytes: 4096 },
+    { keyCount: 300, bytes: 1000 },
+    { keyCount: 10, bytes: 6000 }
+  ])(
+    "loses no record while $keyCount keys are overwritten at random with values of $bytes bytes",
+    ({ bytes, keyCount }) => {
+      const rng = makeRng(keyCount)
+      const store = new KvStore()
+      const revisionByKey = new Map<string, number>()
       for (let revision = 1; revision <= scaled(20_000); revision++) {
-        const key = `k${rng.below(keys)}`
-        put(records, key, revision, bytes)
-        model.set(key, revision)
+        const key = `k${rng.below(keyCount)}`
+        put(store, key, revision, bytes)
+        revisionByKey.set(key, revision)
       }
-      const found = recordsOf(records.current.index).map(({ key, revision }) => [key, revision] as const)
-      assert.deepStrictEqual(new Map(found), model)
+      const found = recordsOf(store.current.index).map(({ key, revision }) => [key, revision] as const)
+      assert.deepStrictEqual(new Map(found), revisionByKey)
     }
-  })
+  )
 
-  it("does not change values that were returned, forked or stored", () => {
+  it("never changes a value that it has returned, that a fork contains, or that is still live", () => {
+    /** A fork, with the revision that each key had when it was taken. */
+    interface Fork {
+      readonly records: Records
+      readonly expected: ReadonlyMap<string, number>
+    }
     const rng = makeRng(11)
-    const records = new KvStore()
-    const model = new Map<string, number>()
-    const shown: Array<NonNullable<ReturnType<Records["get"]>>> = []
-    const forks: Array<readonly [Records, ReadonlyMap<string, number>]> = []
+    const store = new KvStore()
+    const revisionByKey = new Map<string, number>()
+    const returnedEntries: Array<Entry> = []
+    const openForks: Array<Fork> = []
+
     const bytesOf = (revision: number) => 200 + (revision % 7) * 700
-    const expectForked = (fork: Records, then: ReadonlyMap<string, number>) => {
-      const found = recordsOf(fork.index)
-      assert.deepStrictEqual([fork.size, found.length], [then.size, then.size])
+    /** Some keys are written often, some sometimes, and some once. So most pages stay partly live. */
+    const drawKeyToWrite = (revision: number) => {
+      const hotKey = `hot ${rng.below(20)}`
+      const warmKey = `warm ${rng.below(2000)}`
+      const choice = rng.below(30)
+      if (choice < 14) return hotKey
+      if (choice < 28) return warmKey
+      return `cold ${revision}`
+    }
+    const drawExistingKey = () => Array.from(revisionByKey.keys())[rng.below(revisionByKey.size)]!
+    const takeFork = (): Fork => ({ records: store.fork(), expected: new Map(revisionByKey) })
+    const assertIntact = ({ expected, records }: Fork) => {
+      const found = recordsOf(records.index)
+      assert.strictEqual(records.size, expected.size)
+      assert.strictEqual(found.length, expected.size)
       for (const { key, revision, value } of found) {
-        assert.strictEqual(revision, then.get(key))
-        assertValue(value, valueOf(bytesOf(revision), revision), key)
+        assert.strictEqual(revision, expected.get(key))
+        assertSameBytes(value, valueOf(bytesOf(revision), revision), key)
       }
     }
+
+    // Write in every step. Now and then, read or delete a key, or take a fork.
     for (let revision = 1; revision < scaled(40_000, 6000); revision++) {
-      // Some keys are written often, some sometimes, and some once.
-      const key = [`hot ${rng.below(20)}`, `warm ${rng.below(2000)}`, `cold ${revision}`][
-        Math.floor(rng.below(30) / 14)
-      ]!
-      put(records, key, revision, bytesOf(revision))
-      model.set(key, revision)
-      if (rng.below(500) === 0) {
-        const [some] = Array.from(model.keys()).slice(rng.below(model.size))
-        shown.push(records.current.get(some!)!)
-      }
+      const key = drawKeyToWrite(revision)
+      put(store, key, revision, bytesOf(revision))
+      revisionByKey.set(key, revision)
+      if (rng.below(500) === 0) returnedEntries.push(store.current.get(drawExistingKey())!)
       if (rng.below(900) === 0) {
-        const [some] = Array.from(model.keys()).slice(rng.below(model.size))
-        assert.isTrue(records.delete(some!, revision))
-        model.delete(some!)
+        const keyToDelete = drawExistingKey()
+        assert.isTrue(store.delete(keyToDelete, revision))
+        revisionByKey.delete(keyToDelete)
       }
-      // Most forks end soon, while older ones are still read.
-      if (rng.below(500) === 0) records.endFork(records.fork())
-      if (rng.below(1000) === 0) forks.push([records.fork(), new Map(model)])
-      if (forks.length > 3) {
-        const [[ended, then]] = forks.splice(rng.below(forks.length), 1) as [(typeof forks)[number]]
-        expectForked(ended, then)
-        records.endFork(ended)
+      // Most forks end at once, which must not free the pages of the older ones that are still open.
+      if (rng.below(500) === 0) store.endFork(store.fork())
+      if (rng.below(1000) === 0) openForks.push(takeFork())
+      if (openForks.length > 3) {
+        const fork = openForks.splice(rng.below(openForks.length), 1)[0]!
+        assertIntact(fork)
+        store.endFork(fork.records)
       }
     }
-    for (const { revision, value } of shown)
+
+    // Check the returned values, the open forks, and, through one more fork, the live records.
+    for (const { revision, value } of returnedEntries)
       assert.deepStrictEqual(value, valueOf(bytesOf(revision), revision))
-    assert.isAbove(forks.length, 1)
-    for (const [fork, then] of [...forks, [records.fork(), model] as const]) expectForked(fork, then)
+    assert.isAbove(openForks.length, 1)
+    for (const fork of [...openForks, takeFork()]) assertIntact(fork)
   })
 })
 
-describe("a restored state", () => {
-  const restored = (from: KvStore) => {
-    const chunks = Array.from(KvSnapshot.encode(from.fork(), KvSnapshot.makePreamble(from)))
-    const reading = new KvSnapshot.Decoder()
-    for (const chunk of chunks) reading.add(chunk)
-    return {
-      records: reading.finish(),
-      buffers: new Set<ArrayBufferLike>(chunks.map(({ buffer }) => buffer))
-    }
+describe("a store that was restored from a snapshot", () => {
+  const keyCount = 2000
+
+  /** Writes each key `k<i>` at revision `i`, and restores a new store from the chunks of a snapshot. */
+  const restoreStore = () => {
+    const original = new KvStore()
+    for (let i = 0; i < keyCount; i++) put(original, `k${i}`, i)
+    const chunks = Array.from(KvSnapshot.encode(original.fork(), KvSnapshot.makePreamble(original)))
+    const decoder = new KvSnapshot.Decoder()
+    for (const chunk of chunks) decoder.add(chunk)
+    return { store: decoder.finish(), chunks }
   }
 
-  it("has its records in the chunks of the snapshot, except those that were split", () => {
-    const written = new KvStore()
-    for (let i = 0; i < 2000; i++) put(written, `k${i}`, i)
-    const { buffers, records } = restored(written)
-    const found = recordsOf(records.current.index)
-    assert.strictEqual(found.length, 2000)
+  it("uses the snapshot's chunks as pages, and copies only records that span two chunks", () => {
+    const { chunks, store } = restoreStore()
+    const found = recordsOf(store.current.index)
+    assert.strictEqual(found.length, keyCount)
     for (const { key, revision, value } of found) {
       assert.strictEqual(key, `k${revision}`)
-      assertValue(value, valueOf(valueBytes, revision), key)
+      assertSameBytes(value, valueOf(valueBytes, revision), key)
     }
-    const moved = found.filter(({ page }) => !buffers.has(page.bytes.buffer))
-    assert.isAbove(buffers.size, 5)
-    assert.isBelow(moved.length, buffers.size)
+
+    const chunkBuffers = new Set<ArrayBufferLike>(chunks.map(({ buffer }) => buffer))
+    const copied = found.filter(({ page }) => !chunkBuffers.has(page.bytes.buffer))
+    assert.isAbove(chunkBuffers.size, 5)
+    // Each boundary between two chunks cuts at most one record.
+    assert.isBelow(copied.length, chunkBuffers.size)
   })
 
-  it("frees a chunk of which few records are left, and writes into none", () => {
-    const written = new KvStore()
-    for (let i = 0; i < 2000; i++) put(written, `k${i}`, i)
-    const { records } = restored(written)
-    const kept = records.current.get("k7")!.value
-    for (let i = 0; i < 2000; i++) if (i % 10 !== 7) put(records, `k${i}`, 5000 + i, 10)
-    for (let i = 0; i < 3000; i++) put(records, "hot", i)
-    assert.isAtMost(
-      heldBytes(records.current.index),
-      2 * (200 * recordBytes() + 1800 * recordBytes(10)) + 16 * pageBytes
-    )
-    assert.deepStrictEqual(kept, valueOf(valueBytes, 7))
-    assert.deepStrictEqual(records.current.get("k17")?.value, valueOf(valueBytes, 17))
+  it("lets go of chunks in which few records are live, and never writes into a chunk", () => {
+    const { chunks, store } = restoreStore()
+    const chunksBefore = Buffer.concat(chunks)
+    const returnedValue = store.current.get("k7")!.value
+
+    // Overwrite nine keys in ten with small values. The keys `k7`, `k17` and so on keep theirs.
+    const smallBytes = 10
+    for (let i = 0; i < keyCount; i++) if (i % 10 !== 7) put(store, `k${i}`, 5000 + i, smallBytes)
+    // These writes would fill any chunk that the heap reused as a page.
+    for (let i = 0; i < 3000; i++) put(store, "hot", i)
+
+    const liveBytes = 200 * recordBytes() + 1800 * recordBytes(smallBytes)
+    assert.isAtMost(heldBytes(store.current.index), maxHeldBytes(liveBytes))
+    assert.deepStrictEqual(returnedValue, valueOf(valueBytes, 7))
+    assert.deepStrictEqual(store.current.get("k17")?.value, valueOf(valueBytes, 17))
+    assertSameBytes(Buffer.concat(chunks), chunksBefore, "the chunks are unchanged")
   })
 })

@@ -1,15 +1,18 @@
 /**
- * Simulates clusters with processes that want the same lock, under all faults.
+ * Runs simulations in which three processes compete for one `Lock`, while the simulator injects its usual
+ * faults into the cluster. `locks-simulation.slow.test.ts` uses it.
  *
- * Their clocks run up to 1 % fast or slow. Some processes crash while they hold the lock, and some are
- * suspended: their timers stop, and their task continues where it was when they are resumed, although another
- * process may hold the lock by then.
+ * A process is a fiber with a clock of its own, which runs up to 1 % fast or slow. Sometimes it crashes after
+ * it has asked for the lock. Sometimes it is _suspended_ while it holds the lock, as by a long pause for
+ * garbage collection: its timers stop, and later its task continues where it was, although another process
+ * may hold the lock by then.
  *
- * These properties are checked with the true time:
+ * A run fails unless these properties hold:
  *
- * - Of the processes that were not suspended, at most one believes at any time that it holds the lock.
- * - After a holder has written with `held.condition`, no holder before it does, also if it was suspended.
- * - When the faults are over, all leases of processes that have crashed end, and the lock can be had.
+ * - Among the processes that are not suspended, at most one believes at any time that it holds the lock.
+ * - Once a holder has written with the condition `held.condition`, no earlier holder succeeds with such a
+ *   write, even if it was suspended.
+ * - After the faults are over, all leases end, including those of crashed processes. That frees the lock.
  */
 import { makeRng, type Rng } from "@effect-raft/testing/Faults"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
@@ -29,84 +32,116 @@ import * as Txn from "../../src/Txn.ts"
 import * as Fixture from "../../../../tests/support/fixtures/KvFixture.ts"
 import { keyOf } from "../../src/internal/LockQueue.ts"
 
+/** The time to live of the lease with which a process holds the lock, or waits for it. */
 const ttlMillis = 1000
-const programs = 3
+const processCount = 3
+/** Leases rely on clocks that run at most 1 % fast or slow. */
+const maxDriftPerMille = 10
+/** The probability that an attempt to get the lock is a crash. */
+const crashProbability = 0.35
+/** The probability that a process is suspended as soon as it has got the lock. */
+const suspensionProbability = 0.4
+/** The range of a suspension's length. Most suspensions outlast the lease. */
+const suspensionMillis = [500, 5000] as const
 
-/** What happened in all runs. */
-export interface Seen {
+/** How often each event has happened in all runs. A test uses this to check that the runs were not idle. */
+export interface Counts {
+  /** A process got the lock. */
   held: number
   crashed: number
   suspended: number
-  /** Writes that depended on the lock. */
+  /** A write with the lock's condition succeeded. */
   written: number
+  /** Such a write was refused, because its process had lost the lock. */
   refused: number
 }
 
+/** The simulator's own clients write unrelated keys, as background traffic. */
 const workload: Workload<KvState, KvCommand> = {
   next: ({ client, count }) => ({ _tag: "Put", key: `other/${client}`, value: Uint8Array.of(count) })
 }
 
-/** The processes that believe that they hold the lock. */
+/** Observes the processes, and finds violations of the first two properties. */
 class Holders {
-  problem: string | undefined
-  /** The writes that depended on the lock: their revisions, and the fencing tokens of their holders. */
-  private readonly writes: Array<{ readonly revision: number; readonly holder: number }> = []
-  private readonly awake = new Set<string>()
+  /** Describes the first time that two processes believed that they held the lock. */
+  overlap: string | undefined
+  /** The successful writes with the lock's condition. A later holder has a higher fencing token. */
+  private readonly writes: Array<{ readonly revision: number; readonly fencingToken: number }> = []
+  /** The processes that believe that they hold the lock, and are not suspended. */
+  private readonly active = new Set<string>()
 
-  /** A process has got the lock, or continues with its task after it was suspended. */
-  begin(program: string): void {
-    for (const other of this.awake) this.problem ??= `${program} holds the lock, and so does ${other}`
-    this.awake.add(program)
+  /** Notes that a process has got the lock, or continues with its task after it was suspended. */
+  begin(name: string): void {
+    for (const other of this.active) this.overlap ??= `${name} holds the lock, and so does ${other}`
+    this.active.add(name)
   }
 
-  wrote(revision: number, holder: number): void {
-    this.writes.push({ revision, holder })
+  /** Notes that a process has released or lost the lock, or is suspended. */
+  end(name: string): void {
+    this.active.delete(name)
   }
 
-  /** The first write of a holder after one of a later holder. */
-  lateWrite(): string | undefined {
-    const inOrder = this.writes.toSorted((one, other) => one.revision - other.revision)
-    const late = inOrder.find(({ holder }, at) => at > 0 && holder < inOrder[at - 1]!.holder)
-    return late && `holder ${late.holder} wrote at ${late.revision}, after a later holder`
+  wrote(revision: number, fencingToken: number): void {
+    this.writes.push({ revision, fencingToken })
   }
 
-  /** A process has released or lost the lock, or is suspended. */
-  end(program: string): void {
-    this.awake.delete(program)
+  /** Describes the first write that a holder made after a later holder had written, if there is one. */
+  findLateWrite(): string | undefined {
+    let latestToken = -Infinity
+    for (const { fencingToken, revision } of this.writes.toSorted(
+      (one, other) => one.revision - other.revision
+    )) {
+      if (fencingToken < latestToken)
+        return `holder ${fencingToken} wrote at ${revision}, after a later holder`
+      latestToken = fencingToken
+    }
+    return undefined
   }
 }
 
-const alongside = (seen: Seen, seed: string) => (cluster: Fixture.KvCluster) =>
+/**
+ * Starts the processes, as the `Simulation.Alongside` of one run. The resulting Effect is the final check,
+ * which the simulator runs after the cluster has recovered. It gives the description of a problem, or
+ * `undefined`.
+ */
+const startProcesses = (counts: Counts, seed: string) => (cluster: Fixture.KvCluster) =>
   Effect.gen(function* () {
-    const world = yield* Clock.Clock
+    /** The simulation's true time, which never drifts or pauses. */
+    const worldClock = yield* Clock.Clock
     const holders = new Holders()
     const scope = yield* Effect.scope
-    const running = yield* Scope.fork(scope)
+    /** Closing this scope stops the processes. */
+    const processScope = yield* Scope.fork(scope)
+    /** Set when the run is being torn down. From then on, no process is suspended. */
     let isOver = false
 
-    /** Holds the lock for a while. A suspended process loses the lock at the latest when it continues. */
+    /**
+     * What a process does while it holds the lock: it may be suspended, and it writes before and after a
+     * pause.
+     */
     const task = Effect.fnUntraced(function* (held: Lock.Held, name: string, clock: NodeClock, rng: Rng) {
       const kv = yield* Kv
       const write = kv.txn({ if: [held.condition], then: [Txn.put("data", new Uint8Array())] }).pipe(
         Effect.map(({ revision, succeeded }) => {
-          seen[succeeded ? "written" : "refused"] += 1
+          counts[succeeded ? "written" : "refused"] += 1
           if (succeeded) holders.wrote(revision, held.fencingToken)
         }),
         Effect.ignore
       )
-      seen.held += 1
+      counts.held += 1
       holders.begin(name)
-      if (rng.happens(0.4) && !isOver) {
-        seen.suspended += 1
+      if (rng.happens(suspensionProbability) && !isOver) {
+        counts.suspended += 1
         holders.end(name)
         clock.pause()
-        const resumed = Effect.sync(() => clock.resume())
-        yield* Effect.forkIn(
-          Effect.provideService(Effect.delay(resumed, rng.within([500, 5000])), Clock.Clock, world),
-          scope
-        )
-        // The write was already under way when the process was suspended.
+        // The process's own timers have stopped, so the world's clock must wake it.
+        const resume = Effect.sync(() => clock.resume())
+        const resumeLater = Effect.delay(resume, rng.within(suspensionMillis))
+        yield* Effect.forkIn(Effect.provideService(resumeLater, Clock.Clock, worldClock), scope)
+        // This delay lasts until the process is resumed. The write stands for one that was already under way,
+        // so the loss of the lock cannot interrupt it, and only its condition can stop it.
         yield* Effect.uninterruptible(Effect.delay(write, 1))
+        // If the lock was lost in the meantime, `withLock` must interrupt the task here at the latest.
         yield* Effect.sleep(1)
         holders.begin(name)
       }
@@ -115,11 +150,14 @@ const alongside = (seen: Seen, seed: string) => (cluster: Fixture.KvCluster) =>
       yield* write
     })
 
-    const runProgram = Effect.fnUntraced(function* (at: number) {
-      const name = `program ${at}`
+    /** One process. It asks for the lock again and again, each time through a random node. */
+    const runProcess = Effect.fnUntraced(function* (number: number) {
+      // The name is part of the seed, so changing it changes the runs.
+      const name = `program ${number}`
       const rng = makeRng(`${seed}/${name}`)
-      const clock = new NodeClock(world, rng.within([-10, 10]))
-      // If the run ends without a quorum, a suspended process would wait for ever for the end of its lease.
+      const clock = new NodeClock(worldClock, rng.within([-maxDriftPerMille, maxDriftPerMille]))
+      // Resume the process when the run is torn down. If the run ends without a quorum, a suspended process
+      // would otherwise wait forever for the end of its lease.
       yield* Scope.addFinalizer(
         scope,
         Effect.sync(() => {
@@ -127,9 +165,9 @@ const alongside = (seen: Seen, seed: string) => (cluster: Fixture.KvCluster) =>
           clock.resume()
         })
       )
-      const use = (): Effect.Effect<unknown, unknown, Kv> =>
-        rng.happens(0.35)
-          ? crash(seen)
+      const lockOrCrash = (): Effect.Effect<unknown, unknown, Kv> =>
+        rng.happens(crashProbability)
+          ? crash(counts)
           : Lock.withLock("lock", { ttl: ttlMillis })((held) =>
               Effect.ensuring(
                 task(held, name, clock, rng),
@@ -137,22 +175,25 @@ const alongside = (seen: Seen, seed: string) => (cluster: Fixture.KvCluster) =>
               )
             )
       while (true) {
-        const node = rng.within([0, cluster.nodeIds.length - 1])
-        // A node that is restarted has another `Kv`.
-        const kv = Layer.provide(Kv.layer, Fixture.layerOn(cluster, cluster.nodeIds[node]!))
-        yield* Effect.exit(Effect.provide(Effect.provideService(use(), Clock.Clock, clock), Layer.fresh(kv)))
+        const nodeId = rng.oneOf(cluster.nodeIds)
+        // `Kv` is built anew for each attempt, because the node may have been restarted since the last one.
+        const kvLayer = Layer.provide(Kv.layer, Fixture.layerOn(cluster, nodeId))
+        const attempt = Effect.provideService(lockOrCrash(), Clock.Clock, clock)
+        // Attempts are expected to fail during faults.
+        yield* Effect.exit(Effect.provide(attempt, Layer.fresh(kvLayer)))
         yield* Effect.sleep(rng.within([1, 300]))
       }
     })
 
-    for (let at = 0; at < programs; at++)
+    for (let number = 0; number < processCount; number++)
       yield* Effect.forkIn(
-        Effect.suspend(() => runProgram(at)),
-        running
+        Effect.suspend(() => runProcess(number)),
+        processScope
       )
+    // Keep a `Kv` service running on each node, as an application would. Whenever the node's stream of status
+    // changes ends, as when the node stops, the service is built again.
     for (const nodeId of cluster.nodeIds)
       yield* Effect.suspend(() =>
-        // Expires leases until the node stops.
         Effect.provide(
           Stream.runDrain(cluster.node(nodeId).statusChanges),
           Layer.provide(Kv.layer, Fixture.layerOn(cluster, nodeId)),
@@ -160,14 +201,16 @@ const alongside = (seen: Seen, seed: string) => (cluster: Fixture.KvCluster) =>
         )
       ).pipe(Effect.ignore, Effect.andThen(Effect.sleep(100)), Effect.forever, Effect.forkScoped)
 
+    /** The number of leases in the leader's state. There must be a leader. */
     const leasesLeft = () =>
       Effect.runSync(
         cluster.node(cluster.leaders()[0]!).read((state) => state.usage().leases, {
           consistency: "stale"
         })
       )
+    // The final check stops the processes, and waits until their leases have ended.
     return Effect.gen(function* () {
-      yield* Scope.close(running, Exit.void)
+      yield* Scope.close(processScope, Exit.void)
       const ended = cluster.until(
         "all leases end",
         () => cluster.leaders().length > 0 && leasesLeft() === 0,
@@ -176,35 +219,39 @@ const alongside = (seen: Seen, seed: string) => (cluster: Fixture.KvCluster) =>
         }
       )
       return yield* Effect.match(ended, {
-        onSuccess: () => holders.problem ?? holders.lateWrite(),
-        onFailure: ({ message }) => holders.problem ?? message
+        onSuccess: () => holders.overlap ?? holders.findLateWrite(),
+        onFailure: ({ message }) => holders.overlap ?? message
       })
     })
   })
 
-/** Asks for the lock, and is not heard of again. */
-const crash = (seen: Seen) =>
+/**
+ * Leaves behind what a crashed process would: a key in the lock's queue, with a lease that nobody renews or
+ * revokes. The processes behind it in the queue must wait until that lease expires.
+ */
+const crash = (counts: Counts) =>
   Effect.gen(function* () {
     const kv = yield* Kv
     const lease = yield* kv.leases.grant(ttlMillis)
     yield* kv.put(keyOf("lock", lease), new Uint8Array(), { lease })
-    seen.crashed += 1
+    counts.crashed += 1
   })
 
-/** Runs one simulation for each seed, and throws if a property does not hold. */
-export const run = (seeds: { readonly first: number; readonly last: number }): Seen => {
-  const seen: Seen = { held: 0, crashed: 0, suspended: 0, written: 0, refused: 0 }
+/** Runs one simulation for each seed from `first` to `last`, and throws if a property does not hold. */
+export const run = (seeds: { readonly first: number; readonly last: number }): Counts => {
+  const counts: Counts = { held: 0, crashed: 0, suspended: 0, written: 0, refused: 0 }
   for (let seed = seeds.first; seed <= seeds.last; seed++) {
     const drawn = DrawPlan.draw(String(seed), {
       durationMillis: 10_000,
       operationsPerSecond: 5,
       withDatabase: false
     })
-    // Leases rely on clocks that run at most 1 % fast.
-    const plan = { ...drawn, driftPerMille: drawn.driftPerMille.map((drift) => Math.sign(drift) * 10) }
-    const { failure } = Simulation.run(KvMachine, workload, plan, {}, alongside(seen, plan.seed))
+    // The drawn plan can let a node's clock drift by more than leases tolerate. Keep only the direction.
+    const driftPerMille = drawn.driftPerMille.map((drift) => Math.sign(drift) * maxDriftPerMille)
+    const plan = { ...drawn, driftPerMille }
+    const { failure } = Simulation.run(KvMachine, workload, plan, {}, startProcesses(counts, plan.seed))
     if (failure !== undefined)
       throw new Error(`seed ${seed}: ${failure.property}: ${failure.message}`, { cause: failure })
   }
-  return seen
+  return counts
 }
