@@ -1,18 +1,24 @@
 /**
- * `node tools/build/dashboard.ts DIRECTORY`: writes the dashboard of a node to DIRECTORY, and replaces what
- * is there. Prints its compressed size, and fails if it is above the limit. Without a directory it writes the
- * module that the package publishes.
+ * Builds the dashboard, the web page that a node serves.
+ *
+ * - `node tools/build/dashboard.ts DIRECTORY` replaces the contents of DIRECTORY with the page's files. It
+ *   prints their compressed size, and fails if that is above the limit.
+ * - Without an argument, as in `pnpm build`, it overwrites the compiled `Page.js` of `@effect-raft/dashboard`
+ *   with a module that contains those files. That is the module that the package publishes.
  */
 import * as fs from "node:fs"
 import * as path from "node:path"
 import { buildDashboard, checkSize, dashboardModule } from "./site.ts"
 
+/** The size budget of the page. It makes us notice when a change makes the page much larger. */
+const maxCompressedBytes = 90_000
+
 const directory = process.argv[2]
 
 if (directory === undefined) {
-  const module = path.join(import.meta.dirname, "../../packages/dashboard/dist/internal/Page.js")
-  fs.writeFileSync(module, await dashboardModule())
+  const pageModule = path.join(import.meta.dirname, "../../packages/dashboard/dist/internal/Page.js")
+  fs.writeFileSync(pageModule, await dashboardModule())
 } else {
   await buildDashboard(path.resolve(directory))
-  process.exitCode = checkSize(directory, 90_000) ? 0 : 1
+  process.exitCode = checkSize(directory, maxCompressedBytes) ? 0 : 1
 }

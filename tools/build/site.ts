@@ -1,6 +1,11 @@
 /**
- * Builds the pages into directories of files for a web server: the one with the stories, and the dashboard of
- * a node.
+ * Builds our two web pages, each into a directory of static files:
+ *
+ * - The _learn page_ (`apps/learn`) teaches Raft with stories, which it plays in the browser.
+ * - The _dashboard_ (`packages/dashboard/page`) shows a running cluster. A node serves it.
+ *
+ * The scripts `learn.ts`, `dashboard.ts` and `bundle.ts` call these functions, and so does the build of the
+ * documentation site.
  */
 import * as fs from "node:fs"
 import { createRequire } from "node:module"
@@ -12,23 +17,30 @@ import { toHtml } from "./html.ts"
 import { type Script, writePages } from "./learn-pages.ts"
 import { licencesFile, writeLicences } from "./licences.ts"
 
-const learn = path.resolve(import.meta.dirname, "../../apps/learn")
-const dashboard = path.resolve(import.meta.dirname, "../../packages/dashboard")
-const resolve = createRequire(path.join(dashboard, "package.json")).resolve
+const learnApp = path.resolve(import.meta.dirname, "../../apps/learn")
+const dashboardPackage = path.resolve(import.meta.dirname, "../../packages/dashboard")
+
+/** Returns the path of a file in one of the dashboard's dependencies. */
+const resolveDependency = createRequire(path.join(dashboardPackage, "package.json")).resolve
+
+/** The style sheet that both pages use. It refers to the font files that `buildPage` copies. */
+const sharedStyles = path.join(dashboardPackage, "page/picture/look.css")
 
 interface Page {
-  /** The directory of `main.tsx`. */
+  /** The directory of the page's entry point, `main.tsx`. */
   readonly source: string
+  /** The name of the bundled script, without `.js`. */
   readonly script: string
   readonly title: string
-  /** For a browser without JavaScript: what the page needs it for. */
+  /** What the page does. A browser without JavaScript shows this, followed by ", which needs JavaScript." */
   readonly purpose: string
-  /** What comes before and after the look that both pages have. */
+  /** The style sheets, which are joined in this order into one `look.css`. */
   readonly styles: ReadonlyArray<string>
+  /** Global names that the bundler replaces in the page's code, each with a JavaScript expression. */
   readonly define?: Record<string, string>
 }
 
-/** Replaces what is in the directory. */
+/** Replaces the contents of `directory` with the page's script, HTML, styles, fonts and licences. */
 const buildPage = async (directory: string, page: Page): Promise<void> => {
   fs.rmSync(directory, { recursive: true, force: true })
   const { output } = await build({
@@ -39,21 +51,31 @@ const buildPage = async (directory: string, page: Page): Promise<void> => {
     transform: { define: page.define ?? {} },
     output: { dir: directory, entryFileNames: "[name].js", minify: true }
   })
+
   const body = `<body><noscript>${page.purpose}, which needs JavaScript.</noscript></body>`
   fs.writeFileSync(path.join(directory, "index.html"), toHtml({ ...page, body }))
+
   const styles = page.styles.map((file) => fs.readFileSync(file, "utf8"))
   fs.writeFileSync(path.join(directory, "look.css"), styles.join("\n"))
-  const fonts = [400, 700].map((weight) => {
-    const font = resolve(`@fontsource/b612/files/b612-latin-${weight}-normal.woff2`)
+
+  // The font in its regular and its bold weight.
+  const fonts: Array<string> = []
+  for (const weight of [400, 700]) {
+    const font = resolveDependency(`@fontsource/b612/files/b612-latin-${weight}-normal.woff2`)
     fs.copyFileSync(font, path.join(directory, `b612-${weight}.woff2`))
-    return font
-  })
+    fonts.push(font)
+  }
+
   writeLicences(directory, output, fonts)
 }
 
-const sharedLook = path.join(dashboard, "page/picture/look.css")
+/**
+ * Removes the indented lines of a script. They hold the output that the tests expect from each command, which
+ * the page does not need.
+ */
+const withoutExpectedOutput = (script: string): string => script.replaceAll(/^ .*\n/gm, "")
 
-/** The scripts in a folder, without their traces. */
+/** Reads the scripts in a folder. The file `03-split-vote.txt` gets the name `split-vote`, after `prefix`. */
 const scriptsIn = (folder: string, prefix = ""): ReadonlyArray<Script> =>
   fs
     .readdirSync(folder)
@@ -61,40 +83,46 @@ const scriptsIn = (folder: string, prefix = ""): ReadonlyArray<Script> =>
     .toSorted()
     .map((file) => ({
       name: prefix + file.replace(/^\d+-|\.txt$/g, ""),
-      text: fs.readFileSync(path.join(folder, file), "utf8").replaceAll(/^ .*\n/gm, "")
+      text: withoutExpectedOutput(fs.readFileSync(path.join(folder, file), "utf8"))
     }))
 
-/** The page with the stories. */
+/**
+ * Replaces the contents of `directory` with the learn page and its text pages. The page contains the stories,
+ * and the scenarios of the scripted tests, which it can play too.
+ */
 export const buildLearn = async (directory: string): Promise<void> => {
-  const stories = scriptsIn(path.join(learn, "stories"))
-  const scenarios = scriptsIn(path.resolve(learn, "../../tools/scripted/scripts"), "test/")
+  const stories = scriptsIn(path.join(learnApp, "stories"))
+  const scenarios = scriptsIn(path.resolve(learnApp, "../../tools/scripted/scripts"), "test/")
   await buildPage(directory, {
-    source: path.join(learn, "src"),
+    source: path.join(learnApp, "src"),
     script: "learn",
     title: "Learn Raft",
     purpose: "This page runs Raft in your browser",
-    styles: [sharedLook, path.join(learn, "src/look.css"), path.join(learn, "src/reading.css")],
+    styles: [sharedStyles, path.join(learnApp, "src/look.css"), path.join(learnApp, "src/reading.css")],
     define: { STORIES: JSON.stringify(stories), SCENARIOS: JSON.stringify(scenarios) }
   })
   writePages(directory, stories, scenarios)
 }
 
-/** The page that a node serves. */
+/** Replaces the contents of `directory` with the dashboard. */
 export const buildDashboard = (directory: string): Promise<void> =>
   buildPage(directory, {
-    source: path.join(dashboard, "page"),
+    source: path.join(dashboardPackage, "page"),
     script: "dashboard",
     title: "effect-raft",
     purpose: "This page shows a cluster while it runs",
     styles: [
-      resolve("uplot/dist/uPlot.min.css"),
-      sharedLook,
-      path.join(dashboard, "page/look.css"),
-      path.join(dashboard, "page/workflows/look.css")
+      resolveDependency("uplot/dist/uPlot.min.css"),
+      sharedStyles,
+      path.join(dashboardPackage, "page/look.css"),
+      path.join(dashboardPackage, "page/workflows/look.css")
     ]
   })
 
-/** The module that takes the place of the dashboard's `Page.ts`. */
+/**
+ * Builds the dashboard, and returns the code of a module that replaces the dashboard's `Page.ts` outside a
+ * checkout. The module exports the contents of the built files in base64, by file name.
+ */
 export const dashboardModule = async (): Promise<string> => {
   const directory = fs.mkdtempSync(path.join(os.tmpdir(), "effect-raft-page-"))
   try {
@@ -109,19 +137,19 @@ export const dashboardModule = async (): Promise<string> => {
 }
 
 /**
- * Prints the compressed sizes of the files that a browser loads. Returns whether they are within the limit
- * together.
+ * Prints the Brotli-compressed size of each file in `directory`, and their total. Returns whether the total
+ * is at most `maxBytes`. The file of licences does not count, because a browser does not load it.
  */
 export const checkSize = (directory: string, maxBytes: number): boolean => {
-  const line = (name: string, bytes: number) =>
+  const tableRow = (name: string, bytes: number) =>
     `${name.padEnd(12)} ${(bytes / 1000).toFixed(1).padStart(6)} kB\n`
   let total = 0
   for (const file of fs.readdirSync(directory)) {
     if (file === licencesFile) continue
     const bytes = brotliCompressSync(fs.readFileSync(path.join(directory, file))).byteLength
     total += bytes
-    process.stdout.write(line(file, bytes))
+    process.stdout.write(tableRow(file, bytes))
   }
-  process.stdout.write(line(`of ${maxBytes / 1000} kB`, total))
+  process.stdout.write(tableRow(`of ${maxBytes / 1000} kB`, total))
   return total <= maxBytes
 }

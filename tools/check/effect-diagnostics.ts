@@ -1,23 +1,29 @@
 /**
- * Runs Effect's own diagnostics (floating effects, missing `yield*`, host timers in the core, …) over every
- * area of the workspace: `node tools/check/effect-diagnostics.ts`. Each area has a flat tsconfig in
- * `diagnostics/`, since the tool follows no project references.
+ * `pnpm check:effect`: runs Effect's own diagnostics over the workspace, and fails on any error or warning.
+ * They find, for example, an Effect that is never run, a missing `yield*`, or a global timer in the core.
+ *
+ * The workspace is checked in three _areas_, because their rules differ. Each has a tsconfig in
+ * `diagnostics/` that lists its folders directly, because the tool does not follow project references.
  */
 import { spawnSync } from "node:child_process"
 import * as path from "node:path"
 
-const tool = path.resolve(import.meta.dirname, "../../node_modules/.bin/effect-tsgo")
+const effectTsgo = path.resolve(import.meta.dirname, "../../node_modules/.bin/effect-tsgo")
 const areas = ["core", "packages", "tests"]
 
+/** Prints the diagnostics of an area, and returns whether it passed. */
 const diagnose = (area: string): boolean => {
   const project = path.join(import.meta.dirname, "diagnostics", `tsconfig.${area}.json`)
-  const run = spawnSync(
-    tool,
+  const result = spawnSync(
+    effectTsgo,
     ["diagnostics", "--project", project, "--strict", "--severity", "error,warning", "--format", "text"],
     { encoding: "utf8" }
   )
-  console.log(`${area}: ${run.error?.message ?? `${run.stdout}${run.stderr}`.trim()}`)
-  return run.status === 0
+  const output = result.error?.message ?? `${result.stdout}${result.stderr}`.trim()
+  console.log(`${area}: ${output}`)
+  return result.status === 0
 }
 
-process.exitCode = areas.map(diagnose).every(Boolean) ? 0 : 1
+// Check every area, even after one has failed.
+const passed = areas.map(diagnose)
+process.exitCode = passed.every(Boolean) ? 0 : 1

@@ -1,6 +1,10 @@
 /**
- * Compiles each example in the docstrings of the packages as a file of its own. They are written below the
- * root, which depends on all packages.
+ * Type-checks the examples in the docstrings of the packages, each as a file of its own. It is part of `pnpm
+ * check`, and needs the output of `tsc -b`.
+ *
+ * The files are written to a temporary directory in the root of the repository. The root depends on all
+ * packages, so an example there can import any of them. The check also fails if it finds no example, because
+ * then its pattern no longer matches our docstrings.
  */
 import { spawnSync } from "node:child_process"
 import * as fs from "node:fs"
@@ -9,19 +13,24 @@ import * as path from "node:path"
 const root = path.resolve(import.meta.dirname, "../..")
 const directory = fs.mkdtempSync(path.join(root, ".examples-"))
 
+/** Matches the bold heading "Example" in a docstring, and captures the code of the `ts` block after it. */
+const examplePattern = /\*\*Example\*\*[^`]*```ts\n([^]*?)^ *\* ```/gm
+
 let count = 0
 for (const file of fs.globSync("packages/*/src/**/*.ts", { cwd: root })) {
   const text = fs.readFileSync(path.join(root, file), "utf8")
-  for (const { 1: code, index } of text.matchAll(/\*\*Example\*\*[^`]*```ts\n([^]*?)^ *\* ```/gm)) {
-    const line = text.slice(0, index).split("\n").length
+  for (const match of text.matchAll(examplePattern)) {
+    const codeWithoutAsterisks = match[1]!.replaceAll(/^ *\* ?/gm, "")
+    // The compiler's errors show this name, so it says where the example comes from.
+    const line = text.slice(0, match.index).split("\n").length
     const name = `${file.replaceAll("/", "-")}-line-${line}.ts`
-    fs.writeFileSync(path.join(directory, name), code!.replaceAll(/^ *\* ?/gm, ""))
+    fs.writeFileSync(path.join(directory, name), codeWithoutAsterisks)
     count += 1
   }
 }
 
-// With references, the compiler reads the declarations that `tsc -b` has written instead of checking the
-// sources again.
+// With project references, the compiler reads the declarations that `tsc -b` has written instead of checking
+// the sources again.
 const references = fs
   .globSync("packages/!(cli)/tsconfig.json", { cwd: root })
   .map((name) => ({ path: path.join(root, name) }))
@@ -29,11 +38,13 @@ fs.writeFileSync(
   path.join(directory, "tsconfig.json"),
   JSON.stringify({
     extends: path.join(root, "tsconfig.test.json"),
+    // An example often declares a value only to show how it is made.
     compilerOptions: { noUnusedLocals: false },
     include: ["*.ts"],
     references
   })
 )
+
 const { status } = spawnSync(path.join(root, "node_modules/.bin/tsc"), ["-p", directory], {
   stdio: "inherit"
 })

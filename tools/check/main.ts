@@ -1,12 +1,17 @@
 /**
- * Everything that is checked about the source without running it: `pnpm check`. One line for each check, and
- * the output of those that failed. All of them run, whatever fails.
+ * `pnpm check`: runs every check of the source that needs no tests, such as types, lint and format.
+ *
+ * It prints one line for each check, and the output of those that fail. A failure does not stop the remaining
+ * checks, but the script then exits with 1.
  */
 import { spawn } from "node:child_process"
 import * as path from "node:path"
 import { performance } from "node:perf_hooks"
 import { stripVTControlCharacters } from "node:util"
 
+/**
+ * The checks run one after the other. "types" comes first, because "examples" and "packages" need its output.
+ */
 const checks: ReadonlyArray<{ readonly name: string; readonly command: string }> = [
   { name: "types", command: "tsc -b" },
   { name: "lint", command: "oxlint --type-aware --deny-warnings" },
@@ -22,17 +27,26 @@ const checks: ReadonlyArray<{ readonly name: string; readonly command: string }>
 ]
 
 const root = path.resolve(import.meta.dirname, "../..")
-const tools = [path.join(root, "node_modules/.bin"), path.dirname(process.execPath)]
-const env = { ...process.env, PATH: [...tools, process.env["PATH"]].join(path.delimiter) }
 
-/** The exit code of a command, and what it printed, without the colours that some tools insist on in CI. */
+// The commands find the workspace's tools first, and the same `node` that runs this script.
+const binDirectories = [path.join(root, "node_modules/.bin"), path.dirname(process.execPath)]
+const env = { ...process.env, PATH: [...binDirectories, process.env["PATH"]].join(path.delimiter) }
+
+/**
+ * Runs a shell command, and returns its exit code and everything that it printed. Colour codes are removed,
+ * because some tools print them in CI even into a pipe.
+ */
 const run = (command: string): Promise<{ readonly code: number; readonly output: string }> =>
   new Promise((resolve) => {
     const child = spawn(command, { cwd: root, env, shell: true, stdio: ["ignore", "pipe", "pipe"] })
     let output = ""
-    child.stdout.on("data", (chunk: Buffer) => (output += chunk.toString()))
-    child.stderr.on("data", (chunk: Buffer) => (output += chunk.toString()))
+    const collect = (chunk: Buffer): void => {
+      output += chunk.toString()
+    }
+    child.stdout.on("data", collect)
+    child.stderr.on("data", collect)
     child.on("error", (error) => resolve({ code: 1, output: error.message }))
+    // The code is null if a signal ended the command.
     child.on("close", (code) => resolve({ code: code ?? 1, output: stripVTControlCharacters(output) }))
   })
 

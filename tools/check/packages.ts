@@ -1,8 +1,16 @@
 /**
- * Packs each library and lints its tarball with publint, and checks that it exports exactly the files
- * directly in `src`, that our other libraries are its peers, and that it accepts only the tested minor
- * release of Effect. It needs the output of `tsc -b`. The package of the command has only a bundle, which
- * `packed.e2e.test.ts` runs.
+ * `pnpm check:packages`: checks that each library is fit to be published. It needs the output of `tsc -b`.
+ *
+ * - publint finds nothing wrong with the library's tarball.
+ * - The library exports exactly the files that are directly in `src`.
+ * - It declares every package that it imports. Our other libraries are peers, and so are Effect's packages, of
+ *   which it accepts only the minor release that we test.
+ *
+ * The script also checks the changesets, and prints a few figures about the size of the project. It exits
+ * with 1 if it finds a problem.
+ *
+ * The _libraries_ are all packages but the CLI. The CLI is published as a bundle, which `packed.e2e.test.ts`
+ * tests.
  */
 import { globSync, readFileSync } from "node:fs"
 import * as path from "node:path"
@@ -11,15 +19,7 @@ import { formatMessage } from "publint/utils"
 
 const root = path.resolve(import.meta.dirname, "../..")
 
-const lint = async (manifest: string): Promise<ReadonlyArray<string>> => {
-  const pkgDir = path.join(root, path.dirname(manifest))
-  const { messages, pkg } = await publint({ pkgDir, pack: "pnpm", level: "warning" })
-  const problems = messages.map((message) => formatMessage(message, pkg) ?? message.code)
-  return [...problems, ...exportProblems(pkgDir), ...dependencyProblems(pkgDir)].map(
-    (problem) => `${manifest}: ${problem}`
-  )
-}
-
+/** The fields that we need of a `package.json`. */
 interface Manifest {
   readonly version: string
   readonly dependencies?: Readonly<Record<string, string>>
@@ -30,44 +30,27 @@ interface Manifest {
 const readManifest = (directory: string) =>
   JSON.parse(readFileSync(path.join(directory, "package.json"), "utf8")) as Manifest
 
-const isEffect = (name: string) => /^(effect(@|$)|@effect\/)/.test(name)
+/** Returns the contents of the files in `directory` that match the glob. */
+const readFiles = (directory: string, glob: string): ReadonlyArray<string> =>
+  globSync(glob, { cwd: directory }).map((file) => readFileSync(path.join(directory, file), "utf8"))
 
-/**
- * Effect's packages accept any later `effect`, but load only with their own minor release. So our ranges must
- * hold them together.
- */
-const dependencyProblems = (directory: string): ReadonlyArray<string> => {
-  const { version } = readManifest(path.join(root, "node_modules/effect"))
-  const { dependencies = {}, peerDependencies = {} } = readManifest(directory)
-  const find = (files: string, pattern: RegExp) =>
-    globSync(files, { cwd: directory }).flatMap(
-      (file) => readFileSync(path.join(directory, file), "utf8").match(pattern) ?? []
-    )
-  const imported = find(
-    "src/**/*.ts",
-    /(?<=^(?:import .*|\}) from "|import\(")(@[\w-]+\/)?\w[\w-]*(?=["/])/gm
-  )
-  const peers = new Set(["effect", ...imported, ...Object.keys({ ...dependencies, ...peerDependencies })])
-  return [
-    // In the workspace such an import works, because Node also finds the devDependencies of the root.
-    ...Array.from(peers)
-      .filter((name) => !(name in dependencies || name in peerDependencies))
-      .map((name) => `src imports ${name}, which is neither a dependency nor a peer`),
-    ...Array.from(peers)
-      .filter((name) => isEffect(name) && (name in dependencies || peerDependencies[name] !== `~${version}`))
-      .map((name) => `${name} must be a peer with the range ~${version}, and not a dependency`),
-    // A dependency may be installed twice, and one copy does not recognize the classes of the other.
-    ...Array.from(peers)
-      .filter((name) => name.startsWith("@effect-raft/"))
-      .filter((name) => name in dependencies || peerDependencies[name] !== "workspace:*")
-      .map((name) => `${name} must be a peer with the range workspace:*, and not a dependency`),
-    ...find("README.md", /^npm install .*/gm)
-      .flatMap((line) => line.split(" "))
-      .filter((word) => isEffect(word) && !word.endsWith(`@~${version}`))
-      .map((word) => `README.md installs ${word}: name the range @~${version}`)
+/** Returns a message for each problem of the library whose `package.json` is at `manifestPath`. */
+const checkLibrary = async (manifestPath: string): Promise<ReadonlyArray<string>> => {
+  const directory = path.join(root, path.dirname(manifestPath))
+  const { messages, pkg } = await publint({ pkgDir: directory, pack: "pnpm", level: "warning" })
+  const problems = [
+    ...messages.map((message) => formatMessage(message, pkg) ?? message.code),
+    ...exportProblems(directory),
+    ...dependencyProblems(directory),
+    ...readmeProblems(directory)
   ]
+  return problems.map((problem) => `${manifestPath}: ${problem}`)
 }
 
+/**
+ * Compares the published exports with the files directly in `src`. A manifest has two lists of exports:
+ * `exports` for the workspace, and `publishConfig.exports`, which replaces it in the tarball.
+ */
 const exportProblems = (directory: string): ReadonlyArray<string> => {
   const { publishConfig } = readManifest(directory)
   const listed = new Set(Object.keys(publishConfig.exports))
@@ -85,27 +68,91 @@ const exportProblems = (directory: string): ReadonlyArray<string> => {
   ]
 }
 
-/** The command bundles the libraries as devDependencies, which changesets leaves out of its changelog. */
-const changesetProblems = globSync(".changeset/*.md", { cwd: root })
-  .filter((file) => !/^["']@effect-raft\/cli["']:/m.test(readFileSync(path.join(root, file), "utf8")))
-  .map((file) => `${file}: add "@effect-raft/cli", so that the command's changelog lists the change too`)
+/** Whether a package name, with or without a version after it, is `effect` or one of `@effect/*`. */
+const isEffectPackage = (name: string) => /^(effect(@|$)|@effect\/)/.test(name)
 
-/** The figures that we try to keep small. A value and a type of the same name count once. */
-const describeSize = (): string => {
-  const read = (pattern: string) =>
-    globSync(pattern, { cwd: root }).map((file) => readFileSync(path.join(root, file), "utf8"))
-  const exported = /^export (?:(?:type )?\{([^}]*)\}|(?:const|class|interface|type) (\w+))/gm
-  const names = read("packages/!(cli)/src/[A-Z]*.ts").flatMap((text) => [
-    ...new Set(Array.from(text.matchAll(exported), ([, list, name]) => name ?? list!.split(",")).flat())
-  ])
-  const options = /interface RaftConfig \{[^]*?^\}/m.exec(read("packages/core/src/RaftConfig.ts")[0]!)![0]
-  const lines = read("{packages,apps}/*/src/**/*.{ts,tsx}").join("").split("\n").length
-  return `${names.length} public names, ${options.split("\n  readonly ").length - 1} node options, ${lines} lines in src`
+/**
+ * The range that we require for all of Effect's packages: the minor release that the workspace has installed.
+ * Those packages declare that they accept any later `effect`, but they load only with their own minor
+ * release. So our ranges must keep them together.
+ */
+const effectRange = `~${readManifest(path.join(root, "node_modules/effect")).version}`
+
+/**
+ * Matches the name of the package in a static or dynamic import, such as `effect` in `from "effect/Effect"`.
+ * It matches neither relative paths nor `node:` modules.
+ */
+const importedPackage = /(?<=^(?:import .*|\}) from "|import\(")(@[\w-]+\/)?\w[\w-]*(?=["/])/gm
+
+/** Checks that the library declares each package that it uses, and declares it in the right way. */
+const dependencyProblems = (directory: string): ReadonlyArray<string> => {
+  const { dependencies = {}, peerDependencies = {} } = readManifest(directory)
+  const declared = Object.keys({ ...dependencies, ...peerDependencies })
+  const imported = readFiles(directory, "src/**/*.ts").flatMap((text) => text.match(importedPackage) ?? [])
+  const used = [...new Set(["effect", ...imported, ...declared])]
+  const isOnlyPeer = (name: string, range: string) =>
+    !(name in dependencies) && peerDependencies[name] === range
+
+  // In the workspace, an undeclared import works, because Node also finds the devDependencies of the root. It
+  // would fail only for our users.
+  const undeclared = used
+    .filter((name) => !declared.includes(name))
+    .map((name) => `src imports ${name}, which is neither a dependency nor a peer`)
+  const wrongEffectPeers = used
+    .filter((name) => isEffectPackage(name) && !isOnlyPeer(name, effectRange))
+    .map((name) => `${name} must be a peer with the range ${effectRange}, and not a dependency`)
+  // Our libraries must be peers of each other, because an ordinary dependency may be installed twice, and one
+  // copy does not recognize the classes of the other.
+  const wrongOwnPeers = used
+    .filter((name) => name.startsWith("@effect-raft/") && !isOnlyPeer(name, "workspace:*"))
+    .map((name) => `${name} must be a peer with the range workspace:*, and not a dependency`)
+  return [...undeclared, ...wrongEffectPeers, ...wrongOwnPeers]
 }
 
-const manifests = globSync("packages/!(cli)/package.json", { cwd: root }).toSorted()
-const problems = (await Promise.all(manifests.map(lint))).flat().concat(changesetProblems)
-for (const line of problems) console.log(line)
-console.log(`${manifests.length} packages, ${problems.length} problems`)
+/** Checks that the `npm install` lines of the library's README give each of Effect's packages our range. */
+const readmeProblems = (directory: string): ReadonlyArray<string> =>
+  readFiles(directory, "README.md")
+    .flatMap((text) => text.match(/^npm install .*/gm) ?? [])
+    .flatMap((line) => line.split(" "))
+    .filter((word) => isEffectPackage(word) && !word.endsWith(`@${effectRange}`))
+    .map((word) => `README.md installs ${word}: name the range @${effectRange}`)
+
+/**
+ * Checks that each changeset names the CLI. The CLI bundles the libraries, so a change to one of them changes
+ * it too. But they are only its devDependencies, whose changes the `changesets` tool leaves out of a
+ * changelog.
+ */
+const changesetProblems = (): ReadonlyArray<string> =>
+  globSync(".changeset/*.md", { cwd: root })
+    .filter((file) => !/^["']@effect-raft\/cli["']:/m.test(readFileSync(path.join(root, file), "utf8")))
+    .map((file) => `${file}: add "@effect-raft/cli", so that the command's changelog lists the change too`)
+
+/** Returns the names that a module exports. A value and a type that are declared with one name count once. */
+const exportedNames = (source: string): ReadonlyArray<string> => {
+  // Captures either the list in `export { a, b }`, or the name in a declaration such as `export const a`.
+  const exportStatement = /^export (?:(?:type )?\{([^}]*)\}|(?:const|class|interface|type) (\w+))/gm
+  const names = Array.from(source.matchAll(exportStatement), ([, list, name]) => name ?? list!.split(","))
+  return [...new Set(names.flat())]
+}
+
+/** Counts the fields of the interface `RaftConfig`. */
+const countNodeOptions = (): number => {
+  const source = readFileSync(path.join(root, "packages/core/src/RaftConfig.ts"), "utf8")
+  const [declaration] = /interface RaftConfig \{[^]*?^\}/m.exec(source)!
+  return declaration.split("\n  readonly ").length - 1
+}
+
+/** Returns a line with the figures that we try to keep small. They are only reported, and have no limit. */
+const describeSize = (): string => {
+  const publicNames = readFiles(root, "packages/!(cli)/src/[A-Z]*.ts").flatMap(exportedNames)
+  const lineCount = readFiles(root, "{packages,apps}/*/src/**/*.{ts,tsx}").join("").split("\n").length
+  return `${publicNames.length} public names, ${countNodeOptions()} node options, ${lineCount} lines in src`
+}
+
+const manifestPaths = globSync("packages/!(cli)/package.json", { cwd: root }).toSorted()
+const problemsByLibrary = await Promise.all(manifestPaths.map(checkLibrary))
+const problems = [...problemsByLibrary.flat(), ...changesetProblems()]
+for (const problem of problems) console.log(problem)
+console.log(`${manifestPaths.length} packages, ${problems.length} problems`)
 console.log(describeSize())
 process.exitCode = problems.length === 0 ? 0 : 1

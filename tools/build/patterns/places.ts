@@ -1,27 +1,41 @@
 /**
- * Where the real node uses each pattern of `examples/go-patterns`. The learn page shows this code, read from
- * the source when it is built, and docs/tutorials/from-go-to-effect.md links it.
+ * Lists where the real node uses each pattern of `examples/go-patterns`.
+ *
+ * A _pattern_ is a concurrency idiom of Go, with its counterpart in Effect. A _place_ is a function of the
+ * node that uses the pattern. The learn page's "From Go to Effect" shows the code of each place, which is
+ * read from the source when the page is built, and docs/tutorials/from-go-to-effect.md links to it.
+ *
+ * If you rename or move one of these functions, update its entry here and the tutorial's link. Until then,
+ * `tools/build/test/places.test.ts` fails.
  */
 import * as fs from "node:fs"
 import * as path from "node:path"
 import { declarationOf, linesBetween } from "./excerpt.ts"
 
 export interface Place {
-  /** The example's file name, without its extension. */
+  /** The name of the pattern's file in `examples/go-patterns`, without its extension. */
   readonly pattern: string
-  /** From the root of the repository. */
+  /** The source file of the place, relative to the root of the repository. */
   readonly file: string
-  /** A function or method in that file. */
+  /** The name of a function or method in that file. */
   readonly name: string
-  /** Of a long function, only the lines from the one with the first text to the one with the second. */
+  /**
+   * Shortens a long function: show only the lines from the one that contains `from` to the one that contains
+   * `to`.
+   */
   readonly lines?: readonly [from: string, to: string]
-  /** The code that makes it an instance of the pattern. A test checks that it is still there. */
+  /**
+   * The piece of code that makes the function an instance of the pattern. A test checks that the function
+   * still contains it.
+   */
   readonly uses: string
+  /** The caption on the learn page. What is between backticks is shown as code. */
   readonly text: string
 }
 
 const core = "packages/core/src/internal"
 
+/** The places of a pattern appear on the page in this order. */
 export const places: ReadonlyArray<Place> = [
   {
     pattern: "01-explicit-argument",
@@ -182,10 +196,10 @@ export const places: ReadonlyArray<Place> = [
   }
 ]
 
-/** "Actor.run" */
+/** Returns the name under which the page and the tutorial show a place, such as "Actor.run". */
 export const labelOf = ({ file, name }: Place): string => `${path.basename(file, ".ts")}.${name}`
 
-/** The current source of the place. Throws if it has moved. */
+/** Reads the code of a place from its source file. Throws if it is no longer there. */
 export const codeOf = (place: Place): string => {
   try {
     const source = fs.readFileSync(path.resolve(import.meta.dirname, "../../..", place.file), "utf8")

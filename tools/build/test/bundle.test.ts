@@ -1,4 +1,8 @@
-/** `pnpm bundle DIRECTORY` deletes nothing but an earlier bundle. */
+/**
+ * `pnpm bundle DIRECTORY` replaces the contents of DIRECTORY, so it must refuse one that holds anything but
+ * an earlier bundle. These tests run the real script on a temporary directory. It exits before it builds
+ * anything.
+ */
 import { spawnSync } from "node:child_process"
 import { mkdtempSync, readdirSync, rmSync, writeFileSync } from "node:fs"
 import { tmpdir } from "node:os"
@@ -14,13 +18,20 @@ beforeEach(() => {
 afterEach(() => rmSync(directory, { recursive: true }))
 
 it.each([
-  ["with other files", ["thesis.txt"], "thesis.txt"],
-  ["with a bundle and other files", ["data", "effect-raft", "package.json"], "data"]
-])("a directory %s is refused and stays as it is", (_, names, foreign) => {
-  for (const name of names) writeFileSync(path.join(directory, name), "")
+  { contents: "unrelated files", files: ["thesis.txt"], foreignFile: "thesis.txt" },
+  // `effect-raft` and `package.json` are files of a bundle.
+  {
+    contents: "a bundle and unrelated files",
+    files: ["data", "effect-raft", "package.json"],
+    foreignFile: "data"
+  }
+])("bundling into a directory with $contents fails, and deletes nothing", ({ files, foreignFile }) => {
+  for (const name of files) writeFileSync(path.join(directory, name), "")
+
   const script = path.resolve(import.meta.dirname, "../bundle.ts")
   const { status, stderr } = spawnSync(process.execPath, [script, directory], { encoding: "utf8" })
+
   expect(status).toBe(1)
-  expect(stderr).toContain(`is not a bundle: it contains ${foreign}`)
-  expect(readdirSync(directory)).toEqual(names)
+  expect(stderr).toContain(`is not a bundle: it contains ${foreignFile}`)
+  expect(readdirSync(directory)).toEqual(files)
 })
