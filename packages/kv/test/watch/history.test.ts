@@ -1,4 +1,14 @@
-/** What a node's bounded history can serve, through `LocalWatch`. */
+/**
+ * What watches and reads of older revisions get from a node's _change history_ (`watches.journal`): the
+ * recent changes that it keeps in a limited amount of memory. The history drops its oldest changes when it is
+ * full, and is empty after a restore from a snapshot.
+ *
+ * The tests write directly to a real `KvState`, without a node, and watch it through `LocalWatch`. The
+ * argument of `new KvState` is the size of the history in bytes. Besides changes, a watch can deliver:
+ *
+ * - a _progress notice_: an event without changes, which says that the range is unchanged up to its revision;
+ * - `Compacted`, which ends the watch because the node no longer has the changes that it needs.
+ */
 import { assert, describe, it } from "@effect/vitest"
 import type { KeyRange } from "../../src/Kv.ts"
 import * as LocalWatch from "../../src/internal/watch/LocalWatch.ts"
@@ -10,14 +20,20 @@ import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 const mebibyte = 1024 * 1024
 const value = new Uint8Array(100)
 
+/** Writes `count` times, each time in a new revision. The default key is "other". */
 const write = (state: KvState, count: number, keyOf: (at: number) => string = () => "other"): void => {
   for (let at = 0; at < count; at++) state.store.put(keyOf(at), value, state.revision + 1)
 }
 
-/** A watch, and a function that returns the events that it has announced since the last call. */
+/**
+ * Opens a watch of the changes after a revision. Returns a function that reads the events since its last
+ * call. Like a real client, it reads only if the watch has woken it, so a missing wake-up fails the test.
+ */
 const open = (state: KvState, range: KeyRange, after: number) => {
   let isReady = true
-  const cursor = LocalWatch.open(state, { range, after, previous: true }, () => void (isReady = true))
+  const cursor = LocalWatch.open(state, { range, after, previous: true }, () => {
+    isReady = true
+  })
   return (): ReadonlyArray<LocalWatch.Event> => {
     const events: Array<LocalWatch.Event> = []
     while (isReady) {
@@ -28,15 +44,21 @@ const open = (state: KvState, range: KeyRange, after: number) => {
   }
 }
 
+/** A progress notice. */
 const progress = (revision: number): LocalWatch.Event => ({ _tag: "Changes", revision, changes: [] })
 
+/**
+ * Takes a snapshot of `state`, and restores it. By default it is restored into a new state, as after a
+ * restart. If `into` has open watches, they stay open, as when a running node installs its leader's
+ * snapshot.
+ */
 const restored = (state: KvState, into = new KvState(mebibyte)): KvState => {
   const restore = structure.restore({ index: state.revision } as Parameters<typeof structure.restore>[0])
   for (const chunk of structure.snapshot(state)) restore.add(chunk)
   return restore.finish(into)
 }
 
-/** The keys of each event that is more than a progress notice. */
+/** Describes each event by its changed keys, such as "a,b", or as "Compacted". Omits progress notices. */
 const summarize = (events: ReadonlyArray<LocalWatch.Event>): ReadonlyArray<string> =>
   events
     .map((event) =>
@@ -46,13 +68,16 @@ const summarize = (events: ReadonlyArray<LocalWatch.Event>): ReadonlyArray<strin
     )
     .filter((keys) => keys !== "")
 
-/** Writes the keys from "100" to "399" in one revision. */
-const writeMany = (state: KvState): void => {
+/**
+ * Writes the 300 keys from "100" to "399" in one revision. A node looks up the matching watches only for the
+ * first 128 changes of a revision (`maxLookups` in `Watches.ts`). The watches must search for the others.
+ */
+const writeManyKeysAtOnce = (state: KvState): void => {
   const revision = state.revision + 1
   for (let key = 100; key < 400; key++) state.store.put(`${key}`, value, revision)
 }
 
-describe("a watch of a quiet range", () => {
+describe("a watch of a range in which nothing changes", () => {
   if (includesSlow)
     it("resumes after 200,000 changes of other keys in a history of 64 MiB", () => {
       const state = new KvState(64 * mebibyte)
@@ -60,20 +85,22 @@ describe("a watch of a quiet range", () => {
       assert.deepStrictEqual(open(state, { prefix: "quiet/" }, 0)(), [progress(200_000)])
     })
 
-  it("always knows a revision that is still in the history, from a few progress notices", () => {
+  it("gets a few progress notices, which always keep its last revision within the history", () => {
     const state = new KvState(mebibyte)
     const read = open(state, { prefix: "quiet/" }, 0)
-    const revisions = [0]
+    const knownRevisions = [0]
     for (let round = 0; round < 20_000; round++) {
       write(state, 1)
-      for (const event of read()) revisions.push(event._tag === "Changes" ? event.revision : -1)
-      if (revisions.at(-1)! < state.watches.journal.oldest) assert.fail(`passed in round ${round}`)
+      for (const event of read()) knownRevisions.push(event._tag === "Changes" ? event.revision : -1)
+      if (knownRevisions.at(-1)! < state.watches.journal.oldest)
+        assert.fail(`the watch could not have resumed in round ${round}`)
     }
+    // The history has dropped most of the writes, and fewer than one in a thousand has caused a notice.
     assert.isAbove(state.watches.journal.oldest, 15_000)
-    assert.isBelow(revisions.length, 20)
+    assert.isBelow(knownRevisions.length, 20)
   })
 
-  it("learns the revision of a snapshot, and so resumes after a restart", () => {
+  it("is told the revision of a snapshot, from which it can resume after the node has restarted", () => {
     const state = new KvState(mebibyte)
     const read = open(state, { prefix: "quiet/" }, 0)
     read()
@@ -85,68 +112,94 @@ describe("a watch of a quiet range", () => {
   })
 })
 
-describe("a watch of a prefix, without history,", () => {
-  /** Two keys of the prefix, then other writes and deletions, then a restart. */
-  const afterRestart = (meanwhile: (state: KvState) => unknown = () => undefined) => {
+// After a restart, the history does not reach back to the watch's revision. The watch can still resume if the
+// state proves that its range is unchanged: each entry has the revision of its last write, and a summary of
+// bounded size (`Deletions`) says under which prefixes keys may have been deleted.
+describe("a watch of a prefix that resumes from before the start of the history", () => {
+  const quiet = { prefix: "registry/config/" }
+  /** The last revision that the watch has seen. */
+  const after = 2
+
+  /**
+   * Writes two keys of the prefix, at revisions 1 and 2, and calls `meanwhile`. Then it creates and deletes
+   * 3,000 keys under two neighbouring prefixes, and returns the state after a restart.
+   */
+  const afterRestart = (meanwhile: (state: KvState) => void = () => {}) => {
     const state = new KvState(mebibyte)
     write(state, 2, (at) => `registry/config/${at}`)
     meanwhile(state)
     for (let at = 0; at < 3000; at++) {
+      // Multiplying by a prime scrambles the order of the keys.
       const key = `registry/${at % 2 === 0 ? "bindings" : "events"}/${(at * 7919) % 3000}`
       write(state, 1, () => key)
       state.store.delete(key, state.revision + 1)
     }
     return restored(state)
   }
-  const quiet = { prefix: "registry/config/" }
   const tagsOf = (events: ReadonlyArray<LocalWatch.Event>) => events.map(({ _tag }) => _tag)
 
-  it("continues if only other keys were written and deleted, and the summary of those stays small", () => {
+  it("continues if keys were deleted only under other prefixes, although the summary of deletions stays small", () => {
     const state = afterRestart()
-    assert.deepStrictEqual(open(state, quiet, 2)(), [progress(state.revision)])
+    assert.deepStrictEqual(open(state, quiet, after)(), [progress(state.revision)])
+    // A full list of the deleted keys would take about 90,000 bytes.
     assert.isBelow(state.store.deletions.encode().byteLength, 20_000)
-    assert.deepStrictEqual(tagsOf(open(state, { prefix: "registry/events/" }, 2)()), ["Compacted"])
+    // In contrast, a watch of a prefix that has had deletions cannot resume.
+    assert.deepStrictEqual(tagsOf(open(state, { prefix: "registry/events/" }, after)()), ["Compacted"])
   })
 
-  it("gets the changes that the history has again", () => {
+  it("gets the changes to the prefix if they all came after the restart", () => {
     const state = afterRestart()
     write(state, 2, (at) => `registry/config/${at + 1}`)
-    const revisions = open(state, quiet, 2)().map((event) => event._tag === "Changes" && event.revision)
+    const revisions = open(state, quiet, after)().map((event) => event._tag === "Changes" && event.revision)
     assert.deepStrictEqual(revisions, [state.revision - 1, state.revision])
   })
 
-  it.each<[string, (state: KvState) => unknown]>([
+  it.each<[string, (state: KvState) => void]>([
     ["written", (state) => write(state, 1, () => "registry/config/0")],
     ["deleted", (state) => state.store.delete("registry/config/0", 3)],
     [
       "created and deleted",
-      (state) => [write(state, 1, () => "registry/config/x"), state.store.delete("registry/config/x", 4)]
+      (state) => {
+        write(state, 1, () => "registry/config/x")
+        state.store.delete("registry/config/x", 4)
+      }
     ]
-  ])("is compacted if a key was %s, also if it is written again later", (_, meanwhile) => {
-    const state = afterRestart(meanwhile)
-    assert.deepStrictEqual(tagsOf(open(state, quiet, 2)()), ["Compacted"])
-    write(state, 1, () => "registry/config/0")
-    assert.deepStrictEqual(tagsOf(open(state, quiet, 2)()), ["Compacted"])
-  })
+  ])(
+    "ends with Compacted if one of its keys was %s before the restart, even if a later write is in the history",
+    (_, meanwhile) => {
+      const state = afterRestart(meanwhile)
+      assert.deepStrictEqual(tagsOf(open(state, quiet, after)()), ["Compacted"])
+      write(state, 1, () => "registry/config/0")
+      assert.deepStrictEqual(tagsOf(open(state, quiet, after)()), ["Compacted"])
+    }
+  )
 })
 
-it("the summary of deletions misses none, however often it was merged", () => {
+it("the summary of deletions misses no deletion, even after it has merged prefixes many times", () => {
   const deletions = new Deletions()
+  // These are far more than the 512 prefixes that the summary keeps. They come in a scrambled order, base 5
+  // gives them many common prefixes, and some are longer than the 96 bytes that it keeps of a key.
   const keys = Array.from({ length: 3000 }, (_, at) => ((at * 7919) % 2003).toString(5) + "é".repeat(at % 70))
   for (const [at, key] of keys.entries()) deletions.add(key, at + 1)
+  // Each key was deleted at revision `at + 1`, so the summary must report it after revision `at`.
   for (const [at, key] of keys.entries())
     assert.isTrue(deletions.mayHaveAfter({ from: key, to: `${key}\0` }, at), key)
   assert.isFalse(deletions.mayHaveAfter({ from: "", to: null }, keys.length))
 })
 
-it("a watch from the revision 2 is served after a compaction at 2", () => {
+it("a watch after revision 0 is served after a compaction at 2, because no write can have revision 1", () => {
   const state = new KvState(mebibyte)
+  // In a real log, index 1 is the entry of the first leader.
   state.store.put("k", value, 2)
   state.store.compactedRevision = 2
   assert.deepNestedInclude(open(state, "k", 0)()[0], { _tag: "Changes", revision: 2 })
 })
 
-describe("a watch of one key, without history,", () => {
+describe("a watch of one key that resumes from before the start of the history", () => {
+  /**
+   * A state that was restored at revision 5. The watches resume after revision 3, when all three keys exist.
+   * Revision 4 writes "changed" again, and revision 5 deletes "deleted".
+   */
   const afterRestore = () => {
     const state = new KvState(mebibyte)
     write(state, 4, (at) => ["same", "deleted", "changed", "changed"][at]!)
@@ -154,7 +207,7 @@ describe("a watch of one key, without history,", () => {
     return restored(state)
   }
 
-  it("continues if the key is unchanged", () => {
+  it("continues if the key is unchanged, and gets its later changes", () => {
     const state = afterRestore()
     const read = open(state, "same", 3)
     assert.deepStrictEqual(read(), [progress(5)])
@@ -162,20 +215,24 @@ describe("a watch of one key, without history,", () => {
     assert.deepNestedInclude(read()[0], { revision: 6, "changes[0]._tag": "Delete" })
   })
 
-  it.each(["changed", "deleted"])("is compacted if the key was %s", (key) => {
+  it.each(["changed", "deleted"])("ends with Compacted if the key was %s", (key) => {
     assert.deepStrictEqual(open(afterRestore(), key, 3)(), [{ _tag: "Compacted", oldest: 5 }])
   })
 
-  it("is compacted if it begins before the compacted revision", () => {
+  it("ends with Compacted if the store was compacted past its revision, although the key is unchanged", () => {
     const state = afterRestore()
     state.store.compactedRevision = 5
     assert.propertyVal(open(state, "same", 3)()[0], "_tag", "Compacted")
   })
 
-  it("is compacted if its revision may be of the cluster before a restored backup", () => {
+  it("ends with Compacted if its revision may come from a cluster that was replaced by a backup", () => {
     const state = afterRestore()
-    state.store.put("other", value, 1.7e15)
-    assert.propertyVal(open(restored(state), "same", 9)()[0], "_tag", "Compacted")
+    // A cluster that is restored from a backup continues at a far higher log index. A revision in the gap can
+    // only come from the lost cluster, which may have changed the key after the backup.
+    const firstRevisionAfterBackup = 1.7e15
+    const lostRevision = 9
+    state.store.put("other", value, firstRevisionAfterBackup)
+    assert.propertyVal(open(restored(state), "same", lostRevision)()[0], "_tag", "Compacted")
   })
 })
 
@@ -183,14 +240,20 @@ it("a read at an older revision undoes up to 16,384 changes of its range, and an
   const state = new KvState(64 * mebibyte)
   write(state, 1, () => "quiet")
   write(state, 16_390, () => "busy")
+  const lastRevision = 16_391
+
+  // This range has only "quiet", so none of the changes must be undone.
   assert.deepInclude(state.range({ range: { from: "q", to: null }, revision: 1 }), { count: 1 })
+
+  // The range of all keys can be read only as far back as the limit (`maxUndoneChanges` in `PastRecords.ts`).
   const range = { from: "", to: null }
-  assert.deepStrictEqual(state.range({ range, revision: 6 }), {
+  const oldest = lastRevision - 16_384
+  assert.deepStrictEqual(state.range({ range, revision: oldest - 1 }), {
     _tag: "NoHistory",
-    oldest: 7,
-    revision: 16_391
+    oldest,
+    revision: lastRevision
   })
-  assert.deepInclude(state.range({ range, revision: 7 }), { count: 2 })
+  assert.deepInclude(state.range({ range, revision: oldest }), { count: 2 })
 })
 
 if (includesSlow)
@@ -200,7 +263,8 @@ if (includesSlow)
     for (const key of keys) state.store.put(key, new Uint8Array(500), state.revision + 1)
     const read = open(state, { prefix: "k/" }, state.revision)
     read()
-    for (const key of keys) state.store.delete(key, 20_001)
+    const deleteRevision = state.revision + 1
+    for (const key of keys) state.store.delete(key, deleteRevision)
     const [event, ...others] = read()
     assert.isEmpty(others)
     assert.strictEqual(
@@ -209,23 +273,41 @@ if (includesSlow)
     )
   })
 
-it("compaction changes the digest, survives a snapshot, and does not end an open watch", () => {
-  const state = new KvState(mebibyte)
-  write(state, 3)
-  const digest = () => structure.digest!(state)()
-  const [before, read] = [digest(), open(state, "other", 0)]
-  state.store.compactedRevision = 3
-  assert.notStrictEqual(digest(), before)
-  assert.strictEqual(restored(state).compactedRevision, 3)
-  assert.lengthOf(read(), 3)
+describe("a compaction", () => {
+  const withThreeWrites = () => {
+    const state = new KvState(mebibyte)
+    write(state, 3)
+    return state
+  }
+
+  it("changes the digest of the state", () => {
+    const state = withThreeWrites()
+    const digest = () => structure.digest!(state)()
+    const before = digest()
+    state.store.compactedRevision = 3
+    assert.notStrictEqual(digest(), before)
+  })
+
+  it("survives a snapshot, and neither of them ends a watch that is already open", () => {
+    const state = withThreeWrites()
+    const read = open(state, "other", 0)
+    state.store.compactedRevision = 3
+    assert.strictEqual(restored(state).compactedRevision, 3)
+    assert.lengthOf(read(), 3)
+  })
 })
 
-it("a revision that is compacted while it is sent in parts is not delivered", () => {
+it("a watch ends with Compacted if the history drops a large revision that was sent only in part", () => {
   const state = new KvState(4 * mebibyte)
+  // Revision 1 has 3 MiB, and a node sends it in parts of about 1 MiB.
   for (let at = 0; at < 6; at++) state.store.put(`k/${at}`, new Uint8Array(mebibyte / 2), 1)
+  // `LocalWatch` would read all parts at once, so this test reads the encoded parts itself.
   const request = { range: { from: "k", to: "l" }, after: 0, entries: "None", previous: false } as const
-  const [watch, decode] = [state.watches.open(request, () => {}), WatchCodec.decoder()]
+  const watch = state.watches.open(request, () => {})
+  const decode = WatchCodec.decoder()
+  // The decoder holds the first part back, because the revision is incomplete.
   assert.isUndefined(decode(watch.next()!))
+  // These writes push revision 1 out of the history.
   write(state, 10_000)
   assert.propertyVal(decode(watch.next()!), "_tag", "Compacted")
 })
@@ -233,9 +315,10 @@ it("a revision that is compacted while it is sent in parts is not delivered", ()
 it("a revision of hundreds of keys reaches the watch of each key once", () => {
   const state = new KvState(mebibyte)
   const keys = Array.from({ length: 300 }, (_, at) => `${100 + at}`)
+  // There is one watch for each key, and a last one for all keys.
   const reads = [...keys, { prefix: "" }].map((range) => open(state, range, 0))
   for (const read of reads) read()
-  writeMany(state)
+  writeManyKeysAtOnce(state)
   assert.deepStrictEqual(
     reads.flatMap((read) => summarize(read())),
     [...keys, keys.join()]
@@ -244,25 +327,28 @@ it("a revision of hundreds of keys reaches the watch of each key once", () => {
 
 it("a watch that resumes at a lagging node does not get the changes that it already has", () => {
   const state = new KvState(mebibyte)
+  // The client has got revision 1 from another node. This node applies it only after the watch has opened.
   const read = open(state, { prefix: "" }, 1)
-  writeMany(state)
+  writeManyKeysAtOnce(state)
   write(state, 1, () => "new")
   assert.deepStrictEqual(summarize(read()), ["new"])
 })
 
 it("a watch gets all parts of a large revision from the history before the next revision", () => {
   const state = new KvState(16 * mebibyte)
+  // Revision 1 has 1.5 MiB, which a node sends in two parts.
   for (const key of ["a", "b", "c"]) state.store.put(key, new Uint8Array(mebibyte / 2), 1)
   write(state, 1, () => "d")
   assert.deepStrictEqual(summarize(open(state, { prefix: "" }, 0)()), ["a,b,c", "d"])
 })
 
-describe("a watch that has not read a change is told that it has missed it", () => {
+describe("a watch that has not yet read a change ends with Compacted", () => {
+  // The node tells the watch about the first key of the revision, but the watch must search for the last one.
   it.each(["100", "399"])("if its node installs a snapshot (key %s of a large revision)", (key) => {
     const state = new KvState(mebibyte)
     write(state, 1)
     const openedBefore = open(state, key, 1)
-    writeMany(state)
+    writeManyKeysAtOnce(state)
     const openedAfter = open(state, key, 1)
     restored(state, state)
     assert.deepStrictEqual(summarize([...openedBefore(), ...openedAfter()]), ["Compacted", "Compacted"])
@@ -280,6 +366,7 @@ describe("a watch that has not read a change is told that it has missed it", () 
     const state = new KvState(20_000)
     write(state, 1, () => "a")
     const read = open(state, "a", 0)
+    // These writes are several times the size of the history.
     write(state, 1000)
     assert.deepStrictEqual(summarize(read()), ["Compacted"])
   })

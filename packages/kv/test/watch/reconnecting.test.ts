@@ -1,5 +1,11 @@
 /**
- * What the consumer of a stream receives if the connection breaks, or its node starts over, at a given item.
+ * What the streams `Kv.watch`, `Kv.follow` and `Kv.entries` emit if their connection breaks at an awkward
+ * moment.
+ *
+ * The client's code (`WatchStreams`) and the node's state (`KvState`) are real, and the connections between
+ * them are scripted. A node answers with _items_. Each has some entries of a listing, or the changes of one
+ * revision, or a part of those. The argument of `new KvState` is the size of the node's change history in
+ * bytes.
  */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -10,6 +16,11 @@ import type { WatchRequest } from "../../src/internal/watch/WatchCodec.ts"
 import * as WatchStreams from "../../src/internal/WatchStreams.ts"
 
 const mebibyte = 1024 * 1024
+/**
+ * With values of this size, three keys do not fit into one item. An item is full at 64 KiB of entries, or at
+ * 1 MiB of changes.
+ */
+const largeValueBytes = mebibyte / 2
 const everything = { prefix: "" }
 
 /** Writes the keys in one revision. */
@@ -18,60 +29,73 @@ const put = (state: KvState, keys: ReadonlyArray<string>, valueBytes = 1): void 
   for (const key of keys) state.store.put(key, new Uint8Array(valueBytes), revision)
 }
 
+/** The script of one connection. `{}` delivers everything that the node has. */
 interface Connection {
   /** Runs just before the node receives the request. */
   readonly before?: () => void
+  /** Runs after the node has sent its first item. */
   readonly afterFirstItem?: () => void
   /** The connection breaks after this many items. Default: when the node has no more. */
-  readonly items?: number
+  readonly breakAfterItems?: number
 }
 
-/** A client whose stream uses one connection after the other, and ends with the last one. */
+/**
+ * A fake of the state machine's client, with the two methods that `WatchStreams` uses. Its stream runs
+ * through the connections in order, and ends after the last one. Like the real client, it asks for a new
+ * request each time it connects.
+ */
 const makeClient = (state: KvState, connections: ReadonlyArray<Connection>) => {
-  function* serve(request: WatchRequest, { afterFirstItem, before, items = Infinity }: Connection) {
+  /** Yields the items that the node sends on one connection. */
+  function* serve(request: WatchRequest, { afterFirstItem, before, breakAfterItems = Infinity }: Connection) {
     before?.()
+    /** Whether the watch may have an item: it is new, has just returned one, or has called back. */
     let isReady = true
-    const watch = state.watches.open(request, () => void (isReady = true))
-    for (let sent = 0; isReady && sent < items;) {
+    const watch = state.watches.open(request, () => {
+      isReady = true
+    })
+    let sent = 0
+    while (isReady && sent < breakAfterItems) {
       isReady = false
       const item = watch.next()
       if (item === undefined) continue
       isReady = true
       yield item
-      if (++sent === 1) afterFirstItem?.()
+      sent += 1
+      if (sent === 1) afterFirstItem?.()
     }
     watch.close()
   }
   return {
     Revision: () => Effect.succeed(state.revision),
-    Watch: (subscribe: () => WatchRequest) =>
-      Stream.flatMap(Stream.fromIterable(connections), (each) =>
-        Stream.fromIterable(serve(subscribe(), each))
+    Watch: (makeRequest: () => WatchRequest) =>
+      Stream.flatMap(Stream.fromIterable(connections), (connection) =>
+        Stream.fromIterable(serve(makeRequest(), connection))
       )
   } as unknown as Parameters<typeof WatchStreams.watch>[0]
 }
 
+/** An event as its tag and its keys, such as "Changes a,b". A `Reset` has all entries of the range. */
 const describeEvent = (event: Reset | Changes): string => {
   const entries =
     event._tag === "Reset"
       ? event.entries
-      : event.changes.map((each) => (each._tag === "Put" ? each.entry : each))
+      : event.changes.map((change) => (change._tag === "Put" ? change.entry : change))
   return `${event._tag} ${entries.map(({ key }) => key).join()}`
 }
 
 const collect = <E>(stream: Stream.Stream<Reset | Changes, E>) =>
   Stream.runCollect(Stream.map(stream, describeEvent))
 
-it.effect("a watch that reconnects within a large revision gets each change once", () =>
+it.effect("a watch that reconnects in the middle of a large revision emits each change once", () =>
   Effect.gen(function* () {
     const state = new KvState(16 * mebibyte)
-    put(state, ["a", "b", "c"], mebibyte / 2)
-    const client = makeClient(state, [{ items: 1 }, {}])
+    put(state, ["a", "b", "c"], largeValueBytes)
+    const client = makeClient(state, [{ breakAfterItems: 1 }, {}])
     assert.deepEqual(yield* collect(WatchStreams.watch(client, everything, { after: 0 })), ["Changes a,b,c"])
   })
 )
 
-it.effect("a subscriber that reconnects after its Reset gets only the later changes, each once", () =>
+it.effect("follow, if it reconnects after its Reset, emits only the later changes, each once", () =>
   Effect.gen(function* () {
     const state = new KvState(mebibyte)
     const client = makeClient(
@@ -86,11 +110,11 @@ it.effect("a subscriber that reconnects after its Reset gets only the later chan
   })
 )
 
-it.effect("a subscriber that reconnects within its Reset gets each entry once", () =>
+it.effect("follow, if it reconnects in the middle of its Reset, emits each entry once", () =>
   Effect.gen(function* () {
     const state = new KvState(16 * mebibyte)
-    put(state, ["a", "b", "c"], mebibyte / 2)
-    const client = makeClient(state, [{ items: 1 }, {}])
+    put(state, ["a", "b", "c"], largeValueBytes)
+    const client = makeClient(state, [{ breakAfterItems: 1 }, {}])
     assert.deepEqual(yield* collect(WatchStreams.follow(client, everything)), ["Reset a,b,c"])
   })
 )
@@ -98,8 +122,8 @@ it.effect("a subscriber that reconnects within its Reset gets each entry once", 
 it.effect("a listing that reconnects continues at its own revision, without the later writes", () =>
   Effect.gen(function* () {
     const state = new KvState(16 * mebibyte)
-    put(state, ["a", "b", "d"], mebibyte / 2)
-    const client = makeClient(state, [{ items: 1 }, { before: () => put(state, ["c"]) }])
+    put(state, ["a", "b", "d"], largeValueBytes)
+    const client = makeClient(state, [{ breakAfterItems: 1 }, { before: () => put(state, ["c"]) }])
     const entries = yield* Stream.runCollect(WatchStreams.entries(client, everything))
     assert.deepEqual(
       entries.map(({ key }) => key),
@@ -109,18 +133,26 @@ it.effect("a listing that reconnects continues at its own revision, without the 
 )
 
 it.effect.each([
-  ["on its connection", (overwrite: () => void) => [{ afterFirstItem: overwrite }]],
-  ["while it reconnects", (overwrite: () => void) => [{ items: 1 }, { before: overwrite }]]
-] as const)(
-  "a listing whose revision leaves the history %s fails, and does not mix revisions",
-  ([, connect]) =>
+  {
+    when: "while it is connected",
+    script: (overflowHistory: () => void) => [{ afterFirstItem: overflowHistory }]
+  },
+  {
+    when: "while it reconnects",
+    script: (overflowHistory: () => void) => [{ breakAfterItems: 1 }, { before: overflowHistory }]
+  }
+])(
+  "a listing fails with Compacted, instead of mixing revisions, if the node loses its revision $when",
+  ({ script }) =>
     Effect.gen(function* () {
       const state = new KvState(20_000)
-      put(state, ["a", "b", "c"], mebibyte / 2)
-      const connections = connect(() => {
+      put(state, ["a", "b", "c"], largeValueBytes)
+      // This writes five times the size of the history. A node keeps the state for a connected listing only
+      // until its client has been idle for twice that size (`maxIdleQuarters` in `Listing.ts`).
+      const overflowHistory = () => {
         for (let round = 0; round < 100; round++) put(state, ["c"], 1000)
-      })
-      const listing = WatchStreams.entries(makeClient(state, connections), everything)
+      }
+      const listing = WatchStreams.entries(makeClient(state, script(overflowHistory)), everything)
       assert.strictEqual((yield* Effect.flip(Stream.runDrain(listing))).reason._tag, "Compacted")
     })
 )
@@ -129,6 +161,7 @@ it.effect("a consumer that has not asked for progress gets no empty event when i
   Effect.gen(function* () {
     const state = new KvState(mebibyte)
     put(state, ["quiet"])
+    // After the write to another key, the node sends an item without changes, which only reports progress.
     const client = makeClient(state, [{}, { before: () => put(state, ["other"]) }])
     assert.deepEqual(yield* collect(WatchStreams.watch(client, "quiet")), [])
     assert.deepEqual(yield* collect(WatchStreams.follow(client, "quiet")), ["Reset quiet"])
