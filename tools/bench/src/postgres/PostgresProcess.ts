@@ -1,6 +1,10 @@
 /**
- * One of three processes in front of PostgreSQL: `node PROGRAM PORT URL`. It has a pool, prepared statements
- * and graphile-worker. The statements are plain promises, so that this side pays for Effect only in its HTTP
+ * The application server of PostgreSQL's side. `Stack.ts` starts three of them, as `node PROGRAM PORT URL`,
+ * where URL is that of the primary. It serves the same API as `RaftProcess.ts`, with nearly the same SQL.
+ * `Tables.ts` explains the tables and their short column names.
+ *
+ * For a fair comparison, it has a connection pool and prepared statements, and runs its background jobs with
+ * graphile-worker. The database code uses plain promises, so that this side pays for Effect only in its HTTP
  * server.
  */
 import * as NodeHttpServer from "@effect/platform-node/NodeHttpServer"
@@ -26,25 +30,37 @@ type NewOrder = typeof Api.commands.NewOrder.payload.Type
 const port = Number(process.argv[2])
 const pool = new Pool({ connectionString: process.argv[3], max: 10, idleTimeoutMillis: 0 })
 
+/**
+ * The prepared statements, by the text parts of their template literals. JavaScript passes the same array
+ * each time that a literal is evaluated, so each statement in this file gets one name.
+ */
 const statements = new Map<TemplateStringsArray, { readonly name: string; readonly text: string }>()
 
-/** A tag that runs a prepared statement. Each statement whose result is used returns at least one row. */
+const toStatement = (parts: TemplateStringsArray) => {
+  const known = statements.get(parts)
+  if (known !== undefined) return known
+  // Join the parts with PostgreSQL's placeholders: $1, $2 and so on.
+  const text = parts.reduce((joined, part, position) => `${joined}$${position}${part}`)
+  const statement = { name: `s${statements.size}`, text }
+  statements.set(parts, statement)
+  return statement
+}
+
+/**
+ * Makes a template tag that runs its statement on `client`, and returns the rows. `pg` prepares a named
+ * statement once for each connection. The result's type promises a first row, because each statement whose
+ * result this file uses returns at least one.
+ */
 const makeSql =
   (client: Pool | PoolClient) =>
   async <Row>(parts: TemplateStringsArray, ...values: Array<unknown>) => {
-    let statement = statements.get(parts)
-    if (statement === undefined) {
-      statement = {
-        name: `s${statements.size}`,
-        text: parts.reduce((text, part, at) => `${text}$${at}${part}`)
-      }
-      statements.set(parts, statement)
-    }
-    const { rows } = await client.query({ name: statement.name, text: statement.text, values })
+    const { name, text } = toStatement(parts)
+    const { rows } = await client.query({ name, text, values })
     return rows as [Row, ...Array<Row>]
   }
 
-const sql = makeSql(pool)
+/** Runs a statement on any connection of the pool, as a transaction of its own. */
+const poolSql = makeSql(pool)
 
 type Sql = ReturnType<typeof makeSql>
 
@@ -63,6 +79,7 @@ const inTransaction = async <A>(work: (sql: Sql) => Promise<A>): Promise<A> => {
   }
 }
 
+/** The transaction of pgbench. Returns the account's new balance. */
 const writeTransfer = async (sql: Sql, { aid, bid, delta, tid }: Transfer) => {
   await sql`UPDATE accounts SET abalance = abalance + ${delta} WHERE aid = ${aid}`
   const [{ abalance }] = await sql<{ abalance: number }>`SELECT abalance FROM accounts WHERE aid = ${aid}`
@@ -72,9 +89,14 @@ const writeTransfer = async (sql: Sql, { aid, bid, delta, tid }: Transfer) => {
   return abalance
 }
 
+/** PostgreSQL's error code for a duplicate key. */
 const uniqueViolation = "23505"
 
-/** A key costs one more statement: its insert fails for a retry, which undoes the transaction. */
+/**
+ * Runs a transfer. If it has an idempotency key, the same transaction stores the key with the reply, which
+ * costs one more statement. In a retry, that insert violates the primary key, so the repeated transfer is
+ * rolled back, and the stored reply is returned.
+ */
 const transfer = async (payload: Transfer, { "idempotency-key": key, user }: Headers) => {
   try {
     return await inTransaction(async (sql) => {
@@ -85,12 +107,13 @@ const transfer = async (payload: Transfer, { "idempotency-key": key, user }: Hea
     })
   } catch (error) {
     if (!(error instanceof DatabaseError) || error.code !== uniqueViolation) throw error
-    const [{ reply }] = await sql<{ reply: number }>`
+    const [{ reply }] = await poolSql<{ reply: number }>`
       SELECT reply FROM idempotency_keys WHERE owner = ${user} AND key = ${key}`
     return reply
   }
 }
 
+/** A simplified New-Order transaction of TPC-C. Returns the order's number (`o`) and its total price. */
 const newOrder = ({ c, d, lines, w }: NewOrder) =>
   inTransaction(async (sql) => {
     const [{ tax }] = await sql<{ tax: number }>`SELECT tax FROM warehouses WHERE w = ${w}`
@@ -113,31 +136,35 @@ const newOrder = ({ c, d, lines, w }: NewOrder) =>
     return { o, total }
   })
 
+// The same two transactions as calls of the stored functions in `Tables.ts`, with one round trip each.
+
 const storedTransfer = async ({ aid, bid, delta, tid }: Transfer) => {
-  const [row] = await sql<{ transfer: number }>`SELECT transfer(${aid}, ${tid}, ${bid}, ${delta})`
+  const [row] = await poolSql<{ transfer: number }>`SELECT transfer(${aid}, ${tid}, ${bid}, ${delta})`
   return row.transfer
 }
 
 const storedNewOrder = async ({ c, d, lines, w }: NewOrder) => {
   const items = lines.map(({ i }) => i)
   const quantities = lines.map(({ quantity }) => quantity)
-  const [receipt] = await sql<Api.Receipt>`SELECT * FROM new_order(${w}, ${d}, ${c}, ${items}, ${quantities})`
-  return receipt
+  const rows = await poolSql<Api.Receipt>`SELECT * FROM new_order(${w}, ${d}, ${c}, ${items}, ${quantities})`
+  return rows[0]
 }
 
-/** One statement, and so one transaction and one round trip. */
+/** Inserts a signup and schedules its job. A single statement does both, atomically and in one round trip. */
 const signUp = async ({ email }: { readonly email: string }) => {
-  const [{ id }] = await sql<{ id: number }>`
+  const [{ id }] = await poolSql<{ id: number }>`
     WITH added AS (INSERT INTO signups (email) VALUES (${email}) RETURNING id)
     SELECT id, (graphile_worker.add_job('welcome', ${JSON.stringify({ email })}::json)).id AS job FROM added`
   return id
 }
 
 const readAccount = async ({ aid }: { readonly aid: number }) =>
-  (await sql<Api.Account>`SELECT * FROM accounts WHERE aid = ${aid}`)[0]
+  (await poolSql<Api.Account>`SELECT * FROM accounts WHERE aid = ${aid}`)[0]
 
 const readAccounts = ({ from }: { readonly from: number }) =>
-  sql<Api.Account>`SELECT * FROM accounts WHERE aid >= ${from} ORDER BY aid LIMIT 50`
+  poolSql<Api.Account>`SELECT * FROM accounts WHERE aid >= ${from} ORDER BY aid LIMIT 50`
+
+const readAudit = async () => (await pool.query<Api.Audit>(Tables.auditQuery)).rows[0]!
 
 const api = HttpApi.make("bench").add(
   HttpApiGroup.make("bench").add(
@@ -153,6 +180,7 @@ const api = HttpApi.make("bench").add(
   )
 )
 
+/** How many jobs this process has run. The benchmark reads it to wait for the jobs of a round. */
 let jobsRun = 0
 
 const Handlers = HttpApiBuilder.group(api, "bench", (group) =>
@@ -164,10 +192,11 @@ const Handlers = HttpApiBuilder.group(api, "bench", (group) =>
     .handle("Signup", ({ payload }) => Effect.promise(() => signUp(payload)))
     .handle("Account", ({ payload }) => Effect.promise(() => readAccount(payload)))
     .handle("Accounts", ({ payload }) => Effect.promise(() => readAccounts(payload)))
-    .handle("Audit", () => Effect.promise(async () => (await pool.query<Api.Audit>(Tables.audit)).rows[0]!))
+    .handle("Audit", () => Effect.promise(() => readAudit()))
     .handle("jobsRun", () => Effect.sync(() => jobsRun))
 )
 
+/** Starts the runner of background jobs. The only job, `welcome`, does nothing but count itself. */
 const startWorker = Effect.promise(() =>
   GraphileWorker.run({
     pgPool: pool,
@@ -178,10 +207,11 @@ const startWorker = Effect.promise(() =>
       }
     },
     parsedCronItems: [],
-    // The batching that its manual advises for throughput.
     preset: {
       worker: {
+        // Each of the three processes runs a third of the jobs.
         concurrentJobs: Api.concurrentJobs / 3,
+        // Fetch and finish jobs in batches, as graphile-worker's manual advises for throughput.
         localQueue: { size: 500 },
         completeJobBatchDelay: 0,
         failJobBatchDelay: 0
@@ -190,17 +220,20 @@ const startWorker = Effect.promise(() =>
   })
 )
 
+/** The same as the default of `WebServer`, which effect-raft's side uses. */
+const keepAliveMillis = 620_000
+
 const Web = HttpRouter.serve(Layer.provide(HttpApiBuilder.layer(api), Handlers), {
   disableLogger: true
 }).pipe(
   Layer.provide(
-    NodeHttpServer.layer(() => NodeHttp.createServer({ keepAliveTimeout: 620_000 }), {
+    NodeHttpServer.layer(() => NodeHttp.createServer({ keepAliveTimeout: keepAliveMillis }), {
       host: "127.0.0.1",
       port
     })
   )
 )
 
-// The input ends when the benchmark is gone.
+// The benchmark holds the other end of stdin, so this process exits even if the benchmark is killed.
 process.stdin.on("end", () => process.exit(0)).resume()
 NodeRuntime.runMain(Effect.andThen(startWorker, Layer.launch(Web)))

@@ -1,6 +1,11 @@
 /**
- * One of our three processes, a node with a web server as in the template: `node --expose-gc PROGRAM PORT
- * OPTIONS`.
+ * The server of effect-raft's side: a Raft node with a SQL state machine and a web server, as in the
+ * application template. `Stack.ts` starts three of them, as `node --expose-gc PROGRAM PORT OPTIONS`, where
+ * PORT is that of the web server, and OPTIONS is the JSON of `NodeRaft.Options`.
+ *
+ * It serves the same API as `PostgresProcess.ts`, with nearly the same SQL. `Tables.ts` explains the tables
+ * and their short column names. It also has _probes_: routes at `/probe/<name>`, each of which tells the
+ * benchmark one number about this process.
  */
 import * as Caller from "@effect-raft/core/Caller"
 import * as Contract from "@effect-raft/core/Contract"
@@ -22,6 +27,10 @@ import * as Tables from "./Tables.ts"
 const port = Number(process.argv[2])
 const options = JSON.parse(process.argv[3] ?? "") as NodeRaft.Options
 
+/**
+ * The shared API, and three methods that only this side has. `Seed` runs a statement that inserts initial
+ * rows. `Edit` and `Notes` are the write and the live query of `Live.ts`.
+ */
 const contract = {
   commands: {
     ...Api.commands,
@@ -32,6 +41,7 @@ const contract = {
 }
 const jobs = { Welcome: { payload: { email: Schema.String } } }
 
+/** The access rule of all methods: anybody may call them. */
 const allow = () => true
 
 const handlers = SqlMachine.implement(Contract.merge(contract, { jobs }), {
@@ -42,6 +52,7 @@ const handlers = SqlMachine.implement(Contract.merge(contract, { jobs }), {
       return { success: true }
     }
   },
+  // The transaction of pgbench. Replies with the account's new balance.
   Transfer: {
     allow,
     apply: (sql, { aid, bid, delta, tid }) => {
@@ -53,6 +64,7 @@ const handlers = SqlMachine.implement(Contract.merge(contract, { jobs }), {
       return { success: abalance }
     }
   },
+  // A simplified New-Order transaction of TPC-C. Replies with the order's number (`o`) and its total price.
   NewOrder: {
     allow,
     apply: (sql, { c, d, lines, w }) => {
@@ -85,7 +97,8 @@ const handlers = SqlMachine.implement(Contract.merge(contract, { jobs }), {
   },
   Edit: {
     allow,
-    // With `max`, an edit that was overtaken does not hide the later one.
+    // Concurrent edits can arrive out of order. Without `max`, a late edit would lower the version again, and
+    // a subscriber might never see the higher one for which the benchmark waits.
     apply: (sql, { owner, version }) => ({
       success: sql.run`UPDATE notes SET version = max(version, ${version}) WHERE owner = ${owner} AND slot = 0`
     })
@@ -104,17 +117,20 @@ const handlers = SqlMachine.implement(Contract.merge(contract, { jobs }), {
     read: (sql, { owner }) => sql.all<Api.Note>`
       SELECT slot, version, body FROM notes WHERE owner = ${owner} ORDER BY slot`
   },
-  Audit: { allow, read: (sql) => sql.execute<Api.Audit>(Tables.audit)[0]! }
+  Audit: { allow, read: (sql) => sql.execute<Api.Audit>(Tables.auditQuery)[0]! }
 })
 
 class Backend extends SqlMachine.Service<Backend>()("bench/Backend", {
   migrations: [Tables.create("sqlite")],
-  // The audit reads whole tables.
+  // The query `Audit` reads whole tables, which have more rows than the default limit.
   maxQueryRows: 100_000_000,
   ...handlers
 }) {}
 
+/** How many jobs this process has run. The benchmark reads it to wait for the jobs of a round. */
 let jobsRun = 0
+
+/** The only job does nothing but count itself. The leader runs all jobs, so it gets the whole concurrency. */
 const Jobs = Backend.layerJobs(
   {
     Welcome: () =>
@@ -125,8 +141,16 @@ const Jobs = Backend.layerJobs(
   { concurrency: Api.concurrentJobs }
 )
 
-/** Starts with its first reading, because its timer would add to the CPU time of the other cases. */
-let blocks: ReturnType<typeof Blocks.watch> | undefined
+let takeBlockFigures: ReturnType<typeof Blocks.watch> | undefined
+
+/**
+ * The longest block of the event loop since the previous reading, in CPU time. Watching begins only with the
+ * first reading, because its timer would add to the CPU time of the cases that don't need it.
+ */
+const measureLongestBlock = Effect.sync(() => {
+  takeBlockFigures ??= Blocks.watch()
+  return takeBlockFigures().blockCpuMillis
+})
 
 const status = RaftNode.use((node) => node.status)
 
@@ -137,6 +161,7 @@ const addProbe = (name: Api.Probe, read: Effect.Effect<number, never, RaftNode>)
     Effect.map(read, (value) => HttpServerResponse.jsonUnsafe(value))
   )
 
+/** The bytes that are in use after a garbage collection, including buffers outside of V8's heap. */
 const measureHeap = Effect.sync(() => {
   globalThis.gc!()
   const { external, heapUsed } = process.memoryUsage()
@@ -145,8 +170,10 @@ const measureHeap = Effect.sync(() => {
 
 const Routes = Layer.mergeAll(
   MachineWeb.layer("bench", contract, Backend, {
+    // Only a request with an idempotency key names its user. All others come from the caller "load".
     caller: ({ headers }) => Effect.succeed(Caller.web(headers["user"] ?? "load")),
-    // Without a key one caller stands for all users, so it gets the default totals.
+    // That one caller stands for all users, so raise the limits per caller to the defaults for a whole
+    // server.
     limits: { callsPerCaller: 2048, socketsPerCaller: 10_000, subscriptionsPerCaller: 50_000 }
   }),
   addProbe(
@@ -162,18 +189,16 @@ const Routes = Layer.mergeAll(
     Effect.map(status, ({ role }) => Number(role === "Leader"))
   ),
   addProbe("heapBytes", measureHeap),
-  addProbe(
-    "blockCpuMillis",
-    Effect.sync(() => (blocks ??= Blocks.watch())().blockCpuMillis)
-  )
+  addProbe("blockCpuMillis", measureLongestBlock)
 )
 
 const Web = Layer.provide(
   HttpRouter.serve(Routes, { disableLogger: true }),
+  // There is no proxy that would need time to notice a shutdown.
   WebServer.layer({ port, drainDelay: 0 })
 )
 
-// The input ends when the benchmark is gone.
+// The benchmark holds the other end of stdin, so this process exits even if the benchmark is killed.
 process.stdin.on("end", () => process.exit(0)).resume()
 NodeRuntime.runMain(
   NodeRaft.launch(Layer.provideMerge(Layer.merge(Web, Jobs), NodeRaft.layer(Backend, options)))

@@ -1,6 +1,11 @@
 /**
- * All servers of one side: three bundled Node processes that serve `Api.ts`, and on PostgreSQL's side the
- * database.
+ * Starts the servers for the comparison with PostgreSQL, and calls them. A _stack_ is all servers of one
+ * side. It has three _apps_, which are bundled Node processes that serve the HTTP API of `Api.ts`:
+ *
+ * - On effect-raft's side, each app is also a Raft node (`RaftProcess.ts`), and there is no other server.
+ * - On PostgreSQL's side, the apps (`PostgresProcess.ts`) use a primary with two standbys (`Database.ts`).
+ *
+ * All servers end with the scope in which their stack was started.
  */
 import * as Effect from "effect/Effect"
 import { sumAll } from "effect/Number"
@@ -16,7 +21,10 @@ import * as Tables from "./Tables.ts"
 import * as Waiting from "./Waiting.ts"
 
 export interface App extends Member.Member {
-  /** A POST if there is a payload, and otherwise a GET. Returns the JSON of a response with status 200. */
+  /**
+   * Sends a POST if there is a payload, and otherwise a GET. Returns the parsed JSON of the response, and
+   * fails unless its status is 200.
+   */
   readonly call: (
     path: string,
     payload?: object,
@@ -28,17 +36,24 @@ export interface Stack {
   readonly name: string
   readonly sizes: Tables.Sizes
   readonly apps: ReadonlyArray<App>
+  /** The ids of all processes whose CPU time counts for this side. They change with a restart. */
   readonly pids: () => ReadonlyArray<number>
   /** Stops all servers cleanly. */
   readonly stop: Effect.Effect<void>
+  /** Starts the servers again after `stop`, with the data that they had. */
   readonly start: Effect.Effect<void, BenchFailed>
-  /** The transfers, orders and signups so far. One that has failed may have taken effect. */
+  /**
+   * The transfers, orders and signups that were sent so far. `Operations.ts` counts them, and its audit
+   * compares them with the tables. A write that has failed may still have taken effect.
+   */
   readonly writes: { acknowledged: number; failed: number }
 }
 
+/** Bundles the program `name` of this folder into `directory`. Returns the file to run. */
 const bundle = (directory: string, name: string) =>
   Program.bundleApp(NodePath.join(import.meta.dirname, `${name}.ts`), directory)
 
+/** Prepares an app that will listen on `port`, and an HTTP client for it. It doesn't start the process. */
 const makeApp = Effect.fnUntraced(function* (
   directory: string,
   port: number,
@@ -49,17 +64,20 @@ const makeApp = Effect.fnUntraced(function* (
     command: process.execPath,
     logFile: NodePath.join(directory, `${options.id}.log`),
     clientAddress: `127.0.0.1:${port}`,
+    // An app answers its probes over HTTP, so it needs no IPC channel.
     hasProbe: false
   })
   const send = yield* PlainHttp.connect(member.clientAddress, { "content-type": "application/json" })
-  const call: App["call"] = (path, payload, headers) =>
-    Effect.flatMap(
-      payload === undefined ? send("GET", path) : send("POST", path, JSON.stringify(payload), headers),
-      (body) =>
-        body === undefined
-          ? Effect.fail(new BenchFailed({ message: `${path}: status 404` }))
-          : Effect.succeed<unknown>(JSON.parse(body))
+  const call: App["call"] = (path, payload, headers) => {
+    const response =
+      payload === undefined ? send("GET", path) : send("POST", path, JSON.stringify(payload), headers)
+    // `send` returns `undefined` for a 404, and fails by itself for the other errors.
+    return Effect.flatMap(response, (body) =>
+      body === undefined
+        ? Effect.fail(new BenchFailed({ message: `${path}: status 404` }))
+        : Effect.succeed<unknown>(JSON.parse(body))
     )
+  }
   return { ...member, call }
 })
 
@@ -69,20 +87,21 @@ const startApps = (apps: ReadonlyArray<App>) =>
 const stopApps = (apps: ReadonlyArray<App>) =>
   Effect.forEach(apps, (app) => app.kill("SIGTERM"), { concurrency: "unbounded", discard: true })
 
+/** Reads a _probe_: a number that an app reports about itself, such as its Raft term. */
 export const probe = (app: App, name: Api.Probe) =>
   Waiting.limit(`${name} of ${app.id}`, Effect.map(app.call(`/probe/${name}`), Number))
 
-/** The sum of a figure over the three processes. */
-export const probeAll = ({ apps }: Stack, name: Api.Probe) =>
+/** Reads a probe of each app, and returns the sum. */
+export const sumProbes = ({ apps }: Stack, name: Api.Probe) =>
   Effect.map(
     Effect.forEach(apps, (app) => probe(app, name)),
     sumAll
   )
 
-/** The three processes take turns. */
-export const appOf = ({ apps }: Stack, turn: number): App => apps[turn % apps.length]!
+/** Spreads requests or clients over the apps: consecutive values of `turn` select them round robin. */
+export const appForTurn = ({ apps }: Stack, turn: number): App => apps[turn % apps.length]!
 
-/** Waits until each process answers a linearizable read. */
+/** Waits until each app answers a linearizable read. */
 export const awaitReady = ({ apps }: Stack) =>
   Effect.forEach(
     apps,
@@ -90,15 +109,19 @@ export const awaitReady = ({ apps }: Stack) =>
     { discard: true }
   )
 
-/** Three nodes with the default settings and the initial rows. */
+/** Starts effect-raft's side: three nodes with the default settings, which then get the initial rows. */
 export const startOurs = Effect.fnUntraced(function* (directory: string, sizes: Tables.Sizes) {
   const program = yield* bundle(directory, "RaftProcess")
   const ports = yield* Cluster.reservePorts(6)
+  const httpPorts = ports.slice(0, 3)
+  const peerPorts = ports.slice(3)
   const ids = ["n1", "n2", "n3"]
-  const members = Object.fromEntries(ids.map((id, at) => [id, `127.0.0.1:${ports[3 + at]}`]))
-  const apps = yield* Effect.forEach(ids, (id, at) => {
+  const members = Object.fromEntries(ids.map((id, index) => [id, `127.0.0.1:${peerPorts[index]}`]))
+  const apps = yield* Effect.forEach(ids, (id, index) => {
+    const port = httpPorts[index]!
     const options = JSON.stringify({ nodeId: id, members, directory: NodePath.join(directory, id) })
-    return makeApp(directory, ports[at]!, { id, args: ["--expose-gc", program, `${ports[at]}`, options] })
+    // The probe `heapBytes` forces a garbage collection, for which it needs `--expose-gc`.
+    return makeApp(directory, port, { id, args: ["--expose-gc", program, `${port}`, options] })
   })
   const stack: Stack = {
     name: "effect-raft",
@@ -111,27 +134,34 @@ export const startOurs = Effect.fnUntraced(function* (directory: string, sizes: 
   }
   yield* stack.start
   yield* awaitReady(stack)
-  for (const statement of Tables.makeSeeds(sizes)) yield* appOf(stack, 0).call("/bench/Seed", { statement })
+  for (const statement of Tables.makeSeeds(sizes))
+    yield* appForTurn(stack, 0).call("/bench/Seed", { statement })
   return stack
 })
 
-/** PostgreSQL with the initial rows, and three processes that use its primary. */
+/** Starts PostgreSQL's side: the database with the initial rows, and then three apps that use its primary. */
 export const startPostgres = Effect.fnUntraced(function* (directory: string, sizes: Tables.Sizes) {
   const database = yield* Database.start(directory)
-  yield* database.execute(
-    [Tables.create("postgres"), Tables.keys, Tables.functions, ...Tables.makeSeeds(sizes)].join(";")
-  )
+  const setup = [
+    Tables.create("postgres"),
+    Tables.createKeyTable,
+    Tables.createStoredFunctions,
+    ...Tables.makeSeeds(sizes)
+  ]
+  yield* database.execute(setup.join(";"))
   yield* database.execute("VACUUM ANALYZE")
+
   const program = yield* bundle(directory, "PostgresProcess")
-  const apps = yield* Effect.forEach(yield* Cluster.reservePorts(3), (port, at) =>
+  const ports = yield* Cluster.reservePorts(3)
+  const apps = yield* Effect.forEach(ports, (port, index) =>
     makeApp(directory, port, {
-      id: `app${at + 1}`,
+      id: `app${index + 1}`,
       args: [program, `${port}`, database.url],
-      // graphile-worker would log a line for each job.
+      // Without this, graphile-worker logs a line for each job.
       env: { NO_LOG_SUCCESS: "1" }
     })
   )
-  // The first process creates the tables of graphile-worker.
+  // The first app starts alone, because it creates the tables of graphile-worker.
   yield* startApps(apps.slice(0, 1))
   yield* startApps(apps.slice(1))
   const stack: Stack = {

@@ -1,13 +1,27 @@
 /**
- * The tables and rows of both subjects: those of pgbench, a part of TPC-C, and notes for the live queries.
+ * The tables and initial rows for the comparison with PostgreSQL. Both sides have the same ones, in SQLite's
+ * dialect or in PostgreSQL's. The tables and their short column names come from two standard benchmarks:
+ *
+ * - A transfer uses pgbench's `branches`, `tellers`, `accounts` and `history`. The ids of the first three are
+ *   `bid`, `tid` and `aid`, and their balances are `bbalance`, `tbalance` and `abalance`.
+ * - An order uses a part of TPC-C, from `warehouses` to `lines`. There, `w` is the id of a warehouse, `d` of a
+ *   district, `c` of a customer and `i` of an item, and `o` is the number of an order in its district.
+ *
+ * Two tables are our own. `signups` gets a row for each background job. `notes` is read by the live queries:
+ * each `owner` has several notes, which `slot` numbers from 0.
  */
 
-/** A node accepts 10,000 sockets, and in a reconnect it has the old and the new ones. */
+/**
+ * The most subscribers that a case may have. By default a node accepts 10,000 sockets, and during a reconnect
+ * it may have both the old and the new socket of each subscriber.
+ */
 export const maxSubscribers = 5000
 
+/** The amount of data in a real run. */
 export const fullSizes = {
   accounts: 100_000,
-  // pgbench would have one branch for so many accounts, and its row lock would decide the result.
+  // pgbench would have a single branch for this many accounts. Every transfer in PostgreSQL would then wait
+  // for the lock on that row, and we would measure little else.
   branches: 100,
   tellersPerBranch: 10,
   warehouses: 10,
@@ -15,12 +29,14 @@ export const fullSizes = {
   customersPerDistrict: 300,
   items: 10_000,
   linesPerOrder: 5,
-  // Each subscriber watches the notes of one owner. As many owners again are never watched.
+  // Each subscriber watches the notes of one owner. The table has twice this many owners, so that writes
+  // can also go to owners whom nobody watches.
   watchedOwners: maxSubscribers,
   notesPerOwner: 10
 }
 export type Sizes = typeof fullSizes
 
+/** Less data, for `--quick`, which only shows that the benchmark works. */
 export const quickSizes = (watchedOwners: number): Sizes => ({
   ...fullSizes,
   accounts: 1000,
@@ -29,8 +45,11 @@ export const quickSizes = (watchedOwners: number): Sizes => ({
   watchedOwners
 })
 
+/** The statements that create the tables. */
 export const create = (dialect: "sqlite" | "postgres"): string => {
+  // The type with which a primary key numbers its rows by itself.
   const serial = dialect === "sqlite" ? "INTEGER" : "SERIAL"
+  // Makes SQLite store the rows in the order of a composite primary key, without a separate index.
   const clustered = dialect === "sqlite" ? "WITHOUT ROWID" : ""
   return `
   CREATE TABLE branches (bid INTEGER PRIMARY KEY, bbalance INTEGER, filler TEXT);
@@ -49,9 +68,13 @@ export const create = (dialect: "sqlite" | "postgres"): string => {
   CREATE TABLE notes (owner INTEGER, slot INTEGER, version INTEGER, body TEXT, PRIMARY KEY (owner, slot)) ${clustered}`
 }
 
+/** On effect-raft's side each statement is one command, so a large table is filled by several small ones. */
 const rowsPerStatement = 5000
 
-/** `columns` are expressions of `n`, the number of the row from 0. */
+/**
+ * Returns the statements that insert `rows` rows into a table. `columns` has an SQL expression for each
+ * column, in which `n` is the number of the row, from 0.
+ */
 const fill = (table: string, rows: number, columns: string): ReadonlyArray<string> =>
   Array.from({ length: Math.ceil(rows / rowsPerStatement) }, (_, part) => {
     const first = part * rowsPerStatement
@@ -60,10 +83,17 @@ const fill = (table: string, rows: number, columns: string): ReadonlyArray<strin
       INSERT INTO ${table} SELECT ${columns} FROM numbers`
   })
 
+// Texts that give the rows a realistic size. The lengths are those of pgbench's accounts and TPC-C's stock.
 const filler = `'${"x".repeat(84)}'`
 const info = `'${"y".repeat(24)}'`
 
-/** The statements that insert the initial rows, in both dialects. */
+// Taxes, discounts and prices follow simple rules, so that `computeTotal` can check an order's total.
+const warehouseTax = 7
+const discountLevels = 10
+const minPrice = 100
+const priceLevels = 900
+
+/** The statements that insert the initial rows. They are valid in both dialects. */
 export const makeSeeds = (sizes: Sizes) => [
   ...fill("branches", sizes.branches, `n, 0, ${filler}`),
   ...fill(
@@ -72,10 +102,14 @@ export const makeSeeds = (sizes: Sizes) => [
     `n, n / ${sizes.tellersPerBranch}, 0, ${filler}`
   ),
   ...fill("accounts", sizes.accounts, `n, n / ${sizes.accounts / sizes.branches}, 0, ${filler}`),
-  ...fill("warehouses", sizes.warehouses, "n, 7"),
+  ...fill("warehouses", sizes.warehouses, `n, ${warehouseTax}`),
   ...fill("districts", sizes.districts, "n, 3, 0"),
-  ...fill("customers", sizes.districts * sizes.customersPerDistrict, "n, n % 10, 'customer ' || n"),
-  ...fill("items", sizes.items, "n, 100 + n % 900, 'item ' || n"),
+  ...fill(
+    "customers",
+    sizes.districts * sizes.customersPerDistrict,
+    `n, n % ${discountLevels}, 'customer ' || n`
+  ),
+  ...fill("items", sizes.items, `n, ${minPrice} + n % ${priceLevels}, 'item ' || n`),
   ...fill("stock", sizes.warehouses * sizes.items, `n / ${sizes.items}, n % ${sizes.items}, 50, 0, ${info}`),
   ...fill(
     "notes",
@@ -84,21 +118,35 @@ export const makeSeeds = (sizes: Sizes) => [
   )
 ]
 
-/** What an order costs with the tax, discounts and prices of `makeSeeds`. */
+/**
+ * The total that a server must answer for an order, given the rows of `makeSeeds`. Unlike in TPC-C, the tax
+ * and the discount are amounts, and not rates.
+ */
 export const computeTotal = (
   customer: number,
   lines: ReadonlyArray<{ readonly i: number; readonly quantity: number }>
-): number =>
-  lines.reduce((total, { i, quantity }) => total + (100 + (i % 900)) * quantity, 7 - (customer % 10))
+): number => {
+  const discount = customer % discountLevels
+  let total = warehouseTax - discount
+  for (const { i: item, quantity } of lines) {
+    const price = minPrice + (item % priceLevels)
+    total += price * quantity
+  }
+  return total
+}
 
-/** TPC-C's rule: stock that would fall below 10 is refilled. */
-export const takeFromStock = (stock: number, quantity: number): number =>
-  stock - quantity + (stock < quantity + 10 ? 91 : 0)
+/** Returns the stock after a sale. By TPC-C's rule, a stock that would fall below 10 gets 91 more units. */
+export const takeFromStock = (stock: number, quantity: number): number => {
+  const remaining = stock - quantity
+  return remaining < 10 ? remaining + 91 : remaining
+}
 
 /**
- * Counts the transfers, orders and signups. `balanced` is 1 if each of them has changed all of its tables.
+ * The query behind `Operations.audit`. `writes` is the number of transfers, orders and signups. `balanced` is
+ * 1 if the tables that a transaction changes together have the same sums, and 0 if they differ, as they would
+ * after a transaction that was applied only in part.
  */
-export const audit = `SELECT
+export const auditQuery = `SELECT
   CAST((SELECT count(*) FROM history) + (SELECT count(*) FROM orders) + (SELECT count(*) FROM signups) AS INTEGER) AS writes,
   CAST(
     (SELECT sum(bbalance) FROM branches) = (SELECT sum(abalance) FROM accounts) AND
@@ -109,15 +157,24 @@ export const audit = `SELECT
   AS INTEGER) AS balanced`
 
 /**
- * Only PostgreSQL needs it, because a node keeps the keys itself. The index is for their expiry, which no run
- * lasts long enough for.
+ * Creates PostgreSQL's table of idempotency keys. effect-raft needs none, because a node keeps the keys
+ * itself. No run is long enough for keys to expire, but a real application would need the index to delete old
+ * ones.
  */
-export const keys = `
+export const createKeyTable = `
   CREATE TABLE idempotency_keys (owner TEXT, key TEXT, reply INTEGER, created TIMESTAMP, PRIMARY KEY (owner, key));
   CREATE INDEX ON idempotency_keys (created)`
 
-/** The transactions of `PostgresProcess.ts` as stored functions, which take one round trip. */
-export const functions = `
+/**
+ * Creates the transfer and the order of `PostgresProcess.ts` as stored functions. A call takes one round trip
+ * to the database, instead of one for each statement.
+ *
+ * In PL/pgSQL, a variable with the name of a column would be ambiguous, so the parameters have other names.
+ * `transfer` takes the ids of the account (`a`), the teller (`t`) and the branch (`b`). `new_order` takes
+ * those of the warehouse (`pw`), the district (`pd`) and the customer (`pc`), and then the items and their
+ * quantities.
+ */
+export const createStoredFunctions = `
   CREATE FUNCTION transfer(a int, t int, b int, amount int) RETURNS int LANGUAGE plpgsql AS $$
   DECLARE balance int;
   BEGIN

@@ -1,23 +1,33 @@
 /**
- * The longest block of this process's event loop. In CPU time, other processes on the machine do not count.
+ * Measures the longest _block_ of this process's event loop: the longest time in which no timer could run. A
+ * timer fires every 2 ms, and the longest gap between two of its ticks counts as that block.
  */
 
-const cpuMillis = (): number => {
+const tickMillis = 2
+
+const threadCpuMillis = (): number => {
   const { system, user } = process.threadCpuUsage()
   return (system + user) / 1000
 }
 
-/** The returned function reports the figures since its previous call. */
+/**
+ * Starts watching, until the process ends. Returns a function that reports these figures:
+ *
+ * - `blockMillis`: the longest block since the function's previous call, by the clock.
+ * - `blockCpuMillis`: the same in CPU time of this thread. It leaves out the time for which other processes of
+ *   the host had the CPU.
+ * - `residentMegabytes`: the current resident memory of the process.
+ */
 export const watch = () => {
-  let last = { cpu: cpuMillis(), wall: performance.now() }
+  let lastTick = { cpu: threadCpuMillis(), wall: performance.now() }
   let longest = { blockCpuMillis: 0, blockMillis: 0 }
   const tick = () => {
-    const now = { cpu: cpuMillis(), wall: performance.now() }
-    longest.blockCpuMillis = Math.max(longest.blockCpuMillis, now.cpu - last.cpu)
-    longest.blockMillis = Math.max(longest.blockMillis, now.wall - last.wall)
-    last = now
+    const now = { cpu: threadCpuMillis(), wall: performance.now() }
+    longest.blockCpuMillis = Math.max(longest.blockCpuMillis, now.cpu - lastTick.cpu)
+    longest.blockMillis = Math.max(longest.blockMillis, now.wall - lastTick.wall)
+    lastTick = now
   }
-  setInterval(tick, 2).unref()
+  setInterval(tick, tickMillis).unref()
   return () => {
     const figures = { ...longest, residentMegabytes: process.memoryUsage.rss() / 1e6 }
     longest = { blockCpuMillis: 0, blockMillis: 0 }
