@@ -1,12 +1,17 @@
 /**
- * The parts that the time of an operation is divided into, by the file that was running: the nearest file of
- * this project, counting from the function that was at work outwards. So what Node and Effect do on behalf of
- * a file counts as that file's.
+ * The parts of the system, such as "WAL" or "socket", among which `pnpm run profile` divides the CPU time.
+ *
+ * A part is a set of source files. `Profile.ts` walks the stack of each sample from the running function
+ * towards its callers, and charges the sample to the first file that belongs to a part. So the work that Node
+ * and Effect do on behalf of one of our files counts for that file's part.
  */
 
 type Rule = readonly [part: string, file: RegExp]
 
-/** The first that fits counts. */
+/**
+ * The first rule that matches a file wins, so narrow patterns come before broad ones. For example, "reply"
+ * gets all files of `core` that no earlier rule has claimed.
+ */
 const rules: ReadonlyArray<Rule> = [
   ["frame", /transport-tcp\/src\/internal\/(frames|clients\/ClientFrame)/],
   ["socket", /transport-tcp\/src\//],
@@ -26,12 +31,17 @@ const rules: ReadonlyArray<Rule> = [
   ["load generator", /bench\/src\/(load|ClosedLoop)/]
 ]
 
-/** The part of a file of this project; `undefined` for other files. */
+/** The part of the file at `url`. It is `undefined` for Node, for dependencies, and if no rule matches. */
 export const partOf = (url: string): string | undefined => {
   if (url.includes("node_modules/") || !url.startsWith("file:")) return undefined
   return rules.find(([, file]) => file.test(url))?.[0]
 }
 
-/** What no file of ours asked for: the event loop, sockets as they wake, fibers as they are resumed. */
+/**
+ * The part for samples whose stack has no file of any other part: the event loop, sockets that wake up, and
+ * fibers that are being resumed.
+ */
 export const runtime = "Node and Effect by themselves"
-export const garbage = "garbage collection"
+
+/** The part for the samples of V8's garbage collector. */
+export const garbageCollection = "garbage collection"

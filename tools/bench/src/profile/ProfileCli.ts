@@ -1,6 +1,9 @@
 /**
- * `pnpm run profile`: three servers under load with Node's profiler on, and where the time of leader,
- * follower and client went, in microseconds per operation.
+ * The command `pnpm run profile`. It starts three servers of the key-value store and a load generator, each
+ * with Node's CPU profiler on, and runs one load through the native client. Then it prints where the leader,
+ * one follower and the client have spent their CPU time, in microseconds per operation.
+ *
+ * The data and the profiles are in a temporary directory, which is deleted at the end.
  */
 import * as Command from "effect/cli/Command"
 import * as Flag from "effect/cli/Flag"
@@ -38,22 +41,32 @@ const flags = {
 }
 
 const warmUpSeconds = 4
+/** The size of a value and the number of keys are the same as in `pnpm bench compare`. */
 const valueBytes = 256
+const keys = 1000
 
 const profile = Command.make(
   "profile",
   flags,
   Effect.fnUntraced(function* ({ clients, connections, directory, functions, operation, seconds }) {
     const fs = yield* FileSystem.FileSystem
-    const place = yield* fs.makeTempDirectoryScoped({ directory, prefix: ".bench-" })
-    const profilesOf = (server: string) => NodePath.join(place, `profile-${server}`)
-    const flagsOf = (server: string) => ["--cpu-prof", "--cpu-prof-dir", profilesOf(server)]
+    const tempDirectory = yield* fs.makeTempDirectoryScoped({ directory, prefix: ".bench-" })
+    // The name of a process is the id of a server, or "client" for the load generator.
+    const profileDirectory = (processName: string) => NodePath.join(tempDirectory, `profile-${processName}`)
+    const profilerFlags = (processName: string) => [
+      "--cpu-prof",
+      "--cpu-prof-dir",
+      profileDirectory(processName)
+    ]
 
-    const cluster = yield* RaftCluster.make({ directory: place, size: 3, nodeFlags: flagsOf })
+    const cluster = yield* RaftCluster.make({ directory: tempDirectory, size: 3, nodeFlags: profilerFlags })
     const { addressOf, members } = cluster.native
     yield* Cluster.startAll(cluster.native)
     const leader = yield* cluster.native.leader
-    const { figures, operations } = yield* Effect.flatMap(LoadRun.start(flagsOf("client")), (generate) =>
+
+    // Node writes a profile when its process exits. So the load generator has a scope of its own, which ends
+    // it right after the load, and the servers are stopped with a signal that lets them exit by themselves.
+    const result = yield* Effect.flatMap(LoadRun.start(profilerFlags("client")), (generate) =>
       generate({
         protocol: "native",
         endpoints: [addressOf(leader)],
@@ -61,28 +74,31 @@ const profile = Command.make(
         clients,
         connections,
         valueBytes,
-        keys: 1000,
+        keys,
         seconds,
         warmUpSeconds
       })
     ).pipe(Effect.scoped)
     yield* Effect.forEach(members, ({ kill }) => kill("SIGTERM"), { concurrency: "unbounded" })
     yield* Console.log(
-      `${operation}, ${clients} clients: ${Math.round(figures["perSecond"] ?? 0)} per second`
+      `${operation}, ${clients} clients: ${Math.round(result.figures["perSecond"] ?? 0)} per second`
     )
 
     const follower = members.find((member) => member !== leader)!
-    for (const [title, server] of [
-      [`leader ${leader.id}`, leader.id],
-      [`follower ${follower.id}`, follower.id],
-      ["client", "client"]
-    ] as const) {
-      const breakdown = Profile.breakDown(yield* readProfile(profilesOf(server)), seconds * 1_000_000)
-      const perOp = (micros: number) => (micros / operations).toFixed(2).padStart(7)
-      yield* Console.log(`\n${title}: ${perOp(breakdown.busyMicros).trim()} µs per operation`)
-      for (const [part, micros] of breakdown.parts) yield* Console.log(`${perOp(micros)}  ${part}`)
-      for (const [name, micros] of breakdown.functions.slice(0, functions)) {
-        yield* Console.log(`        ${perOp(micros)}  ${name}`)
+    const processes = [
+      { title: `leader ${leader.id}`, name: leader.id },
+      { title: `follower ${follower.id}`, name: follower.id },
+      { title: "client", name: "client" }
+    ]
+    const formatPerOperation = (micros: number) => (micros / result.operations).toFixed(2)
+    const formatRow = (label: string, micros: number) => `${formatPerOperation(micros).padStart(7)}  ${label}`
+    for (const { name, title } of processes) {
+      // The processes were stopped right after the load, so their last seconds are about the measured ones.
+      const breakdown = Profile.breakDown(yield* readProfile(profileDirectory(name)), seconds * 1_000_000)
+      yield* Console.log(`\n${title}: ${formatPerOperation(breakdown.busyMicros)} µs per operation`)
+      for (const [part, micros] of breakdown.parts) yield* Console.log(formatRow(part, micros))
+      for (const [functionLabel, micros] of breakdown.functions.slice(0, functions)) {
+        yield* Console.log(`        ${formatRow(functionLabel, micros)}`)
       }
     }
   }, Effect.scoped)
@@ -93,6 +109,7 @@ const profile = Command.make(
   )
 )
 
+/** Reads the profile in `directory`. Node chooses the name of the file. */
 const readProfile = Effect.fnUntraced(function* (directory: string) {
   const fs = yield* FileSystem.FileSystem
   const [name] = yield* fs.readDirectory(directory)
@@ -100,5 +117,5 @@ const readProfile = Effect.fnUntraced(function* (directory: string) {
   return yield* Profile.decode(yield* fs.readFileString(NodePath.join(directory, name)))
 })
 
-/** Runs the command with these arguments, those after the command's name. */
+/** Runs the command. `args` are the arguments after the command's name. */
 export const run = (args: ReadonlyArray<string>) => Command.runWith(profile, { version: "0.0.0" })(args)

@@ -1,5 +1,6 @@
 /**
- * Where the CPU time of an operation goes: `pnpm run profile --help`.
+ * The entry point of `pnpm run profile`, which shows where the CPU time of an operation goes. The command is
+ * in `ProfileCli.ts`.
  */
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as NodeServices from "@effect/platform-node/NodeServices"

@@ -1,4 +1,12 @@
-/** The tables and charts of the documentation, all computed from the measurements in docs/measurements. */
+/**
+ * Computes the tables and charts of the documentation from the measurements in docs/measurements. `main.ts`
+ * writes them, and `published.test.ts` checks that the tables in the pages are up to date.
+ * docs/PERFORMANCE.md explains what their columns mean.
+ *
+ * A measurement has a subject (the system that was measured), a case (the parameters, such as the number of
+ * clients) and figures (the named results, such as `perSecond`). A scenario is run several times, and
+ * `Runs.ts` reduces those runs to a median or a range.
+ */
 import * as NodePath from "node:path"
 import * as Budget from "../Budget.ts"
 import * as Measurement from "../Measurement.ts"
@@ -7,8 +15,9 @@ import * as Report from "../postgres/Report.ts"
 import * as RegionCluster from "../regions/RegionCluster.ts"
 import * as Runs from "../Runs.ts"
 import type { Chart, Point } from "./Chart.ts"
-import { doors, type Recorded } from "./Recorded.ts"
+import { overloadApis, type Recorded } from "./Recorded.ts"
 
+/** The root of the repository. */
 export const root = NodePath.resolve(import.meta.dirname, "../../../..")
 
 export const measurementsFolder = NodePath.join(root, "docs/measurements")
@@ -18,12 +27,49 @@ export const pages = ["README.md", "docs/PERFORMANCE.md"]
 
 type Measurements = ReadonlyArray<Measurement.Measurement>
 
-const atDoor = ({ overload }: Recorded, door: string, load = 3) =>
-  overload.filter((one) => one.case["door"] === door && one.case["load"] === load && !("patient" in one.case))
+/**
+ * Replaces the text between each `<!-- measured: NAME -->` and the next `<!-- end -->` with the table of that
+ * name. Throws if there is no such table.
+ */
+export const fillTables = (markdown: string, recorded: Recorded): string => {
+  const tables = toTables(recorded)
+  return markdown.replaceAll(/<!-- measured: (.+?) -->\n[^]*?<!-- end -->/g, (_, name: string) => {
+    if (tables[name] === undefined)
+      throw new Error(`There is no table "${name}"; expected one of: ${Object.keys(tables).join(", ")}`)
+    return `<!-- measured: ${name} -->\n\n${tables[name]}\n\n<!-- end -->`
+  })
+}
 
-const minGoodputPercent = 60
+/** All tables as Markdown, by the names with which the pages ask for them. */
+const toTables = (recorded: Recorded): Readonly<Record<string, string>> => ({
+  ...Report.formatTables(recorded.postgres),
+  etcd: Budget.table(recorded.compare),
+  overload: formatOverload(recorded),
+  "mixed spike": formatMixedSpikes(recorded),
+  "region latencies": formatRegionLatencies(recorded),
+  "region failovers": formatRegionFailovers(recorded),
+  overview: formatOverview(recorded)
+})
 
-const formatOverload = (all: Recorded) =>
+/**
+ * The scenario `overload` offers each API short spikes of calls that have a deadline. In a mixed spike, some
+ * callers without a deadline take part too. The field `patient` of the case has their number.
+ */
+const isMixedSpike = (measurement: Measurement.Measurement) => "patient" in measurement.case
+
+/** The spikes, except the mixed ones, in which `api` was offered `load` times its capacity. */
+const selectSpikes = ({ overload }: Recorded, api: string, load: number) =>
+  overload.filter(
+    (spike) => spike.case["door"] === api && spike.case["load"] === load && !isMixedSpike(spike)
+  )
+
+/**
+ * Our budget for overload: at this multiple of the capacity, this share of the capacity is answered in time.
+ */
+const overloadBudget = { load: 3, minGoodputPercent: 60 }
+
+/** The table of how each API copes with the load of the budget. A cell is the range of all runs. */
+const formatOverload = (recorded: Recorded) =>
   Runs.markdown(
     [
       "API",
@@ -37,149 +83,168 @@ const formatOverload = (all: Recorded) =>
       "s to normal",
       "punctual, %"
     ],
-    Object.keys(doors).map((door) => {
-      const valuesOf = (figure: string) => Runs.valuesOf(atDoor(all, door), figure)
+    Object.keys(overloadApis).map((api) => {
+      const spikes = selectSpikes(recorded, api, overloadBudget.load)
+      const rangeOf = (figure: string) => Runs.formatRange(Runs.valuesOf(spikes, figure))
+      const goodputs = Runs.valuesOf(spikes, "goodputPercent")
+      // The API "etcd" is etcd itself, to which our budget does not apply.
+      const verdict =
+        api === "etcd" ? "" : Runs.formatVerdict(goodputs, { atLeast: overloadBudget.minGoodputPercent })
       return [
-        `\`${door}\``,
-        ...["capacity", "goodputPercent"].map((figure) => Runs.formatRange(valuesOf(figure))),
-        door === "etcd" ? "" : Runs.formatVerdict(valuesOf("goodputPercent"), { atLeast: minGoodputPercent }),
-        ...[
-          "worstSecondPercent",
-          "p50Millis",
-          "elections",
-          "peakMegabytes",
-          "recoverySeconds",
-          "punctualPercent"
-        ].map((figure) => Runs.formatRange(valuesOf(figure)))
+        `\`${api}\``,
+        rangeOf("capacity"),
+        rangeOf("goodputPercent"),
+        verdict,
+        rangeOf("worstSecondPercent"),
+        rangeOf("p50Millis"),
+        rangeOf("elections"),
+        rangeOf("peakMegabytes"),
+        rangeOf("recoverySeconds"),
+        rangeOf("punctualPercent")
       ]
     })
   )
 
-const formatMixedSpike = ({ overload }: Recorded) =>
+const formatMixedSpikes = ({ overload }: Recorded) =>
   Runs.markdown(
     ["API", "goodput, %", "errors of callers without a deadline", "elections"],
-    Object.keys(doors).map((door) => {
-      const spikes = overload.filter((one) => one.case["door"] === door && "patient" in one.case)
-      return [
-        `\`${door}\``,
-        ...["goodputPercent", "patientErrors", "elections"].map((figure) =>
-          Runs.formatRange(Runs.valuesOf(spikes, figure))
-        )
-      ]
+    Object.keys(overloadApis).map((api) => {
+      const spikes = overload.filter((spike) => spike.case["door"] === api && isMixedSpike(spike))
+      const rangeOf = (figure: string) => Runs.formatRange(Runs.valuesOf(spikes, figure))
+      return [`\`${api}\``, rangeOf("goodputPercent"), rangeOf("patientErrors"), rangeOf("elections")]
     })
   )
 
-/** A row of the README, which has only the few that help a reader decide. */
+/**
+ * The subjects of the scenario `compare`. It calls this checkout "now", because it can also run an earlier
+ * one.
+ */
+const compareSubjects = { ours: "now", etcd: "etcd" }
+
+/**
+ * A row with our median, the other system's median, and the range of the ratios with "win", "loss" or
+ * "mixed".
+ */
 const toOverviewRow = (title: string, ours: Measurements, theirs: Measurements, figure: string) => {
   const ratios = Runs.ratiosOf(ours, theirs, figure)
   const medians = [ours, theirs].map((side) => Runs.format(Runs.medianOf(side, figure)))
-  const result = Runs.formatResult(ratios, figure === "perSecond" ? "higher" : "lower")
-  return [title, ...medians, `${Runs.formatRange(ratios, 2)}: ${result}`]
+  const better = figure === "perSecond" ? "higher" : "lower"
+  return [title, ...medians, `${Runs.formatRange(ratios, 2)}: ${Runs.formatResult(ratios, better)}`]
 }
 
-const formatOverview = (all: Recorded) => {
-  const { ours, postgres, stored } = Report.subjects
-  const toSqlRow = (title: string, measured: Measurement.Case, figure: string, baseline = postgres) => {
-    const of = (subject: string) => Measurement.select(all.postgres, subject, measured)
-    return toOverviewRow(title, of(ours), of(baseline), figure)
-  }
+/** The table of the README. It has only the few comparisons that help a reader decide on the library. */
+const formatOverview = (recorded: Recorded) => {
+  /** Compares our key-value store with etcd. */
   const toStoreRow = (title: string, measured: Measurement.Case, figure: string, nodeFlags?: string) => {
-    const of = (subject: string) => Budget.select(all.compare, subject, { case: measured, nodeFlags })
-    return toOverviewRow(title, of("now"), of("etcd"), figure)
+    const select = (subject: string) =>
+      Budget.select(recorded.compare, subject, { case: measured, nodeFlags })
+    return toOverviewRow(title, select(compareSubjects.ours), select(compareSubjects.etcd), figure)
   }
-  const [cpu, gap] = ["serverCpuMicrosPerOp", "longestGapMillis"]
+  /** Compares our SQL state machine with PostgreSQL. */
+  const toSqlRow = (
+    title: string,
+    measured: Measurement.Case,
+    figure: string,
+    baseline = Report.subjects.postgres
+  ) => {
+    const select = (subject: string) => Measurement.select(recorded.postgres, subject, measured)
+    return toOverviewRow(title, select(Report.subjects.ours), select(baseline), figure)
+  }
+  const { etcdPut, failover, frozenLeader, idle, put1, put64 } = Budget.cases
+  const largeValueRows = Budget.toLargeRows(recorded.compare).filter((row) => row.case.api !== "etcd")
   const transfer = { operation: "transfer", clients: 64 }
+  const cpuTime = "serverCpuMicrosPerOp"
   return Runs.markdown(
     ["", "effect-raft", "etcd or PostgreSQL", "ours ÷ theirs"],
     [
-      toStoreRow("store: puts per second, 64 callers in one client", Budget.cases.put64, "perSecond"),
-      toStoreRow("store: puts per second, 64 callers through etcd's API", Budget.cases.etcdPut, "perSecond"),
-      toStoreRow("store: puts per second, one caller", Budget.cases.put1, "perSecond"),
-      ...Budget.toLargeRows(all.compare)
-        .filter((row) => row.case.api !== "etcd")
-        .map((row) => toStoreRow(`store: ${row.title}`, row.case, row.figure, row.nodeFlags)),
-      toStoreRow("store: failover after `kill -9` of the leader, ms", Budget.cases.failover, gap),
-      toStoreRow("store: failover from a leader that falls silent, ms", Budget.cases.frozenLeader, gap),
-      toStoreRow("store: memory of three idle servers, MB", Budget.cases.idle, "serverResidentMb"),
-      toSqlRow("SQL: µs of CPU time for a bank transfer over HTTP, 64 callers", transfer, cpu),
-      toSqlRow("SQL: the same, with a stored function in PostgreSQL", transfer, cpu, stored),
-      toSqlRow("SQL: µs of CPU time for a transfer, one caller", { ...transfer, clients: 1 }, cpu),
+      toStoreRow("store: puts per second, 64 callers in one client", put64, "perSecond"),
+      toStoreRow("store: puts per second, 64 callers through etcd's API", etcdPut, "perSecond"),
+      toStoreRow("store: puts per second, one caller", put1, "perSecond"),
+      ...largeValueRows.map((row) => toStoreRow(`store: ${row.title}`, row.case, row.figure, row.nodeFlags)),
+      toStoreRow("store: failover after `kill -9` of the leader, ms", failover, "longestGapMillis"),
+      toStoreRow("store: failover from a leader that falls silent, ms", frozenLeader, "longestGapMillis"),
+      toStoreRow("store: memory of three idle servers, MB", idle, "serverResidentMb"),
+      toSqlRow("SQL: µs of CPU time for a bank transfer over HTTP, 64 callers", transfer, cpuTime),
+      toSqlRow(
+        "SQL: the same, with a stored function in PostgreSQL",
+        transfer,
+        cpuTime,
+        Report.subjects.stored
+      ),
+      toSqlRow("SQL: µs of CPU time for a transfer, one caller", { ...transfer, clients: 1 }, cpuTime),
       toSqlRow("SQL: from a restart to the first write, ms", { operation: "restart" }, "restartMillis")
     ]
   )
 }
 
-const calls = { writeMillis: "write", readMillis: "linearizable read", leaseReadMillis: "lease read" }
+/** The latencies that the scenario `regions` measures: the name of each figure, and its title. */
+const latencyTitles = { writeMillis: "write", readMillis: "linearizable read", leaseReadMillis: "lease read" }
 
-const regionSizes = Object.entries({ three: 3, five: 5 })
+/** The clusters of the scenario `regions`, which have one node in each region. */
+const regionClusters = [
+  { regions: 3, label: "three regions" },
+  { regions: 5, label: "five regions" }
+]
 
-/** Empty for a region that the cluster does not have. */
+/** A cell of a table about regions. It is empty for a client in a region that the cluster does not have. */
 const formatRegionFigure = ({ regions }: Recorded, measured: Measurement.Case, figure: string) =>
   Runs.format(Runs.medianOf(Measurement.select(regions, "effect-raft", measured), figure))
 
-const formatRegionLatencies = (all: Recorded) => {
-  const { names, roundTripMillis } = RegionCluster
-  const toRows = (title: string, figure: string) =>
-    regionSizes.map(([size, regions]) => [
-      `${title}, ${size} regions`,
-      ...names.map((client) => formatRegionFigure(all, { regions, client }, figure))
+/** The table of latencies, with a column for each region that the client can be in. */
+const formatRegionLatencies = (recorded: Recorded) => {
+  const { leaderRegion, names: regionNames, roundTripMillis } = RegionCluster
+  const roundTrips = regionNames.map((_, region) => `${roundTripMillis(region, leaderRegion)}`)
+  const toRows = (figure: keyof typeof latencyTitles) =>
+    regionClusters.map(({ label, regions }) => [
+      `${latencyTitles[figure]}, ${label}`,
+      ...regionNames.map((client) => formatRegionFigure(recorded, { regions, client }, figure))
     ])
   return Runs.markdown(
-    ["client in", ...names],
-    [
-      ["round trip to the leader", ...names.map((_, region) => `${roundTripMillis(region, 0)}`)],
-      ...toRows(calls.writeMillis, "writeMillis"),
-      ...toRows(calls.readMillis, "readMillis")
-    ]
+    ["client in", ...regionNames],
+    [["round trip to the leader", ...roundTrips], ...toRows("writeMillis"), ...toRows("readMillis")]
   )
 }
 
-const formatRegionFailovers = (all: Recorded) => {
+/** The table of failover times, with a column for each election timeout. A cell is "median / maximum". */
+const formatRegionFailovers = (recorded: Recorded) => {
   const { electionTimeoutsMillis, failures } = RegionCluster
-  const toRow = (size: string, regions: number, failure: string) => [
-    `${size} regions, ${failure}`,
-    ...electionTimeoutsMillis.map((electionTimeoutMillis) =>
-      ["p50Millis", "maxMillis"]
-        .map((figure) => formatRegionFigure(all, { regions, failure, electionTimeoutMillis }, figure))
-        .join(" / ")
-    )
-  ]
+  const formatCell = (measured: Measurement.Case) =>
+    ["p50Millis", "maxMillis"].map((figure) => formatRegionFigure(recorded, measured, figure)).join(" / ")
+  const rows = regionClusters.flatMap(({ label, regions }) =>
+    failures.map((failure) => [
+      `${label}, ${failure}`,
+      ...electionTimeoutsMillis.map((electionTimeoutMillis) =>
+        formatCell({ regions, failure, electionTimeoutMillis })
+      )
+    ])
+  )
   return Runs.markdown(
     ["`electionTimeout`", ...electionTimeoutsMillis.map((millis) => Runs.format(millis))],
-    regionSizes.flatMap(([size, regions]) => failures.map((failure) => toRow(size, regions, failure)))
+    rows
   )
 }
 
-const toTables = (all: Recorded): Readonly<Record<string, string>> => ({
-  ...Report.formatTables(all.postgres),
-  etcd: Budget.table(all.compare),
-  overload: formatOverload(all),
-  "mixed spike": formatMixedSpike(all),
-  "region latencies": formatRegionLatencies(all),
-  "region failovers": formatRegionFailovers(all),
-  overview: formatOverview(all)
-})
-
-/** Replaces what stands between `<!-- measured: NAME -->` and `<!-- end -->`. */
-export const fillTables = (markdown: string, all: Recorded): string => {
-  const tables = toTables(all)
-  return markdown.replaceAll(/<!-- measured: (.+?) -->\n[^]*?<!-- end -->/g, (_, name: string) => {
-    if (tables[name] === undefined)
-      throw new Error(`There is no table "${name}"; expected one of: ${Object.keys(tables).join(", ")}`)
-    return `<!-- measured: ${name} -->\n\n${tables[name]}\n\n<!-- end -->`
-  })
-}
-
-export const toCharts = (all: Recorded): Readonly<Record<string, Chart>> => {
+/** All charts, by the names of their files in docs/charts. */
+export const toCharts = (recorded: Recorded): Readonly<Record<string, Chart>> => {
   const { failover, frozenLeader, put1, put256, put64 } = Budget.cases
-  const besideEtcd = (cases: ReadonlyArray<Measurement.Case>, varied: string, figure: string): Array<Point> =>
-    cases.flatMap((measured) =>
-      Object.entries({ now: "effect-raft", etcd: "etcd" }).map(([subject, series]) => ({
-        category: measured[varied]!,
+  /** Two bars for each case, ours and etcd's. The case's value of `variedField` labels them on the x axis. */
+  const besideEtcd = (
+    cases: ReadonlyArray<Measurement.Case>,
+    variedField: string,
+    figure: string
+  ): Array<Point> =>
+    cases.flatMap((measured) => {
+      const toPoint = (series: string, subject: string) => ({
+        category: measured[variedField]!,
         series,
-        value: Runs.medianOf(Measurement.select(all.compare, subject, measured), figure)
-      }))
-    )
+        value: Runs.medianOf(Measurement.select(recorded.compare, subject, measured), figure)
+      })
+      return [toPoint("effect-raft", compareSubjects.ours), toPoint("etcd", compareSubjects.etcd)]
+    })
+  // The other measurements of the scenario `regions` are failovers, whose cases have no `client`.
+  const latenciesWithFiveRegions = recorded.regions.filter(
+    (measurement) => measurement.case["regions"] === 5 && "client" in measurement.case
+  )
   const subtitle = "Medians of the runs; 3 servers, beside etcd 3.5"
   const byCallers = { subtitle, categoryTitle: "concurrent callers in one client" }
   return {
@@ -208,11 +273,11 @@ export const toCharts = (all: Recorded): Readonly<Record<string, Chart>> => {
         "Medians of the runs; 3 servers with a CPU limit. Capacity is measured by callers without a deadline",
       categoryTitle: "API",
       valueTitle: "% of the capacity",
-      points: Object.entries(doors).flatMap(([door, category]) =>
+      points: Object.entries(overloadApis).flatMap(([api, category]) =>
         loads.map((load) => ({
           category,
           series: `${load} × the capacity`,
-          value: Runs.medianOf(atDoor(all, door, load), "goodputPercent")
+          value: Runs.medianOf(selectSpikes(recorded, api, load), "goodputPercent")
         }))
       )
     },
@@ -221,10 +286,12 @@ export const toCharts = (all: Recorded): Readonly<Record<string, Chart>> => {
       subtitle: "Simulated: round trips of 30 to 150 ms, without disk and CPU time",
       categoryTitle: "region of the client",
       valueTitle: "ms",
-      points: Object.entries(calls).flatMap(([figure, series]) =>
-        all.regions
-          .filter((one) => one.case["regions"] === 5 && "client" in one.case)
-          .map((one) => ({ category: one.case["client"]!, series, value: one.figures[figure]! }))
+      points: Object.entries(latencyTitles).flatMap(([figure, series]) =>
+        latenciesWithFiveRegions.map((measurement) => ({
+          category: measurement.case["client"]!,
+          series,
+          value: measurement.figures[figure]!
+        }))
       )
     }
   }

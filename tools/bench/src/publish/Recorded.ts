@@ -1,5 +1,10 @@
 /**
- * Reads the runs from which the documentation is made, and refuses those that would leave a gap in a table.
+ * Reads the recorded measurements from which `Published.ts` computes the tables and charts of the
+ * documentation. Each scenario has one file, which `pnpm bench SCENARIO --json FILE` has written.
+ *
+ * A case is one combination of parameters, such as `{ operation: "put", clients: 64 }`, and a run is one
+ * execution of a scenario, on new servers. If a required case is in too few runs, a table would have a gap or
+ * an unreliable figure. Reading then fails, with a message that says how to add the missing runs.
  */
 import * as Effect from "effect/Effect"
 import * as NodePath from "node:path"
@@ -12,8 +17,11 @@ import { maxSubscribers } from "../postgres/Tables.ts"
 import * as Runs from "../Runs.ts"
 import { BenchFailed } from "../Scenario.ts"
 
-/** The doors of `overload`, with their names in a chart. */
-export const doors = {
+/**
+ * The APIs that the scenario `overload` measures, each with its label in the chart. A recorded case has the
+ * API in its field `door`.
+ */
+export const overloadApis = {
   method: "method",
   native: "native client",
   http: "HTTP",
@@ -29,26 +37,28 @@ const postgresCases: ReadonlyArray<Case> = [
   { live: "reconnect" }
 ]
 
-const overloadCases = Object.keys(doors).flatMap((door) => loads.map((load) => ({ door, load })))
+const overloadCases = Object.keys(overloadApis).flatMap((door) => loads.map((load) => ({ door, load })))
 
-/** A case in `needed` may leave out fields. */
+/** Whether the case of `measurement` has all of these fields. It may have further ones. */
+const hasFields = (measurement: Measurement, fields: Case): boolean =>
+  Object.entries(fields).every(([name, value]) => measurement.case[name] === value)
+
+/** Reads the file of one scenario, and fails unless each required case is in at least `minRuns` runs. */
 const readScenario = Effect.fnUntraced(function* (
   folder: string,
   scenario: string,
-  needed: ReadonlyArray<Case>,
+  requiredCases: ReadonlyArray<Case>,
   minRuns: number
 ) {
   const file = NodePath.join(folder, `${scenario}.jsonl`)
   const measurements: ReadonlyArray<Measurement> = yield* MeasurementFile.read(file)
-  for (const fields of needed) {
-    const found = measurements.filter((one) =>
-      Object.entries(fields).every(([name, value]) => one.case[name] === value)
-    )
-    const runs = new Set(found.map(({ run }) => run)).size
+  for (const required of requiredCases) {
+    const matching = measurements.filter((measurement) => hasFields(measurement, required))
+    const runs = new Set(matching.map(({ run }) => run)).size
     if (runs < minRuns) {
       return yield* new BenchFailed({
         message:
-          `${file} has "${describe(fields)}" in ${runs} of the ${minRuns} runs that are needed. ` +
+          `${file} has "${describe(required)}" in ${runs} of the ${minRuns} runs that are needed. ` +
           `Add the others: pnpm bench ${scenario} --runs ${minRuns - runs} --json ${file}`
       })
     }
@@ -56,12 +66,13 @@ const readScenario = Effect.fnUntraced(function* (
   return measurements
 })
 
+/** Reads the measurements of all published scenarios from `folder`. */
 export const read = (folder: string) =>
   Effect.all({
     postgres: readScenario(folder, "postgres", postgresCases, Runs.minRuns),
     compare: readScenario(folder, "compare", Object.values(Budget.cases), Runs.minRuns),
     overload: readScenario(folder, "overload", overloadCases, Runs.minRuns),
-    // On virtual time, all runs are the same.
+    // This scenario is a simulation in virtual time. All its runs give the same figures, so one is enough.
     regions: readScenario(folder, "regions", [{ regions: 3 }, { regions: 5 }], 1)
   })
 

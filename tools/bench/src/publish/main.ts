@@ -1,5 +1,7 @@
 /**
- * `pnpm docs:performance`: rewrites the tables of the README and of PERFORMANCE.md, and draws docs/charts.
+ * The command `pnpm docs:performance`. From the measurements in docs/measurements, it rewrites the tables in
+ * README.md and docs/PERFORMANCE.md, and draws the charts in docs/charts. If a case has too few recorded
+ * runs, it fails before it has changed any file.
  */
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as NodeServices from "@effect/platform-node/NodeServices"
@@ -13,14 +15,16 @@ import * as Recorded from "./Recorded.ts"
 
 const publish = Effect.gen(function* () {
   const fs = yield* FileSystem.FileSystem
-  const all = yield* Recorded.read(Published.measurementsFolder)
+  const recorded = yield* Recorded.read(Published.measurementsFolder)
   for (const page of Published.pages) {
     const file = NodePath.join(Published.root, page)
-    yield* fs.writeFileString(file, Published.fillTables(yield* fs.readFileString(file), all))
+    const markdown = yield* fs.readFileString(file)
+    yield* fs.writeFileString(file, Published.fillTables(markdown, recorded))
   }
-  for (const [name, chart] of Object.entries(Published.toCharts(all))) {
+  for (const [name, chart] of Object.entries(Published.toCharts(recorded))) {
     const file = NodePath.join(Published.root, "docs/charts", `${name}.svg`)
-    yield* fs.writeFileString(file, yield* Effect.promise(() => Chart.toSvg(chart)))
+    const svg = yield* Effect.promise(() => Chart.toSvg(chart))
+    yield* fs.writeFileString(file, svg)
   }
 })
 

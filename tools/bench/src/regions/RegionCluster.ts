@@ -1,6 +1,10 @@
 /**
- * One node in each region, in virtual time. The network takes all the time: disks and CPUs take none. A
- * client calls the node of its own region, which forwards to the leader.
+ * The simulated cluster of the scenario `regions`, with one node in each geographic region. It runs in
+ * virtual time, in which messages are delayed by the distance between their regions, and disks and CPUs take
+ * no time. Each region has a client that calls the node of its own region, which forwards to the leader if
+ * necessary.
+ *
+ * A region is identified by its index in `names`.
  */
 import { NodeId } from "@effect-raft/core/Identity"
 import * as StateMachine from "@effect-raft/core/StateMachine"
@@ -14,10 +18,16 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import { BenchFailed } from "../Scenario.ts"
 
-/** A cluster of three has the first three. The first is the preferred leader. */
+/** The regions. A cluster of three nodes is in the first three. */
 export const names = ["Virginia", "Oregon", "Ireland", "Iowa", "Frankfurt"]
 
-/** Round trips in milliseconds, in the order of `names`. They resemble those of public clouds. */
+/** The region of the preferred leader, which is Virginia. */
+export const leaderRegion = 0
+
+/**
+ * The round trips between the regions in milliseconds, with rows and columns in the order of `names`. They
+ * resemble those of public clouds.
+ */
 const roundTrips = [
   [0, 70, 80, 30, 90],
   [70, 0, 130, 40, 150],
@@ -28,16 +38,23 @@ const roundTrips = [
 
 export const roundTripMillis = (from: number, to: number): number => roundTrips[from]![to]!
 
-/** The round trip from the preferred leader to the last node of its nearest majority. */
-export const majorityMillis = (size: number): number =>
-  roundTrips[0]!.slice(0, size).toSorted((a, b) => a - b)[Math.floor(size / 2)]!
+/** The time in which the preferred leader can hear back from a majority, in a cluster of `size` nodes. */
+export const majorityMillis = (size: number): number => {
+  // The leader counts towards the majority too, with a round trip of 0.
+  const nearestFirst = roundTrips[leaderRegion]!.slice(0, size).toSorted((a, b) => a - b)
+  const majority = Math.floor(size / 2) + 1
+  return nearestFirst[majority - 1]!
+}
 
-/** How the leader fails, and the election timeouts with which each failure is tried. */
+/** The ways in which the scenario makes the leader fail. */
 export const failures = ["process killed", "region cut off"] as const
+
+/** Each failure is measured with each of these election timeouts. */
 export const electionTimeoutsMillis = [250, 500, 1000, 2000]
 
 export const nodeIn = (region: number): NodeId => NodeId.make(`n${region + 1}`)
 
+/** A minimal state machine, so that the clients have something to write and to read. */
 class Counter extends StateMachine.Service<Counter>()("bench/Counter", {
   state: Schema.Int,
   initial: 0,
@@ -45,12 +62,14 @@ class Counter extends StateMachine.Service<Counter>()("bench/Counter", {
 }) {}
 
 export interface Options {
+  /** The number of nodes, and so of regions. */
   readonly size: number
   readonly seed: string
   readonly electionTimeoutMillis: number
   readonly leaseReads?: boolean
 }
 
+/** Starts a cluster that Virginia leads. Returns it with its clients, in the order of the regions. */
 const start = Effect.fnUntraced(function* ({
   electionTimeoutMillis,
   leaseReads = false,
@@ -66,14 +85,19 @@ const start = Effect.fnUntraced(function* ({
       heartbeatIntervalMillis: electionTimeoutMillis / 5,
       leaseReads
     },
-    optionsOf: () => ({ preferredLeader: nodeIn(0) })
+    optionsOf: () => ({ preferredLeader: nodeIn(leaderRegion) })
   })
   const regions = Array.from({ length: size }, (_, region) => region)
-  // The first leader is elected without delays, so that every timeout gets as far as the failover.
-  yield* cluster.until("Virginia leads", () => cluster.leaders()[0] === nodeIn(0), { within: "1 minute" })
+  // The links get their delays only after the first election. Otherwise an election timeout that is too short
+  // for these distances could prevent that election, and the run would never reach the failover.
+  yield* cluster.until("Virginia leads", () => cluster.leaders()[0] === nodeIn(leaderRegion), {
+    within: "1 minute"
+  })
   for (const from of regions) {
     for (const to of regions) {
-      const delay = [roundTripMillis(from, to) / 2, roundTripMillis(from, to) / 2] as const
+      const oneWayMillis = roundTripMillis(from, to) / 2
+      // A link takes the least and the greatest delay. They are equal here, so there is no jitter.
+      const delay = [oneWayMillis, oneWayMillis] as const
       cluster.network.configureLink(
         { from: nodeIn(from), to: nodeIn(to) },
         { requestDelayMillis: delay, replyDelayMillis: delay, inOrder: true }
@@ -87,7 +111,10 @@ const start = Effect.fnUntraced(function* ({
 
 export type Regions = Effect.Success<ReturnType<typeof start>>
 
-/** Runs `use` on a new cluster that Virginia leads. */
+/**
+ * Runs `use` in virtual time, on a new cluster that Virginia leads. The same options and the same `use`
+ * always give the same result.
+ */
 export const simulate = <A>(
   options: Options,
   use: (regions: Regions) => Effect.Effect<A, { readonly message: string }, Scope.Scope>
@@ -102,7 +129,7 @@ export const simulate = <A>(
     return VirtualRuntime.run(program, { seed: options.seed }).exit
   })
 
-/** How long an effect takes. */
+/** Runs `effect`, and returns how many milliseconds it took. Inside `simulate`, that is virtual time. */
 export const millisOf = Effect.fnUntraced(function* <A, E>(effect: Effect.Effect<A, E>) {
   const startMillis = yield* Clock.currentTimeMillis
   yield* effect

@@ -1,6 +1,14 @@
 /**
- * etcd, this checkout and optionally an earlier one (`--before`) in one run of about twenty minutes. The
+ * The scenario `compare`, which measures our key-value store beside etcd, in about twenty minutes. The cases
+ * and the ratios that we expect are in `Budget.ts`.
+ *
+ * The systems that it measures are called subjects: "etcd", "now" for this checkout, and "before" for an
+ * earlier checkout, if `--before` names one. Each subject has a cluster of three processes. The clusters run
+ * at the same time and get each load in turns, so that changes in the host's speed affect them alike. The
  * clients are always those of this checkout.
+ *
+ * There are three parts, each with new servers: our native and HTTP APIs, our implementation of etcd's API,
+ * and large values (`LargeValues.ts`).
  */
 import * as Effect from "effect/Effect"
 import * as Os from "node:os"
@@ -19,6 +27,7 @@ import * as Idle from "./Idle.ts"
 import * as LargeValues from "./LargeValues.ts"
 import * as Versus from "./Versus.ts"
 
+/** The builds of our server, by subject. */
 type Programs = { readonly before?: Program.Program; readonly now: Program.Program }
 
 export const compare: Scenario = {
@@ -42,63 +51,88 @@ export const compare: Scenario = {
   })
 }
 
-/** The running systems, each as a `Cluster` for each protocol. */
-const start = Effect.fnUntraced(function* (bench: Bench, programs: Programs, hasEtcd: boolean) {
-  const place = (subject: string) => ({
-    directory: NodePath.join(bench.directory, hasEtcd ? "etcd-api" : "own", subject),
+/** The same running servers, as seen through each API. A `Cluster` has the protocol and addresses of one. */
+type ClustersByApi = Record<"native" | "http" | "etcd", Cluster>
+
+/** Starts the servers of each subject. Ours listen for etcd's API only if `servesEtcdApi` is set. */
+const startSubjects = Effect.fnUntraced(function* (
+  bench: Bench,
+  programs: Programs,
+  { servesEtcdApi }: { readonly servesEtcdApi: boolean }
+) {
+  const clusterOptions = (subject: string) => ({
+    directory: NodePath.join(bench.directory, servesEtcdApi ? "etcd-api" : "own", subject),
     size: 3
   })
-  const etcd = yield* Effect.tap(EtcdCluster.make(place("etcd")), startAll)
-  const systems: Array<Record<"native" | "http" | "etcd", Cluster>> = [
-    { native: etcd, http: { ...etcd, protocol: "gateway" }, etcd }
-  ]
+  const etcd = yield* EtcdCluster.make(clusterOptions("etcd"))
+  yield* startAll(etcd)
+  // For etcd, the counterpart of our native API is its gRPC API, and that of our HTTP API is its JSON
+  // gateway.
+  const subjects: Array<ClustersByApi> = [{ native: etcd, http: { ...etcd, protocol: "gateway" }, etcd }]
   for (const [subject, program] of Object.entries(programs)) {
-    const ours = yield* RaftCluster.make({ ...place(subject), program, hasEtcd })
+    const ours = yield* RaftCluster.make({ ...clusterOptions(subject), program, hasEtcd: servesEtcdApi })
     yield* startAll(ours.native)
-    systems.push({
+    subjects.push({
       native: { ...ours.native, subject },
       http: { ...ours.http, subject },
       etcd: { ...ours.etcd, subject }
     })
   }
-  return systems
+  return subjects
 })
 
-/** The loads of one API. The first of them warms up that API, and a load generator for each cluster. */
+/**
+ * Measures the loads of one API that `--only` has chosen, one after the other. Each cluster has its own load
+ * generator, a process that runs all of these loads. The first load gets a longer warm-up than the later
+ * ones, because the code of the generators and of this API is still cold.
+ */
 const measureLoads = Effect.fnUntraced(function* (
   bench: Bench,
   clusters: ReadonlyArray<Cluster>,
   loads: ReadonlyArray<Versus.Load & Measurement.Case>
 ) {
   const generators = yield* Effect.replicateEffect(LoadRun.start(), clusters.length)
-  for (const [position, load] of loads.filter((each) => isChosen(bench, each)).entries()) {
-    const variants = clusters.map((cluster, at) => ({
+  const chosenLoads = loads.filter((load) => isChosen(bench, load))
+  for (const [loadIndex, load] of chosenLoads.entries()) {
+    const variants = clusters.map((cluster, index) => ({
       subject: cluster.subject,
       case: load,
-      measure: (seconds: number) => Versus.measure(generators[at]!, cluster, load, seconds)
+      measure: (seconds: number) => Versus.measure(generators[index]!, cluster, load, seconds)
     }))
-    yield* warmInTurns(bench, position === 0 ? "first" : "later", variants)
+    yield* warmInTurns(bench, loadIndex === 0 ? "first" : "later", variants)
   }
 }, Effect.scoped)
 
+/** Measures the idle servers, then the loads of the native and the HTTP API, and finally the failovers. */
 const measureOwnApis = Effect.fnUntraced(function* (bench: Bench, programs: Programs) {
-  const { failover, frozenLeader, get64, idle, put1, put256, put64, put64Connections } = Budget.cases
-  const systems = yield* start(bench, programs, false)
-  const native = systems.map((system) => system.native)
-  const http = systems.map((system) => system.http)
-  if (isChosen(bench, idle)) yield* Idle.measure({ ...bench, rounds: 1 }, native)
-  yield* measureLoads(bench, native, [put64, put256, put64Connections, get64, put1])
-  yield* measureLoads(bench, http, [Budget.cases.httpPut, Budget.cases.httpGet])
-  const blows = [failover, frozenLeader].filter((blow) => isChosen(bench, blow))
+  const { failover, frozenLeader, get64, httpGet, httpPut, idle, put1, put256, put64, put64Connections } =
+    Budget.cases
+  const subjects = yield* startSubjects(bench, programs, { servesEtcdApi: false })
+  const nativeClusters = subjects.map(({ native }) => native)
+  const httpClusters = subjects.map(({ http }) => http)
+
+  // This comes first, before any load has made the servers' memory grow.
+  if (isChosen(bench, idle)) yield* Idle.measure({ ...bench, rounds: 1 }, nativeClusters)
+
+  yield* measureLoads(bench, nativeClusters, [put64, put256, put64Connections, get64, put1])
+  yield* measureLoads(bench, httpClusters, [httpPut, httpGet])
+
+  const failoverCases = [failover, frozenLeader].filter((measured) => isChosen(bench, measured))
   yield* inTurns(
     bench,
-    blows.flatMap((blow) => native.map((cluster) => Failover.variantOf(cluster, blow)))
+    failoverCases.flatMap((measured) =>
+      nativeClusters.map((cluster) => Failover.variantOf(cluster, measured))
+    )
   )
 }, Effect.scoped)
 
-/** On servers of their own, because this API takes memory. */
+/**
+ * Measures the loads of etcd's API. They get servers of their own, because serving this API takes memory,
+ * which would distort the figures of `measureOwnApis`.
+ */
 const measureEtcdApi = Effect.fnUntraced(function* (bench: Bench, programs: Programs) {
   const { etcdGet, etcdPut, etcdPut256, etcdPut64Connections, etcdTxn } = Budget.cases
-  const clusters = (yield* start(bench, programs, true)).map((system) => system.etcd)
+  const subjects = yield* startSubjects(bench, programs, { servesEtcdApi: true })
+  const clusters = subjects.map(({ etcd }) => etcd)
   yield* measureLoads(bench, clusters, [etcdPut, etcdPut256, etcdPut64Connections, etcdGet, etcdTxn])
 }, Effect.scoped)

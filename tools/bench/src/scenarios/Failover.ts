@@ -1,9 +1,13 @@
 /**
- * How long writes fail when the leader dies: it is killed, or frozen, while 16 clients write, and a further
- * write is tried every two milliseconds whatever became of those before. The figure is the longest time
- * between two acknowledged writes.
+ * The scenario `failover`, which measures how long nobody can write when the leader fails. The scenario
+ * `compare` uses the same measurement.
  *
- * Once with the defaults of both systems, once with the same election timeout and heartbeat.
+ * In each trial, the leader is killed or frozen while clients write. The main figure is the longest time
+ * between two acknowledged writes. Afterwards the old leader is brought back, so that the next trial can use
+ * the same cluster.
+ *
+ * Our store is measured beside etcd, if that is installed: once with the defaults of each system, and once
+ * with the same heartbeat interval and election timeout for both.
  */
 import * as Effect from "effect/Effect"
 import * as NodePath from "node:path"
@@ -18,22 +22,42 @@ import type { LoadSpec } from "../load/LoadSpec.ts"
 import { BenchFailed, inTurns, isChosen } from "../Scenario.ts"
 import type { Scenario, Variant } from "../Scenario.ts"
 
+/** Each client waits for its write before it sends the next one. */
 const clients = 16
+/**
+ * All clients may be stuck in a write to the failed leader. So an extra write begins at this interval,
+ * whatever has become of the earlier ones, to notice the moment at which writes succeed again.
+ */
 const paceMillis = 2
 const valueBytes = 256
 const keys = 1000
 const warmUpSeconds = 1
-/** Longer than any of the systems needs. */
-const seconds = 5
-/** The leader goes so long after the warm-up. */
-const strikeAfterMillis = 1000
-/** A server that has come back replays its log and catches up, which must not slow the next trial. */
+/** How long the load lasts after its warm-up. This is longer than any of the systems needs for a failover. */
+const loadSeconds = 5
+/** The time from the end of the warm-up to the leader's failure. */
+const failAfterMillis = 1000
+/**
+ * The pause after a trial. The old leader replays its log and catches up, which must not slow the next trial.
+ */
 const catchUpMillis = 4000
 
-const equalTiming = { heartbeatMillis: 10, electionMillis: 100 }
-/** The default `stallTimeout` of our client would take longer than such an election. */
-const equalClient = { stallTimeoutMillis: 50 }
+/** The settings that are compared. `name` goes into the field `timing` of the case. */
+const timings = [
+  { name: "defaults", serverOptions: {}, clientOptions: {} },
+  {
+    name: "heartbeat 10 ms, election 100 ms",
+    serverOptions: { timing: { heartbeatMillis: 10, electionMillis: 100 } },
+    // With its default `stallTimeout`, our client would wait for a silent leader longer than the election
+    // takes.
+    clientOptions: { stallTimeoutMillis: 50 }
+  }
+]
 
+/**
+ * A "blow" is the way in which the leader fails, and the name of that field in the recorded cases. `kill -9`
+ * closes the leader's connections, which its peers can notice at once. SIGSTOP leaves them open, so that only
+ * a timeout reveals the failure.
+ */
 const blows = ["kill -9", "SIGSTOP"] as const
 type Blow = (typeof blows)[number]
 
@@ -49,17 +73,18 @@ export const failover: Scenario = {
     ]
   },
   run: Effect.fnUntraced(function* (bench) {
-    const timings = [
-      { name: "defaults", timing: {}, client: {} },
-      { name: "heartbeat 10 ms, election 100 ms", timing: { timing: equalTiming }, client: equalClient }
-    ]
-    for (const { client, name, timing } of timings) {
-      const cases = blows.map((blow) => ({ blow, timing: name })).filter((one) => isChosen(bench, one))
+    for (const { clientOptions, name, serverOptions } of timings) {
+      const cases = blows
+        .map((blow) => ({ blow, timing: name }))
+        .filter((measured) => isChosen(bench, measured))
       if (cases.length === 0) continue
+      // The scope stops these servers before those of the next timing start.
       yield* Effect.scoped(
         Effect.gen(function* () {
-          const clusters = yield* startClusters(NodePath.join(bench.directory, name), timing)
-          const variants = cases.flatMap((one) => clusters.map((cluster) => variantOf(cluster, one, client)))
+          const clusters = yield* startClusters(NodePath.join(bench.directory, name), serverOptions)
+          const variants = cases.flatMap((measured) =>
+            clusters.map((cluster) => variantOf(cluster, measured, clientOptions))
+          )
           yield* inTurns(bench, variants)
         })
       )
@@ -67,7 +92,7 @@ export const failover: Scenario = {
   })
 }
 
-/** Our cluster and etcd's, if it is installed, running. */
+/** Starts our cluster, and one of etcd if that is installed. */
 const startClusters = Effect.fnUntraced(function* (
   directory: string,
   options: { readonly timing?: EtcdCluster.Timing }
@@ -85,52 +110,65 @@ const startClusters = Effect.fnUntraced(function* (
   return clusters
 })
 
+/**
+ * Describes the trial of one case on a running cluster, in the form that `inTurns` repeats in each round.
+ * `timing` only labels the case; the cluster must have been started with those settings.
+ */
 export const variantOf = (
   cluster: Cluster,
   { blow, timing }: { readonly blow: Blow; readonly timing: string },
-  client: Pick<LoadSpec, "stallTimeoutMillis"> = {}
+  clientOptions: ClientOptions = {}
 ): Variant<BenchFailed, never> => ({
   subject: cluster.subject,
   case: { blow, timing },
-  measure: Effect.gen(function* () {
-    const { addressOf, leader, members, protocol } = cluster
-    const victim = yield* leader
-    const others = members.filter((member) => member !== victim)
-    let isStruck = false
-    const generate = yield* LoadRun.start()
-    const { figures } = yield* generate(
-      {
-        ...client,
-        protocol,
-        // A client that had asked the victim alone could not go elsewhere; and etcd passes writes on.
-        endpoints: [...others, victim].map(addressOf),
-        operation: "put",
-        clients,
-        paceMillis,
-        valueBytes,
-        keys,
-        seconds,
-        warmUpSeconds
-      },
-      () => {
-        setTimeout(() => {
-          isStruck = true
-          strike(victim, blow)
-        }, strikeAfterMillis)
-      }
-    )
-    if (!isStruck) return yield* new BenchFailed({ message: "The load ended before the leader was struck" })
-    yield* revive(victim, blow)
-    yield* Effect.sleep(catchUpMillis)
-    yield* leader
-    return figures
-  }).pipe(Effect.scoped)
+  measure: runTrial(cluster, blow, clientOptions)
 })
 
-const strike = (victim: Member, blow: Blow): void => {
-  if (blow === "SIGSTOP") victim.freeze(true)
-  else process.kill(victim.pid(), "SIGKILL")
+type ClientOptions = Pick<LoadSpec, "stallTimeoutMillis">
+
+/** Makes the current leader fail under load, repairs the cluster, and returns the figures of the load. */
+const runTrial = Effect.fnUntraced(function* (cluster: Cluster, blow: Blow, clientOptions: ClientOptions) {
+  const oldLeader = yield* cluster.leader
+  const followers = cluster.members.filter((member) => member !== oldLeader)
+  const load: LoadSpec = {
+    ...clientOptions,
+    protocol: cluster.protocol,
+    // The clients need the followers' addresses, to have somewhere to go when the leader fails. They can even
+    // start at a follower, because etcd forwards writes, and our client finds the leader by itself.
+    endpoints: [...followers, oldLeader].map(cluster.addressOf),
+    operation: "put",
+    clients,
+    paceMillis,
+    valueBytes,
+    keys,
+    seconds: loadSeconds,
+    warmUpSeconds
+  }
+
+  let hasLeaderFailed = false
+  const onWarmedUp = () => {
+    setTimeout(() => {
+      hasLeaderFailed = true
+      killOrFreeze(oldLeader, blow)
+    }, failAfterMillis)
+  }
+  const generate = yield* LoadRun.start()
+  const { figures } = yield* generate(load, onWarmedUp)
+  if (!hasLeaderFailed)
+    return yield* new BenchFailed({ message: "The load ended before the leader was struck" })
+
+  // Leave a complete cluster with a leader for the next trial.
+  yield* revive(oldLeader, blow)
+  yield* Effect.sleep(catchUpMillis)
+  yield* cluster.leader
+  return figures
+}, Effect.scoped)
+
+const killOrFreeze = (member: Member, blow: Blow): void => {
+  if (blow === "SIGSTOP") member.freeze(true)
+  else process.kill(member.pid(), "SIGKILL")
 }
 
-const revive = (victim: Member, blow: Blow): Effect.Effect<void, BenchFailed> =>
-  blow === "SIGSTOP" ? Effect.sync(() => victim.freeze(false)) : victim.start
+/** Resumes a frozen member, or restarts a killed one. */
+const revive = (member: Member, blow: Blow): Effect.Effect<void, BenchFailed> =>
+  blow === "SIGSTOP" ? Effect.sync(() => member.freeze(false)) : member.start

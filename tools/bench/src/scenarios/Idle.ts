@@ -1,5 +1,6 @@
 /**
- * What three servers use without clients: CPU time of each, and memory.
+ * The part of the scenario `compare` that measures servers without clients. It reports the CPU usage of the
+ * average server, and the resident memory of all servers of a cluster together.
  */
 import * as Effect from "effect/Effect"
 import type { Cluster } from "../cluster/Cluster.ts"
@@ -7,28 +8,34 @@ import * as ProcessUsage from "../cluster/ProcessUsage.ts"
 import { inTurns } from "../Scenario.ts"
 import type { Bench } from "../Scenario.ts"
 
-/** The first seconds of a process are those of its compiler, and of a collector that tidies up after it. */
+/**
+ * How long to wait before measuring. A new process spends its first seconds on compiling code and on
+ * collecting the garbage of its start, which must not count as idle usage.
+ */
 const settleMillis = 20_000
 
-/** Measures clusters that have just started. */
+/** Lets clusters that have just started settle, and then measures them one after the other. */
 export const measure = Effect.fnUntraced(function* (bench: Bench, clusters: ReadonlyArray<Cluster>) {
   yield* Effect.sleep(bench.isQuick ? 1000 : settleMillis)
   yield* inTurns(
     bench,
-    clusters.map(({ members, subject }) => ({
-      subject,
-      case: { servers: members.length },
-      measure: Effect.gen(function* () {
-        const pids = members.map(({ pid }) => pid())
-        const before = ProcessUsage.ofAll(pids)
-        yield* Effect.sleep(bench.seconds * 1000)
-        const after = ProcessUsage.ofAll(pids)
-        const micros = (after.cpuMicros - before.cpuMicros) / members.length
-        return {
-          cpuPercentOfACore: micros / (bench.seconds * 10_000),
-          serverResidentMb: after.residentBytes / 1_000_000
-        }
-      })
+    clusters.map((cluster) => ({
+      subject: cluster.subject,
+      case: { servers: cluster.members.length },
+      measure: measureUsage(cluster, bench.seconds)
     }))
   )
+})
+
+const measureUsage = Effect.fnUntraced(function* ({ members }: Cluster, seconds: number) {
+  const pids = members.map(({ pid }) => pid())
+  const before = ProcessUsage.ofAll(pids)
+  yield* Effect.sleep(seconds * 1000)
+  const after = ProcessUsage.ofAll(pids)
+  const cpuMicrosPerServer = (after.cpuMicros - before.cpuMicros) / members.length
+  const elapsedMicros = seconds * 1_000_000
+  return {
+    cpuPercentOfACore: (100 * cpuMicrosPerServer) / elapsedMicros,
+    serverResidentMb: after.residentBytes / 1_000_000
+  }
 })

@@ -1,9 +1,19 @@
 /**
- * Three processes with default timeouts and 1,000,000 entries in a `HashMap`, under writes. It fails if there
- * is an election, a call fails, or the digests differ. Only snapshots and digests are more frequent than by
- * default.
+ * The scenario `large-state`, which checks that a large in-memory state does not block a node's event loop
+ * for so long that the cluster notices. The state is a `HashMap` of 1,000,000 seats (`large/Seats.ts`).
  *
- * The third node joins when the others are full. Each row has the worst figures of the nodes in that phase.
+ * Three processes run with the default timeouts. Only snapshots and digests (the hashes with which the nodes
+ * compare their states) are more frequent than by default. While background writers keep writing, the
+ * scenario goes through five phases:
+ *
+ * 1. The cluster, which begins with n1 and n2, is filled.
+ * 2. The empty node n3 joins, and needs a snapshot from the leader.
+ * 3. Every node takes a snapshot and computes a digest.
+ * 4. A follower is killed and restarted.
+ * 5. A remote client reads the whole state.
+ *
+ * Each phase gives one row of the table, with the highest value that any node has reported for each figure.
+ * The scenario fails if there is an election, if a call fails, or if the digests of the nodes differ.
  */
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as Context from "effect/Context"
@@ -41,31 +51,183 @@ export const largeState: Scenario = {
 }
 
 const program = NodePath.join(import.meta.dirname, "../large/SeatsProcess.ts")
-const seatsPerCommand = 200
-const timeout = "5 minutes"
 
+/** How many seats one command writes while the cluster is being filled. */
+const seatsPerCommand = 200
+
+const backgroundWriters = 4
+
+/**
+ * The distance between the seats of two background writes. As a prime, it makes them visit every seat in
+ * turn.
+ */
+const seatStride = 7919
+
+const phaseTimeout = "5 minutes"
+
+const run = Effect.fnUntraced(function* (bench: Bench) {
+  const seatCount = bench.isQuick ? 50_000 : 1_000_000
+  const members = yield* makeMembers(bench)
+  const bootstrapMembers = members.slice(0, 2)
+  const newcomer = members[2]!
+  yield* Effect.forEach(bootstrapMembers, ({ start }) => start, { concurrency: "unbounded" })
+  const seats = yield* connect(bootstrapMembers)
+  // This query waits for the first election, which must not count as a problem.
+  yield* seats.Size()
+  // The client runs in this process. A "block" is a time in which an event loop cannot run anything else.
+  const readClientBlocks = Blocks.watch()
+
+  /**
+   * The highest value of each figure so far in the current phase. `runPhase` reports it, and then resets it.
+   */
+  let highest: Record<string, number> = {}
+  const record = (figures: Figures) => {
+    for (const [name, value] of Object.entries(figures)) highest[name] = Math.max(highest[name] ?? 0, value)
+  }
+  // A node reports its longest block since the previous probe, so the answer to every probe must be recorded.
+  const probe: Probe = (member) => Effect.tap(member.probe, (figures) => Effect.sync(() => record(figures)))
+  const probeAll = Effect.forEach(members, probe)
+
+  /**
+   * Elections and differing digests. They fail the scenario only at its end, so that all phases are measured.
+   */
+  const problems: Array<string> = []
+  /** The highest term before the current phase. A higher one means that there was an election. */
+  let termBeforePhase = Math.max(...(yield* probeAll).map((figures) => figures["term"] ?? 0))
+
+  /** Reserves `count` consecutive seats with one command, and records the write. */
+  const write = Effect.fnUntraced(function* (firstSeat: number, count: number) {
+    const users = Array.from({ length: count }, (_, offset) => `user-${firstSeat + offset}@example.org`)
+    const beganMillis = performance.now()
+    yield* seats.Reserve({ from: firstSeat, users })
+    record({ slowestWriteMillis: performance.now() - beganMillis, writes: (highest["writes"] ?? 0) + 1 })
+  })
+
+  // The background writers write only seats that the first phase fills too, so the final size is `seatCount`.
+  let latestSeat = 0
+  const writeNextSeat = Effect.suspend(() => {
+    latestSeat = (latestSeat + seatStride) % seatCount
+    return write(latestSeat, 1)
+  })
+  const writeForever = Effect.forever(Effect.andThen(writeNextSeat, Effect.sleep("10 millis")))
+  /** This fiber ends only if a write fails. */
+  const writers = yield* Effect.forkScoped(
+    Effect.raceAllFirst(Array.from({ length: backgroundWriters }, () => writeForever))
+  )
+
+  /** Runs `work`, reports the row of the phase, and notes its problems. Fails at once if a write fails. */
+  const runPhase = Effect.fnUntraced(function* <E>(name: string, work: Effect.Effect<unknown, E>) {
+    const beganMillis = performance.now()
+    yield* Effect.raceFirst(work, Fiber.join(writers)).pipe(
+      Effect.timeoutOrElse({
+        duration: phaseTimeout,
+        orElse: () => fail(`${name} took more than ${phaseTimeout}`)
+      })
+    )
+    yield* probeAll
+    record({
+      seconds: (performance.now() - beganMillis) / 1000,
+      clientBlockCpuMillis: readClientBlocks().blockCpuMillis
+    })
+    yield* bench.report({ subject: "effect-raft", case: { what: name }, round: 1, figures: highest })
+
+    const term = highest["term"] ?? 0
+    if (term > termBeforePhase) problems.push(`There was an election during: ${name}`)
+    if (highest["differences"] !== 0) problems.push(`The digests have differed after: ${name}`)
+    termBeforePhase = Math.max(termBeforePhase, term)
+    highest = {}
+  })
+
+  // Phase 1.
+  const firstSeats = Array.from(
+    { length: seatCount / seatsPerCommand },
+    (_, index) => index * seatsPerCommand
+  )
+  yield* runPhase(
+    "fill",
+    Effect.forEach(firstSeats, (firstSeat) => write(firstSeat, seatsPerCommand), {
+      concurrency: 2,
+      discard: true
+    })
+  )
+  const isN1Leader = (yield* probe(bootstrapMembers[0]!))["isLeader"] === 1
+  const leader = bootstrapMembers[isN1Leader ? 0 : 1]!
+  const follower = bootstrapMembers[isN1Leader ? 1 : 0]!
+
+  // Phase 2. On SIGUSR2, a node adds n3 to the cluster (see `probe/ProbedNode.ts`).
+  const addNewcomer = Effect.sync(() => process.kill(leader.pid(), "SIGUSR2"))
+  yield* runPhase(
+    "an empty node joins",
+    Effect.all([newcomer.start, addNewcomer, awaitCatchUp(newcomer, seatCount)])
+  )
+  const installedSnapshots = (yield* probe(newcomer))["installed"]
+  if (installedSnapshots === 0) return yield* fail("The empty node got no snapshot")
+
+  // Phase 3.
+  yield* runPhase(
+    "snapshots and digests",
+    Effect.forEach(members, (member) => awaitSnapshotAndDigest(member, probe), { concurrency: "unbounded" })
+  )
+
+  // Phase 4.
+  yield* runPhase(
+    "a follower restarts",
+    Effect.all([follower.kill("SIGKILL"), follower.start, awaitCatchUp(follower, seatCount)])
+  )
+
+  // Phase 5.
+  const readWholeState = Effect.flatMap(seats.state(), (state) => {
+    const size = HashMap.size(state)
+    return size === seatCount ? Effect.void : fail(`The client got ${size} entries, expected ${seatCount}`)
+  })
+  yield* runPhase("remote state()", readWholeState)
+
+  const warnings = members.flatMap(readBlockWarnings)
+  if (problems.length > 0) return yield* fail([...problems, ...warnings].join("\n"))
+  return [`${seatCount} entries: no election and no failed call.`, ...warnings].join("\n")
+})
+
+const fail = (message: string) => Effect.fail(new BenchFailed({ message }))
+
+/**
+ * Prepares the three processes, without starting them. n1 and n2 create the cluster, and n3 waits to be
+ * added.
+ */
 const makeMembers = Effect.fnUntraced(function* ({ directory, isQuick }: Bench) {
   const addresses = (yield* Cluster.reservePorts(6)).map((port) => `127.0.0.1:${port}`)
-  const members = { n1: addresses[0]!, n2: addresses[1]! }
+  const peerAddresses = addresses.slice(0, 3)
+  const clientAddresses = addresses.slice(3)
+  const bootstrapAddresses = { n1: peerAddresses[0]!, n2: peerAddresses[1]! }
+  const newcomerAddress = peerAddresses[2]!
   const config = {
     snapshotEveryEntries: isQuick ? 500 : 4000,
     consistencyCheckInterval: isQuick ? "3 seconds" : "20 seconds"
   }
-  return yield* Effect.forEach(["n1", "n2", "n3"], (nodeId, at) => {
-    const clients = addresses[3 + at]!
-    const place = nodeId in members ? { members } : { join: true, address: addresses[2] }
-    const options = { nodeId, ...place, clients, config, directory: NodePath.join(directory, nodeId) }
+  return yield* Effect.forEach(["n1", "n2", "n3"], (nodeId, index) => {
+    const clientAddress = clientAddresses[index]!
+    const membership =
+      nodeId in bootstrapAddresses
+        ? { members: bootstrapAddresses }
+        : { join: true, address: newcomerAddress }
+    const options = {
+      nodeId,
+      ...membership,
+      clients: clientAddress,
+      config,
+      directory: NodePath.join(directory, nodeId)
+    }
     return Member.make({
       id: nodeId,
       command: process.execPath,
-      args: [program, JSON.stringify(options), addresses[2]!],
+      args: [program, JSON.stringify(options), newcomerAddress],
       logFile: NodePath.join(directory, `${nodeId}.log`),
-      clientAddress: clients,
+      clientAddress,
       hasProbe: true
     })
   })
 })
 
+/** Makes a client of `Seats` with these members as its endpoints. It is closed with the scope. */
 const connect = (members: ReadonlyArray<Member.Member>) =>
   Effect.map(
     Layer.build(
@@ -74,109 +236,35 @@ const connect = (members: ReadonlyArray<Member.Member>) =>
     Context.get(Seats)
   )
 
-const fail = (message: string) => Effect.fail(new BenchFailed({ message }))
+/**
+ * Asks a node's process for its figures, which `probe/ProbedNode.ts` lists. There are none if the process is
+ * not running, or does not answer in time.
+ */
+type Probe = (member: Member.Member) => Effect.Effect<Figures>
 
-const repeatUntil = <A, E>(effect: Effect.Effect<A, E>, until: (result: A) => boolean) =>
-  Effect.repeat(effect, { until, schedule: Schedule.spaced("250 millis") })
-
-const run = Effect.fnUntraced(function* (bench: Bench) {
-  const size = bench.isQuick ? 50_000 : 1_000_000
-  const members = yield* makeMembers(bench)
-  const [bootstrapMembers, newcomer] = [members.slice(0, 2), members[2]!]
-  yield* Effect.forEach(bootstrapMembers, ({ start }) => start, { concurrency: "unbounded" })
-  const seats = yield* connect(bootstrapMembers)
-  yield* seats.Size()
-  const clientBlocks = Blocks.watch()
-
-  /** The highest figures in this phase. */
-  let worst: Record<string, number> = {}
-  const note = (figures: Figures) => {
-    for (const [name, value] of Object.entries(figures)) worst[name] = Math.max(worst[name] ?? 0, value)
-  }
-  const probe = (member: Member.Member) =>
-    Effect.tap(member.probe, (figures) => Effect.sync(() => note(figures)))
-  const probeAll = Effect.forEach(members, probe)
-  /** Reported at the end, so that all phases are measured. */
-  const problems: Array<string> = []
-  let term = Math.max(...(yield* probeAll).map((figures) => figures["term"] ?? 0))
-
-  const write = Effect.fnUntraced(function* (from: number, count: number) {
-    const users = Array.from({ length: count }, (_, n) => `user-${from + n}@example.org`)
-    const beganMillis = performance.now()
-    yield* seats.Reserve({ from, users })
-    note({ slowestWriteMillis: performance.now() - beganMillis, writes: (worst["writes"] ?? 0) + 1 })
-  })
-
-  let next = 0
-  const writeForever = Effect.forever(
-    Effect.andThen(
-      Effect.suspend(() => write((next += 7919) % size, 1)),
-      Effect.sleep("10 millis")
-    )
+/** Waits until `member` has taken a snapshot and computed a digest that both began after this call. */
+const awaitSnapshotAndDigest = Effect.fnUntraced(function* (member: Member.Member, probe: Probe) {
+  const probeUntil = (until: (figures: Figures) => boolean) =>
+    Effect.repeat(probe(member), { until, schedule: Schedule.spaced("250 millis") })
+  const hasAnswered = (figures: Figures) => "term" in figures
+  const before = yield* probeUntil(hasAnswered)
+  // Wait for two more of each, because the first one may have begun already.
+  yield* probeUntil((now) =>
+    ["snapshots", "digests"].every((count) => (now[count] ?? 0) >= before[count]! + 2)
   )
-  const writers = yield* Effect.forkScoped(Effect.raceAllFirst(Array.from({ length: 4 }, () => writeForever)))
-
-  const phase = Effect.fnUntraced(function* <E>(what: string, effect: Effect.Effect<unknown, E>) {
-    const beganMillis = performance.now()
-    yield* Effect.raceFirst(effect, Fiber.join(writers)).pipe(
-      Effect.timeoutOrElse({ duration: timeout, orElse: () => fail(`${what} took more than ${timeout}`) })
-    )
-    yield* probeAll
-    note({
-      seconds: (performance.now() - beganMillis) / 1000,
-      clientBlockCpuMillis: clientBlocks().blockCpuMillis
-    })
-    yield* bench.report({ subject: "effect-raft", case: { what }, round: 1, figures: worst })
-    if (worst["term"]! > term) problems.push(`There was an election during: ${what}`)
-    term = Math.max(term, worst["term"] ?? 0)
-    if (worst["differences"] !== 0) problems.push(`The digests have differed after: ${what}`)
-    worst = {}
-  })
-
-  /** Waits until a node has taken a snapshot and computed a digest, both begun after this call. */
-  const snapshotAndDigest = Effect.fnUntraced(function* (member: Member.Member) {
-    const before = yield* repeatUntil(probe(member), (figures) => "term" in figures)
-    yield* repeatUntil(probe(member), (now) =>
-      ["snapshots", "digests"].every((name) => (now[name] ?? 0) >= before[name]! + 2)
-    )
-  })
-
-  /** Only this node serves the stream, and only when it is up to date. */
-  const caughtUp = (member: Member.Member) =>
-    connect([member]).pipe(
-      Effect.flatMap(({ Size }) => Stream.runHead(Stream.filter(Size.changes(), (found) => found === size))),
-      Effect.scoped,
-      Effect.retry(Schedule.spaced("250 millis"))
-    )
-
-  const expectSize = (found: number) =>
-    found === size ? Effect.void : fail(`The client got ${found} entries, expected ${size}`)
-
-  const starts = Array.from({ length: size / seatsPerCommand }, (_, n) => n * seatsPerCommand)
-  yield* phase(
-    "fill",
-    Effect.forEach(starts, (from) => write(from, seatsPerCommand), { concurrency: 2, discard: true })
-  )
-  const isFirstLeader = (yield* probe(bootstrapMembers[0]!))["isLeader"] === 1
-  const [leader, follower] = isFirstLeader ? bootstrapMembers : bootstrapMembers.toReversed()
-  const addLearner = Effect.sync(() => process.kill(leader!.pid(), "SIGUSR2"))
-  yield* phase("an empty node joins", Effect.all([newcomer.start, addLearner, caughtUp(newcomer)]))
-  if ((yield* probe(newcomer))["installed"] === 0) return yield* fail("The empty node got no snapshot")
-  yield* phase(
-    "snapshots and digests",
-    Effect.forEach(members, snapshotAndDigest, { concurrency: "unbounded" })
-  )
-  yield* phase(
-    "a follower restarts",
-    Effect.all([follower!.kill("SIGKILL"), follower!.start, caughtUp(follower!)])
-  )
-  yield* phase(
-    "remote state()",
-    Effect.flatMap(seats.state(), (state) => expectSize(HashMap.size(state)))
-  )
-  const warnings = members.flatMap(
-    ({ logFile }) => NodeFs.readFileSync(logFile, "utf8").match(/(?<=Seats: ).* blocked.*? ms(?=\. )/g) ?? []
-  )
-  if (problems.length > 0) return yield* fail([...problems, ...warnings].join("\n"))
-  return [`${size} entries: no election and no failed call.`, ...warnings].join("\n")
 })
+
+/**
+ * Waits until `member` has all seats. The client has no other endpoint, so this node must serve the stream of
+ * sizes itself, which it does only when it is up to date.
+ */
+const awaitCatchUp = (member: Member.Member, seatCount: number) =>
+  connect([member]).pipe(
+    Effect.flatMap(({ Size }) => Stream.runHead(Stream.filter(Size.changes(), (size) => size === seatCount))),
+    Effect.scoped,
+    Effect.retry(Schedule.spaced("250 millis"))
+  )
+
+/** Finds the library's warnings "… blocked the event loop for N ms" in a node's log, without their advice. */
+const readBlockWarnings = ({ logFile }: Member.Member): ReadonlyArray<string> =>
+  NodeFs.readFileSync(logFile, "utf8").match(/(?<=Seats: ).* blocked.*? ms(?=\. )/g) ?? []

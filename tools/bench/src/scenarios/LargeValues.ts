@@ -1,6 +1,9 @@
 /**
- * The part of `compare` that writes large values. The size of the heap matters there, so our servers run both
- * without and with the flag of the image.
+ * The part of the scenario `compare` that writes values of 2 to 50 KiB, to etcd and to our servers.
+ *
+ * With a small heap, such values cause several full garbage collections a second. Our Docker image therefore
+ * starts Node with a larger initial heap, and each build of our server is measured with and without that
+ * flag.
  */
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
@@ -14,35 +17,49 @@ import * as LoadRun from "../load/LoadRun.ts"
 import { type Bench, BenchFailed, inTurns, isChosen } from "../Scenario.ts"
 import * as Versus from "./Versus.ts"
 
+/** The sizes of the values are spread evenly between these two. */
 const sizes = { valueBytes: 2 * 1024, maxValueBytes: 50 * 1024 }
 
-/** etcd keeps every revision, so a fast machine would reach its default of 2 GiB. */
-const quotaBytes = 8 * 1024 ** 3
+/**
+ * The limit of etcd's database. It keeps every revision, so on a fast host it would reach the default of 2
+ * GiB.
+ */
+const etcdQuotaBytes = 8 * 1024 ** 3
 
+/** Reads the flag from the Dockerfile, so that we measure the heap size that the image really has. */
 const readHeapFlag = Effect.gen(function* () {
   const fs = yield* FileSystem.FileSystem
   const file = NodePath.resolve(import.meta.dirname, "../../../../deploy/Dockerfile")
-  const flag = /--initial-old-space-size=\d+/.exec(yield* Effect.orDie(fs.readFileString(file)))?.[0]
+  const dockerfile = yield* Effect.orDie(fs.readFileString(file))
+  const flag = /--initial-old-space-size=\d+/.exec(dockerfile)?.[0]
   if (flag !== undefined) return flag
   return yield* new BenchFailed({
     message: `${file} has no --initial-old-space-size=N. If the image has changed its flags, update LargeValues.ts`
   })
 })
 
+/** Three running servers: those of etcd, or those of one of our builds with one set of flags. */
 interface System {
+  /** The fields that identify the system in its measurements. */
   readonly label: { readonly subject: string; readonly nodeFlags?: string }
+  /** The same servers, as seen through each API. For etcd, both are its gRPC API. */
   readonly clusters: Record<"native" | "etcd", Cluster>
 }
 
-const start = Effect.fnUntraced(function* (bench: Bench, programs: Readonly<Record<string, Program>>) {
+/** Starts one cluster of etcd, and two for each of our builds: with the heap flag, and without it. */
+const startSystems = Effect.fnUntraced(function* (bench: Bench, programs: Readonly<Record<string, Program>>) {
   const heapFlag = yield* readHeapFlag
-  const place = (name: string) => ({ directory: NodePath.join(bench.directory, "large", name), size: 3 })
-  const etcd = yield* Effect.tap(EtcdCluster.make({ ...place("etcd"), quotaBytes }), startAll)
+  const clusterOptions = (name: string) => ({
+    directory: NodePath.join(bench.directory, "large", name),
+    size: 3
+  })
+  const etcd = yield* EtcdCluster.make({ ...clusterOptions("etcd"), quotaBytes: etcdQuotaBytes })
+  yield* startAll(etcd)
   const systems: Array<System> = [{ label: { subject: "etcd" }, clusters: { native: etcd, etcd } }]
   for (const [subject, program] of Object.entries(programs)) {
     for (const flags of [[heapFlag], []]) {
       const clusters = yield* RaftCluster.make({
-        ...place(`${subject}-${flags.length}`),
+        ...clusterOptions(`${subject}-${flags.length}`),
         program,
         hasEtcd: true,
         nodeFlags: () => flags
@@ -54,13 +71,17 @@ const start = Effect.fnUntraced(function* (bench: Bench, programs: Readonly<Reco
   return systems
 })
 
+/**
+ * Measures the cases with large values that `--only` has chosen. `programs` has the builds of our server, by
+ * the name under which each is reported.
+ */
 export const measure = Effect.fnUntraced(function* (
   bench: Bench,
   programs: Readonly<Record<string, Program>>
 ) {
   const loads = Budget.largeCases.filter((load) => isChosen(bench, load))
   if (loads.length === 0) return
-  const systems = yield* start(bench, programs)
+  const systems = yield* startSystems(bench, programs)
   const generate = yield* LoadRun.start()
   for (const load of loads) {
     const variants = systems.map(({ clusters, label }) => ({
@@ -68,7 +89,8 @@ export const measure = Effect.fnUntraced(function* (
       case: load,
       measure: Versus.measure(generate, clusters[load.api], { ...load, sizes }, bench.seconds)
     }))
-    // The warm-up is as long as the measurement, because the usual one could fill etcd's database.
+    // The warm-up is one whole measurement whose results are discarded. The usual warm-up of `warmInTurns`
+    // can take minutes, in which these values could fill etcd's database.
     if (!bench.isQuick) yield* inTurns({ ...bench, report: () => Effect.void }, variants)
     yield* inTurns(bench, variants)
   }
