@@ -1,4 +1,10 @@
-/** Asks the compiler what the public modules of the libraries export. */
+/**
+ * Asks the TypeScript compiler what the public modules of our libraries export. `public-names.ts` and
+ * `tests/options/PublicOptions.ts` use it.
+ *
+ * A public module is a file directly in a package's `src` whose name starts with a capital letter, which
+ * leaves out `index.ts` and the `unstable` entry points. The package `cli` is a program, and has none.
+ */
 import { globSync } from "node:fs"
 import * as path from "node:path"
 import { API, type Checker, type Symbol } from "typescript/unstable/sync"
@@ -11,23 +17,32 @@ export interface PublicExport {
   readonly exported: Symbol
 }
 
-/** The symbols and the checker work only until `use` returns. */
-export const withPublicExports = <A>(use: (all: ReadonlyArray<PublicExport>, checker: Checker) => A): A => {
-  const api = new API({ cwd: root })
+/** Turns "node/src/NodeRaft.ts" into "node/NodeRaft". On Windows, the path has backslashes. */
+const toModuleName = (file: string): string => file.replace(/[/\\]src[/\\]/, "/").replace(/\.ts$/, "")
+
+/**
+ * Calls `use` with all public exports and the type checker, and returns its result. The compiler is closed
+ * afterwards, so the symbols and the checker work only until `use` returns.
+ */
+export const withPublicExports = <A>(
+  use: (publicExports: ReadonlyArray<PublicExport>, checker: Checker) => A
+): A => {
+  const compiler = new API({ cwd: root })
   try {
-    const [project] = api.updateSnapshot({ openProject: `${root}/tools/api/tsconfig.json` }).getProjects()
+    // This project includes the sources of all libraries.
+    const [project] = compiler
+      .updateSnapshot({ openProject: `${root}/tools/api/tsconfig.json` })
+      .getProjects()
     const { checker, program } = project!
-    const all = globSync("!(cli)/src/[A-Z]*.ts", { cwd: `${root}/packages` })
-      .toSorted()
-      .flatMap((file) => {
-        const source = program.getSourceFile(path.join(root, "packages", file))!
-        const module = file.replace(/.src./, "/").slice(0, -3)
-        return checker
-          .getExportsOfModule(checker.getSymbolAtLocation(source)!)
-          .map((exported) => ({ module, exported }))
-      })
-    return use(all, checker)
+    const moduleFiles = globSync("!(cli)/src/[A-Z]*.ts", { cwd: `${root}/packages` }).toSorted()
+    const publicExports = moduleFiles.flatMap((file) => {
+      const source = program.getSourceFile(path.join(root, "packages", file))!
+      const moduleSymbol = checker.getSymbolAtLocation(source)!
+      const module = toModuleName(file)
+      return checker.getExportsOfModule(moduleSymbol).map((exported) => ({ module, exported }))
+    })
+    return use(publicExports, checker)
   } finally {
-    api.close()
+    compiler.close()
   }
 }

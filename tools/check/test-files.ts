@@ -1,55 +1,67 @@
 /**
- * Checks that no test is lost: each test file runs in the gate or in the long run, or the list below says why
- * it does not.
+ * Checks that CI runs every test file, unless `notInCi` below says why it does not. Any other file that CI
+ * does not run is "lost": the script names it, and exits with code 1. It is a part of `pnpm check`.
  *
- * Vitest says which of its projects run a file, and `.ci/run` which steps there are. A step has the name of
- * its project.
+ * CI has two sets of steps, which `.ci/run` lists. Every change must pass the "gate", and the "long run" is
+ * the gate plus all other steps. A step that runs a Vitest project has the name of that project, so we can
+ * ask Vitest which files belong to a step.
  */
 import { execFileSync } from "node:child_process"
 import * as path from "node:path"
 import { createVitest } from "vitest/node"
 
+/** The test files that no step of `.ci/run` runs, as globs, each with its reason. */
 const notInCi: Readonly<Record<string, string>> = {
   "**/*.containers.test.ts": "they need a container engine; on GitHub they are a job of their own",
   "**/*.hunt.ts": "they search for many minutes, and a test in the gate has a short form of each"
 }
 
 const root = path.resolve(import.meta.dirname, "../..")
+
+/** Runs a program in the root of the repository, and returns the lines of its output. */
 const readLines = (program: string, ...args: ReadonlyArray<string>) =>
   execFileSync(program, args, { cwd: root, encoding: "utf8" }).trim().split("\n")
 
-// Without it, the project `test` leaves out the slow files, which the step `full-size` runs.
+// If TEST_SCALE is not set, the project `test` leaves out the `*.slow.test.ts` files. They would then count
+// as lost, although the step `full-size` sets the variable and runs them.
 process.env["TEST_SCALE"] = "1"
 const vitest = await createVitest("test", { root, watch: false })
 const specifications = await vitest.globTestSpecifications()
 await vitest.close()
 
+/** The test files that these steps run, as paths from the root in Git's notation. */
 const findFilesOfSteps = (steps: ReadonlyArray<string>) =>
   new Set(
     specifications
       .filter(({ project }) => steps.includes(project.name))
       .map(({ moduleId }) => path.relative(root, moduleId).replaceAll(path.sep, "/"))
   )
-const gate = findFilesOfSteps(readLines("bash", ".ci/run", "--list"))
-const longRun = findFilesOfSteps(readLines("bash", ".ci/run", "--list", "--all"))
+const gateFiles = findFilesOfSteps(readLines("bash", ".ci/run", "--list"))
+const longRunFiles = findFilesOfSteps(readLines("bash", ".ci/run", "--list", "--all"))
 
-// Also the names that Vitest is not told to look for, such as `x.spec.ts` and `x.test.tsx`.
-const listFiles = (...flags: ReadonlyArray<string>) =>
+/** This also matches names that Vitest is not told to look for, such as `x.spec.ts` and `x.test.tsx`. */
+const testFileName = /\.(test|spec|hunt)\.[cm]?[jt]sx?$/
+
+// The test files of the working tree: those that Git tracks and that still exist, and new ones.
+const listGitFiles = (...flags: ReadonlyArray<string>) =>
   readLines("git", "ls-files", "--exclude-standard", ...flags)
-const deleted = new Set(listFiles("--deleted"))
-const files = listFiles("--cached", "--others").filter(
-  (file) => /\.(test|spec|hunt)\.[cm]?[jt]sx?$/.test(file) && !deleted.has(file)
+const deleted = new Set(listGitFiles("--deleted"))
+const testFiles = listGitFiles("--cached", "--others").filter(
+  (file) => testFileName.test(file) && !deleted.has(file)
 )
 
-const outside = files.filter((file) => !longRun.has(file))
-const lost = outside.filter((file) => !Object.keys(notInCi).some((glob) => path.matchesGlob(file, glob)))
+const hasReason = (file: string) => Object.keys(notInCi).some((glob) => path.matchesGlob(file, glob))
+const notRun = testFiles.filter((file) => !longRunFiles.has(file))
+const lost = notRun.filter((file) => !hasReason(file))
+
 for (const file of lost)
   console.log(
     `${file} runs in no step of .ci/run. Give it a name that a project of vitest.config.ts includes, give that project a step, ` +
       "or add the file to the list in tools/check/test-files.ts, with the reason"
   )
 console.log(
-  `${files.length} test files: ${gate.size} in the gate, ${longRun.size - gate.size} only in the long run, ` +
-    `${outside.length - lost.length} listed with a reason, ${lost.length} lost`
+  `${testFiles.length} test files: ${gateFiles.size} in the gate, ` +
+    `${longRunFiles.size - gateFiles.size} only in the long run, ` +
+    `${notRun.length - lost.length} listed with a reason, ${lost.length} lost`
 )
 process.exitCode = lost.length === 0 ? 0 : 1

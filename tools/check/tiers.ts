@@ -1,15 +1,37 @@
 /**
- * The three tiers of the core and the utilities below them (see docs/ARCHITECTURE.md) as rules for the
- * linter. A file may import from its own folder, from the folders before it in its tier, and from the tiers
- * below. That also holds for imports of types.
+ * Builds the lint rules that keep the imports in `packages/core` pointing downward. `oxlint.config.ts`
+ * includes them, and docs/ARCHITECTURE.md describes the structure.
  *
- * Each public module belongs to a tier and obeys its rule, so none is a way upward. One that is not listed is
- * in the top tier.
+ * A "tier" is a folder in `src/internal`. From the bottom up, they are `util`, `raft`, `machines` and
+ * `service`. A file may import from its own folder, from the folders that are listed before it in its tier,
+ * and from the tiers below. That also holds for imports of types.
+ *
+ * Each public module (a file directly in `src`) also belongs to a tier, and obeys its rule. Otherwise, a file
+ * could reach a higher tier by way of a public module. A module that is not listed is in the top tier.
+ *
+ * If several overrides match a file, the linter uses only the options of the last one. So the overrides go
+ * from the general to the specific, and each repeats all the patterns that apply to its files.
  */
 import { matchesGlob } from "node:path/posix"
 import type { OxlintOverride } from "oxlint"
 
-const tiers = [
+interface Tier {
+  readonly name: string
+  /** The tier's subfolders, from the bottom up. */
+  readonly folders: ReadonlyArray<string>
+  readonly publicModules: ReadonlyArray<string>
+}
+
+/** Forbidden imports, as globs in the style of `.gitignore`: a leading `!` allows an import again. */
+interface ImportPattern {
+  readonly group: Array<string>
+  readonly message?: string
+}
+
+const source = "packages/core/src"
+
+/** From the bottom up. */
+const tiers: ReadonlyArray<Tier> = [
   // General utilities, which know nothing of Raft.
   { name: "util", folders: [], publicModules: ["RaftConfig"] },
   {
@@ -54,9 +76,9 @@ const tiers = [
 ]
 
 /**
- * The files that may import those of `machines/database`. The database wraps a node that has none, so only
- * the start of a node and the tools that work without a running one need to know it. Before you add a file,
- * try to wrap it from there.
+ * The only files outside `machines/database` that may import from it. The code for SQL databases wraps a node
+ * that knows nothing of databases, so only the code that starts a node and the tools that work without a
+ * running node need it. Before you add a file here, try to wrap that file's code from `machines/database`.
  */
 const databaseImporters = [
   "internal/machines/recovery/MachineRecovery.ts",
@@ -70,15 +92,13 @@ const databaseImporters = [
   "unstable-page.ts"
 ]
 
-const notTheDatabase = {
+const databaseImports: ImportPattern = {
   group: ["**/database/**"],
   message: "Only the files that tools/check/tiers.ts lists may import the database's"
 }
 
-const source = "packages/core/src"
-
-/** An override replaces the options of an earlier one, so each repeats these: barrels, and other packages. */
-const neverInCore = {
+/** No file of the core may import the core's own barrels, another package of ours, or a platform package. */
+const neverInCore: ImportPattern = {
   group: [
     "**/index.ts",
     "**/unstable.ts",
@@ -89,50 +109,68 @@ const neverInCore = {
   ]
 }
 
+const makeOverride = (glob: string, patterns: Array<ImportPattern>): OxlintOverride => ({
+  files: [glob],
+  rules: { "no-restricted-imports": ["error", { patterns }] }
+})
+
 /**
- * Forbids these imports in the files that match `glob`, and those of the database in all that are not listed.
+ * Forbids `patterns` and the imports of `machines/database` in the files that match `glob`. Each of the
+ * `databaseImporters` among them then gets a later override, which forbids only `patterns`.
  */
-const forbid = (glob: string, patterns: Array<{ group: Array<string> }>): Array<OxlintOverride> => {
-  const listed = databaseImporters
+const forbid = (glob: string, patterns: Array<ImportPattern>): Array<OxlintOverride> => {
+  const exemptFiles = databaseImporters
     .map((file) => `${source}/${file}`)
     .filter((file) => matchesGlob(file, glob))
   return [
-    {
-      files: [glob],
-      rules: { "no-restricted-imports": ["error", { patterns: [...patterns, notTheDatabase] }] }
-    },
-    ...listed.map((file): OxlintOverride => ({
-      files: [file],
-      rules: { "no-restricted-imports": ["error", { patterns }] }
-    }))
+    makeOverride(glob, [...patterns, databaseImports]),
+    ...exemptFiles.map((file) => makeOverride(file, patterns))
   ]
 }
 
-const ofTiers = tiers.flatMap(({ folders, name, publicModules }, level): Array<OxlintOverride> => {
-  const isTop = level === tiers.length - 1
-  const allowedModules = tiers.slice(0, level + 1).flatMap((tier) => tier.publicModules)
+/** The overrides for all files of one tier. `level` is its index in `tiers`. */
+const overridesOfTier = (tier: Tier, level: number): Array<OxlintOverride> => {
+  const tiersAbove = tiers.slice(level + 1)
+  const allowedModules = tiers.slice(0, level + 1).flatMap(({ publicModules }) => publicModules)
 
-  /** `toSource` is the relative path from the files to `src`. */
-  const restrict = (glob: string, toSource: string, laterFolders: Array<string> = []) => {
-    const upward = {
+  /** Forbids all public modules, except those of this tier and the tiers below. The top tier may use all. */
+  const higherPublicModules = (pathToSource: string): Array<string> => {
+    if (tiersAbove.length === 0) return []
+    return [`${pathToSource}/*.ts`, ...allowedModules.map((module) => `!${pathToSource}/${module}.ts`)]
+  }
+
+  /**
+   * Forbids upward imports in the files that match `glob`. The linter compares patterns with the text of an
+   * import, so we need `pathToSource`, the relative path from these files to `src`. `higherFolders` are the
+   * folders above theirs in the same tier.
+   */
+  const forbidUpward = (glob: string, pathToSource: string, higherFolders: Array<string> = []) => {
+    const upwardImports: ImportPattern = {
       group: [
-        ...tiers.slice(level + 1).map((above) => `**/${above.name}/**`),
-        ...laterFolders.flatMap((folder) => [`../${folder}/**`, `**/${name}/${folder}/**`]),
-        ...(isTop ? [] : [`${toSource}/*.ts`, ...allowedModules.map((module) => `!${toSource}/${module}.ts`)])
+        ...tiersAbove.map((above) => `**/${above.name}/**`),
+        ...higherFolders.flatMap((folder) => [`../${folder}/**`, `**/${tier.name}/${folder}/**`]),
+        ...higherPublicModules(pathToSource)
       ],
       message: "Imports in the core only point downward: see tools/check/tiers.ts"
     }
-    return forbid(glob, [neverInCore, upward])
+    return forbid(glob, [neverInCore, upwardImports])
   }
 
+  const directory = `${source}/internal/${tier.name}`
   return [
-    ...publicModules.flatMap((module) => restrict(`${source}/${module}.ts`, ".")),
-    ...restrict(`${source}/internal/${name}/**`, "../../.."),
-    ...restrict(`${source}/internal/${name}/*.ts`, "../.."),
-    ...folders.flatMap((folder, at) =>
-      restrict(`${source}/internal/${name}/${folder}/**`, "../../..", folders.slice(at + 1))
+    ...tier.publicModules.flatMap((module) => forbidUpward(`${source}/${module}.ts`, ".")),
+    // This one remains in force only for subfolders that `tier.folders` does not list.
+    ...forbidUpward(`${directory}/**`, "../../.."),
+    // The files directly in the tier's folder, which are one level closer to `src`.
+    ...forbidUpward(`${directory}/*.ts`, "../.."),
+    ...tier.folders.flatMap((folder, index) =>
+      forbidUpward(`${directory}/${folder}/**`, "../../..", tier.folders.slice(index + 1))
     )
   ]
-})
+}
 
-export const overrides = [...forbid(`${source}/*.ts`, [neverInCore]), ...ofTiers]
+export const overrides = [
+  // This one remains in force only for the files directly in `src` that no tier lists.
+  ...forbid(`${source}/*.ts`, [neverInCore]),
+  ...tiers.flatMap((tier, level) => overridesOfTier(tier, level))
+]

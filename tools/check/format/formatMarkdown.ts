@@ -1,21 +1,41 @@
+/** Formats a Markdown page for `pnpm format` (see `main.ts`). */
 import { format } from "oxfmt"
 
-const codeBlockOrTableRow = /^ *(`{3,})[^]*?^ *\1$|^ *\|.*\|$/gm
-
 /**
- * Wraps the prose of a page with oxfmt, and then undoes two things for which oxfmt has no option. It pads
- * every table cell to the width of its column, which doubles the size of our tables. And it separates a code
- * block from its marker, such as `<!-- example: … -->`. The code itself stays as it is, because most blocks
- * are excerpts of files.
+ * Wraps the prose of a page with oxfmt, and then undoes two things for which oxfmt has no option:
+ *
+ * - It pads every table cell to the width of its column, which doubles the size of our tables.
+ * - It puts an empty line between a code block and the comment that marks it, such as `<!-- example: … -->`.
+ *
+ * The code in code blocks is not formatted, because most blocks are excerpts of files. Throws if oxfmt
+ * reports an error.
  */
 export const formatMarkdown = async (file: string, text: string, printWidth: number): Promise<string> => {
   const options = { printWidth, proseWrap: "always", embeddedLanguageFormatting: "off" } as const
-  const { code, errors } = await format(file, text, options)
+  const { code: formatted, errors } = await format(file, text, options)
   if (errors.length > 0) throw new Error(`Cannot format ${file}: ${errors[0]!.message}`)
-  return code
-    .replaceAll(codeBlockOrTableRow, (found, fence?: string) => (fence === undefined ? unpad(found) : found))
-    .replaceAll(/-->\n\n(?= *```\w)/g, "-->\n")
+  return attachMarkers(unpadTables(formatted))
 }
 
-const unpad = (row: string) =>
-  row.replaceAll(/(?<=\S) +(?=\|)|(?<=\|) +/g, " ").replaceAll(/(?<=\| :?)-{4,}(?=:? \|)/g, "---")
+/**
+ * Matches a whole code block, and captures its fence, or else a table row. Matching the blocks keeps a line
+ * of code that looks like a table row from being taken for one.
+ */
+const codeBlockOrTableRow = /^ *(`{3,})[^]*?^ *\1$|^ *\|.*\|$/gm
+
+const unpadTables = (page: string): string =>
+  page.replaceAll(codeBlockOrTableRow, (match, fence?: string) => {
+    const isCodeBlock = fence !== undefined
+    return isCodeBlock ? match : unpadRow(match)
+  })
+
+/** The spaces before or after a `|`, except for the indentation of the row. */
+const cellPadding = /(?<=\S) +(?=\|)|(?<=\|) +/g
+
+/** The dashes of a cell in the row below the table's header, without the colons that align the column. */
+const longDashes = /(?<=\| :?)-{4,}(?=:? \|)/g
+
+const unpadRow = (row: string): string => row.replaceAll(cellPadding, " ").replaceAll(longDashes, "---")
+
+/** Removes the empty line between an HTML comment and a code block that names its language. */
+const attachMarkers = (page: string): string => page.replaceAll(/-->\n\n(?= *```\w)/g, "-->\n")

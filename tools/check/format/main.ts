@@ -1,6 +1,9 @@
 /**
- * `pnpm format`: wraps line comments and Markdown, and runs oxfmt for everything else. With `--check`, it
- * only names the files that would change.
+ * `pnpm format` formats the whole repository. It runs the formatter oxfmt, and then adds what oxfmt has no
+ * option for: it wraps long comments (`wrapComments.ts`), and formats Markdown in our style
+ * (`formatMarkdown.ts`).
+ *
+ * With `--check`, it writes nothing. It names the files that would change, and fails if there are any.
  */
 import { execFileSync, spawnSync } from "node:child_process"
 import { existsSync, readFileSync, writeFileSync } from "node:fs"
@@ -22,17 +25,26 @@ const { printWidth } = JSON.parse(readFileSync(".oxfmtrc.json", "utf8")) as { pr
 const { status } = spawnSync(`oxfmt ${args}`, { shell: true, stdio: "inherit" })
 process.exitCode = status ?? 1
 
-const listing = ["ls-files", "-z", "--cached", "--others", "--exclude-standard", "*.ts", "*.tsx", "*.md"]
-for (const file of execFileSync("git", listing, { encoding: "utf8" }).split("\0").filter(existsSync)) {
+// The files that Git tracks, and new ones that it does not ignore. Git also lists tracked files that have
+// been deleted, so we keep only those that exist.
+const gitArgs = ["ls-files", "-z", "--cached", "--others", "--exclude-standard", "*.ts", "*.tsx", "*.md"]
+const files = execFileSync("git", gitArgs, { encoding: "utf8" }).split("\0").filter(existsSync)
+
+for (const file of files) {
   const text = readFileSync(file, "utf8")
-  // A test compares the generated reference pages with the output of their generator.
-  if (/^<!-- Generated /m.test(text)) continue
+  // A test compares each generated reference page with the output of its generator, so we must not change it.
+  const isGenerated = /^<!-- Generated /m.test(text)
+  if (isGenerated) continue
+
   const formatted = file.endsWith(".md")
     ? await formatMarkdown(file, text, printWidth)
     : wrapComments(text, printWidth)
   if (formatted === text) continue
+
   if (isCheck) {
     console.log(`${file} is not formatted. Run \`pnpm format\``)
     process.exitCode = 1
-  } else writeFileSync(file, formatted)
+  } else {
+    writeFileSync(file, formatted)
+  }
 }

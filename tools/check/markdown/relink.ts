@@ -1,14 +1,33 @@
 /**
- * Changes the relative links of a Markdown text, for a copy of it elsewhere. `to` returns the new target, or
- * `undefined` if the copy has none: then only the text of the link remains. Anchors stay, and so does
- * everything inside code.
+ * Rewrites the relative links of a Markdown text that is copied to another location, where they would break.
+ * The builds of the packages and of the documentation site use it.
  */
-export const relink = (markdown: string, to: (target: string) => string | undefined): string =>
+
+const codeBlock = /^```[\s\S]*?^```/
+const inlineCode = /`[^`\n]*`/
+/** A link or an image, `[text](target#anchor)`. It captures these three parts; the anchor is optional. */
+const link = /!?\[([^\]]*)\]\(([^)\s#]+)(#[^)\s]*)?\)/
+
+/** Code is matched too, so that the search skips over anything in it that looks like a link. */
+const codeOrLink = new RegExp(`${codeBlock.source}|${inlineCode.source}|${link.source}`, "gm")
+
+const urlScheme = /^[a-z]+:/i
+
+/**
+ * Replaces the target of each relative link with the result of `toNewTarget`, and keeps the link's anchor. If
+ * the result is `undefined`, the copy has nothing to link to, and only the text of the link remains. URLs,
+ * links within the page and code stay as they are.
+ */
+export const relink = (markdown: string, toNewTarget: (target: string) => string | undefined): string =>
   markdown.replaceAll(
-    /^```[\s\S]*?^```|`[^`\n]*`|!?\[([^\]]*)\]\(([^)\s#]+)(#[^)\s]*)?\)/gm,
-    (found: string, text: string | undefined, target: string | undefined, anchor = "") => {
-      if (text === undefined || target === undefined || /^[a-z]+:/i.test(target)) return found
-      const moved = to(decodeURI(target))
-      return moved === undefined ? text : found.replace(`(${target}${anchor})`, () => `(${moved}${anchor})`)
+    codeOrLink,
+    (match: string, text: string | undefined, target: string | undefined, anchor = "") => {
+      const isCode = text === undefined || target === undefined
+      if (isCode || urlScheme.test(target)) return match
+
+      const newTarget = toNewTarget(decodeURI(target))
+      if (newTarget === undefined) return text
+      // The replacement is a function, because `replace` would interpret a `$` in a string.
+      return match.replace(`(${target}${anchor})`, () => `(${newTarget}${anchor})`)
     }
   )

@@ -1,33 +1,55 @@
-/** The shell blocks of a Markdown text, which readers paste at their prompt. */
+/**
+ * Finds the shell blocks of a Markdown text, and checks that readers can paste them at their prompt.
+ * `main.ts` checks the blocks, and the tests of the docs run them (see `tests/support/ShellBlocks.ts`).
+ */
 
 export interface Block {
+  /** The lines between the fences, without the indentation of the block. */
   readonly code: string
-  /** Whether `<!-- not run: REASON -->` is on the line before it. */
+  /** Whether `<!-- not run: REASON -->` is on the line before the block, so that no test has to run it. */
   readonly isMarked: boolean
 }
 
-const block = /^( *<!-- not run: \S.* -->\n)?( *)```(?:sh|bash|zsh|shell|console)\b.*\n([^]*?)^ *```/gm
+/** It captures the optional "not run" marker, the indentation of the opening fence, and the code. */
+const shellBlock = /^( *<!-- not run: \S.* -->\n)?( *)```(?:sh|bash|zsh|shell|console)\b.*\n([^]*?)^ *```/gm
 
 export const shellBlocks = (markdown: string): ReadonlyArray<Block> =>
-  Array.from(markdown.matchAll(block), ([, marker, indent, code = ""]) => ({
+  Array.from(markdown.matchAll(shellBlock), ([, marker, indent, code = ""]) => ({
     code: code.replaceAll(new RegExp(`^${indent}`, "gm"), ""),
     isMarked: marker !== undefined
   }))
 
-/** Where `#`, `?`, `*` and `[` are harmless: here-documents, escapes, quotes, arithmetic and variables. */
-const harmless =
-  /<<-? *['"]?(\w+)[^]*?^\s*\1$|\\.|'[^']*'|"(?:\\[^]|[^"\\])*"|\$\(\(.*?\)\)|\$\{.*?\}|\$[?*]/gm
+/** The parts of a command in which `#`, `?`, `*` and `[` are harmless. */
+const harmlessParts = [
+  /<<-? *['"]?(\w+)[^]*?^\s*\1$/, // A here-document, up to the line that repeats its delimiter.
+  /\\./, // An escaped character.
+  /'[^']*'/, // Single quotes.
+  /"(?:\\[^]|[^"\\])*"/, // Double quotes, which may contain escapes.
+  /\$\(\(.*?\)\)/, // Arithmetic: $((2 * 3))
+  /\$\{.*?\}/, // A variable in braces: ${#nodes[@]}
+  /\$[?*]/ // The variables $? and $*
+]
+const harmless = new RegExp(harmlessParts.map((part) => part.source).join("|"), "gm")
+
+/** A `#` at the start of a word. */
+const comment = /(^|[\s;])#/
+
+/** A `?`, a `*`, or a `[` that does not start a test such as `[ -f a ]` or `[[ -f a ]]`. */
+const globCharacter = /[?*]|\[[^[\s]/
 
 /**
- * Describes the lines that work in bash, but not at the prompt of zsh, which is the shell of a Mac. There a
- * comment becomes arguments, and a pattern that matches no file is an error.
+ * Returns a message for each line that works in bash, but not at the prompt of zsh, the default shell of a
+ * Mac. There, the words of a comment become arguments, and a pattern that matches no file is an error.
  */
 export const checkForZsh = (code: string): ReadonlyArray<string> => {
-  const masked = code.replaceAll(harmless, (text) => text.replaceAll(/./g, "x")).split("\n")
+  // Overwrite the harmless parts with "x". Line breaks stay, so each masked line has the index of its
+  // original.
+  const maskedLines = code.replaceAll(harmless, (part) => part.replaceAll(/./g, "x")).split("\n")
   return code.split("\n").flatMap((line, index) => {
-    const bare = masked[index] ?? ""
-    if (/(^|[\s;])#/.test(bare))
-      return `zsh has no comments at its prompt; move this one into the text: ${line}`
-    return /[?*]|\[[^[\s]/.test(bare) ? `zsh expands ?, * and [; put them in quotes: ${line}` : []
+    const masked = maskedLines[index] ?? ""
+    if (comment.test(masked))
+      return [`zsh has no comments at its prompt; move this one into the text: ${line}`]
+    if (globCharacter.test(masked)) return [`zsh expands ?, * and [; put them in quotes: ${line}`]
+    return []
   })
 }
