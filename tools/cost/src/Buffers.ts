@@ -1,11 +1,14 @@
 /**
- * Counts the bytes of new buffers, which lie outside V8's heap and trigger its full collections. Node has no
- * such total, so this wraps the functions that allocate them. It misses strings and the memory of SQLite.
+ * Counts the bytes of newly allocated buffers, from which `pnpm cost` tells how often a large value is
+ * copied. Buffers lie outside V8's heap, and allocating many triggers full garbage collections.
+ *
+ * Node keeps no such total, so this module wraps the built-in functions that allocate buffers. It misses
+ * strings and SQLite's own memory.
  */
 import * as Effect from "effect/Effect"
 import { Readable } from "node:stream"
 
-/** `Buffer` takes smaller ones from a pool, and they are not copies of a large value. */
+/** Smaller buffers are ignored: `Buffer` takes them from a pool, and they are not copies of a large value. */
 const minBytes = 1024
 
 let totalBytes = 0
@@ -13,30 +16,44 @@ let totalBytes = 0
 /** The bytes that were allocated while `count` was in effect. */
 export const readTotalBytes = (): number => totalBytes
 
-/** Finds the new buffer among the result and the first argument of a call. */
-type Select = (result: unknown, argument: unknown) => unknown
+/**
+ * Picks the new buffer from the result and the first argument of a call, or returns `undefined` if there is
+ * none.
+ */
+type FindBuffer = (result: unknown, firstArgument: unknown) => unknown
 
-const unlessView: Select = (result, argument) => (argument instanceof ArrayBuffer ? undefined : result)
+/**
+ * A call such as `new Uint8Array(arrayBuffer)` allocates nothing: it returns a view of the existing memory.
+ */
+const resultUnlessView: FindBuffer = (result, firstArgument) =>
+  firstArgument instanceof ArrayBuffer ? undefined : result
 
-const allocators: ReadonlyArray<readonly [owner: object, names: ReadonlyArray<string>, select: Select]> = [
-  [Object.getPrototypeOf(Uint8Array.prototype) as object, ["slice"], unlessView],
-  [ArrayBuffer.prototype, ["slice"], unlessView],
-  [TextEncoder.prototype, ["encode"], unlessView],
-  [Buffer, ["alloc", "allocUnsafe", "allocUnsafeSlow", "concat", "copyBytesFrom", "from"], unlessView],
-  [globalThis, ["Uint8Array", "ArrayBuffer"], unlessView],
-  // Native code allocates the chunks that a socket reads.
+/**
+ * The functions to wrap. Each row has an object, the names of its functions, and where their new buffer is.
+ */
+const allocators: ReadonlyArray<
+  readonly [owner: object, names: ReadonlyArray<string>, findBuffer: FindBuffer]
+> = [
+  // The prototype that all typed arrays share.
+  [Object.getPrototypeOf(Uint8Array.prototype) as object, ["slice"], resultUnlessView],
+  [ArrayBuffer.prototype, ["slice"], resultUnlessView],
+  [TextEncoder.prototype, ["encode"], resultUnlessView],
+  [Buffer, ["alloc", "allocUnsafe", "allocUnsafeSlow", "concat", "copyBytesFrom", "from"], resultUnlessView],
+  [globalThis, ["Uint8Array", "ArrayBuffer"], resultUnlessView],
+  // Native code allocates the chunks that a socket reads, so they are counted when they enter its stream.
   [Readable.prototype, ["push"], (_, chunk) => chunk]
 ]
 
-const wrap = (real: () => unknown, select: Select) => {
-  const run = <A>(allocate: () => A, argument: unknown): A => {
-    const before = totalBytes
+/** Returns a stand-in for the function or constructor `real`, which adds each new buffer to `totalBytes`. */
+const withCounting = (real: () => unknown, findBuffer: FindBuffer) => {
+  const run = <A>(allocate: () => A, firstArgument: unknown): A => {
+    const totalBefore = totalBytes
     const result = allocate()
-    const buffer = select(result, argument)
+    const buffer = findBuffer(result, firstArgument)
     // One allocator may have called another, which has counted this result already.
-    const isCounted = buffer === result && totalBytes > before
+    const isAlreadyCounted = buffer === result && totalBytes > totalBefore
     const bytes = ArrayBuffer.isView(buffer) || buffer instanceof ArrayBuffer ? buffer.byteLength : 0
-    if (!isCounted && bytes >= minBytes) totalBytes += bytes
+    if (!isAlreadyCounted && bytes >= minBytes) totalBytes += bytes
     return result
   }
   return new Proxy(real, {
@@ -45,13 +62,13 @@ const wrap = (real: () => unknown, select: Select) => {
   })
 }
 
-/** Counts until the scope closes. */
+/** Wraps the allocating functions of the whole process, and restores them when the scope closes. */
 export const count = Effect.gen(function* () {
-  for (const [owner, names, select] of allocators) {
+  for (const [owner, names, findBuffer] of allocators) {
     for (const name of names) {
       const real = Reflect.get(owner, name) as () => unknown
       yield* Effect.acquireRelease(
-        Effect.sync(() => Reflect.set(owner, name, wrap(real, select))),
+        Effect.sync(() => Reflect.set(owner, name, withCounting(real, findBuffer))),
         () => Effect.sync(() => Reflect.set(owner, name, real))
       )
     }

@@ -1,6 +1,12 @@
 /**
- * The workloads. To add one, add a line to `cases`, with a new `Subject` for another machine or protocol, and
- * record again.
+ * The workloads that `pnpm cost` measures.
+ *
+ * - A _subject_ is a kind of node together with its client, such as the key-value store through etcd's API.
+ * - A _case_ repeats one operation on a subject, with a fixed number of concurrent callers. Each case has its
+ *   own cluster and its own column in the baseline.
+ *
+ * To add a case, add a line to `cases` at the end of this file, and run `pnpm cost --record`. Another state
+ * machine or protocol also needs a new subject.
  */
 import * as Caller from "@effect-raft/core/Caller"
 import * as OnDiskRaft from "@effect-raft/core/OnDiskRaft"
@@ -18,36 +24,50 @@ import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
-import type { StartNode } from "./Cluster.ts"
+import { leaderId, type StartNode } from "./Cluster.ts"
 import { CostError } from "./CostError.ts"
 import * as EtcdCalls from "./EtcdCalls.ts"
 
-/** Makes the operation with this sequence number. */
+/** Performs one operation. `sequence` numbers the operations of a case from 0, across all of its callers. */
 export type Operation = (sequence: number) => Effect.Effect<unknown, Error>
 
+/** The operations of a case, bound to one client. */
 export interface Connection {
+  /**
+   * Runs before the measurement. It is the same as `call`, except that a case which reads writes its keys
+   * here.
+   */
   readonly warmUp: Operation
+  /** The operation that is measured. */
   readonly call: Operation
 }
 
 export interface Case {
   readonly name: string
+  /** How many operations are in flight at once. */
   readonly callers: number
+  /** How many clients the callers share. */
   readonly connections: number
-  /** It fails with more calls than this multiple of an earlier case. */
+  /**
+   * The check fails if this case takes more than `times` as many JavaScript calls as the earlier case named
+   * `of`.
+   */
   readonly atMost?: { readonly times: number; readonly of: string }
-  /** The size of a large value. With it, the case counts the copies of that value instead of calls. */
+  /**
+   * The size of the value, in a case that writes large ones. Such a case counts the copies of that value
+   * instead of calls.
+   */
   readonly largeBytes?: number
   readonly startNode: StartNode
   readonly connect: (endpoints: ReadonlyArray<string>) => Effect.Effect<Connection, Error, Scope.Scope>
 }
 
-/** A kind of node, and its client. */
 interface Subject<Client> {
   readonly startNode: StartNode
   readonly connect: (endpoints: ReadonlyArray<string>) => Effect.Effect<Client, Error, Scope.Scope>
 }
 
+/** An `Operation` that is not yet bound to a client. */
 type Call<Client> = (client: Client, sequence: number) => Effect.Effect<unknown, Error>
 
 const makeCase = <Client>(
@@ -67,22 +87,30 @@ const makeCase = <Client>(
     }))
 })
 
-/** Builds a layer that shares nothing with other nodes and clients, as in a process of its own. */
-const build = <Id, Service, E>(key: Context.Key<Id, Service>, layer: Layer.Layer<NoInfer<Id>, E>) =>
+/**
+ * Builds `layer` and returns its service `key`. The layer is fresh, so it shares nothing with other nodes and
+ * clients, as if it ran in a process of its own.
+ */
+const buildService = <Id, Service, E>(key: Context.Key<Id, Service>, layer: Layer.Layer<NoInfer<Id>, E>) =>
   Effect.map(Layer.build(Layer.fresh(layer)), Context.get(key))
 
-/** Long enough that a client on a busy machine does not change its node. */
+/**
+ * A client that gets no reply for this long asks another node who leads. A busy host must not trigger that.
+ */
 const stallTimeout = "10 minutes"
 
+/** Cycles through 1,000 keys, which all have the same length: "key-1000" to "key-1999". */
 const toKey = (sequence: number) => `key-${1000 + (sequence % 1000)}`
+
+/** The size of an ordinary value. */
 const valueBytes = 256
 
-// The key-value store
+// The key-value store, through the native client
 
 const store: Subject<Kv["Service"]> = {
-  startNode: (options) => build(RaftNode, NodeRaft.layer(KvMachine, options)),
+  startNode: (options) => buildService(RaftNode, NodeRaft.layer(KvMachine, options)),
   connect: (endpoints) =>
-    build(
+    buildService(
       Kv,
       Layer.provide(
         Kv.layer,
@@ -95,11 +123,11 @@ const value = new Uint8Array(valueBytes)
 const put: Call<Kv["Service"]> = (kv, sequence) => kv.put(toKey(sequence), value)
 const get: Call<Kv["Service"]> = (kv, sequence) => kv.get(toKey(sequence))
 
-// The store through etcd's API, at the leader
+// The key-value store, through etcd's API at the leader
 
 const etcd: Subject<EtcdCalls.Client> = {
   startNode: ({ clients, ...options }) =>
-    build(
+    buildService(
       RaftNode,
       EtcdServer.layer({ listen: clients }).pipe(
         Layer.provide(Kv.layer),
@@ -114,7 +142,8 @@ const etcdPut: Call<EtcdCalls.Client> = (call, sequence) =>
 const etcdGet: Call<EtcdCalls.Client> = (call, sequence) =>
   call("Range", { key: Buffer.from(toKey(sequence)) })
 
-// A user's machine with Schema, and exactly-once commands
+// An application's in-memory state machine, with exactly-once commands. `Increment` has a tiny payload, and
+// `Order` a nested one that gives its Schema more to do.
 
 class Shop extends StateMachine.Service<Shop>()("cost/Shop", {
   state: Schema.Int,
@@ -138,18 +167,20 @@ class Shop extends StateMachine.Service<Shop>()("cost/Shop", {
 }) {}
 
 const shop: Subject<Shop["Service"]> = {
-  startNode: (options) => build(RaftNode, NodeRaft.layer(Shop, options)),
-  connect: (endpoints) => build(Shop, NodeRaft.layerClient(Shop, { endpoints, stallTimeout }))
+  startNode: (options) => buildService(RaftNode, NodeRaft.layer(Shop, options)),
+  connect: (endpoints) => buildService(Shop, NodeRaft.layerClient(Shop, { endpoints, stallTimeout }))
 }
 
-const lines = [1, 2, 3].map((count) => ({ sku: `A-100${count}`, count }))
+const orderLines = [1, 2, 3].map((count) => ({ sku: `A-100${count}`, count }))
 const increment: Call<Shop["Service"]> = (client) => client.Increment({ by: 2 })
 const order: Call<Shop["Service"]> = (client, sequence) =>
-  client.Order({ customer: toKey(sequence), note: "leave it at the door, please", lines })
+  client.Order({ customer: toKey(sequence), note: "leave it at the door, please", lines: orderLines })
 
-// A user's machine in SQLite. Its WAL stays below the size for a checkpoint, which another thread would make.
+// An application's state machine in SQLite. The cases write so little that its write-ahead log never needs a
+// checkpoint, which would run on another thread.
 
-let queryRuns = 0
+/** How often the query `Has` has run since `watchedPairs` finished subscribing to it. */
+let liveQueryRuns = 0
 
 class Pairs extends SqlMachine.Service<Pairs>()("cost/Pairs", {
   migrations: ["CREATE TABLE pairs (key TEXT PRIMARY KEY, value TEXT NOT NULL) WITHOUT ROWID"],
@@ -173,7 +204,7 @@ class Pairs extends SqlMachine.Service<Pairs>()("cost/Pairs", {
       payload: { key: Schema.String },
       success: Schema.Boolean,
       read: (sql, { key }) => {
-        queryRuns += 1
+        liveQueryRuns += 1
         return sql.get`SELECT 1 FROM pairs WHERE key = ${key}` !== undefined
       }
     }
@@ -181,30 +212,37 @@ class Pairs extends SqlMachine.Service<Pairs>()("cost/Pairs", {
 }) {}
 
 const pairs: Subject<Pairs["Service"]> = {
-  startNode: (options) => build(RaftNode, NodeRaft.layer(Pairs, options)),
-  connect: (endpoints) => build(Pairs, NodeRaft.layerClient(Pairs, { endpoints, stallTimeout }))
+  startNode: (options) => buildService(RaftNode, NodeRaft.layer(Pairs, options)),
+  connect: (endpoints) => buildService(Pairs, NodeRaft.layerClient(Pairs, { endpoints, stallTimeout }))
 }
 
 const text = "x".repeat(valueBytes)
 const putRow: Call<Pairs["Service"]> = (client, sequence) => client.Put({ key: toKey(sequence), value: text })
 const getRow: Call<Pairs["Service"]> = (client, sequence) => client.Get({ key: toKey(sequence) })
 
-// The same writes as a page makes them: for a web user, and with an idempotency key in a slot
+// The same SQL writes as a web page makes them: on behalf of a web user, and with an idempotency key in a
+// slot. A slot is a key that the page reuses for one command after another, each with a higher number.
 
-const users = Array.from({ length: 64 }, (_, at) => Caller.web(`user-${at}`))
+/** One user for each of the 64 callers, so that no slot has two commands in flight. */
+const users = Array.from({ length: 64 }, (_, index) => Caller.web(`user-${index}`))
+/** The name of each user's only slot. It is as long as a UUID. */
 const slot = "0".repeat(36)
-let keyCount = 0
+/** The number of the latest command. All users share it, because a slot's numbers only have to rise. */
+let commandNumber = 0
 
-const putRowOnce: Call<Pairs["Service"]> = (client, sequence) =>
-  client
-    .Put({ key: toKey(sequence), value: text }, { idempotencyKey: `${slot}\t${++keyCount}` })
+const putRowWithKey: Call<Pairs["Service"]> = (client, sequence) => {
+  commandNumber += 1
+  return client
+    .Put({ key: toKey(sequence), value: text }, { idempotencyKey: `${slot}\t${commandNumber}` })
     .pipe(Effect.provideService(Caller.Current, users[sequence % users.length]))
+}
 
-// The same writes, while the leader has live queries for other keys of the table
+// The same SQL writes, while the leader has live queries for other keys of the table
 
-const subscribe = Effect.fnUntraced(function* (local: Pairs["Service"], key: string) {
+/** Starts a live query for `key`, which runs until the scope closes, and waits for its first result. */
+const subscribe = Effect.fnUntraced(function* (leader: Pairs["Service"], key: string) {
   const answered = yield* Deferred.make<void, Error>()
-  yield* local.Has.changes({ key }).pipe(
+  yield* leader.Has.changes({ key }).pipe(
     Stream.runForEach(() => Deferred.succeed(answered, undefined)),
     Deferred.into(answered),
     Effect.forkScoped
@@ -212,31 +250,36 @@ const subscribe = Effect.fnUntraced(function* (local: Pairs["Service"], key: str
   yield* Deferred.await(answered)
 })
 
-const watchedPairs = (count: number): Subject<Pairs["Service"]> => {
+/**
+ * Like `pairs`, but connecting first starts this many live queries in the leader, for keys that no case
+ * writes.
+ */
+const watchedPairs = (liveQueries: number): Subject<Pairs["Service"]> => {
   let leader: Pairs["Service"]
   return {
     startNode: Effect.fnUntraced(function* (options) {
       const context = yield* Layer.build(Layer.fresh(NodeRaft.layer(Pairs, options)))
-      if (options.nodeId === "n1") leader = Context.get(context, Pairs)
+      if (options.nodeId === leaderId) leader = Context.get(context, Pairs)
       return Context.get(context, RaftNode)
     }),
     connect: Effect.fnUntraced(function* (endpoints) {
-      const keys = Array.from({ length: count }, (_, at) => `other-${at}`)
+      const keys = Array.from({ length: liveQueries }, (_, index) => `other-${index}`)
       yield* Effect.forEach(keys, (key) => subscribe(leader, key), { concurrency: 100 })
-      queryRuns = 0
+      liveQueryRuns = 0
       return yield* pairs.connect(endpoints)
     })
   }
 }
 
+/** Like `putRow`, but fails if an earlier write has made a live query run again. */
 const putUnwatchedRow: Call<Pairs["Service"]> = (client, sequence) =>
-  queryRuns === 0
+  liveQueryRuns === 0
     ? putRow(client, sequence)
     : Effect.fail(
-        new CostError({ message: `a write has run ${queryRuns} live queries that it does not concern` })
+        new CostError({ message: `a write has run ${liveQueryRuns} live queries that it does not concern` })
       )
 
-// A storage engine of the user's own, which does nothing, and `propose` in the leader's process
+// The cost of Raft alone: `propose` is called directly on the leader, and the storage engine does nothing
 
 const noResult = new Uint8Array(0)
 const idleEngine = Layer.sync(OnDiskRaft.OnDiskStateMachine, () => ({
@@ -248,15 +291,19 @@ const idleEngine = Layer.sync(OnDiskRaft.OnDiskStateMachine, () => ({
   install: Stream.runDrain
 }))
 
-const engine = (): Subject<OnDiskRaft.OnDiskRaft["Service"]> => {
+/**
+ * This subject has no remote client. Its nodes don't listen for one, and `connect` returns the leader's own
+ * service.
+ */
+const bareRaft = (): Subject<OnDiskRaft.OnDiskRaft["Service"]> => {
   let leader: OnDiskRaft.OnDiskRaft["Service"]
   return {
     startNode: Effect.fnUntraced(function* ({ clients: _, ...options }) {
-      const raft = yield* build(
+      const raft = yield* buildService(
         OnDiskRaft.OnDiskRaft,
         Layer.provide(NodeRaft.layerOnDisk(options), idleEngine)
       )
-      if (options.nodeId === "n1") leader = raft
+      if (options.nodeId === leaderId) leader = raft
       return raft
     }),
     connect: () => Effect.sync(() => leader)
@@ -265,22 +312,29 @@ const engine = (): Subject<OnDiskRaft.OnDiskRaft["Service"]> => {
 
 const propose: Call<OnDiskRaft.OnDiskRaft["Service"]> = (raft) => raft.propose(value)
 
-// Large values. With one caller, each message arrives in one chunk, whatever the size of TCP's window.
+// Large values. These cases have one caller, so that each message arrives in one chunk, whatever the size of
+// TCP's window. Joining several chunks would take one more copy.
 
 const largeBytes = 32 * 1024
 const largeValue = new Uint8Array(largeBytes)
 const largeText = "x".repeat(largeBytes)
 
-/** There are few keys, so that each counted write replaces a value. */
+/** So few that the warm-up writes all of them, and each measured write replaces a value. */
+const largeKeyCount = 10
+
 const makeLargeCase = <Client>(
   name: string,
   subject: Subject<Client>,
   write: (client: Client, key: string) => Effect.Effect<unknown, Error>
 ): Case => ({
-  ...makeCase(name, subject, (client, sequence) => write(client, toKey(sequence % 10))),
+  ...makeCase(name, subject, (client, sequence) => write(client, toKey(sequence % largeKeyCount))),
   largeBytes
 })
 
+/**
+ * The number in a name is the number of callers, with three exceptions: "64x64" is callers and connections,
+ * "live-" is followed by the number of live queries, and "32k" is the size of the value.
+ */
 export const cases: ReadonlyArray<Case> = [
   makeCase("put-1", store, put),
   makeCase("put-64", store, put, { callers: 64 }),
@@ -291,18 +345,21 @@ export const cases: ReadonlyArray<Case> = [
   makeCase("order-64", shop, order, { callers: 64 }),
   makeCase("sqlite-1", pairs, putRow),
   makeCase("sqlite-64", pairs, putRow, { callers: 64 }),
-  makeCase("sqlite-keyed-64", pairs, putRowOnce, { callers: 64 }),
+  makeCase("sqlite-keyed-64", pairs, putRowWithKey, { callers: 64 }),
   makeCase("sqlite-get-64", pairs, getRow, { callers: 64, warmUp: putRow }),
   makeCase("live-1", watchedPairs(1), putUnwatchedRow),
+  // A write must not pay for live queries that it does not concern.
   { ...makeCase("live-1000", watchedPairs(1000), putUnwatchedRow), atMost: { times: 1.05, of: "live-1" } },
-  makeCase("propose-1", engine(), propose),
-  makeCase("propose-64", engine(), propose, { callers: 64 }),
+  makeCase("propose-1", bareRaft(), propose),
+  makeCase("propose-64", bareRaft(), propose, { callers: 64 }),
   makeCase("etcd-put-64", etcd, etcdPut, { callers: 64 }),
   makeCase("etcd-get-64", etcd, etcdGet, { callers: 64, warmUp: etcdPut }),
   makeLargeCase("put-32k", store, (kv, key) => kv.put(key, largeValue)),
   makeLargeCase("etcd-put-32k", etcd, (call, key) =>
     call("Put", { key: Buffer.from(key), value: largeValue })
   ),
-  makeLargeCase("order-32k", shop, (client, customer) => client.Order({ customer, note: largeText, lines })),
+  makeLargeCase("order-32k", shop, (client, customer) =>
+    client.Order({ customer, note: largeText, lines: orderLines })
+  ),
   makeLargeCase("sqlite-32k", pairs, (client, key) => client.Put({ key, value: largeText }))
 ]

@@ -1,4 +1,10 @@
-/** `pnpm cost`: counts the work per operation, and compares it with the baseline. */
+/**
+ * The command `pnpm cost`. It runs each case (a workload of `Cases.ts`), prints the work per operation, and
+ * compares it with `tools/cost/baseline.tsv`. With `--record`, it writes that file instead.
+ *
+ * It counts work, such as function calls and fsyncs, because times on a shared host are too noisy to show
+ * which commit made an operation slower. See "The cost check" in `docs/PERFORMANCE.md`.
+ */
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as NodeServices from "@effect/platform-node/NodeServices"
 import * as Command from "effect/cli/Command"
@@ -18,6 +24,7 @@ import * as Time from "./Time.ts"
 
 const baselinePath = join(import.meta.dirname, "../baseline.tsv")
 const effectPackage = createRequire(import.meta.url)("effect/package.json") as { readonly version: string }
+/** The counts include the calls within Node and Effect, so a baseline is valid only for these versions. */
 const versions = `Node ${process.versions.node}, Effect ${effectPackage.version}`
 
 const flags = {
@@ -42,24 +49,30 @@ const flags = {
 const command = Command.make(
   "cost",
   flags,
-  Effect.fnUntraced(function* ({ files, functions, only, record }) {
+  Effect.fnUntraced(function* ({ files: fileLimit, functions: functionLimit, only, record }) {
     if (record && only.length > 0)
       return yield* new CostError({ message: "--record writes all cases, so leave out --only." })
+
     yield* Time.install
     yield* printRow("per operation", [...Counts.counters, "bytes"])
     const measured = new Map<string, Counts.Counts>()
-    for (const workload of cases.filter(({ name }) => only.length === 0 || only.includes(name))) {
+    const selected = cases.filter(({ name }) => only.length === 0 || only.includes(name))
+    for (const workload of selected) {
       const window = yield* measure(workload)
       const { largeBytes } = workload
       const counts =
         largeBytes === undefined ? Counts.fromWindow(window) : Counts.countCopies(window, largeBytes)
       measured.set(workload.name, counts)
-      const bytes = Counts.round(window.allocatedBytes / window.operations)
-      yield* printRow(workload.name, [...Counts.counters.map((counter) => counts.get(counter) ?? "-"), bytes])
-      yield* printFiles(counts, files)
-      yield* printFunctions(window, functions)
+      const heapBytes = Counts.round(window.allocatedBytes / window.operations)
+      yield* printRow(workload.name, [
+        ...Counts.counters.map((counter) => counts.get(counter) ?? "-"),
+        heapBytes
+      ])
+      yield* printFiles(counts, fileLimit)
+      yield* printFunctions(window, functionLimit)
       yield* checkRatio(workload, measured)
     }
+
     const current = { versions, cases: measured }
     yield* record ? writeBaseline(current) : checkAgainstBaseline(current)
   })
@@ -72,26 +85,36 @@ const command = Command.make(
   )
 )
 
-/** Also before a recording, so that no baseline can permit it. `--only` may have left out the other case. */
+/**
+ * Enforces a case's `atMost`, which limits its calls relative to another case of the same run. It also
+ * applies with `--record`, so recording a new baseline cannot make a bad ratio pass.
+ */
 const checkRatio = Effect.fnUntraced(function* (
   { atMost, name }: Case,
   measured: ReadonlyMap<string, Counts.Counts>
 ) {
-  if (atMost === undefined || !measured.has(atMost.of)) return
-  const ratio = measured.get(name)!.get("calls")! / measured.get(atMost.of)!.get("calls")!
+  if (atMost === undefined) return
+  // `--only` may have left out the other case.
+  if (!measured.has(atMost.of)) return
+  const callsOf = (caseName: string) => measured.get(caseName)!.get("calls")!
+  const ratio = callsOf(name) / callsOf(atMost.of)
   if (ratio > atMost.times)
     return yield* new CostError({
       message: `${name} takes ${ratio.toFixed(2)} times the calls of ${atMost.of}; expected at most ${atMost.times}. Compare them with --functions.`
     })
 })
 
+/**
+ * Writes the baseline, unless a counter is zero in all cases. Counters find functions of Node and Effect by
+ * name, so after a rename there, the counter would stay at zero and never fail the check again.
+ */
 const writeBaseline = Effect.fnUntraced(function* (current: Baseline.Baseline) {
-  const unseen = Counts.counters.find((counter) =>
+  const deadCounter = Counts.counters.find((counter) =>
     [...current.cases.values()].every((counts) => !counts.get(counter))
   )
-  if (unseen !== undefined) {
+  if (deadCounter !== undefined) {
     return yield* new CostError({
-      message: `No case has any ${unseen}. If Node or Effect has renamed the function, update tools/cost/src/Counts.ts.`
+      message: `No case has any ${deadCounter}. If Node or Effect has renamed the function, update tools/cost/src/Counts.ts.`
     })
   }
   const fs = yield* FileSystem.FileSystem
@@ -115,8 +138,11 @@ const checkAgainstBaseline = Effect.fnUntraced(function* (current: Baseline.Base
 const printRow = (title: string, cells: ReadonlyArray<string | number>) =>
   Console.log(title.padEnd(14) + cells.map((cell) => String(cell).padStart(9)).join(""))
 
-const printCalls = (calls: number, place: string) => Console.log(`${calls.toFixed(2).padStart(23)}  ${place}`)
+/** The number ends under the column `calls` of `printRow`: 14 + 9 characters from the left. */
+const printCalls = (calls: number, location: string) =>
+  Console.log(`${calls.toFixed(2).padStart(23)}  ${location}`)
 
+/** Prints the `limit` files with the most calls per operation. */
 const printFiles = (counts: Counts.Counts, limit: number) =>
   Effect.forEach(
     Counts.listFiles(counts.keys())
@@ -126,18 +152,22 @@ const printFiles = (counts: Counts.Counts, limit: number) =>
     ({ calls, file }) => printCalls(calls, file)
   )
 
+/**
+ * Prints the `limit` functions with the most calls per operation, each with its line if its module is a file.
+ */
 const printFunctions = Effect.fnUntraced(function* ({ functions, operations }: Window, limit: number) {
   const fs = yield* FileSystem.FileSystem
   const top = functions.toSorted((a, b) => b.calls - a.calls).filter((_, rank) => rank < limit)
   for (const { calls, name, offset, url } of top) {
-    // Node replaces types with spaces, so an offset is also valid in the TypeScript source.
+    // Node strips types by replacing them with spaces, so an offset in the running code is also valid in the
+    // TypeScript source.
     const source = url.startsWith("file:") ? yield* fs.readFileString(fileURLToPath(url)) : undefined
     const line = source === undefined ? "" : `:${source.slice(0, offset).split("\n").length}`
     yield* printCalls(calls / operations, `${Counts.toFileName(url)}${line} ${name}`)
   }
 })
 
-/** Runs the command with these arguments, those after the command's name. */
+/** Runs the command. `args` are the arguments that follow the script's name. */
 export const main = (args: ReadonlyArray<string>): void =>
   Command.runWith(command, { version: "0.0.0" })(args).pipe(
     Effect.provide(NodeServices.layer),

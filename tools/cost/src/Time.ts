@@ -1,31 +1,48 @@
 /**
- * Stops the clocks and timers of this process. Otherwise time slices, heartbeats and the fsync policy would
- * react to a busy machine, and the counts with them. It replaces globals and not Effect's `Clock`, because
- * the calls of the real `Clock` are part of the cost.
+ * Stops the clocks and timers of this process while `pnpm cost` measures. Time slices, heartbeats and the
+ * fsync policy all depend on the time, so otherwise the counts would depend on how busy the host is.
+ *
+ * It replaces globals, and not Effect's `Clock`, because the calls of the real `Clock` are part of the cost.
+ *
+ * A Node timer cannot be paused. So when the time stops, each pending timer is _held_: it is replaced by one
+ * with a delay so long that it never fires. When the time resumes, the timer starts over with its full
+ * delay.
  */
 import * as Effect from "effect/Effect"
 
+/** The original functions, saved before `install` replaces them. */
 const real = { setTimeout, clearTimeout, nanos: process.hrtime.bigint.bind(process.hrtime), millis: Date.now }
 
+/** A timer that was requested through the replaced `setTimeout`. */
 interface Timer {
   readonly fire: () => void
+  /** The delay that was requested. */
   readonly millis: number | undefined
+  /** The Node timer that currently stands for it. It is replaced whenever the time stops or resumes. */
   armed: NodeJS.Timeout
 }
 
-/** The timers that have neither fired nor been cleared, by the handle that their owner has. */
+/**
+ * The timers that have neither fired nor been cleared. The key is the handle that `setTimeout` returned,
+ * which is the first Node timer that was armed for it.
+ */
 const pending = new Map<unknown, Timer>()
+
+/** What the clocks show while they are stopped. It is `undefined` while they run. */
 let stoppedAt: { readonly nanos: bigint; readonly millis: number } | undefined
 
 /**
- * One delay for all held timers keeps them in one of Node's lists. Sorting several lists depends on the real
- * time.
+ * The delay of a held timer, which is the longest that Node accepts. All held timers have the same delay,
+ * because Node keeps a list of timers for each delay, and the work of sorting several lists depends on the
+ * real time.
  */
 const heldMillis = 2 ** 31 - 1
 
+/** Starts a Node timer, which is held if the time is stopped. */
 const arm = (fire: () => void, millis: number | undefined) =>
   real.setTimeout(fire, stoppedAt === undefined ? millis : heldMillis)
 
+/** Stops the clocks at `time`, or resumes them if it is `undefined`, and arms each pending timer anew. */
 const setStoppedAt = (time: typeof stoppedAt): void => {
   stoppedAt = time
   for (const timer of pending.values()) {
@@ -38,9 +55,10 @@ const setStoppedAt = (time: typeof stoppedAt): void => {
 
 /** Replaces the globals for the rest of the process. Run it before the first node starts. */
 export const install: Effect.Effect<void> = Effect.sync(() => {
-  // Every fsync seems fast, also in the warm-up, so none moves to the thread pool, whose order varies.
+  // The log times its fsyncs with this clock, and moves slow ones to the thread pool, where they end in a
+  // varying order. So this clock is always stopped, even in the warm-up, and every fsync seems fast.
   performance.now = () => 0
-  // Like the real clock, the stopped one allocates its result.
+  // Adding zero makes the stopped clock allocate its result, as the real one does.
   process.hrtime.bigint = () => (stoppedAt === undefined ? real.nanos() : stoppedAt.nanos + BigInt(0))
   Date.now = () => stoppedAt?.millis ?? real.millis()
   Object.assign(globalThis, {

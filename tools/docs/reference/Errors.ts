@@ -1,6 +1,13 @@
 /**
- * The reasons of `RaftError` and `KvError`. The advice is written here; the compiler demands one for each
- * reason.
+ * Generates the tables and lists of `docs/reference/errors.md`, which describe the reasons of `RaftError` and
+ * `KvError`. `main.ts` puts them into the page.
+ *
+ * Most reasons stand for one situation. A _group_ is a reason that stands for several, and its `cause` says
+ * which one it is: the group `Denied` has the causes `AccessDenied` and `Forbidden`.
+ *
+ * In the tables, a reason's meaning comes from its docstring, and its `outcome` and `isRetryable` from its
+ * class. Only the advice on what to do is written here. Its types require an entry for each reason, so this
+ * file does not compile until a new reason has one.
  */
 import { readdirSync } from "node:fs"
 import * as path from "node:path"
@@ -9,9 +16,12 @@ import type { InvalidInput, KvErrorReason } from "../../../packages/kv/src/KvErr
 import { packages, read, summaryOf } from "./Source.ts"
 import { code, table } from "./Table.ts"
 
+/** What the user should do about each of these reasons, by its tag. */
 type Advice<Reason extends { readonly _tag: string }> = Record<Reason["_tag"], string>
+
 type Group = Extract<RaftError.RaftErrorReason, { readonly cause: RaftError.SpecificReason }>
 
+/** For the reasons with which a state machine's methods fail. */
 const methodAdvice: Advice<RaftError.RaftErrorReason> = {
   NotLeader: "Retry at the leader.",
   NoLeader: "Check the quorum; retry. With `isRemoved`, call another node.",
@@ -36,6 +46,7 @@ const methodAdvice: Advice<RaftError.RaftErrorReason> = {
   AlreadyAcknowledged: "Fix the client."
 }
 
+/** For the causes of each group. */
 const causeAdvice: { readonly [G in Group as G["_tag"]]: Advice<G["cause"]> } = {
   InvalidInput: {
     InvalidArgument: "Fix the caller.",
@@ -66,94 +77,128 @@ const causeAdvice: { readonly [G in Group as G["_tag"]]: Advice<G["cause"]> } = 
   }
 }
 
+/** For the reasons that only `changeMembership`, `transferLeadership` or `committed` fails with. */
 const otherAdvice: Advice<Exclude<RaftError.AnyReason, RaftError.RaftErrorReason>> = {
   MembershipRejected: "`message` says why, and `rejection._tag` names the case.",
   TransferFailed: "Check the status; retry.",
   Compacted: "Read the current state."
 }
 
-const fix = "Fix the request"
-const split = "Split the request"
+// The key-value store's reasons are listed under their advice, so reasons with the same advice share its
+// text.
+const fixRequest = "Fix the request"
+const splitRequest = "Split the request"
 const reread = "Read the current state, then decide"
 const freeSpace = "Delete keys or revoke leases"
-const regrant = "Stop the work that needs the lease, and get a new one"
-const later = "Retry later"
+const getNewLease = "Stop the work that needs the lease, and get a new one"
+const retryLater = "Retry later"
 
+/** For the reasons that the key-value store adds to those of `RaftError`. */
 const kvAdvice: Advice<Exclude<KvErrorReason, RaftError.RaftErrorReason | InvalidInput>> = {
-  LockBusy: later,
+  LockBusy: retryLater,
   ConditionFailed: reread,
   Compacted: reread,
   FutureRevision: reread,
   KeyNotFound: reread,
   LeaseExists: reread,
-  LeaseLost: regrant,
-  LeaseNotFound: regrant,
+  LeaseLost: getNewLease,
+  LeaseNotFound: getNewLease,
   LeaseFull: freeSpace,
   TooManyLeases: freeSpace,
-  RangeTooLarge: split,
-  ResultTooLarge: split,
-  SchemaMismatch: fix
+  RangeTooLarge: splitRequest,
+  ResultTooLarge: splitRequest,
+  SchemaMismatch: fixRequest
 }
 
+/** For the causes that the key-value store adds to the group `InvalidInput`. */
 const kvCauseAdvice: Advice<Exclude<InvalidInput["cause"], RaftError.SpecificReason>> = {
-  InvalidKey: fix,
-  InvalidRevision: fix,
-  InvalidLimit: fix,
-  InvalidTtl: fix,
-  InvalidLeaseId: fix,
-  ValueTooLarge: split,
-  TooManyOperations: split,
-  DuplicateKey: fix
+  InvalidKey: fixRequest,
+  InvalidRevision: fixRequest,
+  InvalidLimit: fixRequest,
+  InvalidTtl: fixRequest,
+  InvalidLeaseId: fixRequest,
+  ValueTooLarge: splitRequest,
+  TooManyOperations: splitRequest,
+  DuplicateKey: fixRequest
 }
 
 const { Compacted, MembershipRejected, SpecificReason, TransferFailed } = RaftError
-const classes = [...SpecificReason.members, Compacted, MembershipRejected, TransferFailed]
 
-const causesOf = (tag: string): Record<string, string> | undefined => causeAdvice[tag as Group["_tag"]]
+/** The class of each cause, and of each reason of `RaftError` that is not a group. */
+const reasonClasses = [...SpecificReason.members, Compacted, MembershipRejected, TransferFailed]
+
+/** Returns the tags of a group's causes, or `undefined` if the reason is not a group. */
+const causesOf = (tag: string): ReadonlyArray<string> | undefined => {
+  const advice: Record<string, string> | undefined = causeAdvice[tag as Group["_tag"]]
+  return advice === undefined ? undefined : Object.keys(advice)
+}
 
 /**
- * Asks the real getter of the reason or of all its causes, with two values of each field on which its result
- * can depend.
+ * Returns a stand-in for a reason, on which the real getters of `outcome` and `isRetryable` can be called. It
+ * has the prototype of the reason's class, but skips the constructor, which would require valid values for
+ * all fields.
+ *
+ * The stand-in has the fields on which those getters depend in any class. `variant` chooses between two
+ * values for each field, which lead to different results. If a getter comes to depend on another field, add
+ * it here.
  */
-const describe = (tag: string, property: "outcome" | "isRetryable"): string => {
-  const values = Object.keys(causesOf(tag) ?? { [tag]: "" }).flatMap((name) =>
-    [false, true].map((flag) => {
-      const fields = {
-        hasBegun: flag,
-        isApplied: flag,
-        isRemoved: flag,
-        waitedMillis: Number(flag),
-        rejection: { _tag: flag ? "ChangeInFlight" : "NotAMember" },
-        ...(name === "SessionExpired" && { outcome: flag ? "unknown" : "none" })
-      }
-      const { prototype } = classes.find(({ identifier }) => identifier === name)!
-      return String((Object.setPrototypeOf(fields, prototype) as RaftError.AnyReason)[property])
-    })
-  )
+const makeSample = (tag: string, variant: boolean): RaftError.AnyReason => {
+  const fields = {
+    hasBegun: variant,
+    isApplied: variant,
+    isRemoved: variant,
+    waitedMillis: variant ? 1 : 0,
+    rejection: { _tag: variant ? "ChangeInFlight" : "NotAMember" },
+    // In this class, the outcome is itself a field. In any other, such a field would hide the getter.
+    ...(tag === "SessionExpired" && { outcome: variant ? "unknown" : "none" })
+  }
+  const { prototype } = reasonClasses.find(({ identifier }) => identifier === tag)!
+  return Object.setPrototypeOf(fields, prototype) as RaftError.AnyReason
+}
+
+/**
+ * Returns the value of `property` for this reason, or "either" if it depends on the reason's fields or, in a
+ * group, on the cause.
+ */
+const describeProperty = (tag: string, property: "outcome" | "isRetryable"): string => {
+  const specificTags = causesOf(tag) ?? [tag]
+  const samples = specificTags.flatMap((specificTag) => [
+    makeSample(specificTag, false),
+    makeSample(specificTag, true)
+  ])
+  const values = samples.map((sample) => String(sample[property]))
   return new Set(values).size === 1 ? values[0]! : "either"
 }
 
-const files = ["raft", "machines"]
-  .map((tier) => `core/src/internal/${tier}/errors`)
-  .flatMap((folder) => readdirSync(path.join(packages, folder)).map((name) => `${folder}/${name}`))
+/**
+ * The files that declare the reasons, relative to `packages`. The order of the folders matters to `findFile`.
+ */
+const errorFiles = ["core/src/internal/raft/errors", "core/src/internal/machines/errors"].flatMap((folder) =>
+  readdirSync(path.join(packages, folder)).map((name) => `${folder}/${name}`)
+)
 
-/** The last one, because `NodeStopped` has more causes above Raft than in it. */
+/**
+ * Returns the file that declares a reason. `NodeStopped` is declared in both folders. The last match is the
+ * one of the state machines, which has all the causes, whereas Raft's own has only some.
+ */
 const findFile = (tag: string): string =>
-  files.findLast((file) => new RegExp(`export (class|type) ${tag} `).test(read(file)))!
+  errorFiles.findLast((file) => new RegExp(`export (class|type) ${tag} `).test(read(file)))!
 
-const toTable = (heading: string, advice: Record<string, string>): string =>
+/** Returns a table with a row for each reason. A group's name links to the table of its causes. */
+const toTable = (heading: string, adviceByTag: Record<string, string>): string =>
   table(
     [heading, "outcome", "isRetryable", "meaning and what to do"],
-    Object.entries(advice).map(([tag, todo]) => [
+    Object.entries(adviceByTag).map(([tag, advice]) => [
       causesOf(tag) === undefined ? code(tag) : `[${code(tag)}](#${tag.toLowerCase()})`,
-      describe(tag, "outcome"),
-      describe(tag, "isRetryable"),
-      `${summaryOf(findFile(tag), tag)} **${todo}**`
+      describeProperty(tag, "outcome"),
+      describeProperty(tag, "isRetryable"),
+      `${summaryOf(findFile(tag), tag)} **${advice}**`
     ])
   )
 
 export const methodErrors = (): string => toTable("reason", methodAdvice)
 
+/** A heading and a table of causes for each group. */
 export const causes = (): string =>
   Object.entries(causeAdvice)
     .map(([group, advice]) => `#### ${group}\n\n${toTable("cause", advice)}`)
@@ -161,19 +206,24 @@ export const causes = (): string =>
 
 export const otherErrors = (): string => toTable("reason", otherAdvice)
 
-/** The list in the docstring of `Overloaded.kind`. */
-export const overloadKinds = (): string =>
-  read(findFile("Overloaded"))
-    .replaceAll(/\n *\* {3}/g, " ")
-    .match(/- `\w+`: .*/g)!
-    .join("\n")
+/** Copies the Markdown list from the docstring of `Overloaded.kind`, with each item on one line. */
+export const overloadKinds = (): string => {
+  // Where an item is wrapped, its next line starts with the comment's star and three spaces.
+  const unwrapped = read(findFile("Overloaded")).replaceAll(/\n *\* {3}/g, " ")
+  const items = unwrapped.match(/- `\w+`: .*/g)!
+  return items.join("\n")
+}
 
 export const kvErrors = (): string => toList(kvAdvice)
 
 export const kvCauses = (): string => toList(kvCauseAdvice)
 
-const toList = (byTag: Record<string, string>): string =>
-  Array.from(
-    Map.groupBy(Object.entries(byTag), ([, advice]) => advice),
-    ([advice, reasons]) => `- **${advice}:**\n  ${reasons.map(([tag]) => code(tag)).join(", ")}.`
-  ).join("\n")
+/** Returns a Markdown list with an item for each piece of advice, which names the reasons that it is for. */
+const toList = (adviceByTag: Record<string, string>): string => {
+  const tagsByAdvice = Map.groupBy(Object.keys(adviceByTag), (tag) => adviceByTag[tag]!)
+  const items = Array.from(
+    tagsByAdvice,
+    ([advice, tags]) => `- **${advice}:**\n  ${tags.map(code).join(", ")}.`
+  )
+  return items.join("\n")
+}
