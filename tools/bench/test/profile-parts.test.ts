@@ -1,4 +1,9 @@
-/** The profiler assigns time to parts by the paths of source files, which go stale when a file moves. */
+/**
+ * `pnpm run profile` divides CPU time into _parts_, such as "log" or "apply", by matching the paths of source
+ * files against patterns. If a file moves, its time silently goes to the wrong part. So this test checks, for
+ * a sample of files, that each still exists and gets its part. If one has moved, update both its path here
+ * and the patterns in `Parts.ts`.
+ */
 import { existsSync } from "node:fs"
 import { expect, it } from "vitest"
 import { partOf } from "../src/profile/Parts.ts"

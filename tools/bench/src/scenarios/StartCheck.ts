@@ -1,8 +1,14 @@
 /**
- * What the check at start adds to the restart of a follower with a large state, in an idle cluster of three.
+ * The scenario `pnpm bench start-check`: how much the start check adds to the restart of a follower with a
+ * large state, in an idle cluster of three. It is measured with a state in memory, and with one in SQLite.
  *
- * The check of the node's own log ends before the node has caught up, so a second restart omits it, with
- * `acceptHistory`. The comparison with the peers is the time between having caught up and being ready.
+ * In the _start check_, a node compares digests (hashes) of its state twice, and each part is measured in its
+ * own way:
+ *
+ * - Its "own log": after the replay, it compares with the digest that it recorded before it stopped. This
+ *   happens before the node has caught up, so it cannot be timed by itself. Instead, a second restart skips
+ *   it with the option `acceptHistory`, and the difference in CPU time is its cost.
+ * - Its "peers": it then compares with the other nodes. This is the time from having caught up to being ready.
  */
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as Duration from "effect/Duration"
@@ -31,36 +37,44 @@ export const startCheck: Scenario = {
   },
   run: (bench) =>
     Effect.forEach(
-      states.filter(({ what }) => what.includes(bench.only)),
-      (state) => Effect.scoped(measure(bench, state)),
+      stateKinds.filter(({ what }) => what.includes(bench.only)),
+      (kind) => Effect.scoped(measure(bench, kind)),
       { discard: true }
     ).pipe(Effect.mapError(({ message }) => new BenchFailed({ message })))
 }
 
 const rowsPerCommand = 200
 
-/** Calls `write` with the texts of each command. */
+/**
+ * Makes `rows` texts of `rowBytes` each, and passes them to `write` in batches of one command, two batches at
+ * a time. `firstRow` is the number of a batch's first row.
+ */
 const fillWith = <E>(
   rows: number,
   rowBytes: number,
-  write: (from: number, texts: Array<string>) => Effect.Effect<void, E>
-) =>
-  Effect.forEach(
-    Array.from({ length: rows / rowsPerCommand }, (_, at) => at * rowsPerCommand),
-    (from) =>
-      write(
-        from,
-        Array.from({ length: rowsPerCommand }, (_, row) => String(from + row).padEnd(rowBytes, "x"))
-      ),
-    { concurrency: 2, discard: true }
-  )
+  write: (firstRow: number, texts: Array<string>) => Effect.Effect<void, E>
+) => {
+  const firstRows = Array.from({ length: rows / rowsPerCommand }, (_, command) => command * rowsPerCommand)
+  const makeTexts = (firstRow: number) =>
+    Array.from({ length: rowsPerCommand }, (_, offset) => String(firstRow + offset).padEnd(rowBytes, "x"))
+  return Effect.forEach(firstRows, (firstRow) => write(firstRow, makeTexts(firstRow)), {
+    concurrency: 2,
+    discard: true
+  })
+}
 
-const states = [
+/** The size of the user's name in each entry of the `HashMap`. */
+const userBytes = 24
+/** With its other columns, a row in SQLite has about 1 kB. */
+const noteBytes = 980
+
+/** The states that are measured. `program` runs one node, and `fill` writes the state through a client. */
+const stateKinds = [
   {
     what: "entries in a HashMap",
     program: "../large/SeatsProcess.ts",
     fill: (rows: number, client: NodeRaft.ClientOptions) =>
-      Seats.use((seats) => fillWith(rows, 24, (from, users) => seats.Reserve({ from, users }))).pipe(
+      Seats.use((seats) => fillWith(rows, userBytes, (from, users) => seats.Reserve({ from, users }))).pipe(
         Effect.provide(NodeRaft.layerClient(Seats, client))
       )
   },
@@ -69,12 +83,15 @@ const states = [
     program: "../sqlite/LedgerProcess.ts",
     fill: (rows: number, client: NodeRaft.ClientOptions) =>
       Ledger.use((ledger) =>
-        fillWith(rows, 980, (account, notes) => ledger.Record({ name: "", account, notes }))
+        fillWith(rows, noteBytes, (firstRow, notes) => ledger.Record({ name: "", account: firstRow, notes }))
       ).pipe(Effect.provide(NodeRaft.layerClient(Ledger, client)))
   }
 ]
 
-/** Returns the figures of the probe, with the times of the start. */
+/**
+ * Asks a node's process for its figures until it is ready. They then include the age and the CPU time of the
+ * process at two moments: when it had caught up, and when it was ready (see `../probe/ProbedNode.ts`).
+ */
 const awaitReady = (member: Member.Member) =>
   member.probe.pipe(
     Effect.repeat({ until: (figures) => "readySeconds" in figures, schedule: Schedule.spaced("100 millis") }),
@@ -87,13 +104,21 @@ const awaitReady = (member: Member.Member) =>
     })
   )
 
-const measure = Effect.fnUntraced(function* (bench: Bench, { fill, program, what }: (typeof states)[number]) {
+/**
+ * Fills a new cluster with one kind of state, restarts a follower twice, and reports one row of the table.
+ */
+const measure = Effect.fnUntraced(function* (
+  bench: Bench,
+  { fill, program, what }: (typeof stateKinds)[number]
+) {
   const rows = bench.isQuick ? 20_000 : 1_000_000
   const root = NodeFs.mkdtempSync(NodePath.join(bench.directory, "cluster-"))
   const addresses = (yield* Cluster.reservePorts(6)).map((port) => `127.0.0.1:${port}`)
   const members = { n1: addresses[0], n2: addresses[1], n3: addresses[2] }
-  const makeMember = (at: number, acceptHistory = false) => {
-    const [nodeId, clients] = [`n${at + 1}`, addresses[3 + at]!]
+  const clientAddresses = addresses.slice(3)
+  const makeMember = (index: number, { acceptHistory } = { acceptHistory: false }) => {
+    const nodeId = `n${index + 1}`
+    const clients = clientAddresses[index]!
     const directory = NodePath.join(root, nodeId)
     const options = { nodeId, members, clients, directory, acceptHistory, preferredLeader: "n1" }
     return Member.make({
@@ -106,26 +131,37 @@ const measure = Effect.fnUntraced(function* (bench: Bench, { fill, program, what
       hasProbe: true
     })
   }
-  const nodes = yield* Effect.forEach([0, 1, 2], (at) => makeMember(at))
+  const nodes = yield* Effect.forEach([0, 1, 2], (index) => makeMember(index))
   yield* Effect.forEach(nodes, ({ start }) => start, { concurrency: "unbounded" })
-  yield* fill(rows, { endpoints: addresses.slice(3), timeout: "1 minute" })
+  yield* fill(rows, { endpoints: clientAddresses, timeout: "1 minute" })
 
-  const [checking, accepting] = [nodes[2]!, yield* makeMember(2, true)]
-  const [stop] = yield* Effect.timed(checking.kill("SIGTERM"))
-  if (NodeFs.readFileSync(checking.logFile, "utf8").includes("The next start cannot check"))
+  // n3 is a follower, because n1 is the preferred leader. Both of these launch n3, on the same directory.
+  const follower = nodes[2]!
+  const followerWithoutOwnCheck = yield* makeMember(2, { acceptHistory: true })
+
+  // Stop it cleanly. That records the digest with which the next start compares, unless it takes too long.
+  const [stopDuration] = yield* Effect.timed(follower.kill("SIGTERM"))
+  if (NodeFs.readFileSync(follower.logFile, "utf8").includes("The next start cannot check")) {
     yield* Effect.logWarning(
       `${what}: the stop has recorded no digest, so the start checks less of its own log`
     )
-  const checked = yield* Effect.andThen(checking.start, awaitReady(checking))
-  yield* checking.kill("SIGTERM")
-  const accepted = yield* Effect.andThen(accepting.start, awaitReady(accepting))
+  }
+
+  // Restart it as usual, and then once more without the check of its own log.
+  const usual = yield* Effect.andThen(follower.start, awaitReady(follower))
+  yield* follower.kill("SIGTERM")
+  const withoutOwnCheck = yield* Effect.andThen(
+    followerWithoutOwnCheck.start,
+    awaitReady(followerWithoutOwnCheck)
+  )
+
   const figures = {
-    stopSeconds: Duration.toSeconds(stop),
-    readySeconds: checked["readySeconds"]!,
-    peersSeconds: checked["readySeconds"]! - checked["caughtUpSeconds"]!,
-    readyCpuSeconds: checked["readyCpuSeconds"]!,
-    ownCpuSeconds: checked["caughtUpCpuSeconds"]! - accepted["caughtUpCpuSeconds"]!,
-    peersCpuSeconds: checked["readyCpuSeconds"]! - checked["caughtUpCpuSeconds"]!
+    stopSeconds: Duration.toSeconds(stopDuration),
+    readySeconds: usual["readySeconds"]!,
+    peersSeconds: usual["readySeconds"]! - usual["caughtUpSeconds"]!,
+    readyCpuSeconds: usual["readyCpuSeconds"]!,
+    ownCpuSeconds: usual["caughtUpCpuSeconds"]! - withoutOwnCheck["caughtUpCpuSeconds"]!,
+    peersCpuSeconds: usual["readyCpuSeconds"]! - usual["caughtUpCpuSeconds"]!
   }
   yield* bench.report({ subject: "effect-raft", case: { what: `${rows} ${what}` }, round: 1, figures })
 })
