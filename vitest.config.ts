@@ -1,25 +1,39 @@
+/**
+ * Sorts the test files into Vitest projects, mostly by the suffix of their names. The projects form three
+ * groups:
+ *
+ * - The _gate_ is what every change must pass. `.ci/run` runs it.
+ * - The _long run_, `.ci/run --all`, adds the tests that are slow or need other programs.
+ * - The remaining projects are not steps of `.ci/run`, and are started separately.
+ *
+ * Each project of the first two groups has a step of the same name in `.ci/run`, and
+ * `tools/check/test-files.ts` checks that no test file is left out by accident. The packages import each
+ * other's sources, so they need not be built first.
+ */
 import { configDefaults, defineConfig, type TestProjectInlineConfiguration } from "vitest/config"
 import { BaseSequencer, type TestSpecification } from "vitest/node"
 import { makeProgressReporter } from "./tools/vitest/ProgressReporter.ts"
 import { scale } from "./tools/vitest/Scale.ts"
 import { SummaryReporter } from "./tools/vitest/SummaryReporter.ts"
 
-// A file's name says to which project it belongs, and `.ci/run` has a step with the name of each project;
-// `tools/check/test-files.ts` checks that. The packages are linked by source, so nothing is built before.
-// `TEST_SUMMARY_FILE` names a file that gets the counts and the failures.
+// `.ci/run` sets this to a file that gets the counts and the failures.
 const summaryFile = process.env["TEST_SUMMARY_FILE"]
 
-// Without a scale, `pnpm test` runs its short form, and the other commands run at scale 1.
+// Unless TEST_SCALE is set, the project `test` runs in its _short form_: with fewer seeds and smaller sizes
+// (see `tools/vitest/Scale.ts`), and without the `*.slow.test.ts` files. The other projects default to scale
+// 1.
 const isShort = process.env["TEST_SCALE"] === undefined
 const isPnpmTest = process.env["npm_lifecycle_event"] === "test"
 
-// The guides show these under the names that a user would give them. One simulates for long, one opens
-// sockets.
+// These examples belong to the project `e2e`, because one runs a long simulation and the other opens sockets.
+// They lack its suffix, because the guides show them under the names that a user would give them.
 const longExamples = ["examples/seats/faults.test.ts", "examples/transport/transport.test.ts"]
 
-const bundle = "tools/vitest/Bundle.ts"
-const dashboard = "packages/dashboard/test/support/setup.ts"
+// Global setups. The first bundles the CLI, and the second finds a browser and builds the dashboard.
+const bundleSetup = "tools/vitest/Bundle.ts"
+const dashboardSetup = "packages/dashboard/test/support/setup.ts"
 
+/** A project that inherits the settings at the end of this file. */
 const project = (
   name: string,
   include: Array<string>,
@@ -27,6 +41,7 @@ const project = (
 ): TestProjectInlineConfiguration => ({ extends: true, test: { name, include, ...options } })
 
 const gate = [
+  // `pnpm test`: every test file that no suffix assigns to another project.
   project("test", ["**/*.test.ts"], {
     env: isShort ? { TEST_SCALE: "0.15", TEST_SHORT: "true" } : {},
     exclude: [
@@ -37,33 +52,38 @@ const gate = [
       ...longExamples
     ]
   }),
+  // Tests with real sockets or child processes.
   project("processes", ["**/*.process.test.ts"], {
-    globalSetup: [bundle],
+    globalSetup: [bundleSetup],
     setupFiles: ["tools/vitest/OpenSockets.ts"]
   }),
-  // One at a time: each starts a cluster of processes or a browser.
-  project("smoke", ["**/*.smoke.test.ts"], { globalSetup: [bundle, dashboard], maxWorkers: 1 })
+  // Whole programs, run as a user would. One file at a time, because each starts a cluster of processes or a
+  // browser.
+  project("smoke", ["**/*.smoke.test.ts"], { globalSetup: [bundleSetup, dashboardSetup], maxWorkers: 1 })
 ]
 
 const longRun = [
+  // Checks that the packages' type declarations break no code that was written for the last release.
   project("api", ["**/*.api.test.ts"]),
-  // One at a time: their nodes have the default timeouts, which assume that a node gets CPU time when it
-  // needs some.
-  project("faults", ["**/*.faults.test.ts"], { globalSetup: [bundle], maxWorkers: 1 }),
-  // Skipped, with the reason, unless it can mount loop devices.
+  // One file at a time, because their nodes have the default timeouts, which assume that a node gets CPU time
+  // when it needs some.
+  project("faults", ["**/*.faults.test.ts"], { globalSetup: [bundleSetup], maxWorkers: 1 }),
+  // These tests skip themselves, and say why, unless they can mount loop devices.
   project("power-cuts", ["**/*.power.test.ts"]),
-  project("e2e", ["**/*.e2e.test.ts", ...longExamples], { globalSetup: [bundle] }),
-  // One browser at a time: the tests measure the frame rate.
+  project("e2e", ["**/*.e2e.test.ts", ...longExamples], { globalSetup: [bundleSetup] }),
+  // One browser at a time, because the tests measure the frame rate.
   project("browser", ["**/*.browser.test.ts"], {
-    globalSetup: [dashboard, "apps/learn/test/browser/setup.ts"],
+    globalSetup: [dashboardSetup, "apps/learn/test/browser/setup.ts"],
     maxWorkers: 1
   }),
-  // One at a time: each starts several servers.
-  project("clients", ["**/*.clients.test.ts"], { globalSetup: [bundle], maxWorkers: 1 }),
-  // Skipped unless KUBE_CONTEXT names a cluster: tests/kubernetes/README.md.
+  // Third-party programs, such as Prometheus, against our nodes. One file at a time, because each starts
+  // several servers.
+  project("clients", ["**/*.clients.test.ts"], { globalSetup: [bundleSetup], maxWorkers: 1 }),
+  // These tests are skipped unless KUBE_CONTEXT names a cluster (see tests/kubernetes/README.md).
   project("kubernetes", ["**/*.kubernetes.test.ts"], { maxWorkers: 1 }),
+  // Runs the packages on Bun and Deno.
   project("runtimes", ["**/*.runtimes.test.ts"]),
-  // Tests on real files once more, on Linux.
+  // Repeats some tests that use real files, while Linux imitates the restrictions of Windows.
   project(
     "simulated-windows",
     [
@@ -75,24 +95,29 @@ const longRun = [
     ],
     { setupFiles: ["tools/vitest/SimulatedWindowsSetup.ts"] }
   ),
+  // Inserts known bugs into the sources on purpose, and checks that the tests find each one.
   project("planted", ["**/planted.hunt.ts"]),
   project("fuzzers", ["**/requests*.hunt.ts", "**/handshakes.hunt.ts"])
 ]
 
-const byHand = [
+const outsideCiRun = [
+  // These tests need a container engine, which CONTAINER_ENGINE must name.
   project("containers", process.env["CONTAINER_ENGINE"] ? ["**/*.containers.test.ts"] : [], {
-    globalSetup: [bundle]
+    globalSetup: [bundleSetup]
   }),
+  // `pnpm hunt`. A _hunt_ is a long search for bugs, such as a fuzzer. `planted` and `fuzzers` above run some
+  // of these files.
   project("hunt", ["**/*.hunt.ts"])
 ]
 
-// `pnpm test` prints its progress and its failures, with the logs of their nodes. The other commands also
-// print their tests' figures.
+// `pnpm test` prints only its progress and its failures, with the logs of the failed tests. The other
+// commands also show what passing tests print, such as their measurements.
 const reporters = isPnpmTest ? ["minimal", makeProgressReporter({ listsSlowFiles: isShort })] : ["default"]
 
 /**
- * Code runs several times slower until V8 has optimized it, so the longest files would exceed two seconds if
- * they came first.
+ * Reverses Vitest's order, which starts with the longest files. Code runs several times slower until V8 has
+ * optimized it, so if those files came first, they would exceed the two seconds above which the progress
+ * reporter lists a file as slow.
  */
 class ShortestFirst extends BaseSequencer {
   override async sort(files: Array<TestSpecification>) {
@@ -102,21 +127,23 @@ class ShortestFirst extends BaseSequencer {
 
 export default defineConfig({
   test: {
-    // The files of a worker share its modules: loading `effect` for each of them took two thirds of the time.
+    // The files of a worker share its modules. With isolation, loading `effect` for each file took two thirds
+    // of the time.
     isolate: false,
     // Node loads the sources itself. Vite's module runner reads every import through a getter, which costs a
     // third more CPU time.
     experimental: { viteModuleRunner: false, nodeLoader: false },
     maxWorkers: "100%",
     sequence: { sequencer: isPnpmTest && isShort ? ShortestFirst : BaseSequencer },
-    // Ends what hangs. No test takes so long, not even beside other work on a slow machine.
+    // This timeout only ends tests that hang: no test takes five minutes, even on a slow and busy host. It
+    // grows with the scale, up to a cap that keeps it within the range of a timer.
     testTimeout: 300_000 * Math.min(Math.max(1, scale), 1_000),
     hookTimeout: 300_000,
     reporters: summaryFile === undefined ? reporters : [...reporters, new SummaryReporter(summaryFile)],
     // The projects of one command run one after the other, so that none starves the clusters of another.
-    projects: [...gate, ...longRun, ...byHand].map((each, groupOrder) => ({
-      ...each,
-      test: { ...each.test, sequence: { groupOrder: groupOrder + 1 } }
+    projects: [...gate, ...longRun, ...outsideCiRun].map((config, index) => ({
+      ...config,
+      test: { ...config.test, sequence: { groupOrder: index + 1 } }
     }))
   }
 })

@@ -1,27 +1,33 @@
 /**
- * Shows the progress of `pnpm test` in plain lines, which also work in a pipe, and ends by naming the files
- * that are too slow for its short form. Slow files don't fail the run, because their times depend on the
- * machine.
+ * A Vitest reporter that shows the progress of `pnpm test` in plain lines, which also work in a pipe.
+ *
+ * `pnpm test` is meant to be quick, so with `listsSlowFiles` the reporter ends by naming the files that took
+ * too long. They don't fail the run, because their times depend on the host.
  */
 import type { Reporter, TestModule } from "vitest/node"
 
+/** A file whose tests take longer than this is listed as slow. */
 const maxFileMillis = 2_000
 const progressIntervalMillis = 5_000
 
 const print = (text: string) => process.stdout.write(`${text}\n`)
 
+/** Pads the result, so that the times in a list line up. */
 const formatSeconds = (millis: number) => `${(millis / 1000).toFixed(1)} s`.padStart(8)
 
 export const makeProgressReporter = (options: { readonly listsSlowFiles: boolean }): Reporter => {
-  let finished = 0
+  let finishedFiles = 0
   let timer: NodeJS.Timeout | undefined
   return {
-    onTestRunStart: ({ length }) => {
-      finished = 0
-      timer = setInterval(() => print(`${finished} of ${length} files done`), progressIntervalMillis)
+    onTestRunStart: (files) => {
+      finishedFiles = 0
+      timer = setInterval(
+        () => print(`${finishedFiles} of ${files.length} files done`),
+        progressIntervalMillis
+      )
     },
     onTestModuleEnd: () => {
-      finished += 1
+      finishedFiles += 1
     },
     onTestRunEnd: (modules) => {
       clearInterval(timer)
@@ -31,8 +37,8 @@ export const makeProgressReporter = (options: { readonly listsSlowFiles: boolean
 }
 
 /**
- * Import time doesn't count: the files of a worker share their modules, so the first file would pay for the
- * others.
+ * Lists the slow files, slowest first. The time for imports doesn't count: the files of a worker share their
+ * modules, so the first file would pay for the others.
  */
 const describeSlowFiles = (modules: ReadonlyArray<TestModule>): string => {
   const slow = modules

@@ -1,6 +1,15 @@
 /**
- * Load this first, on Linux, to get the known refusals of Windows. It is no substitute for a run there: paths
- * and the operations of SQLite itself stay as they are, and only the open files of this process count.
+ * Makes a Node process on Linux behave like one on Windows, in the ways that are known to affect us.
+ * Importing this module patches Node for the rest of the process, so load it before the code under test.
+ *
+ * - `process.platform` is `win32`.
+ * - An fsync fails unless the descriptor is open for writing, which a directory never is.
+ * - Renaming or removing open files fails in the cases in which Windows refuses it.
+ * - Killing a child process ends it at once, whatever the signal.
+ *
+ * This is no substitute for a run on Windows. Paths keep their Linux form, and the file operations of SQLite
+ * itself are not checked. Only the files that this process has open count, because they are read from
+ * `/proc/self`.
  */
 import { ChildProcess } from "node:child_process"
 import Fs from "node:fs"
@@ -10,8 +19,11 @@ import { fileURLToPath } from "node:url"
 
 Object.defineProperty(process, "platform", { value: "win32" })
 
-/** Runs `check` before each call of these functions. */
-const before = (owner: object, names: ReadonlyArray<string>, check: (...args: Array<never>) => void) => {
+/**
+ * Patches the named methods of `owner`, so that each call first runs `check` with the same `this` and
+ * arguments. The check refuses the call by throwing.
+ */
+const checkBefore = (owner: object, names: ReadonlyArray<string>, check: (...args: Array<never>) => void) => {
   for (const name of names) {
     const original = Reflect.get(owner, name) as (...args: Array<never>) => unknown
     Reflect.set(owner, name, function (this: unknown, ...args: Array<never>) {
@@ -21,28 +33,34 @@ const before = (owner: object, names: ReadonlyArray<string>, check: (...args: Ar
   }
 }
 
+/** Throws the error with which Node reports that Windows has refused an operation. */
 const refuse = (syscall: string): never => {
   throw Object.assign(new Error(`EPERM: operation not permitted, ${syscall}`), { code: "EPERM", syscall })
 }
 
-const hasFlag = (descriptor: number, flags: number): boolean => {
+/** Whether the descriptor was opened with at least one of these flags, such as `O_RDWR`. */
+const hasAnyFlag = (descriptor: number, flags: number): boolean => {
   const [, octal] = /flags:\s*(\d+)/.exec(Fs.readFileSync(`/proc/self/fdinfo/${descriptor}`, "utf8"))!
   return (Number.parseInt(octal!, 8) & flags) !== 0
 }
 
 const checkFsync = (descriptor: number) => {
-  if (!hasFlag(descriptor, Fs.constants.O_WRONLY | Fs.constants.O_RDWR)) refuse("fsync")
+  if (!hasAnyFlag(descriptor, Fs.constants.O_WRONLY | Fs.constants.O_RDWR)) refuse("fsync")
 }
 
-/** The open files at or below a path. */
-const listOpen = (path: string) =>
+/**
+ * The files at or below `path` that this process has open, and whether Windows would let each be removed or
+ * renamed meanwhile.
+ */
+const listOpenFiles = (path: string) =>
   Fs.readdirSync("/proc/self/fd").flatMap((descriptor) => {
     try {
       const file = Fs.readlinkSync(`/proc/self/fd/${descriptor}`)
       if (file !== path && !file.startsWith(`${path}/`)) return []
-      // On Windows, Node opens files with FILE_SHARE_DELETE, and SQLite without. Here only SQLite sets
-      // O_NOFOLLOW.
-      return { file, isDeletable: !hasFlag(Number(descriptor), Fs.constants.O_NOFOLLOW) }
+      // On Windows, an open file can be removed or renamed only if it was opened with FILE_SHARE_DELETE. Node
+      // sets that flag, and SQLite does not. On Linux, we recognize SQLite's descriptors by O_NOFOLLOW, which
+      // only SQLite sets here.
+      return { file, isDeletable: !hasAnyFlag(Number(descriptor), Fs.constants.O_NOFOLLOW) }
     } catch (error) {
       // The descriptor was closed meanwhile.
       if ((error as NodeJS.ErrnoException).code === "ENOENT") return []
@@ -50,40 +68,54 @@ const listOpen = (path: string) =>
     }
   })
 
-const resolve = (path: Fs.PathLike): string =>
+const toAbsolute = (path: Fs.PathLike): string =>
   path instanceof URL ? fileURLToPath(path) : Path.resolve(String(path))
 
 /**
- * A rename replaces no open file, moves no directory that has one, and moves no file that SQLite has open.
+ * Windows refuses to move a directory that contains an open file, to move a file that SQLite has open, and to
+ * replace any open file.
  */
 const checkRename = (from: Fs.PathLike, to: Fs.PathLike) => {
-  const source = resolve(from)
-  const isHeld = listOpen(source).some(({ file, isDeletable }) => file !== source || !isDeletable)
-  if (isHeld || listOpen(resolve(to)).length > 0) refuse("rename")
+  const source = toAbsolute(from)
+  const openInSource = listOpenFiles(source)
+  const containsOpenFile = openInSource.some(({ file }) => file !== source)
+  const isOpenInSqlite = openInSource.some(({ isDeletable }) => !isDeletable)
+  if (containsOpenFile || isOpenInSqlite) refuse("rename")
+  const isTargetOpen = listOpenFiles(toAbsolute(to)).length > 0
+  if (isTargetOpen) refuse("rename")
 }
 
+/** Windows refuses to remove a file that SQLite has open, or a directory that contains one. */
 const checkRemove = (path: Fs.PathLike) => {
-  if (listOpen(resolve(path)).some(({ isDeletable }) => !isDeletable)) refuse("unlink")
+  if (listOpenFiles(toAbsolute(path)).some(({ isDeletable }) => !isDeletable)) refuse("unlink")
 }
 
+// Node does not export the class `FileHandle`, so open any file to get at its prototype.
 const handle = await Fs.promises.open(import.meta.filename)
 await handle.close()
-before(Object.getPrototypeOf(handle) as object, ["sync", "datasync"], function (this: typeof handle) {
+const fileHandlePrototype = Object.getPrototypeOf(handle) as object
+
+checkBefore(fileHandlePrototype, ["sync", "datasync"], function (this: typeof handle) {
   checkFsync(this.fd)
 })
-before(Fs, ["fsync", "fsyncSync", "fdatasync", "fdatasyncSync"], checkFsync)
-before(Fs, ["rename", "renameSync"], checkRename)
-before(Fs.promises, ["rename"], checkRename)
-before(Fs, ["unlink", "unlinkSync", "rm", "rmSync"], checkRemove)
-before(Fs.promises, ["unlink", "rm"], checkRemove)
+checkBefore(Fs, ["fsync", "fsyncSync", "fdatasync", "fdatasyncSync"], checkFsync)
+checkBefore(Fs, ["rename", "renameSync"], checkRename)
+checkBefore(Fs.promises, ["rename"], checkRename)
+checkBefore(Fs, ["unlink", "unlinkSync", "rm", "rmSync"], checkRemove)
+checkBefore(Fs.promises, ["unlink", "rm"], checkRemove)
+// Named imports from `node:fs` would otherwise still get the original functions.
 syncBuiltinESMExports()
 
-// Effect falls back to this method, since there is no `taskkill` here. That terminates a process whatever the
-// signal is, with the code 1.
+// On Windows, Effect kills a child process with `taskkill`. Linux has no such program, so Effect falls back
+// to this method. It imitates `taskkill`: the process ends at once, whatever signal was asked for, and
+// reports the exit code 1 and no signal.
 ChildProcess.prototype.kill = function (this: ChildProcess) {
-  if (this.exitCode !== null || this.signalCode !== null) return false
+  const hasExited = this.exitCode !== null || this.signalCode !== null
+  if (hasExited) return false
   const emit = this.emit.bind(this)
-  this.emit = (event: string, ...args: Array<unknown>) =>
-    emit(event, ...(event === "exit" || event === "close" ? [1, null] : args))
+  this.emit = (event: string, ...args: Array<unknown>) => {
+    const reportsExit = event === "exit" || event === "close"
+    return reportsExit ? emit(event, 1, null) : emit(event, ...args)
+  }
   return process.kill(this.pid!, "SIGKILL")
 }

@@ -1,24 +1,30 @@
 /**
- * Writes a summary of the run to a file, for `.ci/run` to print last: the line "N passed, N failed", and then
- * each failure with the beginning of its error. The log of a whole run is so long that often only its end is
- * kept.
+ * A Vitest reporter that writes a summary of the run to a file. `.ci/run` prints the summaries last, because
+ * the log of a whole run is so long that often only its end is kept.
  *
- * A file that could not be loaded, a failed hook and an error outside any test count as failures too.
+ * The first line is "N passed, N failed", which `.ci/run` parses. Each failure follows, with the beginning of
+ * its error. A file that could not be loaded, a failed hook and an error outside any test count as failures
+ * too.
  */
 import { writeFileSync } from "node:fs"
 import { basename } from "node:path"
 import { stripVTControlCharacters } from "node:util"
 import type { Reporter, SerializedError, TestModule } from "vitest/node"
 
-const maxErrorLength = 600
+const maxLineLength = 600
 
+/** Removes colours and line breaks, and cuts off what is too long. */
+const toShortLine = (text: string): string =>
+  stripVTControlCharacters(text).replaceAll(/\s+/g, " ").slice(0, maxLineLength)
+
+/** Up to three indented lines: the error's message, its diff, and the stack frames in our own code. */
 const describeError = ({ diff, message, stacks = [] }: SerializedError): string => {
   const frames = stacks.filter(({ file }) => !file.includes("node_modules"))
   const locations = frames.map(({ file, line }) => `${basename(file)}:${line}`).join(", ")
-  // An assertion shortens the values in its message, so only its diff has them.
+  // The message of a failed assertion abbreviates the compared values, so the diff is needed to see them.
   return [message, diff, locations]
     .filter((text): text is string => typeof text === "string" && text !== "")
-    .map((text) => `  ${stripVTControlCharacters(text).replaceAll(/\s+/g, " ").slice(0, maxErrorLength)}\n`)
+    .map((text) => `  ${toShortLine(text)}\n`)
     .join("")
 }
 
@@ -37,6 +43,7 @@ export class SummaryReporter implements Reporter {
 
     for (const module of modules) {
       const { children, relativeModuleId: path } = module
+      // An error while loading the file, or in a hook such as `beforeAll`, belongs to the file or a suite.
       for (const suite of [module, ...children.allSuites()])
         if (suite.errors().length > 0) addFailure(path, suite.errors())
       for (const test of children.allTests()) {

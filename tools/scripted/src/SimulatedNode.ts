@@ -1,8 +1,19 @@
 /**
- * One node without fibers: the rules, and a disk that finishes writes when the test says so.
+ * A Raft node that a test drives step by step. `PureCluster` connects several of them, and the `Harness` of
+ * the core's consensus tests wraps a single one.
  *
- * It does what the actor does with fibers: it writes in sequence, sends some messages only after a write is
- * durable, and loses everything else in a crash.
+ * The _rules_, the pure functions of the core's `consensus` folder, are the real ones. They take a state and
+ * an event, and produce a new state and _actions_, such as "write this" or "send that". In a real node, a
+ * fiber called the _actor_ carries out the actions. This class takes its place, without fibers, and fakes the
+ * rest:
+ *
+ * - The disk finishes writes in order, and only when the test calls `write` or `finishSnapshot`.
+ * - A message that depends on a write is held back until that write is durable.
+ * - The state machine only records the term of each entry that it applies. In Raft, an index and a term
+ *   identify an entry, so that is enough to compare nodes.
+ * - A crash loses the held messages, and those unfinished writes that the test does not let survive.
+ *
+ * The node throws if the rules ask for an invalid write, or commit an entry that the log lacks.
  */
 import * as Configurations from "@effect-raft/core/internal/raft/consensus/Configurations"
 import * as FirstElection from "@effect-raft/core/internal/raft/consensus/FirstElection"
@@ -47,34 +58,44 @@ export interface Options {
   /** All nodes that may ever connect to this one. */
   readonly peers: ReadonlyArray<NodeId>
   readonly config: ResolvedConfig
+  /** The order in which the voters start elections. By default, they are ordered by their ids. */
   readonly succession?: NodeState.NodeState["succession"]
+  /** The membership to use if neither the log nor the snapshot contains one. */
   readonly membership: Membership
+  /** The initial contents of the disk. The node changes this object in place. */
   readonly stored: RaftStorage.StoredState
-  /** The snapshot before the stored log. */
+  /** The snapshot that is on the disk at the start. */
   readonly snapshot?: SnapshotMeta | undefined
+  /** Returns the current time, and a random number for election timeouts. */
   readonly readings: () => NodeState.Readings
   readonly send: Send
   /** Called after each event, before any of its messages leaves. */
   readonly onTurn: (turn: Turn) => void
 }
 
+/**
+ * Each run of a node has its own range of request ids, so that a reply to an earlier run matches no request.
+ */
+const requestIdsPerRun = 1_000_000
+
 export class SimulatedNode {
   readonly id: NodeId
-  /** The log and the hard state that a crash leaves. */
+  /** The log and the hard state (term and vote) that are on the disk, and so survive a crash. */
   readonly stored: RaftStorage.StoredState
   readonly snapshots: SimulatedSnapshots
   /**
-   * The terms of the entries that a crash leaves, from index 1 on. For compacted entries they are those of
-   * the snapshot.
+   * The terms of the entries on the disk: element 0 is for index 1. The terms of compacted entries are taken
+   * from the snapshot.
    */
   readonly storedTerms: Array<number>
-  /** The state machine: the terms of all applied entries. A crash removes it. */
+  /** The state machine: the terms of all applied entries. A restart resets it to the newest snapshot. */
   machine: Array<number>
   state: NodeState.NodeState
   isUp = true
   /** Writes that are not yet on the disk, in order. */
   unwritten: Array<Persist> = []
-  private held: Array<SendWhenDurable> = []
+  /** Messages that wait for a write to become durable. */
+  private heldMessages: Array<SendWhenDurable> = []
   private restarts = 0
   private readonly options: Options
 
@@ -83,15 +104,12 @@ export class SimulatedNode {
     this.options = options
     this.stored = options.stored
     this.snapshots = new SimulatedSnapshots(options.snapshot)
-    this.storedTerms = [
-      ...(this.snapshots.newest?.terms ?? []),
-      ...options.stored.blocks.flatMap(termsOfBlock)
-    ]
+    this.storedTerms = [...this.snapshots.newestTerms, ...options.stored.blocks.flatMap(termsOfBlock)]
     this.state = this.initialState()
-    this.machine = [...(this.snapshots.newest?.terms ?? [])]
+    this.machine = [...this.snapshots.newestTerms]
   }
 
-  /** The term that a crash leaves at an index, in the log or in the snapshot. */
+  /** The term of the entry at `index` that would survive a crash, in the snapshot or else in the log. */
   durableTermAt(index: number): number | undefined {
     const { newest } = this.snapshots
     return newest !== undefined && index <= newest.meta.lastIndex
@@ -99,7 +117,11 @@ export class SimulatedNode {
       : this.storedTerms[index - 1]
   }
 
-  /** The terms of the log after it was reconciled with the snapshot at the start. */
+  /**
+   * The terms of the entries from index 1 on, for a node that has just started. They can differ from
+   * `storedTerms`: a starting node discards a log that its snapshot supersedes, and that write is not yet on
+   * the disk.
+   */
   termsAtStart(): Array<number> {
     const terms = [...this.storedTerms]
     terms.length = Math.min(terms.length, this.state.log.lastIndex)
@@ -107,11 +129,18 @@ export class SimulatedNode {
     return terms
   }
 
-  /** `appliedIndex` is lower than its default for a state machine that lags. */
+  /**
+   * Applies the rules to an event, carries out their actions, and applies the newly committed entries.
+   *
+   * `appliedIndex` is what the rules are told about the state machine's progress. Pass a lower index than the
+   * default to simulate a state machine that lags.
+   */
   handle(event: Event, appliedIndex: number = this.machine.length): void {
     const before = this.state
     const actions: Array<Action> = []
-    const emit = (action: Action) => void actions.push(action)
+    const emit = (action: Action) => {
+      actions.push(action)
+    }
     const state = Transition.apply(before, event, {
       ...this.options.readings(),
       appliedIndex: LogIndex.LogIndex.make(appliedIndex),
@@ -121,14 +150,15 @@ export class SimulatedNode {
     this.options.onTurn({ node: this, event, before, after: state, actions })
     for (const action of actions) this.carryOut(action)
     this.applyCommitted()
-    if (event._tag === "Persisted") this.release(event.writeSeq)
+    if (event._tag === "Persisted") this.sendHeldMessages(event.writeSeq)
   }
 
-  /** Sends `peer` the next append that is due. Returns whether one was. */
+  /** If this node leads and an append is due for `peer`, passes it to `send`. Returns whether it did. */
   sendAppend(peer: NodeId, send: (message: RaftMessage) => void): boolean {
     const { state } = this
-    const progress = NodeState.isLeader(state) ? state.role.progress.get(peer) : undefined
-    if (!NodeState.isLeader(state) || progress === undefined) return false
+    if (!NodeState.isLeader(state)) return false
+    const progress = state.role.progress.get(peer)
+    if (progress === undefined) return false
     const next = Replication.nextAppend(state, peer, progress)
     if (next === undefined) return false
     this.state = {
@@ -141,13 +171,16 @@ export class SimulatedNode {
 
   /** The disk finishes the next `count` writes and reports them with one event. */
   write(count: number): void {
-    const written = this.takeWrites(count)
-    if (written !== undefined) {
-      this.handle({ _tag: "Persisted", writeSeq: written.writeSeq, lastIndex: written.lastIndex })
+    const lastWrite = this.storeNextWrites(count)
+    if (lastWrite !== undefined) {
+      this.handle({ _tag: "Persisted", writeSeq: lastWrite.writeSeq, lastIndex: lastWrite.lastIndex })
     }
   }
 
-  /** Begins to write a snapshot of the machine. Returns whether there was something new to write. */
+  /**
+   * Begins to write a snapshot of the state machine. Returns `false` instead if nothing was applied since the
+   * last snapshot, or if the node is still writing one.
+   */
   takeSnapshot(): boolean {
     const lastIndex = this.machine.length
     const lastTerm = this.machine[lastIndex - 1]
@@ -169,37 +202,74 @@ export class SimulatedNode {
     if (finished !== undefined) this.handle(finished)
   }
 
-  /** The node crashes. The first `surviving` unfinished writes are on the disk nevertheless. */
-  crash(surviving: number, options: { readonly keepsSnapshots: boolean } = { keepsSnapshots: false }): void {
+  /**
+   * Crashes the node. The first `survivingWrites` unfinished writes reach the disk nevertheless, and with
+   * `keepsSnapshots` so do the unfinished snapshots.
+   */
+  crash(
+    survivingWrites: number,
+    options: { readonly keepsSnapshots: boolean } = { keepsSnapshots: false }
+  ): void {
     this.snapshots.crash(options)
-    this.takeWrites(surviving)
+    this.storeNextWrites(survivingWrites)
     this.unwritten = []
-    this.held = []
+    this.heldMessages = []
     this.isUp = false
   }
 
+  /** Starts the node again, with only what is on its disk. */
   restart(): void {
     this.restarts++
     this.state = this.initialState()
-    this.machine = [...(this.snapshots.newest?.terms ?? [])]
+    this.machine = [...this.snapshots.newestTerms]
     this.isUp = true
   }
 
+  /**
+   * Carries out the actions that concern the disk, the network and the state machine. The others, such as
+   * answers to callers, only reach the test through `onTurn`.
+   */
   private carryOut(action: Action): void {
-    if (action._tag === "Persist") this.unwritten.push(action)
-    if (action._tag === "SendNow") this.options.send(action)
-    if (action._tag === "SendWhenDurable") this.held.push(action)
-    if (action._tag === "KeepSnapshotChunk") this.keepChunk(action)
-    if (action._tag === "RestoreMachine") this.machine = [...(this.snapshots.newest?.terms ?? [])]
+    switch (action._tag) {
+      case "Persist":
+        this.unwritten.push(action)
+        break
+      case "SendNow":
+        this.options.send(action)
+        break
+      case "SendWhenDurable":
+        this.heldMessages.push(action)
+        break
+      case "KeepSnapshotChunk":
+        this.keepChunk(action)
+        break
+      case "RestoreMachine":
+        this.machine = [...this.snapshots.newestTerms]
+        break
+      default:
+        break
+    }
   }
 
-  /** Like the actor, it replies to the leader only in a durable term. */
+  /** Stores a chunk of the leader's snapshot, and tells the leader which byte this node needs next. */
   private keepChunk({ from, chunk }: KeepSnapshotChunk): void {
-    const offset = this.snapshots.keep(from, chunk)
-    const { durability, currentTerm: term } = this.state
-    if (offset === undefined || durability.hardStateSeq > durability.durableSeq) return
-    const news = { snapshotId: chunk.snapshot.id, offset, matchIndex: LogIndex.zero }
-    this.options.send({ to: from, message: { _tag: "InstallSnapshotReply", term, ...news } })
+    const nextOffset = this.snapshots.keep(from, chunk)
+    // The snapshot is complete. The rules reply once it is durable.
+    if (nextOffset === undefined) return
+    // Like a real node, this one replies only once its current term is on the disk.
+    const { durability, currentTerm } = this.state
+    const isTermDurable = durability.hardStateSeq <= durability.durableSeq
+    if (!isTermDurable) return
+    this.options.send({
+      to: from,
+      message: {
+        _tag: "InstallSnapshotReply",
+        term: currentTerm,
+        snapshotId: chunk.snapshot.id,
+        offset: nextOffset,
+        matchIndex: LogIndex.zero
+      }
+    })
   }
 
   private applyCommitted(): void {
@@ -212,18 +282,23 @@ export class SimulatedNode {
     }
   }
 
-  private release(writeSeq: number): void {
-    const due = this.held.filter((held) => held.writeSeq <= writeSeq)
-    this.held = this.held.filter((held) => held.writeSeq > writeSeq)
+  /** Sends the messages that waited for the writes up to `writeSeq`. */
+  private sendHeldMessages(writeSeq: number): void {
+    const due = this.heldMessages.filter((held) => held.writeSeq <= writeSeq)
+    this.heldMessages = this.heldMessages.filter((held) => held.writeSeq > writeSeq)
     for (const envelope of due) this.options.send(envelope)
   }
 
-  private takeWrites(count: number): Persist | undefined {
+  /**
+   * Puts the oldest `count` unfinished writes on the disk, without telling the rules. Returns the last one.
+   */
+  private storeNextWrites(count: number): Persist | undefined {
     const taken = this.unwritten.splice(0, count)
     for (const write of taken) this.store(write)
     return taken[taken.length - 1]
   }
 
+  /** Validates a write as a real storage does, and applies it to both `stored` and `storedTerms`. */
   private store(write: RaftStorage.WriteBatch): void {
     const problem =
       RaftStorage.validateBatch(RaftStorage.extentOf(this.stored), write) ??
@@ -237,6 +312,10 @@ export class SimulatedNode {
     for (const block of write.blocks) this.storedTerms.push(...termsOfBlock(block))
   }
 
+  /**
+   * Recovers the state from the disk, as a real node does when it starts. This can queue a write, if the log
+   * has to be made consistent with the snapshot.
+   */
   private initialState(): NodeState.NodeState {
     const readings = this.options.readings()
     const recovered = NodeState.initial({
@@ -250,10 +329,11 @@ export class SimulatedNode {
       blocks: this.stored.blocks,
       committed: this.stored.committed,
       snapshot: this.snapshots.newest?.meta,
-      firstRequestId: this.restarts * 1_000_000,
+      firstRequestId: this.restarts * requestIdsPerRun,
       readings
     })
-    // Scripts have no handshakes, so a node knows the stores of all others from its start.
+    // Real nodes learn each other's store ids, which identify their data directories, when they connect.
+    // There are no connections here, so a node knows all of them from the start.
     const stores = new Map([this.id, ...this.options.peers].map((id) => [id, storeOf(id)]))
     const reconciled = Snapshotting.reconcile({ ...recovered, stores }, (action) => this.carryOut(action))
     return FirstElection.atStart(reconciled, readings)

@@ -1,6 +1,11 @@
 /**
- * Runs each script in `scripts/` and compares its trace. `UPDATE=1` writes the new traces into the scripts
- * instead; read the difference before you commit it.
+ * Runs each script in `../scripts`, whose README explains the commands. A _script_ is a scenario for a
+ * cluster: a list of commands, each followed by its _trace_, the lines that say what the nodes are expected
+ * to do. The consensus rules are real; the disks, the network and the clock are simulated.
+ *
+ * A failure means that the nodes now behave differently, and the diff shows where. If that is intended, run
+ * this file with `UPDATE=1`, which writes the new traces into the scripts. Read the difference before you
+ * commit it.
  */
 import { readFileSync, readdirSync, writeFileSync } from "node:fs"
 import { describe, expect, it } from "vitest"
@@ -11,15 +16,19 @@ const scripts = readdirSync(folder).filter((file) => file.endsWith(".txt"))
 const isUpdate = process.env["UPDATE"] === "1"
 
 describe("scripts", () => {
-  it.each(scripts)("%s", (file) => {
+  it.each(scripts)("playing %s produces the trace that is recorded in it", (file) => {
     const path = new URL(file, folder)
-    const written = readFileSync(path, "utf8")
-    const played = Script.run(written)
-    if (isUpdate) writeFileSync(path, played)
-    expect(played).toBe(isUpdate ? played : written)
+    const recorded = readFileSync(path, "utf8")
+    // `Script.run` returns the script's text, with the actual traces in place of the recorded ones.
+    const played = Script.run(recorded)
+    if (isUpdate) {
+      writeFileSync(path, played)
+      return
+    }
+    expect(played).toBe(recorded)
   })
 
-  it("an unknown command throws", () => {
+  it("a script with an unknown command throws an error that quotes the command", () => {
     expect(() => Script.run("> cluster of 3\n> n1 dances")).toThrow(`"n1 dances" is not a command`)
   })
 })

@@ -1,9 +1,11 @@
 /**
- * Certificates for tests: an authority of one's own, and what it signs.
+ * A certificate authority (CA) for tests of TLS. Each test makes the certificates that it needs, so none are
+ * committed. Node can read certificates but not create them, so this module uses `node-forge`, and no
+ * `openssl` has to be installed.
  *
- * Nothing of this is kept or committed, and no `openssl` has to be installed: Node can read certificates but
- * not make them, so `node-forge` does. All of them share one key of 2,048 bits, for making keys takes most of
- * the time; a test that is about a key that does not fit asks for another.
+ * Generating an RSA key takes most of the time, so all certificates share one key, including those of the
+ * CAs. Two CAs therefore differ only in their names: give a CA that must not be trusted a name of its own. A
+ * test that needs a key that does not match calls {@link strangeKey}.
  */
 import forge from "node-forge"
 import * as NodeCrypto from "node:crypto"
@@ -17,24 +19,25 @@ export interface Files {
   readonly caFile: string
 }
 
-/** What a certificate says; all but the name has a default. */
+/** The contents of a certificate to create. Only the name is required. */
 export interface Wanted {
   /** The subject's common name. */
   readonly name: string
-  /** The organizational unit. Default: none. */
+  /** The subject's organizational unit, from which a node reads a client's role. Default: none. */
   readonly role?: string
-  /** DNS names beside it. Default: the common name. */
+  /** The DNS names among the subject alternative names. Default: the common name. */
   readonly dnsNames?: ReadonlyArray<string>
-  /** Its IP address. Default: 127.0.0.1. */
+  /** The IP address among the subject alternative names. Default: 127.0.0.1. */
   readonly ip?: string
-  /** The first and last moment of its life, as milliseconds from now. Default: an hour ago, and a day. */
+  /** When the certificate becomes valid, in milliseconds from now. Default: an hour ago. */
   readonly fromMillis?: number
+  /** When it expires, in milliseconds from now. Default: in a day. */
   readonly toMillis?: number
-  /** What it may be used for. Default: both. */
+  /** Its extended key usages. Default: both. */
   readonly usages?: ReadonlyArray<"clientAuth" | "serverAuth">
 }
 
-interface Pair {
+interface CertificateWithKeys {
   readonly certificate: forge.pki.Certificate
   readonly keys: Keys
 }
@@ -58,77 +61,104 @@ const makeKeys = (): Keys => {
   }
 }
 
-let shared: Keys | undefined
-const sharedKeys = (): Keys => (shared ??= makeKeys())
+let cachedKeys: Keys | undefined
 
-/** An authority: signs certificates, and writes the files of those it signed. */
+/** The key pair of all certificates, which is generated on first use. */
+const sharedKeys = (): Keys => {
+  cachedKeys ??= makeKeys()
+  return cachedKeys
+}
+
+/** A CA, which signs certificates and can write them to files. */
 export class Authority {
   readonly name: string
-  private readonly root: Pair
+  /** The CA's own certificate, and the keys with which it signs. */
+  private readonly own: CertificateWithKeys
   private readonly parent: Authority | undefined
 
-  /** With a `parent`, it is an intermediate authority. `life` is as in {@link Wanted}. */
+  /**
+   * Creates a self-signed root CA or, with a `parent`, an intermediate one. `validity` applies to the CA's
+   * own certificate, and has the defaults of {@link Wanted}.
+   */
   constructor(
     name = "test authority",
     parent?: Authority,
-    life: Pick<Wanted, "fromMillis" | "toMillis"> = {}
+    validity: Pick<Wanted, "fromMillis" | "toMillis"> = {}
   ) {
     this.name = name
     this.parent = parent
     const keys = sharedKeys()
-    const certificate = blank({ name, ...life }, keys)
-    certificate.setIssuer((parent?.root.certificate ?? certificate).subject.attributes)
+    const certificate = makeUnsigned({ name, ...validity }, keys)
+    const issuer = parent?.own.certificate ?? certificate
+    certificate.setIssuer(issuer.subject.attributes)
     certificate.setExtensions([{ name: "basicConstraints", cA: true, critical: true }])
+    // All keys are the same, so for an intermediate CA this is also its parent's signature.
     certificate.sign(keys.private, forge.md.sha256.create())
-    this.root = { certificate, keys }
+    this.own = { certificate, keys }
   }
 
-  /** The authority's own certificate, in PEM. */
+  /** The CA's own certificate, in PEM. */
   get pem(): string {
-    return forge.pki.certificateToPem(this.root.certificate)
+    return forge.pki.certificateToPem(this.own.certificate)
   }
 
-  /** A certificate, in PEM. */
+  /** Creates and signs a certificate for a node or a client, and returns it in PEM. */
   sign(wanted: Wanted): string {
-    const certificate = blank(wanted, sharedKeys())
-    certificate.setIssuer(this.root.certificate.subject.attributes)
+    const certificate = makeUnsigned(wanted, sharedKeys())
+    certificate.setIssuer(this.own.certificate.subject.attributes)
     const usages = wanted.usages ?? ["clientAuth", "serverAuth"]
-    const dnsNames = (wanted.dnsNames ?? [wanted.name]).map((value) => ({ type: dnsName, value }))
+    const dnsNames = (wanted.dnsNames ?? [wanted.name]).map((value) => ({
+      type: altNameTypes.dnsName,
+      value
+    }))
     certificate.setExtensions([
       { name: "basicConstraints", cA: false },
       { name: "extKeyUsage", ...Object.fromEntries(usages.map((usage) => [usage, true])) },
-      { name: "subjectAltName", altNames: [...dnsNames, { type: ipAddress, ip: wanted.ip ?? "127.0.0.1" }] }
+      {
+        name: "subjectAltName",
+        altNames: [...dnsNames, { type: altNameTypes.ipAddress, ip: wanted.ip ?? "127.0.0.1" }]
+      }
     ])
-    certificate.sign(this.root.keys.private, forge.md.sha256.create())
+    certificate.sign(this.own.keys.private, forge.md.sha256.create())
     return forge.pki.certificateToPem(certificate)
   }
 
-  /** Writes certificate, key and authority into `directory`, named after the certificate. */
+  /**
+   * Signs a certificate, and writes it, its key and the CA to trust into `directory`. The files are named
+   * after `wanted.name`. An intermediate CA appends its own certificate to the new one, to form the chain,
+   * and writes its parent as the CA to trust.
+   */
   issue(directory: string, wanted: Wanted): Files {
     const files = {
       certFile: NodePath.join(directory, `${wanted.name}.crt`),
       keyFile: NodePath.join(directory, `${wanted.name}.key`),
       caFile: NodePath.join(directory, `${wanted.name}.ca.crt`)
     }
-    NodeFs.writeFileSync(files.certFile, this.sign(wanted) + (this.parent === undefined ? "" : this.pem))
+    const intermediatePem = this.parent === undefined ? "" : this.pem
+    NodeFs.writeFileSync(files.certFile, this.sign(wanted) + intermediatePem)
     NodeFs.writeFileSync(files.keyFile, sharedKeys().privatePem, { mode: 0o600 })
     NodeFs.writeFileSync(files.caFile, (this.parent ?? this).pem)
     return files
   }
 }
 
-/** A private key that fits no certificate of these. */
+/** Generates a valid private key, in PEM, that matches none of the certificates. */
 export const strangeKey = (): string => makeKeys().privatePem
 
-const dnsName = 2
-const ipAddress = 7
+/** The tags of subject alternative names (RFC 5280, section 4.2.1.6). */
+const altNameTypes = { dnsName: 2, ipAddress: 7 }
+
 const hourMillis = 3_600_000
 
-const blank = ({ name, fromMillis, role, toMillis }: Wanted, keys: Keys): forge.pki.Certificate => {
+/**
+ * A certificate with its key, serial number, validity and subject. The caller adds the issuer and the
+ * extensions, and signs it.
+ */
+const makeUnsigned = ({ name, fromMillis, role, toMillis }: Wanted, keys: Keys): forge.pki.Certificate => {
   const certificate = forge.pki.createCertificate()
   const nowMillis = Date.now()
   certificate.publicKey = keys.public
-  // The leading one keeps the number positive, and its encoding as short as the format demands.
+  // DER requires a positive number without leading zero bytes. The first byte, 01, ensures both.
   certificate.serialNumber = `01${NodeCrypto.randomBytes(8).toString("hex")}`
   certificate.validity.notBefore = new Date(nowMillis + (fromMillis ?? -hourMillis))
   certificate.validity.notAfter = new Date(nowMillis + (toMillis ?? 24 * hourMillis))
