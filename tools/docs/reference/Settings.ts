@@ -1,17 +1,38 @@
-/** Every option that a user can set, from its docstring. */
+/**
+ * Generates the body of docs/reference/settings.md, which lists the options that a user can set. `main.ts`
+ * writes the page.
+ *
+ * The page has one section for each kind of options object. This file lists the sections, and the types in
+ * the packages' sources that declare their options. Each field of such a type becomes a row of the section's
+ * table. The row's text comes from the field's docstring, in which a sentence that begins with "Default: "
+ * gives the default. Generating throws if a type is not found, or if one of its fields has no docstring.
+ */
 import { raftSettings } from "../../../packages/core/src/internal/raft/model/ResolvedConfig.ts"
-import { fieldsOf } from "./Source.ts"
+import { type Field, fieldsOf } from "./Source.ts"
 import { code, table } from "./Table.ts"
 
-/** `start` is as in `fieldsOf`. */
+/**
+ * Where a type of options is declared. `file` is relative to `packages`. `start` is the type's name, or, for
+ * an anonymous type such as `definition: {`, the whole line on which it begins.
+ */
 type Source = readonly [file: string, start: string]
-type Group = readonly [title: string, what: string, ...Array<Source>]
 
-const definition = "core/src/internal/machines/definition/Definition.ts"
-const nodeOptions = "core/src/internal/raft/layer/NodeOptions.ts"
-const http = "node/src/internal/http/Settings.ts"
+interface Section {
+  readonly title: string
+  /** The text above the table, without its final period. It says where a user passes these options. */
+  readonly intro: string
+  /** The types whose fields make up the table. The section links to the file of the first one. */
+  readonly sources: ReadonlyArray<Source>
+}
 
-/** A setting in milliseconds is a duration in the public options, whose name has no unit. */
+const definitionFile = "core/src/internal/machines/definition/Definition.ts"
+const nodeOptionsFile = "core/src/internal/raft/layer/NodeOptions.ts"
+const httpFile = "node/src/internal/http/Settings.ts"
+
+/**
+ * Lists the keys of internal settings under their public names, as in "`a`, `b` and `c`". A setting such as
+ * `electionTimeoutMillis` is a duration in the public options, so its public name has no unit.
+ */
 const listOptions = (settings: object): string =>
   new Intl.ListFormat("en-GB").format(
     Object.keys(settings)
@@ -19,270 +40,400 @@ const listOptions = (settings: object): string =>
       .toSorted()
   )
 
-const method: ReadonlyArray<Source> = [
-  [definition, "Payloads"],
-  [definition, "Successes"],
-  [definition, "Errors"]
+/** The Schemas that both a command and a query declare. */
+const methodSchemas: ReadonlyArray<Source> = [
+  [definitionFile, "Payloads"],
+  [definitionFile, "Successes"],
+  [definitionFile, "Errors"]
 ]
 
-const nodes: ReadonlyArray<Group> = [
-  [
-    "Node",
-    "The options of `NodeRaft.layer`. `NodeRaft.layerDev` takes only `directory`, `http`, `clients` and `config`, all optional",
-    [nodeOptions, "Options"],
-    ["core/src/RaftNode.ts", "Options"],
-    ["node/src/internal/Options.ts", "Options"],
-    [http, "Security"]
-  ],
-  [
-    "Node without state machines",
-    `The options of \`Raft.layer\`. Its \`config\` takes ${listOptions(raftSettings)}. ` +
+const nodes: ReadonlyArray<Section> = [
+  {
+    title: "Node",
+    intro:
+      "The options of `NodeRaft.layer`. `NodeRaft.layerDev` takes only `directory`, `http`, `clients` and `config`, all optional",
+    sources: [
+      [nodeOptionsFile, "Options"],
+      ["core/src/RaftNode.ts", "Options"],
+      ["node/src/internal/Options.ts", "Options"],
+      [httpFile, "Security"]
+    ]
+  },
+  {
+    title: "Node without state machines",
+    intro:
+      `The options of \`Raft.layer\`. Its \`config\` takes ${listOptions(raftSettings)}. ` +
       "`NodeRaft.layerService` also takes `autopilot`, `directory`, `listen`, `http`, `tls`, `insecure` and `mapTransport` from the table above",
-    [nodeOptions, "Options"]
-  ],
-  [
-    "Node with a storage engine of your own",
-    "`OnDiskRaft.layer` and `NodeRaft.layerOnDisk` take the options of a node without state machines, and in `config` also `snapshotEveryEntries` and `snapshotEveryBytes`",
-    ["core/src/internal/raft/layer/OnDiskService.ts", "Options"]
-  ],
-  [
-    "Timeouts, backpressure and snapshots",
-    "A node's option `config`",
-    ["core/src/RaftConfig.ts", "RaftConfig"]
-  ],
-  [
-    "Autopilot",
-    "A node's option `autopilot`, and the options of `Autopilot.layer`",
-    ["node/src/internal/autopilot/AutopilotServices.ts", "Options"]
-  ],
-  [
-    "Members from Kubernetes",
-    "The options of `Autopilot.layerKubernetes`",
-    ["node/src/internal/autopilot/AutopilotServices.ts", "KubernetesOptions"]
-  ],
-  ["HTTP server", "A node's option `http`", [http, "Options"]],
-  [
-    "Server for native clients",
-    "A node's option `clients`, and the options of `TcpClientServer.layer`. On a node, `tls` and `insecure` are the node's own",
-    ["transport-tcp/src/internal/clients/ClientServerOptions.ts", "Options"]
-  ],
-  [
-    "TLS files",
-    "The option `tls` of a node, a client or a transport",
-    ["transport-tcp/src/internal/tls/CredentialFiles.ts", "TlsFiles"]
-  ],
-  [
-    "Client",
-    "The options of `NodeRaft.layerClient`",
-    ["core/src/RaftConfig.ts", "ClientOptions"],
-    ["node/src/internal/Options.ts", "ClientOptions"],
-    [http, "Security"]
-  ],
-  [
-    "Client of several groups",
-    "A client in `Groups` takes the options of a client, except `groupId` and `clusterId`, with different `endpoints`",
-    ["core/src/Groups.ts", "ClientOptions"]
-  ],
-  ["Admin client", "The options of `Admin.make`", ["node/src/Admin.ts", "Options"]]
+    sources: [[nodeOptionsFile, "Options"]]
+  },
+  {
+    title: "Node with a storage engine of your own",
+    intro:
+      "`OnDiskRaft.layer` and `NodeRaft.layerOnDisk` take the options of a node without state machines, and in `config` also `snapshotEveryEntries` and `snapshotEveryBytes`",
+    sources: [["core/src/internal/raft/layer/OnDiskService.ts", "Options"]]
+  },
+  {
+    title: "Timeouts, backpressure and snapshots",
+    intro: "A node's option `config`",
+    sources: [["core/src/RaftConfig.ts", "RaftConfig"]]
+  },
+  {
+    title: "Autopilot",
+    intro: "A node's option `autopilot`, and the options of `Autopilot.layer`",
+    sources: [["node/src/internal/autopilot/AutopilotServices.ts", "Options"]]
+  },
+  {
+    title: "Members from Kubernetes",
+    intro: "The options of `Autopilot.layerKubernetes`",
+    sources: [["node/src/internal/autopilot/AutopilotServices.ts", "KubernetesOptions"]]
+  },
+  {
+    title: "HTTP server",
+    intro: "A node's option `http`",
+    sources: [[httpFile, "Options"]]
+  },
+  {
+    title: "Server for native clients",
+    intro:
+      "A node's option `clients`, and the options of `TcpClientServer.layer`. On a node, `tls` and `insecure` are the node's own",
+    sources: [["transport-tcp/src/internal/clients/ClientServerOptions.ts", "Options"]]
+  },
+  {
+    title: "TLS files",
+    intro: "The option `tls` of a node, a client or a transport",
+    sources: [["transport-tcp/src/internal/tls/CredentialFiles.ts", "TlsFiles"]]
+  },
+  {
+    title: "Client",
+    intro: "The options of `NodeRaft.layerClient`",
+    sources: [
+      ["core/src/RaftConfig.ts", "ClientOptions"],
+      ["node/src/internal/Options.ts", "ClientOptions"],
+      [httpFile, "Security"]
+    ]
+  },
+  {
+    title: "Client of several groups",
+    intro:
+      "A client in `Groups` takes the options of a client, except `groupId` and `clusterId`, with different `endpoints`",
+    sources: [["core/src/Groups.ts", "ClientOptions"]]
+  },
+  {
+    title: "Admin client",
+    intro: "The options of `Admin.make`",
+    sources: [["node/src/Admin.ts", "Options"]]
+  }
 ]
 
-const machines: ReadonlyArray<Group> = [
-  [
-    "SQL machine",
-    "The definition that `SqlMachine.Service` takes",
-    ["sqlite/src/SqlMachine.ts", "definition: {"]
-  ],
-  [
-    "In-memory state machine",
-    "The definition that `StateMachine.Service` takes",
-    [definition, ": {"],
-    ["core/src/StateMachine.ts", "definition: {"],
-    [definition, "Migration"]
-  ],
-  ["Access to a machine", "A machine's option `allow`", [definition, "MachineAllow"]],
-  ["Command", "An entry in a machine's `commands`", ...method, [definition, "Appliers"]],
-  ["Query", "An entry in a machine's `queries`", ...method, [definition, "Readers"]],
-  [
-    "Stream",
-    "An entry in a machine's `streams`",
-    [definition, "Payloads"],
-    [definition, "Successes"],
-    [definition, "Openers"]
-  ],
-  [
-    "Feature",
-    "The last argument of `SqlMachine.implement` and `StateMachine.implement`. The latter also needs the machine's `state`",
-    ["core/src/internal/machines/definition/Feature.ts", "Options"]
-  ],
-  ["Calling a command", "The argument after a command's payload", [definition, "CommandOptions"]],
-  ["Calling a query", "The argument after a query's payload", [definition, "QueryOptions"]],
-  ["Calling a stream", "The argument after a stream's payload", [definition, "StreamOptions"]]
+const machines: ReadonlyArray<Section> = [
+  {
+    title: "SQL machine",
+    intro: "The definition that `SqlMachine.Service` takes",
+    sources: [["sqlite/src/SqlMachine.ts", "definition: {"]]
+  },
+  {
+    title: "In-memory state machine",
+    intro: "The definition that `StateMachine.Service` takes",
+    sources: [
+      [definitionFile, ": {"],
+      ["core/src/StateMachine.ts", "definition: {"],
+      [definitionFile, "Migration"]
+    ]
+  },
+  {
+    title: "Access to a machine",
+    intro: "A machine's option `allow`",
+    sources: [[definitionFile, "MachineAllow"]]
+  },
+  {
+    title: "Command",
+    intro: "An entry in a machine's `commands`",
+    sources: [...methodSchemas, [definitionFile, "Appliers"]]
+  },
+  {
+    title: "Query",
+    intro: "An entry in a machine's `queries`",
+    sources: [...methodSchemas, [definitionFile, "Readers"]]
+  },
+  {
+    title: "Stream",
+    intro: "An entry in a machine's `streams`",
+    sources: [
+      [definitionFile, "Payloads"],
+      [definitionFile, "Successes"],
+      [definitionFile, "Openers"]
+    ]
+  },
+  {
+    title: "Feature",
+    intro:
+      "The last argument of `SqlMachine.implement` and `StateMachine.implement`. The latter also needs the machine's `state`",
+    sources: [["core/src/internal/machines/definition/Feature.ts", "Options"]]
+  },
+  {
+    title: "Calling a command",
+    intro: "The argument after a command's payload",
+    sources: [[definitionFile, "CommandOptions"]]
+  },
+  {
+    title: "Calling a query",
+    intro: "The argument after a query's payload",
+    sources: [[definitionFile, "QueryOptions"]]
+  },
+  {
+    title: "Calling a stream",
+    intro: "The argument after a stream's payload",
+    sources: [[definitionFile, "StreamOptions"]]
+  }
 ]
 
-const jobs: ReadonlyArray<Group> = [
-  [
-    "Job",
-    "An entry in a machine's `jobs`",
-    [definition, "Payloads"],
-    ["core/src/internal/machines/definition/JobPolicy.ts", "JobOptions"]
-  ],
-  [
-    "Running jobs",
-    "The last argument of a machine's `layerJobs`",
-    ["core/src/internal/service/layers/MachineLayers.ts", "JobsOptions"]
-  ],
-  [
-    "Scheduling a timer or a job",
-    "The last argument of `meta.schedule`",
-    ["core/src/internal/machines/model/ApplyMeta.ts", "ScheduleOptions"]
-  ],
-  [
-    "Cron",
-    "An entry in a machine's `crons`. It also has the `payload` of its command or job",
-    [definition, "CronOf"]
-  ]
+const jobs: ReadonlyArray<Section> = [
+  {
+    title: "Job",
+    intro: "An entry in a machine's `jobs`",
+    sources: [
+      [definitionFile, "Payloads"],
+      ["core/src/internal/machines/definition/JobPolicy.ts", "JobOptions"]
+    ]
+  },
+  {
+    title: "Running jobs",
+    intro: "The last argument of a machine's `layerJobs`",
+    sources: [["core/src/internal/service/layers/MachineLayers.ts", "JobsOptions"]]
+  },
+  {
+    title: "Scheduling a timer or a job",
+    intro: "The last argument of `meta.schedule`",
+    sources: [["core/src/internal/machines/model/ApplyMeta.ts", "ScheduleOptions"]]
+  },
+  {
+    title: "Cron",
+    intro: "An entry in a machine's `crons`. It also has the `payload` of its command or job",
+    sources: [[definitionFile, "CronOf"]]
+  }
 ]
 
-const web: ReadonlyArray<Group> = [
-  ["A machine on the web", "The options of the layers in `MachineWeb`", ["web/src/MachineWeb.ts", "Options"]],
-  ["Limits for web callers", "The option `limits` of `MachineWeb`", ["web/src/MachineWeb.ts", "Limits"]],
-  ["Web server", "The options of `WebServer.layer`", ["web/src/WebServer.ts", "Options"]],
-  [
-    "Limits of the web server",
-    "The option `limits` of `WebServer.layer`",
-    ["web/src/WebServer.ts", "readonly limits?:"]
-  ],
-  ["Static files", "The options of `StaticFiles`", ["web/src/StaticFiles.ts", "Options"]],
-  ["Atoms in a page", "The options of `MachineAtoms`", ["web/src/MachineAtoms.ts", "Options"]],
-  ["Lists in a page", "The options of `list`", ["web/src/MachineAtoms.ts", "ListOptions"]]
+const web: ReadonlyArray<Section> = [
+  {
+    title: "A machine on the web",
+    intro: "The options of the layers in `MachineWeb`",
+    sources: [["web/src/MachineWeb.ts", "Options"]]
+  },
+  {
+    title: "Limits for web callers",
+    intro: "The option `limits` of `MachineWeb`",
+    sources: [["web/src/MachineWeb.ts", "Limits"]]
+  },
+  {
+    title: "Web server",
+    intro: "The options of `WebServer.layer`",
+    sources: [["web/src/WebServer.ts", "Options"]]
+  },
+  {
+    title: "Limits of the web server",
+    intro: "The option `limits` of `WebServer.layer`",
+    sources: [["web/src/WebServer.ts", "readonly limits?:"]]
+  },
+  {
+    title: "Static files",
+    intro: "The options of `StaticFiles`",
+    sources: [["web/src/StaticFiles.ts", "Options"]]
+  },
+  {
+    title: "Atoms in a page",
+    intro: "The options of `MachineAtoms`",
+    sources: [["web/src/MachineAtoms.ts", "Options"]]
+  },
+  {
+    title: "Lists in a page",
+    intro: "The options of `list`",
+    sources: [["web/src/MachineAtoms.ts", "ListOptions"]]
+  }
 ]
 
-const backups: ReadonlyArray<Group> = [
-  [
-    "Archive",
-    "The options of `Archive.make`",
-    ["archive/src/internal/archiver/Layer.ts", "Options"],
-    ["archive/src/internal/archiver/Archiver.ts", "Settings"]
-  ],
-  [
-    "Export from an archive",
-    "The options of `Archive.export`",
-    ["archive/src/internal/reading/Reader.ts", "ReadOptions"],
-    ["archive/src/internal/reading/Export.ts", "ExportOptions"]
-  ],
-  [
-    "Import of a SQLite file",
-    "The options of `SqlBackup.fromFile`",
-    ["sqlite/src/SqlBackup.ts", "options: {"]
-  ]
+const backups: ReadonlyArray<Section> = [
+  {
+    title: "Archive",
+    intro: "The options of `Archive.make`",
+    sources: [
+      ["archive/src/internal/archiver/Layer.ts", "Options"],
+      ["archive/src/internal/archiver/Archiver.ts", "Settings"]
+    ]
+  },
+  {
+    title: "Export from an archive",
+    intro: "The options of `Archive.export`",
+    sources: [
+      ["archive/src/internal/reading/Reader.ts", "ReadOptions"],
+      ["archive/src/internal/reading/Export.ts", "ExportOptions"]
+    ]
+  },
+  {
+    title: "Import of a SQLite file",
+    intro: "The options of `SqlBackup.fromFile`",
+    sources: [["sqlite/src/SqlBackup.ts", "options: {"]]
+  }
 ]
 
-const ports: ReadonlyArray<Group> = [
-  [
-    "TCP transport between nodes",
-    "The options of `TcpTransport.layer`, for a node that you compose from layers",
-    ["transport-tcp/src/TcpTransport.ts", "Options"]
-  ],
-  [
-    "TCP transport of a client",
-    "The options of `TcpClientTransport.layer`",
-    ["transport-tcp/src/TcpClientTransport.ts", "Options"]
-  ],
-  ["File storage", "The options of `FileStorage.layer`", ["storage-file/src/FileStorage.ts", "Options"]]
+const ports: ReadonlyArray<Section> = [
+  {
+    title: "TCP transport between nodes",
+    intro: "The options of `TcpTransport.layer`, for a node that you compose from layers",
+    sources: [["transport-tcp/src/TcpTransport.ts", "Options"]]
+  },
+  {
+    title: "TCP transport of a client",
+    intro: "The options of `TcpClientTransport.layer`",
+    sources: [["transport-tcp/src/TcpClientTransport.ts", "Options"]]
+  },
+  {
+    title: "File storage",
+    intro: "The options of `FileStorage.layer`",
+    sources: [["storage-file/src/FileStorage.ts", "Options"]]
+  }
 ]
 
-const services: ReadonlyArray<Group> = [
-  ["Key-value store", "The options of the store in `Kv`", ["kv/src/Kv.ts", "Options"]],
-  ["Lock", "The options of the functions in `Lock`", ["kv/src/Lock.ts", "Options"]],
-  ["etcd server", "The options of `EtcdServer`", ["etcd/src/EtcdServer.ts", "Options"]],
-  ["etcd client", "The options of `EtcdClient`", ["etcd/src/EtcdClient.ts", "Options"]],
-  ["Import from etcd", "The options of `EtcdImport`", ["etcd/src/EtcdImport.ts", "Options"]],
-  [
-    "Effect's cluster",
-    "The options of `RaftRunner`",
-    ["workflows/src/RaftRunner.ts", "Options"],
-    ["workflows/src/internal/storage/RaftMessageStorage.ts", "Options"]
-  ],
-  [
-    "Listing workflows",
-    "The options with which `RaftWorkflows` lists executions",
-    ["workflows/src/RaftWorkflows.ts", "ListOptions"]
-  ]
+const services: ReadonlyArray<Section> = [
+  {
+    title: "Key-value store",
+    intro: "The options of the store in `Kv`",
+    sources: [["kv/src/Kv.ts", "Options"]]
+  },
+  {
+    title: "Lock",
+    intro: "The options of the functions in `Lock`",
+    sources: [["kv/src/Lock.ts", "Options"]]
+  },
+  {
+    title: "etcd server",
+    intro: "The options of `EtcdServer`",
+    sources: [["etcd/src/EtcdServer.ts", "Options"]]
+  },
+  {
+    title: "etcd client",
+    intro: "The options of `EtcdClient`",
+    sources: [["etcd/src/EtcdClient.ts", "Options"]]
+  },
+  {
+    title: "Import from etcd",
+    intro: "The options of `EtcdImport`",
+    sources: [["etcd/src/EtcdImport.ts", "Options"]]
+  },
+  {
+    title: "Effect's cluster",
+    intro: "The options of `RaftRunner`",
+    sources: [
+      ["workflows/src/RaftRunner.ts", "Options"],
+      ["workflows/src/internal/storage/RaftMessageStorage.ts", "Options"]
+    ]
+  },
+  {
+    title: "Listing workflows",
+    intro: "The options with which `RaftWorkflows` lists executions",
+    sources: [["workflows/src/RaftWorkflows.ts", "ListOptions"]]
+  }
 ]
 
-const tests: ReadonlyArray<Group> = [
-  [
-    "Test cluster",
-    "The options of `RaftTest.make`",
-    ["testing/src/internal/cluster/ClusterControl.ts", "ClusterOptions"],
-    ["testing/src/RaftTest.ts", "Options"]
-  ],
-  [
-    "Test cluster of a service on Raft",
-    "The options of `RaftTest.makeService`. `makeOnDisk` takes them too, except for `compareSnapshots`, and its `config` is that of `OnDiskRaft`",
-    ["testing/src/internal/cluster/ClusterControl.ts", "ClusterOptions"],
-    ["testing/src/RaftTest.ts", "ServiceOptions"],
-    ["testing/src/internal/cluster/ServiceCluster.ts", "ServiceChecks"]
-  ],
-  [
-    "Simulation",
-    "The options of `RaftTest.simulate`",
-    ["testing/src/internal/simulation/Simulate.ts", "RunOptions"],
-    ["testing/src/internal/simulation/Simulate.ts", "SimulateOptions"]
-  ],
-  [
-    "Simulation of a service on Raft",
-    "The options of `RaftTest.simulateService`. It also takes `duration`, `disks`, `trace`, `seed` and `runs`, as `simulate` does. `simulateOnDisk` takes the same options, except for `compareSnapshots`, and its `config` is that of `OnDiskRaft`",
-    ["testing/src/internal/cluster/ServiceCluster.ts", "ServiceChecks"],
-    ["testing/src/internal/simulation/SimulateService.ts", "SimulateServiceOptions"]
-  ]
+const tests: ReadonlyArray<Section> = [
+  {
+    title: "Test cluster",
+    intro: "The options of `RaftTest.make`",
+    sources: [
+      ["testing/src/internal/cluster/ClusterControl.ts", "ClusterOptions"],
+      ["testing/src/RaftTest.ts", "Options"]
+    ]
+  },
+  {
+    title: "Test cluster of a service on Raft",
+    intro:
+      "The options of `RaftTest.makeService`. `makeOnDisk` takes them too, except for `compareSnapshots`, and its `config` is that of `OnDiskRaft`",
+    sources: [
+      ["testing/src/internal/cluster/ClusterControl.ts", "ClusterOptions"],
+      ["testing/src/RaftTest.ts", "ServiceOptions"],
+      ["testing/src/internal/cluster/ServiceCluster.ts", "ServiceChecks"]
+    ]
+  },
+  {
+    title: "Simulation",
+    intro: "The options of `RaftTest.simulate`",
+    sources: [
+      ["testing/src/internal/simulation/Simulate.ts", "RunOptions"],
+      ["testing/src/internal/simulation/Simulate.ts", "SimulateOptions"]
+    ]
+  },
+  {
+    title: "Simulation of a service on Raft",
+    intro:
+      "The options of `RaftTest.simulateService`. It also takes `duration`, `disks`, `trace`, `seed` and `runs`, as `simulate` does. `simulateOnDisk` takes the same options, except for `compareSnapshots`, and its `config` is that of `OnDiskRaft`",
+    sources: [
+      ["testing/src/internal/cluster/ServiceCluster.ts", "ServiceChecks"],
+      ["testing/src/internal/simulation/SimulateService.ts", "SimulateServiceOptions"]
+    ]
+  }
 ]
 
-export const groups = [...nodes, ...machines, ...jobs, ...web, ...backups, ...ports, ...services, ...tests]
+/** All sections, in the order of the page. */
+export const sections = [...nodes, ...machines, ...jobs, ...web, ...backups, ...ports, ...services, ...tests]
 
-const prefix = "Default: "
-
-const rowOf = ({
-  isRequired,
-  name,
-  sentences
-}: ReturnType<typeof fieldsOf>[number]): ReadonlyArray<string> => {
-  // A further default is for the case with which the sentence before it begins.
-  const defaults = sentences
-    .flatMap((text, at) => (text.startsWith(prefix) ? [{ text, before: sentences[at - 1] ?? "" }] : []))
-    .map(({ before, text }, at) => {
-      const value = text.slice(prefix.length, -1)
-      return at === 0 ? value : `${before.split(",")[0]!.toLowerCase()} ${value}`
-    })
-  return [
-    code(name),
-    isRequired ? "required" : defaults.join("; "),
-    sentences.filter((text) => !text.startsWith(prefix)).join(" ")
-  ]
-}
-
-const linkTo = (title: string): string =>
-  `[${title}](#${title.toLowerCase().replaceAll(",", "").replaceAll(" ", "-")})`
-
+/** The Markdown of all sections. */
 export const settings = (): string => {
-  /**
-   * The section in which each row first appears. Later sections link to it instead of repeating its meaning.
-   */
-  const firstSections = new Map<string, string>()
-  return groups
-    .map(([title, what, ...sources]) => {
-      // As in TypeScript, a later interface replaces the field of an earlier one.
-      const fields = new Map(
-        sources.flatMap((source) => fieldsOf(...source)).map((field) => [field.name, field])
-      )
-      const rows = Array.from(fields.values(), rowOf).map((row) => {
-        const first = firstSections.get(row.join())
-        if (first !== undefined) return [...row.slice(0, -1), `See ${linkTo(first)}.`]
-        firstSections.set(row.join(), title)
-        return row
-      })
-      const link = `[Source](../../packages/${sources[0]![0]})`
-      return `## ${title}\n\n${what}. ${link}.\n\n${table(["option", "default", "meaning"], rows)}`
+  // Several sections share options. This maps each complete row to the title of the first section that has
+  // it, so that later sections can link there instead of repeating the meaning.
+  const firstSectionByRow = new Map<string, string>()
+  const cellsOf = (field: Field, title: string): ReadonlyArray<string> => {
+    const cells = [code(field.name), defaultOf(field), meaningOf(field)]
+    const firstSection = firstSectionByRow.get(cells.join())
+    if (firstSection !== undefined)
+      return [code(field.name), defaultOf(field), `See ${linkTo(firstSection)}.`]
+    firstSectionByRow.set(cells.join(), title)
+    return cells
+  }
+  return sections
+    .map(({ intro, sources, title }) => {
+      const rows = mergedFieldsOf(sources).map((field) => cellsOf(field, title))
+      const [firstFile] = sources[0]!
+      const link = `[Source](../../packages/${firstFile})`
+      return `## ${title}\n\n${intro}. ${link}.\n\n${table(["option", "default", "meaning"], rows)}`
     })
     .join("\n\n")
 }
+
+/**
+ * The fields of all sources. A later field replaces an earlier one of the same name, as in a subinterface.
+ */
+const mergedFieldsOf = (sources: ReadonlyArray<Source>): ReadonlyArray<Field> => {
+  const fields = sources.flatMap(([file, start]) => fieldsOf(file, start))
+  const fieldsByName = new Map(fields.map((field) => [field.name, field]))
+  return Array.from(fieldsByName.values())
+}
+
+const defaultPrefix = "Default: "
+
+/**
+ * The text for the column "default". If a docstring has several defaults, each one after the first is labeled
+ * with the opening clause of the sentence before it. So "Default: 1. On a client, it is lower. Default: 2."
+ * becomes "1; on a client 2".
+ */
+const defaultOf = ({ isRequired, sentences }: Field): string => {
+  if (isRequired) return "required"
+  const defaults: Array<string> = []
+  for (const [index, sentence] of sentences.entries()) {
+    if (!sentence.startsWith(defaultPrefix)) continue
+    const value = sentence.slice(defaultPrefix.length, -".".length)
+    if (defaults.length === 0) {
+      defaults.push(value)
+    } else {
+      const openingClause = sentences[index - 1]!.split(",")[0]!
+      defaults.push(`${openingClause.toLowerCase()} ${value}`)
+    }
+  }
+  return defaults.join("; ")
+}
+
+/** The text for the column "meaning": the docstring without its defaults. */
+const meaningOf = ({ sentences }: Field): string =>
+  sentences.filter((sentence) => !sentence.startsWith(defaultPrefix)).join(" ")
+
+/** A Markdown link to the section with this title. */
+const linkTo = (title: string): string =>
+  `[${title}](#${title.toLowerCase().replaceAll(",", "").replaceAll(" ", "-")})`

@@ -1,6 +1,7 @@
 /**
- * `pnpm run docs`: builds the site, serves it on 127.0.0.1 and opens it. Without `run`, pnpm takes its own
- * command `docs`.
+ * `pnpm run docs` builds the documentation site, serves it on 127.0.0.1 and opens it in a browser. The `run`
+ * is needed, because `pnpm docs` is a built-in command of pnpm. The site's browser test also uses this
+ * server.
  */
 import { spawn } from "node:child_process"
 import { once } from "node:events"
@@ -10,7 +11,7 @@ import type { AddressInfo } from "node:net"
 import * as path from "node:path"
 import { baseOfEnvironment, build, site } from "./build.ts"
 
-const types: Partial<Record<string, string>> = {
+const contentTypes: Partial<Record<string, string>> = {
   ".html": "text/html",
   ".css": "text/css",
   ".js": "text/javascript",
@@ -19,19 +20,20 @@ const types: Partial<Record<string, string>> = {
   ".svg": "image/svg+xml"
 }
 
-/** Serves the files below `base`, as a static host does, on a free port. */
+/**
+ * Serves the built site below the URL path `base`, on a free port. Like a static host, it answers a request
+ * for a folder with its `index.html`, and one for a missing file with `404.html`. The returned `url` is the
+ * home page.
+ */
 export const serve = async (base: string) => {
   const server = createServer((request, response) => {
-    const name = path.posix.normalize(request.url!.split("?")[0]!).replace(/\/$/, "/index.html")
-    const wanted = path.join(site, name.slice(base.length))
-    const isFound =
-      name.startsWith(base) &&
-      wanted.startsWith(site + path.sep) &&
-      fs.existsSync(wanted) &&
-      fs.statSync(wanted).isFile()
-    const file = isFound ? wanted : path.join(site, "404.html")
+    const urlPath = path.posix.normalize(request.url!.split("?")[0]!).replace(/\/$/, "/index.html")
+    const requested = path.join(site, urlPath.slice(base.length))
+    const isInsideSite = urlPath.startsWith(base) && requested.startsWith(site + path.sep)
+    const isFound = isInsideSite && fs.existsSync(requested) && fs.statSync(requested).isFile()
+    const file = isFound ? requested : path.join(site, "404.html")
     response.writeHead(isFound ? 200 : 404, {
-      "content-type": types[path.extname(file)] ?? "application/octet-stream"
+      "content-type": contentTypes[path.extname(file)] ?? "application/octet-stream"
     })
     response.end(fs.readFileSync(file))
   })
@@ -39,14 +41,17 @@ export const serve = async (base: string) => {
   return { server, url: `http://127.0.0.1:${(server.address() as AddressInfo).port}${base}` }
 }
 
+const openInBrowser = (url: string): void => {
+  const openers: Partial<Record<NodeJS.Platform, string>> = { darwin: "open", win32: "explorer" }
+  spawn(openers[process.platform] ?? "xdg-open", [url], { detached: true, stdio: "ignore" })
+    .on("error", () => process.stdout.write("Open it in a browser\n"))
+    .unref()
+}
+
 if (import.meta.main) {
   const base = baseOfEnvironment()
   await build(base)
   const { url } = await serve(base)
   process.stdout.write(`The documentation is at ${url} until Ctrl-C\n`)
-  const programs: Partial<Record<NodeJS.Platform, string>> = { darwin: "open", win32: "explorer" }
-  if (process.stdout.isTTY)
-    spawn(programs[process.platform] ?? "xdg-open", [url], { detached: true, stdio: "ignore" })
-      .on("error", () => process.stdout.write("Open it in a browser\n"))
-      .unref()
+  if (process.stdout.isTTY) openInBrowser(url)
 }

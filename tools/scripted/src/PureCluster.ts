@@ -1,7 +1,12 @@
 /**
- * A cluster without fibers, clocks or sockets: some nodes, and a list of the messages between them. Nothing
- * happens by itself: the test selects which message arrives next, which timer fires, which disk finishes a
- * write and which node loses its power. So a script can describe a case step by step.
+ * A cluster without fibers, real clocks or sockets, on which `Script.ts` plays its scenarios. It consists of
+ * `SimulatedNode`s, which run the library's real Raft rules (pure functions from a state and an event to the
+ * next state), and a list of the messages in flight between them.
+ *
+ * Nothing happens by itself. The caller decides which message arrives next, which timer fires, which disk
+ * finishes a write and which node crashes, so a script can describe a scenario step by step. The same goes
+ * for vote requests, appends and snapshot chunks: a real node sends them on its own, but here the caller asks
+ * for them.
  */
 import * as Election from "@effect-raft/core/internal/raft/consensus/Election"
 import * as Membership from "@effect-raft/core/internal/raft/model/Membership"
@@ -17,17 +22,21 @@ import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 import type { SnapshotMeta } from "@effect-raft/core/LogEntry"
 import { SimulatedNode, type Turn } from "./SimulatedNode.ts"
 
+/** One sent message. Envelopes are compared by identity, so two equal messages can be in flight at once. */
 export interface Envelope {
   readonly from: NodeId
   readonly to: NodeId
   readonly message: RaftMessage
 }
 
-/** Is called for each event, message and restart. A message that is delivered twice is reported twice. */
+/** Watches the cluster, for example to check invariants or to write a trace. */
 export interface Observer {
+  /** A node has handled one event, and has not yet carried out the resulting actions. */
   readonly onTurn?: (turn: Turn) => void
   readonly onSend?: (envelope: Envelope, sender: SimulatedNode) => void
+  /** The receiver is about to handle a message. A message that is delivered twice is reported twice. */
   readonly onDelivered?: (envelope: Envelope) => void
+  /** A message was dropped, or its receiver was down when it arrived. */
   readonly onLost?: (envelope: Envelope) => void
   readonly onRestart?: (node: SimulatedNode) => void
 }
@@ -37,21 +46,24 @@ export interface Options {
   /** Nodes that belong to no cluster yet, and wait to be added. */
   readonly spares?: ReadonlyArray<NodeId>
   readonly config: ResolvedConfig
-  /** The initial contents of the disks, by default nothing. */
+  /** The initial log and hard state of each node, by its id. A node that is not listed has an empty disk. */
   readonly stored?: Readonly<Record<string, RaftStorage.StoredState>>
+  /** The initial snapshot of each node that has one, by the node's id. */
   readonly snapshots?: Readonly<Record<string, SnapshotMeta>>
+  /** Supplies the numbers in [0, 1) with which the nodes randomize their election timeouts. */
   readonly jitter: () => number
   readonly observers: ReadonlyArray<Observer>
 }
 
 export class PureCluster {
+  /** The time on the monotonic clock and the wall clock of every node. Only the caller advances it. */
   nowMillis = 0
   readonly nodes: ReadonlyArray<SimulatedNode>
   /** Messages that were sent and have not arrived, oldest first. */
   inFlight: Array<Envelope> = []
   private readonly observers: ReadonlyArray<Observer>
-  /** The chunk of a snapshot that was last sent from one node to another. */
-  private readonly chunks = new Map<string, string>()
+  /** Identifies the last snapshot chunk that was sent on each link, such as "n1>n2". See `sendSnapshot`. */
+  private readonly lastChunkByLink = new Map<string, string>()
 
   constructor(options: Options) {
     this.observers = options.observers
@@ -86,14 +98,17 @@ export class PureCluster {
   }
 
   /**
-   * A message arrives, if its receiver is up. It stays in flight as well where `again`: the network
-   * duplicated it.
+   * Hands a message to its receiver, or drops it if the receiver is down. With `staysInFlight`, the network
+   * has duplicated the message, so it remains in flight in either case and can be delivered again.
    */
-  deliver(envelope: Envelope, options: { readonly again: boolean } = { again: false }): void {
+  deliver(envelope: Envelope, { staysInFlight } = { staysInFlight: false }): void {
     const { from, to, message } = envelope
     const receiver = this.node(to)
-    if (!receiver.isUp) return options.again ? undefined : this.drop(envelope)
-    if (!options.again) this.remove(envelope)
+    if (!receiver.isUp) {
+      if (!staysInFlight) this.drop(envelope)
+      return
+    }
+    if (!staysInFlight) this.remove(envelope)
     for (const observer of this.observers) observer.onDelivered?.(envelope)
     receiver.handle({ _tag: "Received", from, message })
   }
@@ -107,7 +122,8 @@ export class PureCluster {
     this.inFlight = this.inFlight.filter((other) => other !== envelope)
   }
 
-  happens(node: SimulatedNode, event: Event): void {
+  /** Lets a node handle an event, unless the node is down. */
+  handleIfUp(node: SimulatedNode, event: Event): void {
     if (node.isUp) node.handle(event)
   }
 
@@ -116,8 +132,10 @@ export class PureCluster {
     for (const observer of this.observers) observer.onRestart?.(node)
   }
 
-  /** The node's vote fiber for `peer` looks at the state once. Returns whether it sent a request. */
-  ask(node: SimulatedNode, peer: NodeId): boolean {
+  /**
+   * Sends `peer` the vote or pre-vote request that the node has for it, if any. Returns whether it sent one.
+   */
+  requestVote(node: SimulatedNode, peer: NodeId): boolean {
     const request = node.isUp ? Election.voteRequestFor(node.state, peer) : undefined
     if (request !== undefined) this.send(node.id, peer, request)
     return request !== undefined
@@ -129,22 +147,34 @@ export class PureCluster {
   }
 
   /**
-   * The node's snapshot sender for `peer` looks at the state once, and sends the next chunk that the peer has
-   * not got; again with every heartbeat, because it may be lost. Returns whether it sent something.
+   * If the node is a leader and `peer` needs its snapshot, sends the next chunk that the peer has not
+   * acknowledged. Returns whether it sent one.
    */
   sendSnapshot(node: SimulatedNode, peer: NodeId): boolean {
     const { newest, bytes } = node.snapshots
     const { role, config, currentTerm: term } = node.state
     if (!node.isUp || newest === undefined || role._tag !== "Leader") return false
+    // A real leader might read the missing entries from its disk (a "page"). This one always sends the
+    // snapshot.
     if (!CatchUp.needsPageOrSnapshot(node.state, peer)) return false
     const offset = Snapshotting.transferProgressOf(node.state, peer, newest.meta)?.offset
-    const chunk = `${roleName(node.state)} ${newest.meta.id} ${offset} ${role.heartbeatCount}`
-    if (offset === undefined || this.chunks.get(`${node.id}>${peer}`) === chunk) return false
-    this.chunks.set(`${node.id}>${peer}`, chunk)
-    const data = bytes.subarray(offset, offset + config.snapshotChunkBytes)
-    const { meta: snapshot } = newest
-    const sizeBytes = bytes.byteLength
-    this.send(node.id, peer, { _tag: "InstallSnapshot", term, snapshot, sizeBytes, offset, data })
+    if (offset === undefined) return false
+
+    // A chunk is not sent again on each call, but it may have been lost. Its key therefore includes the
+    // number of heartbeats, so that an unacknowledged chunk is repeated once after each heartbeat.
+    const link = `${node.id}>${peer}`
+    const chunkKey = `${roleAndTerm(node.state)} ${newest.meta.id} ${offset} ${role.heartbeatCount}`
+    if (this.lastChunkByLink.get(link) === chunkKey) return false
+    this.lastChunkByLink.set(link, chunkKey)
+
+    this.send(node.id, peer, {
+      _tag: "InstallSnapshot",
+      term,
+      snapshot: newest.meta,
+      sizeBytes: bytes.byteLength,
+      offset,
+      data: bytes.subarray(offset, offset + config.snapshotChunkBytes)
+    })
     return true
   }
 
@@ -155,5 +185,8 @@ export class PureCluster {
   }
 }
 
-/** Identifies the Scope of a role, with which the fibers of the role end. */
-export const roleName = (state: NodeState.NodeState): string => `${state.role._tag} ${state.currentTerm}`
+/**
+ * A text such as "Leader 3", for the keys under which sent messages are remembered. A real node starts new
+ * fibers when its role or term changes, and those don't know what the earlier ones have sent.
+ */
+export const roleAndTerm = (state: NodeState.NodeState): string => `${state.role._tag} ${state.currentTerm}`

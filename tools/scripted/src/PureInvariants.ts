@@ -1,7 +1,13 @@
 /**
- * The properties that must hold after every step of a script: those of the simulator, and the requirements
- * for disks and reads, which only a script can observe exactly. The checks do not use the rules that they
- * check.
+ * Checks Raft's safety properties while a script runs on a `PureCluster`. It runs several invariants of the
+ * simulator in `@effect-raft/testing`, and adds checks of disks and reads, which only a script can observe
+ * exactly. A violation throws an error that begins with the property's name, and so fails the script.
+ *
+ * The checks keep their own records of votes, logs, commits and reads, and do not call the Raft rules that
+ * they check, so that a bug in a rule cannot hide itself.
+ *
+ * A log is recorded as an array of its entries' terms, in which the entry at log index `i` is at `i - 1`. In
+ * messages, `3@2` is the entry at index 3 of term 2.
  */
 import * as LogEntry from "@effect-raft/core/internal/raft/model/LogEntry"
 import type * as NodeState from "@effect-raft/core/internal/raft/consensus/NodeState"
@@ -25,14 +31,18 @@ class InvariantBroken extends Error {
 }
 
 export class PureInvariants implements Observer {
-  /** All committed entries, from index 1 on. */
-  readonly committed: Array<{ readonly term: number }> = []
+  /** The terms of all entries that any node has committed. */
+  private readonly committedTerms: Array<number> = []
+  /** The candidate for which each node has voted in each term, by "<voter> <term>". */
   private readonly votes = new Map<string, NodeId>()
-  /** The terms in each node's log, recorded from its writes. */
+  /** The terms in each node's log, including compacted entries and writes that are not yet durable. */
   private readonly logs = new Map<NodeId, Array<number>>()
-  /** The waiting reads of each node, with the commit index at the time of their request. */
-  private readonly reads = new Map<NodeId, Map<number, number>>()
-  private readonly shared = [
+  /**
+   * For each node, the ids of its unanswered reads, each with the cluster's commit index when it was
+   * requested.
+   */
+  private readonly waitingReads = new Map<NodeId, Map<number, number>>()
+  private readonly simulatorInvariants = [
     Figure3.electionSafety(),
     Figure3.leaderAppendOnly(),
     Figure3.logMatching(),
@@ -41,54 +51,70 @@ export class PureInvariants implements Observer {
     MembershipSafety.membershipSafety(),
     LeadershipBounds.readRounds()
   ]
+  /** This is a function because the cluster takes its observers as options, and so is created after them. */
   private readonly cluster: () => PureCluster
 
   constructor(cluster: () => PureCluster) {
     this.cluster = cluster
   }
 
+  /**
+   * Checks a node's handling of one event. One event can append an entry, commit it and confirm a read, so
+   * the writes are recorded first, then the commits, and the answers to reads are checked last.
+   */
   onTurn = (turn: Turn): void => {
     const { node, before, after, actions, event } = turn
     if (event._tag === "ReadsRequested") {
-      for (const id of event.readIds) this.readsAt(node.id).set(id, this.committed.length)
+      for (const id of event.readIds) this.waitingReadsOf(node.id).set(id, this.committedTerms.length)
     }
-    for (const action of actions) if (action._tag === "Persist") this.onPersist(node, after, action)
-    for (const action of actions) if (action._tag === "RestoreMachine") this.checkSnapshot(node, action)
-    for (const invariant of this.shared)
+    for (const action of actions) if (action._tag === "Persist") this.recordWrite(node, after, action)
+    for (const action of actions)
+      if (action._tag === "RestoreMachine") this.checkSnapshot(node, action.snapshot)
+    for (const invariant of this.simulatorInvariants)
       invariant.onTurn?.(node.id, { nowMillis: 0, events: [event], before, after, actions })
     this.checkCommit(before, after)
-    for (const action of actions) this.onAnswer(node.id, action)
-    this.checkWaiting(after)
+    for (const action of actions) this.recordAnsweredReads(node.id, action)
+    this.checkNoReadIsForgotten(after)
   }
 
+  /** A crash loses the node's unfinished writes and its waiting reads, so their records start afresh. */
   onRestart = (node: SimulatedNode): void => {
     this.logs.set(node.id, node.termsAtStart())
-    this.reads.delete(node.id)
+    this.waitingReads.delete(node.id)
     const snapshot = node.snapshots.newest?.meta
-    if (snapshot !== undefined) this.checkSnapshot(node, { snapshot })
-    for (const invariant of this.shared) invariant.onStart?.(node.id, node.state)
+    if (snapshot !== undefined) this.checkSnapshot(node, snapshot)
+    for (const invariant of this.simulatorInvariants) invariant.onStart?.(node.id, node.state)
   }
 
+  /**
+   * Checks that a node votes only once per term, and that a term or a granted vote is on its disk before a
+   * peer learns of it. Otherwise the node could crash, forget its promise, and break it after the restart.
+   */
   onSend = (envelope: Envelope, sender: SimulatedNode): void => {
     const { from, to, message } = envelope
-    const { currentTerm, votedFor } = sender.stored.hardState
-    if (!makesNoPromise(message) && message.term > currentTerm) {
-      broken(
+    const { currentTerm: storedTerm, votedFor: storedVote } = sender.stored.hardState
+    if (!makesNoPromise(message) && message.term > storedTerm) {
+      fail(
         "Durable before visible",
-        `${from} sends a message of term ${message.term}, but its disk has term ${currentTerm}`
+        `${from} sends a message of term ${message.term}, but its disk has term ${storedTerm}`
       )
     }
     if (message._tag === "RequestVoteReply" && message.granted) {
-      this.checkVote(from, message.term, to)
-      if (currentTerm === message.term && votedFor !== to) {
-        broken("Durable before visible", `${from} sends ${to} a vote that is not on its disk`)
+      this.recordVote(from, message.term, to)
+      // If the disk already has a later term, the node can never vote in the message's term again.
+      if (storedTerm === message.term && storedVote !== to) {
+        fail("Durable before visible", `${from} sends ${to} a vote that is not on its disk`)
       }
     }
-    if (message._tag === "RequestVote") this.checkVote(from, message.term, from)
+    // A candidate votes for itself.
+    if (message._tag === "RequestVote") this.recordVote(from, message.term, from)
   }
 
-  /** A write continues the log that the earlier writes have left. */
-  private onPersist(
+  /**
+   * Applies a write to the record of the node's log, and checks that it fits what the earlier writes have
+   * left.
+   */
+  private recordWrite(
     { id: node, snapshots, storedTerms }: SimulatedNode,
     after: NodeState.NodeState,
     write: Persist
@@ -96,117 +122,141 @@ export class PureInvariants implements Observer {
     const log = this.logs.get(node) ?? [...storedTerms]
     this.logs.set(node, log)
     if (write.truncateFrom !== undefined) log.length = Math.min(log.length, write.truncateFrom - 1)
+    // A write with a `base` compacts the log: it drops the entries up to and including that one.
     if (write.base !== undefined) {
       if (write.base.index > after.commitIndex)
-        broken("Compact what is committed", `${node} drops up to ${write.base.index}`)
+        fail("Compact what is committed", `${node} drops up to ${write.base.index}`)
+      // Replace the dropped part of the record with the terms in the node's snapshot.
       snapshots.putBefore(log, write.base)
       if (log[write.base.index - 1] !== write.base.term)
-        broken("Log Matching", `${node} begins its log after ${write.base.index}@${write.base.term}`)
+        fail("Log Matching", `${node} begins its log after ${write.base.index}@${write.base.term}`)
     }
     for (const entry of write.blocks.flatMap(LogEntry.entries)) {
       if (entry.index !== log.length + 1)
-        broken("Log Matching", `${node} writes ${entry.index} after ${log.length}`)
+        fail("Log Matching", `${node} writes ${entry.index} after ${log.length}`)
       log.push(entry.term)
     }
     if (write.lastIndex !== log.length)
-      broken("Log Matching", `${node} says its log ends at ${write.lastIndex}`)
+      fail("Log Matching", `${node} says its log ends at ${write.lastIndex}`)
   }
 
-  /** State Machine Safety: a snapshot on disk contains the committed entries. */
-  private checkSnapshot(
-    { id, snapshots }: SimulatedNode,
-    expected: { readonly snapshot: SnapshotMeta }
-  ): void {
+  /**
+   * Checks that the newest snapshot on a node's disk reaches at least as far as `expected`, and holds only
+   * committed entries. A simulated snapshot is the list of the terms of the entries that it covers.
+   */
+  private checkSnapshot({ id, snapshots }: SimulatedNode, expected: SnapshotMeta): void {
     const terms = snapshots.newest?.terms ?? []
-    if (terms.length < expected.snapshot.lastIndex)
-      broken("State Machine Safety", `${id} has no snapshot up to ${expected.snapshot.lastIndex}`)
-    terms.forEach((term, position) => {
-      if (this.committed[position]?.term !== term)
-        broken("State Machine Safety", `${id} has a snapshot with ${position + 1}@${term}`)
-    })
+    if (terms.length < expected.lastIndex)
+      fail("State Machine Safety", `${id} has no snapshot up to ${expected.lastIndex}`)
+    for (const [offset, term] of terms.entries()) {
+      if (this.committedTerms[offset] !== term)
+        fail("State Machine Safety", `${id} has a snapshot with ${offset + 1}@${term}`)
+    }
   }
 
-  private checkVote(voter: NodeId, term: number, candidate: NodeId): void {
+  /** Records a vote, and checks that the voter has not voted for another candidate in this term. */
+  private recordVote(voter: NodeId, term: number, candidate: NodeId): void {
     const key = `${voter} ${term}`
-    const known = this.votes.get(key) ?? candidate
-    this.votes.set(key, known)
-    if (known !== candidate)
-      broken("One vote per term", `${voter} votes for ${known} and ${candidate} in ${term}`)
+    const firstChoice = this.votes.get(key) ?? candidate
+    this.votes.set(key, firstChoice)
+    if (firstChoice !== candidate)
+      fail("One vote per term", `${voter} votes for ${firstChoice} and ${candidate} in ${term}`)
   }
 
-  /** State Machine Safety; and an entry is durable on a majority before it is committed. */
+  /**
+   * Checks that a node keeps its committed entries, and that each entry that it has just committed is the
+   * same as the one that other nodes have committed at that index.
+   */
   private checkCommit(before: NodeState.NodeState, after: NodeState.NodeState): void {
     if (after.log.lastIndex < after.commitIndex)
-      broken("State Machine Safety", `${after.self} removes what is committed`)
+      fail("State Machine Safety", `${after.self} removes what is committed`)
     if (after.commitIndex === before.commitIndex) return
     const log = this.logs.get(after.self) ?? []
-    if (after.commitIndex > log.length) broken("State Machine Safety", `${after.self} commits past its log`)
-    for (let position = before.commitIndex; position < after.commitIndex; position++) {
-      const term = log[position]!
-      const known = this.committed[position]
-      if (known === undefined) this.commit(after, term)
-      else if (known.term !== term) {
-        broken(
-          "State Machine Safety",
-          `${after.self} commits ${position + 1}@${term}, another @${known.term}`
-        )
+    if (after.commitIndex > log.length) fail("State Machine Safety", `${after.self} commits past its log`)
+    for (let index = before.commitIndex + 1; index <= after.commitIndex; index++) {
+      const term = log[index - 1]!
+      const committedTerm = this.committedTerms[index - 1]
+      if (committedTerm === undefined) this.recordFirstCommit(after, term)
+      else if (committedTerm !== term) {
+        fail("State Machine Safety", `${after.self} commits ${index}@${term}, another @${committedTerm}`)
       }
     }
   }
 
-  private commit(state: NodeState.NodeState, term: number): void {
-    const position = this.committed.length
-    const holders = this.cluster().nodes.filter((node) => node.durableTermAt(position + 1) === term)
-    for (const set of votersOf(state.membership)) {
-      const held = set.filter((voter) => holders.some(({ id }) => id === voter.id)).length
-      if (held * 2 <= set.length) {
-        broken("Commit what a quorum holds", `${state.self} commits ${position + 1}@${term} held by ${held}`)
+  /**
+   * Records the next committed entry, which no node has committed before. Checks that it is durable on a
+   * majority of each voting set in the membership of the node that commits it.
+   */
+  private recordFirstCommit(state: NodeState.NodeState, term: number): void {
+    const index = this.committedTerms.length + 1
+    const holders = this.cluster().nodes.filter((node) => node.durableTermAt(index) === term)
+    for (const voters of votingSetsOf(state.membership)) {
+      const holderCount = voters.filter((voter) => holders.some(({ id }) => id === voter.id)).length
+      const isMajority = holderCount > voters.length / 2
+      if (!isMajority) {
+        fail("Commit what a quorum holds", `${state.self} commits ${index}@${term} held by ${holderCount}`)
       }
     }
-    this.committed.push({ term })
+    this.committedTerms.push(term)
   }
 
-  private onAnswer(node: NodeId, action: Action): void {
+  /**
+   * If the action confirms or refuses reads, checks that each of them was waiting, and records that it has
+   * ended.
+   */
+  private recordAnsweredReads(node: NodeId, action: Action): void {
     if (action._tag !== "ReadsConfirmed" && action._tag !== "ReadsRefused") return
     for (const id of action.readIds) {
-      const wasCommitted = this.readsAt(node).get(id)
-      if (wasCommitted === undefined)
-        return broken("Every read ends once", `${node} answers ${id}, which does not wait`)
-      this.readsAt(node).delete(id)
-      if (action._tag === "ReadsConfirmed") this.checkRead(node, action.readIndex, wasCommitted)
+      const commitIndexAtRequest = this.waitingReadsOf(node).get(id)
+      if (commitIndexAtRequest === undefined)
+        return fail("Every read ends once", `${node} answers ${id}, which does not wait`)
+      this.waitingReadsOf(node).delete(id)
+      if (action._tag === "ReadsConfirmed") this.checkReadIndex(node, action.readIndex, commitIndexAtRequest)
     }
   }
 
-  private checkRead(node: NodeId, readIndex: number, wasCommitted: number): void {
-    if (readIndex < wasCommitted) {
-      broken("Linearizable reads", `${node} reads at ${readIndex}, but ${wasCommitted} was committed before`)
-    }
-    if (readIndex > this.committed.length)
-      broken("Linearizable reads", `${node} reads at ${readIndex}, uncommitted`)
-  }
-
-  /** No read is forgotten: what was neither confirmed nor refused still waits in the role. */
-  private checkWaiting({ self, role }: NodeState.NodeState): void {
-    const waiting = readsOf(role)
-    if (waiting.length !== this.readsAt(self).size) {
-      broken(
-        "Every read ends once",
-        `${self} knows of ${waiting.length} reads, ${this.readsAt(self).size} wait`
+  /**
+   * A read must see everything that was committed before it was requested, and nothing that is uncommitted.
+   */
+  private checkReadIndex(node: NodeId, readIndex: number, commitIndexAtRequest: number): void {
+    if (readIndex < commitIndexAtRequest) {
+      fail(
+        "Linearizable reads",
+        `${node} reads at ${readIndex}, but ${commitIndexAtRequest} was committed before`
       )
     }
+    if (readIndex > this.committedTerms.length)
+      fail("Linearizable reads", `${node} reads at ${readIndex}, uncommitted`)
   }
 
-  private readsAt(node: NodeId): Map<number, number> {
-    const known = this.reads.get(node) ?? new Map<number, number>()
-    this.reads.set(node, known)
-    return known
+  /** Checks that the node's state holds as many reads as the node has neither confirmed nor refused. */
+  private checkNoReadIsForgotten({ self, role }: NodeState.NodeState): void {
+    const knownCount = localReadIdsOf(role).length
+    const waitingCount = this.waitingReadsOf(self).size
+    if (knownCount !== waitingCount) {
+      fail("Every read ends once", `${self} knows of ${knownCount} reads, ${waitingCount} wait`)
+    }
+  }
+
+  /** The node's entry in `waitingReads`, which is created on first use. */
+  private waitingReadsOf(node: NodeId): Map<number, number> {
+    const reads = this.waitingReads.get(node) ?? new Map<number, number>()
+    this.waitingReads.set(node, reads)
+    return reads
   }
 }
 
-const votersOf = (membership: Membership): ReadonlyArray<ReadonlyArray<Member>> =>
+/**
+ * The sets of voters that each need a majority. During a joint change, these are the new and the old voters.
+ */
+const votingSetsOf = (membership: Membership): ReadonlyArray<ReadonlyArray<Member>> =>
   membership._tag === "Joint" ? [membership.voters, membership.outgoing] : [membership.voters]
 
-const readsOf = (role: RoleState): ReadonlyArray<number> => {
+/**
+ * The waiting reads that were requested at this node. A leader also holds those of its followers, which don't
+ * count.
+ */
+const localReadIdsOf = (role: RoleState): ReadonlyArray<number> => {
   switch (role._tag) {
     case "Follower":
       return role.reads.flatMap((read) => read.readIds)
@@ -220,6 +270,6 @@ const readsOf = (role: RoleState): ReadonlyArray<number> => {
 /** These requests promise nothing, so their term need not be on the sender's disk. */
 const makesNoPromise = ({ _tag }: RaftMessage): boolean => _tag === "PreVote" || _tag === "ReadIndex"
 
-const broken = (property: string, detail: string): never => {
+const fail = (property: string, detail: string): never => {
   throw new InvariantBroken(property, detail)
 }
