@@ -1,6 +1,10 @@
 /**
- * What the page shows, as the fragment of its address, so that a copied link opens the same run at the same
- * moment: `#two-leaders?at=1200`, or `#try?run=…` for a simulated cluster.
+ * Converts between what the learn page shows and the fragment of its URL, so that a copied link opens the
+ * same thing at the same moment. A fragment has one of these forms:
+ *
+ * - `#two-leaders?at=1200` is a story, at 1200 ms of its recording. If the reader has changed the story, there
+ *   is also one `do` parameter for each command.
+ * - `#try?at=1200&run=…&check=…` is a simulated cluster. `run` is the JSON from which it can be repeated.
  */
 import type { Recording } from "./recording/Recording.ts"
 import * as SimulatedRun from "./recording/SimulatedRun.ts"
@@ -12,51 +16,68 @@ export type Address = StoryAddress | RunAddress
 export interface StoryAddress {
   readonly _tag: "Story"
   readonly name: string
-  /** The commands of a story that the reader has changed; none for the story as it is written. */
+  /** All commands of a story that the reader has changed. Empty for the story as it is written. */
   readonly commands: ReadonlyArray<string>
-  /** By default the moment that the first step describes. */
+  /** The time to show. The default is the moment that the story's first paragraph describes. */
   readonly atMillis?: number
 }
 
+/** The address of a simulated cluster. */
 export interface RunAddress {
   readonly _tag: "Run"
+  /** The seed, the settings, and the reader's actions with their times. */
   readonly run: SimulatedRun.Run
   readonly atMillis: number
-  /** What {@link checkOf} was where the link was copied. */
+  /** The result of {@link checkOf} in the page from which the link was copied. */
   readonly check?: string
 }
 
+/** In the fragment of a simulated cluster, this takes the place of a story's name. */
+const simulationName = "try"
+
 /**
- * Tells two runs apart: another version of effect-raft makes another run of the same seed and the same acts.
- * The last millisecond does not count, because the time in a link is rounded.
+ * A checksum of a simulation until `atMillis`: the number of messages sent, and the sum of their send times.
+ * Another version of effect-raft may behave differently with the same seed and the same actions. The checksum
+ * lets the page warn that a link no longer shows what its sender saw.
  */
 export const checkOf = ({ flights }: Recording, atMillis: number): string => {
+  // The time in a link is rounded, so the two pages may disagree about the last millisecond. Leave it out.
   const endMillis = Math.round(atMillis) - 1
   const sent = flights.filter(({ sentMillis }) => sentMillis < endMillis)
-  return `${sent.length}.${Math.round(sent.reduce((sum, { sentMillis }) => sum + sentMillis, 0))}`
+  const sumOfSendTimes = sent.reduce((sum, { sentMillis }) => sum + sentMillis, 0)
+  return `${sent.length}.${Math.round(sumOfSendTimes)}`
 }
 
-const runFromText = Schema.decodeUnknownOption(Schema.fromJsonString(SimulatedRun.Run))
-
+/** Returns the fragment for an address, including the leading `#`. */
 export const format = (address: Address): string => {
   const fields = new URLSearchParams()
   if (address.atMillis !== undefined) fields.set("at", `${Math.round(address.atMillis)}`)
-  if (address._tag === "Run") {
-    fields.set("run", JSON.stringify(address.run))
-    if (address.check !== undefined) fields.set("check", address.check)
-  } else for (const command of address.commands) fields.append("do", command)
-  return `#${address._tag === "Run" ? "try" : address.name}?${fields.toString()}`
+  if (address._tag === "Story") {
+    for (const command of address.commands) fields.append("do", command)
+    return `#${address.name}?${fields.toString()}`
+  }
+  fields.set("run", JSON.stringify(address.run))
+  if (address.check !== undefined) fields.set("check", address.check)
+  return `#${simulationName}?${fields.toString()}`
 }
 
-/** `undefined` if the fragment is empty or was not made by {@link format}. */
+const decodeRun = Schema.decodeUnknownOption(Schema.fromJsonString(SimulatedRun.Run))
+
+/**
+ * Returns `undefined` if the fragment has no name, or if its time or its run is invalid. It does not check
+ * that a story exists or that its commands are valid; opening the story does that.
+ */
 export const parse = (fragment: string): Address | undefined => {
   const [name = "", query = ""] = fragment.replace(/^#/, "").split("?")
   const fields = new URLSearchParams(query)
   const atMillis = Math.max(0, Number(fields.get("at") ?? 0))
   if (name === "" || !Number.isFinite(atMillis)) return undefined
-  if (name !== "try")
+
+  if (name !== simulationName)
     return { _tag: "Story", name, commands: fields.getAll("do"), ...(fields.has("at") ? { atMillis } : {}) }
-  const run = Option.getOrUndefined(runFromText(fields.get("run")))
+
+  const run = Option.getOrUndefined(decodeRun(fields.get("run")))
+  if (run === undefined) return undefined
   const check = fields.get("check")
-  return run === undefined ? undefined : { _tag: "Run", run, atMillis, ...(check === null ? {} : { check }) }
+  return { _tag: "Run", run, atMillis, ...(check === null ? {} : { check }) }
 }

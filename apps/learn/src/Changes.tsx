@@ -1,15 +1,11 @@
-/** Buttons for each node: crash it, cut it off, let it time out, write a command. */
+/**
+ * The panel "Change what happens". It has a row of buttons for each node, with which the reader crashes the
+ * node, cuts it off, lets it time out or writes a command. Each button calls `state.act`.
+ */
 import type { Moment } from "./recording/Recording.ts"
 import * as state from "./state.ts"
 
-/** The next letter that is in no log. */
-const nextCommand = (): string => {
-  const used = new Set(state.nodes.value.flatMap(({ entries }) => entries.map(({ text }) => text)))
-  const letters = Array.from("abcdefghijklmnopqrstuvwxyz")
-  return letters.find((letter) => !used.has(letter)) ?? letters[used.size % letters.length]!
-}
-
-const nodes = state.inTurn(state.nodes, 2)
+const nodes = state.staggered(state.nodes, "buttons")
 
 export const Changes = () => (
   <section class="changes">
@@ -22,24 +18,16 @@ export const Changes = () => (
   </section>
 )
 
-const NodeChanges = ({
-  apart,
-  node
-}: {
-  readonly node: Moment
-  readonly apart: ReadonlyArray<Moment["nodeId"]>
-}) => {
+type NodeId = Moment["nodeId"]
+
+/** The buttons for one node. `apart` are the nodes that are now cut off from the rest. */
+const NodeChanges = ({ apart, node }: { readonly node: Moment; readonly apart: ReadonlyArray<NodeId> }) => {
   const { isUp, nodeId } = node
   const isLeader = isUp && node.role === "Leader"
-  const isApart = apart.includes(nodeId)
+  // No timer fires by itself in a story, so only a story has buttons for heartbeats and timeouts.
   const isStory = !state.isSimulated.value
-  const without = apart.filter((id) => id !== nodeId)
-  const [first] = apart
-  // Nodes that are cut off reach each other, so another one joins them.
-  const joining = first === undefined ? "Cut off" : `Join ${first}`
-  const linkName = isApart ? "Reconnect" : joining
-  // There is no space for both, and with slow disks nothing happens without it.
-  const hasFlush = state.hasSlowDisks.value
+  // The row has no room for both "fsync" and "Cut off". With slow disks, nothing can happen without "fsync".
+  const needsFsyncButton = state.hasSlowDisks.value
   return (
     <li>
       <b>{nodeId}</b>
@@ -56,7 +44,7 @@ const NodeChanges = ({
           Restart
         </button>
       )}
-      {hasFlush ? (
+      {needsFsyncButton ? (
         <button
           disabled={!isUp}
           aria-label={`fsync on ${nodeId}`}
@@ -65,13 +53,7 @@ const NodeChanges = ({
           fsync
         </button>
       ) : (
-        <button
-          class={isApart ? "" : "harm"}
-          aria-label={`${linkName}${isApart || first === undefined ? "" : " with"} ${nodeId}`}
-          onClick={() => state.act({ _tag: "CutOff", nodes: isApart ? without : [...apart, nodeId] })}
-        >
-          {linkName}
-        </button>
+        partitionButton(nodeId, apart)
       )}
       {isLeader && (
         <button
@@ -100,4 +82,35 @@ const NodeChanges = ({
       )}
     </li>
   )
+}
+
+/** The button that moves a node into the group of nodes that are cut off, or out of it. */
+const partitionButton = (nodeId: NodeId, apart: ReadonlyArray<NodeId>) => {
+  const isApart = apart.includes(nodeId)
+  const apartAfterClick = isApart ? apart.filter((id) => id !== nodeId) : [...apart, nodeId]
+  const { ariaLabel, text } = partitionLabels(nodeId, apart)
+  return (
+    <button
+      class={isApart ? "" : "harm"}
+      aria-label={ariaLabel}
+      onClick={() => state.act({ _tag: "CutOff", nodes: apartAfterClick })}
+    >
+      {text}
+    </button>
+  )
+}
+
+const partitionLabels = (nodeId: NodeId, apart: ReadonlyArray<NodeId>) => {
+  if (apart.includes(nodeId)) return { text: "Reconnect", ariaLabel: `Reconnect ${nodeId}` }
+  const [firstApart] = apart
+  if (firstApart === undefined) return { text: "Cut off", ariaLabel: `Cut off ${nodeId}` }
+  // The nodes that are cut off can reach each other, so a further node joins them instead of being alone.
+  return { text: `Join ${firstApart}`, ariaLabel: `Join ${firstApart} with ${nodeId}` }
+}
+
+/** The command that "Write" proposes: the first letter that is in no log, or a used one if none is left. */
+const nextCommand = (): string => {
+  const used = new Set(state.nodes.value.flatMap(({ entries }) => entries.map(({ text }) => text)))
+  const letters = Array.from("abcdefghijklmnopqrstuvwxyz")
+  return letters.find((letter) => !used.has(letter)) ?? letters[used.size % letters.length]!
 }

@@ -1,4 +1,10 @@
-/** The page: the story on the left, the cluster in the middle, the logs on the right, and the run below. */
+/**
+ * The layout of the learn page: the story's text on the left, the cluster in the middle, the logs on the
+ * right, and the timeline below. Everything that it shows comes from the signals in `state.ts`.
+ *
+ * A _section_ is one paragraph of a story, together with the events that it describes. Elements with the
+ * class `wide` are shown only on a wide screen, and those with the class `phone` only on a narrow one.
+ */
 import { computed } from "@preact/signals"
 import { Changes } from "./Changes.tsx"
 import { Cluster } from "./picture/Cluster.tsx"
@@ -13,7 +19,7 @@ export const Page = () => (
   <>
     <Header />
     <main class={state.isChanging.value ? "changing" : ""}>
-      <Text />
+      <StoryText />
       <figure>
         <Cluster nodes={state.nodes} flights={state.flights} apart={state.apart} atMillis={state.atMillis} />
       </figure>
@@ -21,25 +27,31 @@ export const Page = () => (
         <section>
           <h2>Their logs</h2>
           <p class="key soft">Filled is committed, open may still be lost. A dot begins a term.</p>
-          <Logs nodes={nodes} places={places} />
+          <Logs nodes={logNodes} columns={logColumns} />
         </section>
-        {state.isChanging.value ? <Changes /> : <Said />}
+        {state.isChanging.value ? <Changes /> : <RecentMessages />}
       </aside>
     </main>
     <Timeline />
   </>
 )
 
-const nodes = state.inTurn(state.nodes, 0)
+const logNodes = state.staggered(state.nodes, "logs")
 
-/** There is space for the longest log of the story, within limits. */
-const places = computed(() => {
-  const lengths = state.recording.value.nodes.map(({ moments }) => moments.at(-1)?.lastIndex ?? 0)
-  return Math.min(12, Math.max(7, ...lengths))
+const minLogColumns = 7
+const maxLogColumns = 12
+
+/**
+ * How many entries of each log are shown: enough for the longest log at the recording's end, within limits.
+ */
+const logColumns = computed(() => {
+  const finalLengths = state.recording.value.nodes.map(({ moments }) => moments.at(-1)?.lastIndex ?? 0)
+  return Math.min(maxLogColumns, Math.max(minLogColumns, ...finalLengths))
 })
 
+/** The navigation. The stories are a drop-down list on a phone, and a row of links on a wide screen. */
 const Header = () => {
-  const { value: here } = state.storyAt
+  const storyIndex = state.storyIndex.value
   return (
     <header>
       <a class="mark" href={`#${state.stories[0]!.name}`}>
@@ -48,19 +60,19 @@ const Header = () => {
       <select
         class="phone"
         aria-label="Story"
-        value={state.stories[here]?.name ?? ""}
+        value={state.stories[storyIndex]?.name ?? ""}
         onChange={({ currentTarget }) => location.assign(`#${currentTarget.value}`)}
       >
-        {here < 0 && (
+        {storyIndex < 0 && (
           <option value="" disabled>
             Stories
           </option>
         )}
-        {state.stories.map((story, at) => (
-          <option key={story.name} value={story.name}>{`${at + 1}. ${Story.labelOf(story)}`}</option>
+        {state.stories.map((story, index) => (
+          <option key={story.name} value={story.name}>{`${index + 1}. ${Story.labelOf(story)}`}</option>
         ))}
       </select>
-      <button class="link-button" onClick={state.startOwnRun}>
+      <button class="link-button" onClick={state.startSimulation}>
         Try it yourself
       </button>
       <a class="wide" href="go.html">
@@ -69,14 +81,14 @@ const Header = () => {
       <a href="more.html">More</a>
       <nav aria-label="Stories">
         <ol>
-          {state.stories.map((story, at) => (
+          {state.stories.map((story, index) => (
             <li key={story.name}>
               <a
                 href={`#${story.name}`}
                 title={Story.titleOf(story)}
-                aria-current={at === here ? "page" : undefined}
+                aria-current={index === storyIndex ? "page" : undefined}
               >
-                <b>{at + 1}</b> {Story.labelOf(story)}
+                <b>{index + 1}</b> {Story.labelOf(story)}
               </a>
             </li>
           ))}
@@ -86,13 +98,14 @@ const Header = () => {
   )
 }
 
-const Text = () => {
-  const { value: sections } = state.sections
-  const { value: now } = state.section
+/** Any warning about the link, the title, and the sections. A click on a section plays it. */
+const StoryText = () => {
+  const sections = state.sections.value
+  const sectionIndex = state.sectionIndex.value
   return (
     <section class="text">
-      {state.isDamaged.value && <p role="alert">This link is damaged. Here is the first story.</p>}
-      {state.isOtherRun.value && (
+      {state.isLinkDamaged.value && <p role="alert">This link is damaged. Here is the first story.</p>}
+      {state.isLinkFromOtherVersion.value && (
         <p role="alert">
           This link comes from another version of effect-raft, in which the cluster did other things.
         </p>
@@ -108,13 +121,17 @@ const Text = () => {
         </p>
       )}
       <ol class="sections">
-        {sections.map(({ prose }, at) => (
-          <li key={at} class={at === now ? "now" : ""} aria-current={at === now ? "step" : undefined}>
-            <button class="plain" onClick={() => state.showSection(at)}>
-              <span class="number">{at + 1}</span>
+        {sections.map(({ prose }, index) => (
+          <li
+            key={index}
+            class={index === sectionIndex ? "now" : ""}
+            aria-current={index === sectionIndex ? "step" : undefined}
+          >
+            <button class="plain" onClick={() => state.showSection(index)}>
+              <span class="number">{index + 1}</span>
               <span>{prose}</span>
             </button>
-            {at === now && <Rule class="rule wide" />}
+            {index === sectionIndex && <Rule class="rule wide" />}
           </li>
         ))}
       </ol>
@@ -128,22 +145,28 @@ const Text = () => {
   )
 }
 
-/** The number of messages that were sent until now. */
-const sent = computed(
+/**
+ * The number of messages that have been sent up to the current time. `RecentMessages` reads this instead of
+ * the time, which would make it render in every frame.
+ */
+const sentCount = computed(
   () =>
     state.recording.value.flights.findLastIndex(({ sentMillis }) => sentMillis <= state.atMillis.value) + 1
 )
 
-/** The messages of this part of the story, newest last. */
-const Said = () => {
-  const fromMillis = state.sections.value[state.section.value]?.fromMillis ?? 0
-  const lines = linesOf(state.recording.value.flights.slice(0, sent.value), fromMillis).slice(-4)
+const maxMessageLines = 4
+
+/** The latest messages of the current section in plain words, with the newest last. */
+const RecentMessages = () => {
+  const sectionStartMillis = state.sections.value[state.sectionIndex.value]?.fromMillis ?? 0
+  const sent = state.recording.value.flights.slice(0, sentCount.value)
+  const lines = linesOf(sent, sectionStartMillis).slice(-maxMessageLines)
   return (
     <section class="said">
       <h2>What they say</h2>
       <ol>
-        {lines.map(({ from, isLost, name, text, to }, at) => (
-          <li key={at}>
+        {lines.map(({ from, isLost, name, text, to }, index) => (
+          <li key={index}>
             <b>{from}</b> to <b>{to.join(" ")}</b>
             {isLost && <em> lost</em>} <code class="soft">{name}</code>
             <br />

@@ -1,18 +1,27 @@
 /**
- * The stories are scripts: text, and commands for a cluster. A reader can change a story from any moment. The
- * changed story has the commands until that moment, and then the reader's.
+ * The stories of the learn page, and how a reader changes one.
+ *
+ * A _story_ is a script from `apps/learn/stories`: paragraphs for the reader, each followed by commands for a
+ * cluster, such as `> n1 times out`. `tools/scripted/scripts/README.md` lists the commands. Nothing happens
+ * in that cluster without a command. Running a story produces a _recording_, in which each _step_, such as
+ * one round of message deliveries, takes `stepMillis`.
+ *
+ * A reader can change a story at any moment. The changed story consists of the commands that lead to that
+ * moment ({@link commandsUntil}), followed by those for the reader's action ({@link toCommands}).
  */
 import * as ScriptRecording from "./recording/ScriptRecording.ts"
 import type { Act } from "./recording/SimulatedRun.ts"
 
 export interface Story {
-  /** The name in the address of the page. */
+  /** The story's name in the page's URL, such as `two-leaders`. */
   readonly name: string
+  /** The whole script. */
   readonly text: string
 }
 
 /**
- * What a reader can do to a node. In a story no time passes by itself, so a node times out only on request.
+ * What a reader can do to the cluster. The `Act`s are also possible in a simulation. The other three exist
+ * only in a story, where no timer fires and no slow disk finishes a write unless the reader asks for it.
  */
 export type UserAction =
   | Act
@@ -20,41 +29,62 @@ export type UserAction =
   | { readonly _tag: "Heartbeat"; readonly node: string }
   | { readonly _tag: "Flush"; readonly node: string }
 
+/** The script's `# ` heading. */
 export const titleOf = ({ text }: Story): string => /^# (.*)$/m.exec(text)?.[1] ?? ""
 
-/** The short name in the navigation. */
+/** The script's `## ` heading, which is the story's short name in the navigation. */
 export const labelOf = ({ text }: Story): string => /^## (.*)$/m.exec(text)?.[1] ?? ""
 
-/** Plays a story, or the reader's commands instead. */
-export const play = (story: Story, commands: ReadonlyArray<string>): ScriptRecording.ScriptRecording =>
-  ScriptRecording.record(
-    commands.length === 0
-      ? story.text
-      : `# ${titleOf(story)}\n\nYou have changed this story. Nothing happens by itself: choose what happens next.\n\n` +
-          commands.map((command) => `> ${command}\n`).join("")
-  )
+/**
+ * Runs a story to its end, and returns its recording. If `changedCommands` is not empty, these commands are
+ * run instead of the story's own, under a single paragraph. Throws if a command is unknown or fails.
+ */
+export const play = (story: Story, changedCommands: ReadonlyArray<string>): ScriptRecording.ScriptRecording =>
+  ScriptRecording.record(changedCommands.length === 0 ? story.text : changedScript(story, changedCommands))
 
-/** The commands that lead to the cluster as it is at this time, with messages in transit. */
+const changedScript = (story: Story, commands: ReadonlyArray<string>): string =>
+  `# ${titleOf(story)}\n\nYou have changed this story. Nothing happens by itself: choose what happens next.\n\n` +
+  commands.map((command) => `> ${command}\n`).join("")
+
+/**
+ * Returns commands that bring a new cluster into the state that the recording shows at `atMillis`, including
+ * the messages in transit.
+ *
+ * These are the commands that have begun by then. However, `let it run` and `n1 is elected` take several
+ * steps, and `atMillis` may be in the middle of one. That command is then replaced with its steps so far. Any
+ * other command is kept whole.
+ */
 export const commandsUntil = (
   { recording, sections }: ScriptRecording.ScriptRecording,
   atMillis: number
 ): ReadonlyArray<string> => {
   const commands = sections.flatMap((section) => section.commands)
-  const position = commands.findLastIndex((command) => command.atMillis <= atMillis)
-  const last = commands[position]
-  if (last === undefined) return []
-  const before = commands.slice(0, position).map(({ line }) => line)
-  const end = commands[position + 1]?.atMillis ?? recording.endMillis
-  const rounds = Math.floor((atMillis - last.atMillis) / ScriptRecording.stepMillis)
-  const deliveries = (count: number) => Array.from({ length: count }, () => "deliver everything")
-  if (atMillis + ScriptRecording.stepMillis >= end) return [...before, last.line]
-  if (last.line === "let it run") return [...before, ...deliveries(rounds + 1)]
-  const elected = /^(n\d+) is elected$/.exec(last.line)?.[1]
-  if (elected !== undefined) return [...before, `${elected} times out`, ...deliveries(rounds)]
-  return [...before, last.line]
+  const currentIndex = commands.findLastIndex((command) => command.atMillis <= atMillis)
+  const current = commands[currentIndex]
+  if (current === undefined) return []
+  const earlier = commands.slice(0, currentIndex).map(({ line }) => line)
+
+  const currentEndMillis = commands[currentIndex + 1]?.atMillis ?? recording.endMillis
+  const isInLastStep = atMillis + ScriptRecording.stepMillis >= currentEndMillis
+  if (isInLastStep) return [...earlier, current.line]
+
+  // The recording shows the result of a step from the step's beginning, so the current step counts as done.
+  const stepsDone = Math.floor((atMillis - current.atMillis) / ScriptRecording.stepMillis) + 1
+  if (current.line === "let it run") return [...earlier, ...deliveryRounds(stepsDone)]
+  // The first step of an election is the timeout, and each further step is a round of deliveries.
+  const candidate = /^(n\d+) is elected$/.exec(current.line)?.[1]
+  if (candidate !== undefined) return [...earlier, `${candidate} times out`, ...deliveryRounds(stepsDone - 1)]
+  return [...earlier, current.line]
 }
 
-/** An action as commands of a script. */
+/** Each of these commands delivers the messages in transit, but not the replies to them. */
+const deliveryRounds = (count: number): ReadonlyArray<string> =>
+  Array.from({ length: count }, () => "deliver everything")
+
+/**
+ * Translates a reader's action into commands of a script. `let it run` delivers messages until none is left,
+ * so that the reader sees the consequences of the action.
+ */
 export const toCommands = (action: UserAction): ReadonlyArray<string> => {
   switch (action._tag) {
     case "Propose":
@@ -72,7 +102,7 @@ export const toCommands = (action: UserAction): ReadonlyArray<string> => {
     case "Heartbeat":
       return [`${action.node} sends heartbeats`, "let it run"]
     case "Flush":
-      // All that it has begun. A step of a story begins fewer.
+      // The command needs a number. No step of a story begins 99 writes, so this finishes all pending ones.
       return [`${action.node} finishes 99 writes`, "let it run"]
   }
 }

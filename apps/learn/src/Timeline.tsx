@@ -1,63 +1,119 @@
-/** The buttons of the player, and the diagram of the run, on which any moment can be chosen. */
+/**
+ * The bottom of the learn page: the player's buttons, and below them the space-time diagram of the recording.
+ * A vertical line marks the current time. An invisible slider covers the diagram, so that the reader can drag
+ * the line to any moment.
+ *
+ * The _viewport_ is the range of time that the diagram shows. A _section_ is one paragraph of a story with
+ * its events, and a _step_ is the `stepMillis` that each event of a story takes in the recording.
+ */
 import { stepMillis } from "./recording/ScriptRecording.ts"
 import { computed, signal } from "@preact/signals"
 import { useEffect, useRef } from "preact/hooks"
-import { SpaceTime, xOf } from "./picture/SpaceTime.tsx"
+import { isNarrow, SpaceTime, type Viewport, xOf } from "./picture/SpaceTime.tsx"
 import * as state from "./state.ts"
 import { Back, Next, Rule } from "./Turn.tsx"
 
+export const Timeline = () => {
+  const container = useRef<HTMLDivElement>(null)
+  useEffect(() => {
+    const observer = new ResizeObserver(([entry]) => {
+      if (entry !== undefined) width.value = entry.contentRect.width
+    })
+    if (container.current !== null) observer.observe(container.current)
+    return () => observer.disconnect()
+  }, [])
+  return (
+    <footer>
+      <Controls />
+      <div class="scrub" ref={container}>
+        {isMeasured.value && (
+          <>
+            <Diagram />
+            <div class="now-line" style={nowLineStyle} />
+          </>
+        )}
+        <Slider />
+      </div>
+    </footer>
+  )
+}
+
+// --- The viewport ---
+
+/** The width of the diagram in pixels. It is 0 until the browser has measured it. */
 const width = signal(0)
-/** The visible part of a long run stays where it is while the reader drags. */
-const heldFromMillis = signal<number | undefined>(undefined)
-/** What became of the last click on the button that copies the link. */
-const copied = signal<"Copied" | "See address bar" | undefined>(undefined)
-
-/** A large screen shows a whole story. */
-const spanMillis = computed(() => {
-  const isNarrow = width.value < 700
-  if (!isNarrow && !state.isSimulated.value) return Math.max(state.recording.value.endMillis, stepMillis)
-  return isNarrow ? 1600 : 3000
-})
-
-/** The visible part stands still while the moment moves through it, and then the next part follows. */
-const fromMillis = computed(() => {
-  const { value: span } = spanMillis
-  const startMillis = state.sections.value[state.section.value]?.fromMillis ?? 0
-  const part = Math.floor((state.atMillis.value - startMillis) / (0.75 * span))
-  // The end of a story is at the right edge.
-  const lastMillis = state.isSimulated.value ? Infinity : state.recording.value.endMillis - span
-  const wantedMillis = Math.min(lastMillis, startMillis + (0.75 * part - 0.15) * span)
-  return heldFromMillis.value ?? Math.max(0, wantedMillis)
-})
-
-const frame = computed(() => ({
-  width: width.value,
-  fromMillis: fromMillis.value,
-  toMillis: fromMillis.value + spanMillis.value
-}))
+const isMeasured = computed(() => width.value > 0)
 
 /**
- * To the next or previous step of a script; a simulation has no steps, but its messages take about as long.
+ * The start of the viewport while the reader drags. It is frozen, or the diagram would move under the
+ * pointer.
+ */
+const frozenStartMillis = signal<number | undefined>(undefined)
+
+const narrowSpanMillis = 1600
+const simulationSpanMillis = 3000
+
+/** The length of the viewport. A wide screen shows a whole story, but only a part of a simulation. */
+const spanMillis = computed(() => {
+  if (isNarrow(width.value)) return narrowSpanMillis
+  if (state.isSimulated.value) return simulationSpanMillis
+  return Math.max(state.recording.value.endMillis, stepMillis)
+})
+
+// The viewport does not scroll smoothly. It stands still while the current time moves from 15% to 90% of its
+// width, and then jumps ahead. Both constants are fractions of its length.
+const leftMargin = 0.15
+const jumpLength = 0.75
+
+/** The start of the viewport. The jumps are counted from the start of the current section. */
+const startMillis = computed(() => {
+  const span = spanMillis.value
+  const sectionStartMillis = state.sections.value[state.sectionIndex.value]?.fromMillis ?? 0
+  const jumps = Math.floor((state.atMillis.value - sectionStartMillis) / (jumpLength * span))
+  const wantedMillis = sectionStartMillis + (jumpLength * jumps - leftMargin) * span
+  // The viewport stops when the end of a story reaches its right edge. A simulation keeps growing.
+  const latestMillis = state.isSimulated.value ? Infinity : state.recording.value.endMillis - span
+  return frozenStartMillis.value ?? Math.max(0, Math.min(latestMillis, wantedMillis))
+})
+
+const viewport = computed<Viewport>(() => ({
+  width: width.value,
+  fromMillis: startMillis.value,
+  toMillis: startMillis.value + spanMillis.value
+}))
+
+// --- The buttons ---
+
+/**
+ * Pauses, and moves to the next or the previous multiple of `stepMillis`. A simulation has no steps, but its
+ * messages take about as long as one.
  */
 const step = (direction: 1 | -1): void => {
   state.pause()
-  const now = state.atMillis.value / stepMillis
-  state.go(stepMillis * (direction > 0 ? Math.floor(now) + 1 : Math.ceil(now) - 1))
+  const currentStep = state.atMillis.value / stepMillis
+  const targetStep = direction > 0 ? Math.floor(currentStep) + 1 : Math.ceil(currentStep) - 1
+  state.go(stepMillis * targetStep)
 }
+
+/** The text that the button "Copy link" shows for a short time after a click. */
+const copyFeedback = signal<"Copied" | "See address bar" | undefined>(undefined)
+const copyFeedbackMillis = 3_000
 
 const copyLink = async (): Promise<void> => {
-  state.remember()
-  // The browser may refuse, and has no clipboard on a page without https.
-  copied.value = await navigator.clipboard?.writeText(location.href).then(
-    () => "Copied" as const,
-    () => undefined
-  )
-  copied.value ??= "See address bar"
+  state.saveInUrl()
+  try {
+    await navigator.clipboard.writeText(location.href)
+    copyFeedback.value = "Copied"
+  } catch {
+    // The browser may refuse, and on a page without HTTPS `navigator.clipboard` is undefined.
+    copyFeedback.value = "See address bar"
+  }
   setTimeout(() => {
-    copied.value = undefined
-  }, 3_000)
+    copyFeedback.value = undefined
+  }, copyFeedbackMillis)
 }
 
+/** The class `wide` shows an element only on a wide screen, and the class `phone` only on a narrow one. */
 const Controls = () => {
   const isPlaying = state.isPlaying.value
   const hasSections = state.sections.value.length > 1
@@ -96,69 +152,51 @@ const Controls = () => {
       )}
       <Rule class="more phone" />
       <button class={state.isChanging.value ? "more push" : "more"} onClick={() => void copyLink()}>
-        {copied.value ?? "Copy link"}
+        {copyFeedback.value ?? "Copy link"}
       </button>
     </div>
   )
 }
 
-export const Timeline = () => {
-  const box = useRef<HTMLDivElement>(null)
-  useEffect(() => {
-    const observer = new ResizeObserver(([entry]) => {
-      if (entry !== undefined) width.value = entry.contentRect.width
-    })
-    if (box.current !== null) observer.observe(box.current)
-    return () => observer.disconnect()
-  }, [])
-  return (
-    <footer>
-      <Controls />
-      <div class="scrub" ref={box}>
-        {isMeasured.value && (
-          <>
-            <Run />
-            <div class="now-line" style={nowLine} />
-          </>
-        )}
-        <Slider />
-      </div>
-    </footer>
-  )
-}
+// --- The diagram and its slider ---
 
-const isMeasured = computed(() => width.value > 0)
-const nowLine = computed(() => `transform: translateX(${xOf(frame.value, state.atMillis.value)}px)`)
+/** Preact binds this signal to the attribute, so the line moves without any component rendering again. */
+const nowLineStyle = computed(() => `transform: translateX(${xOf(viewport.value, state.atMillis.value)}px)`)
 
+// A running simulation has a new recording in every frame. These three signals change less often: the first
+// two only when something happens in the cluster, and the third, which is rounded up, once in each step.
 const recordedNodes = computed(() => state.recording.value.nodes)
 const recordedFlights = computed(() => state.recording.value.flights)
-/** The lanes of a cluster that runs grow in steps, and not in each frame. */
-const endMillis = computed(() => Math.ceil(state.recording.value.endMillis / stepMillis) * stepMillis)
+const roundedEndMillis = computed(() => Math.ceil(state.recording.value.endMillis / stepMillis) * stepMillis)
 
-const run = state.inTurn(
+const diagramData = state.staggered(
   computed(() => ({
     nodes: recordedNodes.value,
     flights: recordedFlights.value,
     inTransit: state.flights.value,
-    endMillis: endMillis.value
+    endMillis: roundedEndMillis.value
   })),
-  4
+  "timeline"
 )
 
-const Run = () => (
+const Diagram = () => (
   <SpaceTime
-    {...run.value}
+    {...diagramData.value}
     sections={state.sections.value}
-    section={state.section.value}
-    frame={frame.value}
+    sectionIndex={state.sectionIndex.value}
+    viewport={viewport.value}
   />
 )
 
-/** The slider is not visible. Moving it in each frame would take longer than to draw the rest. */
+/**
+ * The slider's value: the current time, rounded down to a step. Moving the slider in every frame would take
+ * longer than drawing everything else, and nobody would see it.
+ */
 const sliderMillis = computed(() => Math.floor(state.atMillis.value / stepMillis) * stepMillis)
 
+/** The invisible range input over the diagram, which handles dragging and the left and right arrow keys. */
 const Slider = () => {
-  const { fromMillis, toMillis } = frame.value
+  const { fromMillis, toMillis } = viewport.value
   return (
     <input
       type="range"
@@ -170,19 +208,18 @@ const Slider = () => {
       value={`${sliderMillis.value}`}
       onPointerDown={() => {
         state.pause()
-        heldFromMillis.value = fromMillis
+        frozenStartMillis.value = fromMillis
       }}
       onPointerUp={() => {
-        heldFromMillis.value = undefined
+        frozenStartMillis.value = undefined
       }}
       onInput={({ currentTarget }) =>
         state.go(Math.min(Number(currentTarget.value), state.recording.value.endMillis))
       }
       onKeyDown={(event) => {
-        const direction = { ArrowRight: 1, ArrowLeft: -1 }[event.key]
-        if (direction === undefined) return
+        if (event.key !== "ArrowRight" && event.key !== "ArrowLeft") return
         event.preventDefault()
-        step(direction > 0 ? 1 : -1)
+        step(event.key === "ArrowRight" ? 1 : -1)
       }}
     />
   )

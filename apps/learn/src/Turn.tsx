@@ -1,42 +1,55 @@
-/** The buttons through the parts of a story, from its end to the next story, and to the code. */
+/**
+ * The controls with which the reader turns the pages of a story. "Back" and "Next" move between its sections,
+ * each of which is a paragraph with the events that it describes. "The rule" leads to the library's code.
+ */
 import * as state from "./state.ts"
 import * as Story from "./Story.ts"
 
+/** Shows the previous section. */
 export const Back = () => (
   <button
     class="turn"
-    disabled={state.section.value === 0}
-    onClick={() => state.showSection(state.section.value - 1)}
+    disabled={state.sectionIndex.value === 0}
+    onClick={() => state.showSection(state.sectionIndex.value - 1)}
   >
     Back
   </button>
 )
 
+/**
+ * Plays the next section. In the last section it is a link to the next story instead, or to the page "More"
+ * if no story follows.
+ */
 export const Next = () => {
-  const { value: here } = state.storyAt
-  const { value: position } = state.section
-  if (position < state.sections.value.length - 1) {
+  const storyIndex = state.storyIndex.value
+  const sectionIndex = state.sectionIndex.value
+  if (sectionIndex < state.sections.value.length - 1) {
     return (
-      <button class="turn main" onClick={() => state.showSection(position + 1)}>
+      <button class="turn main" onClick={() => state.showSection(sectionIndex + 1)}>
         Next
       </button>
     )
   }
-  const next = here < 0 ? undefined : state.stories[here + 1]
+  // A test's scenario is not in the list of stories, so it has no successor.
+  const nextStory = storyIndex < 0 ? undefined : state.stories[storyIndex + 1]
   return (
-    <a class="button turn main" href={next === undefined ? "more.html" : `#${next.name}`}>
-      {next === undefined ? "More" : "Next"}
-      {next !== undefined && <span class="wide">{Story.titleOf(next)}</span>}
+    <a class="button turn main" href={nextStory === undefined ? "more.html" : `#${nextStory.name}`}>
+      {nextStory === undefined ? "More" : "Next"}
+      {nextStory !== undefined && <span class="wide">{Story.titleOf(nextStory)}</span>}
     </a>
   )
 }
 
-/** Leads to the function behind the current step. The browser's back button returns to this moment. */
+/**
+ * A link to the source of the current section's _rule_: the function of the library that decides what happens
+ * in it. A click first saves the current time in the URL, so that the browser's back button returns to this
+ * moment.
+ */
 export const Rule = (props: { readonly class: string }) => {
-  const rule = state.sections.value[state.section.value]?.rule
+  const rule = state.sections.value[state.sectionIndex.value]?.rule
   if (rule === undefined) return null
   return (
-    <a class={props.class} href={`rules.html#${rule}`} onClick={state.remember}>
+    <a class={props.class} href={`rules.html#${rule}`} onClick={state.saveInUrl}>
       The rule
       <span class="wide">
         : <code>{rule}</code>

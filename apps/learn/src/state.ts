@@ -1,6 +1,17 @@
 /**
- * What the page shows, as signals, and what a reader can do: open something, let time pass, and change what
- * happens from any moment.
+ * The state of the learn page, as signals, and the operations that the reader can perform on it. The
+ * components read the signals and call the operations, and so do the browser tests.
+ *
+ * The page shows one of two things:
+ *
+ * - A _story_ is a script of paragraphs and cluster commands (see `Story.ts`). It is run to its end as soon as
+ *   it is opened. A _section_ is one paragraph together with its commands.
+ * - A _simulation_ ("Try it yourself") is a cluster with real timers on a simulated network. It runs only as
+ *   far as the reader has watched.
+ *
+ * Both produce a _recording_, from which the cluster can be drawn at any time. The page is a player for that
+ * recording, and `atMillis` is its position. Unless stated otherwise, times are those of the recording, and
+ * not real time.
  */
 import * as Recording from "./recording/Recording.ts"
 import { restOf, type Section } from "./recording/ScriptRecording.ts"
@@ -9,140 +20,132 @@ import { batch, computed, effect, type ReadonlySignal, signal } from "@preact/si
 import * as Address from "./Address.ts"
 import * as Story from "./Story.ts"
 
-// Written into the page by `tools/build/site.ts`.
+// The bundler replaces these two names with the scripts (see `tools/build/site.ts`).
 declare const STORIES: ReadonlyArray<Story.Story>
 declare const SCENARIOS: ReadonlyArray<Story.Story>
+
+/** The stories in the page's navigation, in order. */
 export const stories = STORIES
-/** The scenarios of the tests, which can be played as well. */
+/** Every script that a link can open: the stories, and the scenarios of the scripted tests. */
 const playable = [...stories, ...SCENARIOS]
+
+/** A simulation stops after this time, because its recording needs about 30 MB a minute. */
+const maxSimulationMillis = 300_000
+
+/** The player is this many times slower than real time, so that the eye can follow a message. */
+const slowdown = 5
 
 const emptyRecording: Recording.Recording = { endMillis: 0, nodes: [], flights: [], partitions: [] }
 
-/** The simulated cluster, unless the page shows a story. */
-let run: SimulatedRun.SimulatedRun | undefined
-let commands: ReadonlyArray<string> = []
+// --- What is open ---
 
-/** What the page tells; `undefined` for a simulated cluster. */
+/** The open simulation, or `undefined` while the page shows a story. */
+let simulation: SimulatedRun.SimulatedRun | undefined
+/** The commands that replace the story's own once the reader has changed it. Empty for an unchanged story. */
+let changedCommands: ReadonlyArray<string> = []
+
+/** The open story, or `undefined` while the page shows a simulation. */
 const story = signal<Story.Story | undefined>(undefined)
-/** The position of the story in `stories`; -1 for everything else. */
-export const storyAt = computed(() => (story.value === undefined ? -1 : stories.indexOf(story.value)))
+export const isSimulated = computed(() => story.value === undefined)
+/** The index of the open story in `stories`. It is -1 for a simulation and for a test's scenario. */
+export const storyIndex = computed(() => (story.value === undefined ? -1 : stories.indexOf(story.value)))
 export const title = signal("")
+/** The sections of the open story. A simulation has none. */
 export const sections = signal<ReadonlyArray<Section>>([])
 export const recording = signal(emptyRecording)
-export const atMillis = signal(0)
-/** Whether the reader changes what happens, and so needs the buttons for it. */
+/** Whether the story's cluster has slow disks, which finish a write only when a command tells them to. */
+export const hasSlowDisks = computed(() =>
+  sections.value.some(({ commands }) => commands.some(({ line }) => /^cluster of .*slow disks/.test(line)))
+)
+/** Whether the page shows the buttons with which the reader changes what happens. */
 export const isChanging = signal(false)
+/** Whether the link could not be opened, so that the page shows the first story instead. */
+export const isLinkDamaged = signal(false)
+/** Whether the simulation went differently here than where its link was copied (see `Address.checkOf`). */
+export const isLinkFromOtherVersion = signal(false)
+
+// --- The position of the player, and what is visible there ---
+
+/** The time that the page shows. */
+export const atMillis = signal(0)
 export const isPlaying = signal(false)
-/** The number of frames in which time has passed. */
-const frames = signal(0)
-/** Where the player stops: at the end of a section, or nowhere. */
+/** The time at which the player pauses by itself: the end of the section that it plays, or `Infinity`. */
 const stopMillis = signal(Infinity)
+/** The number of animation frames that have been played. */
+const frameCount = signal(0)
 
-/** `last` if it has the same items. */
-const keep = <Item>(last: ReadonlyArray<Item>, next: ReadonlyArray<Item>): ReadonlyArray<Item> =>
-  last.length === next.length && last.every((item, at) => item === next[at]) ? last : next
+/** The index of the section that contains the current time, or 0 if there is none. */
+export const sectionIndex = computed(() => {
+  const index = sections.value.findLastIndex(({ fromMillis }) => fromMillis <= atMillis.value)
+  return Math.max(0, index)
+})
 
+/** Returns the previous array if the next one has the same items, and otherwise the next one. */
+const reuseIfEqual = <Item>(previous: ReadonlyArray<Item>, next: ReadonlyArray<Item>): ReadonlyArray<Item> =>
+  previous.length === next.length && previous.every((item, index) => item === next[index]) ? previous : next
+
+/** The latest value of `picture`, with which the next one is compared. */
 let lastPicture = Recording.at(emptyRecording, 0)
+
 /**
- * Each part is the same object until something happens to it, so that between two events a frame draws only
- * what moves.
+ * The cluster at the current time. The time changes in every frame, but the cluster changes far less often.
+ * The picture and each of its parts therefore stay the same object until their contents change, so that the
+ * components that read them don't render again in between.
  */
 export const picture = computed(() => {
-  const { apart, ...next } = Recording.at(recording.value, atMillis.value)
-  const nodes = keep(lastPicture.nodes, next.nodes)
-  const flights = keep(lastPicture.flights, next.flights)
+  const next = Recording.at(recording.value, atMillis.value)
+  const nodes = reuseIfEqual(lastPicture.nodes, next.nodes)
+  const flights = reuseIfEqual(lastPicture.flights, next.flights)
+  const { apart } = next
   if (nodes !== lastPicture.nodes || flights !== lastPicture.flights || apart !== lastPicture.apart)
     lastPicture = { nodes, flights, apart }
   return lastPicture
 })
 export const nodes = computed(() => picture.value.nodes)
+/** The messages that are in transit. */
 export const flights = computed(() => picture.value.flights)
+/** The nodes that are cut off from the rest. They can still reach each other. */
 export const apart = computed(() => picture.value.apart)
 
 /**
- * A copy of `source` that is updated only in every sixth frame while the page plays. Parts with different
- * values of `turn` are then not drawn in the same frame, which would take too long.
+ * Rendering these three parts of the page in one frame would take too long. So while the page plays, each
+ * part is updated only once in a cycle of frames, in the frame that is given here.
  */
-export const inTurn = <Value>(source: ReadonlySignal<Value>, turn: number): ReadonlySignal<Value> => {
-  const shown = signal(source.peek())
-  effect(() => {
-    if (!isPlaying.value || frames.value % 6 === turn) shown.value = source.value
-  })
-  return shown
-}
-
-export const section = computed(() =>
-  Math.max(
-    0,
-    sections.value.findLastIndex(({ fromMillis }) => fromMillis <= atMillis.value)
-  )
-)
-/** Whether the address of the page could not be opened. */
-export const isDamaged = signal(false)
-export const isSimulated = computed(() => story.value === undefined)
-/** Whether nothing is written to a disk by itself. */
-export const hasSlowDisks = computed(() =>
-  sections.value.some(({ commands }) => commands.some(({ line }) => /^cluster of .*slow disks/.test(line)))
-)
-/** Whether the simulated cluster differs from that of which the link was copied. */
-export const isOtherRun = signal(false)
-
-/** A simulated cluster stops here, because its recording needs about 30 MB a minute. */
-const maxMillis = 300_000
-
-/** Messages take a fraction of a second in a picture, and a few milliseconds in a real network. */
-const slowness = 5
-
-/** Throws if there is no such story, or if it or the run cannot be played. */
-export const open = (address: Address.Address): void =>
-  batch(() => {
-    isDamaged.value = false
-    isOtherRun.value = false
-    isPlaying.value = false
-    stopMillis.value = Infinity
-    if (address._tag === "Run") {
-      run = SimulatedRun.start(address.run)
-      story.value = undefined
-      title.value = "Try it yourself"
-      sections.value = []
-      isChanging.value = true
-      run.runUntil(Math.min(maxMillis, address.atMillis))
-      recording.value = run.recording
-      isOtherRun.value =
-        address.check !== undefined && address.check !== Address.checkOf(run.recording, address.atMillis)
-    } else {
-      const chosen = playable.find(({ name }) => name === address.name)
-      if (chosen === undefined) throw new Error(`There is no story "${address.name}"`)
-      run = undefined
-      commands = address.commands
-      story.value = chosen
-      const played = Story.play(chosen, commands)
-      title.value = played.title
-      sections.value = played.sections
-      recording.value = played.recording
-      isChanging.value = commands.length > 0
-    }
-    atMillis.value = Math.min(address.atMillis ?? firstMillis(), recording.value.endMillis)
-  })
-
-/** The first step sets the scene, so a story begins where that step's text is true. */
-const firstMillis = (): number => {
-  const [first] = sections.value
-  return first === undefined ? 0 : restOf(first)
-}
+const updateFrames = { logs: 0, buttons: 2, timeline: 4 }
+const framesPerCycle = 6
 
 /**
- * Opens what the address of the page names. If that is impossible, the page says so and shows the first
- * story.
+ * Returns a copy of `source` for one part of the page. While the page plays, the copy is updated only in that
+ * part's frame of each cycle. While the page is paused, it is updated at once.
+ */
+export const staggered = <Value>(
+  source: ReadonlySignal<Value>,
+  part: keyof typeof updateFrames
+): ReadonlySignal<Value> => {
+  const copy = signal(source.peek())
+  effect(() => {
+    if (!isPlaying.value || frameCount.value % framesPerCycle === updateFrames[part])
+      copy.value = source.value
+  })
+  return copy
+}
+
+// --- Opening a story or a simulation ---
+
+/**
+ * Opens what the fragment of a URL names. An empty fragment opens the first story. So does a fragment that
+ * cannot be opened, and then the page also shows a warning.
  */
 export const openLink = (fragment: string): void => {
   const address = Address.parse(fragment)
-  if (address !== undefined && canOpen(address)) return
+  if (address !== undefined && tryOpen(address)) return
   open({ _tag: "Story", name: stories[0]!.name, commands: [] })
-  isDamaged.value = fragment.length > 1
+  // A lone "#" counts as empty.
+  isLinkDamaged.value = fragment.length > 1
 }
 
-const canOpen = (address: Address.Address): boolean => {
+/** Like {@link open}, but returns whether it succeeded instead of throwing. */
+const tryOpen = (address: Address.Address): boolean => {
   try {
     open(address)
     return true
@@ -151,123 +154,192 @@ const canOpen = (address: Address.Address): boolean => {
   }
 }
 
-/** The address of what the page shows now. */
-export const address = (): Address.Address =>
-  run === undefined
-    ? { _tag: "Story", name: story.value!.name, commands, atMillis: atMillis.value }
-    : {
-        _tag: "Run",
-        run: run.run,
-        atMillis: atMillis.value,
-        check: Address.checkOf(run.recording, atMillis.value)
-      }
+/**
+ * Opens a story or a simulation, paused at the address's time. Throws if there is no such story, or if the
+ * story or the simulation fails to run.
+ */
+export const open = (address: Address.Address): void =>
+  batch(() => {
+    isLinkDamaged.value = false
+    isLinkFromOtherVersion.value = false
+    isPlaying.value = false
+    stopMillis.value = Infinity
+    if (address._tag === "Run") openSimulation(address)
+    else openStory(address)
+    atMillis.value = Math.min(address.atMillis ?? openingMillis(), recording.value.endMillis)
+  })
 
-const runUntil = (untilMillis: number): void => {
-  if (run === undefined || untilMillis <= run.nowMillis) return
-  run.runUntil(untilMillis)
-  recording.value = run.recording
+const openSimulation = (address: Address.RunAddress): void => {
+  simulation = SimulatedRun.start(address.run)
+  story.value = undefined
+  title.value = "Try it yourself"
+  sections.value = []
+  isChanging.value = true
+  simulation.runUntil(Math.min(maxSimulationMillis, address.atMillis))
+  recording.value = simulation.recording
+  isLinkFromOtherVersion.value =
+    address.check !== undefined && address.check !== Address.checkOf(simulation.recording, address.atMillis)
 }
 
-/** Shows another moment. A simulated cluster continues if it has not reached it. */
+const openStory = (address: Address.StoryAddress): void => {
+  const chosen = playable.find(({ name }) => name === address.name)
+  if (chosen === undefined) throw new Error(`There is no story "${address.name}"`)
+  simulation = undefined
+  changedCommands = address.commands
+  story.value = chosen
+  const played = Story.play(chosen, changedCommands)
+  title.value = played.title
+  sections.value = played.sections
+  recording.value = played.recording
+  isChanging.value = changedCommands.length > 0
+}
+
+/**
+ * The time at which a story opens. Its first section sets the scene, so it opens at the moment that this
+ * section's text describes (`restOf`), just before the section's end.
+ */
+const openingMillis = (): number => {
+  const [first] = sections.value
+  return first === undefined ? 0 : restOf(first)
+}
+
+/** Opens a new simulation with a random seed, and plays it. */
+export const startSimulation = (): void => {
+  const seed = `${Math.floor(Math.random() * 1_000_000)}`
+  addHistoryEntry()
+  openAndSetUrl({ _tag: "Run", run: { seed, settings: SimulatedRun.defaultSettings, acts: [] }, atMillis: 0 })
+  play()
+}
+
+// --- The player ---
+
+/** Shows another time. A simulation first runs until then, if it has not come that far yet. */
 export const go = (toMillis: number): void =>
   batch(() => {
-    runUntil(Math.min(maxMillis, toMillis))
+    advanceSimulation(Math.min(maxSimulationMillis, toMillis))
     atMillis.value = Math.min(Math.max(0, toMillis), recording.value.endMillis)
   })
+
+const advanceSimulation = (untilMillis: number): void => {
+  if (simulation === undefined || untilMillis <= simulation.nowMillis) return
+  simulation.runUntil(untilMillis)
+  recording.value = simulation.recording
+}
 
 export const pause = (): void => {
   isPlaying.value = false
 }
 
+/** Plays from the current time until `untilMillis`. A story that is at its end starts again. */
 export const play = (untilMillis = Infinity): void => {
   stopMillis.value = untilMillis
-  if (run === undefined && atMillis.value >= recording.value.endMillis) go(firstMillis())
+  if (simulation === undefined && atMillis.value >= recording.value.endMillis) go(openingMillis())
   isPlaying.value = true
 }
 
-/** Lets time pass while the page plays. */
-export const tick = (elapsedMillis: number): void => {
+/** Advances the player if it is playing. `main.tsx` calls this in each animation frame. */
+export const tick = (elapsedRealMillis: number): void => {
   if (!isPlaying.value) return
-  const endMillis = run === undefined ? recording.value.endMillis : maxMillis
-  const lastMillis = Math.min(stopMillis.value, endMillis)
+  const endMillis = simulation === undefined ? recording.value.endMillis : maxSimulationMillis
+  const pauseAtMillis = Math.min(stopMillis.value, endMillis)
   batch(() => {
-    frames.value++
-    go(Math.min(lastMillis, atMillis.value + elapsedMillis / slowness))
-    if (atMillis.value >= lastMillis) pause()
+    frameCount.value++
+    go(Math.min(pauseAtMillis, atMillis.value + elapsedRealMillis / slowdown))
+    if (atMillis.value >= pauseAtMillis) pause()
   })
 }
 
-/** Plays a section of the story, and rests on its event. Readers who want no motion get there at once. */
-export const showSection = (position: number): void => {
-  const chosen = sections.value[position]
-  if (chosen === undefined) return
-  if (position === 0 || matchMedia("(prefers-reduced-motion: reduce)").matches) {
+/**
+ * Plays a section of the story, and pauses at the moment that its text describes. The page jumps straight to
+ * that moment for the first section, which only sets the scene, and for readers who prefer reduced motion.
+ */
+export const showSection = (index: number): void => {
+  const section = sections.value[index]
+  if (section === undefined) return
+  if (index === 0 || matchMedia("(prefers-reduced-motion: reduce)").matches) {
     pause()
-    return go(restOf(chosen))
-  }
-  go(chosen.fromMillis)
-  play(restOf(chosen))
-}
-
-/** Does something to a node now. What happened after this moment is forgotten. */
-export const act = (action: Story.UserAction): void => {
-  const wasPlaying = isPlaying.value
-  if (
-    run !== undefined &&
-    action._tag !== "TimeOut" &&
-    action._tag !== "Heartbeat" &&
-    action._tag !== "Flush"
-  ) {
-    const now = Math.ceil(atMillis.value)
-    if (now < run.nowMillis) {
-      const { acts, ...rest } = run.run
-      run = SimulatedRun.start({ ...rest, acts: acts.filter((known) => known.atMillis <= now) })
-    }
-    run.runUntil(now)
-    run.act(action)
-    recording.value = run.recording
-    go(now)
-    // After a reload the page shows the same run.
-    remember()
-    if (wasPlaying) play()
+    go(restOf(section))
     return
   }
+  go(section.fromMillis)
+  play(restOf(section))
+}
+
+// --- Changing what happens ---
+
+/** Performs the reader's action at the current time. Whatever was to happen after this time is discarded. */
+export const act = (action: Story.UserAction): void => {
+  if (simulation !== undefined && isSimulationAct(action)) actOnSimulation(simulation, action)
+  else actOnStory(action)
+}
+
+/** The page offers the three other actions only in a story. A simulation's timers and disks need no help. */
+const isSimulationAct = (action: Story.UserAction): action is SimulatedRun.Act =>
+  action._tag !== "TimeOut" && action._tag !== "Heartbeat" && action._tag !== "Flush"
+
+const actOnSimulation = (current: SimulatedRun.SimulatedRun, action: SimulatedRun.Act): void => {
+  const wasPlaying = isPlaying.value
+  const nowMillis = Math.ceil(atMillis.value)
+  // A simulation cannot run backwards. If the reader has gone back in time, it is repeated from its start.
+  simulation = nowMillis < current.nowMillis ? restartWithActsUntil(current.run, nowMillis) : current
+  simulation.runUntil(nowMillis)
+  simulation.act(action)
+  recording.value = simulation.recording
+  go(nowMillis)
+  // With the action in the URL, a reload shows the same simulation.
+  saveInUrl()
+  if (wasPlaying) play()
+}
+
+/** Starts the same simulation again at time 0, without the reader's actions after `untilMillis`. */
+const restartWithActsUntil = (run: SimulatedRun.Run, untilMillis: number): SimulatedRun.SimulatedRun =>
+  SimulatedRun.start({ ...run, acts: run.acts.filter((earlier) => earlier.atMillis <= untilMillis) })
+
+/** Opens a changed story, which has the commands so far and then the action, and plays it from the action. */
+const actOnStory = (action: Story.UserAction): void => {
   const played = { title: title.value, sections: sections.value, recording: recording.value }
-  const kept = Story.commandsUntil(played, atMillis.value)
-  const from = Story.play(story.value!, kept).recording.endMillis
-  // The browser's back button leads to the story as it was written.
-  if (commands.length === 0) leave()
-  show({
+  const keptCommands = Story.commandsUntil(played, atMillis.value)
+  // The times of the changed story can differ from the original's, so run the kept commands to see when they
+  // end.
+  const actionMillis = Story.play(story.value!, keptCommands).recording.endMillis
+  // Only the first change adds an entry, so that the back button leads to the story as it was written.
+  if (changedCommands.length === 0) addHistoryEntry()
+  openAndSetUrl({
     _tag: "Story",
     name: story.value!.name,
-    commands: [...kept, ...Story.toCommands(action)],
-    atMillis: from
+    commands: [...keptCommands, ...Story.toCommands(action)],
+    atMillis: actionMillis
   })
   play()
 }
 
-/** Starts a simulated cluster. */
-export const startOwnRun = (): void => {
-  const seed = `${Math.floor(Math.random() * 1_000_000)}`
-  leave()
-  show({ _tag: "Run", run: { seed, settings: SimulatedRun.defaultSettings, acts: [] }, atMillis: 0 })
-  play()
-}
+// --- The URL and the browser's history ---
 
-/** Writes what the page shows now into its address. */
-export const remember = (): void => history.replaceState(null, "", Address.format(address()))
+/** The address of what the page shows now, including the current time. */
+const currentAddress = (): Address.Address =>
+  simulation === undefined
+    ? { _tag: "Story", name: story.value!.name, commands: changedCommands, atMillis: atMillis.value }
+    : {
+        _tag: "Run",
+        run: simulation.run,
+        atMillis: atMillis.value,
+        check: Address.checkOf(simulation.recording, atMillis.value)
+      }
 
-/** Lets the browser's back button lead to what the page shows now. */
-const leave = (): void => {
-  remember()
+/** Writes what the page shows now into its URL, without adding an entry to the browser's history. */
+export const saveInUrl = (): void => history.replaceState(null, "", Address.format(currentAddress()))
+
+/** Saves what the page shows now in the browser's history, so that the back button will return to it. */
+const addHistoryEntry = (): void => {
+  saveInUrl()
   history.pushState(null, "", location.hash)
 }
 
 /**
- * Opens something and writes it into the address of the page, so that the links to the stories lead away from
- * it.
+ * Opens an address and writes it into the URL. If the URL still named the story that the reader has left, a
+ * click on the link to that story might not change the fragment, and would then do nothing.
  */
-const show = (next: Address.Address): void => {
-  history.replaceState(null, "", Address.format(next))
-  open(next)
+const openAndSetUrl = (address: Address.Address): void => {
+  history.replaceState(null, "", Address.format(address))
+  open(address)
 }

@@ -1,25 +1,44 @@
-/** Messages in the words of a beginner, and by their names in the Raft paper. */
+/**
+ * Describes Raft messages for the panel "What they say". Each message gets a sentence that a beginner can
+ * understand, and its name in the Raft paper. A `Flight` is a recorded message, with its sender, receiver and
+ * times.
+ */
 import type { Flight } from "./recording/Recording.ts"
 
-/** Joins words: `a, b and c`. */
-const list = (words: ReadonlyArray<string>): string =>
-  words.length < 2 ? words.join("") : `${words.slice(0, -1).join(", ")} and ${words.at(-1)}`
-
-const appended = ({ entries }: Flight): string => {
-  if (entries.length === 0) return "I am still here."
-  const commands = entries.filter(({ kind }) => kind === "Command")
-  if (commands.some(({ text }) => text.includes("@"))) return "Write down these entries."
-  if (commands.length > 0) return `Write down ${list(commands.map(({ text }) => text))}.`
-  return entries.some(({ kind }) => kind === "Configuration")
-    ? "These are the members now."
-    : "My term begins."
+/** One line of the panel. */
+export interface Line {
+  readonly from: string
+  readonly to: ReadonlyArray<string>
+  /** The name of the kind of message, such as "RequestVote reply". */
+  readonly name: string
+  /** What the sender says, such as "You have my vote." */
+  readonly text: string
+  readonly isLost: boolean
 }
 
-const inWords = (flight: Flight): string => {
+/**
+ * Describes the messages that were sent at or after `fromMillis`, in order. If a node says the same to
+ * several nodes at once, those messages share a line, except that the lost ones get a line of their own.
+ */
+export const linesOf = (flights: ReadonlyArray<Flight>, fromMillis: number): Array<Line> => {
+  const lines = new Map<string, Line>()
+  for (const flight of flights) {
+    const { from, isLost, message, sentMillis, to } = flight
+    if (sentMillis < fromMillis) continue
+    const text = describeMessage(flight)
+    const name = paperNames[message._tag] ?? message._tag
+    const key = `${sentMillis} ${from} ${text} ${isLost}`
+    const earlierReceivers = lines.get(key)?.to ?? []
+    lines.set(key, { from, to: [...earlierReceivers, to], name, text, isLost })
+  }
+  return Array.from(lines.values())
+}
+
+const describeMessage = (flight: Flight): string => {
   const { message } = flight
   switch (message._tag) {
     case "AppendEntries":
-      return appended(flight)
+      return describeAppendEntries(flight)
     case "AppendEntriesAccepted":
       return "My log is like yours."
     case "AppendEntriesRejected":
@@ -48,6 +67,7 @@ const inWords = (flight: Flight): string => {
       return "Your term is over."
     case "TimeoutNow":
       return "Start an election now."
+    // The next two are opaque to Raft. A `Note` belongs to the autopilot, which manages the members.
     case "Note":
       return "May I stop?"
     case "ApplicationMessage":
@@ -62,37 +82,32 @@ const inWords = (flight: Flight): string => {
   }
 }
 
-/** Where the paper or the thesis has a different name than the code. */
+const describeAppendEntries = ({ entries }: Flight): string => {
+  const isHeartbeat = entries.length === 0
+  if (isHeartbeat) return "I am still here."
+  const commands = entries.filter(({ kind }) => kind === "Command")
+  // The entries that a script puts on a disk before it starts have placeholder texts such as `3@2` (index 3,
+  // term 2), which would mean nothing to the reader.
+  if (commands.some(({ text }) => text.includes("@"))) return "Write down these entries."
+  if (commands.length > 0) return `Write down ${joinWithAnd(commands.map(({ text }) => text))}.`
+  if (entries.some(({ kind }) => kind === "Configuration")) return "These are the members now."
+  // What remains is the empty entry that a new leader appends.
+  return "My term begins."
+}
+
+/** Joins words as in `a, b and c`. */
+const joinWithAnd = (words: ReadonlyArray<string>): string =>
+  words.length < 2 ? words.join("") : `${words.slice(0, -1).join(", ")} and ${words.at(-1)}`
+
+/** The messages that the Raft paper or Ongaro's thesis names differently than the library does. */
 const paperNames: Partial<Record<Flight["message"]["_tag"], string>> = {
   AppendEntriesAccepted: "AppendEntries reply",
   AppendEntriesRejected: "AppendEntries reply",
-  // The paper has no message for this, only the field of the next AppendEntries.
+  // The paper has no such message. It sends the commit index in this field of the next AppendEntries.
   CommitNotice: "leaderCommit",
   InstallSnapshotReply: "InstallSnapshot reply",
   PreVoteReply: "PreVote reply",
   ReadIndexReply: "ReadIndex reply",
   RequestVoteReply: "RequestVote reply",
   StaleTerm: "reply with a higher term"
-}
-
-export interface Line {
-  readonly from: string
-  readonly to: ReadonlyArray<string>
-  readonly name: string
-  readonly text: string
-  readonly isLost: boolean
-}
-
-/** The messages sent since then. The same words to several nodes are one line. */
-export const linesOf = (flights: ReadonlyArray<Flight>, fromMillis: number): Array<Line> => {
-  const lines = new Map<string, Line>()
-  for (const flight of flights) {
-    const { from, isLost, message, sentMillis, to } = flight
-    if (sentMillis < fromMillis) continue
-    const text = inWords(flight)
-    const name = paperNames[message._tag] ?? message._tag
-    const key = `${sentMillis} ${from} ${text} ${isLost}`
-    lines.set(key, { from, to: [...(lines.get(key)?.to ?? []), to], name, text, isLost })
-  }
-  return Array.from(lines.values())
 }

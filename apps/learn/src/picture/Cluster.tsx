@@ -1,6 +1,12 @@
 /**
- * The cluster at a moment of a run: the nodes on a ring, their election timeouts, and the messages between
- * them.
+ * The animated picture in the middle of the learn page. It draws the nodes with the dashboard's `Ring`, and
+ * adds the followers' election timers and the messages in transit.
+ *
+ * A `Moment` is the recorded state of one node from its `atMillis` on, and a `Flight` is a recorded message.
+ *
+ * The current time changes in every frame, and rendering the components that often would be too slow. So no
+ * component reads the time. Whatever moves gets a computed signal as an SVG attribute, which Preact updates
+ * directly.
  */
 import type { Flight, Moment, Picture } from "../recording/Recording.ts"
 import { type Geometry, geometryOf, onTheWay, Ring } from "@effect-raft/dashboard/picture/Ring"
@@ -9,44 +15,56 @@ import { computed, type ReadonlySignal } from "@preact/signals"
 import { useMemo } from "preact/hooks"
 import { Message, tilesOf } from "./shapes.tsx"
 
-/** What moves is bound to `atMillis`: a frame changes an attribute of it, and renders nothing again. */
+/** The props that everything that moves needs. */
 interface MovingProps {
   readonly geometry: Geometry
+  /** The current time. Read it only inside a `computed`. */
   readonly atMillis: ReadonlySignal<number>
 }
+
+// In the units of the SVG.
+const minRingRadius = 168
+const nodeRadius = 38
 
 export const Cluster = (props: {
   readonly nodes: ReadonlySignal<Picture["nodes"]>
   readonly flights: ReadonlySignal<Picture["flights"]>
+  /** The nodes that are cut off from the rest. They can still reach each other. */
   readonly apart: ReadonlySignal<Picture["apart"]>
   readonly atMillis: ReadonlySignal<number>
 }) => {
   const { atMillis, flights } = props
-  const { value: nodes } = props.nodes
-  const { value: apart } = props.apart
+  const nodes = props.nodes.value
+  const apart = props.apart.value
   const ids = nodes.map(({ nodeId }) => nodeId)
-  const geometry = useMemo(() => geometryOf(ids, 168, 38), [ids.join()])
-  const isCut = (one: string, other: string) =>
-    apart.some((id) => id === one) !== apart.some((id) => id === other)
+  const geometry = useMemo(() => geometryOf(ids, minRingRadius, nodeRadius), [ids.join()])
+  const isApart = (nodeId: string) => apart.some((id) => id === nodeId)
+  const isCut = (one: string, other: string) => isApart(one) !== isApart(other)
   return (
     <Ring nodes={nodes} isCut={isCut} geometry={geometry}>
       {nodes.map((node) => (
-        <Timer key={node.nodeId} node={node} geometry={geometry} atMillis={atMillis} />
+        <ElectionTimer key={node.nodeId} node={node} geometry={geometry} atMillis={atMillis} />
       ))}
       <Flights flights={flights} geometry={geometry} atMillis={atMillis} />
     </Ring>
   )
 }
 
-/** How much of its election timeout a follower has left. */
-const Timer = ({ atMillis, geometry, node }: MovingProps & { readonly node: Moment }) => {
+/**
+ * An arc around a follower that shrinks as its election timeout runs out. It is a full circle when the node's
+ * recorded state last changed, and gone at the deadline. A story records no deadlines, so it has no arcs.
+ */
+const ElectionTimer = ({ atMillis, geometry, node }: MovingProps & { readonly node: Moment }) => {
   const { electionDeadlineMillis = 0, isUp, nodeId, role } = node
   const radius = geometry.nodeRadius + 8
-  const dashes = useMemo(() => {
-    const length = 2 * Math.PI * radius
+  // The arc is the single dash of a dashed circle, whose gap is as long as the whole circle.
+  const dashArray = useMemo(() => {
+    const circumference = 2 * Math.PI * radius
     return computed(() => {
-      const part = (electionDeadlineMillis - atMillis.value) / (electionDeadlineMillis - node.atMillis)
-      return `${(length * Math.min(1, Math.max(0, part))).toFixed(1)} ${length.toFixed(1)}`
+      const fractionLeft =
+        (electionDeadlineMillis - atMillis.value) / (electionDeadlineMillis - node.atMillis)
+      const arcLength = circumference * Math.min(1, Math.max(0, fractionLeft))
+      return `${arcLength.toFixed(1)} ${circumference.toFixed(1)}`
     })
   }, [electionDeadlineMillis, node.atMillis, radius])
   if (!isUp || role !== "Follower" || electionDeadlineMillis <= node.atMillis) return null
@@ -56,7 +74,7 @@ const Timer = ({ atMillis, geometry, node }: MovingProps & { readonly node: Mome
       class="timer"
       r={radius}
       transform={`translate(${x.toFixed(1)} ${y.toFixed(1)}) rotate(-90)`}
-      stroke-dasharray={dashes}
+      stroke-dasharray={dashArray}
     />
   )
 }
@@ -64,14 +82,14 @@ const Timer = ({ atMillis, geometry, node }: MovingProps & { readonly node: Mome
 /** The messages in transit. */
 const Flights = (props: MovingProps & { readonly flights: ReadonlySignal<Picture["flights"]> }) => {
   const { atMillis, geometry } = props
-  const { value: flights } = props.flights
+  const flights = props.flights.value
   return (
     <>
       {flights.map((flight) => (
-        <Moving
+        <MovingMessage
           key={`${flight.from} ${flight.to} ${flight.sentMillis} ${flight.message._tag}`}
           flight={flight}
-          waitingAt={waitingAt(flight, flights)}
+          waitingProgress={waitingProgressOf(flight, flights)}
           geometry={geometry}
           atMillis={atMillis}
         />
@@ -80,44 +98,62 @@ const Flights = (props: MovingProps & { readonly flights: ReadonlySignal<Picture
   )
 }
 
-const Moving = (
+// The _progress_ of a message is 0 at its sender and 1 at its receiver. A lost message gets only halfway, and
+// turns into a cross shortly before it disappears.
+const lostEndProgress = 0.5
+const lostCrossProgress = 0.4
+
+const MovingMessage = (
   props: MovingProps & {
     readonly flight: Flight
-    readonly waitingAt: number | undefined
+    /** Where the message stands still, or `undefined` if it moves. */
+    readonly waitingProgress: number | undefined
   }
 ) => {
-  const { atMillis, flight, geometry, waitingAt } = props
-  const { isOver, transform } = useMemo(() => {
+  const { atMillis, flight, geometry, waitingProgress } = props
+  const { showsCross, transform } = useMemo(() => {
     const { from, isLost, to } = flight
-    const size = 12 + 9 * tilesOf(flight).length
-    const part = computed(() => waitingAt ?? partOf(flight, atMillis.value))
+    // A message is wider the more entries it carries, so its path must end further from the nodes.
+    const gapToNodes = 12 + 9 * tilesOf(flight).length
+    const progress = computed(() => waitingProgress ?? progressAt(flight, atMillis.value))
     return {
-      isOver: computed(() => isLost && part.value > 0.4),
+      showsCross: computed(() => isLost && progress.value > lostCrossProgress),
       transform: computed(() => {
-        const [x, y] = onTheWay(geometry, from, to, part.value, size)
+        const [x, y] = onTheWay(geometry, from, to, progress.value, gapToNodes)
         return `translate(${x.toFixed(1)} ${y.toFixed(1)})`
       })
     }
-  }, [flight, waitingAt, geometry])
+  }, [flight, waitingProgress, geometry])
   const term = "term" in flight.message ? flight.message.term : 1
   return (
     <g class={`flight ${colourOf(term)} ${flight.isLost ? "lost" : ""}`} transform={transform}>
-      {isOver.value ? <path class="sign" d={cross} transform="scale(1.5)" /> : <Message flight={flight} />}
+      {showsCross.value ? (
+        <path class="sign" d={cross} transform="scale(1.5)" />
+      ) : (
+        <Message flight={flight} />
+      )}
     </g>
   )
 }
 
-const arrivalOf = ({ dueMillis, endMillis = dueMillis }: Flight): number | undefined => endMillis
+/**
+ * When a message arrived or was lost, or else when the simulated network will deliver it. It is `undefined`
+ * for a message that a story neither delivers nor loses.
+ */
+const arrivalOf = ({ dueMillis, endMillis }: Flight): number | undefined => endMillis ?? dueMillis
 
-/** How much of its way is behind a message. A lost one gets half as far. */
-const partOf = (flight: Flight, atMillis: number): number => {
+const progressAt = (flight: Flight, atMillis: number): number => {
   const { isLost, sentMillis } = flight
   const arrivalMillis = arrivalOf(flight) ?? Infinity
-  return ((atMillis - sentMillis) / (arrivalMillis - sentMillis)) * (isLost ? 0.5 : 1)
+  const elapsedFraction = (atMillis - sentMillis) / (arrivalMillis - sentMillis)
+  return elapsedFraction * (isLost ? lostEndProgress : 1)
 }
 
-/** Messages that a script has not delivered yet wait behind each other. */
-const waitingAt = (flight: Flight, flights: ReadonlyArray<Flight>): number | undefined => {
+/**
+ * The fixed progress of a message that has no arrival time, or `undefined` for any other message. Such
+ * messages wait evenly spaced along their link, with the oldest nearest to the receiver.
+ */
+const waitingProgressOf = (flight: Flight, flights: ReadonlyArray<Flight>): number | undefined => {
   if (arrivalOf(flight) !== undefined) return undefined
   const waiting = flights.filter(
     (other) => other.from === flight.from && other.to === flight.to && arrivalOf(other) === undefined

@@ -1,27 +1,43 @@
-/** The logs under each other. A filled entry is committed, an open one may still be lost. */
+/**
+ * The nodes' logs, one row for each node, aligned so that a column has the same log index in every row. An
+ * entry is a square tile. It is filled if the node knows that it is committed, and otherwise only outlined. A
+ * vertical line marks the node's commit index.
+ */
 import type { Moment } from "../recording/Recording.ts"
 import { colourOf } from "@effect-raft/dashboard/picture/shapes"
 import type { ReadonlySignal } from "@preact/signals"
 import { useMemo } from "preact/hooks"
 import { Tile } from "./shapes.tsx"
 
-const size = 32
-const step = size + 4
+// In the units of the SVG.
+const tileSize = 32
+const tileGap = 4
+const columnWidth = tileSize + tileGap
+/** The space above and below the tiles, into which the line of the commit index extends. */
+const margin = 4
+const rowHeight = tileSize + 2 * margin
+const centreY = rowHeight / 2
 
-const roles = { Leader: "leader", Follower: "follower", Candidate: "candidate", PreCandidate: "candidate" }
+const roleNames = {
+  Leader: "leader",
+  Follower: "follower",
+  Candidate: "candidate",
+  PreCandidate: "candidate"
+}
 
-/** `places` is the number of entries for which there is space; a longer log shows its end. */
 export const Logs = (props: {
+  /** The current state of each node. */
   readonly nodes: ReadonlySignal<ReadonlyArray<Moment>>
-  readonly places: ReadonlySignal<number>
+  /** How many entries fit into a row. If a log is longer, all rows shift so that its end is visible. */
+  readonly columns: ReadonlySignal<number>
 }) => {
-  const { value: nodes } = props.nodes
-  const { value: places } = props.places
-  const first = Math.max(0, ...nodes.map(({ lastIndex }) => lastIndex - places))
+  const nodes = props.nodes.value
+  const columns = props.columns.value
+  const hiddenCount = Math.max(0, ...nodes.map(({ lastIndex }) => lastIndex - columns))
   return (
     <ol class="logs">
       {nodes.map((node) => (
-        <Row key={node.nodeId} node={node} first={first} places={places} />
+        <Row key={node.nodeId} node={node} hiddenCount={hiddenCount} columns={columns} />
       ))}
     </ol>
   )
@@ -29,58 +45,70 @@ export const Logs = (props: {
 
 interface RowProps {
   readonly node: Moment
-  readonly first: number
-  readonly places: number
+  /** How many log indexes are hidden on the left. The first column shows the index `hiddenCount + 1`. */
+  readonly hiddenCount: number
+  readonly columns: number
 }
 
-const Row = ({ first, node, places }: RowProps) => (
+const Row = ({ columns, hiddenCount, node }: RowProps) => (
   <li class={colourOf(node.term)}>
     <span class="owner">
-      <b>{node.nodeId}</b> <span class="soft">{node.isUp ? roles[node.role] : "down"}</span>
+      <b>{node.nodeId}</b> <span class="soft">{node.isUp ? roleNames[node.role] : "down"}</span>
     </span>
-    <Log node={node} first={first} places={places} />
+    <Log node={node} hiddenCount={hiddenCount} columns={columns} />
   </li>
 )
 
-const Log = ({ first, node, places }: RowProps) => {
+/**
+ * One log. From left to right it has a bar for what a snapshot has replaced, the entries, and free columns.
+ */
+const Log = ({ columns, hiddenCount, node }: RowProps) => {
   const { baseIndex, commitIndex, entries, lastIndex } = node
-  const used = Math.max(0, lastIndex - first)
-  const commitX = Math.max(0, commitIndex - first) * step
-  const snapshotEnd = baseIndex - first
-  // Most events, such as a heartbeat, change no log.
+  const usedColumns = Math.max(0, lastIndex - hiddenCount)
+  const snapshotColumns = baseIndex - hiddenCount
+  const commitX = Math.max(0, commitIndex - hiddenCount) * columnWidth
+  // Most events, such as a heartbeat, change a node's state but not its log. The SVG is then reused.
   return useMemo(
     () => (
       <svg
-        viewBox={`-2 0 ${places * step + 2} ${size + 8}`}
+        viewBox={`-2 0 ${columns * columnWidth + 2} ${rowHeight}`}
         role="img"
         aria-label={`${commitIndex} of ${lastIndex} entries committed`}
       >
-        {Array.from({ length: places - used }, (_, at) => (
-          <rect key={at} class="free" x={(used + at) * step + 1} y={4} width={size} height={size} rx={2} />
+        {Array.from({ length: columns - usedColumns }, (_, offset) => (
+          <rect
+            key={offset}
+            class="free"
+            x={(usedColumns + offset) * columnWidth + 1}
+            y={margin}
+            width={tileSize}
+            height={tileSize}
+            rx={2}
+          />
         ))}
-        {snapshotEnd > 0 && (
+        {snapshotColumns > 0 && (
           <g class="snapshot">
-            <rect x={1} y={4} width={snapshotEnd * step - 4} height={size} rx={2} />
-            <text x={(snapshotEnd * step) / 2 - 1} y={size / 2 + 4}>
-              {snapshotEnd > 1 ? "snapshot" : "S"}
+            <rect x={1} y={margin} width={snapshotColumns * columnWidth - tileGap} height={tileSize} rx={2} />
+            <text x={(snapshotColumns * columnWidth) / 2 - 1} y={centreY}>
+              {snapshotColumns > 1 ? "snapshot" : "S"}
             </text>
           </g>
         )}
         {entries
-          .filter(({ index }) => index > first)
+          .filter(({ index }) => index > hiddenCount)
           .map((entry) => (
             <Tile
               key={entry.index}
-              x={(entry.index - first - 1) * step + size / 2 + 1}
-              y={size / 2 + 4}
-              size={size}
+              x={(entry.index - hiddenCount - 1) * columnWidth + tileSize / 2 + 1}
+              y={centreY}
+              size={tileSize}
               entry={entry}
               isCommitted={entry.index <= commitIndex}
             />
           ))}
-        {lastIndex > 0 && <path class="commit" d={`M${commitX - 1} 0V${size + 8}`} />}
+        {lastIndex > 0 && <path class="commit" d={`M${commitX - 1} 0V${rowHeight}`} />}
       </svg>
     ),
-    [baseIndex, commitIndex, entries, first, places]
+    [baseIndex, commitIndex, entries, hiddenCount, columns]
   )
 }

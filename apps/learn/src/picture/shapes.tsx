@@ -1,16 +1,23 @@
-/** The shapes of entries and messages. */
+/**
+ * The SVG shapes of log entries and messages, for `Logs.tsx` and `Cluster.tsx`. A _tile_ is the square that
+ * stands for one entry. A `Flight` is a recorded message.
+ */
 import type { Entry, Flight } from "../recording/Recording.ts"
 import { colourOf, cross, tick } from "@effect-raft/dashboard/picture/shapes"
 
 /**
- * A command, or a dot for an entry that begins a term. An entry that was there before the story shows its
- * term.
+ * The text on a tile: the first two characters of a command, "M" for a change of members, or a dot for the
+ * empty entry with which a leader begins its term.
  */
 const labelOf = ({ kind, term, text }: Entry): string => {
-  if (kind === "Command") return text.includes("@") ? `${term}` : text.slice(0, 2)
-  return kind === "Configuration" ? "M" : "·"
+  if (kind === "Configuration") return "M"
+  if (kind !== "Command") return "·"
+  // The entries that a script puts on a disk before it starts have placeholder texts such as `3@2` (index 3,
+  // term 2). They show their term instead.
+  return text.includes("@") ? `${term}` : text.slice(0, 2)
 }
 
+/** One entry, centred on `x` and `y`, in the colour of its term. It is filled only if it is committed. */
 export const Tile = (props: {
   readonly x: number
   readonly y: number
@@ -29,8 +36,12 @@ export const Tile = (props: {
   )
 }
 
-/** A message without entries: a question, an answer or a heartbeat. */
-const Sign = ({ message }: Flight) => {
+/**
+ * The symbol of a message without entries: a dot for a heartbeat, a diamond for a commit notice, a question
+ * mark for a request for a vote or a read index, and a rectangle for a snapshot. A rejected AppendEntries and
+ * a refused vote get a cross, and every other message gets a tick.
+ */
+const MessageSymbol = ({ message }: Flight) => {
   switch (message._tag) {
     case "AppendEntries":
       return <circle class="heartbeat" r={6} />
@@ -48,11 +59,11 @@ const Sign = ({ message }: Flight) => {
     case "InstallSnapshot":
       return <rect class="paper" x={-11} y={-8} width={22} height={16} rx={2} />
     default: {
-      const isNo = message._tag === "AppendEntriesRejected" || ("granted" in message && !message.granted)
+      const isRefusal = message._tag === "AppendEntriesRejected" || ("granted" in message && !message.granted)
       return (
         <>
           <circle class="paper" r={9} />
-          <path class="sign" d={isNo ? cross : tick} />
+          <path class="sign" d={isRefusal ? cross : tick} />
         </>
       )
     }
@@ -62,19 +73,25 @@ const Sign = ({ message }: Flight) => {
 /** The most entries of one message that are drawn. */
 const maxTiles = 6
 
+const messageTileSize = 19
+/** The distance between the centres of neighbouring tiles in a message. */
+const messageTileSpacing = 21
+
+/** The entries of a message that are drawn as tiles. */
 export const tilesOf = ({ entries }: Flight): ReadonlyArray<Entry> => entries.slice(0, maxTiles)
 
+/** A message, centred on the origin: a row of its entries, or a symbol if it has none. */
 export const Message = ({ flight }: { readonly flight: Flight }) => {
   const tiles = tilesOf(flight)
-  if (tiles.length === 0) return <Sign {...flight} />
+  if (tiles.length === 0) return <MessageSymbol {...flight} />
   return (
     <>
-      {tiles.map((entry, at) => (
+      {tiles.map((entry, position) => (
         <Tile
           key={entry.index}
-          x={(at - (tiles.length - 1) / 2) * 21}
+          x={(position - (tiles.length - 1) / 2) * messageTileSpacing}
           y={0}
-          size={19}
+          size={messageTileSize}
           entry={entry}
           isCommitted={false}
         />
