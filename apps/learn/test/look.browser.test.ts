@@ -1,6 +1,7 @@
 /**
- * The page on a desktop and on a phone, in both themes: it is accessible and fits the screen. Pictures for
- * the eye are written to `apps/learn/screenshots`.
+ * Tests how the learn page looks in a real Chromium. On a desktop and on a phone, in both themes, it must be
+ * accessible and fit the screen. The tests also write screenshots to `apps/learn/screenshots`, which are for
+ * a person to look at, and are compared with nothing.
  */
 import * as path from "node:path"
 import { checkAccess, it, looks, phone } from "../../../tests/support/Browser.ts"
@@ -9,64 +10,85 @@ import { stateOf } from "./browser/stateOf.ts"
 
 const screenshots = path.resolve(import.meta.dirname, "../screenshots")
 
-const pages = [
+/** What is checked and photographed. `name` begins the file name of the screenshot. */
+const views = [
+  // The network has just healed: there are two leaders, and messages are in transit.
   { name: "story", address: "#two-leaders?at=3350" },
+  // A story that the reader has changed, with the buttons for that. Each `do` is a command.
   { name: "changed", address: "#two-leaders?at=1500&do=cluster+of+5&do=n1+is+elected&do=n1+crashes" },
+  // Logs that differ, with entries of several terms.
   { name: "figure-8", address: "#figure-8?at=900" },
+  // The middle of a membership change.
   { name: "members", address: "#other-members?at=1350" },
+  // The text pages "From Go to Effect" and "More".
   { name: "go", address: "go.html" },
   { name: "more", address: "more.html" }
 ]
 
 describe.for(looks)("at $width pixels, $colorScheme", ({ width, ...look }) => {
-  it.for(pages)("$name", async ({ address, name }, { open }) => {
+  it.for(views)("the view $name fits the screen and is accessible", async ({ address, name }, { open }) => {
     const page = await open(address, look)
     await page.evaluate(() => document.fonts.ready)
     await page.screenshot({ path: path.join(screenshots, `${name}-${width}-${look.colorScheme}.png`) })
+
+    // A story must fit without scrolling. A text page may be as long as it likes.
+    const isStory = address.startsWith("#")
     const height = await page.evaluate(() => document.documentElement.scrollHeight)
-    if (address.startsWith("#")) assert.strictEqual(height, look.viewport.height, "the page scrolls")
-    // The contrast of thousands of coloured tokens takes seconds to check, and all listings have the same
-    // colours.
+    if (isStory) assert.strictEqual(height, look.viewport.height, "the page scrolls")
+
+    // Keep only three code listings. They all have the same colours, and checking the contrast of thousands
+    // of coloured tokens takes seconds.
     await page.evaluate(() => {
       for (const listing of Array.from(document.querySelectorAll("pre")).slice(3)) listing.remove()
     })
+    // Fails if the page scrolls sideways, or if axe-core finds a violation.
     await checkAccess(page)
   })
 })
 
-it("every part of every story fits the screen of a phone", async ({ open }) => {
+it("every section of every story fits the screen of a phone", async ({ open }) => {
   const page = await open("", { viewport: phone })
   const state = await stateOf(page)
+  // This function runs in the page. Its `open` is that of `src/state.ts`, and `go` shows another time.
   const tooHigh = await state.evaluate(async ({ go, open, sections, stories }) => {
     const found: Array<string> = []
     for (const { name } of stories) {
       open({ _tag: "Story", name, commands: [], atMillis: 0 })
-      for (const [at, { fromMillis }] of sections.value.entries()) {
+      for (const [index, { fromMillis }] of sections.value.entries()) {
         go(fromMillis)
         await new Promise(requestAnimationFrame)
         const { clientHeight, scrollHeight } = document.documentElement
-        if (scrollHeight > clientHeight) found.push(`${name}, part ${at + 1}: ${scrollHeight} pixels`)
+        if (scrollHeight > clientHeight) found.push(`${name}, part ${index + 1}: ${scrollHeight} pixels`)
       }
     }
     return found
   })
-  // As one text, so that a failure names all of them.
+  // Compared as one text, so that a failure names all sections that are too high.
   assert.strictEqual(tooHigh.join("\n"), "")
 })
 
-it("every pattern shows code of the real node", async ({ open }) => {
+it("each pattern of the Go page has code of the real node, and a link in the contents", async ({ open }) => {
+  // A pattern is one chapter of "From Go to Effect". Each `.place` in it quotes a place in the library's
+  // sources that uses the pattern.
   const page = await open("go.html", {})
-  const counts = await page.evaluate(() =>
-    Array.from(document.querySelectorAll(".pattern"), (one) => one.querySelectorAll(".place pre").length)
+  const quotesPerPattern = await page.evaluate(() =>
+    Array.from(
+      document.querySelectorAll(".pattern"),
+      (pattern) => pattern.querySelectorAll(".place pre").length
+    )
   )
-  assert.isNotEmpty(counts)
-  assert.notInclude(counts, 0)
-  assert.strictEqual(await page.locator(".contents a").count(), counts.length)
+  assert.isNotEmpty(quotesPerPattern)
+  assert.notInclude(quotesPerPattern, 0)
+  assert.strictEqual(await page.locator(".contents a").count(), quotesPerPattern.length)
+})
+
+it("all code on the Go page has syntax colours", async ({ open }) => {
+  const page = await open("go.html", {})
   assert.strictEqual(await page.locator("pre:not(:has(span))").count(), 0, "code without syntax colours")
 })
 
-it("the page refuses a script that something has written into it", async ({ browser }) => {
-  // Not with `open`, which allows nothing on the console.
+it("the page's Content-Security-Policy refuses an injected script", async ({ browser }) => {
+  // The browser reports the violation on the console. The fixture `open` would fail the test for that.
   const page = await browser.newPage()
   await page.goto(inject("pageUrl"))
   const insert = page.evaluate(() => {

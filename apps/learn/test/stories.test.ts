@@ -1,5 +1,12 @@
 /**
- * The stories can be played, and changed from any moment. The address of the page carries what a reader did.
+ * Tests the stories of the learn page without a browser, and the address in which the page keeps its state.
+ *
+ * A story is a file in `stories`. It is a list of _sections_: each is a paragraph of prose, and the commands,
+ * such as `n1 times out`, that make a scripted cluster do what the prose says. `Story.play(story, [])`
+ * records a story as it is written. If it is given commands, it plays those instead.
+ *
+ * A reader can change a story at any time. The page then plays the commands that lead to that time
+ * (`Story.commandsUntil`), followed by those for the reader's actions.
  */
 import * as Recording from "../src/recording/Recording.ts"
 import { restOf, stepMillis } from "../src/recording/ScriptRecording.ts"
@@ -12,90 +19,121 @@ import * as Story from "../src/Story.ts"
 import { sample } from "../../../tools/vitest/Scale.ts"
 
 const folder = new URL("../stories/", import.meta.url)
-const names = readdirSync(folder).filter((name) => name.endsWith(".txt"))
-const storyOf = (name: string): Story.Story => ({ name, text: readFileSync(new URL(name, folder), "utf8") })
+const files = readdirSync(folder).filter((file) => file.endsWith(".txt"))
+const readStory = (file: string): Story.Story => ({
+  name: file,
+  text: readFileSync(new URL(file, folder), "utf8")
+})
 
-/** The cluster without its times, which differ when a story is played with other commands. */
+/**
+ * The nodes and the partition at a time of a recording. The time at which each node last changed is erased,
+ * because it differs when other commands lead to the same state.
+ */
 const clusterAt = (recording: Recording.Recording, atMillis: number) => {
   const { apart, nodes } = Recording.at(recording, atMillis)
   return { apart, nodes: nodes.map((node) => ({ ...node, atMillis: 0 })) }
 }
 
-/** What a text can say about a node, and how the picture shows it. */
-const claims: ReadonlyArray<readonly [words: string, isTrue: (node: Recording.Moment) => boolean]> = [
-  ["(?:leads|wins|is elected)", ({ role }) => role === "Leader"],
-  ["steps down", ({ role }) => role === "Follower"],
-  ["becomes a candidate", ({ role }) => role === "Candidate"],
-  ["is the first to time out", ({ role }) => role === "PreCandidate"]
+/** Plays a story until a time, and then the reader's actions. Returns the nodes as they are in the end. */
+const nodesAfterChange = (story: Story.Story, atMillis: number, actions: ReadonlyArray<Story.UserAction>) => {
+  const keptCommands = Story.commandsUntil(Story.play(story, []), atMillis)
+  const { recording } = Story.play(story, [...keptCommands, ...actions.flatMap(Story.toCommands)])
+  return Recording.at(recording, recording.endMillis).nodes
+}
+
+/** The phrases with which the prose gives a node a role. The group of each pattern is the node's id. */
+const rolePhrases: ReadonlyArray<{ readonly pattern: RegExp; readonly role: Recording.Moment["role"] }> = [
+  { pattern: /(n\d) (?:leads|wins|is elected)/g, role: "Leader" },
+  { pattern: /(n\d) steps down/g, role: "Follower" },
+  { pattern: /(n\d) becomes a candidate/g, role: "Candidate" },
+  { pattern: /(n\d) is the first to time out/g, role: "PreCandidate" }
 ]
 
-describe("the stories", () => {
-  it.each(sample(names))("%s can be read section by section, and changed from any moment", (name) => {
-    const story = storyOf(name)
-    const played = Story.play(story, [])
-    assert.isNotEmpty(played.title)
-    for (const { commands, fromMillis, prose, toMillis } of played.sections) {
+describe("a story", () => {
+  // In a short run of the tests, `sample` takes only some of the files.
+  it.each(sample(files))("%s has a title, and each section has prose, commands and a duration", (file) => {
+    const { sections, title } = Story.play(readStory(file), [])
+    assert.isNotEmpty(title)
+    for (const { commands, fromMillis, prose, toMillis } of sections) {
       assert.isNotEmpty(prose)
       assert.isNotEmpty(commands)
       assert.isBelow(fromMillis, toMillis)
     }
-    for (let atMillis = 0; atMillis < played.recording.endMillis; atMillis += stepMillis) {
-      const { recording } = Story.play(story, Story.commandsUntil(played, atMillis))
-      assert.deepStrictEqual(
-        clusterAt(recording, recording.endMillis - 1),
-        clusterAt(played.recording, atMillis),
-        `at ${atMillis}`
-      )
-    }
   })
 
-  it.each(names)("%s rests in each step on what its text says", (name) => {
-    const { recording, sections } = Story.play(storyOf(name), [])
+  it.each(sample(files))(
+    "%s can be changed at any time: the commands until then rebuild its cluster",
+    (file) => {
+      const story = readStory(file)
+      const whole = Story.play(story, [])
+      // Things happen in a story only at multiples of `stepMillis`, so these are all of its states.
+      for (let atMillis = 0; atMillis < whole.recording.endMillis; atMillis += stepMillis) {
+        const shortened = Story.play(story, Story.commandsUntil(whole, atMillis))
+        assert.deepStrictEqual(
+          clusterAt(shortened.recording, shortened.recording.endMillis - 1),
+          clusterAt(whole.recording, atMillis),
+          `at ${atMillis}`
+        )
+      }
+    }
+  )
+
+  it.each(files)("%s ends each section with the nodes in the roles that its prose gives them", (file) => {
+    const { recording, sections } = Story.play(readStory(file), [])
     for (const section of sections) {
+      // `restOf` is the time at which the page stops after it has played a section.
       const { nodes } = Recording.at(recording, restOf(section))
-      for (const [words, isTrue] of claims) {
-        for (const [claim, id] of section.prose.matchAll(new RegExp(`(n\\d) ${words}`, "g")))
-          assert.isTrue(isTrue(nodes.find(({ nodeId }) => nodeId === id)!), `"${claim}" in: ${section.prose}`)
+      for (const { pattern, role } of rolePhrases) {
+        for (const [phrase, id] of section.prose.matchAll(pattern)) {
+          const node = nodes.find(({ nodeId }) => nodeId === id)!
+          assert.strictEqual(node.role, role, `"${phrase}" in: ${section.prose}`)
+        }
       }
     }
   })
 
-  it.each(names)("%s has a short name, and a rule for each step", (name) => {
-    assert.isNotEmpty(Story.labelOf(storyOf(name)))
-    for (const { prose, rule } of Story.play(storyOf(name), []).sections) assert.isDefined(rule, prose)
+  it.each(files)("%s has a short name for the navigation, and each section names its rule", (file) => {
+    const story = readStory(file)
+    assert.isNotEmpty(Story.labelOf(story))
+    // The rule is the function of the library that decides what happens in a section. The page links to it.
+    for (const { prose, rule } of Story.play(story, []).sections) assert.isDefined(rule, prose)
   })
+})
 
-  it("continue with what the reader does", () => {
-    const story = storyOf("05-two-leaders.txt")
-    const actions: ReadonlyArray<Story.UserAction> = [
+describe("a story that the reader changes", () => {
+  it("replicates a command from a new leader, after the reader has crashed the old one", () => {
+    // At the end of the first section, n1 leads five nodes, which all have the command "a".
+    const endOfFirstSectionMillis = 1_200
+    const nodes = nodesAfterChange(readStory("05-two-leaders.txt"), endOfFirstSectionMillis, [
       { _tag: "Crash", node: NodeId.make("n1") },
       { _tag: "TimeOut", node: "n2" },
       { _tag: "Propose", node: NodeId.make("n2"), command: "x" }
-    ]
-    const before = Story.commandsUntil(Story.play(story, []), 1_200)
-    const { recording } = Story.play(story, [...before, ...actions.flatMap(Story.toCommands)])
-    const nodes = Recording.at(recording, recording.endMillis).nodes.filter(({ isUp }) => isUp)
+    ])
+    const survivors = nodes.filter(({ isUp }) => isUp)
+    // The entries without a text are the no-ops with which n1 and n2 began their terms.
     assert.deepStrictEqual(
-      nodes.map(({ entries }) => entries.map(({ text }) => text).join()),
-      Array.from({ length: 4 }, () => ",a,,x")
+      survivors.map(({ entries }) => entries.map(({ text }) => text)),
+      Array.from({ length: 4 }, () => ["", "a", "", "x"])
+    )
+  })
+
+  it("elects a leader on slow disks, when the reader lets them finish their writes", () => {
+    // In this story of three nodes a write finishes only with `Flush`. Two votes on disk are a majority.
+    const nodes = nodesAfterChange(readStory("08-disk-first.txt"), 0, [
+      { _tag: "TimeOut", node: "n3" },
+      { _tag: "Flush", node: "n3" },
+      { _tag: "Flush", node: "n2" }
+    ])
+    const leaders = nodes.filter(({ role }) => role === "Leader")
+    assert.deepStrictEqual(
+      leaders.map(({ nodeId }) => nodeId),
+      [NodeId.make("n3")]
     )
   })
 })
 
-it("a story with slow disks continues when the reader lets them finish their writes", () => {
-  const story = storyOf("08-disk-first.txt")
-  const flush = (node: string): Story.UserAction => ({ _tag: "Flush", node })
-  const actions: ReadonlyArray<Story.UserAction> = [{ _tag: "TimeOut", node: "n3" }, flush("n3"), flush("n2")]
-  const before = Story.commandsUntil(Story.play(story, []), 0)
-  const { recording } = Story.play(story, [...before, ...actions.flatMap(Story.toCommands)])
-  const leaders = Recording.at(recording, recording.endMillis).nodes.filter(({ role }) => role === "Leader")
-  assert.deepStrictEqual(
-    leaders.map(({ nodeId }) => nodeId),
-    [NodeId.make("n3")]
-  )
-})
-
 describe("the address of the page", () => {
+  // The space and the "&" must be escaped in a URL.
   const act: SimulatedRun.Act = { _tag: "Propose", node: NodeId.make("n1"), command: "a b&c" }
   const addresses: ReadonlyArray<Address.Address> = [
     { _tag: "Story", name: "two-leaders", commands: [] },
@@ -108,11 +146,12 @@ describe("the address of the page", () => {
       check: "12.3456"
     }
   ]
-  it.each(addresses)("carries $_tag at $atMillis", (address) => {
+  it.each(addresses)("of a $_tag at $atMillis is the same after formatting and parsing", (address) => {
     assert.deepStrictEqual(Address.parse(Address.format(address)), address)
   })
 
-  const stranger = Address.format({
+  // The cluster of the default settings has only five nodes.
+  const runWithUnknownNode = Address.format({
     _tag: "Run",
     run: {
       seed: "7",
@@ -121,8 +160,8 @@ describe("the address of the page", () => {
     },
     atMillis: 0
   })
-  it.each(["", "#", "#try", "#try?run={}", "#two-leaders?at=x", stranger])(
-    "is ignored if it is damaged: %j",
+  it.each(["", "#", "#try", "#try?run={}", "#two-leaders?at=x", runWithUnknownNode])(
+    "does not parse if it is empty or damaged: %j",
     (fragment) => {
       assert.isUndefined(Address.parse(fragment))
     }

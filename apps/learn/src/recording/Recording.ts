@@ -1,10 +1,11 @@
 /**
- * What happened in a run of a cluster, as immutable data: how each node looked from when to when, and when
- * each message was sent and arrived. A picture of any moment can be drawn from it, without running anything
- * again.
+ * What has happened in a run of a cluster, as immutable data: how each node looked over time, and when each
+ * message was sent and arrived. From it the page draws the cluster at any time (see {@link at}), without
+ * running anything again.
  *
- * `ScriptRecording` records a script, `SimulatedRun` a simulation. In the recording of a script each step
- * takes `stepMillis`.
+ * There are two kinds of run. `SimulatedRun` records real nodes on virtual time. `ScriptRecording` records a
+ * script, a list of commands such as `n1 times out`. A script has only an order of events, so its times are
+ * made up: each step takes `stepMillis`.
  */
 import type { RoleState } from "@effect-raft/core/internal/raft/consensus/NodeState"
 import type { EntryKind } from "@effect-raft/core/internal/raft/model/LogEntry"
@@ -12,43 +13,45 @@ import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
 
 export interface Recording {
+  /** The recording covers the time from 0 until this. */
   readonly endMillis: number
   readonly nodes: ReadonlyArray<RecordedNode>
-  /** In the order in which they were sent. */
+  /** All messages, in the order in which they were sent. */
   readonly flights: ReadonlyArray<Flight>
-  /** Changes of the network, in order. */
+  /** Each time that the network was split or healed, in the order of time. */
   readonly partitions: ReadonlyArray<Partition>
 }
 
 export interface RecordedNode {
   readonly id: NodeId
-  /** In order; each is valid until the next. */
+  /** In the order of time. */
   readonly moments: ReadonlyArray<Moment>
 }
 
-/** A node, from `atMillis` until its next moment. */
+/** How a node looks from `atMillis` until its next moment. */
 export interface Moment {
   readonly atMillis: number
   readonly nodeId: NodeId
-  /** While a node is down, the rest is what it last was. */
+  /** While a node is down, the other fields keep their last values. */
   readonly isUp: boolean
   readonly role: RoleState["_tag"]
   readonly term: number
   readonly votedFor: NodeId | null
-  /** The leader that the node follows, or itself. */
+  /** The leader that the node follows, or the node itself if it leads. `null` if it knows of none. */
   readonly leader: NodeId | null
-  /** The votes that a candidate has received in this role. */
+  /** The nodes that have granted their vote to a candidate, or their pre-vote to a pre-candidate. */
   readonly votes: ReadonlyArray<NodeId>
   /** When the node times out unless it hears from a leader; `undefined` for a leader, and in a script. */
   readonly electionDeadlineMillis: number | undefined
   readonly commitIndex: number
-  /** The log begins after this index; a snapshot covers what is before. */
+  /** The log begins after this index. A snapshot covers the entries up to it. */
   readonly baseIndex: number
   readonly lastIndex: number
-  /** The end of the log: at most {@link maxRecordedEntries}. */
+  /** The last entries of the log, at most {@link maxRecordedEntries}. */
   readonly entries: ReadonlyArray<Entry>
 }
 
+/** A log entry, as a picture shows it. */
 export interface Entry {
   readonly index: number
   readonly term: number
@@ -62,28 +65,31 @@ export interface Flight {
   readonly from: NodeId
   readonly to: NodeId
   readonly message: RaftMessage
-  /** The entries in the message. */
+  /** The entries of an AppendEntries; empty for other messages. */
   readonly entries: ReadonlyArray<Entry>
   readonly sentMillis: number
   /**
-   * When the message arrives unless something prevents it. `undefined` if it is lost at once, and in a
-   * script.
+   * When the message will arrive, unless it is lost on the way. `undefined` if it is lost as it is sent, and
+   * in a script, where only a command delivers it.
    */
   readonly dueMillis: number | undefined
-  /** `undefined` while the message is in transit. */
+  /** When the message arrived or was lost. `undefined` if it is still in transit when the recording ends. */
   readonly endMillis: number | undefined
   readonly isLost: boolean
 }
 
-/** From `atMillis` on, the nodes in `apart` reach only each other, and so do the rest. */
+/**
+ * From `atMillis` until the next partition, the nodes in `apart` reach only each other, and so do the rest.
+ * If `apart` is empty, the network is whole.
+ */
 export interface Partition {
   readonly atMillis: number
   readonly apart: ReadonlyArray<NodeId>
 }
 
 /**
- * Enough for every picture of a log. With all entries, the recording of a long run would grow with its
- * square.
+ * The number of entries that a moment keeps, which is more than a picture of a log shows. If each moment kept
+ * the whole log, the size of a recording would grow with the square of the run's length.
  */
 export const maxRecordedEntries = 50
 
@@ -92,28 +98,32 @@ export interface Picture {
   readonly nodes: ReadonlyArray<Moment>
   /** The messages in transit. */
   readonly flights: ReadonlyArray<Flight>
+  /** The nodes that are cut off from the rest (see {@link Partition}). */
   readonly apart: ReadonlyArray<NodeId>
 }
 
-/** The cluster at any time of the recording. */
+/** Returns the cluster as it was at a time of the recording. */
 export const at = (recording: Recording, atMillis: number): Picture => ({
-  // Before a script has started its nodes, they look as they will then.
+  // A node that has not started yet is shown as it will look when it starts.
   nodes: recording.nodes.flatMap(({ moments }) => lastUntil(moments, atMillis) ?? moments[0] ?? []),
-  flights: recording.flights.filter(
-    ({ endMillis, sentMillis }) => sentMillis <= atMillis && (endMillis === undefined || atMillis < endMillis)
-  ),
+  flights: recording.flights.filter((flight) => isInTransit(flight, atMillis)),
   apart: lastUntil(recording.partitions, atMillis)?.apart ?? noNodes
 })
 
-/** One shared empty array, so that a page sees that nothing has changed. */
+const isInTransit = ({ endMillis, sentMillis }: Flight, atMillis: number): boolean =>
+  sentMillis <= atMillis && (endMillis === undefined || atMillis < endMillis)
+
+/** One shared array, because the page compares `apart` by identity to see whether it has changed. */
 const noNodes: Picture["apart"] = []
 
-/** The last item that is not after `atMillis`, by binary search. */
+/** Finds the last item that is not after `atMillis`, by binary search. The items are in the order of time. */
 const lastUntil = <Item extends { readonly atMillis: number }>(
   items: ReadonlyArray<Item>,
   atMillis: number
 ): Item | undefined => {
-  let [low, high] = [0, items.length]
+  // The items before `low` are not after `atMillis`, and those from `high` on are.
+  let low = 0
+  let high = items.length
   while (low < high) {
     const middle = (low + high) >>> 1
     if (items[middle]!.atMillis <= atMillis) low = middle + 1

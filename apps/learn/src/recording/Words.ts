@@ -1,4 +1,7 @@
-/** The state machine of a simulated run: its commands are words, and its state is their number. */
+/**
+ * The state machine of a simulated run (see `SimulatedRun`). Its only command carries a word, which the page
+ * shows in the logs. The page does not show the state, so that is merely the number of commands applied.
+ */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as Schema from "effect/Schema"
 
@@ -8,6 +11,6 @@ export class Words extends StateMachine.Service<Words>()("recording/Words", {
   commands: { Add: { payload: { word: Schema.String }, apply: (count) => ({ state: count + 1 }) } }
 }) {}
 
-/** The word in the payload of a command's log entry. */
+/** Returns the word of a command, given the payload of its log entry. */
 export const decodeWord = (payload: Uint8Array): string =>
   (Words.internals.machine.command.decode(payload) as StateMachine.CommandOf<typeof Words>).word

@@ -1,4 +1,7 @@
-/** Shows the page as a reader does: once for all tests in a browser. */
+/**
+ * A global setup of the browser tests (see `vitest.config.ts`). It builds the learn page, and serves it with
+ * `effect-raft learn`, as a reader would. The tests get its URL as `pageUrl`.
+ */
 import { execFileSync, spawn } from "node:child_process"
 import { once } from "node:events"
 import * as path from "node:path"
@@ -7,12 +10,14 @@ import type { TestProject } from "vitest/node"
 
 const root = path.resolve(import.meta.dirname, "../../../..")
 
+/** Returns the teardown, which stops the server. */
 export default async (project: TestProject): Promise<() => Promise<void>> => {
-  // Prints the sizes, and fails if the page is too large.
+  // The build prints the page's size, and fails if it is too large.
   execFileSync(process.execPath, [path.join(root, "tools/build/learn.ts")], { stdio: "inherit" })
   const command = [path.join(root, "packages/cli/src/main.ts"), "learn", "--port", "0"]
   const server = spawn(process.execPath, command, { stdio: ["ignore", "pipe", "inherit"] })
   const ended = once(server, "close")
+  // The operating system chooses the port, and the server prints its URL at the start of a line.
   for await (const line of readline.createInterface(server.stdout)) {
     const url = /^http:\S+/.exec(line)?.[0]
     if (url === undefined) continue
