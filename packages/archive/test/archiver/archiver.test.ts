@@ -1,3 +1,16 @@
+/**
+ * Tests the archiver, the part of a node that uploads backups and the log to an object store. The nodes are
+ * real, and run on virtual time. The object store is in memory, and the tests make it fail or hang.
+ *
+ * - A cluster's _history_ is everything that it has archived: backups, and _segments_, which hold consecutive
+ *   log entries. The leader uploads a segment 750 ms after a write, unless the setting `interval` says
+ *   otherwise.
+ * - A _range_ of indexes can be restored if it begins with a backup, and segments cover the rest. Missing
+ *   entries are a _gap_, which lasts until the next backup.
+ * - The _lag_ is the age of the oldest write that cannot be restored yet.
+ * - The _retention_ is how far back a restore must be possible. The leader looks for expired objects four times
+ *   in that period, but at least once an hour.
+ */
 import type { RaftConfig } from "@effect-raft/core/RaftConfig"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { RaftTest } from "@effect-raft/testing"
@@ -8,44 +21,68 @@ import * as Catalog from "../../src/internal/Catalog.ts"
 import * as Keys from "../../src/internal/Keys.ts"
 import * as Segment from "../../src/internal/Segment.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
-import { Chain, intercept, layer, listHistories, unavailable, listAll } from "../support/Archiving.ts"
+import {
+  Chain,
+  intercept,
+  layer as layerArchiver,
+  listHistories,
+  unavailable,
+  listAll
+} from "../support/Archiving.ts"
 import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
-const silent = Effect.provideService(Logger.CurrentLoggers, new Set<never>())
-const compacting = { snapshotEveryEntries: 4, snapshotTrailingEntries: 0 }
+const withoutLogging = Effect.provideService(Logger.CurrentLoggers, new Set<never>())
 
-const start = Effect.fnUntraced(function* (
-  settings: Archive.Settings = {},
-  config: RaftConfig = {},
-  size: number = 3
-) {
+/**
+ * Makes a node drop entries from its log almost at once, so that only the archiver's buffer still has them.
+ */
+const compactEarly = { snapshotEveryEntries: 4, snapshotTrailingEntries: 0 }
+
+/** The archive status of a leader that has uploaded all writes. */
+const upToDate = { lagMillis: 0, problem: null }
+
+interface StartOptions {
+  readonly settings?: Archive.Settings
+  readonly config?: RaftConfig
+  readonly size?: number
+}
+
+/**
+ * Starts a cluster with an archiver on each node, and gives the leader a second for its first backup. The
+ * state machine `Chain` remembers the index of its last write.
+ */
+const start = Effect.fnUntraced(function* ({ config = {}, settings = {}, size = 3 }: StartOptions = {}) {
   const store = yield* ObjectStore.makeMemory
+  /** The puts, listings and deletions of all nodes, such as "put KEY". */
   const requests: Array<string> = []
-  const faults: { now?: typeof unavailable | undefined } = {}
-  const faulty = intercept(store, (request, name) => {
+  /** While `outcome` is set, it takes the place of each of those requests. */
+  const fault: { outcome?: typeof unavailable | undefined } = {}
+  const faultyStore = intercept(store, (request, name) => {
     requests.push(name)
-    return faults.now ?? request
+    return fault.outcome ?? request
   })
   const cluster = yield* RaftTest.make(Chain, {
-    app: layer(faulty, settings),
+    app: layerArchiver(faultyStore, settings),
     config,
     size,
     trace: false
-  }).pipe(silent)
+  }).pipe(withoutLogging)
   const leader = yield* cluster.awaitLeader({ within: "5 minutes" })
   yield* cluster.advance("1 second")
   const history = Effect.map(listHistories(store), (histories) => histories[0]!)
   return {
     cluster,
     leader,
+    /** The object store without the fault, for the test's own use. */
     store,
     requests,
-    faults,
+    fault,
     history,
-    /** The last index of each range that can be restored. */
-    ends: Effect.map(history, (found) => Catalog.findRanges(found).map(({ lastIndex }) => lastIndex)),
+    /** The last index of each range that can be restored. Two of them mean that there is a gap. */
+    rangeEnds: Effect.map(history, (found) => Catalog.findRanges(found).map(({ lastIndex }) => lastIndex)),
+    /** The archive status of the node `leader`. */
     status: Effect.map(cluster.node(leader).status, ({ archive }) => archive!),
-    /** Returns the index of the last write. */
+    /** Makes `count` writes, and returns the index of the last one. */
     write: Effect.fnUntraced(function* (count = 1) {
       for (let value = 0; value < count; value++) yield* cluster.client(Chain).Add({ value })
       return (yield* cluster.client(Chain).state()).index
@@ -54,86 +91,105 @@ const start = Effect.fnUntraced(function* (
 })
 
 describe("the archiver", () => {
-  it.effect("puts the writes of a moment into one segment within a second, with confirmed digests", () =>
+  it.effect("uploads three quick writes as one segment within a second, with digests of the state", () =>
     Effect.gen(function* () {
-      const { cluster, ends, history, status, store, write } = yield* start(
-        {},
-        { consistencyCheckInterval: "1 second" }
-      )
+      const { cluster, rangeEnds, history, status, store, write } = yield* start({
+        config: { consistencyCheckInterval: "1 second" }
+      })
       const index = yield* write(3)
       expect((yield* status).lagMillis).toBeGreaterThan(0)
       yield* cluster.advance(800)
-      expect(yield* ends).toEqual([index])
-      expect(yield* status).toEqual({ lagMillis: 0, problem: null })
+      expect(yield* rangeEnds).toEqual([index])
+      expect(yield* status).toEqual(upToDate)
+
       const { segments } = yield* history
       expect(segments).toHaveLength(1)
+      // The digests come from the members' consistency checks. An export verifies its replay with them.
       const bytes = Buffer.concat(yield* Stream.runCollect(store.get(segments[0]!.key)))
       expect(Segment.decode(bytes).digests).not.toEqual([])
     })
   )
 
   if (includesSlow)
-    it.effect("writes nothing in an idle hour, although a session is kept alive", () =>
-      Effect.gen(function* () {
-        const { cluster, leader, requests, write } = yield* start(
-          {},
-          { heartbeatInterval: "2 seconds", electionTimeout: "10 seconds" }
-        )
-        const index = yield* write()
-        yield* cluster.advance("10 seconds")
-        requests.length = 0
-        yield* cluster.advance("1 hour")
-        expect((yield* cluster.node(leader).status).appliedIndex).toBeGreaterThan(index)
-        expect(requests.filter((name) => !name.startsWith("list "))).toEqual([])
-        // Each minute has two listings by the leader and one by each node. Three more are for the retention.
-        expect(requests.length).toBeLessThanOrEqual(303)
-      })
+    it.effect(
+      "uploads nothing in an hour without writes, although a client's session adds entries to the log",
+      () =>
+        Effect.gen(function* () {
+          // Rare heartbeats make the hour quick to simulate.
+          const { cluster, leader, requests, write } = yield* start({
+            config: { heartbeatInterval: "2 seconds", electionTimeout: "10 seconds" }
+          })
+          const index = yield* write()
+          yield* cluster.advance("10 seconds")
+
+          requests.length = 0
+          yield* cluster.advance("1 hour")
+          expect((yield* cluster.node(leader).status).appliedIndex).toBeGreaterThan(index)
+          expect(requests.filter((name) => !name.startsWith("list "))).toEqual([])
+          // Once a minute, the leader checks the archive with two listings, and each of the three nodes with
+          // one.
+          const listingsPerMinute = 2 + 3
+          const listingsForRetention = 3
+          expect(requests.length).toBeLessThanOrEqual(60 * listingsPerMinute + listingsForRetention)
+        })
     )
 
-  it.effect("continues under a new leader where the archive ends, also with entries that are compacted", () =>
-    Effect.gen(function* () {
-      const { cluster, ends, faults, history, leader, write } = yield* start({}, compacting)
-      yield* write(3)
-      yield* cluster.advance("1 second")
-      faults.now = unavailable
-      const index = yield* write(20)
-      yield* cluster.kill(leader)
-      faults.now = undefined
-      yield* cluster.advance("5 seconds")
-      expect((yield* ends)[0]).toBeGreaterThanOrEqual(index)
-      const { backups, segments } = yield* history
-      expect(backups).toHaveLength(1)
-      expect(segments.map(({ firstIndex }) => firstIndex - 1)).toEqual([
-        backups[0]!.lastIndex,
-        segments[0]!.lastIndex
-      ])
-    })
+  it.effect(
+    "continues without a gap under a new leader, even if its log has dropped the missing entries",
+    () =>
+      Effect.gen(function* () {
+        const { cluster, rangeEnds, fault, history, leader, write } = yield* start({ config: compactEarly })
+        yield* write(3)
+        yield* cluster.advance("1 second")
+
+        // The leader dies with writes that it could not upload.
+        fault.outcome = unavailable
+        const index = yield* write(20)
+        yield* cluster.kill(leader)
+        fault.outcome = undefined
+        yield* cluster.advance("5 seconds")
+
+        // The new leader needs no second backup. Each leader's segment begins where the object before it
+        // ends.
+        expect((yield* rangeEnds)[0]).toBeGreaterThanOrEqual(index)
+        const { backups, segments } = yield* history
+        expect(backups).toHaveLength(1)
+        expect(segments.map(({ firstIndex }) => firstIndex - 1)).toEqual([
+          backups[0]!.lastIndex,
+          segments[0]!.lastIndex
+        ])
+      })
   )
 
   it.effect("does not understate the lag under a new leader that cannot read the archive", () =>
     Effect.gen(function* () {
-      const { cluster, faults, leader, write } = yield* start()
-      faults.now = unavailable
+      const { cluster, fault, leader, write } = yield* start()
+      fault.outcome = unavailable
       yield* write()
       yield* cluster.advance("20 seconds")
       yield* cluster.kill(leader)
-      const { status } = cluster.node(yield* cluster.awaitLeader())
+      const newLeader = cluster.node(yield* cluster.awaitLeader())
       yield* cluster.advance("1 second")
-      const { archive } = yield* status
+      // The lag counts from the write, and not from the election.
+      const { archive } = yield* newLeader.status
       expect(archive!.lagMillis).toBeGreaterThan(20_000)
       expect(archive!.isLagEstimated).toBe(true)
-      faults.now = undefined
+
+      fault.outcome = undefined
       yield* cluster.advance("15 seconds")
-      expect((yield* status).archive).toEqual({ lagMillis: 0, problem: null })
+      expect((yield* newLeader.status).archive).toEqual(upToDate)
     })
   )
 
-  it.effect("flushes when the node stops", () =>
+  it.effect("uploads the last write when the node stops, without waiting for the interval", () =>
     Effect.gen(function* () {
-      const { cluster, ends, leader, write } = yield* start({ interval: "1 minute" }, {}, 1)
+      const { cluster, rangeEnds, leader, write } = yield* start({
+        settings: { interval: "1 minute" },
+        size: 1
+      })
       const index = yield* write()
       yield* cluster.stop(leader)
-      expect(yield* ends).toEqual([index])
+      expect(yield* rangeEnds).toEqual([index])
     })
   )
 
@@ -142,13 +198,15 @@ describe("the archiver", () => {
       "holds up no write while the store hangs, reports the lag, and continues with a backup after a gap",
       () =>
         Effect.gen(function* () {
-          const { cluster, ends, faults, leader, status, write } = yield* start(
-            { bufferBytes: 2000 },
-            compacting
-          )
-          const before = yield* write()
+          const { cluster, rangeEnds, fault, leader, status, write } = yield* start({
+            settings: { bufferBytes: 2000 },
+            config: compactEarly
+          })
+          const indexBeforeGap = yield* write()
           yield* cluster.advance("1 second")
-          faults.now = Effect.never
+
+          // The store hangs. These writes overflow the small buffer, so some of them can never be uploaded.
+          fault.outcome = Effect.never
           const index = yield* write(30)
           yield* cluster.advance("30 seconds")
           const { lagMillis, problem } = yield* status
@@ -157,41 +215,48 @@ describe("the archiver", () => {
           const metrics = (yield* Metric.snapshot).filter(
             ({ attributes, id }) => id.startsWith("raft_archive") && attributes?.["node"] === leader
           )
-          expect(metrics.map(({ state }) => state)).toEqual([
-            { value: lagMillis! / 1000 },
-            { value: 1 },
-            { value: 0 }
+          expect(metrics.map(({ id, state }) => [id, state])).toEqual([
+            ["raft_archive_lag_seconds", { value: lagMillis! / 1000 }],
+            ["raft_archive_failing", { value: 1 }],
+            ["raft_archive_continued", { value: 0 }]
           ])
-          faults.now = undefined
+
+          // The store recovers. A request that is already hanging takes up to 20 seconds to time out.
+          fault.outcome = undefined
           yield* cluster.advance("25 seconds")
-          expect(yield* ends).toEqual([before, expect.toSatisfy((last) => last >= index)])
-          expect(yield* status).toEqual({ lagMillis: 0, problem: null })
+          expect(yield* rangeEnds).toEqual([indexBeforeGap, expect.toSatisfy((last) => last >= index)])
+          expect(yield* status).toEqual(upToDate)
         })
     )
 
-  it.effect("has a write whose caller closes the archive as soon as it gets the reply", () =>
+  it.effect("uploads a write even if its caller stops the archiver as soon as it has the reply", () =>
     Effect.gen(function* () {
       const store = yield* ObjectStore.makeMemory
       const cluster = yield* RaftTest.make(Chain, { size: 1, app: Layer.empty })
       const services = cluster.app(yield* cluster.awaitLeader())
       const write = Effect.delay(Context.get(services, Chain).Add({ value: 1 }), "2 seconds")
-      yield* cluster.drive(write.pipe(Effect.provide(layer(store)), Effect.provideContext(services)))
+      // The archiver runs only as long as `write` does. `drive` advances the clock until the effect has
+      // ended.
+      yield* cluster.drive(write.pipe(Effect.provide(layerArchiver(store)), Effect.provideContext(services)))
       expect((yield* Archive.list(store))[0]!.span!.lastIndex).toBe(cluster.stateOf(Chain, "n1").index)
     })
   )
 
-  it.effect("acknowledges no write during the last upload", () =>
+  it.effect("makes a stopping node refuse writes, so that its last upload has all that were applied", () =>
     Effect.gen(function* () {
       const store = yield* ObjectStore.makeMemory
       const cluster = yield* RaftTest.make(Chain, { size: 1, app: Layer.empty })
       const services = cluster.app(yield* cluster.awaitLeader())
+      // Writes and uploads both take time, so that they overlap.
       yield* cluster.disk("n1").setWriteLatency(7)
-      const scope = yield* Scope.make()
-      const slow = layer(intercept(store, (request) => Effect.delay(request, 50)))
-      yield* cluster.drive(Effect.provideContext(Layer.buildWithScope(slow, scope), services))
+      const archiverScope = yield* Scope.make()
+      const slowArchiver = layerArchiver(intercept(store, (request) => Effect.delay(request, 50)))
+      yield* cluster.drive(Effect.provideContext(Layer.buildWithScope(slowArchiver, archiverScope), services))
       const writer = yield* Effect.forkChild(Effect.forever(Context.get(services, Chain).Add({ value: 1 })))
       yield* cluster.advance("1 second")
-      yield* cluster.drive(Scope.close(scope, Exit.void))
+
+      // Only the archiver stops. The node keeps running, and the writer keeps trying.
+      yield* cluster.drive(Scope.close(archiverScope, Exit.void))
       expect((yield* Archive.list(store))[0]!.span!.lastIndex).toBe(cluster.stateOf(Chain, "n1").index)
       expect(yield* cluster.drive(Effect.flip(Fiber.join(writer)))).toMatchObject({
         reason: { _tag: "NodeStopped", cause: { _tag: "ShuttingDown" } }
@@ -199,44 +264,51 @@ describe("the archiver", () => {
     })
   )
 
-  it.effect("lets a stopping follower forward writes, but acknowledge none if it is still elected", () =>
-    Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(Chain, { app: Layer.empty })
-      const leader = yield* cluster.awaitLeader()
-      const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      yield* Effect.void.pipe(
-        Effect.provide(layer(yield* ObjectStore.makeMemory)),
-        Effect.provideContext(cluster.app(follower))
-      )
-      const write = Context.get(cluster.app(follower), Chain).Add({ value: 1 })
-      yield* cluster.drive(write)
-      yield* cluster.drive(cluster.node(leader).transferLeadership({ to: follower }))
-      expect(yield* cluster.drive(Effect.flip(write))).toMatchObject({
-        reason: { _tag: "NodeStopped", cause: { _tag: "ShuttingDown" } }
+  it.effect(
+    "lets a stopping follower forward writes, but makes it refuse them if it becomes the leader",
+    () =>
+      Effect.gen(function* () {
+        const cluster = yield* RaftTest.make(Chain, { app: Layer.empty })
+        const leader = yield* cluster.awaitLeader()
+        const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+        // Start the follower's archiver and stop it at once, which is how the stop of a node begins.
+        yield* Effect.void.pipe(
+          Effect.provide(layerArchiver(yield* ObjectStore.makeMemory)),
+          Effect.provideContext(cluster.app(follower))
+        )
+
+        const write = Context.get(cluster.app(follower), Chain).Add({ value: 1 })
+        yield* cluster.drive(write)
+        yield* cluster.drive(cluster.node(leader).transferLeadership({ to: follower }))
+        expect(yield* cluster.drive(Effect.flip(write))).toMatchObject({
+          reason: { _tag: "NodeStopped", cause: { _tag: "ShuttingDown" } }
+        })
       })
-    })
   )
 
-  it.effect("lets a node with data start and serve with an expired key, reports it, and leaves no gap", () =>
-    Effect.gen(function* () {
-      const { cluster, ends, faults, leader, write } = yield* start({}, {}, 1)
-      faults.now = Effect.fail(
-        new ObjectStore.ObjectStoreError({ reason: "Misconfigured", message: "expired" })
-      )
-      yield* cluster.restart(leader)
-      const index = yield* write()
-      expect((yield* cluster.node(leader).status).archive!.problem).toContain("use the archive")
-      faults.now = undefined
-      yield* cluster.advance("5 seconds")
-      expect((yield* cluster.node(leader).status).archive).toEqual({ lagMillis: 0, problem: null })
-      expect(yield* ends).toEqual([index])
-    })
+  it.effect(
+    "lets a node restart and serve with an expired access key, reports the problem, and leaves no gap",
+    () =>
+      Effect.gen(function* () {
+        const { cluster, rangeEnds, fault, leader, write } = yield* start({ size: 1 })
+        fault.outcome = Effect.fail(
+          new ObjectStore.ObjectStoreError({ reason: "Misconfigured", message: "expired" })
+        )
+        yield* cluster.restart(leader)
+        const index = yield* write()
+        expect((yield* cluster.node(leader).status).archive!.problem).toContain("use the archive")
+
+        fault.outcome = undefined
+        yield* cluster.advance("5 seconds")
+        expect((yield* cluster.node(leader).status).archive).toEqual(upToDate)
+        expect(yield* rangeEnds).toEqual([index])
+      })
   )
 
   it.effect("lets a node stop and start while the store hangs", () =>
     Effect.gen(function* () {
-      const { cluster, faults, leader, write } = yield* start({}, {}, 1)
-      faults.now = Effect.never
+      const { cluster, fault, leader, write } = yield* start({ size: 1 })
+      fault.outcome = Effect.never
       const index = yield* write()
       yield* cluster.restart(leader)
       expect(yield* write()).toBeGreaterThan(index)
@@ -247,20 +319,24 @@ describe("the archiver", () => {
     it.effect("deletes what the retention does not need, but nothing of another history", () =>
       Effect.gen(function* () {
         const { cluster, history, store, write } = yield* start({
-          retention: "8 seconds",
-          backupAfterSegments: 2
+          settings: { retention: "8 seconds", backupAfterSegments: 2 }
         })
+        // An old backup of another cluster. Its name sorts last, so `history` is still this cluster's.
         yield* store.put(
           Keys.toBackupKey("z-other", { lastIndex: 1, lastMillis: 0, lastHash: Keys.unknownHash }),
           Stream.empty
         )
         for (let second = 0; second < 30; second++)
           yield* Effect.andThen(write(), cluster.advance("1 second"))
-        const [range, ...others] = Catalog.findRanges(yield* history)
+
+        const [range, ...laterRanges] = Catalog.findRanges(yield* history)
         const ageMillis = (yield* Clock.currentTimeMillis) - range!.firstMillis
-        expect(others).toEqual([])
+        expect(laterRanges).toEqual([])
+        // Objects stay for the retention plus a quarter of it. The oldest backup can be a few seconds older
+        // than that, because backups and deletions each happen only about every two seconds.
         expect(ageMillis).toBeGreaterThanOrEqual(10_000)
         expect(ageMillis).toBeLessThan(16_000)
+        // No segment is left that the oldest backup makes unnecessary.
         expect((yield* history).segments[0]!.lastIndex).toBeGreaterThan(range!.firstIndex)
         expect(yield* listAll(store, "z-other")).toHaveLength(1)
       })
@@ -268,61 +344,76 @@ describe("the archiver", () => {
 
   if (includesSlow)
     it.effect.each([
-      [0, "1 minute"],
-      [1, "3 seconds"]
-    ] as const)("takes a new backup when the archive was emptied, after %j", ([writes, within]) =>
-      Effect.gen(function* () {
-        const { cluster, history, leader, store, write } = yield* start()
-        yield* Effect.andThen(write(), cluster.advance("20 seconds"))
-        for (const { key } of yield* listAll(store)) yield* store.delete(key)
-        yield* Effect.andThen(write(writes), cluster.advance(within))
-        expect((yield* history).backups).toHaveLength(1)
+      // An idle leader checks the archive once a minute. It also checks after it has uploaded a segment.
+      { situation: "no write", writes: 0, within: "1 minute" },
+      { situation: "a write", writes: 1, within: "3 seconds" }
+    ] as const)(
+      "takes a new backup within $within if the archive is emptied and $situation follows",
+      ({ within, writes }) =>
+        Effect.gen(function* () {
+          const { cluster, history, leader, store, write } = yield* start()
+          yield* Effect.andThen(write(), cluster.advance("20 seconds"))
+          for (const { key } of yield* listAll(store)) yield* store.delete(key)
+          yield* Effect.andThen(write(writes), cluster.advance(within))
+          expect((yield* history).backups).toHaveLength(1)
 
-        const follower = cluster.nodeIds.find((id) => id !== leader)!
-        yield* Effect.andThen(cluster.restart(follower), cluster.advance("10 seconds"))
-        expect((yield* cluster.node(follower).status).archive!.problem).toBeNull()
-      })
+          // The leader has also replaced its marker object, by which a follower sees that they share a store.
+          const follower = cluster.nodeIds.find((id) => id !== leader)!
+          yield* Effect.andThen(cluster.restart(follower), cluster.advance("10 seconds"))
+          expect((yield* cluster.node(follower).status).archive!.problem).toBeNull()
+        })
     )
 
-  it.effect.each([0, 1])("takes a new backup when segment %i of two has disappeared", (lost) =>
+  it.effect.each([
+    ["first", 0],
+    ["second", 1]
+  ] as const)("takes a new backup when the %s of two segments has disappeared", ([, lostPosition]) =>
     Effect.gen(function* () {
-      const { cluster, ends, history, store, write } = yield* start({ retention: "1 minute" })
+      const { cluster, rangeEnds, history, store, write } = yield* start({
+        settings: { retention: "1 minute" }
+      })
       yield* Effect.andThen(write(), cluster.advance("1 second"))
       const index = yield* write()
       yield* cluster.advance("1 second")
-      yield* store.delete((yield* history).segments[lost]!.key)
+      yield* store.delete((yield* history).segments[lostPosition]!.key)
+      // Every 15 seconds the leader looks for expired objects, and first checks that nothing is missing.
       yield* cluster.advance("16 seconds")
-      expect((yield* ends).at(-1)).toBeGreaterThanOrEqual(index)
+      expect((yield* rangeEnds).at(-1)).toBeGreaterThanOrEqual(index)
     })
   )
 
   it.effect("deletes nothing just after a start, when the clock may not be set yet", () =>
     Effect.gen(function* () {
-      const { cluster, history, leader, write } = yield* start(
-        { retention: "2 minutes", backupAfterSegments: 1 },
-        {},
-        1
-      )
+      const { cluster, history, leader, write } = yield* start({
+        settings: { retention: "2 minutes", backupAfterSegments: 1 },
+        size: 1
+      })
       yield* Effect.andThen(write(), cluster.advance("2 seconds"))
       const [oldest] = (yield* history).backups
+
+      // The oldest backup expires while the node is down.
       yield* cluster.stop(leader)
       yield* cluster.advance("3 minutes")
       yield* cluster.start(leader)
       yield* Effect.andThen(cluster.awaitLeader(), cluster.advance("2 seconds"))
       expect((yield* history).backups).toContainEqual(oldest)
+
+      // With this retention, a leader first deletes 5 seconds after its election.
       yield* cluster.advance("5 seconds")
       expect((yield* history).backups).not.toContainEqual(oldest)
     })
   )
 
-  it.effect("reports a store that is not the leader's", () =>
+  it.effect("reports a problem on a follower that uses a different object store than its leader", () =>
     Effect.gen(function* () {
-      const [shared, own] = [yield* ObjectStore.makeMemory, yield* ObjectStore.makeMemory]
+      const sharedStore = yield* ObjectStore.makeMemory
+      const storeOfN3 = yield* ObjectStore.makeMemory
       const app = Layer.unwrap(
-        RaftNode.use(({ nodeId }) => Effect.succeed(layer(nodeId === "n3" ? own : shared)))
+        RaftNode.use(({ nodeId }) => Effect.succeed(layerArchiver(nodeId === "n3" ? storeOfN3 : sharedStore)))
       )
       const cluster = yield* RaftTest.make(Chain, { app })
       yield* cluster.drive(cluster.node(yield* cluster.awaitLeader()).transferLeadership({ to: "n1" }))
+      // A follower waits 5 seconds before it looks for the marker object that a new leader has written.
       yield* cluster.advance("6 seconds")
       const statuses = yield* Effect.forEach(cluster.nodeIds, (nodeId) => cluster.node(nodeId).status)
       expect(statuses.map(({ archive }) => archive!.problem)).toEqual([
@@ -330,6 +421,6 @@ describe("the archiver", () => {
         null,
         expect.stringContaining("cannot see the archive of the leader n1")
       ])
-    }).pipe(silent)
+    }).pipe(withoutLogging)
   )
 })

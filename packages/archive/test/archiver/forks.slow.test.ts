@@ -1,6 +1,15 @@
 /**
- * Two clusters with the same seed and clock have the same id and log, like a cluster and its clone, until
- * their writes differ.
+ * Tests what happens when two clusters upload different logs to one archive.
+ *
+ * A cluster's _history_ is its backups and its _segments_, the objects that hold its log. A _clone_, which
+ * was started on copied or rolled-back disks, has the same cluster id, and so uploads to the same history.
+ * That is a _fork_. A leader that finds one records it in a _marker_ object, and readers list each _branch_
+ * of the fork as a history of its own.
+ *
+ * The tests need no copied disks: two clusters with the same seed and virtual clock have the same id and log
+ * until their writes differ. So the clone runs first, with an object store of its own. The clock is then
+ * reset, the real cluster runs, and the test copies the clone's objects into its store. Each cluster has one
+ * node. The clone writes the value 9 where its log is to differ.
  */
 import { Backup } from "@effect-raft/core"
 import { makeReplicas } from "@effect-raft/core/unstable"
@@ -11,30 +20,45 @@ import * as TestClock from "effect/testing/TestClock"
 import * as Archive from "../../src/Archive.ts"
 import * as Keys from "../../src/internal/Keys.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
-import { Chain, layer, layerDigest, listHistories, logTo, listAll } from "../support/Archiving.ts"
+import {
+  Chain,
+  layer as layerArchiver,
+  layerDigest,
+  listHistories,
+  logTo,
+  listAll
+} from "../support/Archiving.ts"
 
+/** The values to write, with one list for each segment. An empty list only lets two seconds pass. */
+type Segments = ReadonlyArray<ReadonlyArray<number>>
+
+/** Starts a cluster, and archives the one write that the clone and the real cluster have in common. */
 const start = Effect.fnUntraced(function* (settings: Archive.Settings = {}) {
   const store = yield* ObjectStore.makeMemory
   const lines: Array<string> = []
-  const url = { store }
-  const app = Layer.suspend(() => layer(url.store, settings))
+  /** The store that the node uses from its next start on. Replacing it is like changing the archive's URL. */
+  const configured = { store }
+  const app = Layer.suspend(() => layerArchiver(configured.store, settings))
   const cluster = yield* RaftTest.make(Chain, { size: 1, seed: "fork", app }).pipe(logTo(lines))
   yield* Effect.andThen(cluster.awaitLeader(), cluster.advance("1 second"))
-  /** Each list of values becomes a segment. Returns the state. */
-  const write = Effect.fnUntraced(function* (segments: ReadonlyArray<ReadonlyArray<number>>) {
+  /**
+   * Writes the values, and returns the resulting state. Its hash depends on all writes and on their order.
+   */
+  const write = Effect.fnUntraced(function* (segments: Segments) {
     for (const values of segments) {
       for (const value of values) yield* cluster.client(Chain).Add({ value })
       yield* cluster.advance("2 seconds")
     }
     return cluster.stateOf(Chain, "n1")
   })
-  const shared = yield* write([[1]])
+  const sharedState = yield* write([[1]])
   const status = Effect.suspend(() => Effect.map(cluster.node("n1").status, ({ archive }) => archive!))
-  return { cluster, lines, shared, status, store, url, write }
+  return { cluster, lines, sharedState, status, store, configured, write }
 })
 
+/** Runs the clone to its end, and resets the clock. `uploadTo` copies its archive into another store. */
 const runClone = Effect.fnUntraced(
-  function* (segments: ReadonlyArray<ReadonlyArray<number>>, settings?: Archive.Settings) {
+  function* (segments: Segments, settings?: Archive.Settings) {
     const { store, write } = yield* start(settings)
     const state = yield* write(segments)
     const objects = yield* listAll(store)
@@ -46,6 +70,7 @@ const runClone = Effect.fnUntraced(
   Effect.tap(TestClock.setTime(0))
 )
 
+/** Exports a backup, by default of the latest state, and returns the state that a node would load from it. */
 const exportState = Effect.fnUntraced(
   function* (store: ObjectStore.Service, options: Partial<Archive.ExportOptions> = {}) {
     const { bytes } = yield* Archive.export(store, { at: "latest", machines: [Chain], ...options })
@@ -61,8 +86,9 @@ const exportState = Effect.fnUntraced(
 )
 
 it.effect.each([
+  // Each case has a description, and the segments and settings of the clone.
   ["one write at the same index and time", [[9]], {}],
-  ["a segment that ends elsewhere", [[9, 9]], {}],
+  ["a segment that ends at another index", [[9, 9]], {}],
   ["a longer log", [[9, 9], [9], [9, 9, 9, 9, 9]], {}],
   ["a longer log with backups", [[9, 9], [9], [9, 9, 9, 9, 9], [9]], { backupAfterSegments: 2 }]
 ] as const)(
@@ -70,16 +96,21 @@ it.effect.each([
   ([, segments, settings]) =>
     Effect.gen(function* () {
       const clone = yield* runClone(segments, settings)
-      const { lines, shared, status, store, write } = yield* start()
+      const { lines, sharedState, status, store, write } = yield* start()
       yield* clone.uploadTo(store)
       const state = yield* write([[2], [3, 4], [5], [6]])
+
       expect((yield* status).problem).toContain("fork")
       expect(lines.join()).toContain("is not from this cluster's log")
+
+      // An export must name a branch.
       expect((yield* Effect.flip(exportState(store))).message).toContain("several histories")
       const names = (yield* Archive.list(store)).map(({ name }) => name)
       const states = yield* Effect.forEach(names, (history) => exportState(store, { history }))
       expect(new Set(states)).toEqual(new Set([state, clone.state]))
-      for (const history of names) expect(yield* exportState(store, { history, at: shared })).toEqual(shared)
+      // Both branches also have the state from before the fork. Its field `index` selects the entry.
+      for (const history of names)
+        expect(yield* exportState(store, { history, at: sharedState })).toEqual(sharedState)
     })
 )
 
@@ -93,10 +124,12 @@ it.effect("a clone that is many backups ahead is not restored in place of the re
     yield* clone.uploadTo(store)
     const state = yield* write([[2], [], [], []])
     expect((yield* Effect.flip(exportState(store))).message).toContain("several histories")
+    // The branch that ends last comes last, and that is the clone's.
     const names = (yield* Archive.summarize(store)).map(({ name }) => name)
     expect(yield* exportState(store, { history: names[0] })).toEqual(state)
 
-    // Without the leader's marker, only the search for gaps finds the fork. Its names still work.
+    // Without the marker, `summarize` misses the fork, because it lists only the last segments. `list` goes
+    // through all of them, and the names that it gives the branches still work.
     yield* store.delete(Keys.toForkKey(Keys.withoutBranch(names[0]!)))
     expect(yield* Archive.summarize(store)).toHaveLength(1)
     expect((yield* Archive.list(store)).map(({ name }) => name)).toEqual(names)
@@ -109,16 +142,22 @@ it.effect("segments of two logs are not joined when they fit together without an
     const clone = yield* runClone([[9]])
     const { store, write } = yield* start()
     yield* write([[2], [3]])
+    // The clone's segment takes the place of the one with the write of 2, so the indexes stay consecutive.
     yield* store.delete((yield* listHistories(store))[0]!.segments.at(-2)!.key)
     yield* clone.uploadTo(store)
-    const [first, second] = yield* Archive.list(store)
-    expect(yield* exportState(store, { history: first!.name })).toEqual(clone.state)
-    expect(yield* Effect.flip(exportState(store, { history: second!.name }))).toMatchObject({ reason: "Gap" })
+
+    const [cloneBranch, realBranch] = yield* Archive.list(store)
+    expect(yield* exportState(store, { history: cloneBranch!.name })).toEqual(clone.state)
+    expect(yield* Effect.flip(exportState(store, { history: realBranch!.name }))).toMatchObject({
+      reason: "Gap"
+    })
   })
 )
 
-it.effect("a clone's backup is not continued with a segment that reaches across it", () =>
+it.effect("an export fails if a clone's backup lies in the middle of a segment of the real cluster", () =>
   Effect.gen(function* () {
+    // The clone's newest backup is at the index at which the real cluster writes 3. Only that object is
+    // copied.
     const clone = yield* runClone([[2, 9]], { backupAfterSegments: 2 })
     const { store, write } = yield* start()
     yield* write([[2, 3, 4]])
@@ -128,7 +167,7 @@ it.effect("a clone's backup is not continued with a segment that reaches across 
   })
 )
 
-it.effect("an idle leader finds a clone's writes, and deletes nothing for the clone's backups", () =>
+it.effect("an idle leader finds a fork, and does not let the clone's newer backups make its own expire", () =>
   Effect.gen(function* () {
     const clone = yield* runClone([[9], [9]], { backupAfterSegments: 2 })
     const { cluster, status, store } = yield* start({ retention: "8 seconds" })
@@ -140,33 +179,41 @@ it.effect("an idle leader finds a clone's writes, and deletes nothing for the cl
   })
 )
 
-it.effect("a cluster whose disks were rolled back writes nothing, and archives again with a new URL", () =>
-  Effect.gen(function* () {
-    const lost = yield* runClone([
-      [9, 9, 9],
-      [9, 9, 9]
-    ])
-    const { cluster, status, store, url, write } = yield* start()
-    yield* cluster.stop("n1")
-    yield* lost.uploadTo(store)
-    const before = yield* listHistories(store)
-    yield* cluster.start("n1")
-    // First the new log is shorter than the archive's, and then longer.
-    for (const length of [1, 20]) {
-      yield* write([Array.from({ length }, () => 2), []])
-      expect((yield* status).lagMillis).toBeGreaterThanOrEqual(4_000)
-      expect((yield* status).problem).toContain("fork")
-    }
-    const lines: Array<string> = []
-    expect(yield* logTo(lines)(exportState(store))).toEqual(lost.state)
-    expect(lines.join()).toContain("fork.marker")
-    url.store = yield* ObjectStore.makeMemory
-    yield* cluster.restart("n1")
-    const state = yield* write([[3]])
-    expect(yield* status).toEqual({ lagMillis: 0, problem: null })
-    expect(yield* exportState(url.store)).toEqual(state)
-    expect(yield* listHistories(store)).toEqual(before)
-  })
+it.effect(
+  "a cluster whose disks were rolled back uploads no backup or segment until it gets a new archive URL",
+  () =>
+    Effect.gen(function* () {
+      // The archive gets the writes that the cluster made before its disks were rolled back.
+      const beforeRollback = yield* runClone([
+        [9, 9, 9],
+        [9, 9, 9]
+      ])
+      const { cluster, status, store, configured, write } = yield* start()
+      yield* cluster.stop("n1")
+      yield* beforeRollback.uploadTo(store)
+      const before = yield* listHistories(store)
+      yield* cluster.start("n1")
+
+      // First the new log is shorter than the archive's, and then longer. Each round takes four seconds.
+      for (const length of [1, 20]) {
+        yield* write([Array.from({ length }, () => 2), []])
+        expect((yield* status).lagMillis).toBeGreaterThanOrEqual(4_000)
+        expect((yield* status).problem).toContain("fork")
+      }
+
+      // An export still gives the state from before the rollback, and warns about the marker.
+      const lines: Array<string> = []
+      expect(yield* logTo(lines)(exportState(store))).toEqual(beforeRollback.state)
+      expect(lines.join()).toContain("fork.marker")
+
+      // With a new store, the node archives again. The old archive is as it was.
+      configured.store = yield* ObjectStore.makeMemory
+      yield* cluster.restart("n1")
+      const state = yield* write([[3]])
+      expect(yield* status).toEqual({ lagMillis: 0, problem: null })
+      expect(yield* exportState(configured.store)).toEqual(state)
+      expect(yield* listHistories(store)).toEqual(before)
+    })
 )
 
 it.effect(
@@ -178,6 +225,8 @@ it.effect(
         retention: "8 seconds"
       })
       const { backups, name } = (yield* listHistories(store))[0]!
+
+      // While the marker exists, the first backup stays although it has expired.
       const marker = Keys.toForkKey(name)
       yield* store.put(marker, Stream.succeed(new Uint8Array(1)))
       const state = yield* write([[2], [3], [4], [5]])

@@ -1,4 +1,15 @@
-/** What empty nodes do beside an archive, on virtual time. */
+/**
+ * Tests the _guard_, which decides what empty nodes with an archive do. They cannot tell their first start
+ * from the loss of all their disks, so they may create a cluster only if the archive has no _history_ (the
+ * backups and log of a cluster) under their cluster name and group. Otherwise they wait, and report the
+ * reason.
+ *
+ * With the setting `restore`, they restore the named history instead, once it has not grown for 10 seconds. A
+ * restore leaves a _marker_ object in the archive. The setting is then _spent_, and does nothing more.
+ *
+ * The tests run on virtual time, with an object store in memory. Most run only the guard, on objects that
+ * have real keys but dummy contents. `restore.slow.test.ts` tests the restore itself.
+ */
 import { RaftStorage, RaftTransport, StateMachine } from "@effect-raft/core"
 import { ClusterName, GroupId, NodeId } from "@effect-raft/core/Identity"
 import { RaftNode } from "@effect-raft/core/RaftNode"
@@ -14,23 +25,47 @@ import * as RestoreSetting from "../../src/internal/creation/RestoreSetting.ts"
 import * as Keys from "../../src/internal/Keys.ts"
 import { toUnreachable } from "../../src/internal/reading/ArchiveError.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
-import { Chain, intercept, layer, listHistories, logTo, unavailable, listAll } from "../support/Archiving.ts"
+import {
+  Chain,
+  intercept,
+  layer as layerArchiver,
+  listHistories,
+  logTo,
+  unavailable,
+  listAll
+} from "../support/Archiving.ts"
 
+/** The node whose guard is tested: n1, in the group "b" of the cluster "a". */
 const owner = { clusterName: ClusterName.make("a"), groupId: GroupId.make("b"), nodeId: NodeId.make("n1") }
-const [first, second] = [`a_b_${"1".repeat(32)}`, `a_b_${"2".repeat(32)}`]
-const toBackupKey = (history: string) =>
-  Keys.toBackupKey(history, { lastIndex: 5, lastMillis: 1000, lastHash: Keys.unknownHash })
 
+// Two histories of that group. A history's name is CLUSTER_GROUP_ID, where ID has 32 hex digits.
+const first = `a_b_${"1".repeat(32)}`
+const second = `a_b_${"2".repeat(32)}`
+
+/** The key of a backup whose last entry has the time `lastMillis`. */
+const toBackupKey = (history: string, lastMillis = 1000) =>
+  Keys.toBackupKey(history, { lastIndex: 5, lastMillis, lastHash: Keys.unknownHash })
+
+/** An object store with one byte under each of the keys. */
 const makeStore = (...keys: ReadonlyArray<string>) =>
   Effect.tap(ObjectStore.makeMemory, (store) =>
     Effect.forEach(keys, (key) => store.put(key, Stream.succeed(new Uint8Array(1))))
   )
 
-/** Runs the guard of one node for a minute. */
-const observe = Effect.fnUntraced(function* (store: ObjectStore.Service, restore?: Guard.Restore) {
+/**
+ * Starts the guard of `owner`, and lets a minute pass. Returns whether it has allowed the creation of a
+ * cluster, its latest reason for waiting, and what it has logged. The guard keeps running, and keeps updating
+ * the result.
+ */
+const runGuard = Effect.fnUntraced(function* (store: ObjectStore.Service, restore?: Guard.Restore) {
   const seen = { mayCreate: false, reason: "", log: [] as Array<string> }
-  yield* Guard.make(store, restore)(owner, (reason) => void (seen.reason = reason)).pipe(
-    Effect.map(() => (seen.mayCreate = true)),
+  const report = (reason: string) => {
+    seen.reason = reason
+  }
+  yield* Guard.make(store, restore)(owner, report).pipe(
+    Effect.map(() => {
+      seen.mayCreate = true
+    }),
     logTo(seen.log),
     Effect.forkScoped({ startImmediately: true })
   )
@@ -38,7 +73,8 @@ const observe = Effect.fnUntraced(function* (store: ObjectStore.Service, restore
   return seen
 })
 
-const sole = StateMachine.layer(Chain, { nodeId: "n1", members: { n1: "memory:n1" } }).pipe(
+/** An empty in-memory node that is the only member of its cluster. */
+const soleNode = StateMachine.layer(Chain, { nodeId: "n1", members: { n1: "memory:n1" } }).pipe(
   Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory])
 )
 
@@ -46,12 +82,14 @@ describe("empty nodes", () => {
   it.effect("create no second cluster after the loss of all disks, and name the history to restore", () => {
     const store = Effect.runSync(ObjectStore.makeMemory)
     return Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(Chain, { app: layer(store) })
+      const cluster = yield* RaftTest.make(Chain, { app: layerArchiver(store) })
       yield* cluster.client(Chain).Add({ value: 1 })
       yield* cluster.advance("2 seconds")
+
       yield* Effect.forEach(cluster.nodeIds, cluster.wipe)
       yield* Effect.forEach(cluster.nodeIds, cluster.start)
       yield* cluster.advance("1 minute")
+      // The name is followed by the history's first time, and the virtual clock starts in 1970.
       const [history] = yield* listHistories(store)
       for (const nodeId of cluster.nodeIds)
         expect(yield* cluster.node(nodeId).status).toMatchObject({
@@ -66,7 +104,7 @@ describe("empty nodes", () => {
       let isDown = true
       const store = intercept(yield* makeStore(), (request) => (isDown ? unavailable : request))
       const log: Array<string> = []
-      const context = yield* Layer.build(makeOn(store, {}).layer(sole)).pipe(logTo(log))
+      const context = yield* Layer.build(makeOn(store, {}).layer(soleNode)).pipe(logTo(log))
       const status = Effect.provideContext(
         RaftNode.use((node) => node.status),
         context
@@ -77,10 +115,13 @@ describe("empty nodes", () => {
         bootstrapBlockedReason:
           "it has no data but is not creating a cluster, because it cannot use the archive; the node's log has the cause"
       })
+      // "injected" is the message of the error `unavailable`.
       expect(log).toContainEqual(expect.stringMatching(/is not creating a cluster.*injected/))
+
       isDown = false
       yield* TestClock.adjust("5 seconds")
       expect(yield* status).toMatchObject({ role: "Leader", bootstrapBlockedReason: null })
+      // The archiver knows that the cluster is new, so it does not warn about the empty archive.
       expect(log).not.toContainEqual(expect.stringContaining("has no backup"))
     })
   )
@@ -88,16 +129,19 @@ describe("empty nodes", () => {
   it.effect.each([
     ["is empty", 0],
     ["is cut short", 1]
-  ] as const)("wait while the listing %s, and then find the history", ([, length]) =>
+  ] as const)("wait while the listing %s, and then find the history", ([, listedKeys]) =>
     Effect.gen(function* () {
+      // The first key belongs to the group "b_0". A listing that ends after it hides the history `first`.
       const store = yield* makeStore(toBackupKey(`a_b_0_${"1".repeat(32)}`), toBackupKey(first))
-      let end: number = length
-      const seen = yield* observe({
+      let maxKeys: number = listedKeys
+      const seen = yield* runGuard({
         ...store,
-        list: (prefix) => Stream.take(store.list(prefix), end)
+        list: (prefix) => Stream.take(store.list(prefix), maxKeys)
       })
+      // The guard notices the fault because the listing lacks a probe object that it has just written.
       expect(seen).toMatchObject({ mayCreate: false, log: [expect.stringContaining("but does not list it")] })
-      end = Infinity
+
+      maxKeys = Infinity
       yield* TestClock.adjust("5 seconds")
       expect(seen).toMatchObject({ mayCreate: false, reason: expect.stringContaining(first) as string })
     })
@@ -106,45 +150,56 @@ describe("empty nodes", () => {
   it.effect("create the cluster although listings lag behind, and leave nothing in the archive", () =>
     Effect.gen(function* () {
       const store = yield* makeStore()
-      let previous: ReadonlyArray<ObjectStore.ObjectInfo> = []
+      // A listing shows the objects as they were before the latest put.
+      let staleObjects: ReadonlyArray<ObjectStore.ObjectInfo> = []
       const put: typeof store.put = (key, content) =>
         Effect.flatMap(listAll(store), (objects) => {
-          previous = objects
+          staleObjects = objects
           return store.put(key, content)
         })
-      expect((yield* observe({ ...store, put, list: () => Stream.fromArray(previous) })).mayCreate).toBe(true)
+      const { mayCreate } = yield* runGuard({ ...store, put, list: () => Stream.fromArray(staleObjects) })
+      expect(mayCreate).toBe(true)
+      // The guard has deleted its probe object.
       expect(yield* listAll(store)).toEqual([])
     })
   )
 
-  it.effect("name a history without a backup too", () =>
+  it.effect("offer to restore a history that has a backup, and say that another one has none", () =>
     Effect.gen(function* () {
-      const { reason } = yield* observe(yield* makeStore(toBackupKey(first), Keys.toMarkerKey(second, "n1")))
+      const { reason } = yield* runGuard(yield* makeStore(toBackupKey(first), Keys.toMarkerKey(second, "n1")))
       expect(reason).toMatch(new RegExp(`to ${first} \\(.*${second} has no backup`))
     })
   )
 
-  it.effect("wait beside a history that has only a marker", () =>
+  it.effect("wait if the archive holds a history that has only a marker", () =>
     Effect.gen(function* () {
+      // One is the marker that each running node writes, and the other is that of a restore.
       for (const key of [Keys.toMarkerKey(first, "n2"), Keys.toContinuedKey(first)])
-        expect(yield* observe(yield* makeStore(key))).toMatchObject({ mayCreate: false, log: { length: 1 } })
+        expect(yield* runGuard(yield* makeStore(key))).toMatchObject({ mayCreate: false, log: { length: 1 } })
     })
   )
 
   it.effect("ignore the histories of other clusters and groups, also if their names begin alike", () =>
     Effect.gen(function* () {
       const others = ["a_b_c", "a_bc", "a_c", "b_b"].map((name) => toBackupKey(`${name}_${"1".repeat(32)}`))
-      expect(yield* observe(yield* makeStore(...others))).toMatchObject({ mayCreate: true, log: [] })
+      expect(yield* runGuard(yield* makeStore(...others))).toMatchObject({ mayCreate: true, log: [] })
     })
   )
 })
 
 describe("the setting restore", () => {
-  /** Counts the restores of the lowest bootstrap member. */
-  const restoring = Effect.fnUntraced(function* (history: string, ...keys: ReadonlyArray<string>) {
+  /**
+   * Runs the guard with the setting `restore: history`, on an archive with these keys, and checks that it
+   * creates no cluster. The guard gets a function `run`, as only the bootstrap member whose id sorts first
+   * does. Here that function only counts the restores.
+   */
+  const runWithSetting = Effect.fnUntraced(function* (history: string, keys: ReadonlyArray<string>) {
     let restores = 0
-    const run = () => Effect.sync(() => void (restores += 1))
-    const seen = yield* observe(yield* makeStore(...keys), {
+    const run = () =>
+      Effect.sync(() => {
+        restores += 1
+      })
+    const seen = yield* runGuard(yield* makeStore(...keys), {
       setting: { history, at: "latest" },
       run
     })
@@ -154,49 +209,63 @@ describe("the setting restore", () => {
 
   it.effect("restores the history that it names, once", () =>
     Effect.gen(function* () {
-      const found = yield* restoring(first, toBackupKey(first), toBackupKey(second))
+      const found = yield* runWithSetting(first, [toBackupKey(first), toBackupKey(second)])
       expect(found).toEqual({ restores: 1, reason: `it is restoring ${first}` })
     })
   )
 
   it.effect("does nothing when it is spent, and the nodes offer the later history first", () =>
     Effect.gen(function* () {
-      const keys = [toBackupKey(first), Keys.toContinuedKey(first)]
-      const { reason, restores } = yield* restoring(first, ...keys, toBackupKey(second))
+      const restoredFirst = [toBackupKey(first), Keys.toContinuedKey(first)]
+      const { reason, restores } = yield* runWithSetting(first, [...restoredFirst, toBackupKey(second)])
       expect(restores).toBe(0)
+      // The reason offers "SECOND (FROM to UNTIL) or FIRST (FROM to UNTIL; restored before)".
       expect(reason).toMatch(
         new RegExp(
           `^the restore setting has already been used.* on all nodes to ${second} \\([^;)]+\\) or ${first} \\(.*; restored before`
         )
       )
       expect(reason).toContain(`archive: ${first}/continued.marker`)
-      expect((yield* restoring(`${first}~2`, ...keys)).reason).toContain(
-        "the restore setting has already been used"
-      )
+
+      // The times of the histories decide their order, and not their names.
+      const withEarlierSecond = yield* runWithSetting(first, [...restoredFirst, toBackupKey(second, 500)])
+      expect(withEarlierSecond.reason).toContain(`on all nodes to ${first} (`)
+
+      // If the history has a fork, the marker also covers its branches, which are named NAME~1 and NAME~2.
+      const forBranch = yield* runWithSetting(`${first}~2`, restoredFirst)
+      expect(forBranch.reason).toContain("the restore setting has already been used")
     })
   )
 
-  it.effect("waits while a listing of segments is cut short, which would look like an earlier end", () =>
-    Effect.gen(function* () {
-      const store = yield* makeStore(toBackupKey(first))
-      const list: typeof store.list = (prefix, after) => (after ? Stream.empty : store.list(prefix))
-      const { log } = yield* observe({ ...store, list }, { setting: { history: first, at: "latest" } })
-      expect(log).toEqual([expect.stringContaining("has cut a listing short")])
-    })
+  it.effect(
+    "waits while a listing of segments is cut short, because the history would seem to end too early",
+    () =>
+      Effect.gen(function* () {
+        const store = yield* makeStore(toBackupKey(first))
+        // Here only the listings of segments, the objects that hold the log, pass `after`.
+        const list: typeof store.list = (prefix, after) => (after ? Stream.empty : store.list(prefix))
+        const { log } = yield* runGuard({ ...store, list }, { setting: { history: first, at: "latest" } })
+        expect(log).toEqual([expect.stringContaining("has cut a listing short")])
+      })
   )
 
-  it.effect("does not count the time in which the archive fails as a time without growth", () =>
+  it.effect("watches the history for another 10 seconds after the archive has failed", () =>
     Effect.gen(function* () {
       let requests = 0
       let isDown = true
-      // The first attempt takes four requests.
-      const store = intercept(yield* makeStore(toBackupKey(first)), (request) =>
-        ++requests > 4 && isDown ? unavailable : request
-      )
-      const seen = yield* observe(store, {
+      // The guard's first attempt succeeds, and starts the 10 seconds. The archive then fails for a minute,
+      // in which a running cluster could not have uploaded anything either.
+      const requestsOfFirstAttempt = 4
+      const store = intercept(yield* makeStore(toBackupKey(first)), (request) => {
+        requests += 1
+        return requests > requestsOfFirstAttempt && isDown ? unavailable : request
+      })
+      const seen = yield* runGuard(store, {
         setting: { history: first, at: "latest" },
         run: () => Effect.void
       })
+
+      // The guard makes an attempt every 3 seconds, so it needs between 10 and 15 seconds from here.
       isDown = false
       yield* TestClock.adjust("9 seconds")
       expect(seen.reason).toContain("it is checking for 10 seconds")
@@ -205,24 +274,30 @@ describe("the setting restore", () => {
     })
   )
 
-  it.effect("with an unknown history neither restores nor creates, even beside an empty archive", () =>
+  it.effect("neither restores nor creates a cluster if it names the history of another cluster", () =>
     Effect.gen(function* () {
       const foreign = `staging_b_${"3".repeat(32)}`
-      expect(yield* restoring(foreign, toBackupKey(first), toBackupKey(foreign))).toEqual({
+      expect(yield* runWithSetting(foreign, [toBackupKey(first), toBackupKey(foreign)])).toEqual({
         restores: 0,
         reason: expect.stringMatching(`does not have for the cluster a .* on all nodes to ${first}`) as string
       })
-      expect(yield* restoring(first)).toEqual({
+    })
+  )
+
+  it.effect("neither restores nor creates a cluster if the archive is empty", () =>
+    Effect.gen(function* () {
+      expect(yield* runWithSetting(first, [])).toEqual({
         restores: 0,
         reason: expect.stringContaining("check its URL") as string
       })
     })
   )
 
-  it.effect("makes the other members wait for the first one", () =>
+  it.effect("makes the other members wait for the one whose id sorts first", () =>
     Effect.gen(function* () {
+      // The guards of the other members get no function `run`.
       expect(
-        yield* observe(yield* makeStore(toBackupKey(first)), {
+        yield* runGuard(yield* makeStore(toBackupKey(first)), {
           setting: { history: first, at: "latest" }
         })
       ).toMatchObject({
@@ -232,13 +307,14 @@ describe("the setting restore", () => {
     })
   )
 
-  it.effect("with a time that the archive lacks names the nearest one", () =>
+  it.effect("reports the nearest restorable time if it asks for a time that the archive lacks", () =>
     Effect.gen(function* () {
       const store = yield* makeStore(toBackupKey(first))
+      // The history ends at 1000 ms. `run` fails with the error that a real restore would get.
       const at = { millis: 5000 }
       const error = toUnreachable((yield* listHistories(store))[0]!, at)
       expect(
-        yield* observe(store, { setting: { history: first, at }, run: () => Effect.fail(error) })
+        yield* runGuard(store, { setting: { history: first, at }, run: () => Effect.fail(error) })
       ).toMatchObject({
         mayCreate: false,
         reason: expect.stringContaining("The nearest restorable time is 1970-01-01T00:00:01.000Z") as string
@@ -246,10 +322,10 @@ describe("the setting restore", () => {
     })
   )
 
-  it.effect("is a history with an optional time or index", () =>
+  it.effect("is parsed as a history with an optional time or index", () =>
     Effect.gen(function* () {
-      const parsed = yield* Effect.forEach(["", "~2@17", "@1970-01-01T01:00:02+01:00"], (end) =>
-        RestoreSetting.parse(first + end)
+      const parsed = yield* Effect.forEach(["", "~2@17", "@1970-01-01T01:00:02+01:00"], (suffix) =>
+        RestoreSetting.parse(first + suffix)
       )
       expect(parsed).toEqual([
         { history: first, at: "latest" },
@@ -260,16 +336,35 @@ describe("the setting restore", () => {
   )
 })
 
-it.effect("a malformed option fails the node's layer at once", () =>
-  Effect.gen(function* () {
-    const refusal = (options: Partial<Archive.Options>) =>
-      Effect.flip(Layer.build(Archive.make({ url: "file:unused", ...options }).layer(sole)))
-    expect(yield* refusal({ url: "ftp://host" })).toMatchObject({ option: "url" })
-    expect(yield* refusal({ retention: 0 })).toMatchObject({ option: "retention" })
-    expect(yield* refusal({ retain: 1 } as object)).toMatchObject({ option: "retain" })
-    const times = ["2026-03-01T14:30:00", "2026-02-30T14:30:00Z", "2026-03-01T25:00Z", ""]
-    for (const restore of ["latest", `../${first}`, ...times.map((time) => `${first}@${time}`)])
+describe("the layer of a node with an archive", () => {
+  /** The error with which the layer fails. The clock stands still, so it must fail without waiting. */
+  const refusal = (options: Partial<Archive.Options>) =>
+    Effect.flip(Layer.build(Archive.make({ url: "file:unused", ...options }).layer(soleNode)))
+
+  it.effect("fails at once with the name of an option that is malformed or unknown", () =>
+    Effect.gen(function* () {
+      expect(yield* refusal({ url: "ftp://host" })).toMatchObject({ option: "url" })
+      expect(yield* refusal({ retention: 0 })).toMatchObject({ option: "retention" })
+      expect(yield* refusal({ retain: 1 } as object)).toMatchObject({ option: "retain" })
+    })
+  )
+
+  it.effect.each([
+    ["the word latest in place of a history", "latest"],
+    ["a path", `../${first}`],
+    ["a time without a zone", `${first}@2026-03-01T14:30:00`],
+    ["a day that does not exist", `${first}@2026-02-30T14:30:00Z`],
+    ["an hour that does not exist", `${first}@2026-03-01T25:00Z`],
+    ["nothing after the @", `${first}@`]
+  ])("fails at once if the setting restore has %s", ([, restore]) =>
+    Effect.gen(function* () {
       expect((yield* refusal({ restore })).message).toContain("expected HISTORY")
-    expect((yield* refusal({ restore: first })).message).toContain("pass the archive to NodeRaft.layer")
-  })
-)
+    })
+  )
+
+  it.effect("fails at once if it is to restore, but has no data directory", () =>
+    Effect.gen(function* () {
+      expect((yield* refusal({ restore: first })).message).toContain("pass the archive to NodeRaft.layer")
+    })
+  )
+})

@@ -1,4 +1,15 @@
-/** The steps of a restore, on real files and with a transport in memory. */
+/**
+ * Tests how an empty node with the setting `restore` restores a _history_, the backups and log that a lost
+ * cluster has archived. The nodes run on real files and in real time. The transport and the object store are
+ * in memory.
+ *
+ * A restore has these steps (see `Restorer`):
+ *
+ * 1. `stage` replays the history into the hidden folder `.restored` in the node's directory.
+ * 2. `finish` moves the files into place, and writes a _marker_ object into the archive. The setting is then
+ *    _spent_: it never restores that history again.
+ * 3. The node starts on the restored files. It is ready once the other members have become voters.
+ */
 import { readdirSync, writeFileSync } from "node:fs"
 import { RaftTransport, StateMachine } from "@effect-raft/core"
 import { ClusterName, GroupId, NodeId } from "@effect-raft/core/Identity"
@@ -25,22 +36,39 @@ import {
   listAll
 } from "../support/Archiving.ts"
 
+/** Polls `condition` until it holds. If it never does, the test times out. */
 const until = <E>(condition: Effect.Effect<boolean, E>) =>
   Effect.repeat(condition, { until: (holds) => holds, schedule: Schedule.spaced(10) })
 
-/** An archive with two writes, whose cluster is gone. */
+interface StartOptions {
+  readonly config?: { readonly consistencyCheckInterval?: number }
+  readonly nodeId?: string
+  /** The number of bootstrap members, 1 or 2. */
+  readonly size?: number
+  readonly restore?: string | undefined
+  /** A wrapper with faults, through which the node reaches the object store. */
+  readonly through?: ObjectStore.Service
+}
+
+/**
+ * Runs a cluster of one node that archives two writes, and stops it. Its data stays in the folder "old". A
+ * node that a test starts in any other folder is empty.
+ */
 const setUp = Effect.gen(function* () {
   const root = yield* FileSystem.FileSystem.use((fs) => fs.makeTempDirectoryScoped())
   const store = yield* ObjectStore.makeMemory
   const transport = Layer.succeedContext(yield* Layer.build(RaftTransport.layerMemory))
   const log: Array<string> = []
+  /** Starts a node in `root/folder`, which runs until the Scope closes. */
   const start = (
     folder: string,
     { config = {}, nodeId = "n1", restore, size = 1, through = store }: StartOptions = {}
   ) => {
     const members = Object.fromEntries(["n1", "n2"].slice(0, size).map((id) => [id, `memory:${id}`]))
     const directory = `${root}/${folder}`
-    const archive = makeOn(through, { restore, interval: 10 }, 0)
+    // A restore normally waits until the history has not grown for about 10 seconds.
+    const quietMillis = 0
+    const archive = makeOn(through, { restore, interval: 10 }, quietMillis)
     const node = Archived.layer(Chain, { archive, directory, members, nodeId }, (wrap) =>
       Layer.provide(
         wrap(
@@ -54,8 +82,10 @@ const setUp = Effect.gen(function* () {
       chain: Context.getUnsafe(context, Chain)
     })).pipe(logTo(log))
   }
+  /** The state after each of the two writes. */
   const states = yield* Effect.gen(function* () {
-    const { chain, node } = yield* start("lost")
+    const { chain, node } = yield* start("old")
+    // Wait for the first backup, so that the writes come after it and a restore has to replay them.
     yield* until(Effect.map(node.status, ({ archive }) => archive?.lagMillis === 0))
     return yield* Effect.forEach([1, 2], (value) => Effect.andThen(chain.Add({ value }), chain.state()))
   }).pipe(Effect.scoped)
@@ -65,21 +95,17 @@ const setUp = Effect.gen(function* () {
   return { history, isSpent, lastIndex, log, root, start, states, store }
 })
 
-interface StartOptions {
-  readonly config?: { readonly consistencyCheckInterval?: number }
-  readonly nodeId?: string
-  readonly size?: number
-  readonly restore?: string | undefined
-  readonly through?: ObjectStore.Service
-}
+type Given = Effect.Success<typeof setUp>
 
-const test = <E>(
-  name: string,
-  body: (given: Effect.Success<typeof setUp>) => Effect.Effect<void, E, Scope.Scope>
-) => it.live(name, () => Effect.provide(Effect.flatMap(setUp, body), NodeFileSystem.layer))
+/** A test that gets a `setUp` of its own. */
+const test = <E>(name: string, body: (given: Given) => Effect.Effect<void, E, Scope.Scope>) =>
+  it.live(name, () => Effect.provide(Effect.flatMap(setUp, body), NodeFileSystem.layer))
 
-/** Starts a restore whose marker the archive refuses, and ends the node at its second attempt. */
-const stopAtMarker = Effect.fnUntraced(function* (given: Effect.Success<typeof setUp>) {
+/**
+ * Starts a restore whose marker the archive refuses, and ends the node at its second attempt to write it.
+ * Checks that the node has not started by then.
+ */
+const stopAtMarker = Effect.fnUntraced(function* (given: Given) {
   let attempts = 0
   const refuse = Effect.andThen(
     Effect.sync(() => attempts++),
@@ -88,12 +114,15 @@ const stopAtMarker = Effect.fnUntraced(function* (given: Effect.Success<typeof s
   const through = intercept(given.store, (request, name) =>
     name.includes("continued.marker") ? refuse : request
   )
-  const hasStarted = Effect.as(Effect.scoped(given.start("new", { restore: given.history, through })), true)
-  const hasRetried = until(Effect.sync(() => attempts >= 2))
-  expect(yield* Effect.raceFirst(hasStarted, Effect.as(hasRetried, false))).toBe(false)
+  const start = Effect.scoped(given.start("new", { restore: given.history, through }))
+  const awaitRetry = until(Effect.sync(() => attempts >= 2))
+  expect(yield* Effect.raceFirst(Effect.as(start, "started"), Effect.as(awaitRetry, "retried"))).toBe(
+    "retried"
+  )
 })
 
-const makeRestorer = (given: Effect.Success<typeof setUp>, store = given.store) => {
+/** The steps of a restore into the folder "new", without a node, so that a test can stop between them. */
+const makeRestorer = (given: Given, store = given.store) => {
   const directory = `${given.root}/new`
   const restorer = Restorer.make(store, {
     nodeId: "n1",
@@ -107,24 +136,31 @@ const makeRestorer = (given: Effect.Success<typeof setUp>, store = given.store) 
     nodeId: NodeId.make("n1")
   }
   return {
+    /** `lastIndex` is where the history ended when the node decided to restore it. */
     stage: (lastIndex = given.lastIndex) =>
       logTo([])(restorer.stage({ history: given.history, at: "latest" }, owner, lastIndex)),
+    /** Returns whether there was a staged restore. */
     finish: logTo(given.log)(restorer.finish)
   }
 }
 
 test("the setting is spent before the restored node starts, and a restart does not use it again", (given) =>
   Effect.gen(function* () {
+    // Restore the state after the first write, and make a new write on top of it.
     const restore = `${given.history}@${given.states[0]!.index}`
     const written = yield* Effect.gen(function* () {
       const { chain } = yield* given.start("new", { restore })
       expect(yield* given.isSpent).toBe(true)
+      // The marker has the index at which the history ends, whichever state was restored.
       const marker = given.store.get(Keys.toContinuedKey(given.history))
       expect(yield* Stream.mkString(Stream.decodeText(marker))).toBe(String(given.lastIndex))
       expect(yield* chain.state()).toEqual(given.states[0])
       return yield* Effect.andThen(chain.Add({ value: 3 }), chain.state())
     }).pipe(Effect.scoped)
-    expect(yield* (yield* given.start("new", { restore })).chain.state()).toEqual(written)
+
+    // A restart with the same setting keeps that write, and does not warn that the setting is still in force.
+    const restarted = yield* given.start("new", { restore })
+    expect(yield* restarted.chain.state()).toEqual(written)
     expect(given.log.filter((line) => line.includes("has not restored"))).toEqual([])
   }))
 
@@ -142,14 +178,14 @@ test("a node that dies after it has written the marker does not lose its restore
     const { finish, stage } = makeRestorer(given)
     yield* Effect.andThen(stage(), finish)
     expect(yield* given.isSpent).toBe(true)
-    expect(yield* (yield* given.start("new", { restore: given.history })).chain.state()).toEqual(
-      given.states[1]
-    )
+    const { chain } = yield* given.start("new", { restore: given.history })
+    expect(yield* chain.state()).toEqual(given.states[1])
   }))
 
-test("a staged restore is durable before its installation begins", (given) =>
+test("a staged restore is durable before its files are moved into place", (given) =>
   Effect.gen(function* () {
-    const disk = yield* Fsyncs.watch(given.root, /^lost|store\.(lock|owner)/)
+    // `Fsyncs` tells what a power failure could undo. The old node's folder and the lock files don't matter.
+    const disk = yield* Fsyncs.watch(given.root, /^old|store\.(lock|owner)/)
     yield* makeRestorer(given).stage()
     expect(disk.unsynced()).toMatchObject({ created: [], written: [] })
   }))
@@ -157,9 +193,14 @@ test("a staged restore is durable before its installation begins", (given) =>
 test("a restore is discarded if its history has grown, or was restored by others, during the replay", (given) =>
   Effect.gen(function* () {
     const { finish, stage } = makeRestorer(given)
+    // To a restorer that has seen an earlier end, the history seems to have grown.
     expect((yield* Effect.flip(stage(given.lastIndex - 1))).message).toContain("grew")
+
+    // Another cluster writes the marker.
     yield* given.store.put(Keys.toContinuedKey(given.history), Stream.empty)
     expect((yield* Effect.flip(stage())).message).toContain("Another cluster has restored")
+
+    // Neither attempt has left a staged restore.
     expect(yield* finish).toBe(false)
   }))
 
@@ -173,13 +214,14 @@ test("a restore does not finish while the archive accepts its marker without sto
 
 test("a node that cannot read its unfinished restore does not start", (given) =>
   Effect.gen(function* () {
-    writeFileSync(`${given.root}/lost/.restored`, "")
-    expect((yield* Effect.flip(given.start("lost"))).message).toContain(".restored")
+    // A file in place of the folder cannot be listed.
+    writeFileSync(`${given.root}/old/.restored`, "")
+    expect((yield* Effect.flip(given.start("old"))).message).toContain(".restored")
   }))
 
 test("a node with data ignores the setting, and warns that it is not spent", (given) =>
   Effect.gen(function* () {
-    const { chain } = yield* given.start("lost", { restore: `${given.history}@${given.states[0]!.index}` })
+    const { chain } = yield* given.start("old", { restore: `${given.history}@${given.states[0]!.index}` })
     expect(yield* chain.state()).toEqual(given.states[1])
     yield* until(
       Effect.sync(() =>
@@ -189,32 +231,44 @@ test("a node with data ignores the setting, and warns that it is not spent", (gi
     expect(yield* given.isSpent).toBe(false)
   }))
 
-test("only the lowest member restores, and is not ready until the other one is a voter, also after a restart", (given) =>
+test("only the lowest member restores, and is not ready until the other one is a voter, even after a restart", (given) =>
   Effect.gen(function* () {
     const options = { size: 2, restore: given.history }
-    const [marking, resume] = [yield* Deferred.make<void>(), yield* Deferred.make<void>()]
+    // n1 is held up just before it writes the marker.
+    const reachedMarker = yield* Deferred.make<void>()
+    const mayWriteMarker = yield* Deferred.make<void>()
     const through = intercept(given.store, (request, name) =>
       name.includes("continued.marker")
         ? Effect.andThen(
-            Deferred.succeed(marking, undefined),
-            Effect.andThen(Deferred.await(resume), request)
+            Deferred.succeed(reachedMarker, undefined),
+            Effect.andThen(Deferred.await(mayWriteMarker), request)
           )
         : request
     )
-    const [one, two] = [yield* Scope.fork(yield* Effect.scope), yield* Scope.fork(yield* Effect.scope)]
-    const starting = yield* Effect.forkChild(Scope.provide(given.start("n1", { ...options, through }), one))
-    yield* Scope.provide(given.start("n2", { ...options, nodeId: "n2" }), two)
-    yield* Deferred.await(marking)
-    yield* Scope.close(two, Exit.void)
-    yield* Deferred.succeed(resume, undefined)
-    const restored = yield* Fiber.join(starting)
+
+    // A restore begins only if both members are up and empty. n2 then stops, before it could join.
+    const scopeOfN1 = yield* Scope.fork(yield* Effect.scope)
+    const scopeOfN2 = yield* Scope.fork(yield* Effect.scope)
+    const startingN1 = yield* Effect.forkChild(
+      Scope.provide(given.start("n1", { ...options, through }), scopeOfN1)
+    )
+    yield* Scope.provide(given.start("n2", { ...options, nodeId: "n2" }), scopeOfN2)
+    yield* Deferred.await(reachedMarker)
+    yield* Scope.close(scopeOfN2, Exit.void)
+    yield* Deferred.succeed(mayWriteMarker, undefined)
+
+    // n1, whose id sorts first, has restored. As the only voter it can serve a read, but it is not ready.
+    const restored = yield* Fiber.join(startingN1)
     yield* restored.node.catchUp
     expect(yield* Effect.isSuccess(restored.node.ready)).toBe(false)
-    yield* Scope.close(one, Exit.void)
 
+    // A restart doesn't make it ready either.
+    yield* Scope.close(scopeOfN1, Exit.void)
     const { node } = yield* given.start("n1", options)
     yield* node.catchUp
     expect(yield* Effect.isSuccess(node.ready)).toBe(false)
+
+    // n2 joins and becomes a voter. n1 is then ready, and removes the hidden folders of its restore.
     const { chain } = yield* given.start("n2", { ...options, nodeId: "n2" })
     yield* until(Effect.isSuccess(node.ready))
     expect((yield* node.status).membership.voters).toHaveLength(2)
@@ -222,7 +276,7 @@ test("only the lowest member restores, and is not ready until the other one is a
     yield* until(Effect.sync(() => readdirSync(`${given.root}/n1`).every((name) => !name.startsWith("."))))
   }))
 
-test("a restore whose replay meets no digest logs that it was not checked", (given) =>
+test("a restore logs that its replay was not checked if the archive has no digest of the state", (given) =>
   Effect.gen(function* () {
     yield* given.start("new", { restore: given.history })
     expect(given.log.join()).toMatch(/The replay after the backup at index \d+ was not checked/)
@@ -230,16 +284,22 @@ test("a restore whose replay meets no digest logs that it was not checked", (giv
 
 test("a restore logs up to which index its replay was checked", (given) =>
   Effect.gen(function* () {
+    /**
+     * The last index at which a replay of the archive can compare its state with a digest, if there is any.
+     */
     const readCheckedIndex = Archive.export(given.store, { at: "latest", machines: [Chain] }).pipe(
       Effect.map(({ checkedIndex }) => checkedIndex),
       Effect.scoped,
       Effect.provide(layerDigest)
     )
+
+    // Run the old cluster again, with frequent consistency checks, until one of their digests is archived.
     yield* Effect.gen(function* () {
-      const { chain } = yield* given.start("lost", { config: { consistencyCheckInterval: 50 } })
+      const { chain } = yield* given.start("old", { config: { consistencyCheckInterval: 50 } })
       const isChecked = Effect.map(readCheckedIndex, (index) => index !== undefined)
       yield* until(Effect.andThen(chain.Add({ value: 3 }), isChecked))
     }).pipe(Effect.scoped)
+
     const checkedIndex = yield* readCheckedIndex
     yield* given.start("new", { restore: given.history })
     expect(given.log.join()).toContain(`hashes of the state up to index ${checkedIndex} of `)

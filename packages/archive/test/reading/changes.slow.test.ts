@@ -1,5 +1,14 @@
 /**
- * The running release can always export the latest state, because each change of the machines gets a backup.
+ * Tests that the running release of an application can export the latest state from its archive. An export
+ * loads a backup and replays the log after it, which needs the code that applied those entries. So the leader
+ * takes a new backup after each of these changes:
+ *
+ * - a _switch_ of an in-memory state machine to its next version, once all nodes have that version;
+ * - a migration of the SQL state machine;
+ * - the removal of a state machine.
+ *
+ * The three nodes run on virtual time, with an object store in memory. Their state machine `Chain` never
+ * changes, and only takes the writes that fill the log.
  */
 import { StateMachine } from "@effect-raft/core"
 import { SqlMachine } from "@effect-raft/sqlite"
@@ -11,7 +20,7 @@ import * as ObjectStore from "../../src/ObjectStore.ts"
 import {
   Chain,
   intercept,
-  layer,
+  layer as layerArchiver,
   layerDigest,
   listHistories,
   logTo,
@@ -22,40 +31,45 @@ const counting = {
   state: Schema.Int,
   commands: { Count: { apply: (total: number) => ({ state: total + 1 }) } }
 }
-const Zero = StateMachine.Service<"Counter">()("Counter", { ...counting, initial: 0 })
-const One = StateMachine.Service<"Counter">()("Counter", {
+const CounterV0 = StateMachine.Service<"Counter">()("Counter", { ...counting, initial: 0 })
+const CounterV1 = StateMachine.Service<"Counter">()("Counter", {
   ...counting,
-  previous: Zero,
+  previous: CounterV0,
   migrate: (total) => total
 })
-const OneAlone = StateMachine.Service<"Counter">()("Counter", { ...counting, version: 1, initial: 0 })
+/** Version 1 as a later release has it, when the code of version 0 has been deleted. */
+const CounterV1Alone = StateMachine.Service<"Counter">()("Counter", { ...counting, version: 1, initial: 0 })
 
 const defineTables = (...names: ReadonlyArray<string>) =>
   SqlMachine.Service<"Tables">()("Tables", {
     migrations: names.map((name) => `CREATE TABLE ${name} (n INT)`)
   })
-const [Before, After] = [defineTables("a"), defineTables("a", "b")]
+const OneTable = defineTables("a")
+const TwoTables = defineTables("a", "b")
 
+/** Starts a cluster with `CounterV0` and `OneTable`, and archives a few writes. */
 const start = Effect.gen(function* () {
   const store = yield* ObjectStore.makeMemory
   const faults = { failsBackups: false }
   const faulty = intercept(store, (request, name) =>
     faults.failsBackups && name.endsWith(".backup") ? unavailable : request
   )
-  const cluster = yield* RaftTest.make([One, After, Chain], {
-    startWith: [Zero, Before, Chain],
-    app: layer(faulty),
+  const cluster = yield* RaftTest.make([CounterV1, TwoTables, Chain], {
+    startWith: [CounterV0, OneTable, Chain],
+    app: layerArchiver(faulty),
     config: { snapshotEveryEntries: 4 },
     trace: false
   }).pipe(logTo([]))
   yield* Effect.andThen(cluster.awaitLeader(), cluster.advance("3 seconds"))
+  /** Makes enough writes for a snapshot, and waits until they are archived. */
   const write = Effect.gen(function* () {
     for (let value = 0; value < 5; value++) yield* cluster.client(Chain).Add({ value })
     yield* cluster.advance("3 seconds")
   })
-  yield* Effect.andThen(cluster.client(One).Count(), write)
+  yield* Effect.andThen(cluster.client(CounterV1).Count(), write)
   const leader = Effect.map(cluster.awaitLeader(), cluster.node)
   const status = Effect.flatMap(leader, (node) => node.status)
+  /** Exports with the code of only these in-memory state machines. The SQL machine needs none of its own. */
   const exportWith = (machines: Archive.ReadOptions["machines"], at: Archive.ReadOptions["at"] = "latest") =>
     Archive.export(store, { at, machines, makeDatabase: () => defineTables() }).pipe(
       Effect.scoped,
@@ -66,16 +80,20 @@ const start = Effect.gen(function* () {
 })
 
 it.effect(
-  "after a switch, the latest state needs no deleted version, and an earlier one finds its release",
+  "after a switch, the latest state exports without the old version, and an earlier state exports with it",
   () =>
     Effect.gen(function* () {
       const { cluster, exportWith, status, write } = yield* start
-      const { index } = cluster.stateOf(Chain, "n1")
-      for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, [One, Before, Chain])
+      const { index: indexBeforeSwitch } = cluster.stateOf(Chain, "n1")
+      for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, [CounterV1, OneTable, Chain])
       yield* write
       expect((yield* status).archive).toEqual({ lagMillis: 0, problem: null })
-      yield* exportWith([OneAlone, Chain])
-      expect((yield* exportWith([OneAlone, Zero, Chain], { index })).header.snapshot.lastIndex).toBe(index)
+
+      // This would fail if the export had to start from a backup of version 0.
+      yield* exportWith([CounterV1Alone, Chain])
+      // Given both versions, the export picks the one that can load the earlier backup.
+      const earlier = yield* exportWith([CounterV1Alone, CounterV0, Chain], { index: indexBeforeSwitch })
+      expect(earlier.header.snapshot.lastIndex).toBe(indexBeforeSwitch)
     })
 )
 
@@ -89,25 +107,29 @@ it.effect("after a removal, the latest state needs no code of the removed machin
 )
 
 it.effect.each([
-  ["a switch", [One, Before, Chain]],
-  ["a migration", [Zero, After, Chain]]
+  ["a switch", [CounterV1, OneTable, Chain]],
+  ["a migration", [CounterV0, TwoTables, Chain]]
 ] as const)(
-  "the backup after %s counts as lag, survives a restart of all nodes, and is taken once",
+  "a backup that fails after %s shows as lag, and is taken exactly once after all nodes have restarted",
   ([, release]) =>
     Effect.gen(function* () {
       const { cluster, countBackups, faults, status, write } = yield* start
-      const before = yield* countBackups
+      const backupsBefore = yield* countBackups
+
+      // The writes are uploaded, but the lag keeps growing while the backup is missing.
       faults.failsBackups = true
       for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, release)
       yield* Effect.andThen(write, write)
       expect((yield* status).archive!.lagMillis).toBeGreaterThan(2_000)
+
+      // After the first restart, the new leader takes the backup. After the second, it takes no other.
       for (let restart = 0; restart < 2; restart++) {
         for (const nodeId of cluster.nodeIds) yield* cluster.stop(nodeId)
         faults.failsBackups = false
         for (const nodeId of cluster.nodeIds) yield* cluster.start(nodeId)
         yield* write
         expect((yield* status).archive).toEqual({ lagMillis: 0, problem: null })
-        expect(yield* countBackups).toBe(before + 1)
+        expect(yield* countBackups).toBe(backupsBefore + 1)
       }
     })
 )

@@ -1,34 +1,48 @@
+/**
+ * Tests the warning that an export logs if it is asked for a time at which the log's timestamps were wrong.
+ * The log's time never goes back, and follows a jump of the clock only slowly, so the two can differ for a
+ * while. A time that a user remembers then selects the wrong entry, and the warning suggests an index
+ * instead.
+ *
+ * The node runs on virtual time, with a clock that the tests shift. The object store is in memory.
+ */
 import { RaftTest } from "@effect-raft/testing"
 import { expect, it } from "@effect/vitest"
 import { Clock, Effect } from "effect"
 import * as Archive from "../../src/Archive.ts"
 import * as ClockWarning from "../../src/internal/reading/ClockWarning.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
-import { Chain, layer, layerDigest, logTo } from "../support/Archiving.ts"
+import { Chain, layer as layerArchiver, layerDigest, logTo } from "../support/Archiving.ts"
 import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
+/** Starts a cluster of one node, whose clock is `offset.millis` ahead of the test's. */
 const start = Effect.gen(function* () {
   const store = yield* ObjectStore.makeMemory
-  const right = yield* Clock.Clock
+  const testClock = yield* Clock.Clock
   const offset = { millis: 0 }
-  const read = () => right.currentTimeMillisUnsafe() + offset.millis
-  const wrong = Object.assign(Object.create(right) as Clock.Clock, {
+  const read = () => testClock.currentTimeMillisUnsafe() + offset.millis
+  const nodeClock = Object.assign(Object.create(testClock) as Clock.Clock, {
     currentTimeMillisUnsafe: read,
     currentTimeMillis: Effect.sync(read)
   })
-  const cluster = yield* RaftTest.make(Chain, { size: 1, app: layer(store) }).pipe(
-    Effect.provideService(Clock.Clock, wrong),
+  const cluster = yield* RaftTest.make(Chain, { size: 1, app: layerArchiver(store) }).pipe(
+    Effect.provideService(Clock.Clock, nodeClock),
     logTo([])
   )
-  /** Returns the index of a write, and the right time shortly after it. */
+  /**
+   * Makes a write and lets two seconds pass. Returns its index, and a time in that pause by the test's clock.
+   */
   const write = Effect.gen(function* () {
     yield* cluster.client(Chain).Add({ value: 1 })
     yield* cluster.advance("2 seconds")
     return {
       index: cluster.stateOf(Chain, "n1").index,
-      millis: Math.floor(right.currentTimeMillisUnsafe()) - 500
+      millis: Math.floor(testClock.currentTimeMillisUnsafe()) - 500
     }
   })
+  /** Like `write`, but another write follows, so that the archive reaches beyond the returned time. */
+  const writeTwice = Effect.tap(write, write)
+  /** What an export of the time `millis` logs, or "" if it logs nothing. */
   const findWarning = Effect.fnUntraced(function* (millis: number) {
     const lines: Array<string> = []
     yield* Archive.export(store, { at: { millis }, machines: [Chain] }).pipe(
@@ -37,7 +51,7 @@ const start = Effect.gen(function* () {
     )
     return lines.join()
   })
-  return { cluster, findWarning, offset, write }
+  return { cluster, findWarning, offset, write, writeTwice }
 })
 
 if (includesSlow)
@@ -45,16 +59,22 @@ if (includesSlow)
     "after a start with a clock that was ahead, an export warns at the affected times and names the index",
     () =>
       Effect.gen(function* () {
-        const { cluster, findWarning, offset, write } = yield* start
-        const before = yield* Effect.tap(write, write)
+        const { cluster, findWarning, offset, writeTwice } = yield* start
+        const before = yield* writeTwice
+
+        // The node starts with a clock that is a minute ahead, and the log's time jumps with it.
         yield* cluster.stop("n1")
         offset.millis = 60_000
         yield* cluster.start("n1")
-        const uncorrected = yield* Effect.tap(write, write)
+        const uncorrected = yield* writeTwice
+
+        // The clock is corrected. The log's time cannot go back, so it stays ahead for a while.
         offset.millis = 0
-        const corrected = yield* Effect.tap(write, write)
+        const corrected = yield* writeTwice
+
+        // The log's time and the clock agree again.
         yield* cluster.advance("3 minutes")
-        const caughtUp = yield* Effect.tap(write, write)
+        const caughtUp = yield* writeTwice
 
         expect(yield* findWarning(before.millis)).toBe("")
         expect(yield* findWarning(uncorrected.millis)).toContain("ahead of the clock")
@@ -65,26 +85,36 @@ if (includesSlow)
       })
   )
 
-it.effect("after the clock has jumped forward, an export warns that it may have later writes", () =>
+it.effect("after the clock has jumped forward, an export warns that the time may select a newer state", () =>
   Effect.gen(function* () {
-    const { cluster, findWarning, offset, write } = yield* start
+    const { cluster, findWarning, offset, write, writeTwice } = yield* start
     yield* write
     offset.millis = 20_000
-    const { index, millis } = yield* Effect.tap(write, write)
+    const { index, millis } = yield* writeTwice
     yield* Effect.andThen(cluster.advance("1 minute"), write)
+    // The user asks for the time that the node's clock showed.
     expect(yield* findWarning(millis + offset.millis)).toMatch(
-      new RegExp(`behind the clock.* index ${index},`)
+      new RegExp(`behind the clock.* a newer state.* index ${index},`)
     )
   })
 )
 
-it("the warning names a time instead of an index if the entry is beyond the listed segments", () => {
-  const [hourMillis, object] = [3_600_000, { key: "", sizeBytes: 1, lastHash: "", previousHash: "" }]
-  const ahead = { ...object, firstIndex: 2, lastIndex: 2, firstMillis: 0, aheadMillis: 24 * hourMillis }
-  const history = {
-    name: "h",
-    backups: [{ ...object, lastIndex: 900, lastMillis: 90 * hourMillis }],
-    segments: [{ ...ahead, lastMillis: 30 * hourMillis }]
+it("the warning suggests a time instead of an index if the entry is beyond the listed segments", () => {
+  const hourMillis = 3_600_000
+  const unusedFields = { key: "", sizeBytes: 1, lastHash: "", previousHash: "" }
+  // A segment is an object with entries of the log, and an export lists only those near the requested time.
+  // This one ends at hour 30 of the log's time, which was 24 hours ahead of the clock.
+  const segment = {
+    ...unusedFields,
+    firstIndex: 2,
+    lastIndex: 2,
+    firstMillis: 0,
+    lastMillis: 30 * hourMillis,
+    aheadMillis: 24 * hourMillis
   }
+  // This backup shows that the log goes on long after that segment.
+  const backup = { ...unusedFields, lastIndex: 900, lastMillis: 90 * hourMillis }
+  const history = { name: "h", backups: [backup], segments: [segment] }
+  // Hour 29 by the clock is hour 53 in the log: two days and five hours.
   expect(ClockWarning.find(history, 29 * hourMillis)).toContain("around 1970-01-03T05:00:00.000Z,")
 })

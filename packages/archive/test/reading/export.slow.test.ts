@@ -1,3 +1,15 @@
+/**
+ * Tests `Archive.export`, which rebuilds the state at an earlier time, and `Archive.log`, which lists
+ * entries.
+ *
+ * A cluster's _history_ in the archive consists of backups and of _segments_, which hold consecutive log
+ * entries. An export loads a backup and replays the segments after it. It cannot cross a _gap_ of missing
+ * entries. On the way, it compares its state with the _digests_ (hashes of the state) that the cluster has
+ * put into the segments.
+ *
+ * One cluster runs on virtual time, once for all tests, and its state is noted at random times. Each test
+ * gets its own copy of that cluster's archive, in an object store in memory.
+ */
 import { Backup, RaftNode, StateMachine } from "@effect-raft/core"
 import { type AnyClass, type Replica, makeReplicas } from "@effect-raft/core/unstable"
 import { SqlMachine } from "@effect-raft/sqlite"
@@ -13,9 +25,10 @@ import * as Keys from "../../src/internal/Keys.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
 import * as Archiving from "../support/Archiving.ts"
 
-const defineNotes = (...later: ReadonlyArray<string>) =>
+/** A SQL state machine with random values and timers, both of which a replay must reproduce. */
+const defineNotes = (...laterMigrations: ReadonlyArray<string>) =>
   SqlMachine.Service<"Notes">()("Notes", {
-    migrations: ["CREATE TABLE notes (id INTEGER PRIMARY KEY, secret INTEGER)", ...later],
+    migrations: ["CREATE TABLE notes (id INTEGER PRIMARY KEY, secret INTEGER)", ...laterMigrations],
     commands: {
       Add: {
         payload: { id: Schema.Int },
@@ -34,6 +47,7 @@ const defineNotes = (...later: ReadonlyArray<string>) =>
   })
 const Notes = defineNotes("ALTER TABLE notes ADD COLUMN colour TEXT DEFAULT 'red'")
 
+/** An in-memory state machine with timers. A `factor` other than 1 stands for a handler that was edited. */
 const defineTally = (factor: number) =>
   StateMachine.Service<"Tally">()("Tally", {
     state: Schema.Int,
@@ -50,6 +64,7 @@ const defineTally = (factor: number) =>
   })
 const Tally = defineTally(1)
 
+/** A JSON array with the rows or state of each state machine, and its pending timers. */
 const describeState = (replicas: ReadonlyArray<Replica.Replica>): string =>
   JSON.stringify(
     replicas.map(({ machine, schedule, view }) => ({
@@ -60,7 +75,10 @@ const describeState = (replicas: ReadonlyArray<Replica.Replica>): string =>
     }))
   )
 
-/** Runs a cluster with a migration and killed leaders, and notes its state at 20 random times. */
+/**
+ * Runs a cluster through a migration and the deaths of several leaders. Returns its archive, and in `seen`
+ * the state that it had at 20 random times.
+ */
 const record = Effect.gen(function* () {
   const store = yield* ObjectStore.makeMemory
   const cluster = yield* RaftTest.make([Notes, Tally], {
@@ -69,13 +87,14 @@ const record = Effect.gen(function* () {
     config: { consistencyCheckInterval: "2 seconds" },
     trace: false
   })
-  const observe = Effect.map(cluster.awaitLeader(), (leader) =>
+  const readLeaderState = Effect.map(cluster.awaitLeader(), (leader) =>
     describeState(
       Context.get(cluster.app(leader), RaftNode.RaftNode)["~machines"].map(({ replica }) => replica)
     )
   )
   const seen: Array<{ readonly millis: number; readonly state: string }> = []
   for (let id = 1; seen.length < 20; id++) {
+    // About halfway, deploy the release with the second migration.
     if (id === 10) for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, [Notes, Tally])
     if (id % 6 === 0) {
       const leader = yield* cluster.awaitLeader()
@@ -86,13 +105,14 @@ const record = Effect.gen(function* () {
     yield* cluster.client(Notes).Add({ id })
     yield* cluster.client(Tally).Count({ by: 10 * id })
     yield* cluster.advance(yield* Random.nextIntBetween(id === 1 ? 1_000 : 1, 1_500))
-    const point = { state: yield* observe, millis: Math.floor(yield* Clock.currentTimeMillis) }
-    // The entry of a timer may have had its timestamp then, without being applied yet.
+    const point = { state: yield* readLeaderState, millis: Math.floor(yield* Clock.currentTimeMillis) }
+    // The entry of a timer may already have its timestamp without being applied yet, and an export of this
+    // time would include it. So the point counts only if the state stays the same for a moment.
     yield* cluster.advance(50)
-    if ((yield* observe) === point.state) seen.push(point)
+    if ((yield* readLeaderState) === point.state) seen.push(point)
   }
   yield* cluster.advance("10 seconds")
-  // Without the backups that follow the migrations, an export has to replay those.
+  // Keep only the first backup, so that an export has to replay the migrations.
   for (const { key } of (yield* Archiving.listHistories(store))[0]!.backups.slice(1)) yield* store.delete(key)
   return { store, seen }
 }).pipe(Effect.scoped, Random.withSeed("export"))
@@ -105,6 +125,7 @@ const setUp = Effect.gen(function* () {
   for (const { key } of yield* Archiving.listAll(original)) yield* store.put(key, original.get(key))
   const [history] = yield* Archiving.listHistories(store)
   const read = (key: string) => Effect.map(Stream.runCollect(store.get(key)), Bytes.concat)
+  /** Flips one bit near the end of an object. */
   const damage = Effect.fnUntraced(function* (key: string) {
     const bytes = Uint8Array.from(yield* read(key))
     bytes[bytes.byteLength - 50]! ^= 1
@@ -114,7 +135,8 @@ const setUp = Effect.gen(function* () {
   return { store, seen, history: history!, read, damage }
 })
 
-const code = {
+/** The code that a reader needs. The entries of a SQL machine can be replayed without its real class. */
+const machineCode = {
   machines: [Tally],
   makeDatabase: (name: string) => SqlMachine.Service()(name, { migrations: [] })
 }
@@ -123,7 +145,7 @@ const code = {
 const exportState = Effect.fnUntraced(
   function* (store: ObjectStore.Service, options: Archive.ExportOptions) {
     const directory = yield* FileSystem.FileSystem.use((fs) => fs.makeTempDirectoryScoped())
-    const exported = yield* Archive.export(store, { ...code, directory, ...options })
+    const exported = yield* Archive.export(store, { ...machineCode, directory, ...options })
     const bytes = Stream.fromArray(yield* Stream.runCollect(exported.bytes))
     const { contents, header } = yield* Backup.open(bytes)
     const replicas = makeReplicas(
@@ -140,6 +162,7 @@ const exportState = Effect.fnUntraced(
   TestClock.withLive
 )
 
+/** Exports the state at `millis`, and puts it into the archive as a further backup. */
 const addBackup = Effect.fnUntraced(function* (store: ObjectStore.Service, millis: number) {
   const { bytes, header, history } = yield* exportState(store, { at: { millis } })
   const { lastIndex, lastTimestampMillis: lastMillis } = header.snapshot
@@ -149,11 +172,14 @@ const addBackup = Effect.fnUntraced(function* (store: ObjectStore.Service, milli
 })
 
 it.effect(
-  "at 20 random times, across a migration and changes of leader, the export has the rows, state and timers of then",
+  "at 20 random times, across a migration and changes of leader, an export has the rows, state and timers of that time",
   () =>
     Effect.gen(function* () {
       const { seen, store } = yield* setUp
-      expect([seen[0]!, seen[19]!].map(({ state }) => state.includes("red"))).toEqual([false, true])
+      // The migration, which adds a column with the value "red", lies between the first time and the last.
+      expect(seen[0]!.state).not.toContain("red")
+      expect(seen[19]!.state).toContain("red")
+      // The last five exports start from a backup that is itself an export.
       yield* addBackup(store, seen[15]!.millis)
       for (const { millis, state } of seen)
         expect((yield* exportState(store, { at: { millis } })).state).toBe(state)
@@ -161,20 +187,26 @@ it.effect(
   120_000
 )
 
-it.effect("the database alone needs no code, but a machine is never left out unasked", () =>
-  Effect.gen(function* () {
-    const { seen, store } = yield* setUp
-    const backup = yield* addBackup(store, seen[3]!.millis)
-    const options = { at: { millis: seen[19]!.millis }, machines: [] }
-    expect(yield* Effect.flip(exportState(store, options))).toMatchObject({ reason: "MachineMissing" })
-    const { checkedIndex, omitted, state } = yield* exportState(store, { ...options, sqlOnly: true })
-    expect(JSON.parse(state)).toEqual((JSON.parse(seen[19]!.state) as Array<unknown>).slice(0, 1))
-    expect(omitted).toEqual(["Tally"])
-    expect(checkedIndex).toBeGreaterThan(backup.index)
-  })
+it.effect(
+  "without the code of an in-memory state machine, an export fails unless sqlOnly asks for the database alone",
+  () =>
+    Effect.gen(function* () {
+      const { seen, store } = yield* setUp
+      // This backup contains both state machines, so the export must skip one in it as well as in the log.
+      const backup = yield* addBackup(store, seen[3]!.millis)
+      const options = { at: { millis: seen[19]!.millis }, machines: [] }
+      expect(yield* Effect.flip(exportState(store, options))).toMatchObject({ reason: "MachineMissing" })
+
+      const { checkedIndex, omitted, state } = yield* exportState(store, { ...options, sqlOnly: true })
+      const [expectedNotes] = JSON.parse(seen[19]!.state) as Array<unknown>
+      expect(JSON.parse(state)).toEqual([expectedNotes])
+      expect(omitted).toEqual(["Tally"])
+      // The replay of the database is still compared with its digests.
+      expect(checkedIndex).toBeGreaterThan(backup.index)
+    })
 )
 
-it.effect("an edited handler fails at a digest", () =>
+it.effect("an export with an edited handler fails, because its state differs from the cluster's digest", () =>
   Effect.gen(function* () {
     const { store } = yield* setUp
     const { message } = yield* Effect.flip(exportState(store, { at: "latest", machines: [defineTally(2)] }))
@@ -182,52 +214,95 @@ it.effect("an edited handler fails at a digest", () =>
   })
 )
 
-it.effect("a time outside the archive, damage and a gap each name the nearest times, and those work", () =>
+/** The error of an export that is expected to fail. */
+const exportError = (store: ObjectStore.Service, at: Archive.ReadOptions["at"]) =>
+  Effect.map(Effect.flip(exportState(store, { at })), (error) => error as Archive.ArchiveError)
+
+/**
+ * Checks that the index and the time of each point that the error suggests can be exported. The time may
+ * select a later index, because several entries can share a millisecond.
+ */
+const expectNearestToWork = Effect.fnUntraced(function* (
+  store: ObjectStore.Service,
+  error: Archive.ArchiveError
+) {
+  for (const { index, millis } of error.nearest!) {
+    const byIndex = yield* exportState(store, { at: { index } })
+    expect(byIndex.header.snapshot.lastIndex).toBe(index)
+    const byTime = yield* exportState(store, { at: { millis } })
+    expect(Math.floor(byTime.header.snapshot.lastTimestampMillis)).toBe(millis)
+  }
+})
+
+it.effect("an export from after or before the archive fails, and suggests the nearest time that works", () =>
   Effect.gen(function* () {
-    const { damage, history, seen, store } = yield* setUp
-    const refuse = (at: Archive.ReadOptions["at"]) => Effect.flip(exportState(store, { at }))
-    const last = history.segments.at(-1)!
-    expect(yield* refuse({ millis: last.lastMillis + 1 })).toMatchObject({
-      reason: "OutsideArchive",
-      nearest: [{ index: last.lastIndex }]
-    })
-    expect(yield* refuse({ index: 0 })).toMatchObject({
+    const { history, store } = yield* setUp
+    const lastSegment = history.segments.at(-1)!
+    const tooLate = yield* exportError(store, { millis: lastSegment.lastMillis + 1 })
+    expect(tooLate).toMatchObject({ reason: "OutsideArchive", nearest: [{ index: lastSegment.lastIndex }] })
+    yield* expectNearestToWork(store, tooLate)
+
+    const tooEarly = yield* exportError(store, { index: 0 })
+    expect(tooEarly).toMatchObject({
       reason: "OutsideArchive",
       nearest: [{ index: history.backups[0]!.lastIndex }]
     })
-    const backup = yield* addBackup(store, seen[10]!.millis)
-    const lost = history.segments[2]!
-    const nearest = [{ index: lost.firstIndex - 1 }, { index: backup.index }]
-    yield* damage(lost.key)
-    expect(yield* refuse({ index: lost.lastIndex + 1 })).toMatchObject({ reason: "Damaged", nearest })
-    yield* store.delete(lost.key)
-    const gap = (yield* refuse({ millis: lost.lastMillis })) as Archive.ArchiveError
-    expect(gap).toMatchObject({ reason: "Gap", nearest })
-    for (const { index, millis } of gap.nearest!)
-      expect((yield* exportState(store, { at: { millis } })).header.snapshot.lastIndex).toBe(index)
-    yield* store.delete(backup.key)
-    expect(yield* refuse("latest")).toMatchObject({ reason: "Gap" })
+    yield* expectNearestToWork(store, tooEarly)
   })
+)
+
+it.effect(
+  "an export that needs a damaged or missing segment fails, and suggests the nearest times that work",
+  () =>
+    Effect.gen(function* () {
+      const { damage, history, seen, store } = yield* setUp
+      const lost = history.segments[2]!
+      const laterBackup = yield* addBackup(store, seen[10]!.millis)
+      // Nothing between these two indexes can be restored without that segment.
+      const nearest = [{ index: lost.firstIndex - 1 }, { index: laterBackup.index }]
+
+      yield* damage(lost.key)
+      expect(yield* exportError(store, { index: lost.lastIndex + 1 })).toMatchObject({
+        reason: "Damaged",
+        nearest
+      })
+
+      yield* store.delete(lost.key)
+      const gap = yield* exportError(store, { millis: lost.lastMillis })
+      expect(gap).toMatchObject({ reason: "Gap", nearest })
+      for (const { index, millis } of gap.nearest!)
+        expect((yield* exportState(store, { at: { millis } })).header.snapshot.lastIndex).toBe(index)
+
+      // Without a backup after the gap, "latest" fails too. It must not silently mean the state before the
+      // gap.
+      yield* store.delete(laterBackup.key)
+      expect(yield* exportError(store, "latest")).toMatchObject({ reason: "Gap" })
+    })
 )
 
 it.effect("an earlier backup and an overlapping segment make up for damaged objects", () =>
   Effect.gen(function* () {
     const { damage, history, read, seen, store } = yield* setUp
-    yield* damage((yield* addBackup(store, seen[10]!.millis)).key)
-    const parts = (yield* Effect.forEach(history.segments.slice(1, 3), ({ key }) => read(key))).map(
-      Segment.decode
-    )
+    // The backup from which the export would start is damaged, so it has to start from the first one.
+    const backup = yield* addBackup(store, seen[10]!.millis)
+    yield* damage(backup.key)
+
+    // Segment 2 is damaged too. But a further segment has the entries of both 1 and 2, as after a change of
+    // leader.
+    const encodedParts = yield* Effect.forEach(history.segments.slice(1, 3), ({ key }) => read(key))
+    const parts = encodedParts.map(Segment.decode)
     const joined = { ...parts[0]!, blocks: parts.flatMap(({ blocks }) => blocks) }
     yield* store.put(
       Keys.toSegmentKey(history.name, Segment.toName(joined)),
       Stream.make(Segment.encode(joined))
     )
     yield* damage(history.segments[2]!.key)
+
     expect((yield* exportState(store, { at: { millis: seen[12]!.millis } })).state).toBe(seen[12]!.state)
   })
 )
 
-it.effect("one of several histories must be named", () =>
+it.effect("an export from an archive with several histories fails unless it names one", () =>
   Effect.gen(function* () {
     const { history, store } = yield* setUp
     const [backup] = history.backups
@@ -239,14 +314,26 @@ it.effect("one of several histories must be named", () =>
   })
 )
 
-it.effect("the log names commands, callers, changed rows and migrations", () =>
+it.effect("Archive.log names commands, callers, changed rows and migrations", () =>
   Effect.gen(function* () {
     const { store } = yield* setUp
-    const lines = yield* Stream.runCollect(Archive.log(store, { ...code, at: "latest", within: "1 hour" }))
+    const lines = yield* Stream.runCollect(
+      Archive.log(store, { ...machineCode, at: "latest", within: "1 hour" })
+    )
     const removal = lines.find(({ command }) => command === "Remove")!
     expect(removal).toMatchObject({ machine: "Notes", caller: { kind: "timer" }, changedRows: 1 })
     expect(lines.map(({ command }) => command)).toEqual(expect.arrayContaining(["Count", "(migration 2)"]))
-    const near = Archive.log(store, { ...code, at: { index: removal.index }, within: 500 })
+  })
+)
+
+it.effect("Archive.log lists exactly the entries within the given time of an index", () =>
+  Effect.gen(function* () {
+    const { store } = yield* setUp
+    const lines = yield* Stream.runCollect(
+      Archive.log(store, { ...machineCode, at: "latest", within: "1 hour" })
+    )
+    const removal = lines.find(({ command }) => command === "Remove")!
+    const near = Archive.log(store, { ...machineCode, at: { index: removal.index }, within: 500 })
     expect(yield* Stream.runCollect(near)).toEqual(
       lines.filter(({ millis }) => Math.abs(millis - removal.millis) <= 500)
     )

@@ -1,8 +1,12 @@
 /**
  * Time spent in handlers makes a snapshot due (see `Snapshotter.ts` in the core). Snapshots compact the log,
- * which the archiver reads, so this test checks that the extra ones leave no gap in an archive.
+ * which the archiver reads, so these tests check that the extra ones leave no gap in an archive: no time that
+ * cannot be restored.
  *
  * In a SQL machine only the handlers' statements count, because a node that starts repeats only those.
+ *
+ * The node runs on virtual time, with an object store in memory. A handler is made slow by moving the node's
+ * clock ahead while its command is applied.
  */
 import { Backup } from "@effect-raft/core"
 import { makeReplicas } from "@effect-raft/core/unstable"
@@ -34,11 +38,15 @@ class Notes extends SqlMachine.Service<Notes>()("Notes", {
 /** One command a second for this long. Their log is far too short to make a snapshot due. */
 const seconds = 70
 
-/** Runs one node, on whose clock each command takes `commandMillis` to apply. */
+/**
+ * Runs one node, on whose clock each command takes `commandMillis` to apply. Returns its archive, the number
+ * of snapshots that those commands have caused, and a time after each command.
+ */
 const record = Effect.fnUntraced(function* (commandMillis: number) {
   const store = yield* ObjectStore.makeMemory
   const clock = new NodeClock(yield* Clock.Clock, 0)
-  let isAdding = false
+  /** True during the commands that are slowed down, and whose snapshots are counted. */
+  let isMeasuring = false
   let snapshots = 0
   const cluster = yield* TestCluster.make(Notes, {
     size: 1,
@@ -47,10 +55,10 @@ const record = Effect.fnUntraced(function* (commandMillis: number) {
     clockOf: () => clock,
     observe: () => ({
       onApplied: ({ kind }) => {
-        if (isAdding && kind === "Command") clock.runAhead(commandMillis)
+        if (isMeasuring && kind === "Command") clock.runAhead(commandMillis)
       },
       onEvent: ({ _tag }) => {
-        if (isAdding && _tag === "SnapshotTaken") snapshots += 1
+        if (isMeasuring && _tag === "SnapshotTaken") snapshots += 1
       }
     })
   })
@@ -58,22 +66,24 @@ const record = Effect.fnUntraced(function* (commandMillis: number) {
   yield* cluster.at("n1").Add({ id: 0 })
   yield* cluster.advance("5 seconds")
 
-  isAdding = true
-  /** At the time `timesMillis[i]`, the table had `i + 2` rows. */
-  const timesMillis: Array<number> = []
+  isMeasuring = true
+  /** How many rows the table had at each of these times. */
+  const samples: Array<{ readonly millis: number; readonly rows: number }> = []
   for (let id = 1; id <= seconds; id++) {
     yield* cluster.at("n1").Add({ id })
     yield* cluster.advance("900 millis")
-    timesMillis.push(clock.currentTimeMillisUnsafe())
+    // The ids begin at 0.
+    samples.push({ millis: clock.currentTimeMillisUnsafe(), rows: id + 1 })
     yield* cluster.advance("100 millis")
   }
-  isAdding = false
+  isMeasuring = false
   // The archive must reach beyond the last of those times.
   yield* cluster.at("n1").Add({ id: seconds + 1 })
   yield* cluster.advance("5 seconds")
-  return { snapshots, store, timesMillis }
+  return { snapshots, store, samples }
 })
 
+/** Exports the state at `millis`, loads it as a node does, and counts the rows. */
 const countRowsAt = Effect.fnUntraced(
   function* (store: ObjectStore.Service, millis: number) {
     const directory = yield* FileSystem.FileSystem.use((fs) => fs.makeTempDirectoryScoped())
@@ -94,6 +104,7 @@ const countRowsAt = Effect.fnUntraced(
 
 it.effect("fast commands with a short log cause no snapshot", () =>
   Effect.gen(function* () {
+    // `virtually` runs an effect on a virtual clock of its own. Its first argument is the seed.
     const { snapshots } = yield* virtually("fast", record(0))
     expect(snapshots).toBe(0)
   })
@@ -104,8 +115,8 @@ it.effect(
   () =>
     Effect.gen(function* () {
       // 70 commands of half a second take 35 seconds.
-      const { snapshots, store, timesMillis } = yield* virtually("slow", record(500))
+      const { snapshots, store, samples } = yield* virtually("slow", record(500))
       expect(snapshots).toBe(3)
-      for (const [at, millis] of timesMillis.entries()) expect(yield* countRowsAt(store, millis)).toBe(at + 2)
+      for (const { millis, rows } of samples) expect(yield* countRowsAt(store, millis)).toBe(rows)
     })
 )

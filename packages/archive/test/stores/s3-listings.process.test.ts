@@ -1,6 +1,9 @@
 /**
- * Answers that have status 200, but are not a complete listing. tests/interop has the tests with a real
- * server.
+ * Tests that the S3 object store refuses an answer that has status 200, but is not a complete listing. If it
+ * took one for an empty or a short listing, empty nodes could create a new cluster although the archive has
+ * their data.
+ *
+ * A local HTTP server gives scripted answers. `tests/interop` has the tests with a real S3 server.
  */
 import { once } from "node:events"
 import { createServer } from "node:http"
@@ -10,14 +13,16 @@ import * as Effect from "effect/Effect"
 import * as ObjectStore from "../../src/ObjectStore.ts"
 import { listAll } from "../support/Archiving.ts"
 
+// The parts of an answer to ListObjectsV2. The store under test has the bucket "b" and the prefix "shop".
 const page = (body: string) =>
   `<?xml version="1.0"?><ListBucketResult><Name>b</Name>${body}</ListBucketResult>`
 const object = (key: string) => `<Contents><Key>${key}</Key><Size>1</Size></Contents>`
 const complete = "<IsTruncated>false</IsTruncated>"
 const truncated = "<IsTruncated>true</IsTruncated>"
-const continued = page(`${truncated}<NextContinuationToken>t</NextContinuationToken>${object("shop/a")}`)
+/** A valid first page, with the token with which to ask for the next one. */
+const firstPage = page(`${truncated}<NextContinuationToken>t</NextContinuationToken>${object("shop/a")}`)
 
-/** The server gives these answers in order, and then repeats the last one. */
+/** Lists all objects on a server that gives these answers in order, and then repeats the last one. */
 const list = Effect.fnUntraced(function* (...answers: Array<string>) {
   vi.stubEnv("AWS_ACCESS_KEY_ID", "test")
   vi.stubEnv("AWS_SECRET_ACCESS_KEY", "test")
@@ -31,10 +36,15 @@ const list = Effect.fnUntraced(function* (...answers: Array<string>) {
   return yield* listAll(yield* ObjectStore.open(`s3://b/shop?endpoint=http://127.0.0.1:${port}`))
 })
 
-it.live("an empty listing and one with two pages are accepted", () =>
+it.live("an empty listing is accepted", () =>
   Effect.gen(function* () {
     expect(yield* list(page(complete))).toEqual([])
-    expect(yield* list(continued, page(complete + object("shop/b")))).toMatchObject([
+  })
+)
+
+it.live("a listing with two pages returns the objects of both", () =>
+  Effect.gen(function* () {
+    expect(yield* list(firstPage, page(complete + object("shop/b")))).toMatchObject([
       { key: "a" },
       { key: "b" }
     ])
@@ -50,9 +60,9 @@ it.live.each([
   ["an object without a key", [page(`${complete}<Contents><Size>1</Size></Contents>`)]],
   ["the objects of another prefix", [page(complete + object("other/a"))]],
   ["a truncated list without a token", [page(truncated + object("shop/a"))]],
-  ["pages that are not in order", [continued, page(complete + object("shop/0"))]],
-  ["the same token again", [continued]],
-  ["a proxy's page in place of the second page", [continued, "<html></html>"]]
+  ["pages that are not in order", [firstPage, page(complete + object("shop/0"))]],
+  ["the same token again", [firstPage]],
+  ["a proxy's page in place of the second page", [firstPage, "<html></html>"]]
 ] as const)("a listing that is answered with %s fails", ([, answers]) =>
   Effect.gen(function* () {
     expect(yield* Effect.flip(list(...answers))).toMatchObject({ reason: "Unavailable" })

@@ -1,3 +1,11 @@
+/**
+ * Tests the object stores in which an archive is kept. The in-memory store and the file store both run the
+ * cases of `StoreContract`. Most other tests are about the file store, whose directory is typically on a
+ * network _share_. It writes each object to a temporary file in the folder `.incomplete`, and then hard-links
+ * that file to its name.
+ *
+ * The tests use real temporary directories. Where they need a fault, they replace one of Node's functions.
+ */
 import { execFileSync } from "node:child_process"
 import * as Fs from "node:fs"
 import { syncBuiltinESMExports } from "node:module"
@@ -13,25 +21,50 @@ import * as ObjectStore from "../../src/ObjectStore.ts"
 import { listAll } from "../support/Archiving.ts"
 import * as StoreContract from "../support/StoreContract.ts"
 
+/** Opens a file store on a new temporary directory, which is removed after the test. */
 const openDirectory = Effect.gen(function* () {
   const directory = Fs.mkdtempSync(`${tmpdir()}/effect-raft-test-`)
   yield* Effect.addFinalizer(() => Effect.sync(() => Fs.rmSync(directory, { recursive: true })))
   return { directory, store: yield* ObjectStore.open(`file:${directory}`) }
 })
 
+/**
+ * Makes a spy on `Fs.promises` take effect for modules that import `node:fs/promises`, until the test ends.
+ */
+const activate = (spy: { mockRestore(): void }) => {
+  syncBuiltinESMExports()
+  onTestFinished(() => {
+    spy.mockRestore()
+    syncBuiltinESMExports()
+  })
+}
+
 for (const [title, check] of StoreContract.cases) {
   it.effect(`memory: ${title}`, () => Effect.flatMap(ObjectStore.makeMemory, check))
   it.effect(`file: ${title}`, () => Effect.flatMap(openDirectory, ({ store }) => check(store)))
 }
 
-it.live("files are private, and those of failed and crashed writers are removed", () =>
+it.effect.skipIf(process.platform === "win32")("only its owner may read or write the file of an object", () =>
   Effect.gen(function* () {
     const { directory, store } = yield* openDirectory
     yield* store.put("a", Stream.empty)
-    if (process.platform !== "win32") expect(Fs.statSync(`${directory}/a`).mode & 0o777).toBe(0o600)
-    const [crashed, running] = [crypto.randomUUID(), crypto.randomUUID()]
+    expect(Fs.statSync(`${directory}/a`).mode & 0o777).toBe(0o600)
+  })
+)
+
+// This runs in real time, because the store compares the ages of files with the clock.
+it.live("a failed put removes its own temporary file and those of crashed writers, but no other file", () =>
+  Effect.gen(function* () {
+    const { directory, store } = yield* openDirectory
+    // The first put creates `.incomplete`.
+    yield* store.put("a", Stream.empty)
+    // Temporary files have UUIDs as names, so "notes" is somebody else's. It is as old as the crashed
+    // writer's.
+    const crashed = crypto.randomUUID()
+    const running = crypto.randomUUID()
     for (const name of [crashed, running, "notes"]) Fs.writeFileSync(`${directory}/.incomplete/${name}`, "")
     for (const name of [crashed, "notes"]) Fs.utimesSync(`${directory}/.incomplete/${name}`, 0, 0)
+
     yield* Effect.flip(store.put("b", Stream.fail("broken")))
     expect(Fs.readdirSync(`${directory}/.incomplete`).sort()).toEqual([running, "notes"])
   })
@@ -42,23 +75,36 @@ it.effect(
   () =>
     Effect.gen(function* () {
       const { directory } = yield* openDirectory
-      // As left by a writer that crashed before its fsync.
+      // The store's directory exists but is not durable, as if its creator had crashed before the fsync.
       Fs.mkdirSync(`${directory}/archive`)
+      // `Fsyncs` records, before each fsync, what a power failure could undo.
       const disk = yield* Fsyncs.watch(directory)
       const store = yield* ObjectStore.open(`file:${directory}/archive`)
       yield* store.put("a/b/c", Stream.make(new Uint8Array(10)))
-      expect(disk.takeHistory().flatMap(({ written }) => written)).not.toContain("archive/a/b/c")
+      const everUnsyncedFiles = disk.takeHistory().flatMap(({ written }) => written)
+      expect(everUnsyncedFiles).not.toContain("archive/a/b/c")
       expect(disk.unsynced()).toEqual(Fsyncs.nothing)
-      for (const kind of ["File", "Directory"] as const) {
-        disk.failNext(kind)
-        expect(yield* Effect.flip(store.put(kind, Stream.empty))).toMatchObject({ reason: "Unavailable" })
-      }
     })
+)
+
+it.effect("a put fails if the fsync of its file or of a directory fails", () =>
+  Effect.gen(function* () {
+    const { directory } = yield* openDirectory
+    const disk = yield* Fsyncs.watch(directory)
+    const store = yield* ObjectStore.open(`file:${directory}/archive`)
+    // The first put creates the store's directories, so the failing fsyncs are those that publish an object.
+    yield* store.put("a", Stream.empty)
+    for (const kind of ["File", "Directory"] as const) {
+      disk.failNext(kind)
+      expect(yield* Effect.flip(store.put(kind, Stream.empty))).toMatchObject({ reason: "Unavailable" })
+    }
+  })
 )
 
 it.effect("a file is stored although the process may not read the archive's parent", () =>
   Effect.gen(function* () {
     const { directory, store } = yield* openDirectory
+    // The store opens the parent of its directory to fsync it. Here that parent is `tmpdir()`.
     const { open } = Fs.promises
     const denied = Object.assign(new Error("permission denied"), { code: "EACCES" })
     const spy = vi
@@ -66,33 +112,35 @@ it.effect("a file is stored although the process may not read the archive's pare
       .mockImplementation((path, ...rest) =>
         path === tmpdir() ? Promise.reject(denied) : open(path, ...rest)
       )
-    syncBuiltinESMExports()
-    onTestFinished(() => {
-      spy.mockRestore()
-      syncBuiltinESMExports()
-    })
+    activate(spy)
     yield* store.put("a", Stream.empty)
     expect(Fs.readdirSync(directory)).toContain("a")
   })
 )
 
-it.effect("a file that would take the disk's reserve is removed, and is stored once there is space", () =>
+it.effect(
+  "a put that would use up the disk reserve fails and leaves no file, and succeeds once there is space",
+  () =>
+    Effect.gen(function* () {
+      const { directory, store } = yield* openDirectory
+      // The reserve is the space that stays free for a node's log. The 10 bytes need one more than there is.
+      const stats = Object.assign(Fs.statfsSync(directory), { bavail: diskReserveBytes + 9, bsize: 1 })
+      const statfs = vi.spyOn(Fs.promises, "statfs").mockResolvedValue(stats)
+      activate(statfs)
+      const put = store.put("a", Stream.make(new Uint8Array(10)))
+      expect((yield* Effect.flip(put)).message).toContain("its disk is too full")
+      expect(Fs.readdirSync(`${directory}/.incomplete`)).toEqual([])
+
+      stats.bavail += 1
+      yield* put
+    })
+)
+
+it.effect("a put succeeds on a share that reports neither a size nor free space", () =>
   Effect.gen(function* () {
     const { directory, store } = yield* openDirectory
-    const stats = Object.assign(Fs.statfsSync(directory), { bavail: diskReserveBytes + 9, bsize: 1 })
-    const statfs = vi.spyOn(Fs.promises, "statfs").mockResolvedValue(stats)
-    syncBuiltinESMExports()
-    onTestFinished(() => {
-      statfs.mockRestore()
-      syncBuiltinESMExports()
-    })
-    const put = store.put("a", Stream.make(new Uint8Array(10)))
-    expect((yield* Effect.flip(put)).message).toContain("its disk is too full")
-    expect(Fs.readdirSync(`${directory}/.incomplete`)).toEqual([])
-    stats.bavail += 1
-    yield* put
-    // A network share that reports no size is not taken for full.
-    stats.bavail = stats.blocks = 0
+    const stats = Object.assign(Fs.statfsSync(directory), { bavail: 0, blocks: 0, bsize: 1 })
+    activate(vi.spyOn(Fs.promises, "statfs").mockResolvedValue(stats))
     yield* store.put("b", Stream.make(new Uint8Array(10)))
   })
 )
@@ -107,17 +155,20 @@ it.effect("a directory is removed with its last object", () =>
 )
 
 it.effect.each([
+  // Each case has the store's directory, and what is left at the mount point "share".
   ["share/archive", "nothing"],
   ["share/archive", "an empty directory"],
   ["share", "an empty directory"]
-])("all calls to %s fail while %s is in the place of the share", ([path, left]) =>
+])("all calls to a store in %s fail while the share is unmounted and has left %s", ([path, leftBehind]) =>
   Effect.gen(function* () {
     const { directory } = yield* openDirectory
     Fs.mkdirSync(`${directory}/share`)
     const store = yield* ObjectStore.open(`file:${directory}/${path}`)
     yield* store.put("a", Stream.empty)
+
+    // Unmount the share.
     Fs.renameSync(`${directory}/share`, `${directory}/unmounted`)
-    if (left !== "nothing") Fs.mkdirSync(`${directory}/share`)
+    if (leftBehind !== "nothing") Fs.mkdirSync(`${directory}/share`)
     const calls = [
       listAll(store),
       store.put("b", Stream.empty),
@@ -125,13 +176,15 @@ it.effect.each([
       Stream.runDrain(store.get("a"))
     ]
     for (const call of calls) expect(yield* Effect.flip(call)).toMatchObject({ reason: "Unavailable" })
-    if (left !== "nothing") Fs.rmdirSync(`${directory}/share`)
+
+    // Mount it again.
+    if (leftBehind !== "nothing") Fs.rmdirSync(`${directory}/share`)
     Fs.renameSync(`${directory}/unmounted`, `${directory}/share`)
     expect(yield* listAll(store)).toHaveLength(1)
   })
 )
 
-it.effect("a store without its parent directory or a valid region opens, but is not read as empty", () =>
+it.effect("a store without its parent directory or a valid region can be opened, but listing it fails", () =>
   Effect.gen(function* () {
     const { directory } = yield* openDirectory
     for (const url of [`file:${directory}/share/archive`, "s3://bucket?region=no region"]) {
@@ -149,6 +202,7 @@ it.effect.skipIf(process.platform === "win32")(
       const { directory, store } = yield* openDirectory
       // Opening a named pipe blocks until it has a writer.
       execFileSync("mkfifo", [`${directory}/pipe`])
+      // Node has four I/O threads. If each of these calls blocked one, the `stat` would soon hang.
       for (let call = 0; call < 8; call++) {
         const fiber = yield* Effect.forkChild(Effect.flip(Stream.runDrain(store.get("pipe"))), {
           startImmediately: true
@@ -157,6 +211,8 @@ it.effect.skipIf(process.platform === "win32")(
         yield* TestClock.adjust("1 minute")
         expect((yield* Fiber.join(fiber)).message).toContain("did not answer")
       }
+
+      // A writer releases the blocked call, and the store works again.
       const writer = Fs.openSync(`${directory}/pipe`, "r+")
       expect(yield* listAll(store)).toHaveLength(1)
       Fs.closeSync(writer)
@@ -172,25 +228,22 @@ it.effect.each([
   "s3://bucket/../secret",
   "s3://bucket?endpoint=secret",
   "s3://bucket?endpoint=http://id:secret@host"
-])("the URL %s is refused, and not quoted", (url) =>
+])("the URL %s is refused with a message that reveals no secret from it", (url) =>
   Effect.map(Effect.flip(ObjectStore.open(url)), ({ message }) => {
     expect(message).toContain("Expected file:DIRECTORY")
     expect(message).not.toContain("secret")
   })
 )
 
-it.effect("a directory on a file system without hard links is refused with that reason", () =>
+it.effect("a put on a file system without hard links fails with that reason", () =>
   Effect.gen(function* () {
     const { store } = yield* openDirectory
     const link = vi
       .spyOn(Fs.promises, "link")
       .mockRejectedValue(Object.assign(new Error("link"), { code: "EPERM" }))
-    syncBuiltinESMExports()
-    onTestFinished(() => {
-      link.mockRestore()
-      syncBuiltinESMExports()
-    })
+    activate(link)
     const { message, reason } = yield* Effect.flip(store.put("a", Stream.make(new Uint8Array(10))))
-    expect([reason, message]).toEqual(["Misconfigured", expect.stringContaining("has no hard links")])
+    expect(reason).toBe("Misconfigured")
+    expect(message).toContain("has no hard links")
   })
 )
