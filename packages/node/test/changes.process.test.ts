@@ -1,4 +1,9 @@
-/** Live queries at a remote client of three nodes over TCP, through kills of the node that serves it. */
+/**
+ * Tests that the live queries of a remote client survive a restart of the node that serves them. A _live
+ * query_ (`changes()`) is a Stream that emits the answer to a query, and then a new answer when it changes.
+ *
+ * Three nodes and two clients run in this process, with real files and TCP.
+ */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { assert, it } from "@effect/vitest"
@@ -14,6 +19,9 @@ import { join } from "node:path"
 import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
 
+/**
+ * A list of numbers. The answer to `All` changes with every command, but `Hundreds` only with every 100th.
+ */
 class Numbers extends StateMachine.Service<Numbers>()("test/Numbers", {
   state: Schema.Array(Schema.Int),
   initial: [],
@@ -24,61 +32,70 @@ class Numbers extends StateMachine.Service<Numbers>()("test/Numbers", {
   }
 }) {}
 
+/** How many numbers the writer adds, from 0 upwards. */
 const total = 200
 
-it.live("shows the answers to live queries once and in order, while each node is restarted", () =>
+/** With this pause after each command, the writing takes at least a second, and so overlaps the restarts. */
+const writePauseMillis = 5
+const restartPauseMillis = 300
+
+it.live("live queries emit no answer twice or out of order while the nodes restart one by one", () =>
   Effect.gen(function* () {
     const directory = yield* temporaryDirectory
     const members = yield* addresses
     const clients = yield* addresses
     const ids = ["n1", "n2", "n3"] as const
+    /** Starts a node, and returns its Scope. Closing that Scope stops the node. */
     const start = Effect.fnUntraced(function* (nodeId: (typeof ids)[number]) {
       const scope = yield* Scope.fork(yield* Effect.scope)
       const options = { nodeId, members, directory: join(directory, nodeId), clients: clients[nodeId] }
       yield* Layer.buildWithScope(NodeRaft.layer(Numbers, { ...options, config: LongTimeouts.config }), scope)
       return scope
     })
-    const running = new Map(
-      yield* Effect.forEach(ids, (id) => Effect.map(start(id), (scope) => [id, scope] as const))
-    )
+    const scopes = new Map<string, Scope.Closeable>()
+    for (const id of ids) scopes.set(id, yield* start(id))
 
     const endpoints = Object.values(clients)
-    const [writer, reader] = yield* Effect.all([
-      Layer.build(NodeRaft.layerClient(Numbers, { ...LongTimeouts.client, endpoints })),
-      Layer.build(NodeRaft.layerClient(Numbers, { ...LongTimeouts.client, endpoints }))
-    ])
-    yield* Context.get(writer, Numbers).Add({ next: 0 })
-    const following = yield* Context.get(reader, Numbers)
-      .All.changes()
-      .pipe(
-        Stream.takeUntil((all) => all.length === total),
-        Stream.runCollect,
-        Effect.forkChild
+    const connect = () =>
+      Effect.map(
+        Layer.build(NodeRaft.layerClient(Numbers, { ...LongTimeouts.client, endpoints })),
+        Context.get(Numbers)
       )
-    const followingAnswers = yield* Context.get(reader, Numbers)
-      .Hundreds.changes()
-      .pipe(
-        Stream.takeUntil((hundreds) => hundreds === total / 100),
-        Stream.runCollect,
-        Effect.forkChild
-      )
-    const writing = yield* Effect.forEach(
-      Array.from({ length: total - 1 }, (_, i) => i + 1),
-      (next) => Effect.andThen(Context.get(writer, Numbers).Add({ next }), Effect.sleep(5))
+    const writer = yield* connect()
+    const reader = yield* connect()
+    // The first command also waits until the cluster has a leader.
+    yield* writer.Add({ next: 0 })
+
+    // The reader collects the answers to both queries, until they show the last number.
+    const followingAll = yield* reader.All.changes().pipe(
+      Stream.takeUntil((all) => all.length === total),
+      Stream.runCollect,
+      Effect.forkChild
+    )
+    const followingHundreds = yield* reader.Hundreds.changes().pipe(
+      Stream.takeUntil((hundreds) => hundreds === total / 100),
+      Stream.runCollect,
+      Effect.forkChild
+    )
+
+    // While the writer adds the other numbers, restart every node. One of them is serving the reader.
+    const numbers = Array.from({ length: total }, (_, index) => index)
+    const writing = yield* Effect.forEach(numbers.slice(1), (next) =>
+      Effect.andThen(writer.Add({ next }), Effect.sleep(writePauseMillis))
     ).pipe(Effect.forkChild)
     for (const id of ids) {
-      yield* Effect.sleep(300)
-      yield* Scope.close(running.get(id)!, Exit.void)
-      running.set(id, yield* start(id))
+      yield* Effect.sleep(restartPauseMillis)
+      yield* Scope.close(scopes.get(id)!, Exit.void)
+      scopes.set(id, yield* start(id))
     }
     yield* Fiber.join(writing)
 
-    assert.deepStrictEqual(yield* Fiber.join(followingAnswers), [0, 1, 2])
-    const answers = yield* Fiber.join(following)
-    for (let at = 1; at < answers.length; at++) assert.isAbove(answers[at]!.length, answers[at - 1]!.length)
-    assert.deepStrictEqual(
-      answers.at(-1),
-      Array.from({ length: total }, (_, i) => i)
-    )
+    // An answer that is the same after a reconnection is not emitted again.
+    assert.deepStrictEqual(yield* Fiber.join(followingHundreds), [0, 1, 2])
+    // A live query may skip answers, but each list must be longer than the one before it.
+    const lists = yield* Fiber.join(followingAll)
+    for (let index = 1; index < lists.length; index++)
+      assert.isAbove(lists[index]!.length, lists[index - 1]!.length)
+    assert.deepStrictEqual(lists.at(-1), numbers)
   }).pipe(Effect.scoped)
 )

@@ -1,7 +1,10 @@
 /**
- * Ten thousand interrupted calls on three nodes and a remote client with real sockets, and on a node whose
- * peers never start, where each call that waits for a leader has a timer: afterwards this process has no more
- * sockets and timers than before, and every slot is free.
+ * Tests that interrupted calls leak nothing. After ten thousand of them, this process must have no more
+ * sockets and timers than before, and no node may still hold a waiting call.
+ *
+ * The calls go to a cluster of three nodes, both directly and through a remote client. They also go to a
+ * fourth, _leaderless_ node, whose peers never start, because calls that wait for a leader need timers.
+ * Everything runs in this process, with real sockets and storage in memory.
  */
 import * as LocalNode from "@effect-raft/core/internal/service/layers/LocalNode"
 import type * as RaftOptions from "@effect-raft/core/internal/service/layers/RaftOptions"
@@ -25,34 +28,43 @@ const config = {
   electionTimeoutMillis: LongTimeouts.config.electionTimeout,
   requestTimeoutMillis: LongTimeouts.config.requestTimeout
 }
-const start = (options: RaftOptions.Options) => LocalNode.start([machine], options)
-const Raw = Context.Service<Effect.Success<ReturnType<typeof start>>>("test/Raw")
+const startNode = (options: RaftOptions.Options) => LocalNode.start([machine], options)
+
+/**
+ * The test builds its nodes from the internal `LocalNode`, which can count the calls that are waiting on it.
+ * This key only serves to get that object out of a node's layer.
+ */
+const NodeService = Context.Service<Effect.Success<ReturnType<typeof startNode>>>("test/NodeService")
+
 const ids = ["n1", "n2", "n3"] as const
 const rounds = 100
-const callsOfRound = 100
+const callsPerRound = 100
 
-/** How many sockets and timers keep this process alive. */
-const held = () => {
+/** Counts the sockets and timers that keep this process alive. */
+const countResources = () => {
   const kinds = process.getActiveResourcesInfo()
   const count = (kind: string) => kinds.filter((other) => other === kind).length
   return { sockets: count("TCPSocketWrap"), timers: count("Timeout") }
 }
 
-/** Three nodes, their client, and a node whose peers never start. */
+/** Starts the cluster, its remote client (`kv`), and the leaderless node. */
 const startAll = Effect.gen(function* () {
   const base = yield* Ports.reserve((first) => Array.from({ length: 9 }, (_, i) => first + i))
   const addresses = Array.from({ length: 9 }, (_, i) => `127.0.0.1:${base + i}`)
-  const clients = addresses.slice(3, 6)
-  const membersAt = (first: number) => Object.fromEntries(ids.map((id, i) => [id, addresses[first + i]!]))
-  const members = membersAt(0)
+  const peerAddresses = addresses.slice(0, 3)
+  const clientAddresses = addresses.slice(3, 6)
+  const leaderlessAddresses = addresses.slice(6, 9)
+  const membersAt = (three: ReadonlyArray<string>) => Object.fromEntries(ids.map((id, i) => [id, three[i]!]))
+
+  const members = membersAt(peerAddresses)
   const nodes = yield* Effect.forEach(
     ids,
     (nodeId, i) =>
       Layer.build(
-        Layer.effect(Raw, start({ nodeId, members, config })).pipe(
-          Layer.provide(TcpClientServer.layer({ listen: clients[i]! })),
+        Layer.effect(NodeService, startNode({ nodeId, members, config })).pipe(
+          Layer.provide(TcpClientServer.layer({ listen: clientAddresses[i]! })),
           Layer.provide(MemoryStorage.layer),
-          Layer.provide(TcpTransport.layer({ listen: addresses[i]! }))
+          Layer.provide(TcpTransport.layer({ listen: peerAddresses[i]! }))
         )
       ),
     { concurrency: "unbounded" }
@@ -60,76 +72,95 @@ const startAll = Effect.gen(function* () {
   const client = yield* Layer.build(
     Layer.provide(
       Kv.layer,
-      KvMachine.layerClient({ ...LongTimeouts.client, endpoints: clients, exactlyOnce: false })
+      KvMachine.layerClient({ ...LongTimeouts.client, endpoints: clientAddresses, exactlyOnce: false })
     ).pipe(Layer.provide(TcpClientTransport.layer()))
   )
-  // Its timers are shared by all calls with the same deadline, and end with the request timeout, so it keeps
-  // the short default.
-  const lonely = yield* Layer.build(
-    Layer.effect(Raw, start({ nodeId: ids[0], members: membersAt(6) })).pipe(
+  // Waiting calls with the same deadline share a timer, which ends only with the request timeout. So this
+  // node keeps the short default timeout; otherwise its timers would outlast the test.
+  const leaderless = yield* Layer.build(
+    Layer.effect(NodeService, startNode({ nodeId: ids[0], members: membersAt(leaderlessAddresses) })).pipe(
       Layer.provide(MemoryStorage.layer),
-      Layer.provide(TcpTransport.layer({ listen: addresses[6]! }))
+      Layer.provide(TcpTransport.layer({ listen: leaderlessAddresses[0]! }))
     )
   )
   return {
-    rafts: nodes.map((node) => Context.get(node, Raw)),
+    nodes: nodes.map((node) => Context.get(node, NodeService)),
     kv: Context.get(client, Kv),
-    lonely: Context.get(lonely, Raw)
+    leaderless: Context.get(leaderless, NodeService)
   }
 })
 
-it.live("ten thousand interrupted calls leave no socket and no timer", () =>
+const value = Uint8Array.of(1)
+
+/** A command and a read that go directly to this node. */
+const directCallsOf = ({ channels }: LocalNode.LocalNode) => {
+  const channel = channels.get(machine.name)!
+  const put = { _tag: "Put", key: "k", value }
+  return [channel.sendCommand(machine.command.encode(put)), channel.local().read(() => undefined)]
+}
+
+const countWaitingCalls = (nodes: ReadonlyArray<LocalNode.LocalNode>) => {
+  let count = 0
+  for (const node of nodes) {
+    const { forwarded, proposals, reads } = node.running.waiting()
+    count += proposals + reads + forwarded
+  }
+  return count
+}
+
+it.live("ten thousand interrupted calls leave no socket, no timer and no waiting call behind", () =>
   Effect.gen(function* () {
-    const { kv, lonely, rafts } = yield* startAll
-    const value = Uint8Array.of(1)
+    const { kv, leaderless, nodes } = yield* startAll
     yield* kv.put("first", value)
-    const put = { _tag: "Put", key: "k", value }
-    const callsOf = ({ channels }: LocalNode.LocalNode) => {
-      const channel = channels.get(machine.name)!
-      return [channel.sendCommand(machine.command.encode(put)), channel.local().read(() => undefined)]
-    }
-    const served: ReadonlyArray<Effect.Effect<unknown, unknown>> = [
+    const clusterCalls: ReadonlyArray<Effect.Effect<unknown, unknown>> = [
       kv.put("k", value),
       kv.get("k"),
-      ...rafts.flatMap(callsOf)
+      ...nodes.flatMap(directCallsOf)
     ]
-    const calls = [...served, ...callsOf(lonely)]
-    // One call each, so that every permanent connection exists before the count.
-    for (const call of served) yield* call
-    const before = held()
+    const calls = [...clusterCalls, ...directCallsOf(leaderless)]
+
+    // Complete each call to the cluster once, so that every permanent connection exists before the count.
+    for (const call of clusterCalls) yield* call
+    const before = countResources()
     expect(before.sockets).toBeGreaterThan(0)
-    let most = before.timers
-    // The client may be about to close its connection to the node that it asked first.
-    let fewest = before.sockets
+
+    let mostTimers = before.timers
+    // `before.sockets` may be too high, because the client may be about to close its connection to the node
+    // that it asked first. That could hide a leak, so the baseline for sockets is the lowest count that we
+    // see.
+    let fewestSockets = before.sockets
     for (let round = 0; round < rounds; round++) {
       const fibers: Array<Fiber.Fiber<unknown, unknown>> = []
-      for (let at = 0; at < callsOfRound; at++) {
-        fibers.push(
-          yield* Effect.forkChild(Effect.exit(calls[at % calls.length]!), { startImmediately: true })
-        )
+      for (let index = 0; index < callsPerRound; index++) {
+        const call = calls[index % calls.length]!
+        fibers.push(yield* Effect.forkChild(Effect.exit(call), { startImmediately: true }))
       }
-      const { sockets, timers } = held()
-      most = Math.max(most, timers)
-      fewest = Math.min(fewest, sockets)
-      for (let tick = round % 9; tick > 0; tick--) yield* Effect.yieldNow
+      const { sockets, timers } = countResources()
+      mostTimers = Math.max(mostTimers, timers)
+      fewestSockets = Math.min(fewestSockets, sockets)
+      // Yield between 0 and 8 times, so that the interruption hits the calls at different stages.
+      for (let yields = round % 9; yields > 0; yields--) yield* Effect.yieldNow
       yield* Fiber.interruptAll(fibers)
     }
-    expect(most).toBeGreaterThan(before.timers)
-    const left = Effect.sync(() => {
-      const waiting = [...rafts, lonely].map(({ running }) => running.waiting())
-      const { sockets, timers } = held()
-      const slots = waiting.reduce(
-        (sum, { proposals, reads, forwarded }) => sum + proposals + reads + forwarded,
-        0
-      )
-      return { slots, sockets: Math.max(0, sockets - fewest), timers: Math.max(0, timers - before.timers) }
+    // The calls have started timers, and the count has seen them. So it would also see one that leaks.
+    expect(mostTimers).toBeGreaterThan(before.timers)
+
+    const leftOver = Effect.sync(() => {
+      const waitingCalls = countWaitingCalls([...nodes, leaderless])
+      const { sockets, timers } = countResources()
+      return {
+        waitingCalls,
+        sockets: Math.max(0, sockets - fewestSockets),
+        timers: Math.max(0, timers - before.timers)
+      }
     })
-    // Commands of interrupted callers are still applied, and a periodic timer may be between two ticks.
-    yield* Effect.repeat(left, {
-      until: ({ slots, sockets, timers }) => slots === 0 && sockets === 0 && timers === 0,
+    // Commands of interrupted callers are still applied, and a periodic timer may be between two ticks. So
+    // give the counts 30 seconds to settle.
+    yield* Effect.repeat(leftOver, {
+      until: ({ sockets, timers, waitingCalls }) => waitingCalls === 0 && sockets === 0 && timers === 0,
       schedule: Schedule.spaced(20),
       times: 1_500
     })
-    expect(yield* left).toEqual({ slots: 0, sockets: 0, timers: 0 })
+    expect(yield* leftOver).toEqual({ waitingCalls: 0, sockets: 0, timers: 0 })
   }).pipe(Effect.scoped)
 )

@@ -1,4 +1,8 @@
-/** Answers to a remote client that are larger than the node may send. */
+/**
+ * Tests the option `clients.maxAnswerBytes`, which limits the size of one answer to a remote client.
+ *
+ * One node and its client run in this process, with real files and TCP.
+ */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { assert, it } from "@effect/vitest"
@@ -11,6 +15,10 @@ import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts
 
 const maxAnswerBytes = 100_000
 
+/**
+ * Holds a text of twice the limit, and counts the commands that have been applied. `Count` has a small
+ * answer, `CountAndGet` answers with the whole text, and `Part` with as much of it as the caller asks for.
+ */
 class Texts extends StateMachine.Service<Texts>()("test/Texts", {
   state: Schema.Struct({ text: Schema.String, count: Schema.Int }),
   initial: { text: "x".repeat(2 * maxAnswerBytes), count: 0 },
@@ -33,7 +41,7 @@ class Texts extends StateMachine.Service<Texts>()("test/Texts", {
   }
 }) {}
 
-/** A client of a cluster of one node. */
+/** Starts a cluster of one node, and returns a remote client of it. */
 const start = Effect.gen(function* () {
   const directory = yield* temporaryDirectory
   const { n1, n2: clients } = yield* addresses
@@ -54,33 +62,36 @@ it.live("an answer above the limit fails, and other calls on the connection succ
   Effect.gen(function* () {
     const texts = yield* start
     assert.strictEqual(yield* texts.Count(), 1)
-    const [{ outcome, reason }, count] = yield* Effect.all(
-      [Effect.flip(texts.CountAndGet()), texts.Count()],
-      {
-        concurrency: "unbounded"
-      }
-    )
+
+    const [error, count] = yield* Effect.all([Effect.flip(texts.CountAndGet()), texts.Count()], {
+      concurrency: "unbounded"
+    })
+    const { outcome, reason } = error
     assert.strictEqual(reason._tag, "AnswerTooLarge")
     if (reason._tag === "AnswerTooLarge") assert.isAbove(reason.bytes, 2 * maxAnswerBytes)
+    // The outcome must not be "none", which would invite the caller to send the command again.
     assert.strictEqual(outcome, "unknown")
     assert.strictEqual(count, 3, "the command with the large reply was applied")
   }).pipe(Effect.scoped)
 )
 
-it.live("a state above the limit arrives in chunks", () =>
+it.live("a client can read a whole state that is above the limit", () =>
   Effect.gen(function* () {
     const texts = yield* start
     yield* texts.Count()
+    // Unlike the answer to a command or query, the state is sent in chunks.
     const { count, text } = yield* texts.state()
     assert.deepStrictEqual([count, text.length], [1, 2 * maxAnswerBytes])
   }).pipe(Effect.scoped)
 )
 
-it.live("an answer just below the limit arrives, also together with others", () =>
+it.live("answers just below the limit arrive, even if many are requested at once", () =>
   Effect.gen(function* () {
     const texts = yield* start
-    const lengths = Array.from({ length: 100 }, (_, at) => maxAnswerBytes - at)
-    const answers = yield* Effect.forEach(
+    // The limit applies to the encoded answer, which is a little longer than its text. So ask for 100 texts,
+    // from the limit downwards: the first few are too large, and all the others must arrive.
+    const lengths = Array.from({ length: 100 }, (_, index) => maxAnswerBytes - index)
+    const hasArrived = yield* Effect.forEach(
       lengths,
       (length) =>
         texts.Part({ length }).pipe(
@@ -89,8 +100,9 @@ it.live("an answer just below the limit arrives, also together with others", () 
         ),
       { concurrency: "unbounded" }
     )
-    const refused = answers.indexOf(true)
-    assert.isTrue(refused > 0 && refused < 50, `${refused} answers were refused`)
-    assert.notInclude(answers.slice(refused), false)
+    // The number of refused answers equals the bytes that the encoding adds. 50 is a generous bound for them.
+    const refusedCount = hasArrived.indexOf(true)
+    assert.isTrue(refusedCount > 0 && refusedCount < 50, `${refusedCount} answers were refused`)
+    assert.notInclude(hasArrived.slice(refusedCount), false)
   }).pipe(Effect.scoped)
 )
