@@ -1,4 +1,12 @@
-/** The server-sent events that a page gets. */
+/**
+ * Tests the stream of server-sent events that keeps an open dashboard page up to date (`Events.ts`). There is
+ * no HTTP and no cluster: the tests supply the _picture_ of the cluster that the stream polls, and read its
+ * text under the `TestClock`. The stream has three kinds of events:
+ *
+ * - A _hello_ describes the cluster and its members.
+ * - A _frame_ is the state of the nodes at one moment.
+ * - A _note_ records something that has happened, such as an election. Its time is also its event id.
+ */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -12,130 +20,179 @@ import * as Notes from "../src/internal/Notes.ts"
 import type { Picture } from "../src/internal/Picture.ts"
 import * as moments from "./support/moments.ts"
 
+/** The hello of a sample cluster with five members. */
 const { hello } = moments
 
-const frame = (keys: number): Picture["frame"] => ({ nodes: [], keys, writes: [], links: [], cut: [] })
-
-/** The events in a text, as far as the tests look at them. */
-const eventsIn = (texts: ReadonlyArray<string>): ReadonlyArray<string> =>
-  texts
-    .join("")
-    .split("\n\n")
-    .flatMap((event) => {
-      const [, name, , id, data = ""] = /^event: (\w+)\n(id: (\d+)\n)?data: (.*)$/.exec(event) ?? []
-      switch (name) {
-        case "hello":
-          decodeHello(data)
-          return [name]
-        case "frame": {
-          const { atMillis, keys } = decodeFrame(data)
-          return [`frame ${keys} at ${atMillis}`]
-        }
-        case "note":
-          return [`note ${decodeNote(data)._tag} ${id}`]
-        default:
-          return []
-      }
-    })
+/** An empty frame. The tests tell frames apart by their number of keys. */
+const frameWithKeys = (keys: number): Picture["frame"] => ({
+  nodes: [],
+  keys,
+  writes: [],
+  links: [],
+  cut: []
+})
 
 const decodeHello = Schema.decodeSync(Schema.fromJsonString(Contract.Hello))
 const decodeFrame = Schema.decodeSync(Schema.fromJsonString(Contract.Frame))
 const decodeNote = Schema.decodeSync(Schema.fromJsonString(Contract.Note))
 
-const watch = Effect.fnUntraced(function* (afterMillis: number = 0) {
-  const state = { picture: { hello, frame: frame(0) } }
+/** One server-sent event: its name, an optional id, and its data. */
+const eventPattern = /^event: (?<name>\w+)\n(?:id: (?<id>\d+)\n)?data: (?<data>.*)$/
+
+/**
+ * Describes each event in the stream's texts by one short line, and ignores the `retry` field. Throws if an
+ * event's data does not match its Schema.
+ */
+const describeEvents = (texts: ReadonlyArray<string>): ReadonlyArray<string> =>
+  texts
+    .join("")
+    .split("\n\n")
+    .flatMap((event) => {
+      const { data = "", id, name } = eventPattern.exec(event)?.groups ?? {}
+      switch (name) {
+        case "hello":
+          return [`hello with ${decodeHello(data).members.length} members`]
+        case "frame": {
+          const { atMillis, keys } = decodeFrame(data)
+          return [`frame with keys=${keys} at ${atMillis}`]
+        }
+        case "note":
+          return [`note ${decodeNote(data)._tag} at ${id}`]
+        default:
+          return []
+      }
+    })
+
+/**
+ * Connects a page at 10 ms, to a server that has two notes: `Up` at 10 ms, and `Down` at 11 ms, because no
+ * two notes have the same time. `lastEventId` is the time of the last note that the page already has.
+ *
+ * A test changes the cluster through `server.picture` and `notes`. `takeEvents` returns the events that have
+ * arrived since its last call.
+ */
+const connectPage = Effect.fnUntraced(function* (lastEventId: number = 0) {
+  const server = { picture: { hello, frame: frameWithKeys(0) } }
   const notes = yield* Notes.make
   yield* TestClock.adjust(10)
   notes.add({ _tag: "Up", node: "n1" })
   notes.add({ _tag: "Down", node: "n1" })
   const received: Array<string> = []
-  const page = Events.textsFor({ notes, picture: () => state.picture }, afterMillis, null)
-  yield* Effect.forkScoped(Stream.runForEach(page, (text) => Effect.sync(() => received.push(text))))
+  const texts = Events.textsFor({ notes, picture: () => server.picture }, lastEventId, null)
+  yield* Effect.forkScoped(Stream.runForEach(texts, (text) => Effect.sync(() => received.push(text))))
   yield* TestClock.adjust(0)
-  return { state, notes, next: () => eventsIn(received.splice(0)) }
+  return { server, notes, takeEvents: () => describeEvents(received.splice(0)) }
 })
 
 describe("a page", () => {
-  it.effect("gets the members, the notes so far and a frame at once", () =>
+  it.effect("gets the members, the notes so far and a frame as soon as it connects", () =>
     Effect.gen(function* () {
-      const { next } = yield* watch()
-      assert.deepStrictEqual(next(), ["hello", "note Up 10", "note Down 11", "frame 0 at 10"])
+      const { takeEvents } = yield* connectPage()
+      assert.deepStrictEqual(takeEvents(), [
+        "hello with 5 members",
+        "note Up at 10",
+        "note Down at 11",
+        "frame with keys=0 at 10"
+      ])
     })
   )
 
-  it.effect("that connects again gets only the notes that it has missed", () =>
+  it.effect("that reconnects gets only the notes that it has missed", () =>
     Effect.gen(function* () {
-      const { next } = yield* watch(10)
-      assert.deepStrictEqual(next(), ["hello", "note Down 11", "frame 0 at 10"])
+      const idOfUpNote = 10
+      const { takeEvents } = yield* connectPage(idOfUpNote)
+      assert.deepStrictEqual(takeEvents(), [
+        "hello with 5 members",
+        "note Down at 11",
+        "frame with keys=0 at 10"
+      ])
     })
   )
 
-  it.effect("gets a note that the leader tells after others that happened later", () =>
+  it.effect("gets a late note from the leader, although it already has notes with later times", () =>
     Effect.gen(function* () {
-      const { next, notes } = yield* watch()
-      next()
+      const { notes, takeEvents } = yield* connectPage()
+      takeEvents()
       notes.merge([{ _tag: "Elected", node: "n1", term: 1, withoutLeaderMillis: 0, atMillis: 5 }])
       yield* TestClock.adjust(1_000)
-      assert.deepStrictEqual(next(), ["note Elected 5", "frame 0 at 1010"])
+      assert.deepStrictEqual(takeEvents(), ["note Elected at 5", "frame with keys=0 at 1010"])
     })
   )
 
-  it.effect("gets the role of its certificate", () =>
+  it.effect("is told the role of its client's certificate", () =>
     Effect.gen(function* () {
       const notes = yield* Notes.make
-      const texts = Events.textsFor({ notes, picture: () => ({ hello, frame: frame(0) }) }, 0, "reader")
-      const [, first = ""] = yield* Stream.runCollect(Stream.take(texts, 2))
-      assert.include(first, '"role":"reader"')
+      const texts = Events.textsFor(
+        { notes, picture: () => ({ hello, frame: frameWithKeys(0) }) },
+        0,
+        "reader"
+      )
+      // The stream's first text is only the `retry` field.
+      const [, firstEvents = ""] = yield* Stream.runCollect(Stream.take(texts, 2))
+      assert.include(firstEvents, '"role":"reader"')
     })
   )
 
-  it.effect("is refused when too many are open", () =>
+  it.effect("is refused with the status 503 while the maximum number of pages is open", () =>
     Effect.gen(function* () {
-      const ask = Events.limited(Effect.succeed(HttpServerResponse.empty()))
-      for (let at = 0; at < Events.maxPages; at++) assert.strictEqual((yield* ask).status, 204)
-      assert.strictEqual((yield* ask).status, 503)
+      // Each request counts as an open page until the test's Scope closes.
+      const openPage = Events.limited(Effect.succeed(HttpServerResponse.empty()))
+      for (let opened = 0; opened < Events.maxPages; opened++)
+        assert.strictEqual((yield* openPage).status, 204)
+      assert.strictEqual((yield* openPage).status, 503)
     })
   )
 
-  it.effect("gets a frame within 200 ms of a change, and otherwise one in a second", () =>
+  it.effect("gets a frame within 200 ms of a change, and otherwise one per second", () =>
     Effect.gen(function* () {
-      const { next, notes, state } = yield* watch()
-      next()
+      const { notes, server, takeEvents } = yield* connectPage()
+      takeEvents()
+
+      // While nothing changes, the next frame comes a second after the first.
       yield* TestClock.adjust(800)
-      assert.deepStrictEqual(next(), [])
+      assert.deepStrictEqual(takeEvents(), [])
       yield* TestClock.adjust(200)
-      assert.deepStrictEqual(next(), ["frame 0 at 1010"])
-      state.picture = { hello, frame: frame(1) }
+      assert.deepStrictEqual(takeEvents(), ["frame with keys=0 at 1010"])
+
+      // A changed frame and a new note are sent at the next poll.
+      server.picture = { hello, frame: frameWithKeys(1) }
       notes.add({ _tag: "Up", node: "n2" })
       yield* TestClock.adjust(200)
-      assert.deepStrictEqual(next(), ["note Up 1010", "frame 1 at 1210"])
-      const beat = { link: ["n1", "n2"] as const, passed: { AppendEntries: 1 } }
-      state.picture = { hello, frame: { ...frame(1), links: [beat] } }
+      assert.deepStrictEqual(takeEvents(), ["note Up at 1010", "frame with keys=1 at 1210"])
+
+      // The message counts grow even in an idle cluster, so they do not count as a change.
+      const heartbeat = { link: ["n1", "n2"] as const, passed: { AppendEntries: 1 } }
+      server.picture = { hello, frame: { ...frameWithKeys(1), links: [heartbeat] } }
       yield* TestClock.adjust(200)
-      assert.deepStrictEqual(next(), [], "heartbeats alone are no news")
-      state.picture = { hello: { ...hello, members: [] }, frame: frame(1) }
+      assert.deepStrictEqual(takeEvents(), [], "heartbeats alone are no news")
+
+      // A change of the members sends a new hello.
+      server.picture = { hello: { ...hello, members: [] }, frame: frameWithKeys(1) }
       yield* TestClock.adjust(200)
-      assert.deepStrictEqual(next(), ["hello", "frame 1 at 1610"])
+      assert.deepStrictEqual(takeEvents(), ["hello with 0 members", "frame with keys=1 at 1610"])
     })
   )
 
-  it.effect("of five nodes under load gets less than 20 kB in a second", () =>
+  it.effect("that shows five nodes under load gets less than 20 kB per second", () =>
     Effect.gen(function* () {
       const { frames } = moments
       const notes = yield* Notes.make
+      // The frames are largest once every node has been the leader, because every link then has all these
+      // counts.
       const passed = {
         AppendEntries: 1_234_567,
         AppendEntriesAccepted: 1_234_567,
         PreVote: 12,
         RequestVote: 12
       }
-      let at = 0
+      // Each poll finds the next frame of the sample cluster, so the stream sends as often as it can.
+      let polls = 0
       const picture = () => {
-        const { atMillis: _, ...frame } = frames[at++ % frames.length]!
-        // Each node has led once.
+        const { atMillis: _, ...frame } = frames[polls % frames.length]!
+        polls += 1
         const links = frame.links.map(({ link }) => ({ link, passed }))
         return { hello, frame: { ...frame, links } }
       }
+
       let bytes = 0
       yield* Events.textsFor({ notes, picture }, 0, null).pipe(
         Stream.runForEach((text) =>
@@ -145,27 +202,44 @@ describe("a page", () => {
         ),
         Effect.forkScoped
       )
-      yield* TestClock.adjust(3_000)
-      assert.isBelow(bytes, 60_000)
+      const seconds = 3
+      yield* TestClock.adjust(seconds * 1_000)
+      assert.isBelow(bytes, seconds * 20_000)
     })
   )
 
   it.effect("that reads slowly gets the newest frame, not those that it has missed", () =>
     Effect.gen(function* () {
-      let keys = 0
+      // Each poll finds a changed frame.
+      let polls = 0
+      const picture = () => {
+        const frame = frameWithKeys(polls)
+        polls += 1
+        return { hello, frame }
+      }
       const notes = yield* Notes.make
-      const texts = Events.textsFor({ notes, picture: () => ({ hello, frame: frame(keys++) }) }, 0, null)
+
+      // The page takes ten seconds for each text. It reads four: the `retry` field, and three updates.
       const reading = yield* Effect.forkScoped(
-        texts.pipe(
+        Events.textsFor({ notes, picture }, 0, null).pipe(
           Stream.mapEffect((text) => Effect.delay(Effect.succeed(text), 10_000)),
           Stream.take(4),
           Stream.runCollect
         )
       )
       yield* TestClock.adjust(60_000)
-      const frames = eventsIn(yield* Fiber.join(reading)).filter((event) => event.startsWith("frame"))
+
+      const frames = describeEvents(yield* Fiber.join(reading)).filter((event) => event.startsWith("frame"))
       assert.lengthOf(frames, 3)
-      assert.isBelow(keys, 10, "nothing was made for a page that does not read")
+      // Each frame was made only when the page was ready for it. From the second on, the stream first waits
+      // for its poll interval of 200 ms.
+      assert.deepStrictEqual(frames, [
+        "frame with keys=0 at 10000",
+        "frame with keys=1 at 20200",
+        "frame with keys=2 at 30400"
+      ])
+      // A stream that kept polling five times per second, and queued the frames, would have made about 200.
+      assert.isBelow(polls, 10, "nothing was made for a page that does not read")
     })
   )
 })

@@ -1,4 +1,10 @@
-/** The picture that a hub makes of the reports of several nodes. */
+/**
+ * Tests the _hub_, which combines the _reports_ that nodes send about themselves into the _picture_ that a
+ * dashboard page shows. A picture consists of a `hello` (the cluster and its members) and a `frame` (the
+ * state of each node). The hub also records _notes_: events such as an election or a node going down.
+ *
+ * There are no real nodes. The tests write the reports by hand, and run under the `TestClock`.
+ */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -11,7 +17,11 @@ import type { Report } from "../src/internal/Report.ts"
 
 const members = ["n1", "n2", "n3"].map((id) => ({ id, url: `http://${id}`, membership: "voter" as const }))
 
-const shop = (failingJobs: number): Report["machines"][number] => ({
+/** What the hub's server says about itself. The hub copies it into `hello`. */
+const about = { servedBy: "n1", hasFaults: false, group: null, hasWorkflows: false, isReadOnly: false }
+
+/** The status of a state machine. The tests tell two of them apart by `failingJobs`. */
+const shopStatus = (failingJobs: number): Report["machines"][number] => ({
   name: "test/Shop",
   state: "Active",
   oldestVersion: 0,
@@ -27,9 +37,20 @@ const shop = (failingJobs: number): Report["machines"][number] => ({
   }
 })
 
-const report = (id: string, changes: Partial<Report["node"]> = {}, others: Partial<Report> = {}): Report => ({
+/**
+ * A node's report. By default, n2 leads in term 3, and the node has committed all 10 entries of its log.
+ * `nodeChanges` overrides fields of the node's own state, and `reportChanges` the other fields.
+ *
+ * `terms` lists the terms in the log, as pairs of a term and the index of its first entry. `base` is the
+ * index up to which the log has been replaced by a snapshot.
+ */
+const report = (
+  id: string,
+  nodeChanges: Partial<Report["node"]> = {},
+  reportChanges: Partial<Report> = {}
+): Report => ({
   clusterName: "shop",
-  machines: [shop(0)],
+  machines: [shopStatus(0)],
   node: {
     id,
     state: "up",
@@ -42,19 +63,25 @@ const report = (id: string, changes: Partial<Report["node"]> = {}, others: Parti
     last: 10,
     base: 0,
     terms: [[3, 1]],
-    ...changes
+    ...nodeChanges
   },
   members,
   keys: 4,
   writes: [0, 0],
   sent: {},
   notes: [],
-  ...others
+  ...reportChanges
 })
 
-/** A hub of three nodes that report what the test sends, first these reports. */
-const start = Effect.fnUntraced(function* (
-  first: ReadonlyArray<Report>,
+const reportsOfAll = members.map(({ id }) => report(id))
+
+/**
+ * Starts a hub for the three members, and gives it `firstReports`. After that, a node reports only what the
+ * test passes to `send`. With `processes`, the hub is that of a _gateway_: a server that has started the
+ * nodes, as `effect-raft up` does, and so knows the state of their processes.
+ */
+const startHub = Effect.fnUntraced(function* (
+  firstReports: ReadonlyArray<Report>,
   processes?: Hub.Options["processes"]
 ) {
   const queues = new Map<string, Queue.Queue<Report>>()
@@ -66,31 +93,29 @@ const start = Effect.fnUntraced(function* (
     )
   const notes = yield* Notes.make
   const starting = yield* Hub.make({
-    about: { servedBy: "n1", hasFaults: false, group: null, hasWorkflows: false, isReadOnly: false },
+    about,
     notes,
     ...(processes === undefined ? {} : { processes }),
     sources: Effect.sync(() =>
       Array.from(queues, ([id, queue]) => ({ id, url: null, reports: Stream.fromQueue(queue) }))
     )
   }).pipe(Effect.forkScoped)
-  yield* send(first)
-  if (first.length < members.length) yield* TestClock.adjust(1_000)
+  yield* send(firstReports)
+  // A new hub waits up to a second for the nodes that have not reported.
+  if (firstReports.length < members.length) yield* TestClock.adjust(1_000)
   return { hub: yield* Fiber.join(starting), notes, send }
 })
 
+/** The state in which each node is shown, such as "n1 up". */
 const statesOf = ({ picture }: Hub.Hub) => picture().frame.nodes.map(({ id, state }) => `${id} ${state}`)
 
 describe("a hub", () => {
-  it.effect("shows all members after a second, also one of which it knows nothing", () =>
+  it.effect("has a complete picture after a second, in which a member that has not reported is unknown", () =>
     Effect.gen(function* () {
-      const { hub, notes } = yield* start([report("n2"), report("n1", { commit: 9 })])
+      const { hub, notes } = yield* startHub([report("n2"), report("n1", { commit: 9 })])
       const { frame, hello } = hub.picture()
       assert.deepStrictEqual(hello, {
-        servedBy: "n1",
-        hasFaults: false,
-        group: null,
-        hasWorkflows: false,
-        isReadOnly: false,
+        ...about,
         clusterName: "shop",
         machine: "test/Shop",
         clusterId: null,
@@ -105,14 +130,15 @@ describe("a hub", () => {
     })
   )
 
-  it.effect("waits for the other nodes before its first picture, also if one node reports at once", () =>
+  it.effect("waits for the other nodes before its first picture, even if one node reports at once", () =>
     Effect.gen(function* () {
+      // n1 reports at once, and the others after 100 ms.
       const sources = members.map(({ id }) => {
         const first = id === "n1" ? Effect.succeed(report(id)) : Effect.delay(Effect.succeed(report(id)), 100)
         return { id, url: null, reports: Stream.concat(Stream.fromEffect(first), Stream.never) }
       })
       const starting = yield* Hub.make({
-        about: { servedBy: "n1", hasFaults: false, group: null, hasWorkflows: false, isReadOnly: false },
+        about,
         notes: yield* Notes.make,
         sources: Effect.succeed(sources)
       }).pipe(Effect.map(statesOf), Effect.forkScoped)
@@ -121,18 +147,24 @@ describe("a hub", () => {
     })
   )
 
-  it.effect("shows the machines as the leader has them, also if a follower has reported later", () =>
+  it.effect("shows the leader's status of the state machines, even if the followers' reports are newer", () =>
     Effect.gen(function* () {
-      const machines = [shop(1)]
+      // Only the leader knows which jobs are failing.
+      const machines = [shopStatus(1)]
       const later = { commit: 14, applied: 14, last: 14 }
-      const { hub } = yield* start([report("n2", {}, { machines }), report("n1", later), report("n3", later)])
+      const { hub } = yield* startHub([
+        report("n2", {}, { machines }),
+        report("n1", later),
+        report("n3", later)
+      ])
       assert.deepStrictEqual(hub.picture().frame.machines, machines)
     })
   )
 
-  it.effect("shows the leader at least as far as later reports of its followers prove", () =>
+  it.effect("raises the leader's indexes to those in newer reports of its followers", () =>
     Effect.gen(function* () {
-      const { hub } = yield* start([
+      // The leader, n2, has reported 10 for both. The followers can have got more only from n2.
+      const { hub } = yield* startHub([
         report("n2"),
         report("n1", { commit: 14, last: 15 }),
         report("n3", { commit: 12, last: 17 })
@@ -156,23 +188,27 @@ describe("a hub", () => {
         ]
       }
     ]
-  ])("does not credit a leader with entries or commits of %s", ([, follower]) =>
+  ])("does not raise the leader's indexes to those of a follower whose log ends in %s", ([, follower]) =>
     Effect.gen(function* () {
-      const { hub } = yield* start([report("n2", { commit: 8 }), report("n1", follower)])
-      assert.deepInclude(hub.picture().frame.nodes[1], { commit: 8, last: 10 })
+      const { hub } = yield* startHub([report("n2", { commit: 8 }), report("n1", follower)])
+      const [, leader] = hub.picture().frame.nodes
+      assert.deepInclude(leader, { commit: 8, last: 10 })
     })
   )
 
-  it.effect("shows a silent node as it was seen last, and notes that it is down and up again", () =>
+  it.effect("shows a silent node as down with its old indexes, and notes its return with a snapshot", () =>
     Effect.gen(function* () {
-      const all = members.map(({ id }) => report(id))
-      const { hub, notes, send } = yield* start(all)
+      const { hub, notes, send } = yield* startHub(reportsOfAll)
+
+      // n3 is silent for longer than the 2.5 seconds that the hub allows.
       for (let seconds = 0; seconds < 4; seconds++) {
         yield* send([report("n1"), report("n2", { commit: 20 })])
         yield* TestClock.adjust(1_000)
       }
       assert.deepStrictEqual(statesOf(hub), ["n1 up", "n2 up", "n3 down"])
       assert.strictEqual(hub.picture().frame.nodes[2]?.commit, 10)
+
+      // n3 returns. Its log now begins after its old end, so it must have installed a snapshot.
       yield* send([report("n3", { base: 15, commit: 20, last: 20 })])
       yield* TestClock.adjust(1_000)
       assert.deepStrictEqual(statesOf(hub), ["n1 up", "n2 up", "n3 up"])
@@ -185,74 +221,91 @@ describe("a hub", () => {
     })
   )
 
-  it.effect("counts writes and messages from its start, and continues when a node starts again", () =>
+  it.effect("counts writes and messages from its own start, and keeps the totals when a node restarts", () =>
     Effect.gen(function* () {
-      const counted = (id: string, fast: number, slow: number, beats: number) =>
-        report(id, {}, { writes: [fast, slow], sent: { n3: { AppendEntries: beats } } })
-      const { hub, send } = yield* start([counted("n1", 100, 10, 7), counted("n2", 0, 0, 0), report("n3")])
-      assert.deepStrictEqual(hub.picture().frame.writes.slice(0, 3), [0, 0, 0])
-      yield* send([counted("n1", 103, 11, 9), counted("n2", 1, 0, 0)])
-      assert.deepStrictEqual(hub.picture().frame.writes.slice(0, 3), [4, 1, 0])
-      yield* send([counted("n1", 2, 0, 1)])
-      const { links, writes } = hub.picture().frame
-      assert.deepStrictEqual(writes.slice(0, 3), [6, 1, 0])
-      assert.deepStrictEqual(links[0], { link: ["n1", "n3"], passed: { AppendEntries: 3 } })
+      // A node reports totals since it started. `writes` is a histogram by latency, of which this test uses
+      // the first two buckets.
+      const withCounts = (id: string, writes: ReadonlyArray<number>, messagesToN3: number) =>
+        report(id, {}, { writes, sent: { n3: { AppendEntries: messagesToN3 } } })
+
+      // What the nodes have counted before their first reports is left out.
+      const { hub, send } = yield* startHub([
+        withCounts("n1", [100, 10], 7),
+        withCounts("n2", [0, 0], 0),
+        report("n3")
+      ])
+      const firstThreeBuckets = () => hub.picture().frame.writes.slice(0, 3)
+      assert.deepStrictEqual(firstThreeBuckets(), [0, 0, 0])
+
+      // The writes grow by [3, 1] at n1, and by [1, 0] at n2. n1 sends two more messages.
+      yield* send([withCounts("n1", [103, 11], 9), withCounts("n2", [1, 0], 0)])
+      assert.deepStrictEqual(firstThreeBuckets(), [4, 1, 0])
+
+      // n1 has restarted and counts from zero, so all of its new counts are added.
+      yield* send([withCounts("n1", [2, 0], 1)])
+      assert.deepStrictEqual(firstThreeBuckets(), [6, 1, 0])
+      assert.deepStrictEqual(hub.picture().frame.links[0], {
+        link: ["n1", "n3"],
+        passed: { AppendEntries: 3 }
+      })
     })
   )
 
-  it.effect("shows the members as the node with the newest state knows them", () =>
+  it.effect("takes the members from the node with the highest term, and then the highest commit index", () =>
     Effect.gen(function* () {
-      const old = members.map((member) => ({ ...member, membership: "learner" as const }))
-      const two = members.slice(0, 2)
-      const { hub } = yield* start([
-        report("n1", { term: 2, commit: 99 }, { members: old }),
-        report("n2", {}, { members: two }),
-        report("n3", { commit: 9 }, { members: old })
+      // n2 is in term 3 and has committed 10 entries. It alone knows that n3 has been removed.
+      const outdated = members.map((member) => ({ ...member, membership: "learner" as const }))
+      const withoutN3 = members.slice(0, 2)
+      const { hub } = yield* startHub([
+        report("n1", { term: 2, commit: 99 }, { members: outdated }),
+        report("n2", {}, { members: withoutN3 }),
+        report("n3", { commit: 9 }, { members: outdated })
       ])
       assert.deepStrictEqual(hub.picture().hello.members, [
-        ...two,
+        ...withoutN3,
         { id: "n3", url: null, membership: "none" }
       ])
     })
   )
 
-  it.effect(
-    "tells by its own clock when the leader was elected, also if that of the leader is an hour ahead",
-    () =>
-      Effect.gen(function* () {
-        const hour = 3_600_000
-        const { notes, send } = yield* start(members.map(({ id }) => report(id)))
-        yield* TestClock.adjust(60_000)
-        const elected = { _tag: "Elected", node: "n2", term: 3, withoutLeaderMillis: 41 } as const
-        const atMillis = notes.nowMillis() + hour
-        yield* send([report("n2", {}, { atMillis, notes: [{ ...elected, atMillis: atMillis - 5_000 }] })])
-        assert.deepStrictEqual(
-          notes.after(0).filter(({ _tag }) => _tag === "Elected"),
-          [{ ...elected, atMillis: atMillis - hour - 5_000 }]
-        )
-      })
-  )
-
-  it.effect("of `up` shows paused and ended processes, and cut links", () =>
+  it.effect("converts the time of an election to its own clock if the leader's clock is an hour ahead", () =>
     Effect.gen(function* () {
-      const states = new Map([["n1", "paused"] as const, ["n3", "down"] as const])
-      const processes = {
-        stateOf: (id: string) => states.get(id as "n1"),
-        cut: () => [["n1", "n2"] as const]
-      }
-      const { hub } = yield* start(
-        members.map(({ id }) => report(id)),
-        processes
+      const { notes, send } = yield* startHub(reportsOfAll)
+      yield* TestClock.adjust(60_000)
+      const hubNowMillis = notes.nowMillis()
+      const leaderNowMillis = hubNowMillis + 3_600_000
+
+      // The leader reports that it was elected five seconds ago.
+      const elected = { _tag: "Elected", node: "n2", term: 3, withoutLeaderMillis: 41 } as const
+      const leaderNotes = [{ ...elected, atMillis: leaderNowMillis - 5_000 }]
+      yield* send([report("n2", {}, { atMillis: leaderNowMillis, notes: leaderNotes })])
+      assert.deepStrictEqual(
+        notes.after(0).filter(({ _tag }) => _tag === "Elected"),
+        [{ ...elected, atMillis: hubNowMillis - 5_000 }]
       )
+    })
+  )
+})
+
+describe("the hub of a gateway", () => {
+  it.effect("shows paused and ended processes whatever the nodes have reported, and shows cut links", () =>
+    Effect.gen(function* () {
+      const states: Record<string, "paused" | "down"> = { n1: "paused", n3: "down" }
+      const { hub } = yield* startHub(reportsOfAll, {
+        stateOf: (id) => states[id],
+        cut: () => [["n1", "n2"]]
+      })
       assert.deepStrictEqual(statesOf(hub), ["n1 paused", "n2 up", "n3 down"])
       assert.deepStrictEqual(hub.picture().frame.cut, [["n1", "n2"]])
     })
   )
 
-  it.effect("of `up` does not call a silent node down while its process runs, so that it can be killed", () =>
+  it.effect("shows a silent node as unknown, not as down, while its process runs", () =>
     Effect.gen(function* () {
-      const all = members.map(({ id }) => report(id))
-      const { hub, send } = yield* start(all, { stateOf: () => undefined, cut: () => [] })
+      // For a node that is down, the page would offer to start it, and the user could not kill it.
+      const allRunning = { stateOf: () => undefined, cut: () => [] }
+      const { hub, send } = yield* startHub(reportsOfAll, allRunning)
+      // n3 is silent for longer than the 2.5 seconds that the hub allows.
       for (let seconds = 0; seconds < 4; seconds++) {
         yield* send([report("n1"), report("n2")])
         yield* TestClock.adjust(1_000)

@@ -1,4 +1,10 @@
-/** What a node notes while no page is open, and what is left of it later. */
+/**
+ * Tests the _notes_ of a dashboard: the recent events in the cluster, such as elections, which a node keeps
+ * so that a page that is opened later can show them. A note's time is also its id, so it must be unique.
+ *
+ * `add` records a note of this node, and `merge` takes over those that the leader reports. `after(0)` returns
+ * all notes. The last test uses a simulated cluster, and the others only the `TestClock`.
+ */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import { assert, describe, it } from "@effect/vitest"
@@ -10,7 +16,7 @@ import * as Notes from "../src/internal/Notes.ts"
 const timesOf = (notes: ReadonlyArray<Note>) => notes.map(({ atMillis }) => atMillis)
 
 describe("notes", () => {
-  it.effect("of the same millisecond have different times, and a page gets those that it does not have", () =>
+  it.effect("of the same millisecond get consecutive times, so that `after` can tell them apart", () =>
     Effect.gen(function* () {
       const notes = yield* Notes.make
       yield* TestClock.adjust(1_000)
@@ -20,10 +26,11 @@ describe("notes", () => {
     })
   )
 
-  it.effect("of something that took long stand where it began", () =>
+  it.effect("that are added with an earlier time are listed before the later ones", () =>
     Effect.gen(function* () {
       const notes = yield* Notes.make
       yield* TestClock.adjust(1_000)
+      // Adding a node takes four seconds, and is noted only afterwards, with the time at which it began.
       const beganMillis = notes.nowMillis()
       yield* TestClock.adjust(4_000)
       notes.add({ _tag: "Up", node: "n6" })
@@ -32,7 +39,7 @@ describe("notes", () => {
     })
   )
 
-  it.effect("have the right distance from each other after the clock was set back", () =>
+  it.effect("keep their true distance in time when the wall clock is set back", () =>
     Effect.gen(function* () {
       const notes = yield* Notes.make
       yield* TestClock.adjust(60_000)
@@ -48,13 +55,14 @@ describe("notes", () => {
     Effect.gen(function* () {
       const notes = yield* Notes.make
       yield* TestClock.adjust(1_000)
-      for (let at = 0; at < 205; at++) notes.add({ _tag: "Up", node: `n${at}` })
+      // These 205 notes get the times from 1,000 to 1,204 ms.
+      for (let index = 0; index < 205; index++) notes.add({ _tag: "Up", node: `n${index}` })
       assert.lengthOf(notes.after(0), Notes.maxNotes)
       assert.strictEqual(notes.after(0)[0]?.atMillis, 1_005)
     })
   )
 
-  it.effect("of the leader are added once, at the time when it happened", () =>
+  it.effect("that the leader reports repeatedly are added once, at the times of their events", () =>
     Effect.gen(function* () {
       const notes = yield* Notes.make
       yield* TestClock.adjust(1_000)
@@ -68,21 +76,25 @@ describe("notes", () => {
       } as const
       const members = { _tag: "Members", voters: ["n1", "n2"], learners: [], atMillis: 500 } as const
       notes.merge([elected, members])
+      // The time of a repeated note varies a little, because it is converted from the leader's clock each
+      // time.
       notes.merge([{ ...elected, atMillis: 704 }, members])
       assert.deepStrictEqual(notes.after(0), [
         members,
         elected,
         { _tag: "Down", node: "n1", atMillis: 1_000 }
       ])
+      // `newest` returns the last election and the last change of the members.
       assert.deepStrictEqual(notes.newest(), [elected, members])
     })
   )
 
-  it.effect("of the leader replace that of a node that was cut off during the election", () =>
+  it.effect("from the leader replace a node's own note of the same election", () =>
     Effect.gen(function* () {
       const notes = yield* Notes.make
       yield* TestClock.adjust(60_000)
       const election = { _tag: "Elected", node: "n2", term: 3 } as const
+      // This node was cut off for 50 seconds, and believes that there was no leader for all that time.
       notes.add({ ...election, withoutLeaderMillis: 50_000 })
       const elected = { ...election, withoutLeaderMillis: 41, atMillis: 10_041 }
       notes.merge([elected])
@@ -91,29 +103,34 @@ describe("notes", () => {
   )
 })
 
-describe("a node without a page", () => {
-  it.effect("notes the next leader after its leader has died, how long there was none, and new members", () =>
+describe("a node on which no page is open", () => {
+  it.effect("notes an election with the time without a leader, and a change of the members", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(KvMachine, { size: 3, seed: "1", network: { replyDelay: [5, 5] } })
-      const first = yield* cluster.awaitLeader()
+      const oldLeader = yield* cluster.awaitLeader()
+
+      // A follower begins to take notes.
       const notes = yield* Notes.make
-      const [watcher] = cluster.nodeIds.filter((id) => id !== first)
+      const [watcher] = cluster.nodeIds.filter((id) => id !== oldLeader)
       yield* Effect.forkScoped(Notes.follow(cluster.node(watcher!), notes))
       yield* TestClock.adjust(1_000)
       assert.deepStrictEqual(notes.after(0), [], "the current leader was elected before")
 
-      yield* cluster.kill(first)
-      const next = yield* cluster.awaitLeader()
-      const { term } = yield* cluster.node(next).status
+      // The leader dies, and another one is elected.
+      yield* cluster.kill(oldLeader)
+      const newLeader = yield* cluster.awaitLeader()
+      const { term } = yield* cluster.node(newLeader).status
       const [elected] = notes.newest()
-      assert.deepInclude(elected, { _tag: "Elected", node: next, term })
+      assert.deepInclude(elected, { _tag: "Elected", node: newLeader, term })
       assert.isAbove(elected?._tag === "Elected" ? elected.withoutLeaderMillis : 0, 0)
 
+      // The new leader removes the dead node.
       yield* cluster.advance(100)
-      yield* cluster.drive(cluster.node(next).changeMembership({ _tag: "Remove", nodeId: first }))
+      yield* cluster.drive(cluster.node(newLeader).changeMembership({ _tag: "Remove", nodeId: oldLeader }))
       yield* TestClock.adjust(1_000)
-      const voters = cluster.nodeIds.filter((id) => id !== first)
-      assert.deepInclude(notes.newest()[1], { _tag: "Members", voters, learners: [] })
+      const voters = cluster.nodeIds.filter((id) => id !== oldLeader)
+      const [, membersNote] = notes.newest()
+      assert.deepInclude(membersNote, { _tag: "Members", voters, learners: [] })
     })
   )
 })

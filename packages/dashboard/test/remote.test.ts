@@ -1,6 +1,9 @@
 /**
- * Requests to other nodes: their URLs, and answers that are passed on when the other node is silent in the
- * middle of one.
+ * Tests the requests that a dashboard's server sends to nodes (`Remote.ts`). A fake `HttpClient` plays the
+ * node.
+ *
+ * `Remote.passOn` forwards a request of the page. Its last argument is an effect that completes when the
+ * server gives up waiting for the node. `Remote.reports` streams what a node reports about its own state.
  */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -16,59 +19,65 @@ import * as TestClock from "effect/testing/TestClock"
 import * as Remote from "../src/internal/Remote.ts"
 
 /** A node that sends the beginning of an answer, and nothing after it. */
-const silent = (contentType: string) =>
-  HttpClient.make((request) => {
-    const body = new ReadableStream({ start: (queue) => queue.enqueue(new TextEncoder().encode("{")) })
-    const headers = { "content-type": contentType }
-    return Effect.succeed(HttpClientResponse.fromWeb(request, new Response(body, { headers })))
-  })
+const stallingNode = HttpClient.make((request) => {
+  const body = new ReadableStream({ start: (queue) => queue.enqueue(new TextEncoder().encode("{")) })
+  const headers = { "content-type": "application/json" }
+  return Effect.succeed(HttpClientResponse.fromWeb(request, new Response(body, { headers })))
+})
 
-it.effect("an answer that its node has not finished ends with a failure", () =>
-  Effect.gen(function* () {
-    const isSilent = Latch.makeUnsafe()
-    const request = HttpServerRequest.fromWeb(new Request("http://127.0.0.1/kv"))
-    const { body } = yield* Remote.passOn(request, "http://n1", "/kv", HttpBody.empty, isSilent.await).pipe(
-      Effect.provideService(HttpClient.HttpClient, silent("application/json"))
-    )
-    yield* isSilent.open
-    const exit = body._tag === "Stream" ? yield* Effect.exit(Stream.runDrain(body.stream)) : undefined
-    assert.strictEqual(exit?._tag, "Failure")
-  })
+it.effect(
+  "if the server gives up in the middle of a forwarded answer, its body fails instead of just ending",
+  () =>
+    Effect.gen(function* () {
+      const giveUp = Latch.makeUnsafe()
+      const request = HttpServerRequest.fromWeb(new Request("http://127.0.0.1/kv"))
+      const { body } = yield* Remote.passOn(request, "http://n1", "/kv", HttpBody.empty, giveUp.await).pipe(
+        Effect.provideService(HttpClient.HttpClient, stallingNode)
+      )
+      yield* giveUp.open
+      const exit = body._tag === "Stream" ? yield* Effect.exit(Stream.runDrain(body.stream)) : undefined
+      assert.strictEqual(exit?._tag, "Failure")
+    })
 )
 
-it.effect("a change is not sent to a machine that is off, and fails with outcome none", () =>
+it.effect("a write is not forwarded to a host that is off, and its error says that it had no effect", () =>
   Effect.gen(function* () {
+    // `passOn` first checks with a harmless request that the node answers. This host never does.
     const methods: Array<string> = []
-    const off = HttpClient.make(({ method }) => {
+    const hostThatIsOff = HttpClient.make(({ method }) => {
       methods.push(method)
       return Effect.never
     })
     const request = HttpServerRequest.fromWeb(new Request("http://127.0.0.1/membership", { method: "POST" }))
-    const passing = yield* Remote.passOn(
+    const forwarding = yield* Remote.passOn(
       request,
       "http://n1",
       "/membership",
       HttpBody.empty,
       Effect.sleep("30 seconds")
-    ).pipe(Effect.provideService(HttpClient.HttpClient, off), Effect.forkChild({ startImmediately: true }))
+    ).pipe(
+      Effect.provideService(HttpClient.HttpClient, hostThatIsOff),
+      Effect.forkChild({ startImmediately: true })
+    )
     yield* TestClock.adjust("30 seconds")
-    const answer = HttpServerResponse.toWeb(yield* Fiber.join(passing))
+
+    const answer = HttpServerResponse.toWeb(yield* Fiber.join(forwarding))
     assert.deepInclude(yield* Effect.promise(() => answer.json()), { outcome: "none" })
     assert.notInclude(methods, "POST")
   })
 )
 
-it.effect("reports are read from a node whose URL ends with a slash", () =>
+it.effect("`/reports` is appended to a node's URL with one slash, even if that URL ends with one", () =>
   Effect.gen(function* () {
-    const asked: Array<string> = []
+    const requestedUrls: Array<string> = []
     const client = HttpClient.make((request, url) => {
-      asked.push(url.href)
+      requestedUrls.push(url.href)
       return Effect.succeed(HttpClientResponse.fromWeb(request, new Response("")))
     })
     for (const url of ["http://n2:7101", "http://n2:7101/", "http://proxy/n2/"]) {
       yield* Stream.runDrain(Remote.reports(url)).pipe(Effect.provideService(HttpClient.HttpClient, client))
     }
-    assert.deepStrictEqual(asked, [
+    assert.deepStrictEqual(requestedUrls, [
       "http://n2:7101/reports",
       "http://n2:7101/reports",
       "http://proxy/n2/reports"

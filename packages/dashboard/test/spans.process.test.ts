@@ -1,4 +1,8 @@
-/** Requests that repeat forever would bury the application's traces. */
+/**
+ * Tests that requests which repeat forever create no tracing spans, because those would bury the
+ * application's own. Three real nodes with dashboards run in this process, and share a tracer that records
+ * every span.
+ */
 import { StateMachine } from "@effect-raft/core"
 import { NodeRaft } from "@effect-raft/node"
 import { expect, it } from "@effect/vitest"
@@ -9,9 +13,14 @@ import * as Spans from "../../../tests/support/Spans.ts"
 import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import * as Dashboard from "../src/Dashboard.ts"
 
+/** A state machine without commands. */
 class Idle extends StateMachine.Service<Idle>()("test/Idle", { state: Schema.Int, initial: 0 }) {}
 
-const awaitReportsOfAll = Effect.fnUntraced(function* (url: string) {
+/**
+ * Opens a node's event stream, as its dashboard page does, and waits for an event that shows all three nodes
+ * as up. By then, this node has requested the state of the other two over HTTP.
+ */
+const awaitAllNodesShown = Effect.fnUntraced(function* (url: string) {
   const { body } = yield* Effect.promise(() => fetch(`${url}/events`))
   yield* Stream.fromAsyncIterable(body!, String).pipe(
     Stream.decodeText(),
@@ -21,23 +30,33 @@ const awaitReportsOfAll = Effect.fnUntraced(function* (url: string) {
   )
 })
 
-it.live("probes, scrapes and an open page make no spans, at the leader or at a follower", () =>
+/**
+ * What health probes, a scraper of metrics and an open page request again and again. A query must not matter.
+ */
+const polledPaths = ["livez", "health", "metrics?a=b", "activity", "leader/activity"]
+
+it.live("health probes, metrics scrapes and an open dashboard create no spans at any node", () =>
   Effect.gen(function* () {
-    const [directory, members, http] = [yield* temporaryDirectory, yield* addresses, yield* addresses]
+    const directory = yield* temporaryDirectory
+    const members = yield* addresses
+    const http = yield* addresses
     const { spans, tracer } = Spans.makeRecorder()
     for (const nodeId of ["n1", "n2", "n3"] as const) {
-      const place = { nodeId, members, directory: `${directory}/${nodeId}`, http: http[nodeId] }
-      const node = NodeRaft.layer(Idle, { ...place, config: LongTimeouts.config })
+      const options = { nodeId, members, directory: `${directory}/${nodeId}`, http: http[nodeId] }
+      const node = NodeRaft.layer(Idle, { ...options, config: LongTimeouts.config })
       yield* Effect.withTracer(Layer.build(Layer.provide(Layer.fresh(Dashboard.layer), node)), tracer)
     }
+
+    // Every node gets all the requests, so both the leader and the followers are covered.
     for (const address of Object.values(http)) {
       const url = `http://${address}`
       yield* Http.awaitReady(url)
-      yield* awaitReportsOfAll(url)
-      for (const path of ["livez", "health", "metrics?a=b", "activity", "leader/activity"])
-        yield* Http.request("GET", `${url}/${path}`)
+      yield* awaitAllNodesShown(url)
+      for (const path of polledPaths) yield* Http.request("GET", `${url}/${path}`)
     }
     expect(spans.map(({ attributes, name }) => [name, attributes.get("url.path")])).toEqual([])
+
+    // An ordinary request does create a span, which shows that the recorder works.
     yield* Http.request("GET", `http://${http.n1}/missing`)
     expect(spans).toHaveLength(1)
   })

@@ -1,4 +1,13 @@
-/** What an open page does when its connections break, or another cluster answers. */
+/**
+ * Tests the logic of an open dashboard page without a browser: its connection to the server (`state.ts`), its
+ * editor for keys (`store.ts`), and one of its buttons (`actions.ts`). The timers, `EventSource`, `fetch`,
+ * `location` and `document` are fakes.
+ *
+ * The server's events come from the sample in `moments.ts`. A _hello_ describes the cluster, and a _frame_ is
+ * the state of its nodes at one moment. A key's _revision_ is the log index of a write to it.
+ *
+ * The page keeps its state in module variables, so each test starts with what the previous ones have left.
+ */
 import { afterEach, assert, beforeEach, describe, it, vi } from "vitest"
 import * as Actions from "../../page/actions.ts"
 import * as state from "../../page/state.ts"
@@ -6,9 +15,10 @@ import * as store from "../../page/store.ts"
 import * as moments from "../support/moments.ts"
 
 /** The connections that the page has opened, in order. */
-const opened: Array<Events> = []
+const connections: Array<FakeEventSource> = []
 
-class Events extends EventTarget {
+/** Stands in for the browser's `EventSource`. A test plays the server by calling `emit`. */
+class FakeEventSource extends EventTarget {
   static readonly CLOSED = 2
   readyState = 1
   readonly url: string
@@ -16,28 +26,34 @@ class Events extends EventTarget {
   constructor(url: string) {
     super()
     this.url = url
-    opened.push(this)
+    connections.push(this)
   }
 
   close(): void {
-    this.readyState = Events.CLOSED
+    this.readyState = FakeEventSource.CLOSED
   }
 
-  tell(name: string, data?: unknown): void {
+  emit(name: string, data?: unknown): void {
     this.dispatchEvent(new MessageEvent(name, { data: JSON.stringify(data) }))
   }
 }
 
-const [frame] = moments.frames
+const frame = moments.frames[0]!
+/** Its commit index is higher than that of `frame`, which makes the page read the keys again. */
+const laterFrame = moments.frames[2]!
+
 const reload = vi.fn<() => void>()
-const last = () => opened.at(-1)!
+
+/** The connection that the page has opened last. */
+const connection = () => connections.at(-1)!
 
 beforeEach(() => {
-  opened.length = 0
+  connections.length = 0
   vi.useFakeTimers()
-  vi.stubGlobal("EventSource", Events)
+  vi.stubGlobal("EventSource", FakeEventSource)
   vi.stubGlobal("location", { reload })
   vi.stubGlobal("document", Object.assign(new EventTarget(), { hidden: false }))
+  // Unless a test replaces it, the server has an empty key-value store with an empty change history.
   vi.stubGlobal("fetch", async (path: string) =>
     Response.json(
       path.startsWith("./history")
@@ -52,84 +68,109 @@ afterEach(() => {
 })
 
 describe("a page", () => {
-  it("says that its server is silent, and connects again until it answers", async () => {
+  it("reports its server as lost after five silent seconds, and reconnects until a frame arrives", async () => {
+    // Pauses of four seconds are tolerated.
     state.listen()
-    last().tell("frame", frame)
+    connection().emit("frame", frame)
     await vi.advanceTimersByTimeAsync(4_000)
-    last().tell("frame", frame)
+    connection().emit("frame", frame)
     await vi.advanceTimersByTimeAsync(4_000)
-    assert.lengthOf(opened, 1)
+    assert.lengthOf(connections, 1)
     assert.isFalse(state.isLost.value)
+
+    // The silence grows to 14 seconds, so the page reconnects twice: after 5, and after 10.
     await vi.advanceTimersByTimeAsync(10_000)
-    assert.lengthOf(opened, 3)
+    assert.lengthOf(connections, 3)
     assert.isTrue(state.isLost.value)
-    assert.strictEqual(opened[0]?.readyState, Events.CLOSED)
-    last().tell("frame", frame)
+    assert.strictEqual(connections[0]?.readyState, FakeEventSource.CLOSED)
+
+    // The server is back.
+    connection().emit("frame", frame)
     assert.isFalse(state.isLost.value)
   })
 
-  it("is loaded again when another cluster answers", () => {
+  it("reloads when a hello has the id of another cluster, but not when it has no id", () => {
     state.listen()
-    last().tell("hello", moments.hello)
-    last().tell("hello", { ...moments.hello, clusterId: null })
-    last().tell("hello", moments.hello)
+    connection().emit("hello", moments.hello)
+    connection().emit("hello", { ...moments.hello, clusterId: null })
+    connection().emit("hello", moments.hello)
     assert.strictEqual(reload.mock.calls.length, 0)
-    last().tell("hello", { ...moments.hello, clusterId: "6f" })
+
+    connection().emit("hello", { ...moments.hello, clusterId: "6f" })
     assert.strictEqual(reload.mock.calls.length, 1)
   })
 
-  it("leaves the ends of lines of a value as they are when something else is changed", () => {
+  it("keeps a value's line endings, Windows or Unix, when the user edits its text", () => {
+    // `editValue` sets the unsaved value. `editText` gets the content of the text area, in which a browser
+    // has turned every line ending into "\n".
     store.open("text")
     store.editValue({ value: "a\r\nb" })
     store.editText("a\nc")
     assert.deepStrictEqual(store.draft.value, { value: "a\r\nc" })
+
     store.editValue({ value: "a\nb" })
     store.editText("a\nc")
     assert.deepStrictEqual(store.draft.value, { value: "a\nc" })
   })
 
-  it("reads its key again after a commit, with the values in between, and keeps only one connection", async () => {
-    const entries = [3, 5, 9].map((revision, at) => ({
-      ...{ key: "greeting", value: `${revision}`, revision },
-      ...{ createRevision: 3, version: at + 1, lease: null }
+  it("after a commit, reads the open key's new and skipped versions without a second event stream", async () => {
+    // The key is written at the revisions 3, 5 and 9. The fake server knows the writes up to
+    // `newestRevision`, and can read the key as it was at an earlier revision.
+    const entries = [3, 5, 9].map((revision, index) => ({
+      key: "greeting",
+      value: `${revision}`,
+      revision,
+      createRevision: 3,
+      version: index + 1,
+      lease: null
     }))
-    let newest = 3
+    let newestRevision = 3
     vi.stubGlobal("fetch", async (path: string) => {
-      const revision = Number(new URLSearchParams(path.split("?")[1]).get("revision") ?? newest)
-      const entry = entries.findLast((entry) => entry.revision <= revision)
-      return Response.json({ revision: newest, entries: [entry], count: 1, next: null })
+      const query = new URLSearchParams(path.split("?")[1])
+      const readRevision = Number(query.get("revision") ?? newestRevision)
+      const entry = entries.findLast(({ revision }) => revision <= readRevision)
+      return Response.json({ revision: newestRevision, entries: [entry], count: 1, next: null })
     })
-    const revisions = () => store.versions.value.map(({ revision }) => revision)
+    const shownRevisions = () => store.versions.value.map(({ revision }) => revision)
+
+    // The user opens the key after its first write.
     state.listen()
     store.start()
     store.open("greeting")
     await vi.advanceTimersByTimeAsync(0)
-    assert.deepStrictEqual(revisions(), [3])
-    newest = 9
-    // The page reads the store at most once in a second.
+    assert.deepStrictEqual(shownRevisions(), [3])
+
+    // The other two writes happen during the pause that the page makes after each read.
+    newestRevision = 9
     await vi.advanceTimersByTimeAsync(1_000)
-    last().tell("frame", moments.frames[2])
+    connection().emit("frame", laterFrame)
     await vi.advanceTimersByTimeAsync(0)
-    assert.deepStrictEqual(revisions(), [9, 5, 3])
-    assert.lengthOf(opened, 1)
+    assert.deepStrictEqual(shownRevisions(), [9, 5, 3])
+    assert.lengthOf(connections, 1)
   })
 
   it("keeps its list of keys after a failed read only if the list is for the same search text", async () => {
+    // The search for "a" succeeds.
     state.listen()
     store.start()
-    last().tell("frame", frame)
+    connection().emit("frame", frame)
     store.search.value = "a"
     await vi.advanceTimersByTimeAsync(1_000)
+
+    // From now on, all requests fail. The first one is a refresh of the same search.
     vi.stubGlobal("fetch", () => Promise.reject(new TypeError("fetch failed")))
-    last().tell("frame", moments.frames[2])
+    connection().emit("frame", laterFrame)
     await vi.advanceTimersByTimeAsync(0)
     assert.isDefined(store.list.value)
+
+    // The keys that were found for "a" must not pass for the result of another search.
     store.search.value = "b"
     await vi.advanceTimersByTimeAsync(0)
     assert.isUndefined(store.list.value)
   })
 
-  it("learns from the history when its key was deleted", async () => {
+  it("finds out from the server's change history at which revision a missing key was deleted", async () => {
+    // A change without an entry is a deletion.
     const changes = [{ revision: 8, entry: null }]
     vi.stubGlobal("fetch", async (path: string) =>
       Response.json(
@@ -144,18 +185,20 @@ describe("a page", () => {
   })
 })
 
-it("the network is split so that the leader loses its majority of the voters, whatever other nodes there are", async () => {
+it("splitting the network puts the leader into a minority of the voters, and does not count non-members", async () => {
   const bodies: Array<string> = []
   vi.stubGlobal("fetch", async (_: string, { body }: { readonly body: string }) => {
     bodies.push(body)
     return new Response(null, { status: 204 })
   })
-  // n1 leads, and n4 and n5 were removed from the cluster.
-  const members = moments.hello.members.map((member, at) => ({
+  // n1 leads. n4 and n5 still run, but were removed from the cluster. With five voters, a follower would stay
+  // on the side of n1. With three, n1 must be cut off alone.
+  const members = moments.hello.members.map((member, index) => ({
     ...member,
-    membership: at < 3 ? ("voter" as const) : ("none" as const)
+    membership: index < 3 ? ("voter" as const) : ("none" as const)
   }))
-  await Actions.split(frame!, members)
+  await Actions.split(frame, members)
+
   const links = ["n2", "n3", "n4", "n5"].flatMap((id) => [
     ["n1", id],
     [id, "n1"]
