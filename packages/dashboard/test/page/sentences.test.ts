@@ -1,3 +1,14 @@
+/**
+ * The English sentences of the dashboard's page. The tests call the pure functions that build them, with
+ * hand-written input.
+ *
+ * - The _headline_ is at the top of the page. It says which node leads, and how many nodes may still fail.
+ * - The _hello_ is the first event from the page's server. It lists the members, and has the user's role.
+ * - A _frame_ is the state of all nodes at one moment.
+ * - A _note_ records something that has happened, such as an election.
+ * - A _link_ is the connection between two nodes.
+ * - A _fault_ is something that a user has done to a local cluster with a button, such as cutting a link.
+ */
 import type { Frame, Hello, Note } from "../../src/internal/Contract.ts"
 import { assert, describe, it } from "vitest"
 import * as Format from "../../page/format.ts"
@@ -9,16 +20,30 @@ import * as moments from "../support/moments.ts"
 type NodeFrame = Frame["nodes"][number]
 type Membership = Hello["members"][number]["membership"]
 
-const down = { state: "down" } as const
+// The states of a node, for `frameOf`.
+const follows = {} as const
 const leads = { role: "Leader" } as const
-const lost = { leader: null, role: "PreCandidate" } as const
+const down = { state: "down" } as const
+const leaderless = { leader: null, role: "PreCandidate" } as const
 
-/** Nodes of term 3, which follow n1 unless it is said otherwise. */
+/**
+ * A frame at the time 100,000 ms, with one node for each argument: n1, n2 and so on. By default, a node is up
+ * and follows n1 in term 3. Its argument has the fields that differ.
+ */
 const frameOf = (...nodes: ReadonlyArray<Partial<NodeFrame>>): Frame => ({
   atMillis: 100_000,
-  nodes: nodes.map((node, at) => ({
-    ...{ id: `n${at + 1}`, state: "up", role: "Follower", term: 3, leader: "n1" },
-    ...{ commit: 0, applied: 0, durable: 0, last: 0, base: 0, terms: [] },
+  nodes: nodes.map((node, index) => ({
+    id: `n${index + 1}`,
+    state: "up",
+    role: "Follower",
+    term: 3,
+    leader: "n1",
+    commit: 0,
+    applied: 0,
+    durable: 0,
+    last: 0,
+    base: 0,
+    terms: [],
     ...node
   })),
   keys: 0,
@@ -27,55 +52,58 @@ const frameOf = (...nodes: ReadonlyArray<Partial<NodeFrame>>): Frame => ({
   cut: []
 })
 
+/**
+ * The headline for a frame. `memberships` are those of n1, n2 and so on. By default, all nodes are voters.
+ */
 const headline = (frame: Frame, ...memberships: ReadonlyArray<Membership>): string => {
-  const members = frame.nodes.map(({ id }, at) => ({ id, url: null, membership: memberships[at] ?? "voter" }))
+  const members = frame.nodes.map(({ id }, index) => ({
+    id,
+    url: null,
+    membership: memberships[index] ?? "voter"
+  }))
   return Sentences.headline({ ...moments.hello, members }, frame)
+}
+
+/** The measurements that a node's health must have. They don't affect the headline. */
+const measurements = {
+  lagMillis: 0,
+  unflushedMillis: 0,
+  fsyncMillis: 1,
+  clockSkewSeconds: 0,
+  logAheadSeconds: 0
 }
 
 describe("the headline", () => {
   it("says how many nodes may fail while all are up", () => {
-    assert.strictEqual(headline(frameOf(leads, {}, {})), "n1 leads. One node may fail.")
-    assert.strictEqual(headline(frameOf(leads, {}, {}, {}, {})), "n1 leads. Two nodes may fail.")
+    assert.strictEqual(headline(frameOf(leads, follows, follows)), "n1 leads. One node may fail.")
+    assert.strictEqual(
+      headline(frameOf(leads, follows, follows, follows, follows)),
+      "n1 leads. Two nodes may fail."
+    )
     assert.strictEqual(headline(frameOf(leads)), "n1 leads, and is the only voter.")
   })
 
-  it("counts only healthy nodes, and names the others", () => {
-    const sick = (state: "DiskStalled" | "Lagging" | "Checking") => ({
-      health: {
-        state,
-        lagMillis: 0,
-        unflushedMillis: 0,
-        fsyncMillis: 1,
-        clockSkewSeconds: 0,
-        logAheadSeconds: 0
-      }
-    })
+  it("names an unhealthy node, and does not count on it", () => {
+    const sick = (state: "DiskStalled" | "Lagging" | "Checking") => ({ health: { state, ...measurements } })
     assert.strictEqual(
-      headline(frameOf(leads, {}, sick("DiskStalled"))),
+      headline(frameOf(leads, follows, sick("DiskStalled"))),
       "n1 leads, but n3 has a stalled disk. No other node may fail."
     )
     assert.strictEqual(
-      headline(frameOf(leads, {}, {}, {}, sick("Lagging"))),
+      headline(frameOf(leads, follows, follows, follows, sick("Lagging"))),
       "n1 leads, but n5 is lagging. One more node may fail."
     )
-    assert.include(headline(frameOf(leads, {}, sick("Checking"))), "n3 is checking its state")
+    assert.include(headline(frameOf(leads, follows, sick("Checking"))), "n3 is checking its state")
   })
 
-  it("says that writes wait while the leader runs a migration, and names a follower's", () => {
+  it("says that writes wait if the leader runs a migration, and names a follower that runs one", () => {
     const migration = { machine: "app/Notes", position: 2, name: "migration 2", runningMillis: 65_000 }
-    const figures = {
-      lagMillis: 0,
-      unflushedMillis: 0,
-      fsyncMillis: 1,
-      clockSkewSeconds: 0,
-      logAheadSeconds: 0
-    }
-    const running = (state: "Migrating" | "Lagging") => ({ health: { ...figures, state, migration } })
+    const running = (state: "Migrating" | "Lagging") => ({ health: { ...measurements, state, migration } })
     assert.strictEqual(
-      headline(frameOf({ ...leads, ...running("Migrating") }, {}, {})),
+      headline(frameOf({ ...leads, ...running("Migrating") }, follows, follows)),
       "n1 leads, but writes wait for a migration."
     )
-    const frame = frameOf(leads, {}, running("Lagging"))
+    const frame = frameOf(leads, follows, running("Lagging"))
     assert.include(headline(frame), "n3 is lagging and is running a migration")
     assert.deepStrictEqual(frame.nodes.map(Sentences.describeMigration), [
       undefined,
@@ -85,49 +113,64 @@ describe("the headline", () => {
   })
 
   it("counts only nodes that follow the leader", () => {
-    assert.strictEqual(headline(frameOf(leads, {}, {}, {}, down)), "n1 leads. One more node may fail.")
-    assert.strictEqual(headline(frameOf(leads, {}, {}, lost, down)), "n1 leads. No other node may fail.")
     assert.strictEqual(
-      headline(frameOf(leads, {}, lost, lost, down)),
+      headline(frameOf(leads, follows, follows, follows, down)),
+      "n1 leads. One more node may fail."
+    )
+    assert.strictEqual(
+      headline(frameOf(leads, follows, follows, leaderless, down)),
+      "n1 leads. No other node may fail."
+    )
+    assert.strictEqual(
+      headline(frameOf(leads, follows, leaderless, leaderless, down)),
       "n1 leads, but does not reach a majority."
     )
   })
 
-  it("names the leader and no number while voters that may run send no report here", () => {
+  it("does not say how many nodes may fail while the server gets no report from a voter", () => {
     const silent = { state: "unknown", term: 0, leader: null } as const
-    const follower = { leader: "n2" }
+    const followsN2 = { leader: "n2" }
     assert.strictEqual(
-      headline(frameOf(follower, silent, silent)),
+      headline(frameOf(followsN2, silent, silent)),
       "n2 leads. This server gets no status from n2 and n3."
     )
-    assert.strictEqual(headline(frameOf(leads, {}, silent)), "n1 leads. This server gets no status from n3.")
     assert.strictEqual(
-      headline(frameOf(lost, silent, silent)),
-      "This server knows no leader. This server gets no status from n2 and n3."
+      headline(frameOf(leads, follows, silent)),
+      "n1 leads. This server gets no status from n3."
     )
     assert.strictEqual(
-      headline(frameOf(leads, {}, {}, silent), "voter", "voter", "voter", "learner"),
+      headline(frameOf(leaderless, silent, silent)),
+      "This server knows no leader. This server gets no status from n2 and n3."
+    )
+    // A silent learner makes no difference.
+    assert.strictEqual(
+      headline(frameOf(leads, follows, follows, silent), "voter", "voter", "voter", "learner"),
       "n1 leads. One node may fail."
     )
   })
 
   it("does not count a voter that has yet to copy the log", () => {
+    // A voter counts if it is at most 10,000 entries behind the leader's commit index.
     const leader = { ...leads, base: 500, commit: 20_000, last: 20_000 }
     const near = { last: 19_000 }
+    const farBehind = { last: 600 }
     assert.strictEqual(headline(frameOf(leader, near, near)), "n1 leads. One node may fail.")
-    assert.strictEqual(headline(frameOf(leader, near, { last: 600 })), "n1 leads. No other node may fail.")
+    assert.strictEqual(headline(frameOf(leader, near, farBehind)), "n1 leads. No other node may fail.")
+    // n3 is only 600 entries behind, but its log ends before the leader's begins (`base`).
     assert.strictEqual(
       headline(frameOf({ ...leads, base: 500, commit: 600, last: 600 }, { last: 600 }, { last: 0 })),
       "n1 leads. No other node may fail."
     )
   })
 
-  it("gives the nodes a moment to follow a new leader", () => {
+  it("says that a leader lacks a majority only if it already led in an earlier frame", () => {
+    // n2 leads, but the others have not heard of that yet.
     const frame = frameOf({ leader: "n1" }, { ...leads, leader: "n2" }, { leader: "n1" })
     const members = frame.nodes.map(({ id }) => ({ id, url: null, membership: "voter" as const }))
-    const said = (earlier: Frame) => Sentences.headline({ ...moments.hello, members }, frame, earlier)
-    assert.strictEqual(said(frameOf(leads, {}, {})), "n2 leads.")
-    assert.strictEqual(said(frame), "n2 leads, but does not reach a majority.")
+    const headlineAfter = (earlier: Frame) =>
+      Sentences.headline({ ...moments.hello, members }, frame, earlier)
+    assert.strictEqual(headlineAfter(frameOf(leads, follows, follows)), "n2 leads.")
+    assert.strictEqual(headlineAfter(frame), "n2 leads, but does not reach a majority.")
   })
 
   it("names the leader of the newest term while an older one is cut off", () => {
@@ -135,34 +178,45 @@ describe("the headline", () => {
     assert.strictEqual(headline(frame), "n2 leads. No other node may fail.")
   })
 
-  it("says whether a leader can be elected", () => {
-    const frame = frameOf(down, lost, lost)
+  it("says whether a leader can be elected, if there is none", () => {
+    const frame = frameOf(down, leaderless, leaderless)
     assert.strictEqual(headline(frame), "No node leads. An election is under way.")
     assert.strictEqual(
       headline({ ...frame, cut: [["n2", "n3"]] }),
       "No node leads, because none reaches a majority."
     )
-    assert.strictEqual(headline(frameOf(down, down, lost)), "No node leads. 1 of 3 is up, and 2 are needed.")
+    assert.strictEqual(
+      headline(frameOf(down, down, leaderless)),
+      "No node leads. 1 of 3 is up, and 2 are needed."
+    )
   })
 
-  it("does not count the voters before one of them has reported them", () => {
+  it("says that no node has answered, as long as the server knows no voters", () => {
     assert.strictEqual(headline(frameOf({ state: "unknown" }), "none"), "No node has answered yet.")
   })
 
   it("does not count learners", () => {
-    const frame = frameOf(leads, {}, {}, {})
+    const frame = frameOf(leads, follows, follows, follows)
     assert.strictEqual(headline(frame, "voter", "voter", "voter", "learner"), "n1 leads. One node may fail.")
   })
 
+  // In the next two tests, the old voters are n1, n2 and n3, and the new ones are n1, n4 and n5.
   it("counts the old voters if only they lack a majority during a membership change", () => {
     assert.strictEqual(
-      headline(frameOf(lost, down, down, lost, lost), "voter", "leaving", "leaving", "joining", "joining"),
+      headline(
+        frameOf(leaderless, down, down, leaderless, leaderless),
+        "voter",
+        "leaving",
+        "leaving",
+        "joining",
+        "joining"
+      ),
       "No node leads. 1 of 3 is up, and 2 are needed."
     )
   })
 
   it("needs both majorities while one set of voters replaces another", () => {
-    const frame = frameOf(leads, {}, {}, {}, down)
+    const frame = frameOf(leads, follows, follows, follows, down)
     assert.strictEqual(
       headline(frame, "voter", "leaving", "leaving", "joining", "joining"),
       "n1 leads. No other node may fail."
@@ -171,58 +225,79 @@ describe("the headline", () => {
 })
 
 describe("the headline and the links", () => {
-  /** A cluster that n1 leads, in which both ends of these links have noticed that they are down. */
-  const without = (size: number, ...links: ReadonlyArray<string>): Array<Partial<NodeFrame>> => {
-    const ids = Array.from({ length: size }, (_, at) => `n${at + 1}`)
-    const isDown = (...ends: Array<string>) => links.includes(ends.toSorted().join(" "))
+  /**
+   * The nodes of a cluster that n1 leads, for `frameOf`. Each reports a connection to all others, except over
+   * the `brokenLinks`. A link is written as "n2 n3", with the lower id first.
+   */
+  const nodesWithout = (size: number, ...brokenLinks: ReadonlyArray<string>): Array<Partial<NodeFrame>> => {
+    const ids = Array.from({ length: size }, (_, index) => `n${index + 1}`)
+    const isBroken = (...ends: Array<string>) => brokenLinks.includes(ends.toSorted().join(" "))
     return ids.map((id) => ({
-      ...(id === "n1" && leads),
-      connected: ids.filter((other) => other !== id && !isDown(id, other))
+      ...(id === "n1" ? leads : follows),
+      connected: ids.filter((other) => other !== id && !isBroken(id, other))
     }))
   }
-  const named = "n1 leads, but the link between n2 and n3 is down."
+  const oneLinkDown = "n1 leads, but the link between n2 and n3 is down."
 
-  it("names a link that is down, and counts only a majority that has all its links", () => {
-    assert.strictEqual(headline(frameOf(...without(3))), "n1 leads. One node may fail.")
-    assert.strictEqual(headline(frameOf(...without(3, "n2 n3"))), `${named} No other node may fail.`)
-    assert.include(headline({ ...frameOf(...without(3)), cut: [["n3", "n2"]] }), named)
-    assert.strictEqual(headline(frameOf(...without(5, "n2 n3"))), `${named} One node may fail.`)
+  it("names a link that is down, and counts only nodes that can all reach each other", () => {
+    assert.strictEqual(headline(frameOf(...nodesWithout(3))), "n1 leads. One node may fail.")
+    assert.strictEqual(
+      headline(frameOf(...nodesWithout(3, "n2 n3"))),
+      `${oneLinkDown} No other node may fail.`
+    )
+    assert.strictEqual(headline(frameOf(...nodesWithout(5, "n2 n3"))), `${oneLinkDown} One node may fail.`)
   })
 
-  it("spares more nodes if two links that are down have an end in common", () => {
-    const two = "n1 leads, but 2 links between voters are down."
-    assert.strictEqual(headline(frameOf(...without(5, "n2 n3", "n3 n4"))), `${two} One node may fail.`)
-    assert.strictEqual(headline(frameOf(...without(5, "n2 n3", "n4 n5"))), `${two} No other node may fail.`)
+  it("names a link that a fault has cut, even if its ends have not noticed", () => {
+    assert.include(headline({ ...frameOf(...nodesWithout(3)), cut: [["n3", "n2"]] }), oneLinkDown)
   })
 
-  it("blames no link for a node that is down, and ignores the links of a learner", () => {
-    const [n1, n2, n3] = without(3, "n1 n3", "n2 n3")
+  it("lets more nodes fail if two links that are down have an end in common", () => {
+    const twoLinksDown = "n1 leads, but 2 links between voters are down."
+    // Without n3, four nodes can all reach each other.
+    assert.strictEqual(
+      headline(frameOf(...nodesWithout(5, "n2 n3", "n3 n4"))),
+      `${twoLinksDown} One node may fail.`
+    )
+    // Here at most three can.
+    assert.strictEqual(
+      headline(frameOf(...nodesWithout(5, "n2 n3", "n4 n5"))),
+      `${twoLinksDown} No other node may fail.`
+    )
+  })
+
+  it("does not mention the links of a node that is down", () => {
+    const [n1, n2, n3] = nodesWithout(3, "n1 n3", "n2 n3")
     assert.strictEqual(headline(frameOf(n1!, n2!, { ...n3, ...down })), "n1 leads. No other node may fail.")
+  })
+
+  it("ignores the links of a learner", () => {
     assert.strictEqual(
-      headline(frameOf(...without(4, "n2 n4")), "voter", "voter", "voter", "learner"),
+      headline(frameOf(...nodesWithout(4, "n2 n4")), "voter", "voter", "voter", "learner"),
       "n1 leads. One node may fail."
     )
   })
 
-  it("believes one end if the other runs a release that reports no connections", () => {
-    const cutOff = { connected: ["n1"] }
-    assert.include(headline(frameOf(leads, cutOff, {})), named)
-    assert.include(headline(frameOf(leads, {}, cutOff)), named)
+  it("believes one end of a link if the other does not report its connections", () => {
+    const reachesOnlyN1 = { connected: ["n1"] }
+    assert.include(headline(frameOf(leads, reachesOnlyN1, follows)), oneLinkDown)
+    assert.include(headline(frameOf(leads, follows, reachesOnlyN1)), oneLinkDown)
     assert.strictEqual(
-      headline(frameOf(leads, {}, { connected: ["n1", "n2"] })),
+      headline(frameOf(leads, follows, { connected: ["n1", "n2"] })),
       "n1 leads. One node may fail."
     )
   })
 
-  it("gives a node that has just started a moment to connect", () => {
-    const frame = frameOf(...without(3, "n2 n3"))
+  it("does not count a link as down if one of its ends has only just started", () => {
+    const frame = frameOf(...nodesWithout(3, "n2 n3"))
     const members = moments.hello.members.slice(0, 3)
-    assert.isEmpty(Quorums.findBrokenLinks(members, frame, frameOf(leads, { connected: ["n1"] }, down)))
+    const earlier = frameOf(leads, { connected: ["n1"] }, down)
+    assert.isEmpty(Quorums.findBrokenLinks(members, frame, earlier))
   })
 
-  it("promises no election if the voters that are left have no link", () => {
-    const alone = { ...lost, connected: [] }
-    const frame = frameOf(down, alone, alone, lost)
+  it("promises no election if the remaining voters cannot reach each other", () => {
+    const alone = { ...leaderless, connected: [] }
+    const frame = frameOf(down, alone, alone, leaderless)
     assert.strictEqual(
       headline(frame, "voter", "voter", "voter", "learner"),
       "No node leads, because none reaches a majority."
@@ -230,78 +305,101 @@ describe("the headline and the links", () => {
   })
 })
 
-describe("the line under it", () => {
+describe("the line under the headline", () => {
+  // `frameOf` is at 100,000 ms, so this election was about 12 seconds ago.
   const elected: Note = { _tag: "Elected", atMillis: 88_041, node: "n2", term: 7, withoutLeaderMillis: 41 }
 
-  it("tells the crash that has led to an election, and what it cost", () => {
+  it("names the crash that has led to an election, and the time without a leader", () => {
     const notes: ReadonlyArray<Note> = [{ _tag: "Down", atMillis: 88_000, node: "n4" }, elected]
     assert.strictEqual(
-      NoteTexts.describeLatest(notes, frameOf(leads, {})),
+      NoteTexts.describeLatest(notes, frameOf(leads, follows)),
       "n4 went down 12 seconds ago. There was no leader for 41 ms."
     )
   })
 
-  it("does not blame an election on a change of the members, and tells of a pause only once", () => {
+  it("does not blame an election on a change of the members", () => {
     const members: Note = { _tag: "Members", atMillis: 87_000, voters: ["n1", "n2"], learners: [] }
-    assert.match(NoteTexts.describeLatest([members, elected], frameOf(leads, {})), /^n2 was elected/)
+    assert.match(NoteTexts.describeLatest([members, elected], frameOf(leads, follows)), /^n2 was elected/)
+  })
+
+  it("says that a node was paused, and not that it then went down", () => {
     const paused: ReadonlyArray<Note> = [
       { _tag: "Fault", atMillis: 90_000, fault: { _tag: "Pause", node: "n3" } },
       { _tag: "Down", atMillis: 92_500, node: "n3" }
     ]
-    assert.strictEqual(NoteTexts.describeLatest(paused, frameOf(leads, {})), "n3 was paused 10 seconds ago.")
+    assert.strictEqual(
+      NoteTexts.describeLatest(paused, frameOf(leads, follows)),
+      "n3 was paused 10 seconds ago."
+    )
   })
 
-  it("tells whether one link or the network was healed, and which nodes only learn", () => {
-    const told = (note: Note) => NoteTexts.describeNote(note)
+  it("says whether one link or the whole network was healed", () => {
+    // A fault lists both directions of a link.
     const links = [
       ["n1", "n2"],
       ["n2", "n1"]
     ] as const
     assert.strictEqual(
-      told({ _tag: "Fault", atMillis: 1, fault: { _tag: "Heal", links } }),
+      NoteTexts.describeNote({ _tag: "Fault", atMillis: 1, fault: { _tag: "Heal", links } }),
       "The link between n1 and n2 was healed"
     )
     assert.strictEqual(
-      told({ _tag: "Fault", atMillis: 1, fault: { _tag: "Heal" } }),
+      NoteTexts.describeNote({ _tag: "Fault", atMillis: 1, fault: { _tag: "Heal" } }),
       "The network was healed"
     )
+  })
+
+  it("names the learners in a change of the members", () => {
     assert.strictEqual(
-      told({ _tag: "Members", atMillis: 1, voters: ["n1", "n2"], learners: ["n3"] }),
+      NoteTexts.describeNote({ _tag: "Members", atMillis: 1, voters: ["n1", "n2"], learners: ["n3"] }),
       "The members became n1 and n2, with n3 as a learner"
     )
   })
 
-  it("tells the last thing that happened", () => {
+  it("describes the latest note, and counts the nodes that answer if there is no note", () => {
     const notes: ReadonlyArray<Note> = [elected, { _tag: "Up", atMillis: 99_500, node: "n4" }]
-    assert.strictEqual(NoteTexts.describeLatest(notes, frameOf(leads, {})), "n4 came up just now.")
+    assert.strictEqual(NoteTexts.describeLatest(notes, frameOf(leads, follows)), "n4 came up just now.")
     assert.strictEqual(NoteTexts.describeLatest([], frameOf(leads, down)), "1 of 2 nodes answer.")
   })
 })
 
-it("the duration of writes is short enough for the axis of a plot", () => {
+it("a latency is shown with few enough digits for the axis of a plot", () => {
   const durations = [0.1, 1, 12.34, 492.3, 1_000, 1_234, 10_000]
   assert.deepStrictEqual(durations.map(Format.inMillis), [
-    ...["0.1 ms", "1 ms", "12 ms", "492 ms"],
-    ...["1 s", "1.2 s", "10 s"]
+    "0.1 ms",
+    "1 ms",
+    "12 ms",
+    "492 ms",
+    "1 s",
+    "1.2 s",
+    "10 s"
   ])
 })
 
-it("a page says which role its certificate lacks, and nothing if it may do everything", () => {
-  const blockers = (role: Hello["role"]) =>
-    (["change keys", "change the members and the leader"] as const).map((action) =>
-      Sentences.findBlocker(action, { ...moments.hello, role })
-    )
-  assert.deepStrictEqual(blockers("reader"), [
-    "To change keys, your certificate needs the role writer. It has the role reader.",
+it("the page says which role the user's certificate lacks for a change, and nothing if it lacks none", () => {
+  const keysBlocker = (role: Hello["role"]) =>
+    Sentences.findBlocker("change keys", { ...moments.hello, role })
+  const membersBlocker = (role: Hello["role"]) =>
+    Sentences.findBlocker("change the members and the leader", { ...moments.hello, role })
+
+  assert.strictEqual(
+    keysBlocker("reader"),
+    "To change keys, your certificate needs the role writer. It has the role reader."
+  )
+  assert.strictEqual(
+    membersBlocker("reader"),
     "To change the members and the leader, your certificate needs the role operator. It has the role reader."
-  ])
-  assert.isUndefined(blockers("writer")[0])
-  assert.isDefined(blockers("writer")[1])
-  for (const role of [null, "operator", "node"] as const)
-    assert.deepStrictEqual(blockers(role), [undefined, undefined])
+  )
+  assert.isUndefined(keysBlocker("writer"))
+  assert.isDefined(membersBlocker("writer"))
+  // The role is `null` if the server uses no certificates.
+  for (const role of [null, "operator", "node"] as const) {
+    assert.isUndefined(keysBlocker(role))
+    assert.isUndefined(membersBlocker(role))
+  }
 })
 
-it("an outage after which a node came up is not taken for its current one", () => {
+it("a node that went down has a current outage, unless it has come up since", () => {
   const notes: ReadonlyArray<Note> = [
     { _tag: "Down", node: "n1", atMillis: 1 },
     { _tag: "Down", node: "n2", atMillis: 2 },

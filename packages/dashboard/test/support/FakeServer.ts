@@ -1,6 +1,12 @@
 /**
- * A server for the page that tells what a test wants, and records what the page asks for. Its store has some
- * keys with a history, and takes every write.
+ * A fake of the dashboard's server, for the tests that open the page in a browser. No cluster is behind it.
+ * It serves the built page, sends it the events that the test has scripted, and records the changes that the
+ * page asks for.
+ *
+ * The events are those of `Contract.ts`: the _hello_ describes the server and the members, a _note_ records
+ * something that has happened, and a _frame_ is the state of all nodes at one moment.
+ *
+ * For the page's view of keys, the server imitates the key-value store with a list of writes.
  */
 import { isUtf8 } from "node:buffer"
 import * as fs from "node:fs"
@@ -11,16 +17,17 @@ import { buffer } from "node:stream/consumers"
 import type { Frame, Hello, Note } from "../../src/internal/Contract.ts"
 import type { JsonEntry } from "@effect-raft/kv/internal/http/JsonEntry"
 
-/** Where the setup of the browser tests builds the page. */
+/** The directory into which `setup.ts` builds the page. */
 export const site = path.resolve(import.meta.dirname, "../../node_modules/.cache/page")
 
-const types: Readonly<Record<string, string>> = {
+const contentTypes: Readonly<Record<string, string>> = {
   ".html": "text/html",
   ".js": "text/javascript",
   ".css": "text/css",
   ".woff2": "font/woff2"
 }
 
+/** A write to the imitated store. If it has neither `value` nor `base64`, it is a deletion. */
 interface Write {
   readonly key: string
   readonly value: string | undefined
@@ -31,72 +38,149 @@ interface Write {
 }
 
 export interface FakeServer {
+  /** The URL of the page. */
   readonly url: string
-  /** The bodies of all requests that change something, with their paths, or for keys with their methods. */
-  readonly changes: ReadonlyArray<readonly [path: string, body: unknown]>
-  /** Tells the page more. */
+  /**
+   * The page's requests to change something, oldest first. The array grows.
+   *
+   * - A POST is recorded as its path and its JSON body.
+   * - A write to a key is recorded as "PUT" or "DELETE", and an object with the key, the value, and the
+   *   revision that the page has `expected`. It is recorded even if that condition fails.
+   */
+  readonly changes: ReadonlyArray<readonly [pathOrMethod: string, body: unknown]>
+  /** Sends a frame to all open pages, and repeats it each second until the next one. */
   readonly frame: (frame: Frame) => void
+  /** Sends a note to all open pages. */
   readonly note: (note: Note) => void
   readonly close: () => Promise<void>
 }
 
+/** What the server starts with. Each page that connects gets the hello, the notes and the frames at once. */
 export interface Story {
   readonly hello: Hello
   readonly notes: ReadonlyArray<Note>
   readonly frames: ReadonlyArray<Frame>
+  /** The earlier writes to the store, in the order of their revisions. */
   readonly writes: ReadonlyArray<Write>
-  /** The path of the page, if it is not that of the server: `/raft`. */
+  /** A prefix for the paths of the page and of all routes, such as `/raft`. Default: none. */
   readonly below?: string
 }
 
+/** Formats a server-sent event. */
 const eventOf = (name: string, data: unknown): string => `event: ${name}\ndata: ${JSON.stringify(data)}\n\n`
 
+const sendJson = (response: http.ServerResponse, body: unknown): void => {
+  response.setHeader("content-type", "application/json")
+  response.end(JSON.stringify(body))
+}
+
+/** Sends a file of the built page. */
+const sendFile = (response: http.ServerResponse, pathname: string): void => {
+  const file = path.join(site, pathname === "/" ? "index.html" : path.basename(pathname))
+  response.setHeader("content-type", contentTypes[path.extname(file)] ?? "text/plain")
+  response.end(fs.readFileSync(file))
+}
+
+/** Starts the server on a free port. */
 export const start = async ({ below = "", frames, hello, notes, writes }: Story): Promise<FakeServer> => {
+  /** All writes so far, oldest first. */
   const store = [...writes]
   const changes: Array<readonly [string, unknown]> = []
+  /** The responses to `GET /events`, one for each page that has connected. */
   const listeners = new Set<http.ServerResponse>()
 
+  const currentRevision = () => store.at(-1)?.revision ?? 0
+
+  /** Answers `GET /kv`: the keys with a prefix, as they are now or as they were at a past revision. */
   const range = (query: URLSearchParams) => {
-    const revision = Number(query.get("revision") ?? Infinity)
+    const atRevision = Number(query.get("revision") ?? Infinity)
     const prefix = query.get("prefix") ?? ""
-    const seen = store.filter((write) => write.revision <= revision && write.key.startsWith(prefix))
-    const keys = Array.from(new Set(seen.map(({ key }) => key))).toSorted()
+    const matching = store.filter((write) => write.revision <= atRevision && write.key.startsWith(prefix))
+    const keys = Array.from(new Set(matching.map(({ key }) => key))).toSorted()
     const entries = keys.flatMap((key): ReadonlyArray<JsonEntry> => {
-      const written = seen.filter((write) => write.key === key)
-      const { base64, lease = null, revision, value } = written.at(-1)!
-      const numbers = { revision, createRevision: written[0]!.revision, version: written.length, lease }
-      if (base64 !== undefined) return [{ key, base64, ...numbers }]
-      return value === undefined ? [] : [{ key, value: query.has("keysOnly") ? "" : value, ...numbers }]
+      const writesOfKey = matching.filter((write) => write.key === key)
+      const { base64, lease = null, revision, value } = writesOfKey.at(-1)!
+      const metadata = {
+        revision,
+        createRevision: writesOfKey[0]!.revision,
+        version: writesOfKey.length,
+        lease
+      }
+      if (base64 !== undefined) return [{ key, base64, ...metadata }]
+      const isDeleted = value === undefined
+      return isDeleted ? [] : [{ key, value: query.has("keysOnly") ? "" : value, ...metadata }]
     })
     const limit = Number(query.get("limit") ?? 10_000)
-    const newest = store.at(-1)?.revision ?? 0
-    return { revision: newest, entries: entries.slice(0, limit), count: entries.length, next: null }
+    return {
+      revision: currentRevision(),
+      entries: entries.slice(0, limit),
+      count: entries.length,
+      next: null
+    }
   }
 
-  /** Takes a PUT or DELETE of the page, whose key is a JSON string. `undefined` if its condition fails. */
-  const write = ({ pathname, searchParams: query }: URL, bytes: Buffer | undefined) => {
+  /**
+   * Records and applies a PUT to `/kv/KEY`, or a DELETE if there are no `bytes`. Returns the new revision, or
+   * `undefined` if the request's condition fails.
+   */
+  const applyWrite = ({ pathname, searchParams: query }: URL, bytes: Buffer | undefined) => {
+    // The page sends the key as a JSON string.
     const key = JSON.parse(decodeURIComponent(pathname.slice("/kv/".length))) as string
+    // The revision that the key must have. It is "0" if the key must be absent, and `null` without a
+    // condition.
     const expected = query.has("ifAbsent") ? "0" : query.get("ifMatch")
     const lease = query.get("lease")
     const value =
       bytes && (isUtf8(bytes) ? { value: bytes.toString() } : { base64: bytes.toString("base64") })
     const change = { key, ...value, ...(lease !== null && { lease }) }
     changes.push([bytes === undefined ? "DELETE" : "PUT", { ...change, expected }])
-    const current = range(new URLSearchParams({ prefix: key, limit: "1" }))
-    if (expected !== null && Number(expected) !== (current.entries[0]?.revision ?? 0)) return undefined
-    const revision = current.revision + 1
+
+    const [entry] = range(new URLSearchParams({ prefix: key, limit: "1" })).entries
+    if (expected !== null && Number(expected) !== (entry?.revision ?? 0)) return undefined
+    const revision = currentRevision() + 1
     store.push({ value: undefined, ...change, revision })
     return { revision }
   }
 
-  /** It remembers only deletions. */
+  /** Answers `GET /history`: the changes of a key after a revision. This fake lists only the deletions. */
   const history = (query: URLSearchParams) => ({
-    revision: store.at(-1)?.revision ?? 0,
+    revision: currentRevision(),
     changes: store
       .filter(({ key, revision }) => key === query.get("key") && revision > Number(query.get("after")))
       .filter(({ base64, value }) => (value ?? base64) === undefined)
       .map(({ revision }) => ({ revision, entry: null }))
   })
+
+  const handleGet = (url: URL, response: http.ServerResponse): void => {
+    switch (url.pathname) {
+      case "/events":
+        response.writeHead(200, { "content-type": "text/event-stream" })
+        response.write(eventOf("hello", hello))
+        for (const note of notes) response.write(eventOf("note", note))
+        for (const frame of frames) response.write(eventOf("frame", frame))
+        listeners.add(response)
+        return
+      case "/history":
+        return sendJson(response, history(url.searchParams))
+      case "/kv":
+        return sendJson(response, range(url.searchParams))
+      default:
+        return sendFile(response, url.pathname)
+    }
+  }
+
+  /** Handles a POST, which is only recorded and always succeeds, or a PUT or DELETE of a key. */
+  const handleChange = async (url: URL, request: http.IncomingMessage, response: http.ServerResponse) => {
+    const bytes = await buffer(request)
+    if (request.method === "POST") {
+      changes.push([url.pathname, JSON.parse(bytes.toString())])
+      response.writeHead(204).end()
+      return
+    }
+    const written = applyWrite(url, request.method === "PUT" ? bytes : undefined)
+    response.statusCode = written === undefined ? 412 : 200
+    sendJson(response, written ?? { message: "The condition does not hold" })
+  }
 
   const server = http.createServer((request, response) => {
     const url = new URL(request.url!, "http://server")
@@ -105,51 +189,28 @@ export const start = async ({ below = "", frames, hello, notes, writes }: Story)
       return
     }
     url.pathname = url.pathname.slice(below.length)
-    const json = (body: unknown) => {
-      response.setHeader("content-type", "application/json")
-      response.end(JSON.stringify(body))
-    }
-    if (request.method !== "GET") {
-      void buffer(request).then((bytes) => {
-        if (request.method === "POST") {
-          changes.push([url.pathname, JSON.parse(bytes.toString())])
-          return void response.writeHead(204).end()
-        }
-        const written = write(url, request.method === "PUT" ? bytes : undefined)
-        response.statusCode = written === undefined ? 412 : 200
-        return json(written ?? { message: "The condition does not hold" })
-      })
-    } else if (url.pathname === "/events") {
-      response.writeHead(200, { "content-type": "text/event-stream" })
-      response.write(eventOf("hello", hello))
-      for (const note of notes) response.write(eventOf("note", note))
-      for (const frame of frames) response.write(eventOf("frame", frame))
-      listeners.add(response)
-    } else if (url.pathname === "/history") json(history(url.searchParams))
-    else if (url.pathname === "/kv") json(range(url.searchParams))
-    else {
-      const file = path.join(site, url.pathname === "/" ? "index.html" : path.basename(url.pathname))
-      response.setHeader("content-type", types[path.extname(file)] ?? "text/plain")
-      response.end(fs.readFileSync(file))
-    }
+    if (request.method === "GET") handleGet(url, response)
+    else void handleChange(url, request, response)
   })
   await new Promise<void>((resolve) => server.listen(0, "127.0.0.1", resolve))
-  const tell = (name: string, data: unknown) => {
+
+  const broadcast = (name: string, data: unknown) => {
     for (const listener of listeners) listener.write(eventOf(name, data))
   }
-  let current = frames.at(-1)
-  const beat = setInterval(() => tell("frame", current), 1_000)
+  // Like the real server, this one sends a frame each second even if nothing changes.
+  let latestFrame = frames.at(-1)
+  const heartbeat = setInterval(() => broadcast("frame", latestFrame), 1_000)
   return {
     url: `http://127.0.0.1:${(server.address() as AddressInfo).port}${below}/`,
     changes,
     frame: (frame) => {
-      current = frame
-      tell("frame", frame)
+      latestFrame = frame
+      broadcast("frame", frame)
     },
-    note: (note) => tell("note", note),
+    note: (note) => broadcast("note", note),
     close: () =>
       new Promise((resolve) => {
-        clearInterval(beat)
+        clearInterval(heartbeat)
         server.close(() => resolve())
         server.closeAllConnections()
       })

@@ -1,4 +1,7 @@
-/** Finds a browser and builds the dashboard: once for all tests in a browser. */
+/**
+ * Vitest's global setup for the dashboard's browser tests (see `vitest.config.ts`). It runs once before them,
+ * finds a Chromium, and builds the page into the directory from which `FakeServer` serves it.
+ */
 import { execFileSync } from "node:child_process"
 import * as path from "node:path"
 import { site } from "./FakeServer.ts"
@@ -7,7 +10,7 @@ import * as Chromium from "../../../../tools/vitest/Chromium.ts"
 
 export default (project: TestProject): void => {
   project.provide("chromium", Chromium.find())
-  // Prints the sizes, and fails if the page is too large.
+  // The script also prints the sizes of the files, and fails if the page is too large.
   const script = path.resolve(import.meta.dirname, "../../../../tools/build/dashboard.ts")
   execFileSync(process.execPath, [script, site], { stdio: "inherit" })
 }

@@ -1,9 +1,17 @@
-/** gRPC on the wire, with handlers that the tests supply. Timeouts run in virtual time. */
+/**
+ * The etcd server's implementation of gRPC, as a raw HTTP/2 client sees it over a real socket. There is no
+ * node: the tests supply the handler of each method, which is called its _route_. The server's timeouts run
+ * on the `TestClock`.
+ *
+ * Many tests make a call of `Put` only as a _barrier_. Once it is answered, the server has seen what the
+ * client sent before it on the same connection, so the test can go on, for example by moving the clock.
+ */
 import { makePortQueues, MemoryBudget } from "@effect-raft/transport-tcp/unstable"
 import { assert, it } from "@effect/vitest"
-import * as Deferred from "effect/Deferred"
+import { status as GrpcStatus } from "@grpc/grpc-js"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
+import * as Queue from "effect/Queue"
 import * as Record from "effect/Record"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
@@ -18,24 +26,41 @@ import type { Route, Routes } from "../../src/internal/server/Handlers.ts"
 import * as Memory from "../../src/internal/server/Memory.ts"
 
 const ignore = () => undefined
-const empty = frame([new Uint8Array()])
+/**
+ * An empty message with gRPC's prefix, which is a compression flag and a length. These are five zero bytes.
+ */
+const emptyMessage = frame([new Uint8Array()])
+/** The error for an unauthenticated client, whose certificate is missing or rejected. */
 const refusal = EtcdError.own("Unauthenticated", "this client is refused")
+/** The `status` of a call whose stream has closed without a gRPC status. */
+const noStatus = "no status"
 
-/** Listens at once, and returns an effect that waits for the event. */
-const next = <A = unknown>(emitter: EventEmitter, event: string) => {
+/** Starts to listen for an event at once, and returns an Effect that waits for it. */
+const nextEvent = <A = unknown>(emitter: EventEmitter, event: string) => {
   const emitted = new Promise<A>((resolve) => emitter.once(event, resolve))
   return Effect.promise(() => emitted)
 }
 
-/** By default a method answers each request with an empty message. */
-const serve = Effect.fnUntraced(function* (
-  options: { routes?: Partial<Routes>; refusal?: EtcdError.EtcdError; maxBytes?: number } = {}
-) {
-  const echo = (name: Methods.Name): Route =>
-    Methods.any(name).kind === "Unary"
-      ? { unary: () => Effect.succeed({}) }
-      : { stream: (requests, _, send) => send(Stream.map(requests, () => ({}))) }
-  const routes = Record.fromEntries(Methods.names.map((name) => [name, options.routes?.[name] ?? echo(name)]))
+interface ServerOptions {
+  /** The routes that differ from `defaultRoute`. */
+  readonly routes?: Partial<Routes>
+  /** If this is set, all clients count as unauthenticated, and get this error. */
+  readonly refusal?: EtcdError.EtcdError
+  /** The memory for all connections. A connection that exceeds it is closed. Default: 256 MiB. */
+  readonly maxBytes?: number
+}
+
+/** Answers each request with an empty message. */
+const defaultRoute = (name: Methods.Name): Route =>
+  Methods.any(name).kind === "Unary"
+    ? { unary: () => Effect.succeed({}) }
+    : { stream: (requests, _, send) => send(Stream.map(requests, () => ({}))) }
+
+/** Starts a server on a free port. It begins to shut down when the latch `stopping` opens. */
+const startServer = Effect.fnUntraced(function* (options: ServerOptions) {
+  const routes = Record.fromEntries(
+    Methods.names.map((name) => [name, options.routes?.[name] ?? defaultRoute(name)])
+  )
   const stopping = yield* Latch.make(false)
   const accept = yield* Grpc.make(routes as Routes, yield* makePortQueues("etcd"), stopping)
   const budget = new MemoryBudget(options.maxBytes ?? 2 ** 28)
@@ -45,18 +70,27 @@ const serve = Effect.fnUntraced(function* (
     accept(socket.once("close", share.end), { openAccount: accounts(share), refusal: options.refusal })
   })
   yield* Effect.addFinalizer(() => Effect.sync(() => server.close()))
-  yield* next(server.listen(0, "127.0.0.1"), "listening")
+  yield* nextEvent(server.listen(0, "127.0.0.1"), "listening")
+  return { port: (server.address() as Net.AddressInfo).port, stopping }
+})
+
+/** Starts a server, and connects an HTTP/2 client to it. */
+const serve = Effect.fnUntraced(function* (options: ServerOptions = {}) {
+  const { port, stopping } = yield* startServer(options)
+  /** Opens a plain TCP connection to the server. */
   const dial = Effect.acquireRelease(
-    Effect.sync(() =>
-      Net.connect((server.address() as Net.AddressInfo).port, "127.0.0.1").on("error", ignore)
-    ),
+    Effect.sync(() => Net.connect(port, "127.0.0.1").on("error", ignore)),
     (socket) => Effect.sync(() => socket.destroy())
   )
   const socket = yield* dial
-  const closed = next(socket, "close")
+  const closed = nextEvent(socket, "close")
   const session = Http2.connect("http://a", { createConnection: () => socket }).on("error", ignore)
-  const settings = yield* next<Http2.Settings>(session, "remoteSettings")
+  const settings = yield* nextEvent<Http2.Settings>(session, "remoteSettings")
 
+  /**
+   * Begins a call, and sends only its headers. `status` waits for its end, and returns the name of the status
+   * code and the message, which is still percent-encoded: "OK", or "NOT_FOUND no%20such%20key".
+   */
   const open = (name: Methods.Name, headers = {}, signal = new AbortController().signal) => {
     const stream = session.request(
       { ":method": "POST", ":path": Methods.pathOf(name), "content-type": "application/grpc", ...headers },
@@ -65,14 +99,15 @@ const serve = Effect.fnUntraced(function* (
     const status = new Promise<string>((resolve) => {
       const read = (fields: Http2.IncomingHttpHeaders) => {
         const { "grpc-message": message = "", "grpc-status": code } = fields
-        if (code !== undefined) resolve(`${String(code)} ${String(message)}`.trim())
+        if (code !== undefined) resolve(`${GrpcStatus[Number(code)]} ${String(message)}`.trim())
       }
       stream.on("response", read).on("trailers", read).on("error", ignore)
-      stream.on("close", () => resolve("reset"))
+      stream.on("close", () => resolve(noStatus))
     })
     return { stream, status: Effect.promise(() => status) }
   }
-  const call = (name: Methods.Name, body: Uint8Array = empty, headers = {}) =>
+  /** Makes a whole call, and returns its `status` with a decoded message. */
+  const call = (name: Methods.Name, body: Uint8Array = emptyMessage, headers = {}) =>
     Effect.suspend(() => {
       const { status, stream } = open(name, headers)
       stream.resume().end(body)
@@ -81,186 +116,301 @@ const serve = Effect.fnUntraced(function* (
   return { call, closed, dial, open, session, settings, stopping }
 })
 
-/** A unary method that waits until it is released. */
-const makeBlocked = Effect.gen(function* () {
-  const [released, interrupted] = [yield* Latch.make(false), yield* Deferred.make<void>()]
+/**
+ * A unary route whose calls wait until `release`. Each run of `nextInterruption` waits for one more of them
+ * to have been interrupted.
+ */
+const makeBlockedRoute = Effect.gen(function* () {
+  const released = yield* Latch.make(false)
+  const interruptions = yield* Queue.unbounded<void>()
   const route: Route = {
     unary: () =>
-      Effect.onInterrupt(Effect.as(released.await, {}), () => Deferred.succeed(interrupted, undefined))
+      Effect.onInterrupt(Effect.as(released.await, {}), () => Queue.offer(interruptions, undefined))
   }
-  return { route, release: released.open, interrupted: Deferred.await(interrupted) }
+  return { route, release: released.open, nextInterruption: Queue.take(interruptions) }
 })
 
-it.effect("a malformed call gets a status, and its handler does not run", () =>
+it.effect("a call with a malformed body or header is refused, and its handler does not run", () =>
   Effect.gen(function* () {
+    // If the handler ran, the call would end with the status for a bug, and not with those below.
     const { call } = yield* serve({ routes: { Put: { unary: () => Effect.die("ran") } } })
-    for (const body of [Buffer.alloc(0), empty.subarray(1), Buffer.alloc(6), Buffer.alloc(10)])
-      assert.include(yield* call("Put", body), "13 effect-raft: expected exactly one")
-    assert.include(yield* call("Watch", Buffer.alloc(6)), "13 effect-raft: the stream ended in the middle")
-    assert.include(yield* call("Put", Buffer.from([0, 255, 0, 0, 0])), "8 grpc: received message larger")
-    assert.include(yield* call("Put", empty, { "grpc-timeout": "soon" }), "invalid grpc-timeout")
-    assert.strictEqual(yield* call("Put", empty, { ":path": "/a/B" }), "12 unknown method /a/B")
-    assert.strictEqual(yield* call("Put", empty, { "content-type": "text/plain" }), "reset")
+
+    // Malformed bodies.
+    const noMessage = Buffer.alloc(0)
+    const partOfPrefix = emptyMessage.subarray(1)
+    const messageAndOneByte = Buffer.concat([emptyMessage, Buffer.of(0)])
+    const twoMessages = Buffer.concat([emptyMessage, emptyMessage])
+    for (const body of [noMessage, partOfPrefix, messageAndOneByte, twoMessages])
+      assert.include(yield* call("Put", body), "INTERNAL effect-raft: expected exactly one")
+    assert.include(
+      yield* call("Watch", messageAndOneByte),
+      "INTERNAL effect-raft: the stream ended in the middle"
+    )
+    const prefixOfHugeMessage = Buffer.from([0, 255, 0, 0, 0])
+    assert.include(
+      yield* call("Put", prefixOfHugeMessage),
+      "RESOURCE_EXHAUSTED grpc: received message larger"
+    )
+
+    // Malformed headers. The last request is not gRPC at all, so it gets no gRPC status.
+    assert.include(yield* call("Put", emptyMessage, { "grpc-timeout": "soon" }), "invalid grpc-timeout")
+    assert.strictEqual(
+      yield* call("Put", emptyMessage, { ":path": "/a/B" }),
+      "UNIMPLEMENTED unknown method /a/B"
+    )
+    assert.strictEqual(yield* call("Put", emptyMessage, { "content-type": "text/plain" }), noStatus)
   })
 )
 
-it.effect("an error is percent-encoded in the headers, and a bug does not deny an effect", () =>
+it.effect("the error of a handler is sent in the response headers, with its message percent-encoded", () =>
   Effect.gen(function* () {
-    const { call, open } = yield* serve({
-      routes: {
-        Range: { unary: () => Effect.fail(EtcdError.make("NotFound", "ä%\n\ud800")) },
-        Put: { unary: () => Effect.succeed({ header: { revision: "not a number" } }) }
-      }
+    // The message ends with a lone surrogate, which must become the replacement character U+FFFD.
+    const error = EtcdError.make("NotFound", "ä%\n\ud800")
+    const { open } = yield* serve({ routes: { Range: { unary: () => Effect.fail(error) } } })
+    const headers = yield* nextEvent<object>(open("Range").stream.end(emptyMessage), "response")
+    assert.include(headers, {
+      "grpc-status": String(GrpcStatus.NOT_FOUND),
+      "grpc-message": "%C3%A4%25%0A%EF%BF%BD"
     })
-    const headers = yield* next<object>(open("Range").stream.end(empty), "response")
-    assert.include(headers, { "grpc-status": "5", "grpc-message": "%C3%A4%25%0A%EF%BF%BD" })
-    assert.include(yield* call("Put"), "may have taken effect")
   })
 )
 
-it.effect("messages arrive whole and in order, however they are split, also after backpressure", () =>
-  Effect.gen(function* () {
-    const ids: Array<unknown> = []
-    const reading = yield* Latch.make(false)
-    const collect = (requests: Stream.Stream<object, EtcdError.EtcdError>) =>
-      Effect.andThen(
-        reading.await,
-        Stream.runForEach(requests, (request) => Effect.sync(() => ids.push("ID" in request && request.ID)))
-      )
-    const { call, open } = yield* serve({
-      routes: { LeaseKeepAlive: { stream: (requests) => Stream.fromEffectDrain(collect(requests)) } }
+it.effect(
+  "if a bug makes a response impossible to encode, the error says that the call may have taken effect",
+  () =>
+    Effect.gen(function* () {
+      const invalidResponse = { header: { revision: "not a number" } }
+      const { call } = yield* serve({ routes: { Put: { unary: () => Effect.succeed(invalidResponse) } } })
+      assert.include(yield* call("Put"), "may have taken effect")
     })
-    const sent = Array.from({ length: 30_000 }, (_, id) => BigInt(id))
-    const bytes = frame(sent.map((ID) => Methods.methods.LeaseKeepAlive.request().encode({ ID })))
-    const { status, stream } = open("LeaseKeepAlive")
-    for (const byte of bytes.subarray(0, 20))
-      yield* Effect.callback((resume) => void stream.write(Buffer.of(byte), () => resume(Effect.void)))
-    stream.end(bytes.subarray(20))
-    yield* Effect.replicateEffect(call("Put"), 20)
-    assert.isFalse(stream.writableFinished)
-    yield* reading.open
-    assert.strictEqual(yield* status, "0")
-    assert.deepStrictEqual(ids, sent)
-  })
 )
 
-it.effect("a call is interrupted at its deadline, however late that is", () =>
+it.effect(
+  "the requests of a stream arrive whole and in order, even if they are split or the handler is slow",
+  () =>
+    Effect.gen(function* () {
+      // The handler waits for `mayRead`, and then collects the lease id of each request.
+      const receivedIds: Array<unknown> = []
+      const mayRead = yield* Latch.make(false)
+      const collect = (requests: Stream.Stream<object, EtcdError.EtcdError>) =>
+        Effect.andThen(
+          mayRead.await,
+          Stream.runForEach(requests, (request) =>
+            Effect.sync(() => receivedIds.push("ID" in request && request.ID))
+          )
+        )
+      const { call, open } = yield* serve({
+        routes: { LeaseKeepAlive: { stream: (requests) => Stream.fromEffectDrain(collect(requests)) } }
+      })
+
+      // Send more requests than the server buffers. The first 20 bytes go one at a time, which splits both
+      // prefixes and messages.
+      const sentIds = Array.from({ length: 30_000 }, (_, id) => BigInt(id))
+      const bytes = frame(sentIds.map((ID) => Methods.methods.LeaseKeepAlive.request().encode({ ID })))
+      const { status, stream } = open("LeaseKeepAlive")
+      for (const byte of bytes.subarray(0, 20))
+        yield* Effect.callback((resume) => {
+          stream.write(Buffer.of(byte), () => resume(Effect.void))
+        })
+      stream.end(bytes.subarray(20))
+
+      // Even after 20 round trips, the client could not send everything, because the server has stopped
+      // reading.
+      yield* Effect.replicateEffect(call("Put"), 20)
+      assert.isFalse(stream.writableFinished)
+
+      yield* mayRead.open
+      assert.strictEqual(yield* status, "OK")
+      assert.deepStrictEqual(receivedIds, sentIds)
+    })
+)
+
+it.effect("a call is interrupted at its deadline, even if that is more than a minute away", () =>
   Effect.gen(function* () {
-    const { interrupted, route } = yield* makeBlocked
+    const { nextInterruption, route } = yield* makeBlockedRoute
     const { call, open } = yield* serve({ routes: { Lock: route } })
-    const [soon, late] = [open("Lock", { "grpc-timeout": "5000m" }), open("Lock", { "grpc-timeout": "70S" })]
-    for (const { stream } of [soon, late]) stream.end(empty)
+    // The timeouts are 5 seconds ("m" is milliseconds) and 70 seconds. The latter exceeds the minute in which
+    // a client must complete its request, which must not end a call whose request is complete.
+    const soon = open("Lock", { "grpc-timeout": "5000m" })
+    const late = open("Lock", { "grpc-timeout": "70S" })
+    for (const { stream } of [soon, late]) stream.end(emptyMessage)
+    // A barrier.
     yield* Effect.replicateEffect(call("Put"), 2)
+
     yield* TestClock.adjust("5 seconds")
-    assert.strictEqual(yield* soon.status, "4 context%20deadline%20exceeded")
-    yield* interrupted
+    assert.strictEqual(yield* soon.status, "DEADLINE_EXCEEDED context%20deadline%20exceeded")
+    yield* nextInterruption
+
     yield* TestClock.adjust("65 seconds")
-    assert.strictEqual(yield* late.status, "4 context%20deadline%20exceeded")
+    assert.strictEqual(yield* late.status, "DEADLINE_EXCEEDED context%20deadline%20exceeded")
+    yield* nextInterruption
   })
 )
 
-it.effect("a call whose message does not come ends after a minute, and a silent watch stream stays", () =>
-  Effect.gen(function* () {
-    const { call, open } = yield* serve()
-    const [put, watch] = [open("Put"), open("Watch")]
-    const closed = next(put.stream.resume(), "close")
-    yield* call("Put")
-    yield* TestClock.adjust("1 minute")
-    assert.include(decodeURI(yield* put.status), "4 effect-raft: the request was not complete")
-    yield* closed
-    watch.stream.resume().end(empty)
-    assert.strictEqual(yield* watch.status, "0")
-  })
+it.effect(
+  "a unary call that sends no request ends after a minute, but a watch stream without one stays open",
+  () =>
+    Effect.gen(function* () {
+      const { call, open } = yield* serve()
+      const put = open("Put")
+      const watch = open("Watch")
+      const putClosed = nextEvent(put.stream.resume(), "close")
+      // A barrier.
+      yield* call("Put")
+
+      yield* TestClock.adjust("1 minute")
+      assert.include(
+        decodeURI(yield* put.status),
+        "DEADLINE_EXCEEDED effect-raft: the request was not complete"
+      )
+      yield* putClosed
+      watch.stream.resume().end(emptyMessage)
+      assert.strictEqual(yield* watch.status, "OK")
+    })
 )
 
-it.effect("a client may cancel any number of calls, and each is interrupted", () =>
+it.effect("a client can cancel 1,500 calls without losing its connection, and each is interrupted", () =>
   Effect.gen(function* () {
-    const { interrupted, route } = yield* makeBlocked
+    const { nextInterruption, route } = yield* makeBlockedRoute
     const { call, open } = yield* serve({ routes: { Lock: route } })
-    for (let round = 0; round < 15; round++) {
-      const controllers = Array.from({ length: 100 }, () => new AbortController())
-      for (const { signal } of controllers) open("Lock", {}, signal).stream.end(empty)
-      assert.deepStrictEqual(yield* Effect.replicateEffect(call("Put"), 2), ["0", "0"])
+    // By default, Node closes a connection after a burst of 1,000 cancellations.
+    const rounds = 15
+    const callsPerRound = 100
+    for (let round = 0; round < rounds; round++) {
+      const controllers = Array.from({ length: callsPerRound }, () => new AbortController())
+      for (const { signal } of controllers) open("Lock", {}, signal).stream.end(emptyMessage)
+      // A barrier, which also shows that the connection still works.
+      assert.deepStrictEqual(yield* Effect.replicateEffect(call("Put"), 2), ["OK", "OK"])
       for (const controller of controllers) controller.abort()
     }
-    yield* interrupted
+    yield* Effect.replicateEffect(nextInterruption, rounds * callsPerRound)
   })
 )
 
-it.effect("headers count towards the memory of a connection, and too large ones are rejected", () =>
+it.effect("a call whose headers exceed the limit of 16 KiB ends without a status", () =>
+  Effect.gen(function* () {
+    const { call } = yield* serve({ maxBytes: 200_000 })
+    // A barrier, after which the client has acknowledged the server's limits.
+    yield* call("Put")
+    assert.strictEqual(yield* call("Put", emptyMessage, { token: "a".repeat(20_000) }), noStatus)
+  })
+)
+
+it.effect("a connection is closed if the headers of its open calls exceed the memory limit", () =>
   Effect.gen(function* () {
     const { call, closed, open } = yield* serve({ maxBytes: 200_000 })
+    // A barrier, after which the client has acknowledged the server's limits.
     yield* call("Put")
-    assert.strictEqual(yield* call("Put", empty, { token: "a".repeat(20_000) }), "reset")
+    // Each call is within the limit for headers, but together they have 300,000 bytes.
     for (let calls = 0; calls < 20; calls++) open("Put", { token: "a".repeat(15_000) })
     yield* closed
   })
 )
 
-it.effect("a stranger gets few streams and health checks, and is refused before its message is read", () =>
-  Effect.gen(function* () {
-    const { call, open, settings } = yield* serve({ refusal })
-    assert.strictEqual(settings.maxConcurrentStreams, 8)
-    assert.include(decodeURI(yield* open("Put").status), "16 effect-raft: this client is refused")
-    assert.strictEqual(yield* call("Check"), "0")
-    assert.include(yield* call("Check", frame([new Uint8Array(2000)])), "request is too large")
-  })
+it.effect(
+  "an unauthenticated client gets only eight streams and small health checks, and other calls fail at once",
+  () =>
+    Effect.gen(function* () {
+      const { call, open, settings } = yield* serve({ refusal })
+      assert.strictEqual(settings.maxConcurrentStreams, 8)
+      // This call never sends its request, so the refusal does not wait for that.
+      assert.include(
+        decodeURI(yield* open("Put").status),
+        "UNAUTHENTICATED effect-raft: this client is refused"
+      )
+      // `Check` is gRPC's health check. Its request may have 1 KiB.
+      assert.strictEqual(yield* call("Check"), "OK")
+      assert.include(yield* call("Check", frame([new Uint8Array(2000)])), "request is too large")
+    })
 )
 
-const http2Frame = (type: number, flags: number, stream: number, body: ReadonlyArray<number> = []) => {
-  const bytes = Buffer.from([0, 0, 0, type, flags, 0, 0, 0, stream, ...body])
+// The next two tests write HTTP/2 by hand, because Node's client would follow the protocol.
+const frameTypes = { headers: 1, settings: 4 }
+const endHeadersFlag = 4
+
+/**
+ * An HTTP/2 frame. Its header has three bytes for the length, the type, the flags, and four for the stream.
+ */
+const http2Frame = (type: number, flags: number, streamId: number, body: ReadonlyArray<number> = []) => {
+  const bytes = Buffer.from([0, 0, 0, type, flags, 0, 0, 0, streamId, ...body])
   bytes.writeUIntBE(body.length, 0, 3)
   return bytes
 }
-const preface = Buffer.concat([Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"), http2Frame(4, 0, 0)])
 
-it.effect("a client that ignores the limit for headers is closed", () =>
+/** What a client must send first on an HTTP/2 connection. */
+const preface = Buffer.concat([
+  Buffer.from("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"),
+  http2Frame(frameTypes.settings, 0, 0)
+])
+
+it.effect("a client that sends too large headers without acknowledging the server's limits is closed", () =>
   Effect.gen(function* () {
-    const socket = yield* (yield* serve({ refusal })).dial
-    // In HPACK: POST https://a/, then a header of 4,000 bytes, which is named 14 more times by its index.
-    const request = [0x83, 0x87, 0x84, 1, 1, 97]
-    const large = [0x40, 1, 120, 127, 161, 30, ...Buffer.alloc(4000, 97), ...Buffer.alloc(14, 0xbe)]
-    socket.write(Buffer.concat([preface, http2Frame(1, 4, 1, [...request, ...large])]))
-    yield* next(socket.resume(), "close")
+    const { dial } = yield* serve({ refusal })
+    const socket = yield* dial
+    // The headers are in HPACK, the compression of HTTP/2. They decompress to 60 kB, and an unauthenticated
+    // client may send 4 KiB. First come the headers of `POST https://a/`.
+    const requestLine = [0x83, 0x87, 0x84, 1, 1, 97]
+    // Then the header "x", which the server is told to remember. `127, 161, 30` is the length of its value.
+    const largeHeader = [0x40, 1, 120, 127, 161, 30, ...Buffer.alloc(4000, "a")]
+    // Each of these bytes repeats the remembered header.
+    const repetitions = Buffer.alloc(14, 0xbe)
+    const headers = [...requestLine, ...largeHeader, ...repetitions]
+    socket.write(Buffer.concat([preface, http2Frame(frameTypes.headers, endHeadersFlag, 1, headers)]))
+    yield* nextEvent(socket.resume(), "close")
   })
 )
 
-it.effect("a client that does not answer a ping is closed, and one that answers stays", () =>
+it.effect("a client that does not answer a ping is closed, and one that answers stays connected", () =>
   Effect.gen(function* () {
+    // `session` answers pings by itself. `silent` begins HTTP/2, and then sends nothing more.
     const { call, dial, session } = yield* serve()
     const silent = yield* dial
-    const [closed, pinged] = [next(silent, "close"), next(session, "ping")]
+    const silentClosed = nextEvent(silent, "close")
+    const pinged = nextEvent(session, "ping")
     silent.write(preface)
-    yield* next(silent, "data")
+    yield* nextEvent(silent, "data")
+
+    // The server pings after a minute. The barrier makes sure that it has got the answer of `session`.
     yield* TestClock.adjust("1 minute")
     yield* pinged
     yield* call("Put")
+
+    // It waits 20 seconds for an answer.
     yield* TestClock.adjust("20 seconds")
-    yield* closed
-    assert.strictEqual(yield* call("Put"), "0")
+    yield* silentClosed
+    assert.strictEqual(yield* call("Put"), "OK")
   })
 )
 
 it.effect("at a shutdown the client gets a GOAWAY, and its open call still gets its response", () =>
   Effect.gen(function* () {
-    const { release, route } = yield* makeBlocked
+    const { release, route } = yield* makeBlockedRoute
     const { call, closed, open, session, stopping } = yield* serve({ routes: { Txn: route } })
-    const [{ status, stream }, goAway] = [open("Txn"), next(session, "goaway")]
-    stream.resume().end(empty)
+    const { status, stream } = open("Txn")
+    const goAway = nextEvent(session, "goaway")
+    stream.resume().end(emptyMessage)
+    // A barrier.
     yield* call("Put")
+
     yield* stopping.open
     assert.strictEqual(yield* goAway, Http2.constants.NGHTTP2_NO_ERROR)
+
+    // The connection closes after its last call.
     yield* release
-    assert.strictEqual(yield* status, "0")
+    assert.strictEqual(yield* status, "OK")
     yield* closed
   })
 )
 
-it.effect("a client may have many large requests in flight on one connection, but a stranger may not", () =>
+it.effect("a client gets a large flow-control window for its connection, unless it is unauthenticated", () =>
   Effect.gen(function* () {
-    const [client, stranger] = [yield* serve(), yield* serve({ refusal })]
-    for (const { call } of [client, stranger]) yield* call("Put")
-    assert.isAbove(client.session.state.remoteWindowSize!, 1_000_000)
-    assert.isBelow(stranger.session.state.remoteWindowSize!, 64 * 1024)
+    // The window is how much a client may send before it has to wait. HTTP/2's default is just below 64 KiB,
+    // with which large requests would arrive only one or two at a time. The server raises it to 1 MiB.
+    const authenticated = yield* serve()
+    const unauthenticated = yield* serve({ refusal })
+    // After a round trip, each client knows its window.
+    for (const { call } of [authenticated, unauthenticated]) yield* call("Put")
+    assert.isAbove(authenticated.session.state.remoteWindowSize!, 1_000_000)
+    assert.isBelow(unauthenticated.session.state.remoteWindowSize!, 64 * 1024)
   })
 )

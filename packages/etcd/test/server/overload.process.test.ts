@@ -1,9 +1,16 @@
 /**
- * gRPC and the gateway in a saturated process. The tests move the clock of its queue, and hold back its
- * turns.
+ * How the etcd server treats calls while its process is short of CPU time, and calls whose client gives up.
+ *
+ * The gRPC server, the _gateway_ (etcd's JSON API over HTTP/1) and their sockets are real. There is no node,
+ * and the handlers are fakes. In an overloaded process, calls wait in a `RequestQueue` before they start. The
+ * tests simulate that by not letting the queue run.
+ *
+ * There are two clocks. The queue measures waiting times on a clock that only `resume` moves. The deadline of
+ * a call that has started runs on the `TestClock`.
  */
 import { RequestQueue } from "@effect-raft/transport-tcp/internal/requests/RequestQueue"
 import { expect, it } from "@effect/vitest"
+import { status as GrpcStatus } from "@grpc/grpc-js"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Record from "effect/Record"
@@ -19,13 +26,16 @@ import { frame } from "../../src/internal/server/GrpcMessages.ts"
 import type { Route, Routes } from "../../src/internal/server/Handlers.ts"
 
 const ignore = () => undefined
+/** A request that does nothing but take up a place in the queue. */
 const filler = { start: ignore, refuse: ignore }
+/** Counts the memory of a call. This fake has no limit. */
 const account = { add: ignore, close: ignore, hasCapacity: () => true, awaitCapacity: Effect.void }
 
-/** The sockets are real, so this waits while the virtual time stands still. */
+/** Polls in real time, because the sockets are real. The `TestClock` stands still meanwhile. */
 const waitUntil = (holds: () => boolean) =>
   TestClock.withLive(Effect.repeat(Effect.sleep(2), { until: holds }))
 
+/** Listens on a free port, and returns its URL. */
 const listen = Effect.fnUntraced(function* (accept: (socket: Net.Socket) => void) {
   const server = Net.createServer((socket) => accept(socket.on("error", ignore))).listen(0, "127.0.0.1")
   yield* Effect.addFinalizer(() => Effect.sync(() => server.close()))
@@ -33,21 +43,51 @@ const listen = Effect.fnUntraced(function* (accept: (socket: Net.Socket) => void
   return `http://127.0.0.1:${(server.address() as Net.AddressInfo).port}`
 })
 
-/** A `Put` never ends. After `saturate`, calls wait in the queue until `resume`. */
-const start = Effect.gen(function* () {
-  const seen = { nowMillis: 0, started: 0, interrupted: 0 }
-  let held: Array<() => void> | undefined
+/** A queue that a test can stop and resume. */
+const makeQueue = () => {
+  let nowMillis = 0
+  /** The runs of the queue that are being held back. It is `undefined` while the queue may run. */
+  let heldTasks: Array<() => void> | undefined
   const queue = new RequestQueue({
-    nowMillis: () => seen.nowMillis,
-    afterInput: (task) => held?.push(task) ?? setImmediate(task),
+    nowMillis: () => nowMillis,
+    afterInput: (task) => {
+      if (heldTasks === undefined) setImmediate(task)
+      else heldTasks.push(task)
+    },
     afterMillis: ignore,
     isBusy: () => false,
     onShed: ignore
   })
+  /** Stops the queue with one request in it. New calls may not overtake that one, so they wait too. */
+  const saturate = () => {
+    heldTasks = []
+    queue.add(filler)
+  }
+  /** Adds requests until the queue refuses one. */
+  const fill = () => {
+    let isFull = false
+    while (!isFull) isFull = queue.add(filler) === undefined
+  }
+  /** Moves the queue's clock forward, and lets the queue run again. */
+  const resume = (afterMillis: number) => {
+    nowMillis += afterMillis
+    for (const task of heldTasks!) setImmediate(task)
+    heldTasks = undefined
+  }
+  return { queue, saturate, fill, resume }
+}
+
+/**
+ * Starts a gRPC server and a gateway that share one queue. The handler of `Put` never ends, and `puts` counts
+ * its starts and interruptions. All other methods answer at once with an empty message.
+ */
+const start = Effect.gen(function* () {
+  const { fill, queue, resume, saturate } = makeQueue()
   const queues = { reads: queue, writes: queue }
+  const puts = { started: 0, interrupted: 0 }
   const put = Effect.suspend(() => {
-    seen.started++
-    return Effect.onInterrupt(Effect.never, () => Effect.sync(() => seen.interrupted++))
+    puts.started++
+    return Effect.onInterrupt(Effect.never, () => Effect.sync(() => puts.interrupted++))
   })
   const toRoute = (name: Methods.Name): Route =>
     Methods.any(name).kind === "Unary"
@@ -67,6 +107,10 @@ const start = Effect.gen(function* () {
   yield* Effect.addFinalizer(() => Effect.sync(() => session.destroy()))
   const url = yield* listen((socket) => gateway.accept(socket, peer))
 
+  /**
+   * Sends a gRPC call with an empty request. `status` waits for its end, and returns the name of the status
+   * code, followed by the message if there is one.
+   */
   const call = (name: Methods.Name, headers = {}) => {
     const stream = session
       .request({
@@ -77,8 +121,9 @@ const start = Effect.gen(function* () {
       })
       .on("error", ignore)
     const status = new Promise<string>((resolve) => {
-      const read = ({ "grpc-message": message = "", "grpc-status": code }: Http2.IncomingHttpHeaders) =>
-        code !== undefined && resolve(`${String(code)} ${decodeURI(String(message))}`.trim())
+      const read = ({ "grpc-message": message = "", "grpc-status": code }: Http2.IncomingHttpHeaders) => {
+        if (code !== undefined) resolve(`${GrpcStatus[Number(code)]} ${decodeURI(String(message))}`.trim())
+      }
       stream.on("response", read).on("trailers", read)
     })
     stream.resume().end(frame([new Uint8Array()]))
@@ -87,81 +132,92 @@ const start = Effect.gen(function* () {
       status: Effect.promise(() => status)
     }
   }
+  /** Sends a call to the gateway, and returns the HTTP status and the body. */
   const post = (path: string, signal?: AbortSignal) =>
     fetch(url + path, { method: "POST", body: "{}", signal: signal ?? null }).then(
       async (response) => `${response.status} ${await response.text()}`,
       () => "hung up"
     )
-  const saturate = () => {
-    held = []
-    queue.add(filler)
-  }
-  const fill = () => {
-    while (queue.add(filler) !== undefined);
-  }
-  const resume = (afterMillis: number) => {
-    seen.nowMillis += afterMillis
-    for (const task of held!) setImmediate(task)
-    held = undefined
-  }
-  return { seen, call, post, saturate, fill, resume }
+  return { puts, call, post, saturate, fill, resume }
 })
 
-it.effect("a caller that cancels, passes its deadline or hangs up interrupts its call", () =>
-  Effect.gen(function* () {
-    const { call, post, seen } = yield* start
-    const hangUp = new AbortController()
-    const [canceled, late] = [call("Put"), call("Put", { "grpc-timeout": "1S" })]
-    void post("/v3/kv/put", hangUp.signal)
-    yield* waitUntil(() => seen.started === 3)
-    canceled.cancel()
-    hangUp.abort()
-    yield* waitUntil(() => seen.interrupted === 2)
-    yield* TestClock.adjust("1 second")
-    expect([yield* late.status, seen.interrupted]).toEqual(["4 context deadline exceeded", 3])
-  })
-)
+const deadlineExceeded = "DEADLINE_EXCEEDED context deadline exceeded"
 
 it.effect(
-  "a call that is canceled or passes its deadline while it waits never starts, and the wait counts for the others",
+  "a running call is interrupted if its client cancels it or hangs up, or if its deadline passes",
   () =>
     Effect.gen(function* () {
-      const { call, resume, saturate, seen } = yield* start
-      saturate()
-      const [canceled, late] = [call("Put"), call("Put", { "grpc-timeout": "1S" })]
-      const patient = call("Put", { "grpc-timeout": "3S" })
-      yield* call("Status").status
+      const { call, post, puts } = yield* start
+      const hangUp = new AbortController()
+      const canceled = call("Put")
+      const withDeadline = call("Put", { "grpc-timeout": "1S" })
+      // This call never gets a response, so it is not awaited.
+      void post("/v3/kv/put", hangUp.signal)
+      yield* waitUntil(() => puts.started === 3)
+
       canceled.cancel()
-      yield* call("Status").status
-      resume(2000)
-      expect(yield* late.status).toBe("4 context deadline exceeded")
-      yield* waitUntil(() => seen.started > 0)
+      hangUp.abort()
+      yield* waitUntil(() => puts.interrupted === 2)
+
       yield* TestClock.adjust("1 second")
-      expect([yield* patient.status, seen.started]).toEqual(["4 context deadline exceeded", 1])
+      expect(yield* withDeadline.status).toBe(deadlineExceeded)
+      expect(puts.interrupted).toBe(3)
     })
 )
 
 it.effect(
-  "an overdue call gets etcd's refusal, and probes, operators and renewals of leases do not wait",
+  "time in the queue counts towards a deadline, and a call that expires or is canceled there never starts",
+  () =>
+    Effect.gen(function* () {
+      const { call, puts, resume, saturate } = yield* start
+      // `Status` bypasses the queue. Once it is answered, the server has seen what the client sent before it.
+      const roundTrip = Effect.suspend(() => call("Status").status)
+
+      // Three calls wait, and one of them is canceled.
+      saturate()
+      const canceled = call("Put")
+      const oneSecondCall = call("Put", { "grpc-timeout": "1S" })
+      const threeSecondCall = call("Put", { "grpc-timeout": "3S" })
+      yield* roundTrip
+      canceled.cancel()
+      yield* roundTrip
+
+      // After two seconds in the queue, only the last call starts. It has one second left.
+      resume(2000)
+      expect(yield* oneSecondCall.status).toBe(deadlineExceeded)
+      yield* waitUntil(() => puts.started > 0)
+      yield* TestClock.adjust("1 second")
+      expect(yield* threeSecondCall.status).toBe(deadlineExceeded)
+      expect(puts.started).toBe(1)
+    })
+)
+
+it.effect(
+  "a call is refused after ten seconds in the queue, which monitoring and lease renewals bypass",
   () =>
     Effect.gen(function* () {
       const { call, post, resume, saturate } = yield* start
       saturate()
       const range = call("Range")
+
+      // Health checks, the calls of operators, metrics and renewals are answered although the queue stands
+      // still.
       for (const name of ["Check", "Status", "MemberList", "LeaseKeepAlive"] as const)
-        expect(yield* call(name).status).toBe("0")
+        expect(yield* call(name).status).toBe("OK")
       for (const path of ["/metrics", "/v3/lease/keepalive"])
         expect(yield* Effect.promise(() => post(path))).toMatch(/^200/)
+
       resume(10_000)
-      expect(yield* range.status).toBe("8 etcdserver: too many requests")
+      expect(yield* range.status).toBe("RESOURCE_EXHAUSTED etcdserver: too many requests")
     })
 )
 
-it.effect("the gateway's calls wait in the same queue, and get etcd's refusal when that is full", () =>
+it.effect("a call of the gateway is refused with etcd's error if the queue is full", () =>
   Effect.gen(function* () {
     const { fill, post, saturate } = yield* start
     saturate()
     fill()
+    // The code 8 is gRPC's RESOURCE_EXHAUSTED.
     expect(yield* Effect.promise(() => post("/v3/kv/range"))).toMatch(/^429 .*too many requests","code":8/)
   })
 )

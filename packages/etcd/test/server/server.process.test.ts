@@ -1,6 +1,12 @@
-/** The port: the JSON gateway, certificates and options. */
+/**
+ * `EtcdServer` on a real node: its gateway, its checks of certificates, and its options.
+ *
+ * The _gateway_ is etcd's JSON API over HTTP/1. It takes and returns bytes in base64, in which the keys "a"
+ * and "b" are "YQ==" and "Yg==".
+ */
 import { Authority } from "@effect-raft/test-certificates/Authority"
 import { assert, it } from "@effect/vitest"
+import { status as GrpcStatus } from "@grpc/grpc-js"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as EtcdClient from "../../src/EtcdClient.ts"
@@ -9,45 +15,49 @@ import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as Nodes from "../support/Nodes.ts"
 import { bytes } from "../support/Nodes.ts"
 
+/** Posts to the gateway, and returns the HTTP status and the parsed body. */
 const post = (url: string, body: string, headers: Record<string, string> = {}) =>
   Effect.promise(async () => {
     const response = await fetch(url, { method: "POST", body, headers })
     return { status: response.status, json: (await response.json()) as Record<string, unknown> }
   })
 
-it.live(
-  "the gateway takes JSON as etcd's does, with ids of 64 bits as numbers and names in either case",
-  () =>
-    Effect.gen(function* () {
-      const { url } = yield* Nodes.one()
-      const granted = yield* post(`${url}/v3/lease/grant`, '{"TTL":60,"ID":9007199254740993}')
-      assert.strictEqual(granted.json["ID"], "9007199254740993")
-      yield* post(`${url}/v3/kv/put`, '{"key":"YQ==","value":"_w","lease":"9007199254740993"}')
-      const { json } = yield* post(
-        `${url}/v3beta/kv/range`,
-        '{"key":"YQ==","rangeEnd":"Yg==","sort_order":"DESCEND"}'
-      )
-      assert.deepInclude((json["kvs"] as Array<object>)[0]!, {
-        key: "YQ==",
-        value: "/w==",
-        version: "1",
-        lease: "9007199254740993"
-      })
-      assert.strictEqual(json["count"], "1")
-    })
+it.live("the gateway accepts the same variants of JSON as etcd's", () =>
+  Effect.gen(function* () {
+    const { url } = yield* Nodes.startOne()
+    // A 64-bit id can be a JSON number. This one is 2 ** 53 + 1, which `JSON.parse` would round.
+    const leaseId = "9007199254740993"
+    const granted = yield* post(`${url}/v3/lease/grant`, `{"TTL":60,"ID":${leaseId}}`)
+    assert.strictEqual(granted.json["ID"], leaseId)
+
+    // It can also be a string. Bytes can be in URL-safe base64 without padding: "_w" is the same as "/w==".
+    yield* post(`${url}/v3/kv/put`, `{"key":"YQ==","value":"_w","lease":"${leaseId}"}`)
+
+    // The path can have the older prefix `v3beta`, and the name of a field can be in camel case or snake
+    // case.
+    const { json } = yield* post(
+      `${url}/v3beta/kv/range`,
+      '{"key":"YQ==","rangeEnd":"Yg==","sort_order":"DESCEND"}'
+    )
+    const [entry] = json["kvs"] as Array<object>
+    assert.deepInclude(entry!, { key: "YQ==", value: "/w==", version: "1", lease: leaseId })
+    assert.strictEqual(json["count"], "1")
+  })
 )
 
-it.live("the gateway refuses bad requests and web pages, and changes nothing", () =>
+it.live("the gateway refuses invalid requests and those from web pages, and writes nothing", () =>
   Effect.gen(function* () {
-    const { kv, url } = yield* Nodes.one()
-    const put = `${url}/v3/kv/put`
+    const { kv, url } = yield* Nodes.startOne()
+    const putUrl = `${url}/v3/kv/put`
+    // Each row has a request, the expected HTTP status, and a part of the expected message.
     const refusals = [
-      [post(put, "{"), 400, "JSON"],
-      [post(put, "[]"), 400, "expected an object"],
-      [post(put, '{"key":"a b"}'), 400, "invalid key: expected base64"],
-      [post(put, '{"key":"YQ==","lease":"x"}'), 400, "lease"],
-      [post(put, ""), 400, "etcdserver: key is not provided"],
-      [post(put, '{"key":"YQ=="}', { origin: "https://example.org" }), 403, "web pages"],
+      [post(putUrl, "{"), 400, "JSON"],
+      [post(putUrl, "[]"), 400, "expected an object"],
+      [post(putUrl, '{"key":"a b"}'), 400, "invalid key: expected base64"],
+      [post(putUrl, '{"key":"YQ==","lease":"x"}'), 400, "lease"],
+      [post(putUrl, ""), 400, "etcdserver: key is not provided"],
+      // A browser adds this header to a POST from a web page.
+      [post(putUrl, '{"key":"YQ=="}', { origin: "https://example.org" }), 403, "web pages"],
       [post(`${url}/v3/kv/nothing`, "{}"), 404, "Not Found"]
     ] as const
     for (const [request, status, message] of refusals) {
@@ -59,75 +69,90 @@ it.live("the gateway refuses bad requests and web pages, and changes nothing", (
   })
 )
 
-it.live("the gateway streams a watch as lines", () =>
+it.live("the gateway sends each response of a watch as one line of JSON", () =>
   Effect.gen(function* () {
-    const { kv, url } = yield* Nodes.one()
+    const { kv, url } = yield* Nodes.startOne()
     const signal = yield* Effect.abortSignal
     const response = yield* Effect.promise(() =>
       fetch(`${url}/v3/watch`, { method: "POST", body: '{"create_request":{"key":"YQ=="}}', signal })
     )
     const reader = response.body!.getReader()
-    const line = Effect.promise(async () => Nodes.text((await reader.read()).value as Uint8Array))
-    assert.match(yield* line, /^\{"result":.*"created":true\}\}\n$/)
+    const nextLine = Effect.promise(async () => Nodes.text((await reader.read()).value as Uint8Array))
+    assert.match(yield* nextLine, /^\{"result":.*"created":true\}\}\n$/)
     yield* kv.put("a", bytes("1"))
-    assert.include(yield* line, '"events":[{"kv":{"key":"YQ=="')
+    assert.include(yield* nextLine, '"events":[{"kv":{"key":"YQ=="')
   })
 )
 
-it.live("with TLS, the role of a client's certificate limits it, and a stranger is refused", () =>
+/** Starts a node with TLS. `issue` writes the files for a client's certificate, from the node's CA. */
+const startWithTls = Effect.gen(function* () {
+  const directory = yield* temporaryDirectory
+  const ca = new Authority()
+  const { url } = yield* Nodes.startOne({ tlsOf: (name) => ca.issue(directory, { name, role: "node" }) })
+  const issue = (name: string, role: "reader" | "writer") => ca.issue(directory, { name, role })
+  return { url, issue }
+})
+
+it.live("with TLS, a client may make only the calls that the role in its certificate allows", () =>
   Effect.gen(function* () {
-    const directory = yield* temporaryDirectory
-    const authority = new Authority()
-    const { url } = yield* Nodes.one({ tlsOf: (name) => authority.issue(directory, { name, role: "node" }) })
-    const as = (role: "reader" | "writer") =>
-      EtcdClient.make({ endpoint: url, tls: authority.issue(directory, { name: role, role }) })
-    const [reader, writer] = yield* Effect.all([as("reader"), as("writer")])
+    const { issue, url } = yield* startWithTls
+    const connectAs = (role: "reader" | "writer") =>
+      EtcdClient.make({ endpoint: url, tls: issue(role, role) })
+    const [reader, writer] = yield* Effect.all([connectAs("reader"), connectAs("writer")])
     const key = bytes("a")
+    const read = { request: { _tag: "request_range", value: { key } } } as const
+    const deletion = { request: { _tag: "request_delete_range", value: { key } } } as const
+    const nestedDeletion = { request: { _tag: "request_txn", value: { success: [deletion] } } } as const
 
     yield* writer.call("Put", { key })
-    assert.isTrue(
-      (yield* reader.call("Txn", { success: [{ request: { _tag: "request_range", value: { key } } }] }))
-        .succeeded
-    )
-    const refused = [
+    assert.isTrue((yield* reader.call("Txn", { success: [read] })).succeeded)
+
+    const forbiddenCalls = [
       reader.call("Put", { key }),
-      reader.call("Txn", {
-        failure: [
-          {
-            request: {
-              _tag: "request_txn",
-              value: { success: [{ request: { _tag: "request_delete_range", value: { key } } }] }
-            }
-          }
-        ]
-      }),
+      // A write counts even if it is nested, and in the branch that would not run.
+      reader.call("Txn", { failure: [nestedDeletion] }),
+      // Only an operator may change the members.
       writer.call("MemberRemove", { ID: 1n })
     ]
-    for (const call of refused)
-      assert.strictEqual((yield* Effect.flip<unknown, EtcdClient.EtcdError, never>(call)).code, 7)
+    for (const call of forbiddenCalls) {
+      const error = yield* Effect.flip<unknown, EtcdClient.EtcdError, never>(call)
+      assert.strictEqual(error.code, GrpcStatus.PERMISSION_DENIED)
+    }
+  })
+)
 
-    const foreign = new Authority("another").issue(yield* temporaryDirectory, {
+it.live("with TLS, a client with a certificate from another CA is refused, except for health checks", () =>
+  Effect.gen(function* () {
+    const { issue, url } = yield* startWithTls
+    const foreignFiles = new Authority("another").issue(yield* temporaryDirectory, {
       name: "stranger",
       role: "operator"
     })
-    const { caFile } = authority.issue(directory, { name: "any", role: "reader" })
-    const stranger = yield* EtcdClient.make({ endpoint: url, tls: { ...foreign, caFile } })
-    assert.include((yield* Effect.flip(stranger.call("Range", { key }))).message, "this client is refused")
-    assert.strictEqual((yield* stranger.call("Check", {})).status, 1)
+    // The client trusts the node's CA, so that only the server has a reason to refuse.
+    const { caFile } = issue("any", "reader")
+    const client = yield* EtcdClient.make({ endpoint: url, tls: { ...foreignFiles, caFile } })
+
+    assert.include(
+      (yield* Effect.flip(client.call("Range", { key: bytes("a") }))).message,
+      "this client is refused"
+    )
+    // The status 1 of gRPC's health check is SERVING.
+    assert.strictEqual((yield* client.call("Check", {})).status, 1)
   })
 )
 
-it.live("wrong options and a port in use are typed errors", () =>
+it.live("with an invalid option or a port that is in use, the server fails to start with a typed error", () =>
   Effect.gen(function* () {
-    const { context, url } = yield* Nodes.one()
-    const mistakes = [
+    const { context, url } = yield* Nodes.startOne()
+    // Each row has the options of a second server for the node, and a part of the expected message.
+    const cases = [
       [{ listen: "2379" }, 'listen: invalid value "2379"'],
       [{ listen: "10.0.0.1:2379" }, "Set tls, or insecure"],
       [{ listen: "0.0.0.0:2379", insecure: true }, "url: missing; expected the URL"],
       [{ listen: "127.0.0.1:0", progress: 1 }, "progress: unknown option"],
       [{ listen: new URL(url).host }, "the address is in use"]
     ] as const
-    for (const [options, message] of mistakes) {
+    for (const [options, message] of cases) {
       const error = yield* Effect.flip(Effect.provideContext(Layer.build(EtcdServer.layer(options)), context))
       assert.include(error.message, message)
     }

@@ -1,4 +1,7 @@
-/** Tokens on streams, and logins under load. */
+/**
+ * Authentication in the etcd API of a real node: tokens on long-lived streams, and logins under load. A
+ * client logs in with a password and gets a token, which expires when it has not been used for an hour.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -9,62 +12,92 @@ import * as Nodes from "../support/Nodes.ts"
 
 const root = { name: "root", password: "secret" }
 
+/** Starts a node that requires authentication, and has the user `root`. */
 const start = Effect.gen(function* () {
-  const node = yield* Nodes.one()
+  const node = yield* Nodes.startOne()
   yield* node.etcd.call("UserAdd", root)
   yield* node.etcd.call("UserGrantRole", { user: "root", role: "root" })
   yield* node.etcd.call("AuthEnable", {})
   return node
 })
 
-it.live("a keep-alive stream keeps its token alive, outlasts it, and ends with the password", () =>
-  Effect.gen(function* () {
-    const clock = yield* Effect.clockWith(Effect.succeed)
-    let minutes = 0
-    const currentTimeMillis = Effect.sync(() => clock.currentTimeMillisUnsafe() + minutes * 60_000)
-    const ahead = Object.create(clock, { currentTimeMillis: { value: currentTimeMillis } }) as Clock.Clock
-    const { etcd } = yield* Effect.provideService(start, Clock.Clock, ahead)
-    const login = Effect.map(etcd.call("Authenticate", root), ({ token }) => ({ token }))
-    const metadata = yield* login
-    const { ID } = yield* etcd.call("LeaseGrant", { TTL: 600 }, metadata)
-    const requests = yield* Queue.unbounded<{ ID: bigint }>()
-    const responses = yield* Stream.toQueue(
-      etcd.stream("LeaseKeepAlive", Stream.fromQueue(requests), metadata),
-      { capacity: 1 }
-    )
-    const renew = Effect.andThen(Queue.offer(requests, { ID }), Queue.take(responses))
-    const read = etcd.call("LeaseLeases", {}, metadata)
+it.live(
+  "a stream of lease renewals extends its token, survives its expiry, and fails when the password changes",
+  () =>
+    Effect.gen(function* () {
+      // Tokens expire by `currentTimeMillis`, which the test moves ahead. The rest of the node's clock is
+      // real.
+      const realClock = yield* Effect.clockWith(Effect.succeed)
+      let minutesAhead = 0
+      const currentTimeMillis = Effect.sync(() => realClock.currentTimeMillisUnsafe() + minutesAhead * 60_000)
+      const clock = Object.create(realClock, {
+        currentTimeMillis: { value: currentTimeMillis }
+      }) as Clock.Clock
+      const { etcd } = yield* Effect.provideService(start, Clock.Clock, clock)
 
-    for (minutes of [0, 50, 100]) assert.strictEqual((yield* renew).TTL, 600)
-    yield* read
-    minutes = 200
-    assert.include((yield* Effect.flip(read)).message, "invalid auth token")
-    assert.strictEqual((yield* renew).TTL, 600)
-    yield* etcd.call("UserChangePassword", { name: "root", password: "other" }, yield* login)
-    assert.propertyVal(yield* Effect.flip(renew), "message", "etcdserver: invalid auth token")
-  })
+      // Log in, and open a stream that renews a lease.
+      const login = Effect.map(etcd.call("Authenticate", root), ({ token }) => ({ token }))
+      const metadata = yield* login
+      const { ID } = yield* etcd.call("LeaseGrant", { TTL: 600 }, metadata)
+      const requests = yield* Queue.unbounded<{ ID: bigint }>()
+      const responses = yield* Stream.toQueue(
+        etcd.stream("LeaseKeepAlive", Stream.fromQueue(requests), metadata),
+        { capacity: 1 }
+      )
+      const renew = Effect.andThen(Queue.offer(requests, { ID }), Queue.take(responses))
+      // A separate call with the same token, which shows whether that is still valid.
+      const listLeases = etcd.call("LeaseLeases", {}, metadata)
+
+      // Renewals less than an hour apart keep the token valid beyond its first hour.
+      for (const minutes of [0, 50, 100]) {
+        minutesAhead = minutes
+        assert.strictEqual((yield* renew).TTL, 600)
+      }
+      yield* listLeases
+
+      // After 100 minutes without use, the token has expired, but the open stream still works.
+      minutesAhead = 200
+      assert.include((yield* Effect.flip(listLeases)).message, "invalid auth token")
+      assert.strictEqual((yield* renew).TTL, 600)
+
+      // A new password ends the stream.
+      yield* etcd.call("UserChangePassword", { name: "root", password: "other" }, yield* login)
+      assert.propertyVal(yield* Effect.flip(renew), "message", "etcdserver: invalid auth token")
+    })
 )
 
 // Only Linux has further loopback addresses by default.
-it.live.runIf(process.platform === "linux")("a login overtakes the many of another address", () =>
-  Effect.gen(function* () {
-    const { url } = yield* start
-    const signal = yield* Effect.abortSignal
-    const statuses: Array<number | undefined> = []
-    const login = (localAddress: string, password: string) =>
-      new Promise<void>((resolve) => {
-        const options = { method: "POST", localAddress, signal, agent: false }
-        Http.request(`${url}/v3/auth/authenticate`, options, ({ statusCode }) => {
-          statuses.push(statusCode)
-          resolve()
+it.live.runIf(process.platform === "linux")(
+  "a login does not have to wait for a flood of logins from another address",
+  () =>
+    Effect.gen(function* () {
+      const { url } = yield* start
+      const signal = yield* Effect.abortSignal
+      /** The HTTP statuses of the logins that have been answered so far. */
+      const statuses: Array<number | undefined> = []
+      /** Logs in through etcd's JSON API, on a new connection from this address. */
+      const login = (localAddress: string, password: string) =>
+        new Promise<void>((resolve) => {
+          const options = { method: "POST", localAddress, signal, agent: false }
+          Http.request(`${url}/v3/auth/authenticate`, options, ({ statusCode }) => {
+            statuses.push(statusCode)
+            resolve()
+          })
+            .on("error", () => resolve())
+            .end(JSON.stringify({ name: "root", password }))
         })
-          .on("error", () => resolve())
-          .end(JSON.stringify({ name: "root", password }))
-      })
-    yield* Effect.promise(() => Promise.race(Array.from({ length: 150 }, () => login("127.0.0.2", "wrong"))))
-    yield* Effect.promise(() => login("127.0.0.1", root.password))
-    assert.include(statuses, 200)
-    assert.notInclude(statuses, 503)
-    assert.isBelow(statuses.length, 100)
-  })
+
+      // The node checks one password at a time. When it answers the first of 150 logins, the others still
+      // wait.
+      yield* Effect.promise(() =>
+        Promise.race(Array.from({ length: 150 }, () => login("127.0.0.2", "wrong")))
+      )
+      yield* Effect.promise(() => login("127.0.0.1", root.password))
+
+      // Only the last login has the right password. It has succeeded while over a third of the flood still
+      // waits, and not because the node has refused the others as unavailable.
+      assert.include(statuses, 200)
+      assert.notInclude(statuses, 503)
+      assert.isBelow(statuses.length, 100)
+    })
 )
