@@ -1,4 +1,8 @@
-/** The files in `deploy`. They use only flags and metrics that exist, so that a renamed one is noticed. */
+/**
+ * Checks that the files in `deploy` (Docker, Kubernetes, systemd and monitoring) agree with the code and the
+ * docs, so that a renamed flag, metric or heading is noticed. The files are only searched as text; nothing is
+ * deployed.
+ */
 import { globSync, readFileSync } from "node:fs"
 import { resolve } from "node:path"
 import { gauges } from "@effect-raft/workflows/internal/http/Metrics"
@@ -18,10 +22,13 @@ import * as Serving from "../../../tests/support/Serving.ts"
 
 const deploy = resolve(import.meta.dirname, "../../../deploy")
 
-/** What matches the pattern in these files, without comments. */
-const found = (files: string, pattern: RegExp): ReadonlySet<string> =>
+/**
+ * All distinct matches of a pattern in the files that `glob` selects, relative to `deploy`. Comment lines are
+ * skipped.
+ */
+const findInFiles = (glob: string, pattern: RegExp): ReadonlySet<string> =>
   new Set(
-    globSync(files, { cwd: deploy }).flatMap((file) =>
+    globSync(glob, { cwd: deploy }).flatMap((file) =>
       readFileSync(resolve(deploy, file), "utf8")
         .split("\n")
         .filter((line) => !/^\s*#/.test(line))
@@ -29,17 +36,19 @@ const found = (files: string, pattern: RegExp): ReadonlySet<string> =>
     )
   )
 
-/** The metrics of a node. Some exist only after a fault; reading them here is enough. */
-const metrics = Effect.gen(function* () {
-  for (const metric of [RaftMetrics, MachineMetrics, gauges, Autopilot.metrics].flatMap((all) =>
-    Object.values<Metric.Metric<number, unknown>>(all)
-  ))
-    yield* Metric.value(metric)
-  const [place] = yield* Serving.nodeSpecs(1)
-  const files = new Authority().issue(yield* temporaryDirectory, { name: place!.id })
+/** Starts a real node, and returns the names of all metrics that its `/metrics` reports. */
+const metricNamesOfNode = Effect.gen(function* () {
+  // A metric is reported only once it has been used, which for some takes a fault. Reading one registers it.
+  for (const group of [RaftMetrics, MachineMetrics, gauges, Autopilot.metrics]) {
+    for (const metric of Object.values<Metric.Metric<number, unknown>>(group)) yield* Metric.value(metric)
+  }
+
+  // The node uses TLS and serves a request for a key, so that the metrics of these exist too.
+  const [spec] = yield* Serving.nodeSpecs(1)
+  const files = new Authority().issue(yield* temporaryDirectory, { name: spec!.id })
   const { caFile, certFile, keyFile } = files
-  yield* InProcess.serve(place!, [`--tls-cert=${certFile}`, `--tls-key=${keyFile}`, `--tls-ca=${caFile}`])
-  const get = (path: string) => HttpClient.get(`https://127.0.0.1:${place!.httpPort}${path}`)
+  yield* InProcess.serve(spec!, [`--tls-cert=${certFile}`, `--tls-key=${keyFile}`, `--tls-ca=${caFile}`])
+  const get = (path: string) => HttpClient.get(`https://127.0.0.1:${spec!.httpPort}${path}`)
   const text = yield* get("/kv/missing").pipe(
     Effect.andThen(get("/metrics")),
     Effect.flatMap((response) => response.text),
@@ -51,9 +60,11 @@ const metrics = Effect.gen(function* () {
 describe("the files in deploy", () => {
   scenario("name only metrics that a node has", () =>
     Effect.gen(function* () {
-      const named = found("monitoring/*", /\b(raft|kv|tls|cluster|process|nodejs)_\w+/g)
+      const named = findInFiles("monitoring/*", /\b(raft|kv|tls|cluster|process|nodejs)_\w+/g)
+      // Here and below, a lower bound makes sure that the search still finds something to check.
       expect(named.size).toBeGreaterThan(15)
-      const existing = yield* metrics
+      const existing = yield* metricNamesOfNode
+      // The series of a histogram have its name with one of these suffixes.
       const unknown = [...named].filter(
         (name) => !existing.includes(name.replace(/_(bucket|sum|count)$/, ""))
       )
@@ -64,27 +75,31 @@ describe("the files in deploy", () => {
   it("link only to sections that the runbook has", () => {
     const runbook = readFileSync(resolve(deploy, "../docs/guides/operate/runbook.md"), "utf8")
     const anchors = runbook.match(/(?<=^## ).*/gm)!.map((title) => title.toLowerCase().replaceAll(" ", "-"))
-    const linked = found("monitoring/alerts.yaml", /(?<=runbook\.md#).*/g)
+    const linked = findInFiles("monitoring/alerts.yaml", /(?<=runbook\.md#).*/g)
     expect(linked.size).toBeGreaterThan(0)
     expect(anchors).toEqual(expect.arrayContaining([...linked]))
   })
 
-  scenario("give only flags that the command has", () =>
+  scenario("pass only flags that `serve` has", () =>
     Effect.gen(function* () {
-      const given = found(
-        "{compose.yaml,systemd/*,kubernetes/templates/_node.tpl}",
-        /(?<=[\s"[=])(?<!NODE_OPTIONS=)--(?!initial-old-space-size)[a-z-]+/g
-      )
-      expect(given.size).toBeGreaterThan(10)
+      // A flag follows white space, a quote, a bracket or `=`. The two exceptions are flags for Node itself.
+      const flagPattern = /(?<=[\s"[=])(?<!NODE_OPTIONS=)--(?!initial-old-space-size)[a-z-]+/g
+      const passed = findInFiles("{compose.yaml,systemd/*,kubernetes/templates/_node.tpl}", flagPattern)
+      expect(passed.size).toBeGreaterThan(10)
       const help = (yield* InProcess.run(["serve", "--help"])).outputLines.join("\n")
-      expect([...given].filter((flag) => !new RegExp(`${flag}(?![a-z-])`).test(help))).toEqual([])
+      // The flag must end where it ends in the help, so that `--http-url` does not count for `--http`.
+      const isInHelp = (flag: string) => new RegExp(`${flag}(?![a-z-])`).test(help)
+      expect([...passed].filter((flag) => !isInHelp(flag))).toEqual([])
     })
   )
 
-  it.for(["Dockerfile", "systemd/effect-raft.service"])("set the variables that `up` sets: %s", (file) => {
-    const wanted = Object.entries(NodeSpawn.environmentWith({})).map(([name, value]) => `${name}=${value}`)
-    expect([...found(file, /(?<=^(ENV |Environment=)).+/g)]).toEqual([wanted.join(" ")])
-  })
+  it.for(["Dockerfile", "systemd/effect-raft.service"])(
+    "set the same environment variables as `up` does for its nodes: %s",
+    (file) => {
+      const wanted = Object.entries(NodeSpawn.environmentWith({})).map(([name, value]) => `${name}=${value}`)
+      expect([...findInFiles(file, /(?<=^(ENV |Environment=)).+/g)]).toEqual([wanted.join(" ")])
+    }
+  )
 
   it.for([
     "Dockerfile",
@@ -92,13 +107,13 @@ describe("the files in deploy", () => {
     "systemd/node.env",
     "../examples/shop/Dockerfile",
     "../docs/guides/operate/one-server.md"
-  ])("give the heap the size that the reference recommends: %s", (file) => {
+  ])("set the initial heap size that the reference recommends: %s", (file) => {
     const flag = /--initial-old-space-size=\d+/g
-    expect(found(file, flag).size).toBe(1)
-    expect(found(file, flag)).toEqual(found("../docs/reference/operating.md", flag))
+    expect(findInFiles(file, flag).size).toBe(1)
+    expect(findInFiles(file, flag)).toEqual(findInFiles("../docs/reference/operating.md", flag))
   })
 
-  it("give the chart the version of the packages", () => {
-    expect(found("kubernetes/Chart.yaml", /(?<=^version: ).+/g)).toEqual(new Set([manifest.version]))
+  it("give the Helm chart the version of the packages", () => {
+    expect(findInFiles("kubernetes/Chart.yaml", /(?<=^version: ).+/g)).toEqual(new Set([manifest.version]))
   })
 })

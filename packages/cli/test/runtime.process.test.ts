@@ -1,26 +1,43 @@
-/** The binary on a runtime that it does not support. */
+/**
+ * The CLI refuses to run on an unsupported runtime. It runs as a real process of Node, in which a preloaded
+ * module fakes `process.versions`.
+ */
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Command from "../../../tests/support/Command.ts"
 
-/** A module that changes what the binary learns about its runtime. */
-const imitate = (versions: Readonly<Record<string, string>>) =>
+/** The URL of a module that adds these entries to `process.versions`, or overwrites them. */
+const fakeVersionsModule = (versions: Readonly<Record<string, string>>) =>
   `data:text/javascript,${encodeURIComponent(
     `Object.defineProperty(process, "versions", { value: { ...process.versions, ...${JSON.stringify(versions)} } })`
   )}`
 
-for (const [runtime, versions] of [
-  ["Bun 1.5.0, and Node 22.19", { bun: "1.5.0" }],
-  ["Deno 2.9.6, and Node 22.19", { deno: "2.9.6" }],
-  ["Node 20.20.2, and 22.19", { node: "20.20.2" }]
-] as const)
-  Command.scenario(`the binary does nothing and names the runtime that it needs: this is ${runtime}`, () =>
+const cases = [
+  {
+    runtime: "Bun",
+    versions: { bun: "1.5.0" },
+    message: "this is Bun 1.5.0, and Node 22.19 or newer is needed"
+  },
+  {
+    runtime: "Deno",
+    versions: { deno: "2.9.6" },
+    message: "this is Deno 2.9.6, and Node 22.19 or newer is needed"
+  },
+  {
+    runtime: "Node 20",
+    versions: { node: "20.20.2" },
+    message: "this is Node 20.20.2, and 22.19 or newer is needed"
+  }
+] as const
+
+for (const { message, runtime, versions } of cases)
+  Command.scenario(`on ${runtime}, the CLI only says which runtime it needs, and exits with 1`, () =>
     Effect.gen(function* () {
-      const ended = yield* Command.run(["--version"], "", { preload: imitate(versions) })
+      const ended = yield* Command.run(["--version"], "", { preload: fakeVersionsModule(versions) })
       expect(ended).toEqual({
         code: 1,
         stdout: "",
-        stderr: expect.stringContaining(`effect-raft: this is ${runtime} or newer is needed`) as string
+        stderr: expect.stringContaining(`effect-raft: ${message}`) as string
       })
     })
   )

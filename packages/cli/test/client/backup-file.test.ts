@@ -1,3 +1,7 @@
+/**
+ * Checks that `BackupFile.write` survives a power failure. It writes to a real directory, while `Fsyncs`
+ * records which changes in that directory are not durable yet.
+ */
 import { closeSync, fsyncSync, openSync, readFileSync } from "node:fs"
 import * as NodeServices from "@effect/platform-node/NodeServices"
 import { expect, it } from "@effect/vitest"
@@ -7,9 +11,13 @@ import * as Stream from "effect/Stream"
 import * as Fsyncs from "../../../../tests/support/Fsyncs.ts"
 import * as BackupFile from "../../src/client/BackupFile.ts"
 
-const backup = new URL("../../../../tests/release/formats/0.1.0/all.backup", import.meta.url)
+/** `write` checks what it writes, so it needs a valid backup. Any one would do. */
+const validBackup = new URL("../../../../tests/release/formats/0.1.0/all.backup", import.meta.url)
 
-/** Effect's file system has kept Node's original `fsync` since it was loaded, so `Fsyncs` would miss it. */
+/**
+ * Makes the `sync` of an open file call Node's `fsyncSync`, which `Fsyncs` replaces. Effect's file system
+ * keeps the original `fsync` from the time when it was loaded, so `Fsyncs` would not see its calls.
+ */
 const withVisibleFsyncs = Effect.updateService(FileSystem.FileSystem, (fs): FileSystem.FileSystem => ({
   ...fs,
   open: (path, options) => {
@@ -22,12 +30,17 @@ const withVisibleFsyncs = Effect.updateService(FileSystem.FileSystem, (fs): File
   }
 }))
 
-it.effect("a backup is durable before it gets its name, and its name before it is reported as saved", () =>
-  Effect.gen(function* () {
-    const directory = yield* FileSystem.FileSystem.use((fs) => fs.makeTempDirectoryScoped())
-    const disk = yield* Fsyncs.watch(directory)
-    yield* BackupFile.write(`${directory}/a.backup`, Stream.make(readFileSync(backup)))
-    expect(disk.takeHistory().flatMap(({ written }) => written)).not.toContain("a.backup")
-    expect(disk.unsynced()).toEqual(Fsyncs.nothing)
-  }).pipe(withVisibleFsyncs, Effect.provide(NodeServices.layer))
+it.effect(
+  "a backup is fsynced before it gets its final name, and that name is durable when `write` returns",
+  () =>
+    Effect.gen(function* () {
+      const directory = yield* FileSystem.FileSystem.use((fs) => fs.makeTempDirectoryScoped())
+      const disk = yield* Fsyncs.watch(directory)
+      yield* BackupFile.write(`${directory}/a.backup`, Stream.make(readFileSync(validBackup)))
+
+      // These files had contents that were not durable, just before one of the fsyncs.
+      const unsyncedFiles = disk.takeHistory().flatMap(({ written }) => written)
+      expect(unsyncedFiles).not.toContain("a.backup")
+      expect(disk.unsynced()).toEqual(Fsyncs.nothing)
+    }).pipe(withVisibleFsyncs, Effect.provide(NodeServices.layer))
 )

@@ -1,28 +1,42 @@
 /**
- * The commands reach the nodes by the endpoints that they are given, also where the nodes' own URLs are of no
- * use.
+ * The CLI reaches nodes at the endpoints that it is given, even if the URLs that the nodes advertise are of
+ * no use, as behind Docker's published ports or a proxy. The file also tests how `status` and `member`
+ * present answers that are hard to get from a real cluster.
+ *
+ * The CLI runs in the test's process, with a fake `fetch`. Only the test of the proxy has a real node.
  */
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
+import * as ExitCode from "../../src/ExitCode.ts"
 import { scenario, temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
 
-/** Two nodes at published ports. They tell URLs that only nodes can reach. n2 is the leader. */
-const published: typeof fetch = (input) => {
+/** The endpoints of the fake cluster: first that of the follower n1, and then that of the leader n2. */
+const endpoints = "http://one.example,http://two.example"
+
+/** The path to which `transfer` sends its request. */
+const transferPath = "/leadership"
+
+/**
+ * A `fetch` that imitates a healthy cluster of two nodes at `endpoints`. The nodes advertise URLs in
+ * `.internal`, which cannot be reached. They answer a transfer with n1 as the new leader, and any other
+ * request with their status.
+ */
+const fakeCluster: typeof fetch = (input) => {
   const { hostname, pathname } = new URL(new Request(input).url)
   const nodeId = { "one.example": "n1", "two.example": "n2" }[hostname]
   if (nodeId === undefined) return Promise.reject(new TypeError(`${hostname} cannot be reached`))
-  if (pathname === "/leadership") return Promise.resolve(Response.json({ leader: "n1" }))
+  if (pathname === transferPath) return Promise.resolve(Response.json({ leader: "n1" }))
   const members = ["n1", "n2"].map((id) => {
     const urls = { address: `${id}.internal:7001`, http: `http://${id}.internal:7101`, clients: null }
     return { id, ...urls, membership: "voter", refusal: null }
   })
   const indexes = { commitIndex: 1, appliedIndex: 1, lastIndex: 1 }
   const role = nodeId === "n2" ? "Leader" : "Follower"
-  const cluster = {
+  const common = {
     clusterName: "effect-raft",
     clusterId: null,
     bootstrapBlockedReason: null,
@@ -45,35 +59,39 @@ const published: typeof fetch = (input) => {
     leader: "n2",
     members
   }
-  return Promise.resolve(Response.json({ nodeId, role, ...indexes, ...cluster }))
+  return Promise.resolve(Response.json({ nodeId, role, ...indexes, ...common }))
 }
 
-it.live("status shows the release of each node", () =>
+/** Like `fakeCluster`, but the fields that `change` returns replace those of each node's status. */
+const withChangedStatus =
+  (change: (status: { readonly health: object }) => object): typeof fetch =>
+  async (input) => {
+    const response = await fakeCluster(input)
+    const status = (await response.json()) as { readonly health: object }
+    return Response.json({ ...status, ...change(status) })
+  }
+
+/** Runs the CLI, which sends its HTTP requests through `fakeFetch`. */
+const runWith = (fakeFetch: typeof fetch, args: ReadonlyArray<string>) =>
+  Effect.provideService(InProcess.run(args), FetchHttpClient.Fetch, fakeFetch)
+
+it.live("status shows the release label and the API hash of each node", () =>
   Effect.gen(function* () {
-    const { outputLines } = yield* Effect.provideService(
-      InProcess.run(["status", "-e", "http://one.example,http://two.example"]),
-      FetchHttpClient.Fetch,
-      published
-    )
+    const { outputLines } = yield* runWith(fakeCluster, ["status", "-e", endpoints])
     expect(outputLines.join("\n")).toMatch(
       /HEALTH +RELEASE +API\n.* n1 .*Healthy +none +0000aaaa\n.* n2 .*Healthy +v2 +0000bbbb/
     )
   })
 )
 
-it.live("status names a running migration beside the node's other state, and says what not to do", () =>
+it.live("status shows that a node is both migrating and unchecked, and warns against a restart", () =>
   Effect.gen(function* () {
     const migration = { machine: "app/Notes", position: 2, name: "migration 2", runningMillis: 65_000 }
-    const migrating: typeof fetch = async (input) => {
-      const status = (await (await published(input)).json()) as { health: object }
-      const health = { ...status.health, state: "Migrating", migration, isUnchecked: true }
-      return Response.json({ ...status, health })
-    }
-    const { errorLines, outputLines } = yield* Effect.provideService(
-      InProcess.run(["status", "-e", "http://one.example,http://two.example"]),
-      FetchHttpClient.Fetch,
-      migrating
-    )
+    // A node is unchecked until it has compared its state with that of its peers, after its start.
+    const migrating = withChangedStatus(({ health }) => ({
+      health: { ...health, state: "Migrating", migration, isUnchecked: true }
+    }))
+    const { errorLines, outputLines } = yield* runWith(migrating, ["status", "-e", endpoints])
     expect(outputLines.join("\n")).toMatch(/ n1 .*Migrating\+Checking/)
     expect(errorLines.join("\n")).toMatch(
       /n1 is migrating: it has been running migration 2 of app\/Notes for 1m 5s, and it has not yet compared[^]*a restart makes it start over/
@@ -81,16 +99,12 @@ it.live("status names a running migration beside the node's other state, and say
   })
 )
 
-it.live("status says if another cluster has restored the history, and how to release it", () =>
+it.live("status warns if another cluster was restored from this one's archive, and names the marker", () =>
   Effect.gen(function* () {
+    // The marker is the object in the archive that records the restore.
     const archive = { lagMillis: 0, problem: null, continuedMarker: "h/continued.marker" }
-    const continued: typeof fetch = async (input) =>
-      Response.json({ ...((await (await published(input)).json()) as object), archive })
-    const { errorLines } = yield* Effect.provideService(
-      InProcess.run(["status", "-e", "http://one.example,http://two.example"]),
-      FetchHttpClient.Fetch,
-      continued
-    )
+    const restoredElsewhere = withChangedStatus(() => ({ archive }))
+    const { errorLines } = yield* runWith(restoredElsewhere, ["status", "-e", endpoints])
     expect(errorLines.join("\n")).toMatch(
       /n1 reports that another cluster has restored .* delete h\/continued.marker/
     )
@@ -98,88 +112,110 @@ it.live("status says if another cluster has restored the history, and how to rel
 )
 
 it.live.each([
-  [{ bootstrapBlockedReason: "restart all nodes" }, /^effect-raft: n\d: restart all nodes/],
-  [{ archive: { lagMillis: 9000, isLagEstimated: true, problem: null } }, /last 9.0 s or more may be missing/]
-] as const)("status explains %j", ([changed, expected]) =>
+  [
+    "why a node refuses to create its cluster",
+    { bootstrapBlockedReason: "restart all nodes" },
+    /^effect-raft: n\d: restart all nodes/
+  ],
+  [
+    "that the archive may lag by more than is estimated",
+    { archive: { lagMillis: 9000, isLagEstimated: true, problem: null } },
+    /last 9.0 s or more may be missing/
+  ]
+] as const)("status says %s", ([, changedFields, expected]) =>
   Effect.gen(function* () {
-    const { errorLines, outputLines } = yield* Effect.provideService(
-      InProcess.run(["status", "-e", "http://one.example,http://two.example"]),
-      FetchHttpClient.Fetch,
-      async (input) => Response.json({ ...((await (await published(input)).json()) as object), ...changed })
-    )
+    const cluster = withChangedStatus(() => changedFields)
+    const { errorLines, outputLines } = yield* runWith(cluster, ["status", "-e", endpoints])
     expect([...errorLines, ...outputLines].join("\n")).toMatch(expected)
   })
 )
 
-it.live.each(["member list", "transfer"])(
-  "behind published ports, `%s` reaches the leader, also if the endpoint of another node is first",
-  (command) =>
-    Effect.gen(function* () {
-      const endpoints = ["--timeout", "10000", "-e", "http://one.example,http://two.example"]
-      const { code, errorLines } = yield* Effect.provideService(
-        InProcess.run([...command.split(" "), ...endpoints]),
-        FetchHttpClient.Fetch,
-        published
-      )
-      expect([code, errorLines]).toEqual([0, []])
-    })
+it.live("`member list` finds the leader among its endpoints, although a follower comes first", () =>
+  Effect.gen(function* () {
+    const args = ["member", "list", "--timeout", "10000", "-e", endpoints]
+    const { code, errorLines } = yield* runWith(fakeCluster, args)
+    // A follower's list would come with a warning that it may be outdated.
+    expect([code, errorLines]).toEqual([0, []])
+  })
+)
+
+it.live("`transfer` goes to the leader's endpoint, although a follower comes first", () =>
+  Effect.gen(function* () {
+    const transferHosts: Array<string> = []
+    const recording: typeof fetch = (input) => {
+      const { hostname, pathname } = new URL(new Request(input).url)
+      if (pathname === transferPath) transferHosts.push(hostname)
+      return fakeCluster(input)
+    }
+    const { code, errorLines } = yield* runWith(recording, [
+      "transfer",
+      "--timeout",
+      "10000",
+      "-e",
+      endpoints
+    ])
+    expect([code, errorLines]).toEqual([0, []])
+    expect(transferHosts).toEqual(["two.example"])
+  })
 )
 
 it.live.each([
   "add n3=n3.internal:7001 --learner",
   "replace n1=n1.internal:7001 n3=n3.internal:7001 --remove n2"
-])(
-  "`member %s` does not report that nothing has changed if it loses the leader after its first change",
-  (command) =>
-    Effect.gen(function* () {
-      let isChanged = false
-      const lostAfterChange: typeof fetch = (input) => {
-        if (isChanged) return Promise.reject(new TypeError("the connection is lost"))
-        isChanged = new Request(input).url.endsWith("/membership")
-        return isChanged ? Promise.resolve(Response.json({ members: [] })) : published(input)
-      }
-      const { code, errorLines } = yield* Effect.provideService(
-        InProcess.run(["member", ...command.split(" "), "--timeout", "300", "-e", "http://two.example"]),
-        FetchHttpClient.Fetch,
-        lostAfterChange
-      )
-      expect([code, errorLines]).toEqual([4, [expect.stringContaining("n3 was added as a learner")]])
-    })
+])("if `member %s` loses the leader after its first change, it reports that change", (command) =>
+  Effect.gen(function* () {
+    // This cluster accepts one change of its members, and cannot be reached after that.
+    let isChanged = false
+    const lostAfterChange: typeof fetch = (input) => {
+      if (isChanged) return Promise.reject(new TypeError("the connection is lost"))
+      isChanged = new Request(input).url.endsWith("/membership")
+      return isChanged ? Promise.resolve(Response.json({ members: [] })) : fakeCluster(input)
+    }
+    const args = ["member", ...command.split(" "), "--timeout", "300", "-e", "http://two.example"]
+    const { code, errorLines } = yield* runWith(lostAfterChange, args)
+    // The exit code `unavailable` would wrongly promise that nothing has changed.
+    expect(code).toBe(ExitCode.outcomeUnknown)
+    expect(errorLines).toEqual([expect.stringContaining("n3 was added as a learner")])
+  })
 )
 
-/** Requests to a proxy that wants a password and has the node below a path. It has nothing else. */
+/**
+ * A `fetch` that imitates a reverse proxy. It forwards requests below `http://proxy.example/raft` to the real
+ * node at `nodeUrl`, if they have the right password. It answers all others with 404.
+ */
 const throughProxy =
-  (node: string): typeof fetch =>
+  (nodeUrl: string): typeof fetch =>
   (input, init) => {
     const [, path] = /^http:\/\/proxy\.example\/raft(\/.*)$/.exec(new Request(input).url) ?? []
-    const isKnown = new Headers(init?.headers).get("authorization") === `Basic ${btoa("me:secret")}`
-    return path !== undefined && isKnown
-      ? fetch(node + path, init)
+    const hasPassword = new Headers(init?.headers).get("authorization") === `Basic ${btoa("me:secret")}`
+    return path !== undefined && hasPassword
+      ? fetch(nodeUrl + path, init)
       : Promise.resolve(new Response("nothing here", { status: 404 }))
   }
 
-scenario("behind a proxy, every command uses the path and the password of its endpoint", () =>
-  Effect.gen(function* () {
-    const [place] = yield* Serving.nodeSpecs(1)
-    yield* InProcess.serve(place!)
-    const commands = [
-      [["put", "key", "value"], /^revision \d+$/],
-      [["get", "key", "--json"], /"value":"value"/],
-      [["status"], /n1 +voter +Leader/],
-      [["member", "list"], /n1 +voter .*leader/],
-      [["member", "remove", "n9"], /n9 is not a member/, 1],
-      [["transfer", "--to", "n9"], /n9/, 1],
-      [["backup", `${yield* temporaryDirectory}/backup`], /all checksums correct/]
-    ] as const
-    for (const [command, answer, exitCode = 0] of commands) {
-      const endpoint = ["-e", "http://me:secret@proxy.example/raft", ...LongTimeouts.clientFlags]
-      const { code, errorLines, outputLines } = yield* Effect.provideService(
-        InProcess.run([...command, ...endpoint]),
-        FetchHttpClient.Fetch,
-        throughProxy(place!.url)
-      )
-      expect([...outputLines, ...errorLines].join("\n")).toMatch(answer)
-      expect(code).toBe(exitCode)
-    }
-  })
+scenario(
+  "behind a proxy, subcommands for keys, members, status and backups use the endpoint's path and password",
+  () =>
+    Effect.gen(function* () {
+      const [spec] = yield* Serving.nodeSpecs(1)
+      yield* InProcess.serve(spec!)
+      const backupFile = `${yield* temporaryDirectory}/backup`
+      const cases = [
+        { command: ["put", "key", "value"], answer: /^revision \d+$/, exitCode: 0 },
+        { command: ["get", "key", "--json"], answer: /"value":"value"/, exitCode: 0 },
+        { command: ["status"], answer: /n1 +voter +Leader/, exitCode: 0 },
+        { command: ["member", "list"], answer: /n1 +voter .*leader/, exitCode: 0 },
+        // These two fail because there is no n9, which the CLI can only know if it has reached the node.
+        { command: ["member", "remove", "n9"], answer: /n9 is not a member/, exitCode: 1 },
+        { command: ["transfer", "--to", "n9"], answer: /n9/, exitCode: 1 },
+        { command: ["backup", backupFile], answer: /all checksums correct/, exitCode: 0 }
+      ]
+      const proxy = throughProxy(spec!.url)
+      const endpointFlags = ["-e", "http://me:secret@proxy.example/raft", ...LongTimeouts.clientFlags]
+      for (const { answer, command, exitCode } of cases) {
+        const { code, errorLines, outputLines } = yield* runWith(proxy, [...command, ...endpointFlags])
+        expect([...outputLines, ...errorLines].join("\n")).toMatch(answer)
+        expect(code).toBe(exitCode)
+      }
+    })
 )

@@ -1,4 +1,10 @@
-/** What `up` shows of a node. */
+/**
+ * How `effect-raft up` shows its nodes. On a terminal it draws the _board_ (`boardOf`), which is a headline
+ * and a row for each node. Otherwise it prints a node's line (`newsOf`) whenever that changes.
+ *
+ * Both are made from _views_, which hold what is known about a node: its plan, the state of its process, and
+ * its latest status. The tests write the views by hand, and start no node.
+ */
 import { stripVTControlCharacters } from "node:util"
 import { describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -13,6 +19,7 @@ import * as Ports from "../../src/cluster/Ports.ts"
 import * as StatusBoard from "../../src/cluster/StatusBoard.ts"
 import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
+/** The addresses and files of a node. All views share them, and change only the id. */
 const plan = {
   id: "n1",
   peer: Ports.at(7001),
@@ -24,7 +31,8 @@ const plan = {
   logFile: "/data/n1.log"
 }
 
-const process: NodeProcess = {
+/** A process that never exits. */
+const fakeProcess: NodeProcess = {
   pid: 42,
   ready: Effect.void,
   ended: Effect.never,
@@ -33,6 +41,7 @@ const process: NodeProcess = {
   resume: Effect.void
 }
 
+/** The cluster has three voters. */
 const members = ["n1", "n2", "n3"].map((id) => ({
   id,
   address: `${id}:7000`,
@@ -42,10 +51,10 @@ const members = ["n1", "n2", "n3"].map((id) => ({
   refusal: null
 }))
 
-/** A node that follows n1 in term 3, or is n1. */
-const running = (id: string, commit = 7): StatusBoard.NodeView => ({
+/** The view of a healthy node in term 3, in which n1 leads. Its whole log is committed and applied. */
+const running = (id: string, lastIndex = 7): StatusBoard.NodeView => ({
   plan: { ...plan, id },
-  processState: { _tag: "Running", process },
+  processState: { _tag: "Running", process: fakeProcess },
   status: {
     clusterId: null,
     bootstrapBlockedReason: null,
@@ -56,9 +65,9 @@ const running = (id: string, commit = 7): StatusBoard.NodeView => ({
     role: id === "n1" ? "Leader" : "Follower",
     term: 3,
     leader: "n1",
-    commitIndex: commit,
-    appliedIndex: commit,
-    lastIndex: commit,
+    commitIndex: lastIndex,
+    appliedIndex: lastIndex,
+    lastIndex,
     health: {
       state: "Healthy",
       lagMillis: 0,
@@ -72,11 +81,18 @@ const running = (id: string, commit = 7): StatusBoard.NodeView => ({
   }
 })
 
+/** The view of a node whose process has ended `by` this exit code or signal. */
 const ended = (id: string, by: number | string, lastOutput = ""): StatusBoard.NodeView => ({
   plan: { ...plan, id },
   processState: { _tag: "Ended", ending: { by, lastOutput } },
   status: undefined
 })
+
+/** The colours that the CLI uses on a terminal. `canColor` is false if the user has set NO_COLOR. */
+const terminalColours = ({ canColor }: { readonly canColor: boolean }) => {
+  const terminal = { canAnimate: true, canColor, canPrompt: true }
+  return Effect.runSync(Effect.provideService(Colours.forOutput, TerminalCapabilities, terminal))
+}
 
 describe("a node's line", () => {
   it("shows role, term, leader and pid", () => {
@@ -85,7 +101,7 @@ describe("a node's line", () => {
     )
   })
 
-  it("is not printed again if only the log has grown", () => {
+  it("stays the same if only the log has grown", () => {
     expect(StatusBoard.newsOf(running("n1", 8))).toBe(StatusBoard.newsOf(running("n1", 7)))
   })
 
@@ -99,26 +115,35 @@ describe("a node's line", () => {
 
 describe("the board", () => {
   it("names the leader, and says how many nodes may still fail", () => {
-    const [n1, n2, n3] = [running("n1"), running("n2"), running("n3")]
+    const n1 = running("n1")
+    const n2 = running("n2")
+    const n3 = running("n3")
     expect(StatusBoard.headlineOf([n1, n2, n3])).toBe("n1 leads. One more node may fail.")
     expect(StatusBoard.headlineOf([n1, n2, ended("n3", "SIGKILL")])).toBe("n1 leads. No more nodes may fail.")
     expect(StatusBoard.headlineOf([ended("n1", "SIGKILL"), n2, n3])).toBe("There is no leader.")
-    // n3 has yet to copy the log.
-    expect(StatusBoard.headlineOf([running("n1", 20_000), running("n2", 19_000), n3])).toBe(
+  })
+
+  it("does not count a node that is far behind among those that keep the majority", () => {
+    // The limit is 10,000 entries behind the leader, so n2 counts and n3 does not.
+    expect(StatusBoard.headlineOf([running("n1", 20_000), running("n2", 19_000), running("n3", 7)])).toBe(
       "n1 leads. No more nodes may fail."
     )
   })
 
-  it("has the colour of the term for what belongs to it, and red for what is down", () => {
-    const terminal = { canAnimate: true, canColor: true, canPrompt: true }
-    const colours = Effect.runSync(Effect.provideService(Colours.forOutput, TerminalCapabilities, terminal))
+  it("has aligned rows, with roles and terms in the colour of the term, and a dead node in red", () => {
     const [, leader, follower, dead] = StatusBoard.boardOf(
       [running("n1"), running("n2", 10), ended("n3", "SIGKILL")],
-      colours
+      terminalColours({ canColor: true })
     )
-    expect(follower).toContain("\u001b[38;5;29mFollower\u001b[0m  \u001b[38;5;29mterm 3")
-    expect(leader).toContain("38;5;29mLeader")
-    expect(dead).toContain("\u001b[31mdown\u001b[0m")
+    // These are parts of ANSI escape codes. Term 3 has colour 29 of the terminal's palette, a green.
+    const colourOfTerm3 = "38;5;29m"
+    const red = "31m"
+    const escape = "\u001b["
+    const reset = `${escape}0m`
+    expect(follower).toContain(`${escape}${colourOfTerm3}Follower${reset}  ${escape}${colourOfTerm3}term 3`)
+    // The leader's code has further styles in front of the colour.
+    expect(leader).toContain(`${colourOfTerm3}Leader`)
+    expect(dead).toContain(`${escape}${red}down${reset}`)
     expect(stripVTControlCharacters([leader, follower, dead].join("\n"))).toBe(
       [
         "n1  Leader    term 3  commit 7   pid 42  http://127.0.0.1:7101",
@@ -128,14 +153,13 @@ describe("the board", () => {
     )
   })
 
-  it("has no colours with NO_COLOR", () => {
-    const terminal = { canAnimate: true, canColor: false, canPrompt: true }
-    const colours = Effect.runSync(Effect.provideService(Colours.forOutput, TerminalCapabilities, terminal))
+  it("has no escape codes on a terminal without colours", () => {
+    const colours = terminalColours({ canColor: false })
     expect(StatusBoard.boardOf([running("n1")], colours).join()).not.toContain("\u001b")
   })
 })
 
-it("a cluster without a leader says which of its nodes were killed", () => {
+it("the error for a cluster that elects no leader names the node that was killed", () => {
   expect(StatusBoard.noLeaderMessage([running("n1"), ended("n2", "SIGKILL")])).toBe(
     "n1, n2 have not agreed on a leader after 15 s; n2 has ended: killed by SIGKILL"
   )
@@ -144,12 +168,21 @@ it("a cluster without a leader says which of its nodes were killed", () => {
 if (includesSlow)
   it.effect("a node that restarts while its status is requested is polled again", () =>
     Effect.gen(function* () {
-      const processState = yield* SubscriptionRef.make<ProcessState>({ _tag: "Running", process })
-      // A real member has cycles too, so Effect computes its hash anew each time.
+      const processState = yield* SubscriptionRef.make<ProcessState>({
+        _tag: "Running",
+        process: fakeProcess
+      })
+      // This guards against keeping the open polls in a hash map by member. A real member has cyclic
+      // references, so Effect computes its hash anew each time, and the hash changes with the process state.
+      // The finished poll would then never be removed from the map. So this fake member has a cycle too.
       const member = { plan, processState }
       Object.assign(member, { cycle: member })
+
+      // The first poll stays open, because `fetch` never answers. Meanwhile, the node gets a new process.
       const views = yield* StatusBoard.observe([member as unknown as Member])
-      yield* SubscriptionRef.set(processState, { _tag: "Running", process: { ...process, pid: 43 } })
+      yield* SubscriptionRef.set(processState, { _tag: "Running", process: { ...fakeProcess, pid: 43 } })
+
+      // The first poll times out. Only a later one can put the new pid into the view.
       yield* TestClock.adjust("1 minute")
       expect(yield* views).toMatchObject([{ processState: { process: { pid: 43 } } }])
     }).pipe(Effect.provideService(FetchHttpClient.Fetch, () => new Promise(() => {})))
