@@ -1,20 +1,34 @@
-/** `effect-raft sql`. built-ins.test.ts of the package sqlite has the other doors. */
+/**
+ * Tests `effect-raft sql` against a real node, which runs a SQL machine (a state machine whose state is a
+ * SQLite database) in the test's process. The CLI runs there too, except where a test gives it standard
+ * input.
+ *
+ * The CLI calls the machine's built-in methods, such as `~SqlSchema`, through the HTTP admin API. The other
+ * ways to reach those methods are tested in packages/sqlite/test/sql/built-ins.test.ts.
+ */
 import { AccessDenied } from "@effect-raft/core/RaftError"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as Logger from "effect/Logger"
 import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
-import { run, scenario } from "../../../../tests/support/Command.ts"
+import { run as runProcess, scenario } from "../../../../tests/support/Command.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
+import * as LogCapture from "../../../../tests/support/LogCapture.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
 
-const table = "CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT)"
+// The CLI's exit codes.
+const done = 0
+const statementFailed = 1
+/** Wrong usage, a query that is too expensive, or no permission. */
+const refused = 2
 
+const createTable = "CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT)"
+
+/** Every client is an operator until a note with the text "locked" exists. After that, none is. */
 class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
-  migrations: [table],
+  migrations: [createTable],
   maxQueryRows: 100,
   allow: {
     operate: (sql) =>
@@ -23,84 +37,109 @@ class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
   }
 }) {}
 
-const start = Effect.gen(function* () {
+/** Starts a cluster of one node, whose table is empty. */
+const startNode = Effect.gen(function* () {
   const { directory, httpPort, url } = (yield* Serving.nodeSpecs(1))[0]!
-  const log: Array<string> = []
+  const logs = LogCapture.make()
   yield* Layer.build(
     NodeRaft.layerDev(Notes, { directory, config: LongTimeouts.soleConfig, http: `127.0.0.1:${httpPort}` })
-  ).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => log.push(String(message)))])))
+  ).pipe(Effect.provide(logs.layer))
+
+  /**
+   * Runs `effect-raft sql` against the node. Returns the exit code, and the output followed by the errors.
+   */
   const sql = (...args: ReadonlyArray<string>) =>
     Effect.map(InProcess.run(["sql", ...args, "-e", url]), ({ code, errorLines, outputLines }) => [
       code,
       [...outputLines, ...errorLines].join("\n")
     ])
-  return { log, sql, url }
+  return { logs, sql, url }
 })
 
 scenario("sql writes rows, and prints them as an escaped table or as JSON", () =>
   Effect.gen(function* () {
-    const { log, sql, url } = yield* start
+    const { logs, sql, url } = yield* startNode
+
+    // Write with a statement from standard input. `char(10, 27)` is a line break and an escape character.
     const insert = "INSERT INTO notes VALUES (1, 'a' || char(10, 27)), (2, NULL);\n"
-    expect((yield* run(["sql", "--write", "-e", url], insert)).stdout).toBe("2 rows changed\n")
-    expect(log).toContain("test/Notes: an anonymous operator requested sql --write")
-    expect(yield* sql("SELECT * FROM notes")).toEqual([0, "id  text\n1   a\\n\\u001b\n2   NULL"])
+    const inserted = yield* runProcess(["sql", "--write", "-e", url], insert)
+    expect(inserted.stdout).toBe("2 rows changed\n")
+    expect(logs.lines).toContain("test/Notes: an anonymous operator requested sql --write")
+
+    // A table shows the control characters as escape sequences.
+    expect(yield* sql("SELECT * FROM notes")).toEqual([done, "id  text\n1   a\\n\\u001b\n2   NULL"])
+
+    // JSON has strings for what it cannot otherwise represent: a blob, the integer 2^53 + 1, and infinity.
     expect(yield* sql("--json", "SELECT 1.5 a, x'00ff' b, 9007199254740993 c, 1e999 d, NULL e")).toEqual([
-      0,
+      done,
       `[{"a":1.5,"b":"x'00ff'","c":"9007199254740993","d":"Infinity","e":null}]`
     ])
-    expect(yield* sql("--schema")).toEqual([0, `${table};`])
-    expect(yield* sql("--write", "--json", "DELETE FROM notes")).toEqual([0, '{"changedRows":2}'])
+
+    // The remaining kinds of output are the schema, and the result of a write as JSON.
+    expect(yield* sql("--schema")).toEqual([done, `${createTable};`])
+    expect(yield* sql("--write", "--json", "DELETE FROM notes")).toEqual([done, '{"changedRows":2}'])
   })
 )
 
-scenario("sql --lines takes more than one request holds, and stops at the first line that fails", () =>
-  Effect.gen(function* () {
-    const { sql, url } = yield* start
-    const inserts = (...ids: ReadonlyArray<number>) =>
-      ids.map((id) => `INSERT INTO notes VALUES (${id}, '${"a".repeat(40_000)}');\r\n`).join("")
-    expect((yield* run(["sql", "--write", "--lines", "-e", url], inserts(1, 2))).stdout).toBe(
-      "2 rows changed\n"
-    )
-    expect(yield* sql("--write", "--lines", `\n${inserts(3, 1, 4)}`)).toEqual([
-      1,
-      expect.stringMatching(/Stopped at line 3;.*notes\.id/)
-    ])
-    expect(yield* sql("SELECT id FROM notes")).toEqual([0, "id\n1\n2\n3"])
-  })
+scenario(
+  "sql --lines applies input that is too large for one request, and stops at the first failed line",
+  () =>
+    Effect.gen(function* () {
+      const { sql, url } = yield* startNode
+      // A request may have 64 KiB, so it has room for only one statement with this text.
+      const longText = "a".repeat(40_000)
+      const insertsWithIds = (...ids: ReadonlyArray<number>) =>
+        ids.map((id) => `INSERT INTO notes VALUES (${id}, '${longText}');\r\n`).join("")
+
+      const inserted = yield* runProcess(["sql", "--write", "--lines", "-e", url], insertsWithIds(1, 2))
+      expect(inserted.stdout).toBe("2 rows changed\n")
+
+      // Line 1 is blank, and line 3 fails because the id 1 is taken. So the id 3 is inserted, but 4 is not.
+      expect(yield* sql("--write", "--lines", `\n${insertsWithIds(3, 1, 4)}`)).toEqual([
+        statementFailed,
+        expect.stringMatching(/Stopped at line 3;.*notes\.id/)
+      ])
+      expect(yield* sql("SELECT id FROM notes")).toEqual([done, "id\n1\n2\n3"])
+    })
 )
 
-scenario("sql explains a mistake, which changes nothing", () =>
+scenario("sql explains why it rejects a statement or a flag, and leaves the table unchanged", () =>
   Effect.gen(function* () {
-    const { sql } = yield* start
+    const { sql } = yield* startNode
+    // With OR FAIL, SQLite itself would keep the rows that a statement has inserted before it fails.
     const insert = "INSERT OR FAIL INTO notes VALUES (1, 'a')"
-    for (const [args, code, message] of [
-      [[insert], 1, "needs --write"],
-      [["SELECT * FROM nodes"], 1, "no such table"],
-      [["--write", "DROP TABLE notes"], 1, "DROP is not allowed"],
-      [["--write", `${insert}; ${insert}`], 1, "more than one statement"],
-      [["--write", `${insert}, (1, 'b')`], 1, "notes.id"],
-      [["ATTACH 'other.db' AS other"], 1, "ATTACH is not allowed"],
-      [
-        ["WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT max(i) FROM n"],
-        2,
-        "maxQueryRows"
-      ],
-      [["EXPLAIN QUERY PLAN PRAGMA foreign_keys = OFF"], 1, "PRAGMA is not allowed"],
-      [[`EXPLAIN QUERY PLAN ${insert}`], 0, "plan"],
-      [["--json", "SELECT 1 a, 2 a"], 2, "rename one"],
-      [["--schema", "SELECT 1"], 2, "cannot be used with a statement"],
-      [["--machine", "other", "SELECT 1"], 2, "no SQL machine named other"],
-      [["--lines", insert], 2, "--lines needs --write"],
-      [[], 2, "Give a statement"]
-    ] as const)
-      expect.soft(yield* sql(...args)).toEqual([code, expect.stringContaining(message)])
-    expect(yield* sql("--json", "SELECT * FROM notes")).toEqual([0, "[]"])
+    const endlessQuery =
+      "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT max(i) FROM n"
+    const cases: ReadonlyArray<readonly [args: ReadonlyArray<string>, exitCode: number, message: string]> = [
+      [[insert], statementFailed, "needs --write"],
+      // "nodes" is a typo for "notes".
+      [["SELECT * FROM nodes"], statementFailed, "no such table"],
+      [["--write", "DROP TABLE notes"], statementFailed, "DROP is not allowed"],
+      [["--write", `${insert}; ${insert}`], statementFailed, "more than one statement"],
+      // The second row has the same id as the first.
+      [["--write", `${insert}, (1, 'b')`], statementFailed, "notes.id"],
+      [["ATTACH 'other.db' AS other"], statementFailed, "ATTACH is not allowed"],
+      [[endlessQuery], refused, "maxQueryRows"],
+      [["EXPLAIN QUERY PLAN PRAGMA foreign_keys = OFF"], statementFailed, "PRAGMA is not allowed"],
+      // This one is accepted: the plan of a write needs no --write. But the write must not be executed.
+      [[`EXPLAIN QUERY PLAN ${insert}`], done, "plan"],
+      // A JSON object cannot hold two columns with the same name.
+      [["--json", "SELECT 1 a, 2 a"], refused, "rename one"],
+      [["--schema", "SELECT 1"], refused, "cannot be used with a statement"],
+      [["--machine", "other", "SELECT 1"], refused, "no SQL machine named other"],
+      [["--lines", insert], refused, "--lines needs --write"],
+      [[], refused, "Give a statement"]
+    ]
+    for (const [args, exitCode, message] of cases) {
+      expect.soft(yield* sql(...args)).toEqual([exitCode, expect.stringContaining(message)])
+    }
+    expect(yield* sql("--json", "SELECT * FROM notes")).toEqual([done, "[]"])
   })
 )
 
-scenario("sql is denied to another site, and to a caller who may call all methods but is no operator", () =>
+scenario("a web page from another site may not call a built-in method of sql", () =>
   Effect.gen(function* () {
-    const { sql, url } = yield* start
+    const { url } = yield* startNode
     const { status } = yield* Effect.promise(() =>
       fetch(`${url}/call`, {
         method: "POST",
@@ -109,8 +148,16 @@ scenario("sql is denied to another site, and to a caller who may call all method
       })
     )
     expect(status).toBe(403)
-    expect(yield* sql("--write", "INSERT INTO notes VALUES (1, 'locked')")).toEqual([0, "1 row changed"])
-    for (const args of [["SELECT 1"], ["--schema"], ["--top"], ["--write", "DELETE FROM notes"]])
-      expect(yield* sql(...args)).toEqual([2, expect.stringContaining("not an operator")])
+  })
+)
+
+scenario("sql is denied to a client that is not an operator", () =>
+  Effect.gen(function* () {
+    const { sql } = yield* startNode
+    // This note makes the `operate` rule of `Notes` deny every client.
+    expect(yield* sql("--write", "INSERT INTO notes VALUES (1, 'locked')")).toEqual([done, "1 row changed"])
+    for (const args of [["SELECT 1"], ["--schema"], ["--top"], ["--write", "DELETE FROM notes"]]) {
+      expect(yield* sql(...args)).toEqual([refused, expect.stringContaining("not an operator")])
+    }
   })
 )

@@ -1,4 +1,10 @@
-/** `effect-raft status` when a node does not answer, or has problems. */
+/**
+ * Tests what `effect-raft status` reports when a node does not answer, or has problems. The CLI and the nodes
+ * run in the test's process, with real files, sockets and time.
+ *
+ * `Serving.nodeSpecs` only plans the ports, directories and flags of nodes. `InProcess.serve` starts one, and
+ * stops it when the Scope closes.
+ */
 import * as NodeNet from "node:net"
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -9,71 +15,99 @@ import * as Http from "../../../../tests/support/Http.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
 
+/** The exit code of `status` if no node has answered. */
+const unavailable = 3
+
+/** Accepts connections and reads their requests, but never answers. */
+const listenSilently = (port: number) =>
+  Effect.acquireRelease(
+    Effect.callback<NodeNet.Server>((resume) => {
+      const server = NodeNet.createServer((socket) => socket.resume())
+      server.listen(port, "127.0.0.1", () => resume(Effect.succeed(server)))
+    }),
+    (server) => Effect.sync(() => server.close())
+  )
+
 scenario("status waits for a silent node as long as --timeout says", () =>
   Effect.gen(function* () {
-    const [place] = yield* Serving.nodeSpecs(1)
-    yield* Effect.acquireRelease(
-      Effect.callback<NodeNet.Server>((resume) => {
-        const server = NodeNet.createServer((socket) => socket.resume())
-        server.listen(place!.httpPort, "127.0.0.1", () => resume(Effect.succeed(server)))
-      }),
-      (server) => Effect.sync(() => server.close())
-    )
-    const { code, errorLines } = yield* InProcess.run(["status", "-e", place!.url, "--timeout", "1200"])
-    expect([code, errorLines[0]]).toEqual([3, expect.stringMatching(/no answer within 1200 ms$/)])
+    const { httpPort, url } = (yield* Serving.nodeSpecs(1))[0]!
+    yield* listenSilently(httpPort)
+
+    // The default timeout is 1000 ms.
+    const startMillis = performance.now()
+    const { code, errorLines } = yield* InProcess.run(["status", "-e", url, "--timeout", "1200"])
+    const waitedMillis = performance.now() - startMillis
+
+    expect(code).toBe(unavailable)
+    expect(errorLines[0]).toMatch(/no answer within 1200 ms$/)
+    // The bound is a little below the timeout, because a timer can fire slightly early.
+    expect(waitedMillis).toBeGreaterThan(1150)
   })
 )
 
-scenario("status does not advise against restarts because of a dead learner", () =>
+// The _autopilot_ changes the members without an operator. While a voter is unreachable, the autopilot's line
+// in the report says not to restart other nodes. A learner is no reason for that, because no majority needs
+// it.
+scenario("status does not advise against restarts because of an unreachable learner", () =>
   Effect.gen(function* () {
-    const [voter, learner] = yield* Serving.nodeSpecs(2)
-    const alone = voter!.flags.slice(0, voter!.flags.indexOf("--member") + 2)
-    // With the autopilot, a sole member would wait for ten seconds before it creates the cluster.
+    const specs = yield* Serving.nodeSpecs(2)
+    const voter = specs[0]!
+    const learner = specs[1]!
+    // The flags end with `--member n1=… --member n2=…`. Cut them after the first, so that n1 is the only
+    // member.
+    const soleMemberFlags = voter.flags.slice(0, voter.flags.indexOf("--member") + 2)
+
+    // Create the cluster without the autopilot, with which a sole member would first wait for ten seconds.
+    // Then restart the node with the autopilot.
     yield* Effect.scoped(
-      Effect.andThen(InProcess.serve({ ...voter!, flags: alone }), Http.awaitReady(voter!.url))
+      Effect.andThen(InProcess.serve({ ...voter, flags: soleMemberFlags }), Http.awaitReady(voter.url))
     )
-    yield* InProcess.serve({ ...voter!, flags: [...alone, "--autopilot"] })
-    yield* Http.awaitReady(voter!.url)
-    yield* InProcess.run([
-      "member",
-      "add",
-      `n2=127.0.0.1:${learner!.peerPort}`,
-      "--learner",
-      "-e",
-      voter!.url
-    ])
-    const { code, outputLines } = yield* InProcess.run(["status", "-e", voter!.url])
-    expect([code, outputLines.join("\n")]).toEqual([0, expect.stringContaining("Autopilot: nothing to do")])
+    yield* InProcess.serve({ ...voter, flags: [...soleMemberFlags, "--autopilot"] })
+    yield* Http.awaitReady(voter.url)
+
+    // Add a learner that is never started.
+    yield* InProcess.run(["member", "add", `n2=127.0.0.1:${learner.peerPort}`, "--learner", "-e", voter.url])
+
+    // The advice would appear in place of this line.
+    const { code, outputLines } = yield* InProcess.run(["status", "-e", voter.url])
+    expect(code).toBe(0)
+    expect(outputLines.join("\n")).toContain("Autopilot: nothing to do")
   })
 )
 
-scenario("status shows the nodes' problems and differing election timeouts, and still exits with 0", () =>
+scenario("status warns of differing election timeouts and of a lost connection, and still exits with 0", () =>
   Effect.gen(function* () {
-    const [first, second, third] = yield* Serving.nodeSpecs(3, [])
-    const serve = (place: typeof first, millis: number) =>
-      InProcess.serve({
-        ...place!,
-        flags: [...place!.flags, "--election-timeout", `${millis}`, "--request-timeout", "10000"]
-      })
-    const status = (...flags: Array<string>) => InProcess.run(["status", "-e", first!.url, ...flags])
-    yield* Effect.all([serve(first, 2000), serve(second, 2000)], { concurrency: 2 })
+    // The specs get no timeout flags, because `serve` below adds them.
+    const specs = yield* Serving.nodeSpecs(3, [])
+    const [n1, n2, n3] = specs as [Serving.NodeSpec, Serving.NodeSpec, Serving.NodeSpec]
+    const serve = (spec: Serving.NodeSpec, electionMillis: number) =>
+      InProcess.serve(spec, ["--election-timeout", `${electionMillis}`, "--request-timeout", "10000"])
+    const status = (...flags: Array<string>) => InProcess.run(["status", "-e", n1.url, ...flags])
+    yield* Effect.all([serve(n1, 2000), serve(n2, 2000)], { concurrency: 2 })
+
+    // n3 runs only in this Scope, and has a longer election timeout than the others.
     yield* Effect.scoped(
       Effect.gen(function* () {
-        yield* serve(third, 3000)
-        for (const place of [first, second, third]) yield* Http.awaitReady(place!.url)
+        yield* serve(n3, 3000)
+        for (const { url } of specs) yield* Http.awaitReady(url)
         const { code, errorLines, outputLines } = yield* status("--json")
-        expect([
-          code,
-          (JSON.parse(outputLines.join("\n")) as Array<{ status: unknown }>)[0]?.status
-        ]).toMatchObject([0, { version: manifest.version, timeouts: { electionMillis: 2000 } }])
+        const [answerOfN1] = JSON.parse(outputLines.join("\n")) as Array<{ status: unknown }>
+        expect(code).toBe(0)
+        expect(answerOfN1?.status).toMatchObject({
+          version: manifest.version,
+          timeouts: { electionMillis: 2000 }
+        })
         expect(errorLines.join("\n")).toMatch(/the election timeouts differ.*n2 has 2000 ms, n3 has 3000 ms/)
       })
     )
-    const cut = /n1 reports: No connection with n3 at .*ECONNREFUSED.* \(\d+ s ago\)/
+
+    // n3 has stopped. Wait until n1 reports that. The nodes that still answer have the same election timeout.
+    const lostConnection = /n1 reports: No connection with n3 at .*ECONNREFUSED.* \(\d+ s ago\)/
     const { code, errorLines } = yield* Effect.repeat(status(), {
-      until: ({ errorLines: lines }) => cut.test(lines.join("\n")),
+      until: (ended) => lostConnection.test(ended.errorLines.join("\n")),
       schedule: Schedule.spaced("250 millis")
     })
-    expect([code, errorLines.join("\n")]).toEqual([0, expect.not.stringContaining("timeouts differ")])
+    expect(code).toBe(0)
+    expect(errorLines.join("\n")).not.toContain("timeouts differ")
   })
 )

@@ -1,5 +1,9 @@
 /**
- * `effect-raft up`: it shows which node dies and how, restarts it if asked to, and leaves no process behind.
+ * Tests `effect-raft up`, which runs a cluster on this host: it shows which node dies and how, restarts it if
+ * asked to, and leaves no process behind. `up` and each of its nodes are real processes.
+ *
+ * When its output is not a terminal, `up` prints a line whenever the state of a node changes. The line begins
+ * with the node's id, and the tests wait for such lines. They send SIGINT in place of Ctrl-C.
  */
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -17,18 +21,36 @@ import * as Http from "../../../../tests/support/Http.ts"
 import * as Pages from "../../../../tests/support/Pages.ts"
 import { Screen } from "../support/Screen.ts"
 
-const newCluster = Effect.fnUntraced(function* () {
+/** Reserves a directory and the ports for a cluster of up to three nodes. It starts nothing. */
+const prepareCluster = Effect.fnUntraced(function* () {
   const directory = yield* temporaryDirectory
-  const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 3)))
-  return { directory, base, urlOf: (node: number) => `http://127.0.0.1:${base + 100 + node}` }
+  const basePort = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 3)))
+  // `up` derives all ports from the base port. The HTTP ports of the nodes follow that of the dashboard.
+  const dashboardPort = basePort + 100
+  return {
+    directory,
+    basePort,
+    /** The arguments that start `up` with this directory and these ports. */
+    upArgs: ["up", "--directory", directory, "--base-port", String(basePort)],
+    /** The URL of a node's HTTP API. The number of n1 is 1. */
+    urlOf: (nodeNumber: number) => `http://127.0.0.1:${dashboardPort + nodeNumber}`,
+    /** Sends the request of a button of the dashboard, which answers with 204 if the action has succeeded. */
+    pressButton: (action: "Kill" | "Pause" | "Start", node: string) =>
+      Pages.post(
+        `http://127.0.0.1:${dashboardPort}/faults`,
+        { "content-type": "application/json" },
+        { _tag: action, node }
+      )
+  }
 })
 
-/** The pid of a node, as soon as the node is leader or follower. */
-const pidOf = (up: Running, node: string) =>
+/** Waits until `up` shows that the node knows a leader, and returns the pid in that line. */
+const awaitPid = (up: Running, node: string) =>
   Effect.map(up.waitForOutput(new RegExp(`^${node} .*leader n\\d +pid (\\d+)`, "m")), (match) =>
     Number(match[1])
   )
 
+/** Signal 0 does nothing to a process, but sending it throws if the process does not exist. */
 const isAlive = (pid: number): boolean => {
   try {
     return process.kill(pid, 0)
@@ -37,115 +59,116 @@ const isAlive = (pid: number): boolean => {
   }
 }
 
-const nodes = ["n1", "n2", "n3"]
+const nodeIds = ["n1", "n2", "n3"]
 
-/** Makes a process take its standard output for a terminal. */
-const terminal = "data:text/javascript,Object.assign(process.stdout, { isTTY: true, columns: 80, rows: 24 })"
+/** A module to preload, which makes a process take its standard output for a terminal. */
+const fakeTerminal =
+  "data:text/javascript,Object.assign(process.stdout, { isTTY: true, columns: 80, rows: 24 })"
 
-const three = LongTimeouts.flagsFor(3)
-const alone = ["--nodes", "1", ...LongTimeouts.flagsFor(1)]
+/** Three nodes are the default, so these flags only set the timeouts. */
+const threeNodeFlags = LongTimeouts.flagsFor(3)
+const oneNodeFlags = ["--nodes", "1", ...LongTimeouts.flagsFor(1)]
 
 describe("up", () => {
-  scenario(
-    "shows that a node was killed, restarts it, stops all on Ctrl-C, and continues with the data",
-    () =>
-      Effect.gen(function* () {
-        const { directory, base, urlOf } = yield* newCluster()
-        const flags = ["up", "--directory", directory, "--restart", ...three]
-        const up = yield* start([...flags, "--base-port", String(base)])
-        const pids = yield* Effect.forEach(nodes, (node) => pidOf(up, node))
-        expect(up.stdout()).toContain(urlOf(2))
-        expect((yield* Http.requestKey("PUT", urlOf(1), "kept", "by all")).status).toBe(200)
+  scenario("restarts a killed node, stops all nodes on Ctrl-C, and has the same data at its next start", () =>
+    Effect.gen(function* () {
+      // Start the cluster, and write a key.
+      const { directory, basePort, urlOf } = yield* prepareCluster()
+      const args = ["up", "--directory", directory, "--restart", ...threeNodeFlags]
+      const up = yield* start([...args, "--base-port", String(basePort)])
+      const pids = yield* Effect.forEach(nodeIds, (node) => awaitPid(up, node))
+      expect(up.stdout()).toContain(urlOf(2))
+      expect((yield* Http.requestKey("PUT", urlOf(1), "kept", "by all")).status).toBe(200)
 
-        process.kill(pids[1]!, "SIGKILL")
-        yield* up.waitForOutput(/^n2 .* ended: killed by SIGKILL$/m)
-        const [, restarted] = yield* up.waitForOutput(/n2 .* ended: [^]*^n2 .*leader n\d +pid (\d+)/m)
-        expect(Number(restarted)).not.toBe(pids[1])
+      // Kill n2. `up` shows how it ended, and in a later line the pid of its new process.
+      const killedPid = pids[1]!
+      process.kill(killedPid, "SIGKILL")
+      yield* up.waitForOutput(/^n2 .* ended: killed by SIGKILL$/m)
+      const restartMatch = yield* up.waitForOutput(/n2 .* ended: [^]*^n2 .*leader n\d +pid (\d+)/m)
+      const restartedPid = Number(restartMatch[1])
+      expect(restartedPid).not.toBe(killedPid)
 
-        up.kill("SIGINT")
-        expect(yield* up.ended).toBe(0)
-        expect(up.stdout()).toMatch(/stopping\nall nodes have stopped\n$/)
-        expect([...pids, Number(restarted)].filter(isAlive)).toEqual([])
+      // Ctrl-C ends all processes.
+      up.kill("SIGINT")
+      expect(yield* up.ended).toBe(0)
+      expect(up.stdout()).toMatch(/stopping\nall nodes have stopped\n$/)
+      expect([...pids, restartedPid].filter(isAlive)).toEqual([])
 
-        const again = yield* start(flags)
-        yield* Effect.forEach(nodes, (node) => pidOf(again, node))
-        expect((yield* Http.requestKey("GET", urlOf(3), "kept")).text).toBe("by all")
-      })
+      // The next start needs no --base-port, because the directory remembers it.
+      const nextUp = yield* start(args)
+      yield* Effect.forEach(nodeIds, (node) => awaitPid(nextUp, node))
+      expect((yield* Http.requestKey("GET", urlOf(3), "kept")).text).toBe("by all")
+    })
   )
 
-  scenario("starts its nodes without the certificate that the environment names", () =>
+  scenario("starts its nodes without TLS, even if the environment names a certificate", () =>
     Effect.gen(function* () {
-      const { directory, base, urlOf } = yield* newCluster()
+      const { upArgs, urlOf } = yield* prepareCluster()
+      // These files don't exist, so a node that tried to use them would not start.
       const env = {
         EFFECT_RAFT_TLS_CERT: "me.crt",
         EFFECT_RAFT_TLS_KEY: "me.key",
         EFFECT_RAFT_TLS_CA: "ca.crt"
       }
-      const up = yield* start(["up", "--directory", directory, "--base-port", String(base), ...alone], "", {
-        env
-      })
-      yield* pidOf(up, "n1")
+      const up = yield* start([...upArgs, ...oneNodeFlags], "", { env })
+      yield* awaitPid(up, "n1")
       expect((yield* Http.requestKey("PUT", urlOf(1), "plain", "text")).status).toBe(200)
     })
   )
 
-  scenario("replaces the nodes' lines on a terminal, and gives the cursor back after Ctrl-C", () =>
+  scenario("redraws the nodes' lines in place on a terminal, and shows the cursor again after Ctrl-C", () =>
     Effect.gen(function* () {
-      const { directory, base } = yield* newCluster()
-      const flags = ["up", "--directory", directory, "--base-port", String(base), ...three]
-      const up = yield* start(flags, "", { preload: terminal, env: { TERM: "xterm" } })
+      const { upArgs } = yield* prepareCluster()
+      const options = { preload: fakeTerminal, env: { TERM: "xterm" } }
+      const up = yield* start([...upArgs, ...threeNodeFlags], "", options)
       yield* up.waitForOutput(/n\d leads\. One more node may fail\./)
       up.kill("SIGINT")
       expect(yield* up.ended).toBe(0)
+
+      // Replay the output with its escape codes, to see what is left on a terminal of that size.
       const screen = new Screen(80, 24)
       screen.write(up.stdout())
       expect(screen.text).toMatch(/^n\d leads\..*\nn1 .*\nn2 .*\nn3 .*\nstopping\nall nodes have stopped$/m)
+      // Only the last drawing of n1's line remains. The two spaces tell it from the line "n1 leads."
       expect(screen.text.match(/^n1 {2}/gm)).toHaveLength(1)
       expect(screen.isCursorShown).toBe(true)
     })
   )
 
-  scenario("ends its nodes when it is killed itself, also a paused one", () =>
+  scenario("leaves no node behind when it is killed with SIGKILL, not even a paused one", () =>
     Effect.gen(function* () {
-      const { directory, base } = yield* newCluster()
-      const up = yield* start(["up", "--directory", directory, "--base-port", String(base), ...three])
-      const pids = yield* Effect.forEach(nodes, (node) => pidOf(up, node))
-      const paused = yield* Pages.post(
-        `http://127.0.0.1:${base + 100}/faults`,
-        { "content-type": "application/json" },
-        { _tag: "Pause", node: "n2" }
-      )
-      expect(paused.status).toBe(204)
+      const { pressButton, upArgs } = yield* prepareCluster()
+      const up = yield* start([...upArgs, ...threeNodeFlags])
+      const pids = yield* Effect.forEach(nodeIds, (node) => awaitPid(up, node))
+      expect((yield* pressButton("Pause", "n2")).status).toBe(204)
+
       up.kill("SIGKILL")
       expect(yield* up.ended).toBe("SIGKILL")
+      // If a node survives, the test times out here.
       yield* until(Effect.sync(() => !pids.some(isAlive)))
     })
   )
 
-  scenario("continues when each node was killed and started again, one after the other", () =>
+  scenario("keeps running when its only node is killed and started again from the dashboard", () =>
     Effect.gen(function* () {
-      const { directory, base } = yield* newCluster()
-      const up = yield* start(["up", "--directory", directory, "--base-port", String(base), ...alone])
-      yield* pidOf(up, "n1")
-      for (const _tag of ["Kill", "Start"]) {
-        const headers = { "content-type": "application/json" }
-        const { status } = yield* Pages.post(`http://127.0.0.1:${base + 100}/faults`, headers, {
-          _tag,
-          node: "n1"
-        })
-        expect(status).toBe(204)
-      }
+      const { pressButton, upArgs } = yield* prepareCluster()
+      const up = yield* start([...upArgs, ...oneNodeFlags])
+      yield* awaitPid(up, "n1")
+      expect((yield* pressButton("Kill", "n1")).status).toBe(204)
+      expect((yield* pressButton("Start", "n1")).status).toBe(204)
+
+      // The first process led in term 1, so this line is about the new one.
       yield* up.waitForOutput(/term 2 +leader n1/)
       up.kill("SIGINT")
       expect(yield* up.ended).toBe(0)
     })
   )
 
-  scenario("ends when all nodes have exited", () =>
+  scenario("without --restart, exits with 1 when all nodes have exited", () =>
     Effect.gen(function* () {
-      const { directory, base } = yield* newCluster()
-      const up = yield* start(["up", "--directory", directory, "--base-port", String(base), ...alone])
-      process.kill(yield* pidOf(up, "n1"), "SIGKILL")
+      const { upArgs } = yield* prepareCluster()
+      const up = yield* start([...upArgs, ...oneNodeFlags])
+      process.kill(yield* awaitPid(up, "n1"), "SIGKILL")
       expect(yield* up.ended).toBe(1)
       expect(up.stdout()).toMatch(/^n1 .* ended: killed by SIGKILL$/m)
       expect(up.stderr()).toContain("all nodes have exited")

@@ -1,4 +1,8 @@
-/** `effect-raft watch` with a running node. */
+/**
+ * Tests `effect-raft watch` as a real process, against a node of the key-value store that runs in the test's
+ * process. `watch` prints a line for each change, which begins with the change's _revision_: the log index of
+ * the write.
+ */
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { scenario, start } from "../../../../tests/support/Command.ts"
@@ -7,20 +11,28 @@ import * as InProcess from "../../../../tests/support/InProcess.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
 import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 
-scenario("watch prints the earlier and the new changes below its prefix, and Ctrl-C ends it with 0", () =>
-  Effect.gen(function* () {
-    const place = (yield* Serving.nodeSpecs(1))[0]!
-    yield* InProcess.serve(place)
-    const endpoint = ["-e", place.url, ...LongTimeouts.clientFlags]
-    const seen = yield* Http.put(place.url, "k/seen", "0")
-    const missed = yield* Http.put(place.url, "k/a", "1")
-    const watch = yield* start(["watch", "--prefix", "k/", "--after", `${seen}`, ...endpoint])
-    yield* watch.waitForOutput(/k\/a/)
-    const other = yield* Http.put(place.url, "other", "2")
-    yield* InProcess.run(["delete", "k/a", ...endpoint])
-    yield* watch.waitForOutput(/delete.*\n/)
-    watch.kill("SIGINT")
-    expect(yield* watch.ended).toBe(0)
-    expect(watch.stdout()).toBe(`${missed}\tput\tk/a\t1\n${other + 1}\tdelete\tk/a\n`)
-  })
+scenario(
+  "watch prints the past and new changes of a prefix after a revision, and exits with 0 on Ctrl-C",
+  () =>
+    Effect.gen(function* () {
+      const spec = (yield* Serving.nodeSpecs(1))[0]!
+      yield* InProcess.serve(spec)
+      const clientFlags = ["-e", spec.url, ...LongTimeouts.clientFlags]
+
+      // Two writes precede the watch. It starts after the first, so it prints only the second.
+      const seenRevision = yield* Http.put(spec.url, "k/seen", "0")
+      const missedRevision = yield* Http.put(spec.url, "k/a", "1")
+      const watch = yield* start(["watch", "--prefix", "k/", "--after", `${seenRevision}`, ...clientFlags])
+      yield* watch.waitForOutput(/k\/a/)
+
+      // Two more happen while it runs. Only the delete, which gets the next log index, has the prefix.
+      const unrelatedRevision = yield* Http.put(spec.url, "other", "2")
+      yield* InProcess.run(["delete", "k/a", ...clientFlags])
+      const deleteRevision = unrelatedRevision + 1
+      yield* watch.waitForOutput(/delete.*\n/)
+
+      watch.kill("SIGINT")
+      expect(yield* watch.ended).toBe(0)
+      expect(watch.stdout()).toBe(`${missedRevision}\tput\tk/a\t1\n${deleteRevision}\tdelete\tk/a\n`)
+    })
 )

@@ -1,6 +1,7 @@
 /**
- * `effect-raft workflows` with a node that has no runner: what the actions do is tested in
- * packages/workflows.
+ * Tests the output and the exit codes of `effect-raft workflows`. The CLI and a real node run in the test's
+ * process. The node has `ClusterMachine`, the state machine that stores workflows, but no runner that would
+ * execute them. What a retry or an interruption does to a running workflow is tested in packages/workflows.
  */
 import { ClusterMachine } from "@effect-raft/workflows/ClusterMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
@@ -14,54 +15,79 @@ import * as InProcess from "../../../../tests/support/InProcess.ts"
 import * as Orders from "../../../../tests/support/fixtures/Orders.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
 
-const command = (endpoint: string, line: string) =>
+/**
+ * Runs `effect-raft workflows` with the space-separated `args`. Returns one string: the exit code, a space,
+ * and all that was printed. The code is 0 for success, 1 if the request has failed, and 2 for wrong usage.
+ */
+const runWorkflows = (endpoint: string, args: string) =>
   Effect.map(
-    InProcess.run(["workflows", ...line.split(" "), "-e", endpoint]),
+    InProcess.run(["workflows", ...args.split(" "), "-e", endpoint]),
     ({ code, errorLines, outputLines }) => [code, ...outputLines, ...errorLines].join(" ")
   )
 
-describe("effect-raft workflows", () => {
-  scenario("lists, shows and changes workflows, and says why it cannot", () =>
-    Effect.gen(function* () {
-      const [first, second] = yield* Serving.nodeSpecs(2)
-      const clients = `127.0.0.1:${first!.clientsPort}`
-      const members = { n1: `127.0.0.1:${second!.clientsPort}` }
-      const node = NodeRaft.layer(ClusterMachine, {
-        nodeId: "n1",
-        members,
-        clients,
-        config: LongTimeouts.soleConfig,
-        directory: yield* temporaryDirectory
-      })
-      yield* Orders.save(Context.get(yield* Layer.build(node), ClusterMachine))
+/**
+ * Starts a node with two executions of the workflow `Order`: `order1001` has failed with the error "no tea",
+ * and `order1002` is running. Returns the node's address for clients of the `raft://` protocol.
+ */
+const startNodeWithOrders = Effect.gen(function* () {
+  // The specs only supply two free ports.
+  const [first, second] = yield* Serving.nodeSpecs(2)
+  const clients = `127.0.0.1:${first!.clientsPort}`
+  const node = NodeRaft.layer(ClusterMachine, {
+    nodeId: "n1",
+    members: { n1: `127.0.0.1:${second!.clientsPort}` },
+    clients,
+    config: LongTimeouts.soleConfig,
+    directory: yield* temporaryDirectory
+  })
+  yield* Orders.save(Context.get(yield* Layer.build(node), ClusterMachine))
+  return clients
+})
 
-      const expected: ReadonlyArray<readonly [string, RegExp]> = [
+describe("effect-raft workflows", () => {
+  scenario("lists, shows, retries, interrupts and deletes workflows, and explains each refusal", () =>
+    Effect.gen(function* () {
+      const address = yield* startNodeWithOrders
+
+      // The steps run in this order, and later ones depend on the changes of earlier ones.
+      const steps: ReadonlyArray<readonly [args: string, codeAndOutput: RegExp]> = [
+        // A list is a table whose heading begins with "ID".
         ["list --state failed --newer-than 1h", /^0 ID .*\norder1001 +Order +failed .* Error: no tea$/],
         ["list --limit 1", /^0 ID .*\norder1002 +Order +running .*--cursor \d+$/],
         ["list --name Other --json", /^0 \{"workflows":\[\],"next":null\}$/],
+        // There is no state "stuck".
         ["list --state stuck", /^2 .*--state/s],
+
         ["show order1001", /^0 id +order1001\n.*payload +\{"item":"tea"\}\nerror +Error: no tea$/s],
         ["show nothing", /^1 .*No workflow has the execution id "nothing"/],
+
         ["retry order1002", /^1 .*it is running, and only a failed workflow can be retried/],
         ["retry order1001 --json", /^0 \{"id":"order1001","action":"retry"\}$/],
+
+        // order1001 is now running again. It stays so, because no runner acts on the interruption.
         ["interrupt order1001", /^0 interrupting order1001$/],
         ["show order1001 --json", /"state":"running".*"isInterrupting":true/],
         ["delete order1001", /^1 .*Interrupt it first/],
         ["delete order1001 --force", /^0 deleted order1001$/]
       ]
-      for (const [line, output] of expected)
-        expect(yield* command(`raft://${clients}`, line), line).toMatch(output)
-      expect(yield* command(`http://${clients}`, "list")).toMatch(/^2 .*such as raft:/s)
+      for (const [args, codeAndOutput] of steps) {
+        expect(yield* runWorkflows(`raft://${address}`, args), args).toMatch(codeAndOutput)
+      }
+
+      // An HTTP endpoint is refused, with a hint at the right kind.
+      expect(yield* runWorkflows(`http://${address}`, "list")).toMatch(/^2 .*such as raft:/s)
     })
   )
 
-  scenario("names the state machine of a node that runs another one", () =>
+  scenario("names the state machine that it needs if the node runs only the key-value store", () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.nodeSpecs(1)
-      const clients = `127.0.0.1:${place!.clientsPort}`
-      yield* InProcess.serve(place!, ["--clients", clients])
-      for (const line of ["list", "delete 7"])
-        expect(yield* command(`raft://${clients}`, line)).toMatch(/^2 .*effect-raft\/Cluster/)
+      const spec = (yield* Serving.nodeSpecs(1))[0]!
+      const address = `127.0.0.1:${spec.clientsPort}`
+      yield* InProcess.serve(spec, ["--clients", address])
+      // One subcommand reads, and one writes. "effect-raft/Cluster" is the name of `ClusterMachine`.
+      for (const args of ["list", "delete 7"]) {
+        expect(yield* runWorkflows(`raft://${address}`, args)).toMatch(/^2 .*effect-raft\/Cluster/)
+      }
     })
   )
 })

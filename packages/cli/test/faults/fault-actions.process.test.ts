@@ -1,4 +1,10 @@
-/** Buttons of the dashboard of `effect-raft up`, with nodes that only the test knows. */
+/**
+ * Tests the button of the dashboard of `effect-raft up` that adds a node. The dashboard calls the action of
+ * each button a _fault_, so pressing this one is `cause({ _tag: "Add" })`. It starts the new node, waits
+ * until that is ready, and asks the existing nodes over HTTP to make it a member.
+ *
+ * The ports are real, but the nodes are fakes without a process.
+ */
 import * as http from "node:http"
 import * as net from "node:net"
 import * as NodeServices from "@effect/platform-node/NodeServices"
@@ -13,8 +19,8 @@ import * as Ports from "../../src/cluster/Ports.ts"
 import * as FaultActions from "../../src/faults/FaultActions.ts"
 import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 
-/** A node that never gets ready. */
-const failing = Effect.fnUntraced(function* (plan: ClusterPlan.NodePlan) {
+/** A fake node that does nothing when it is started, and fails when it is asked whether it is ready. */
+const makeUnreadyNode = Effect.fnUntraced(function* (plan: ClusterPlan.NodePlan) {
   return {
     plan,
     processState: yield* SubscriptionRef.make<ProcessState>({ _tag: "NotStarted" }),
@@ -29,6 +35,20 @@ const failing = Effect.fnUntraced(function* (plan: ClusterPlan.NodePlan) {
   } satisfies Member
 })
 
+/** A fake node that is ready at once. */
+const makeReadyNode = (plan: ClusterPlan.NodePlan) =>
+  Effect.map(makeUnreadyNode(plan), (node) => ({ ...node, ready: Effect.void }))
+
+/**
+ * Plans the directory and the ports of a cluster with only n1. The ports that n2 will get are reserved too.
+ */
+const planOneNode = Effect.gen(function* () {
+  const directory = yield* temporaryDirectory
+  const basePort = yield* Ports.reserve((from) => ClusterPlan.portsFrom(from, 2))
+  return yield* ClusterPlan.resolve({ directory, nodes: 1 }, () => Effect.succeed(basePort))
+})
+
+/** Listens on the port until the Scope closes. The default server only occupies it. */
 const listen = (port: number, server = net.createServer()) =>
   Effect.acquireRelease(
     Effect.callback<net.Server>((resume) => {
@@ -38,42 +58,48 @@ const listen = (port: number, server = net.createServer()) =>
   )
 
 layer(NodeServices.layer, { excludeTestServices: true })("the button that adds a node", (it) => {
-  it.effect("can be pressed again after a failure, also if the new node runs and has its ports", () =>
+  it.effect("tries the same node again after a failure, even if that node still holds its port", () =>
     Effect.gen(function* () {
-      const directory = yield* temporaryDirectory
-      const base = yield* Ports.reserve((from) => ClusterPlan.portsFrom(from, 2))
-      const plan = yield* ClusterPlan.resolve({ directory, nodes: 1 }, () => Effect.succeed(base))
-      const members: Array<Member> = []
+      const plan = yield* planOneNode
+      const addedNodes: Array<Member> = []
       const { cause } = FaultActions.make({
         plan,
-        members,
-        add: (_, node) => Effect.tap(failing(node), (member) => Effect.sync(() => members.push(member)))
+        members: addedNodes,
+        add: (_largerPlan, nodePlan) =>
+          Effect.tap(makeUnreadyNode(nodePlan), (node) => Effect.sync(() => addedNodes.push(node)))
       })
-      expect((yield* Effect.flip(cause({ _tag: "Add" }))).message).toBe("n2 is not ready")
-      yield* listen(members[0]!.plan.peer.port)
-      expect((yield* Effect.flip(cause({ _tag: "Add" }))).message).toBe("n2 is not ready")
-      expect(members).toHaveLength(1)
+
+      const firstError = yield* Effect.flip(cause({ _tag: "Add" }))
+      expect(firstError.message).toBe("n2 is not ready")
+
+      // Occupy n2's port, as its process would. The second attempt must get as far as the first, and not
+      // complain that the port is in use.
+      yield* listen(addedNodes[0]!.plan.peer.port)
+      const secondError = yield* Effect.flip(cause({ _tag: "Add" }))
+      expect(secondError.message).toBe("n2 is not ready")
+      expect(addedNodes).toHaveLength(1)
     })
   )
 
-  it.effect("asks the cluster with the credentials of the page", () =>
+  it.effect("passes the Authorization header of the dashboard's page on to the cluster", () =>
     Effect.gen(function* () {
-      const directory = yield* temporaryDirectory
-      const base = yield* Ports.reserve((from) => ClusterPlan.portsFrom(from, 2))
-      const plan = yield* ClusterPlan.resolve({ directory, nodes: 1 }, () => Effect.succeed(base))
-      const received = yield* Deferred.make<string | undefined>()
-      const node = http.createServer(({ headers }, response) => {
-        Deferred.doneUnsafe(received, Effect.succeed(headers.authorization))
+      const plan = yield* planOneNode
+      // This server stands in for n1's HTTP API, and records the header of the first request.
+      const receivedHeader = yield* Deferred.make<string | undefined>()
+      const serverOfN1 = http.createServer(({ headers }, response) => {
+        Deferred.doneUnsafe(receivedHeader, Effect.succeed(headers.authorization))
         response.writeHead(503).end()
       })
-      yield* listen(Number(new URL(plan.nodes[0]!.url).port), node)
+      yield* listen(Number(new URL(plan.nodes[0]!.url).port), serverOfN1)
       const { cause } = FaultActions.make({
         plan,
         members: [],
-        add: (_, added) => Effect.map(failing(added), (member) => ({ ...member, ready: Effect.void }))
+        add: (_largerPlan, nodePlan) => makeReadyNode(nodePlan)
       })
+
+      // The addition cannot succeed, because the server only answers 503, so the test doesn't wait for it.
       yield* Effect.forkChild(cause({ _tag: "Add" }, "Bearer token"))
-      expect(yield* Deferred.await(received)).toBe("Bearer token")
+      expect(yield* Deferred.await(receivedHeader)).toBe("Bearer token")
     })
   )
 })

@@ -1,4 +1,10 @@
-/** The gate between a node of `effect-raft up` and its transport. */
+/**
+ * Tests the _link gate_, which wraps the transport of a node of `effect-raft up` to simulate network faults.
+ * Each line of the node's standard input is a JSON array of the peers to which the gate now drops all
+ * messages. The gate also counts the messages that pass, for the dashboard's animation.
+ *
+ * The gate under test is n1's. The transport behind it and standard input are fakes.
+ */
 import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
 import { RaftTransport } from "@effect-raft/core/RaftTransport"
 import * as LogIndex from "@effect-raft/core/internal/raft/model/LogIndex"
@@ -15,8 +21,12 @@ import * as Host from "effect/net/Host"
 import * as LinkGate from "../../src/faults/LinkGate.ts"
 
 const [n1, n2, n3] = ["n1", "n2", "n3"].map((id) => NodeId.make(id)) as [NodeId, NodeId, NodeId]
-const notice: RaftMessage = { _tag: "CommitNotice", term: Term.zero, leaderCommit: LogIndex.zero }
-const question: RaftMessage = {
+
+/** A kind of message that the dashboard does not animate, so the gate does not count it. */
+const commitNotice: RaftMessage = { _tag: "CommitNotice", term: Term.zero, leaderCommit: LogIndex.zero }
+
+/** A kind of message that the gate counts. */
+const preVote: RaftMessage = {
   _tag: "PreVote",
   term: Term.zero,
   wallMillis: 0,
@@ -24,12 +34,16 @@ const question: RaftMessage = {
   lastLogTerm: Term.zero
 }
 
-/** A transport that keeps what is sent, and is connected with n2 and n3. */
-const keeping = (sent: Array<NodeId>) =>
+/** A transport that records the recipient of each message. It cannot send to n1, which is the node itself. */
+const layerRecordingTransport = (recipients: Array<NodeId>) =>
   Layer.succeed(RaftTransport, {
     open: () =>
       Effect.succeed({
-        send: (to) => to !== n1 && sent.push(to) > 0,
+        send: (to) => {
+          if (to === n1) return false
+          recipients.push(to)
+          return true
+        },
         setPeers: () => Effect.void,
         validateAddress: () => undefined,
         attributesOf: () => ({}),
@@ -37,7 +51,7 @@ const keeping = (sent: Array<NodeId>) =>
       })
   })
 
-const open = Effect.flatMap(RaftTransport, (transport) =>
+const openAsN1 = Effect.flatMap(RaftTransport, (transport) =>
   transport.open({
     clusterName: ClusterName.make("c"),
     groupId: defaultGroup,
@@ -47,43 +61,52 @@ const open = Effect.flatMap(RaftTransport, (transport) =>
   })
 )
 
-describe("the gate of a node", () => {
+describe("a link gate", () => {
   it.effect(
-    "loses the messages to the nodes of the last line, and counts those that were sent and that the dashboard shows",
+    "drops messages to the peers in the latest line of input, and counts the animated ones that pass",
     () =>
       Effect.gen(function* () {
         const gate = yield* LinkGate.make([Host.hostPortFromStringUnsafe("127.0.0.1:7001")])
-        const sent: Array<NodeId> = []
-        const { send } = yield* open.pipe(
+        const recipients: Array<NodeId> = []
+        const { send } = yield* openAsN1.pipe(
           Effect.updateService(RaftTransport, gate.mapTransport),
-          Effect.provide(keeping(sent))
+          Effect.provide(layerRecordingTransport(recipients))
         )
-        const read = (lines: string) =>
+        /** Gives the gate these lines as standard input, and waits until it has applied them. */
+        const feedInput = (lines: string) =>
           gate.follow.pipe(
             Effect.provide(Stdio.layerTest({ stdin: Stream.make(new TextEncoder().encode(lines)) }))
           )
-        assert.isTrue(send(n2, question))
-        yield* read('[]\n["n3"]\n["n2"]\n')
-        assert.isTrue(send(n2, question), "the node cannot see that the message is lost")
-        assert.isTrue(send(n3, question))
-        assert.isFalse(send(n1, question))
-        yield* read("[]\n")
-        assert.isTrue(send(n2, question))
-        assert.isTrue(send(n2, notice))
-        assert.deepStrictEqual(sent, [n2, n3, n2, n2])
-        const counts = yield* Effect.provide(Dashboard.SentMessages, gate.counts)
-        assert.deepStrictEqual(counts(), { n2: { PreVote: 2 }, n3: { PreVote: 1 } })
+
+        // At first, nothing is dropped.
+        assert.isTrue(send(n2, preVote))
+
+        // Each line replaces the one before it, so only n2 is cut off.
+        yield* feedInput('[]\n["n3"]\n["n2"]\n')
+        assert.isTrue(send(n2, preVote), "the node cannot see that the message is lost")
+        assert.isTrue(send(n3, preVote))
+        assert.isFalse(send(n1, preVote), "the node does see that the transport refuses a message")
+
+        // An empty array heals the link.
+        yield* feedInput("[]\n")
+        assert.isTrue(send(n2, preVote))
+        assert.isTrue(send(n2, commitNotice))
+
+        // The dropped and the refused message were neither sent nor counted. The CommitNotice was only sent.
+        assert.deepStrictEqual(recipients, [n2, n3, n2, n2])
+        const getCounts = yield* Effect.provide(Dashboard.SentMessages, gate.counts)
+        assert.deepStrictEqual(getCounts(), { n2: { PreVote: 2 }, n3: { PreVote: 1 } })
       })
   )
 
   it.effect.each(["0.0.0.0:7001", "10.0.0.1:7001", "[::]:7001", "db-1.internal:7001"])(
-    "is refused at %s, which can be reached from other machines",
+    "is refused for a node that listens at %s, which other hosts can reach",
     (address) =>
       Effect.gen(function* () {
         const listeners = ["127.0.0.1:7101", address].map((text) => Host.hostPortFromStringUnsafe(text))
         const { exitCode, message } = yield* Effect.flip(LinkGate.make(listeners))
         assert.include(message, address)
-        assert.strictEqual(exitCode, 2)
+        assert.strictEqual(exitCode, 2, "the exit code for wrong usage")
       })
   )
 })

@@ -1,8 +1,15 @@
+/**
+ * Tests the text that the CLI prints about state machines. `formatRunning` is the part of `effect-raft
+ * status` that combines what several nodes report, with the leader's report first. `formatContents` shows an
+ * operator what the removal of a machine would delete. The reports are made up; no node runs.
+ */
 import { NodeId } from "@effect-raft/core/Identity"
-import { expect, it } from "vitest"
+import type { MachineStatus } from "@effect-raft/core/RaftNode"
+import { describe, expect, it } from "vitest"
 import * as MachinesText from "../../src/output/MachinesText.ts"
 
-const schedule = {
+/** The status of a machine that has no timers or jobs. */
+const emptySchedule = {
   count: 0,
   bytes: 0,
   oldestOverdue: null,
@@ -12,68 +19,78 @@ const schedule = {
   mostFailed: null
 }
 
-const format = (...oldestVersions: ReadonlyArray<number>) =>
+/**
+ * A node's report on a machine about which there is nothing to remark. `oldestVersion` is the oldest version
+ * of the machine that the node needs to load its data.
+ */
+const bank = {
+  name: "app/Bank",
+  state: "Active",
+  version: 2,
+  oldestVersion: 0,
+  schedule: emptySchedule
+} as const
+
+/** The text of `status` if the nodes n1, n2, … report these statuses, one each. n1 is the leader. */
+const formatReports = (...statuses: ReadonlyArray<MachineStatus>) =>
   MachinesText.formatRunning(
-    oldestVersions.map((oldestVersion, at) => ({
-      nodeId: `n${at + 1}`,
-      machines: [{ name: "app/Bank", state: "Active", version: 2, oldestVersion, schedule }]
-    }))
+    statuses.map((status, index) => ({ nodeId: `n${index + 1}`, machines: [status] }))
   )
 
-it("status names only the versions that none of the nodes needs", () => {
-  expect(format(2, 1)).toContain("app/Bank: versions before 1 are not needed by n1, n2")
-  expect(format(2, 0)).not.toContain("not needed")
+describe("status", () => {
+  it("calls old versions unneeded only if none of the nodes needs them", () => {
+    const needing = (oldestVersion: number) => ({ ...bank, oldestVersion })
+    expect(formatReports(needing(2), needing(1))).toContain(
+      "app/Bank: versions before 1 are not needed by n1, n2"
+    )
+    expect(formatReports(needing(2), needing(0))).not.toContain("not needed")
+  })
+
+  it("mentions the quota only if a machine is over it", () => {
+    expect(formatReports({ ...bank, isOverQuota: true })).toContain("app/Bank: over its quota")
+    expect(formatReports(bank)).not.toContain("quota")
+  })
+
+  it("warns once of a limit that only followers are near, with the highest share that a node reports", () => {
+    // `usage` has the used share of each limit. The warning begins at 0.8.
+    const using = (share: number) => ({ ...bank, usage: { memoryQuotaBytes: share, idempotencyKeys: 0 } })
+    const warnings = formatReports(using(0.4), using(0.99), using(0.85)).match(/uses .*"/g)
+    expect(warnings).toEqual(['uses 99 % of its limit "memoryQuotaBytes"'])
+  })
+
+  it("says why an upgrade has failed", () => {
+    const failedUpgrade = { version: 3, error: "UNIQUE constraint failed" }
+    expect(formatReports({ ...bank, failedUpgrade })).toContain(
+      "app/Bank: the upgrade to version 3 failed and changed nothing: UNIQUE constraint failed"
+    )
+  })
+
+  it("names the members for which an upgrade waits, unless the leader already has the new version", () => {
+    const pendingUpgrade = { version: 3, waitingFor: [NodeId.make("n1"), NodeId.make("n3")] }
+    const follower = { ...bank, pendingUpgrade }
+    expect(formatReports({ ...bank, version: 2 }, follower)).toContain(
+      "app/Bank: version 3 is waiting for n1, n3"
+    )
+    // Here the upgrade has happened, and the follower's report is out of date.
+    expect(formatReports({ ...bank, version: 3 }, follower)).not.toContain("waiting")
+  })
 })
 
-it("status tells that a machine is over its quota", () => {
-  const machine = { name: "app/Bank", state: "Active", version: 2, oldestVersion: 0, schedule } as const
-  expect(
-    MachinesText.formatRunning([{ nodeId: "n1", machines: [{ ...machine, isOverQuota: true }] }])
-  ).toContain("app/Bank: over its quota")
-  expect(format(0)).not.toContain("quota")
-})
+describe("the preview of a machine's removal", () => {
+  it("shows the migrations of a SQL machine instead of a version", () => {
+    const migrations = { applied: 2, listed: 2, lastName: null, failed: [] }
+    const text = MachinesText.formatContents({ ...bank, version: 0, migrations })
+    expect(text).toContain("migrations applied: 2")
+    expect(text).not.toContain("version")
+  })
 
-it("status names a limit that only a follower is near, with the highest share", () => {
-  const machine = { name: "app/Bank", state: "Active", version: 2, oldestVersion: 0, schedule } as const
-  const nodes = [0.4, 0.99, 0.85].map((memoryQuotaBytes, at) => ({
-    nodeId: `n${at + 1}`,
-    machines: [{ ...machine, usage: { memoryQuotaBytes, idempotencyKeys: 0 } }]
-  }))
-  expect(MachinesText.formatRunning(nodes).match(/uses .*"/g)).toEqual([
-    'uses 99 % of its limit "memoryQuotaBytes"'
-  ])
-})
+  it("shows the version of a machine without migrations", () => {
+    expect(MachinesText.formatContents({ ...bank, version: 3 })).toContain("version 3")
+  })
 
-it("status tells why an upgrade has failed", () => {
-  const failedUpgrade = { version: 3, error: "UNIQUE constraint failed" }
-  const machine = { name: "app/Bank", state: "Active", version: 2, oldestVersion: 0, schedule } as const
-  expect(MachinesText.formatRunning([{ nodeId: "n1", machines: [{ ...machine, failedUpgrade }] }])).toContain(
-    "app/Bank: the upgrade to version 3 failed and changed nothing: UNIQUE constraint failed"
-  )
-})
-
-it("status names the members for which a version waits, until the leader has switched", () => {
-  const pendingUpgrade = { version: 3, waitingFor: [NodeId.make("n1"), NodeId.make("n3")] }
-  const machine = { name: "app/Bank", state: "Active", version: 2, oldestVersion: 0, schedule } as const
-  const withLeaderAt = (version: number) =>
-    MachinesText.formatRunning([
-      { nodeId: "n1", machines: [{ ...machine, version }] },
-      { nodeId: "n2", machines: [{ ...machine, pendingUpgrade }] }
-    ])
-  expect(withLeaderAt(2)).toContain("app/Bank: version 3 is waiting for n1, n3")
-  expect(withLeaderAt(3)).not.toContain("waiting")
-})
-
-it("the preview of a removal shows the migrations of a SQL machine, and the version of any other", () => {
-  const machine = { name: "app/Bank", state: "Active", version: 0, oldestVersion: 0, schedule } as const
-  const migrations = { applied: 2, listed: 2, lastName: null, failed: [] }
-  const text = MachinesText.formatContents({ ...machine, migrations })
-  expect(text).toContain("migrations applied: 2")
-  expect(text).not.toContain("version")
-  expect(MachinesText.formatContents({ ...machine, version: 3 })).toContain("version 3")
-})
-
-it("the preview of a removal has no control characters, although the machine's name has one", () => {
-  const machine = { name: "app/\u001B[2J", state: "Active", version: 0, oldestVersion: 0, schedule } as const
-  expect(MachinesText.formatContents(machine)).not.toContain("\u001B")
+  it("does not pass an escape code in the machine's name on to the terminal", () => {
+    const clearScreen = "\u001B[2J"
+    const text = MachinesText.formatContents({ ...bank, name: `app/${clearScreen}`, version: 0 })
+    expect(text).not.toContain("\u001B")
+  })
 })
