@@ -1,7 +1,12 @@
 /**
- * A state in SQLite with real files: backup, restore, a plain SQLite file, a failed migration, and a full
- * disk.
+ * Tests how an operator works with a SQL machine: backing it up and restoring it, exporting a backup as a
+ * plain SQLite file, and dealing with a failed migration or a full disk.
+ *
+ * The node and the CLI run in the test's process, with real files and sockets. The state machine is `Notes`,
+ * a table of texts. `nodeAt(spec)` is the layer of a one-node cluster that runs it, so each `Effect.provide`
+ * of that layer starts the node on the same directory, and stops it afterwards.
  */
+import { specificOf } from "@effect-raft/core/RaftError"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { Database } from "@effect-raft/sqlite/internal/sql/Database"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
@@ -15,94 +20,116 @@ import { run } from "../../../../tests/support/InProcess.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
 import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import { addressOf, expectDone, nodeAt, Notes, schema } from "../support/Notes.ts"
-import { specificOf } from "@effect-raft/core/RaftError"
 
-scenario("the backup of a state in SQLite becomes a plain SQLite file, and is restored", () =>
+scenario("a SQL machine's backup can be exported as a plain SQLite file, and restored to a new node", () =>
   Effect.gen(function* () {
-    const [[first], [second]] = [yield* Serving.nodeSpecs(1), yield* Serving.nodeSpecs(1)]
+    const original = (yield* Serving.nodeSpecs(1))[0]!
+    const restored = (yield* Serving.nodeSpecs(1))[0]!
     const backup = NodePath.join(yield* temporaryDirectory, "notes.backup")
-    yield* Effect.gen(function* () {
-      yield* (yield* Notes).Add({ text: "before" })
-      yield* expectDone("backup", backup, "-e", first!.url)
-    }).pipe(Effect.provide(nodeAt(first!)))
 
-    yield* expectDone("inspect", backup, "--sqlite", `${backup}.db`)
-    const db = new DatabaseSync(`${backup}.db`)
+    // Back up a node with one note. `expectDone` runs the CLI, and expects exit code 0.
+    yield* Effect.gen(function* () {
+      const notes = yield* Notes
+      yield* notes.Add({ text: "before" })
+      yield* expectDone("backup", backup, "-e", original.url)
+    }).pipe(Effect.provide(nodeAt(original)))
+
+    // The exported file has only the application's table, and a second export does not overwrite it.
+    const exported = `${backup}.db`
+    yield* expectDone("inspect", backup, "--sqlite", exported)
+    const db = new DatabaseSync(exported)
     expect(db.prepare("SELECT name FROM sqlite_schema").all()).toEqual([{ name: "notes" }])
     expect(db.prepare("SELECT text FROM notes").all()).toEqual([{ text: "before" }])
     db.close()
-    const again = yield* run(["inspect", backup, "--sqlite", `${backup}.db`])
-    expect([again.code, again.errorLines]).toEqual([1, [expect.stringContaining("already exists")]])
+    const secondExport = yield* run(["inspect", backup, "--sqlite", exported])
+    expect(secondExport.code).toBe(1)
+    expect(secondExport.errorLines).toEqual([expect.stringContaining("already exists")])
 
-    const place = [
-      "--directory",
-      second!.directory,
-      "--node-id",
-      "n1",
-      "--member",
-      `n1=${addressOf(second!)}`
-    ]
-    yield* expectDone("restore", backup, ...place)
-    const restored = Effect.provide(nodeAt(second!))
-    yield* restored(Notes.use(({ Add }) => Add({ text: "after" })))
-    expect(yield* restored(Notes.use(({ All }) => All()))).toEqual(["before", "after"])
-    expect(NodeFs.readdirSync(second!.directory).filter((name) => name.startsWith("state"))).toEqual([
-      "state.1.db"
-    ])
-    yield* expectDone("inspect", second!.directory)
+    // The restored node has the old note, and keeps a new one across a restart.
+    const memberFlags = ["--node-id", "n1", "--member", `n1=${addressOf(restored)}`]
+    yield* expectDone("restore", backup, "--directory", restored.directory, ...memberFlags)
+    const onRestoredNode = Effect.provide(nodeAt(restored))
+    yield* onRestoredNode(Notes.use(({ Add }) => Add({ text: "after" })))
+    expect(yield* onRestoredNode(Notes.use(({ All }) => All()))).toEqual(["before", "after"])
+
+    // A node begins with `state.0.db`, and each snapshot that it installs gets the next number. So the node
+    // has installed the backup exactly once, and has left no other database file behind.
+    const databaseFiles = NodeFs.readdirSync(restored.directory).filter((name) => name.startsWith("state"))
+    expect(databaseFiles).toEqual(["state.1.db"])
+    yield* expectDone("inspect", restored.directory)
   })
 )
 
 scenario("status tells an operator why a migration has failed, until the operator asks for a retry", () =>
   Effect.gen(function* () {
-    const [place] = yield* Serving.nodeSpecs(1)
-    const add = Notes.use(({ Add }) => Add({ text: "same" }))
-    yield* Effect.provide(Effect.andThen(add, add), nodeAt(place!))
+    const spec = (yield* Serving.nodeSpecs(1))[0]!
+
+    // The first release stores the same text twice.
+    const addNote = Notes.use(({ Add }) => Add({ text: "same" }))
+    yield* Effect.provide(Effect.andThen(addNote, addNote), nodeAt(spec))
+
+    // The next release adds a unique index on the text. That migration fails, and the node stops.
     const unique = { name: "unique", sql: "CREATE UNIQUE INDEX by_text ON notes (text)" }
-    const Next = SqlMachine.Service<Notes>()(Notes.key, { migrations: [schema, unique] })
-    const stopped = RaftNode.use(({ failure }) => Effect.flip(failure))
-    expect(specificOf((yield* Effect.provide(stopped, nodeAt(place!, Next as never))).reason)._tag).toBe(
-      "MigrationFailed"
-    )
+    const NextRelease = SqlMachine.Service<Notes>()(Notes.key, { migrations: [schema, unique] })
+    const awaitFailure = RaftNode.use(({ failure }) => Effect.flip(failure))
+    const error = yield* Effect.provide(awaitFailure, nodeAt(spec, NextRelease as never))
+    expect(specificOf(error.reason)._tag).toBe("MigrationFailed")
+
+    // After a rollback to the first release, the node works again, and remembers the failure.
     yield* Effect.gen(function* () {
-      yield* add
-      expect(
-        (yield* run(["status", "-e", place!.url, ...LongTimeouts.clientFlags])).outputLines.join()
-      ).toMatch(
+      yield* addNote
+      const statusText = Effect.map(
+        run(["status", "-e", spec.url, ...LongTimeouts.clientFlags]),
+        ({ outputLines }) => outputLines.join()
+      )
+      expect(yield* statusText).toMatch(
         /migrations applied: 1\n.*migration 2 \(unique\) failed.*UNIQUE constraint failed: notes.text/
       )
-      // Everyone may ask for this, and an error may contain data.
-      const open: unknown = yield* Effect.promise(() =>
-        fetch(`${place!.url}/status`).then((answer) => answer.json())
+
+      // Anyone may read `/status`, so it leaves out the error, which could contain the application's data.
+      const publicStatus: unknown = yield* Effect.promise(() =>
+        fetch(`${spec.url}/status`).then((answer) => answer.json())
       )
-      expect(open).toMatchObject({ machines: [{ migrations: { applied: 1, failed: [{ error: null }] } }] })
-      const retry = (name: string) => run(["machine", "retry-migration", name, "-e", place!.url, "--json"])
+      expect(publicStatus).toMatchObject({
+        machines: [{ migrations: { applied: 1, failed: [{ error: null }] } }]
+      })
+
+      // A retry clears the failure. Naming an unknown state machine is wrong usage, which is exit code 2.
+      const retry = (name: string) => run(["machine", "retry-migration", name, "-e", spec.url, "--json"])
       expect((yield* retry("unknown")).code).toBe(2)
       expect((yield* retry(Notes.key)).outputLines).toEqual(['{"hadFailed":true}'])
       expect((yield* retry(Notes.key)).outputLines).toEqual(['{"hadFailed":false}'])
-    }).pipe(Effect.provide(nodeAt(place!)))
+      expect(yield* statusText).not.toContain("migration 2")
+    }).pipe(Effect.provide(nodeAt(spec)))
   })
 )
 
 scenario("a node whose database cannot grow stops, and has every acknowledged command after a restart", () =>
   Effect.gen(function* () {
-    const running = Effect.provide(nodeAt((yield* Serving.nodeSpecs(1))[0]!))
-    const large = "x".repeat(50_000)
+    const spec = (yield* Serving.nodeSpecs(1))[0]!
+    const onNode = Effect.provide(nodeAt(spec))
+    const textThatNeedsNewPages = "x".repeat(50_000)
     yield* Effect.gen(function* () {
-      const [{ Add }, node] = [yield* Notes, yield* Notes.Node]
+      const { Add } = yield* Notes
+      const notesNode = yield* Notes.Node
       yield* Add({ text: "acknowledged" })
-      // SQLite reports this limit as a full disk.
-      yield* node.read((state) => {
+
+      // Forbid the database to grow. SQLite reports this limit as a full disk.
+      yield* notesNode.read((state) => {
         assert(state instanceof Database)
         state.db.exec("PRAGMA max_page_count = 1")
       })
-      // The leader meets it while it evaluates the command, which therefore never reaches the log.
-      expect(yield* Effect.flip(Add({ text: large }))).toMatchObject({
+
+      // The leader runs a SQL command's handler before it appends the command to the log. It hits the limit
+      // there, so the command has certainly had no effect.
+      expect(yield* Effect.flip(Add({ text: textThatNeedsNewPages }))).toMatchObject({
         outcome: "none",
         reason: { _tag: "NodeStopped", cause: { _tag: "StorageFailure" } }
       })
-      expect((yield* Effect.flip((yield* RaftNode).failure)).message).toContain("disk is full")
-    }).pipe(running)
-    expect(yield* running(Notes.use(({ All }) => All()))).toEqual(["acknowledged"])
+      const { failure } = yield* RaftNode
+      expect((yield* Effect.flip(failure)).message).toContain("disk is full")
+    }).pipe(onNode)
+
+    expect(yield* onNode(Notes.use(({ All }) => All()))).toEqual(["acknowledged"])
   })
 )

@@ -1,4 +1,10 @@
-/** `effect-raft call`, against machines whose code the command does not have. */
+/**
+ * Tests `effect-raft call`, which calls a command or query of any state machine by its name, with JSON. The
+ * CLI does not have the state machines' code, so the node checks the names and the payloads.
+ *
+ * The node and the CLI run in the test's process, with real files and sockets. Exit code 1 means that the
+ * handler has failed or thrown, and 2 that the call was invalid or denied.
+ */
 import { AccessDenied } from "@effect-raft/core/RaftError"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as StateMachine from "@effect-raft/core/StateMachine"
@@ -20,8 +26,10 @@ import { scenario, until } from "../../../../tests/support/Command.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
 
+/** A declared error. JSON has no BigInt, so the `limit` shows that the error is encoded with its Schema. */
 class TooMuch extends Schema.TaggedError<TooMuch>()("TooMuch", { limit: Schema.BigInt }) {}
 
+/** Has a command for each way in which a call can end. JSON has no dates, so `at` has to be decoded. */
 class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   state: Schema.Int,
   initial: 0,
@@ -43,6 +51,10 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   queries: { Total: { success: Schema.Int, read: (total) => total } }
 }) {}
 
+/**
+ * Once it is locked, its `allow.operate` rule lets no client be an operator, which `call` requires. It shares
+ * the command name `Reset` with `Counter`, so that this name is ambiguous without --machine.
+ */
 class Vault extends StateMachine.Service<Vault>()("test/Vault", {
   state: Schema.Boolean,
   initial: false,
@@ -53,9 +65,13 @@ class Vault extends StateMachine.Service<Vault>()("test/Vault", {
   queries: { IsLocked: { success: Schema.Boolean, read: (isLocked) => isLocked } }
 }) {}
 
-const start = Effect.gen(function* () {
+/**
+ * Plans a node with both state machines. `startNode` runs it until the Scope closes, always on the same
+ * directory. `call` runs the subcommand, and returns its exit code and all that it has printed.
+ */
+const setUp = Effect.gen(function* () {
   const { directory, httpPort, url } = (yield* Serving.nodeSpecs(1))[0]!
-  const boot = Layer.build(
+  const startNode = Layer.build(
     NodeRaft.layerDev([Counter, Vault], {
       directory,
       config: LongTimeouts.soleConfig,
@@ -63,49 +79,63 @@ const start = Effect.gen(function* () {
     })
   ).pipe(Effect.provide(Logger.layer([])))
   const call = (...args: ReadonlyArray<string>) =>
-    Effect.map(InProcess.run(["call", ...args, "-e", url]), ({ code, errorLines, outputLines }) => [
+    Effect.map(InProcess.run(["call", ...args, "-e", url]), ({ code, errorLines, outputLines }) => ({
       code,
-      [...outputLines, ...errorLines].join("\n")
-    ])
-  return { boot, call, url }
+      text: [...outputLines, ...errorLines].join("\n")
+    }))
+  return { startNode, call, url }
 })
 
-scenario("call prints answers as JSON, and a mistake is explained and does not reach the log", () =>
+scenario("call prints results and declared errors as JSON, and reports a handler that throws", () =>
   Effect.gen(function* () {
-    const { boot, call } = yield* start
-    const node = Context.get(yield* boot, RaftNode)
-    expect(yield* call("Add", '{"by":2,"at":"2026-01-01T00:00:00Z"}')).toEqual([0, "2"])
-    expect(yield* call("Total")).toEqual([0, "2"])
-    expect(yield* call("Add", '{"by":101}')).toEqual([
-      1,
-      'effect-raft: Add failed: {"_tag":"TooMuch","limit":"100"}'
-    ])
-    expect(yield* call("Throw")).toEqual([1, expect.stringContaining("a bug")])
-    expect(yield* call("Reset", "--machine", Counter.key)).toEqual([0, "null"])
+    const { startNode, call } = yield* setUp
+    yield* startNode
+    expect(yield* call("Add", '{"by":2,"at":"2026-01-01T00:00:00Z"}')).toEqual({ code: 0, text: "2" })
+    expect(yield* call("Total")).toEqual({ code: 0, text: "2" })
+    expect(yield* call("Add", '{"by":101}')).toEqual({
+      code: 1,
+      text: 'effect-raft: Add failed: {"_tag":"TooMuch","limit":"100"}'
+    })
+    expect(yield* call("Throw")).toEqual({ code: 1, text: expect.stringContaining("a bug") as unknown })
+    expect(yield* call("Reset", "--machine", Counter.key)).toEqual({ code: 0, text: "null" })
+  })
+)
 
+scenario("call explains an invalid name, payload or flag, and appends nothing to the log", () =>
+  Effect.gen(function* () {
+    const { startNode, call } = yield* setUp
+    const node = Context.get(yield* startNode, RaftNode)
+    // Wait for a valid command, so that the entries with which the node starts are already in the log.
+    expect((yield* call("Reset", "--machine", Counter.key)).code).toBe(0)
     const { lastIndex } = yield* node.status
-    for (const [args, message] of [
+    const invalidCalls = [
       [["Add"], "by: Missing key"],
       [["Add", '{"by":"2"}'], "by: Expected"],
       [["Add", '{"by":2,"when":1}'], "when: "],
       [["Add", "{by:2}"], "must be a JSON object"],
       [["Add", '{"by":2}', "--follow"], "only subscribe to a query"],
+      // Every JavaScript object has this method, but no state machine declares it.
       [["toString"], "test/Counter has Add, Reset, Throw, Total; test/Vault has Lock, Reset, IsLocked"],
       [["Total", "--machine", Vault.key], "no such command or query in test/Vault"],
+      // Both state machines have this command.
       [["Reset"], "one of: test/Counter, test/Vault"]
-    ] as const)
-      expect(yield* call(...args)).toEqual([2, expect.stringContaining(message)])
+    ] as const
+    for (const [args, message] of invalidCalls)
+      expect(yield* call(...args)).toEqual({ code: 2, text: expect.stringContaining(message) as unknown })
     expect((yield* node.status).lastIndex).toBe(lastIndex)
   })
 )
 
-scenario("call is denied what the machine's allow denies", () =>
+scenario("call cannot run a command or query that the state machine's `allow` rule denies", () =>
   Effect.gen(function* () {
-    const { boot, call } = yield* start
-    const vault = Context.get(yield* boot, Vault)
+    const { startNode, call } = yield* setUp
+    const vault = Context.get(yield* startNode, Vault)
     yield* vault.Lock()
     for (const args of [["Reset", "--machine", Vault.key], ["IsLocked"], ["IsLocked", "--follow"]])
-      expect(yield* call(...args)).toEqual([2, expect.stringContaining("it is locked")])
+      expect(yield* call(...args)).toEqual({
+        code: 2,
+        text: expect.stringContaining("it is locked") as unknown
+      })
     expect(yield* vault.IsLocked()).toBe(true)
   })
 )
@@ -114,26 +144,35 @@ scenario(
   "call --follow prints each new answer, also after a restart, until the caller loses its rights",
   () =>
     Effect.gen(function* () {
-      const { boot, call, url } = yield* start
-      const first = yield* Scope.fork(yield* Effect.scope)
-      yield* Scope.provide(boot, first)
+      const { startNode, call, url } = yield* setUp
+      const firstRunScope = yield* Scope.fork(yield* Effect.scope)
+      yield* Scope.provide(startNode, firstRunScope)
+
+      // Follow the total in the background, with a console that the test can read in the meantime.
       const console = yield* TestConsole.make
       const following = yield* Cli.run(["call", "Total", "--follow", "-e", url]).pipe(
         Effect.provide(NodeServices.layer),
         Effect.provideService(Console.Console, console),
         Effect.forkScoped
       )
-      const printed = (count: number) => until(Effect.map(console.logLines, ({ length }) => length >= count))
-      yield* printed(1)
+      const awaitAnswers = (count: number) =>
+        until(Effect.map(console.logLines, ({ length }) => length >= count))
+      yield* awaitAnswers(1)
       yield* call("Add", '{"by":1}')
-      yield* printed(2)
-      yield* Scope.close(first, Exit.void)
-      const context = yield* boot
+      yield* awaitAnswers(2)
+
+      // Restart the node.
+      yield* Scope.close(firstRunScope, Exit.void)
+      const restarted = yield* startNode
       yield* call("Add", '{"by":2}')
-      yield* printed(3)
-      yield* Context.get(context, Vault).Lock()
-      yield* Context.get(context, Counter).Add({ by: 4 })
-      yield* until(Effect.sync(() => following.pollUnsafe() !== undefined))
+      yield* awaitAnswers(3)
+
+      // Lock the vault, which denies operators every state machine of the node. The subcommand must end
+      // without printing the next total, 7.
+      yield* Context.get(restarted, Vault).Lock()
+      yield* Context.get(restarted, Counter).Add({ by: 4 })
+      const hasEnded = Effect.sync(() => following.pollUnsafe() !== undefined)
+      yield* until(hasEnded)
       expect(yield* console.logLines).toEqual(["0", "1", "3"])
       expect(yield* console.errorLines).toEqual([expect.stringContaining("it is locked")])
     })

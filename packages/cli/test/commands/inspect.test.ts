@@ -1,10 +1,12 @@
 /**
- * `effect-raft inspect DIR`: its output and exit code for an intact, a torn, a damaged and a foreign
- * directory.
+ * Tests the output and the exit code of `effect-raft inspect DIR`, for data directories that are intact,
+ * damaged or empty, and for paths that are no data directory. The report's _verdict_ says whether a node can
+ * start there.
+ *
+ * No node runs. The tests write real files with the storage layer, and run the CLI in the test's process.
  */
 import { StoreId } from "@effect-raft/core/Identity"
 import * as NodeFs from "node:fs"
-import * as NodeOs from "node:os"
 import * as NodePath from "node:path"
 import { RaftStorage } from "@effect-raft/core/RaftStorage"
 import { ClusterName, defaultGroup, NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
@@ -18,8 +20,10 @@ import { InspectionReport } from "@effect-raft/storage-file/internal/admin/Inspe
 import { describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
+import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
 
+/** The node to which the directory belongs. */
 const owner = {
   clusterName: ClusterName.make("shop"),
   groupId: defaultGroup,
@@ -28,79 +32,63 @@ const owner = {
 
 const membership = Membership.ofVoters({ n1: "10.0.0.1:7001", n2: "10.0.0.2:7001" })
 
+/**
+ * What the file `store.identity` holds: the ids of the directory and of its cluster, and the first members.
+ */
 const ids = {
   storeId: StoreId.make("5".repeat(32)),
   cluster: { id: ClusterIdentity.ClusterId.make("c".repeat(32)), isCreated: true, membership }
 }
 
-/** A node's directory with term 3, a vote and four entries; it is removed with the scope. */
+const layerStorage = (directory: string) => FileStorage.layer({ directory, segmentBytes: 4096 })
+
+/**
+ * A node's directory with term 3, a vote for n2, and four entries of that term. It is removed with the Scope.
+ */
 const storeDirectory = Effect.gen(function* () {
-  const root = yield* Effect.acquireRelease(
-    Effect.sync(() => NodeFs.mkdtempSync(NodePath.join(NodeOs.tmpdir(), "effect-raft-inspect-"))),
-    (path) => Effect.sync(() => NodeFs.rmSync(path, { recursive: true }))
-  )
-  const directory = NodePath.join(root, "n1")
-  const files = FileStorage.layer({ directory, segmentBytes: 4096 })
+  const directory = NodePath.join(yield* temporaryDirectory, "n1")
   yield* RaftStorage.use(({ open }) =>
     Effect.scoped(
       Effect.gen(function* () {
         const { saveIdentity, write } = yield* open(owner)
         yield* saveIdentity(ids)
+        // Two writes, each of two entries. The arguments of `block` are the first index, the term and the
+        // count.
         yield* write(vote(3, "n2", block(1, 3, 2)))
         yield* write(append(block(3, 3, 2)))
       })
     )
-  ).pipe(Effect.provide(files))
+  ).pipe(Effect.provide(layerStorage(directory)))
   return directory
 })
 
+/** Runs the subcommand, and returns its exit code, its standard output and its standard error. */
 const inspect = (...args: ReadonlyArray<string>) =>
   Effect.map(InProcess.run(["inspect", ...args]), ({ code, errorLines, outputLines }) => ({
     code,
     text: outputLines.join("\n"),
-    errorLines: errorLines.join("\n")
+    errorText: errorLines.join("\n")
   }))
 
-const segmentOf = (directory: string) => NodePath.join(directory, "00000001.wal")
+/** The file with the first part of the log, which here is all of it. */
+const firstSegmentOf = (directory: string) => NodePath.join(directory, "00000001.wal")
+
+/** A byte of the first record in a segment, whose header takes the first 512 bytes. */
+const offsetInFirstRecord = 520
 
 /** Changes one bit of the byte at `offset`. */
-const flip = (file: string, offset: number) => {
+const flipBit = (file: string, offset: number) => {
   const bytes = NodeFs.readFileSync(file)
   bytes[offset]! ^= 1
   NodeFs.writeFileSync(file, bytes)
 }
 
+/** The name, time of modification and contents of each file, to see whether anything has changed. */
 const fingerprint = (directory: string) =>
   NodeFs.readdirSync(directory).map((name) => {
     const path = NodePath.join(directory, name)
     return `${name} ${NodeFs.statSync(path).mtimeMs} ${NodeFs.readFileSync(path, "base64")}`
   })
-
-const rejection = { machine: "app/Bank", fromIndex: 1, toIndex: 4, others: ["n2"], isOutvoted: false }
-
-it.live.each([
-  ["was rejected", { uncheckedAfterIndex: 0, rejection }, 1, "start check has rejected"],
-  ["has no verdict yet", { uncheckedAfterIndex: 0 }, 0, "not passed a start check"],
-  ["is older than the rejected state", { uncheckedAfterIndex: 2, rejection }, 0, undefined]
-] as const)(
-  "inspect and recover tell whether to trust a snapshot that %s",
-  ([_, fields, exitCode, warning]) =>
-    Effect.gen(function* () {
-      const directory = yield* storeDirectory
-      yield* Effect.gen(function* () {
-        const store = yield* (yield* RaftStorage).open(owner)
-        yield* store.saveIdentity({ ...ids, ...fields })
-        yield* takeSnapshot(store, snapshotOf(2, { term: 3 }))
-      }).pipe(Effect.scoped, Effect.provide(FileStorage.layer({ directory, segmentBytes: 4096 })))
-
-      const { code, text } = yield* inspect(directory)
-      expect([code, text.includes("has rejected this snapshot")]).toEqual([exitCode, exitCode === 1])
-      const { errorLines } = yield* InProcess.run(["recover", "--directory", directory, "--dry-run"])
-      expect(errorLines.filter((line) => String(line).includes("snapshot"))).toEqual(
-        warning === undefined ? [] : [expect.stringContaining(warning)]
-      )
-    })
-)
 
 describe("inspect", () => {
   it.live("prints the node, term, vote and entries of a directory, and changes nothing", () =>
@@ -119,7 +107,7 @@ describe("inspect", () => {
     })
   )
 
-  it.live("prints the same as JSON that matches its schema", () =>
+  it.live("prints the report with --json in the form of the Schema `InspectionReport`", () =>
     Effect.gen(function* () {
       const { code, text } = yield* inspect(yield* storeDirectory, "--json")
       const json = Schema.fromJsonString(Schema.toCodecJson(InspectionReport))
@@ -132,14 +120,14 @@ describe("inspect", () => {
     })
   )
 
-  it.live("prints the file and byte of damage and what to do, and exits with code 1", () =>
+  it.live("names the file and the byte at which the log is damaged, says what to do, and exits with 1", () =>
     Effect.gen(function* () {
       const directory = yield* storeDirectory
-      flip(segmentOf(directory), 520)
-      const { code, errorLines, text } = yield* inspect(directory)
+      flipBit(firstSegmentOf(directory), offsetInFirstRecord)
+      const { code, errorText, text } = yield* inspect(directory)
       expect(code).toBe(1)
       expect(text).toMatch(/verdict: damaged: .*00000001\.wal at byte \d+: /)
-      expect(errorLines).toMatch(
+      expect(errorText).toMatch(
         /^effect-raft: damaged: .*restart the node with an empty directory.*member add/
       )
       const json = yield* inspect(directory, "--json")
@@ -148,13 +136,16 @@ describe("inspect", () => {
     })
   )
 
-  it.live("reports a flipped bit in the position record of a database", () =>
+  it.live("reports a flipped bit in the log position that a SQL machine's database has stored", () =>
     Effect.gen(function* () {
       const directory = yield* storeDirectory
+      // Each commit stores a _position_, a blob that says up to which entry the database has been applied.
+      // Here it is an arbitrary text, which is easy to find in the file.
       const open = databasePort().open(directory)
       yield* Effect.scoped(Effect.map(open, (files) => files.commit(Buffer.from("a timer"))))
       expect((yield* inspect(directory)).code).toBe(0)
 
+      // "A" differs from "a" in one bit.
       const path = NodePath.join(directory, "state.0.db")
       const bytes = NodeFs.readFileSync(path)
       bytes.write("A", bytes.indexOf("a timer"))
@@ -165,7 +156,7 @@ describe("inspect", () => {
     })
   )
 
-  it.live("reports a damaged file with the ids, on which a node does not start", () =>
+  it.live("reports a damaged identity file, and still prints the term and the vote", () =>
     Effect.gen(function* () {
       const directory = yield* storeDirectory
       NodeFs.writeFileSync(NodePath.join(directory, "store.identity"), "{")
@@ -176,25 +167,83 @@ describe("inspect", () => {
     })
   )
 
-  it.live(
-    "reports what a node would do with an empty directory, and refuses a directory that is not a store",
-    () =>
+  it.live("reports that a node would start with no data in an empty directory", () =>
+    Effect.gen(function* () {
+      const empty = NodePath.join(yield* temporaryDirectory, "empty")
+      NodeFs.mkdirSync(empty)
+      expect(yield* inspect(empty)).toMatchObject({ code: 0 })
+      expect((yield* inspect(empty)).text).toContain("verdict: empty; a node would start here with no data")
+    })
+  )
+
+  it.live("exits with 1 for a directory with other files, a missing path, and a file that is no backup", () =>
+    Effect.gen(function* () {
+      const directory = yield* temporaryDirectory
+      const letter = NodePath.join(directory, "letter.txt")
+      NodeFs.writeFileSync(letter, "dear")
+
+      const foreign = yield* inspect(directory)
+      expect(foreign.code).toBe(1)
+      expect(foreign.errorText).toContain("is not a data directory of effect-raft: it contains letter.txt")
+
+      const missing = yield* inspect(NodePath.join(directory, "nowhere"))
+      expect(missing.code).toBe(1)
+      expect(missing.errorText).toContain("there is no such file or directory (ENOENT)")
+
+      const file = yield* inspect(letter)
+      expect(file.code).toBe(1)
+      expect(file.errorText).toContain("this is not an effect-raft backup")
+    })
+  )
+})
+
+// In its _start check_, a starting node compares its state with that of its peers. If it takes snapshots
+// before it has passed, it records `uncheckedAfterIndex`: a snapshot beyond that index may hold a wrong
+// state. If the check then fails, it also records a `rejection`.
+describe("a snapshot of a node that has not passed its start check", () => {
+  const snapshotIndex = 2
+  /** Only its presence matters here. */
+  const rejection = { machine: "app/Bank", fromIndex: 1, toIndex: 4, others: ["n2"], isOutvoted: false }
+
+  const cases = [
+    {
+      title: "fails inspect, and recover warns of it, if the check has rejected it",
+      recorded: { uncheckedAfterIndex: 0, rejection },
+      isRejected: true,
+      warning: "start check has rejected"
+    },
+    {
+      title: "passes inspect, but recover warns of it, if the check has no result yet",
+      recorded: { uncheckedAfterIndex: 0 },
+      isRejected: false,
+      warning: "not passed a start check"
+    },
+    {
+      title: "is trusted by inspect and recover if it is older than the rejected state",
+      recorded: { uncheckedAfterIndex: snapshotIndex, rejection },
+      isRejected: false,
+      warning: undefined
+    }
+  ]
+
+  for (const { isRejected, recorded, title, warning } of cases)
+    it.live(title, () =>
       Effect.gen(function* () {
         const directory = yield* storeDirectory
-        const empty = NodePath.join(directory, "..", "empty")
-        NodeFs.mkdirSync(empty)
-        expect(yield* inspect(empty)).toMatchObject({ code: 0 })
-        expect((yield* inspect(empty)).text).toContain("verdict: empty; a node would start here with no data")
-        NodeFs.writeFileSync(NodePath.join(empty, "letter.txt"), "dear")
-        const foreign = yield* inspect(empty)
-        expect(foreign.code).toBe(1)
-        expect(foreign.errorLines).toContain("is not a data directory of effect-raft: it contains letter.txt")
-        const missing = yield* inspect(NodePath.join(directory, "nowhere"))
-        expect(missing.code).toBe(1)
-        expect(missing.errorLines).toContain("there is no such file or directory (ENOENT)")
-        const file = yield* inspect(NodePath.join(empty, "letter.txt"))
-        expect(file.code).toBe(1)
-        expect(file.errorLines).toContain("this is not an effect-raft backup")
+        yield* Effect.gen(function* () {
+          const storage = yield* RaftStorage
+          const store = yield* storage.open(owner)
+          yield* store.saveIdentity({ ...ids, ...recorded })
+          yield* takeSnapshot(store, snapshotOf(snapshotIndex, { term: 3 }))
+        }).pipe(Effect.scoped, Effect.provide(layerStorage(directory)))
+
+        const { code, text } = yield* inspect(directory)
+        expect(code).toBe(isRejected ? 1 : 0)
+        expect(text.includes("has rejected this snapshot")).toBe(isRejected)
+
+        const { errorLines } = yield* InProcess.run(["recover", "--directory", directory, "--dry-run"])
+        const snapshotWarnings = errorLines.filter((line) => String(line).includes("snapshot"))
+        expect(snapshotWarnings).toEqual(warning === undefined ? [] : [expect.stringContaining(warning)])
       })
-  )
+    )
 })

@@ -1,4 +1,13 @@
-/** `put`, `get`, `delete` and `status` with a running node: values as bytes, and exit codes. */
+/**
+ * Tests the subcommands `put`, `get`, `delete` and `status` against running nodes. The nodes and the CLI run
+ * in the test's process, with real files and sockets.
+ *
+ * `-e` (`--endpoint`) takes the HTTP URLs of nodes. For keys, the CLI asks a node there for its _client
+ * address_, and connects to that over TCP. A node listens for clients at `--clients`, and `--clients-at`
+ * makes it advertise another address.
+ *
+ * The exit codes are: 1, the key does not exist; 2, wrong usage or a refused client; 3, no node could answer.
+ */
 import * as Lease from "@effect-raft/kv/Lease"
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -8,60 +17,83 @@ import { scenario, until } from "../../../../tests/support/Command.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
 
-const bytes = Uint8Array.from({ length: 256 }, (_, at) => at)
+/** A value with every possible byte, which is not valid UTF-8. */
+const allBytes = Uint8Array.from({ length: 256 }, (_, index) => index)
 
+const maxKeyBytes = 4_096
+
+/** Waits until the node knows a leader and has caught up. */
 const awaitReady = (url: string) => until(Effect.promise(async () => (await fetch(`${url}/readyz`)).ok))
 
-describe("the commands of a client", () => {
-  scenario("read and write keys, and have an exit code for each outcome", () =>
+/** Starts a cluster of one node. `client` runs the CLI against it. */
+const startNode = Effect.gen(function* () {
+  const spec = (yield* Serving.nodeSpecs(1))[0]!
+  yield* InProcess.serve(spec)
+  const client = (...args: ReadonlyArray<string>) => InProcess.run([...args, "--endpoint", spec.url])
+  return { client, url: spec.url }
+})
+
+describe("put, get and delete", () => {
+  scenario("preserve any bytes in values and keys, and report the revision of a write", () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.nodeSpecs(1)
-      yield* InProcess.serve(place!)
-      const client = (args: ReadonlyArray<string>, stdin?: Uint8Array) =>
-        InProcess.run([...args, "--endpoint", place!.url], stdin)
+      const { client, url } = yield* startNode
 
-      const put = yield* client(["put", "a key/with?signs", "-"], bytes)
+      // The value "-" stands for standard input. `get` writes the bytes unchanged, and nothing else.
+      const key = "a key/with?signs"
+      const put = yield* InProcess.run(["put", key, "-", "--endpoint", url], allBytes)
       expect(put.outputLines).toEqual([expect.stringMatching(/^revision \d+$/)])
-      const got = yield* client(["get", "a key/with?signs"])
-      expect(got.bytes).toEqual(Buffer.from(bytes))
+      const got = yield* client("get", key)
+      expect(got.bytes).toEqual(Buffer.from(allBytes))
       expect(got.outputLines).toEqual([])
-      const stale = yield* client(["get", "a key/with?signs", "--consistency", "stale"])
-      expect(stale.bytes).toEqual(Buffer.from(bytes))
+      const stale = yield* client("get", key, "--consistency", "stale")
+      expect(stale.bytes).toEqual(Buffer.from(allBytes))
 
-      const [revision] = (yield* client(["get", "a key/with?signs", "--revision"])).outputLines
+      const [revision] = (yield* client("get", key, "--revision")).outputLines
       expect(put.outputLines).toEqual([`revision ${String(revision)}`])
 
-      yield* client(["put", "fresh", "1"])
-      expect((yield* client(["delete", "fresh"])).outputLines).toEqual(["deleted"])
-      const gone = yield* client(["get", "fresh"])
-      expect([gone.code, gone.bytes.length, gone.errorLines]).toEqual([
-        1,
-        0,
-        ["effect-raft: fresh has no value"]
-      ])
-      expect((yield* client(["delete", "fresh"])).code).toBe(1)
-      const everything = yield* client(["delete", "--prefix", ""])
-      expect([everything.code, everything.errorLines.join()]).toEqual([2, expect.stringContaining("--all")])
-      expect((yield* client(["get", "a key/with?signs"])).code).toBe(0)
-      expect((yield* client(["put", "k".repeat(4_097), "v"])).code).toBe(2)
-
-      const binary = String.raw`"bin/\udcff"`
-      expect((yield* client(["put", "--keys", "json", binary, "v"])).code).toBe(0)
-      expect((yield* client(["get", "--prefix", "bin/"])).outputLines).toEqual([`${binary}\tv`])
-      expect((yield* client(["delete", "--keys", "json", binary])).outputLines).toEqual(["deleted"])
+      // With `--keys json`, a key is a JSON string, in which this escape stands for the byte 0xff.
+      const binaryKey = String.raw`"bin/\udcff"`
+      expect((yield* client("put", "--keys", "json", binaryKey, "v")).code).toBe(0)
+      expect((yield* client("get", "--prefix", "bin/")).outputLines).toEqual([`${binaryKey}\tv`])
+      expect((yield* client("delete", "--keys", "json", binaryKey)).outputLines).toEqual(["deleted"])
     })
+  )
+
+  scenario(
+    "exit with 1 for a missing key, and with 2 for a key that is too long or a deletion of all keys",
+    () =>
+      Effect.gen(function* () {
+        const { client } = yield* startNode
+        yield* client("put", "kept", "1")
+
+        yield* client("put", "fresh", "1")
+        expect((yield* client("delete", "fresh")).outputLines).toEqual(["deleted"])
+        const gone = yield* client("get", "fresh")
+        expect(gone.code).toBe(1)
+        expect(gone.bytes).toHaveLength(0)
+        expect(gone.errorLines).toEqual(["effect-raft: fresh has no value"])
+        expect((yield* client("delete", "fresh")).code).toBe(1)
+
+        // The empty prefix matches every key, so the CLI asks for --all, and deletes nothing.
+        const everything = yield* client("delete", "--prefix", "")
+        expect([everything.code, everything.errorLines.join()]).toEqual([2, expect.stringContaining("--all")])
+        expect((yield* client("get", "kept")).code).toBe(0)
+
+        expect((yield* client("put", "k".repeat(maxKeyBytes + 1), "v")).code).toBe(2)
+      })
   )
 
   scenario("list the keys with a prefix, as lines or as JSON", () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.nodeSpecs(1)
-      yield* InProcess.serve(place!)
-      const client = (...args: ReadonlyArray<string>) => InProcess.run([...args, "--endpoint", place!.url])
+      const { client } = yield* startNode
       yield* client("put", "a/2", "two\nlines")
       yield* client("put", "a/1", "one")
       yield* client("put", "b", "other")
+
+      // The keys are sorted, and a value with a line break is quoted.
       const listed = yield* client("get", "--prefix", "a/")
       expect([listed.code, listed.outputLines]).toEqual([0, ["a/1\tone", 'a/2\t"two\\nlines"']])
+
       const [first, ...rest] = (yield* client("get", "--prefix", "", "--json")).outputLines
       expect(JSON.parse(String(first))).toMatchObject({ key: "a/1", value: "one", version: 1, lease: null })
       expect(rest).toHaveLength(2)
@@ -69,106 +101,119 @@ describe("the commands of a client", () => {
     })
   )
 
-  scenario("write a key with a lease", () =>
+  scenario("attach a key to the lease that --lease names", () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.nodeSpecs(1)
-      yield* InProcess.serve(place!, Serving.clientsFlag(place!))
-      const { leases } = yield* Serving.connect(place!)
+      const spec = (yield* Serving.nodeSpecs(1))[0]!
+      yield* InProcess.serve(spec, Serving.clientsFlag(spec))
+      // `connect` returns a client of the library for the key-value store.
+      const { leases } = yield* Serving.connect(spec)
       const id = yield* leases.grant("1 minute")
-      yield* InProcess.run(["put", "workers/7", "ready", "--lease", Lease.formatId(id), "-e", place!.url])
+      yield* InProcess.run(["put", "workers/7", "ready", "--lease", Lease.formatId(id), "-e", spec.url])
       expect((yield* leases.get(id)).keys).toEqual(["workers/7"])
     })
   )
 
   scenario("find the cluster's name and its leader from the HTTP URL of any node", () =>
     Effect.gen(function* () {
-      const places = yield* Serving.nodeSpecs(3)
+      const specs = yield* Serving.nodeSpecs(3)
       const flags = ["--cluster-name", "shop"]
-      yield* Effect.forEach(places, (place) => InProcess.serve(place, flags), { concurrency: 3 })
-      for (const { id, url } of places) {
+      yield* Effect.forEach(specs, (spec) => InProcess.serve(spec, flags), { concurrency: 3 })
+      for (const { id, url } of specs) {
         yield* InProcess.run(["put", "k", id, "-e", url])
         expect((yield* InProcess.run(["get", "k", "-e", url])).bytes.toString()).toBe(id)
       }
     })
   )
 
-  scenario("reach a node that listens at all addresses, and has no --clients", () =>
+  scenario("reach a node whose HTTP server listens at 0.0.0.0, and that was started without --clients", () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.nodeSpecs(1)
-      const { httpPort, url } = place!
-      const flags = place!.flags.map((flag) =>
+      const spec = (yield* Serving.nodeSpecs(1))[0]!
+      const { httpPort, url } = spec
+      const flags = spec.flags.map((flag) =>
         flag === `127.0.0.1:${httpPort}` ? `0.0.0.0:${httpPort}` : flag
       )
-      yield* InProcess.serve({ ...place!, flags }, ["--http-url", url, "--insecure"])
+      yield* InProcess.serve({ ...spec, flags }, ["--http-url", url, "--insecure"])
       expect((yield* InProcess.run(["put", "k", "v", "-e", url])).code).toBe(0)
     })
   )
 
-  scenario(
-    "write nothing if the node's address for clients leads to another cluster, as through a tunnel",
-    () =>
-      Effect.gen(function* () {
-        const [local] = yield* Serving.nodeSpecs(1)
-        yield* InProcess.serve(local!, Serving.clientsFlag(local!))
-        const [remote] = yield* Serving.nodeSpecs(1)
-        const advertised = ["--clients-at", `127.0.0.1:${local!.clientsPort}`]
-        yield* InProcess.serve(remote!, [...Serving.clientsFlag(remote!), ...advertised])
-        for (const { url } of [local!, remote!]) yield* awaitReady(url)
+  scenario("write nothing if the node's client address leads to another cluster, as through a tunnel", () =>
+    Effect.gen(function* () {
+      // Two separate clusters. A user has forwarded only the HTTP port of the remote one, and at the client
+      // address that it advertises, the user's own local node happens to listen.
+      const [local] = yield* Serving.nodeSpecs(1)
+      yield* InProcess.serve(local!, Serving.clientsFlag(local!))
+      const [remote] = yield* Serving.nodeSpecs(1)
+      const advertised = ["--clients-at", `127.0.0.1:${local!.clientsPort}`]
+      yield* InProcess.serve(remote!, [...Serving.clientsFlag(remote!), ...advertised])
+      for (const { url } of [local!, remote!]) yield* awaitReady(url)
 
-        const { code, errorLines } = yield* InProcess.run(["put", "k", "v", "-e", remote!.url])
-        expect(code).toBe(2)
-        expect(errorLines.join()).toMatch(/belongs to cluster .* forwarded port/)
-        expect((yield* InProcess.run(["get", "k", "-e", local!.url])).code).toBe(1)
-      })
+      const { code, errorLines } = yield* InProcess.run(["put", "k", "v", "-e", remote!.url])
+      expect(code).toBe(2)
+      expect(errorLines.join()).toMatch(/belongs to cluster .* forwarded port/)
+      expect((yield* InProcess.run(["get", "k", "-e", local!.url])).code).toBe(1)
+    })
   )
 
-  scenario("name the address for clients if only HTTP answers, as behind a firewall", () =>
+  scenario("name the client address if only HTTP answers, as behind a firewall", () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.nodeSpecs(1)
-      let dials = 0
+      const spec = (yield* Serving.nodeSpecs(1))[0]!
+
+      // The node advertises the address of a server that accepts connections, but never replies.
+      let connectionCount = 0
       const silent = yield* Effect.acquireRelease(
         Effect.sync(() => Net.createServer((socket) => socket.on("error", () => {}).resume())),
         (server) => Effect.sync(() => server.close())
       )
-      silent.on("connection", () => dials++)
-      yield* Effect.callback<void>((resume) => void silent.listen(0, "127.0.0.1", () => resume(Effect.void)))
+      silent.on("connection", () => {
+        connectionCount += 1
+      })
+      yield* Effect.callback<void>((resume) => {
+        silent.listen(0, "127.0.0.1", () => resume(Effect.void))
+      })
       const address = `127.0.0.1:${(silent.address() as Net.AddressInfo).port}`
-      yield* InProcess.serve(place!, [...Serving.clientsFlag(place!), "--clients-at", address])
-      yield* awaitReady(place!.url)
+      yield* InProcess.serve(spec, [...Serving.clientsFlag(spec), "--clients-at", address])
+      yield* awaitReady(spec.url)
 
-      const { code, errorLines } = yield* InProcess.run(["get", "k", "-e", place!.url, "--timeout", "3000"])
+      const { code, errorLines } = yield* InProcess.run(["get", "k", "-e", spec.url, "--timeout", "3000"])
       expect(code).toBe(3)
       expect(errorLines.join()).toContain(`${address}: no reply`)
       expect(errorLines.join()).toContain("--clients-at")
-      expect(dials, "the command keeps its handshake, because the node may only be slow").toBe(1)
+      expect(
+        connectionCount,
+        "the CLI keeps waiting on its first connection, because the node may only be slow"
+      ).toBe(1)
     })
   )
 
-  scenario("read the stale state of a node without a majority", () =>
+  scenario("read from a node without a majority only with --consistency stale", () =>
     Effect.gen(function* () {
-      const places = yield* Serving.nodeSpecs(2)
-      const [, other] = yield* Effect.forEach(places, (place) => InProcess.serve(place), { concurrency: 2 })
-      const client = (...args: ReadonlyArray<string>) => InProcess.run([...args, "-e", places[0]!.url])
+      const specs = yield* Serving.nodeSpecs(2)
+      const [, other] = yield* Effect.forEach(specs, (spec) => InProcess.serve(spec), { concurrency: 2 })
+      const client = (...args: ReadonlyArray<string>) => InProcess.run([...args, "-e", specs[0]!.url])
       yield* client("put", "k", "v")
+      // This read makes sure that the write has been applied before the majority is lost.
       yield* client("get", "k")
+
       yield* other!.stop
       expect((yield* client("get", "k", "--timeout", "1500")).code).toBe(3)
       expect((yield* client("get", "k", "--consistency", "stale")).bytes.toString()).toBe("v")
     })
   )
+})
 
-  scenario("ask the next endpoint if one does not answer, and report if no endpoint answers", () =>
+describe("with nodes that do not answer", () => {
+  /** A node that is never started. Its ports are reserved, so that nothing else answers there. */
+  const unusedSpec = Effect.map(Serving.nodeSpecs(1), ([spec]) => spec!)
+
+  scenario("put uses the next endpoint, and status shows which one does not answer", () =>
     Effect.gen(function* () {
-      const [place, gone] = yield* Serving.nodeSpecs(2).pipe(
-        Effect.map(([, absent]) => absent!),
-        Effect.flatMap((absent) =>
-          Effect.map(Serving.nodeSpecs(1), ([present]) => [present!, absent] as const)
-        )
-      )
-      yield* InProcess.serve(place)
-      const both = ["--endpoint", `${gone.url},${place.url}`]
+      const gone = yield* unusedSpec
+      const { url } = yield* startNode
+      const both = ["--endpoint", `${gone.url},${url}`]
       expect((yield* InProcess.run(["put", "k", "v", ...both])).code).toBe(0)
 
+      // The report has a table of the nodes, and one of the state machines.
       const status = yield* InProcess.run(["status", ...both, ...LongTimeouts.clientFlags])
       expect(status.code).toBe(0)
       expect(String(status.outputLines[0]).split("\n")).toEqual([
@@ -177,21 +222,24 @@ describe("the commands of a client", () => {
         ),
         expect.stringMatching(new RegExp(`^${gone.url} +no answer$`)),
         expect.stringMatching(
-          new RegExp(`^${place.url} +n1 +voter +Leader +1 +n1 +\\d+ +\\d+ +\\d+ +[\\d.]+ms +Healthy$`)
+          new RegExp(`^${url} +n1 +voter +Leader +1 +n1 +\\d+ +\\d+ +\\d+ +[\\d.]+ms +Healthy$`)
         ),
         "",
         expect.stringMatching(/^MACHINE +STATE +VERSION +SCHEDULED +SCHEDULE BYTES +OLDEST OVERDUE$/),
         expect.stringMatching(/^effect-raft\/kv\/KvMachine +Active +0 +0 +0 +-$/)
       ])
-      const json = JSON.parse(
-        String(
-          (yield* InProcess.run(["status", "--json", ...both, ...LongTimeouts.clientFlags])).outputLines[0]
-        )
-      ) as unknown
-      expect(json).toMatchObject([
+
+      const asJson = yield* InProcess.run(["status", "--json", ...both, ...LongTimeouts.clientFlags])
+      expect(JSON.parse(String(asJson.outputLines[0]))).toMatchObject([
         { endpoint: gone.url, status: null },
-        { endpoint: place.url, status: { nodeId: "n1", role: "Leader" } }
+        { endpoint: url, status: { nodeId: "n1", role: "Leader" } }
       ])
+    })
+  )
+
+  scenario("status and put exit with 3, and give the reason, if no endpoint answers", () =>
+    Effect.gen(function* () {
+      const gone = yield* unusedSpec
       const unreachable = yield* InProcess.run(["status", "--endpoint", gone.url])
       expect([unreachable.code, unreachable.errorLines]).toEqual([
         3,
@@ -208,16 +256,19 @@ describe("the commands of a client", () => {
     })
   )
 
-  scenario("show all members, also those without an endpoint and those that do not answer", () =>
+  scenario("status lists every member, including a stopped one and one whose URL no node knows", () =>
     Effect.gen(function* () {
       const [first, second, third] = yield* Serving.nodeSpecs(3)
-      const nodes = yield* Effect.forEach([first!, second!, third!], (place) => InProcess.serve(place), {
+      const nodes = yield* Effect.forEach([first!, second!, third!], (spec) => InProcess.serve(spec), {
         concurrency: 3
       })
       const client = (...args: ReadonlyArray<string>) => InProcess.run([...args, "--endpoint", first!.url])
+
+      // Add a learner that has never run, and stop n3. The write waits until the other two have a leader.
       yield* client("member", "add", "n4=127.0.0.1:1", "--learner")
       yield* nodes[2]!.stop
       yield* client("put", "k", "v")
+
       const { code, errorLines, outputLines } = yield* client("status")
       expect(code).toBe(0)
       const [nodeTable = ""] = String(outputLines[0]).split("\n\n")

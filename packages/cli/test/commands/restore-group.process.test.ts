@@ -1,4 +1,13 @@
-/** `restore --group-id`: which group a backup can become. */
+/**
+ * Tests as which groups `effect-raft restore --group-id` can restore a backup. That is how an operator
+ * _splits_ a Raft group: each new group starts from the whole backup, and then drops the keys of the others.
+ *
+ * The group "i-of-n" has the keys whose hash modulo n is i, and the group "default" has all keys. A new group
+ * must find all of its keys in the backup. It starts with its timers and jobs paused, because they would
+ * otherwise run in every new group.
+ *
+ * The node and the CLI run in the test's process, with real files.
+ */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
@@ -10,72 +19,93 @@ import * as NodeFs from "node:fs"
 import { addresses, scenario, temporaryDirectory } from "../../../../tests/support/Command.ts"
 import { run } from "../../../../tests/support/InProcess.ts"
 
+/** Stands for an application's own state machine. */
 class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   state: Schema.Int,
   initial: 0,
   commands: { Add: { apply: (count) => ({ state: count + 1 }) } }
 }) {}
 
-const backUp = Effect.fnUntraced(function* (from: string, machine: object = Counter) {
-  const [root, { n1, n2: http }] = [yield* temporaryDirectory, yield* addresses]
+/**
+ * Runs a one-node group with this id and state machine, and backs it up. Returns functions that restore the
+ * backup as another group, each time into a new directory.
+ */
+const backUp = Effect.fnUntraced(function* (oldGroupId: string, machine: object = Counter) {
+  const root = yield* temporaryDirectory
+  const { n1: peerAddress, n2: httpAddress } = yield* addresses
   const file = `${root}/old.backup`
-  const layerOf = (groupId: string, directory: string) =>
-    NodeRaft.layer(machine as typeof Counter, { nodeId: "n1", members: { n1 }, http, groupId, directory })
-  const write = machine === Counter ? Counter.use(({ Add }) => Add()) : Effect.void
-  yield* Effect.provide(
-    Effect.andThen(write, run(["backup", file, "-e", `http://${http}`])),
-    layerOf(from, `${root}/old`)
-  )
-  const restore = (to: string) =>
-    run([
-      "restore",
-      file,
-      "--group-id",
-      to,
-      "--directory",
-      `${root}/${to}`,
-      "--node-id",
-      "n1",
-      "--member",
-      `n1=${n1}`
-    ])
+  const layerNode = (groupId: string, directory: string) =>
+    NodeRaft.layer(machine as typeof Counter, {
+      nodeId: "n1",
+      members: { n1: peerAddress },
+      http: httpAddress,
+      groupId,
+      directory
+    })
+
+  yield* Effect.gen(function* () {
+    if (machine === Counter) yield* Counter.use(({ Add }) => Add())
+    yield* run(["backup", file, "-e", `http://${httpAddress}`])
+  }).pipe(Effect.provide(layerNode(oldGroupId, `${root}/old`)))
+
+  const directoryOf = (groupId: string) => `${root}/${groupId}`
+  const memberFlags = ["--node-id", "n1", "--member", `n1=${peerAddress}`]
+  const restoreAs = (groupId: string) =>
+    run(["restore", file, "--group-id", groupId, "--directory", directoryOf(groupId), ...memberFlags])
+
   return {
-    /** Restores the backup, and returns what is paused in the new group. */
-    startAs: Effect.fnUntraced(function* (to: string) {
-      yield* restore(to)
-      const status = Effect.andThen(
-        Counter.use(({ state }) => state()),
-        RaftNode.use((node) => node.status)
-      )
-      return (yield* Effect.provide(status, layerOf(to, `${root}/${to}`))).machines[0]!.schedule.paused
+    /** Restores the backup, starts the new group, and returns which of its timers and jobs are paused. */
+    pausedAfterRestoreAs: Effect.fnUntraced(function* (groupId: string) {
+      yield* restoreAs(groupId)
+      const status = yield* Effect.gen(function* () {
+        // The read waits until the node has loaded the restored state.
+        yield* Counter.use(({ state }) => state())
+        return yield* RaftNode.use((node) => node.status)
+      }).pipe(Effect.provide(layerNode(groupId, directoryOf(groupId))))
+      return status.machines[0]!.schedule.paused
     }),
-    expectRefused: Effect.fnUntraced(function* (to: string, message: string) {
-      const { code, errorLines } = yield* restore(to)
+    /** Expects that the restore is refused as wrong usage, with this message, and that it creates nothing. */
+    expectRefused: Effect.fnUntraced(function* (groupId: string, message: string) {
+      const { code, errorLines } = yield* restoreAs(groupId)
       expect([code, errorLines.join()]).toEqual([2, expect.stringContaining(message)])
-      expect(NodeFs.existsSync(`${root}/${to}`)).toBe(false)
+      expect(NodeFs.existsSync(directoryOf(groupId))).toBe(false)
     })
   }
 })
 
-scenario("the default group can become any group of a count, which starts paused", () =>
+scenario("a backup of the default group can become any group i-of-n, which starts paused", () =>
   Effect.gen(function* () {
-    const { startAs } = yield* backUp("default")
-    expect(yield* Effect.forEach(["0-of-1", "2-of-3", "default"], startAs)).toEqual(["All", "All", undefined])
+    const { pausedAfterRestoreAs } = yield* backUp("default")
+    expect(yield* pausedAfterRestoreAs("0-of-1")).toBe("All")
+    expect(yield* pausedAfterRestoreAs("2-of-3")).toBe("All")
+    // Keeping the id is no split, so nothing is paused.
+    expect(yield* pausedAfterRestoreAs("default")).toBeUndefined()
   })
 )
 
-scenario("a group can become only one whose keys it has", () =>
+scenario("a backup of the group 1-of-2 can become only a group whose keys it contains", () =>
   Effect.gen(function* () {
-    const { expectRefused, startAs } = yield* backUp("1-of-2")
-    expect(yield* startAs("5-of-6")).toBe("All")
-    for (const to of ["0-of-2", "2-of-4", "1-of-3", "5-of-4", "1-of-0", "01-of-4", "default", "orders"])
-      yield* expectRefused(to, "such as 1-of-4 or 3-of-4")
+    // This backup has the keys with an odd hash, and every hash that is 5 modulo 6 is odd.
+    const { expectRefused, pausedAfterRestoreAs } = yield* backUp("1-of-2")
+    expect(yield* pausedAfterRestoreAs("5-of-6")).toBe("All")
+
+    const withEvenHashes = ["0-of-2", "2-of-4", "1-of-3", "default"]
+    const malformed = ["5-of-4", "1-of-0", "01-of-4", "orders"]
+    for (const groupId of [...withEvenHashes, ...malformed])
+      yield* expectRefused(groupId, "such as 1-of-4 or 3-of-4")
   })
 )
 
-scenario("neither the store nor a group with a name of its own can be split", () =>
+scenario("a backup of the key-value store cannot be split", () =>
   Effect.gen(function* () {
-    yield* (yield* backUp("default", KvMachine)).expectRefused("0-of-2", "cannot be sharded")
-    yield* (yield* backUp("orders")).expectRefused("0-of-2", 'only the group "default"')
+    const { expectRefused } = yield* backUp("default", KvMachine)
+    yield* expectRefused("0-of-2", "cannot be sharded")
+  })
+)
+
+scenario("a backup of a group whose id is neither default nor i-of-n cannot be split", () =>
+  Effect.gen(function* () {
+    const { expectRefused } = yield* backUp("orders")
+    yield* expectRefused("0-of-2", 'only the group "default"')
   })
 )

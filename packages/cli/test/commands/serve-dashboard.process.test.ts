@@ -1,6 +1,11 @@
 /**
- * The dashboard of nodes that were started with `serve`: what each tells about the others, and what it
- * refuses.
+ * Tests the dashboard of nodes that were started with `effect-raft serve`: what it shows of the cluster, and
+ * which requests it refuses.
+ *
+ * The nodes run in the test's process, with real sockets. There is no browser: `Pages` reads the events that
+ * the page would read from `/events`. A _hello_ describes the members, a _frame_ is the cluster's state at
+ * one moment, and a _note_ reports an event, such as an election. A node learns about the others from their
+ * `/reports`.
  */
 import Dns from "node:dns"
 import * as http from "node:http"
@@ -16,14 +21,17 @@ import * as InProcess from "../../../../tests/support/InProcess.ts"
 import * as Pages from "../../../../tests/support/Pages.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
 
-const json = { "content-type": "application/json" }
+const jsonHeaders = { "content-type": "application/json" }
 
-/** A request of the page as a browser sends it that has opened the node by a host name. */
-const postByName = (url: string, host: string, body: unknown) =>
+/**
+ * Posts to `url` with the headers that a browser sends if it has opened the page at `host`. It uses
+ * `node:http`, because `fetch` does not let its caller set the Host header.
+ */
+const postFromPageAt = (url: string, host: string, body: unknown) =>
   Effect.promise(
     () =>
       new Promise<{ readonly status: number | undefined; readonly json: unknown }>((resolve, reject) => {
-        const headers = { ...json, host, origin: `http://${host}`, "sec-fetch-site": "same-origin" }
+        const headers = { ...jsonHeaders, host, origin: `http://${host}`, "sec-fetch-site": "same-origin" }
         http
           .request(url, { method: "POST", headers }, (response) => {
             toJson(response).then((json) => resolve({ status: response.statusCode, json }), reject)
@@ -33,112 +41,147 @@ const postByName = (url: string, host: string, body: unknown) =>
       })
   )
 
-/** Three nodes with a leader, and the events of the page of the first one. */
+/**
+ * Starts three nodes that accept the host name kv.example, opens n1's page, and waits until it shows a
+ * leader.
+ */
 const start = Effect.gen(function* () {
-  const places = yield* Serving.nodeSpecs(3)
+  const specs = yield* Serving.nodeSpecs(3)
   const flags = ["--allowed-host", "kv.example"]
-  yield* Effect.forEach(places, (place) => InProcess.serve(place, flags), { concurrency: "unbounded" })
-  const page = yield* Pages.open(places[0]!.url)
+  yield* Effect.forEach(specs, (spec) => InProcess.serve(spec, flags), { concurrency: "unbounded" })
+  const page = yield* Pages.open(specs[0]!.url)
   const leader = yield* page.until(Pages.leaderOf)
-  return { places, page, leader, urlOf: (id: string) => places.find((place) => place.id === id)!.url }
+  return { specs, page, leader, urlOf: (id: string) => specs.find((spec) => spec.id === id)!.url }
 })
 
-layer(NodeServices.layer, { excludeTestServices: true })("the page of a node", (it) => {
-  it.effect("shows the other nodes, their logs and what was written", () =>
+layer(NodeServices.layer, { excludeTestServices: true })("the dashboard of a node", (it) => {
+  it.effect("shows all members, the progress of their logs, and a write that went to another node", () =>
     Effect.gen(function* () {
-      const { page, places, urlOf } = yield* start
+      const { page, specs, urlOf } = yield* start
       expect(page.hello()).toMatchObject({
         servedBy: "n1",
         hasFaults: false,
-        members: places.map(({ id, url }) => ({ id, url, membership: "voter" }))
+        members: specs.map(({ id, url }) => ({ id, url, membership: "voter" }))
       })
+
+      // Write a key, and wait for a frame in which it is counted, and every node has applied its whole log.
       yield* Http.put(urlOf("n2"), "greeting", "hello")
       const frame = yield* page.until((frame) => {
+        // `frame.writes` is a histogram of the writes by their latency.
         const writes = frame.writes.reduce((sum, count) => sum + count)
-        const isComplete = frame.nodes.every(({ applied, last }) => applied === last)
-        return frame.keys === 1 && writes === 1 && isComplete ? frame : undefined
+        const isAllApplied = frame.nodes.every(({ applied, last }) => applied === last)
+        return frame.keys === 1 && writes === 1 && isAllApplied ? frame : undefined
       })
       for (const { durable, last, state, term, terms } of frame.nodes) {
         expect(state).toBe("up")
         expect(durable).toBe(last)
-        expect(terms.at(-1)?.[0]).toBe(term)
+        // `terms` has a pair [term, first index] for each recent term in the log.
+        const termOfLastEntry = terms.at(-1)?.[0]
+        expect(termOfLastEntry).toBe(term)
       }
     })
   )
 
-  it.effect("has no buttons that break the cluster", () =>
+  it.effect("has no route for injecting faults, such as killing a node", () =>
     Effect.gen(function* () {
       const { urlOf } = yield* start
-      for (const headers of [json, {}]) {
+      for (const headers of [jsonHeaders, {}]) {
         const answer = yield* Pages.post(`${urlOf("n1")}/faults`, headers, { _tag: "Kill", node: "n2" })
         expect(answer.status).toBe(404)
       }
     })
   )
 
-  it.effect("passes the requests of operators on to the leader, with the checks of every node", () =>
+  it.effect("forwards a leadership transfer to the leader, but no cross-site request and no backup", () =>
     Effect.gen(function* () {
       const { leader, page, urlOf } = yield* start
       const follower = ["n1", "n2", "n3"].find((id) => id !== leader)!
       const url = `${urlOf(follower)}/leader/leadership`
-      const wanted = { to: follower }
-      expect((yield* Pages.post(url, { "content-type": "text/plain" }, wanted)).status).toBe(415)
-      expect((yield* Pages.post(url, { ...json, origin: "http://evil.example" }, wanted)).status).toBe(403)
-      expect((yield* Pages.post(`${urlOf(follower)}/leader/backup`, json, {})).status).toBe(404)
-      expect(yield* Pages.post(url, json, wanted)).toEqual({ status: 200, json: { leader: follower } })
+      const transfer = { to: follower }
+
+      // Another site's page could send these two requests: one that is not JSON, and one with a foreign
+      // origin.
+      expect((yield* Pages.post(url, { "content-type": "text/plain" }, transfer)).status).toBe(415)
+      expect(
+        (yield* Pages.post(url, { ...jsonHeaders, origin: "http://evil.example" }, transfer)).status
+      ).toBe(403)
+      // Only certain routes are forwarded.
+      expect((yield* Pages.post(`${urlOf(follower)}/leader/backup`, jsonHeaders, {})).status).toBe(404)
+
+      expect(yield* Pages.post(url, jsonHeaders, transfer)).toEqual({
+        status: 200,
+        json: { leader: follower }
+      })
       yield* page.until((frame) => (Pages.leaderOf(frame) === follower ? true : undefined))
       expect(page.notes().at(-1)).toMatchObject({ _tag: "Elected", node: follower })
     })
   )
 
-  it.effect("obeys its operator also if the page was opened by host name", () =>
-    Effect.gen(function* () {
-      const { leader, urlOf } = yield* start
-      const url = `${urlOf("n1")}/leader/leadership`
-      const to = ["n1", "n2", "n3"].find((id) => id !== leader)!
-      expect(yield* postByName(url, "kv.example:7101", { to })).toEqual({ status: 200, json: { leader: to } })
-      expect((yield* postByName(url, "evil.example:7101", { to })).status).toBe(403)
-    })
+  it.effect(
+    "accepts requests from a page that was opened by host name only if --allowed-host lists that name",
+    () =>
+      Effect.gen(function* () {
+        const { leader, urlOf } = yield* start
+        const url = `${urlOf("n1")}/leader/leadership`
+        const to = ["n1", "n2", "n3"].find((id) => id !== leader)!
+        expect(yield* postFromPageAt(url, "kv.example:7101", { to })).toEqual({
+          status: 200,
+          json: { leader: to }
+        })
+        expect((yield* postFromPageAt(url, "evil.example:7101", { to })).status).toBe(403)
+      })
   )
 
-  it.effect("still reports to other nodes when it shows as many pages as it can", () =>
+  it.effect("refuses a page beyond its limit, but still sends reports to other nodes", () =>
     Effect.gen(function* () {
-      const [place] = yield* Serving.nodeSpecs(1)
-      yield* InProcess.serve(place!)
+      const spec = (yield* Serving.nodeSpecs(1))[0]!
+      yield* InProcess.serve(spec)
       const closed = new AbortController()
       yield* Effect.addFinalizer(() => Effect.sync(() => closed.abort()))
-      // A response that nothing refers to is closed.
+      // Keep the responses, because the garbage collector would otherwise close their streams.
       const responses: Array<Response> = []
-      const ask = (path: string) =>
+      /** Opens a stream, leaves it open, and returns the HTTP status. */
+      const openStream = (path: string) =>
         Effect.promise(async () => {
-          const response = await fetch(place!.url + path, { signal: closed.signal })
+          const response = await fetch(spec.url + path, { signal: closed.signal })
           responses.push(response)
           return response.status
         })
-      const pages = Array.from({ length: Events.maxPages }, () => ask("/events"))
+
+      const pages = Array.from({ length: Events.maxPages }, () => openStream("/events"))
       expect(new Set(yield* Effect.all(pages, { concurrency: "unbounded" }))).toEqual(new Set([200]))
-      expect(yield* ask("/events")).toBe(503)
-      expect(yield* ask("/reports")).toBe(200)
+      expect(yield* openStream("/events")).toBe(503)
+      expect(yield* openStream("/reports")).toBe(200)
     })
   )
 })
 
-it.live("a node that asks a member again while its name servers do not answer makes no second lookup", () =>
+// A DNS lookup occupies one of Node's few worker threads until it ends. If each request for a member's
+// reports began a new one, a dead name server would soon take all of them.
+it.live("repeated requests to a member share one DNS lookup while the name server does not answer", () =>
   Effect.gen(function* () {
+    // Replace both of Node's lookup functions with ones that record the name, and never answer.
     const lookups: Array<string> = []
-    const hang = (host: string) => void lookups.push(host)
-    const callback = vi.spyOn(Dns, "lookup").mockImplementation(hang)
-    const promise = vi.spyOn(Dns.promises, "lookup").mockImplementation((host) => {
-      hang(host)
+    const callbackSpy = vi.spyOn(Dns, "lookup").mockImplementation((host: string) => {
+      lookups.push(host)
+    })
+    const promiseSpy = vi.spyOn(Dns.promises, "lookup").mockImplementation((host) => {
+      lookups.push(host)
       return new Promise(() => undefined)
     })
-    yield* Effect.addFinalizer(() => Effect.sync(() => [callback, promise].map((spy) => spy.mockRestore())))
-    const ask = HttpClient.get("http://dead.test:1/reports").pipe(Effect.timeoutOption(50))
-    // The first requests may time out while the HTTP client is still being loaded.
-    const askOften = Effect.repeat(ask, { until: () => lookups.length > 0 }).pipe(
-      Effect.andThen(Effect.repeat(ask, { times: 3 }))
+    yield* Effect.addFinalizer(() =>
+      Effect.sync(() => {
+        callbackSpy.mockRestore()
+        promiseSpy.mockRestore()
+      })
     )
-    yield* Effect.provide(askOften, NodeHttpClient.layer(undefined))
+
+    const request = HttpClient.get("http://dead.test:1/reports").pipe(Effect.timeoutOption(50))
+    yield* Effect.gen(function* () {
+      // The first requests may time out before their lookup, while the HTTP client is still being loaded.
+      yield* Effect.repeat(request, { until: () => lookups.length > 0 })
+      yield* Effect.repeat(request, { times: 3 })
+    }).pipe(Effect.provide(NodeHttpClient.layer(undefined)))
     expect(lookups).toEqual(["dead.test"])
   })
 )

@@ -1,4 +1,9 @@
-/** Nodes and clients with certificates: which clients are served, and which errors refused clients get. */
+/**
+ * Tests nodes and clients that use TLS: which clients a node serves, and what the others are told. The nodes
+ * and the CLI run in the test's process, with real sockets and certificates.
+ *
+ * The exit codes are: 1, the node has failed; 2, the node refuses this client; 3, no node could be reached.
+ */
 import { describe, expect } from "@effect/vitest"
 import { Authority } from "@effect-raft/test-certificates/Authority"
 import type { Files } from "@effect-raft/test-certificates/Authority"
@@ -12,57 +17,62 @@ import { scenario, temporaryDirectory } from "../../../../tests/support/Command.
 import * as InProcess from "../../../../tests/support/InProcess.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
 
-const authority = new Authority()
+/**
+ * The CA that the nodes trust. `issue` writes a certificate, its key and the certificate of the CA to files.
+ */
+const ca = new Authority()
 
-const flagsOf = ({ caFile, certFile, keyFile }: Files) => [
+const tlsFlags = ({ caFile, certFile, keyFile }: Files) => [
   ...["--tls-cert", certFile],
   ...["--tls-key", keyFile],
   ...["--tls-ca", caFile]
 ]
 
-/** Runs a node with these certificates. */
-const serve = (place: Serving.NodeSpec, files: Files) =>
-  Effect.map(InProcess.serve(place, flagsOf(files)), (node) => ({
+/** Starts a node with these TLS files, and returns it with its `https:` URL. */
+const serve = (spec: Serving.NodeSpec, files: Files) =>
+  Effect.map(InProcess.serve(spec, tlsFlags(files)), (node) => ({
     ...node,
-    url: `https://127.0.0.1:${place.httpPort}`
+    url: `https://127.0.0.1:${spec.httpPort}`
   }))
 
-const errors = ({ errorLines }: Pick<InProcess.Ended, "errorLines">) => errorLines.join("\n")
+const errorText = ({ errorLines }: InProcess.Ended) => errorLines.join("\n")
 
 describe("a cluster with certificates", () => {
-  scenario("a node and a client take their files from variables, unless a flag names another", () =>
-    Effect.gen(function* () {
-      const directory = yield* temporaryDirectory
-      const [place] = yield* Serving.nodeSpecs(1)
-      const own = authority.issue(directory, { name: "n1" })
-      const env = {
-        EFFECT_RAFT_ENDPOINT: `https://127.0.0.1:${place!.httpPort}`,
-        EFFECT_RAFT_TLS_CERT: own.certFile,
-        EFFECT_RAFT_TLS_KEY: own.keyFile,
-        EFFECT_RAFT_TLS_CA: own.caFile
-      }
-      yield* Effect.gen(function* () {
-        yield* InProcess.serve(place!)
-        yield* InProcess.run(["put", "k", "v"])
-        expect((yield* InProcess.run(["get", "k"])).bytes.toString()).toBe("v")
-        const overridden = yield* InProcess.run(["get", "k", "--tls-key", `${directory}/missing.key`])
-        expect(overridden.code).not.toBe(0)
-        expect(errors(overridden)).toContain("missing.key")
-      }).pipe(Effect.provideService(ConfigProvider.ConfigProvider, ConfigProvider.fromEnv({ env })))
-    })
+  scenario(
+    "a node and a client take their TLS files from environment variables, unless a flag names another file",
+    () =>
+      Effect.gen(function* () {
+        const directory = yield* temporaryDirectory
+        const spec = (yield* Serving.nodeSpecs(1))[0]!
+        const files = ca.issue(directory, { name: "n1" })
+        const env = {
+          EFFECT_RAFT_ENDPOINT: `https://127.0.0.1:${spec.httpPort}`,
+          EFFECT_RAFT_TLS_CERT: files.certFile,
+          EFFECT_RAFT_TLS_KEY: files.keyFile,
+          EFFECT_RAFT_TLS_CA: files.caFile
+        }
+        yield* Effect.gen(function* () {
+          yield* InProcess.serve(spec)
+          yield* InProcess.run(["put", "k", "v"])
+          expect((yield* InProcess.run(["get", "k"])).bytes.toString()).toBe("v")
+          const overridden = yield* InProcess.run(["get", "k", "--tls-key", `${directory}/missing.key`])
+          expect(overridden.code).not.toBe(0)
+          expect(errorText(overridden)).toContain("missing.key")
+        }).pipe(Effect.provideService(ConfigProvider.ConfigProvider, ConfigProvider.fromEnv({ env })))
+      })
   )
 
   scenario("serves a client with a certificate through any node", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
-      const places = yield* Serving.nodeSpecs(2)
-      const nodes = yield* Effect.forEach(places, (place) =>
-        serve(place, authority.issue(directory, { name: place.id }))
+      const specs = yield* Serving.nodeSpecs(2)
+      const nodes = yield* Effect.forEach(specs, (spec) =>
+        serve(spec, ca.issue(directory, { name: spec.id }))
       )
-      const own = flagsOf(authority.issue(directory, { name: "me" }))
+      const clientTlsFlags = tlsFlags(ca.issue(directory, { name: "me" }))
       const urls = nodes.map(({ url }) => url)
       const client = (args: ReadonlyArray<string>, url: string) =>
-        InProcess.run([...args, "--endpoint", url, ...own])
+        InProcess.run([...args, "--endpoint", url, ...clientTlsFlags])
       expect((yield* client(["put", "k", "v"], urls[0]!)).code).toBe(0)
       expect((yield* client(["get", "k"], urls[1]!)).bytes.toString()).toBe("v")
       const status = yield* client(["status", ...LongTimeouts.clientFlags], urls.join(","))
@@ -71,73 +81,104 @@ describe("a cluster with certificates", () => {
   )
 
   scenario(
-    "refuses a client with a wrong certificate with the reason, and logs this client and connections in plain text",
+    "tells a client with a wrong TLS set-up what is wrong, and logs plain HTTP and untrusted certificates",
     () =>
       Effect.gen(function* () {
         const directory = yield* temporaryDirectory
-        const [place] = yield* Serving.nodeSpecs(1)
-        const node = yield* serve(place!, authority.issue(directory, { name: "n1" }))
+        const spec = (yield* Serving.nodeSpecs(1))[0]!
+        const node = yield* serve(spec, ca.issue(directory, { name: "n1" }))
 
-        const plain = yield* InProcess.run(["get", "k", "--endpoint", place!.url, "--timeout", "1000"])
+        // The client uses plain HTTP.
+        const plain = yield* InProcess.run(["get", "k", "--endpoint", spec.url, "--timeout", "1000"])
         expect(plain.code).toBe(3)
-        expect(errors(plain)).toMatch(/If the node uses TLS, use https: instead of http:$/)
+        expect(errorText(plain)).toMatch(/If the node uses TLS, use https: instead of http:$/)
 
-        const blank = yield* InProcess.run(["get", "k", "--endpoint", node.url, "--timeout", "1000"])
-        expect(blank.code).toBe(3)
-        expect(errors(blank)).toMatch(/certificate.*--tls-cert, --tls-key and --tls-ca$/)
+        // The client uses HTTPS, but has no TLS flags.
+        const withoutFlags = yield* InProcess.run(["get", "k", "--endpoint", node.url, "--timeout", "1000"])
+        expect(withoutFlags.code).toBe(3)
+        expect(errorText(withoutFlags)).toMatch(/certificate.*--tls-cert, --tls-key and --tls-ca$/)
 
-        const files = new Authority("another authority").issue(directory, { name: "stranger" })
-        NodeFs.writeFileSync(files.caFile, authority.pem)
-        const stranger = ["put", "k", "v", "--endpoint", node.url, ...flagsOf(files)]
-        const refused = yield* InProcess.run(stranger)
+        // The client trusts the node's CA, but its own certificate is from another CA.
+        const foreignFiles = new Authority("another authority").issue(directory, { name: "stranger" })
+        NodeFs.writeFileSync(foreignFiles.caFile, ca.pem)
+        const refused = yield* InProcess.run([
+          "put",
+          "k",
+          "v",
+          "--endpoint",
+          node.url,
+          ...tlsFlags(foreignFiles)
+        ])
         expect(refused.code).toBe(2)
-        expect(errors(refused)).toMatch(
+        expect(errorText(refused)).toMatch(
           /CN=stranger.* authority that this end does not trust: CN=another auth/
         )
-        const log = errors({ errorLines: yield* node.errorLines })
+
+        // The node has logged the first client and the third.
+        const log = (yield* node.errorLines).join("\n")
         expect(log).toMatch(/No TLS connection with 127\.0\.0\.1: it uses http: on/)
         expect(log).toMatch(/Refused a client at 127\.0\.0\.1: its certificate \(CN=stranger/)
 
-        const trusting = flagsOf(new Authority("a third authority").issue(directory, { name: "lost" }))
-        const lost = ["get", "k", "--endpoint", node.url, "--timeout", "2000", ...trusting]
-        const untrusted = yield* InProcess.run(lost)
+        // The client trusts only another CA, and so rejects the node's certificate.
+        const otherCaFlags = tlsFlags(new Authority("a third authority").issue(directory, { name: "lost" }))
+        const untrusted = yield* InProcess.run([
+          "get",
+          "k",
+          "--endpoint",
+          node.url,
+          "--timeout",
+          "2000",
+          ...otherCaFlags
+        ])
         expect(untrusted.code).toBe(3)
-        expect(errors(untrusted)).toMatch(
+        expect(errorText(untrusted)).toMatch(
           /https:.*: self-signed certificate in certificate chain\. .*--tls-ca/
         )
       })
   )
 
-  scenario("answers the probes of Kubernetes, which have no certificate, and nothing else without one", () =>
+  scenario("answers only Kubernetes' liveness and readiness probes for a client without a certificate", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
-      const [place] = yield* Serving.nodeSpecs(1)
-      const { url } = yield* serve(place!, authority.issue(directory, { name: "n1", role: "node" }))
-      const without = (path: string) =>
-        Effect.map(HttpClient.get(`${url}${path}`), ({ status }) => [path, status])
-      const paths = ["/livez", "/readyz", "/health", "/metrics", "/kv/a"]
-      const answers = yield* Effect.forEach(paths, without).pipe(
-        Effect.provide(NodeHttpClient.layerNodeHttpOptions({ rejectUnauthorized: false }))
-      )
-      expect(answers).toEqual(paths.map((path, at) => [path, at < 2 ? 200 : 403]))
+      const spec = (yield* Serving.nodeSpecs(1))[0]!
+      const { url } = yield* serve(spec, ca.issue(directory, { name: "n1", role: "node" }))
+      // Like a probe, this client presents no certificate, and does not check the node's.
+      const layerProbeClient = NodeHttpClient.layerNodeHttpOptions({ rejectUnauthorized: false })
+      const expectedStatuses = {
+        "/livez": 200,
+        "/readyz": 200,
+        "/health": 403,
+        "/metrics": 403,
+        "/kv/a": 403
+      }
+      yield* Effect.gen(function* () {
+        for (const [path, expected] of Object.entries(expectedStatuses)) {
+          const { status } = yield* HttpClient.get(`${url}${path}`)
+          expect(status, path).toBe(expected)
+        }
+      }).pipe(Effect.provide(layerProbeClient))
     })
   )
 
   scenario("does not start a node with a wrong or missing certificate file, and names the file", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
-      const [place] = yield* Serving.nodeSpecs(1)
-      const start = (files: Files) => InProcess.run(["serve", ...place!.flags, ...flagsOf(files)])
-      const good = authority.issue(directory, { name: "n1" })
-      const foreign = yield* start(authority.issue(directory, { name: "n2" }))
+      const spec = (yield* Serving.nodeSpecs(1))[0]!
+      const start = (files: Files) => InProcess.run(["serve", ...spec.flags, ...tlsFlags(files)])
+      const good = ca.issue(directory, { name: "n1" })
+
+      // The certificate is that of another node.
+      const foreign = yield* start(ca.issue(directory, { name: "n2" }))
       expect(foreign.code).toBe(1)
-      expect(errors(foreign)).toMatch(
+      expect(errorText(foreign)).toMatch(
         /^effect-raft: .*this is node n1, but the certificate in .*n2\.crt names CN=n2/m
       )
+
+      // The key file does not exist. The message has no stack trace.
       const missing = yield* start({ ...good, keyFile: "/nowhere.key" })
       expect(missing.code).toBe(1)
-      expect(errors(missing)).toMatch(/^effect-raft: .*\/nowhere\.key cannot be read/m)
-      expect(errors(missing)).not.toMatch(/^\s+at /m)
+      expect(errorText(missing)).toMatch(/^effect-raft: .*\/nowhere\.key cannot be read/m)
+      expect(errorText(missing)).not.toMatch(/^\s+at /m)
     })
   )
 })
