@@ -1,4 +1,11 @@
-/** How long a node stays after SIGTERM. The matrix of planned operations shows why. */
+/**
+ * Tests how long `prepareStop` takes, which `NodeRaft.launch` runs after SIGTERM, before it stops the node.
+ * The cluster is simulated, and the time is virtual.
+ *
+ * `prepareStop(node, drain)` runs `drain`, and then transfers the leadership. A former leader then _lingers_,
+ * so that it can refuse the commands that followers still forward to it. If it were gone, their outcome would
+ * be unknown. `planned-operations.slow.test.ts` tests that effect on the callers.
+ */
 import type { AnyNodes } from "@effect-raft/testing/internal/cluster/Nodes"
 import { expect } from "@effect/vitest"
 import * as Duration from "effect/Duration"
@@ -6,27 +13,38 @@ import * as Effect from "effect/Effect"
 import { clusterTest } from "../../../tests/support/ClusterTest.ts"
 import { prepareStop } from "../src/internal/Launch.ts"
 
-const options = { size: 3, config: { electionTimeoutMillis: 500 } }
+const electionTimeoutMillis = 500
+const lingerMillis = electionTimeoutMillis / 5
+const options = { size: 3, config: { electionTimeoutMillis } }
 
-const millisOf = (cluster: AnyNodes<unknown>, effect: Effect.Effect<void>) =>
-  Effect.map(cluster.drive(Effect.timed(effect)), ([took]) => Duration.toMillis(took))
+/** Runs `effect` while the cluster's virtual time advances, and returns how long it has taken. */
+const measureMillis = (cluster: AnyNodes<unknown>, effect: Effect.Effect<void>) =>
+  Effect.map(cluster.drive(Effect.timed(effect)), ([duration]) => Duration.toMillis(duration))
 
-clusterTest(
-  "a follower stops at once, and a leader a fifth of an election timeout after its transfer",
-  options,
-  (cluster) =>
-    Effect.gen(function* () {
-      const leader = yield* cluster.awaitLeader()
-      const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      expect(yield* millisOf(cluster, prepareStop(cluster.raftNode(follower), Effect.void))).toBe(0)
-      expect(yield* millisOf(cluster, prepareStop(cluster.raftNode(leader), Effect.void))).toBe(100)
-    })
+clusterTest("a follower is ready to stop at once", options, (cluster) =>
+  Effect.gen(function* () {
+    const leader = yield* cluster.awaitLeader()
+    const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+    const millis = yield* measureMillis(cluster, prepareStop(cluster.raftNode(follower), Effect.void))
+    expect(millis).toBe(0)
+  })
 )
 
-clusterTest("a leader also stays if its autopilot has made the transfer", options, (cluster) =>
+clusterTest("a leader lingers for a fifth of an election timeout after its transfer", options, (cluster) =>
+  Effect.gen(function* () {
+    const leader = yield* cluster.awaitLeader()
+    const millis = yield* measureMillis(cluster, prepareStop(cluster.raftNode(leader), Effect.void))
+    expect(millis).toBe(lingerMillis)
+  })
+)
+
+clusterTest("a leader also lingers if drain has already transferred the leadership", options, (cluster) =>
   Effect.gen(function* () {
     const node = cluster.raftNode(yield* cluster.awaitLeader())
-    expect(yield* millisOf(cluster, prepareStop(node, Effect.ignore(node.transferLeadership())))).toBe(100)
+    // In a real process, the autopilot may make this transfer as part of `drain`.
+    const drain = Effect.ignore(node.transferLeadership())
+    const millis = yield* measureMillis(cluster, prepareStop(node, drain))
+    expect(millis).toBe(lingerMillis)
   })
 )
 
@@ -34,8 +52,7 @@ clusterTest("a leader whose peers are silent waits for at most an election timeo
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
     cluster.network.isolate(leader)
-    expect(yield* millisOf(cluster, prepareStop(cluster.raftNode(leader), Effect.void))).toBeLessThanOrEqual(
-      500
-    )
+    const millis = yield* measureMillis(cluster, prepareStop(cluster.raftNode(leader), Effect.void))
+    expect(millis).toBeLessThanOrEqual(electionTimeoutMillis)
   })
 )

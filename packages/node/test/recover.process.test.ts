@@ -1,5 +1,10 @@
 /**
- * The first start after `FileAdmin.recover` takes a snapshot at once, so it must check the state before that.
+ * Tests the first start of a node, on real files, after `FileAdmin.recover` has made it the only member of
+ * its cluster.
+ *
+ * A starting node replays its log, and fails with `HistoryChanged` if an edited handler yields another state
+ * than before. After a recovery, the node takes a snapshot at once. It must check the state before that, or
+ * the snapshot would make the wrong state permanent.
  */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
@@ -10,6 +15,7 @@ import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import * as NodeRaft from "../src/NodeRaft.ts"
 import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
 
+/** A state machine whose only command deposits 10, less the fee. Another fee stands for an edited handler. */
 const bankWithFee = (fee: number) =>
   StateMachine.Service<object>()("test/Bank", {
     state: Schema.Int,
@@ -17,19 +23,27 @@ const bankWithFee = (fee: number) =>
     commands: { Deposit: { apply: (balance) => ({ state: balance + 10 - fee }) } }
   })
 
-it.live("a recovered node refuses an edited handler, and then starts with the previous one", () =>
-  Effect.gen(function* () {
-    const directory = yield* temporaryDirectory
-    const config = LongTimeouts.soleConfig
-    const options = { nodeId: "n1", members: { n1: (yield* addresses).n1 }, directory, config }
-    const deposit = (fee: number) => {
-      const Bank = bankWithFee(fee)
-      const balance = Bank.use((bank) => Effect.andThen(bank.Deposit(), bank.state()))
-      return Effect.provide(balance, NodeRaft.layer(Bank, options))
-    }
-    yield* deposit(0)
-    yield* FileAdmin.recover({ directory })
-    assert.deepInclude(yield* Effect.flip(deposit(1)), { _tag: "HistoryChanged", machine: "test/Bank" })
-    assert.strictEqual(yield* deposit(0), 20)
-  })
+it.live(
+  "a recovered node refuses to start with an edited handler, and then still starts with the original one",
+  () =>
+    Effect.gen(function* () {
+      const directory = yield* temporaryDirectory
+      const config = LongTimeouts.soleConfig
+      const options = { nodeId: "n1", members: { n1: (yield* addresses).n1 }, directory, config }
+      /** Starts the node, makes one deposit, stops the node, and returns the balance. */
+      const startAndDeposit = ({ fee }: { readonly fee: number }) => {
+        const Bank = bankWithFee(fee)
+        const balance = Bank.use((bank) => Effect.andThen(bank.Deposit(), bank.state()))
+        return Effect.provide(balance, NodeRaft.layer(Bank, options))
+      }
+
+      yield* startAndDeposit({ fee: 0 })
+      yield* FileAdmin.recover({ directory })
+
+      const error = yield* Effect.flip(startAndDeposit({ fee: 1 }))
+      assert.deepInclude(error, { _tag: "HistoryChanged", machine: "test/Bank" })
+
+      // The balance has two deposits without a fee, so the refused start has left no trace in it.
+      assert.strictEqual(yield* startAndDeposit({ fee: 0 }), 20)
+    })
 )

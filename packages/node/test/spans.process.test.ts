@@ -1,4 +1,8 @@
-/** The spans of a remote client, a follower and the leader over TCP, each with its own tracer. */
+/**
+ * Tests that a command's trace continues across TCP, from its caller to the leader that applies it. Three
+ * nodes and a remote client run in this process, with real sockets and files. The nodes share one tracer, and
+ * each call has another, so the ids that link their spans must have been sent with the command.
+ */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
@@ -19,46 +23,55 @@ class Sum extends StateMachine.Service<Sum>()("test/Sum", {
   commands: { Add: { payload: { by: Schema.Int }, apply: (sum, { by }) => ({ state: sum + by }) } }
 }) {}
 
-it.live("a command of a remote client or a follower is one trace with the span of the leader", () =>
-  Effect.gen(function* () {
-    const directory = yield* temporaryDirectory
-    const [members, clients] = [yield* addresses, yield* addresses]
-    const ofNodes = Spans.makeRecorder()
-    const nodes = yield* Effect.forEach(["n1", "n2", "n3"] as const, (nodeId) =>
-      Layer.build(
-        NodeRaft.layer(Sum, {
-          nodeId,
-          members,
-          directory: `${directory}/${nodeId}`,
-          clients: clients[nodeId],
-          config: LongTimeouts.config
-        })
+it.live(
+  "when a remote client or a follower sends a command, the leader's span is a child of the caller's",
+  () =>
+    Effect.gen(function* () {
+      // Start the nodes and the client.
+      const directory = yield* temporaryDirectory
+      const members = yield* addresses
+      const clients = yield* addresses
+      const nodesRecorder = Spans.makeRecorder()
+      const nodes = yield* Effect.forEach(["n1", "n2", "n3"] as const, (nodeId) =>
+        Layer.build(
+          NodeRaft.layer(Sum, {
+            nodeId,
+            members,
+            directory: `${directory}/${nodeId}`,
+            clients: clients[nodeId],
+            config: LongTimeouts.config
+          })
+        )
+      ).pipe(Effect.withTracer(nodesRecorder.tracer))
+      const client = yield* Layer.build(
+        NodeRaft.layerClient(Sum, { ...LongTimeouts.client, endpoints: Object.values(clients) })
       )
-    ).pipe(Effect.withTracer(ofNodes.tracer))
-    const client = yield* Layer.build(
-      NodeRaft.layerClient(Sum, { ...LongTimeouts.client, endpoints: Object.values(clients) })
-    )
 
-    // Without a tracer at the caller, the nodes have nothing to record.
-    yield* Context.get(client, Sum).Add({ by: 1 }).pipe(Effect.withSpan("untraced"))
-    assert.deepStrictEqual(ofNodes.spans, [])
+      // If the caller has installed no tracer, the nodes record nothing, even though the call is within a
+      // span.
+      yield* Context.get(client, Sum).Add({ by: 1 }).pipe(Effect.withSpan("untraced"))
+      assert.deepStrictEqual(nodesRecorder.spans, [])
 
-    const known = yield* Context.get(nodes[0], RaftNode).statusChanges.pipe(
-      Stream.filter(({ leader }) => leader !== null),
-      Stream.runHead
-    )
-    const { leader } = Option.getOrThrow(known)
-    const follower = nodes.find((node) => Context.get(node, RaftNode).nodeId !== leader)!
-    for (const caller of [client, follower]) {
-      const { spans, tracer } = Spans.makeRecorder()
-      ofNodes.spans.length = 0
-      yield* Context.get(caller, Sum).Add({ by: 1 }).pipe(Effect.withTracer(tracer))
-      const [method] = spans
-      const applied = ofNodes.spans.find(({ name }) => name === "Sum.apply")!
-      assert.strictEqual(method!.name, "Sum.Add")
-      assert.strictEqual(applied.traceId, method!.traceId)
-      assert.strictEqual(Option.getOrThrow(applied.parent).spanId, method!.spanId)
-      assert.strictEqual(applied.attributes.get("raft.node"), leader)
-    }
-  }).pipe(Effect.scoped)
+      // Find the leader and a follower.
+      const statusWithLeader = yield* Context.get(nodes[0], RaftNode).statusChanges.pipe(
+        Stream.filter(({ leader }) => leader !== null),
+        Stream.runHead
+      )
+      const { leader } = Option.getOrThrow(statusWithLeader)
+      const follower = nodes.find((node) => Context.get(node, RaftNode).nodeId !== leader)!
+
+      // Make a traced call from the client, and one from the follower.
+      for (const caller of [client, follower]) {
+        const callerRecorder = Spans.makeRecorder()
+        nodesRecorder.spans.length = 0
+        yield* Context.get(caller, Sum).Add({ by: 1 }).pipe(Effect.withTracer(callerRecorder.tracer))
+
+        const callSpan = callerRecorder.spans[0]!
+        const applySpan = nodesRecorder.spans.find(({ name }) => name === "Sum.apply")!
+        assert.strictEqual(callSpan.name, "Sum.Add")
+        assert.strictEqual(applySpan.traceId, callSpan.traceId)
+        assert.strictEqual(Option.getOrThrow(applySpan.parent).spanId, callSpan.spanId)
+        assert.strictEqual(applySpan.attributes.get("raft.node"), leader)
+      }
+    }).pipe(Effect.scoped)
 )

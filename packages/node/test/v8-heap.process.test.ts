@@ -1,11 +1,15 @@
 /**
- * What the quota of memory and `status` see of V8's heap, in a process that can start each kind of
- * collection.
+ * Tests what `V8Heap` measures: `usedBytes`, which counts towards a node's memory quota, and `percentFull`,
+ * with which `/status` warns of a nearly full heap.
+ *
+ * Each test runs a small program in a child process with `--expose-gc`, so that it can start garbage
+ * collections. A _major_ collection covers the whole heap, and a _minor_ one only the young objects.
  */
 import { assert, it } from "@effect/vitest"
 import { execFileSync } from "node:child_process"
 
-const program = `
+/** Runs a major, a minor and another major collection, and prints `usedBytes` after each as a JSON array. */
+const programWithCollections = `
   import { Heap } from "@effect-raft/core/RaftNode"
   import * as Effect from "effect/Effect"
   import { layer } from "../src/internal/V8Heap.ts"
@@ -14,7 +18,7 @@ const program = `
     const { usedBytes } = yield* Heap
     const before = usedBytes()
     gc({ type })
-    // Finalizers run in a later tick of the event loop.
+    // V8Heap measures in a finalizer, which runs in a later tick of the event loop.
     for (let tick = 0; tick < 50 && usedBytes() === before; tick++) yield* Effect.sleep(2)
     return usedBytes()
   })
@@ -23,16 +27,24 @@ const program = `
 `
 
 it("the heap is measured after each major collection, and not after a minor one, which leaves garbage", () => {
-  const output = execFileSync(process.execPath, ["--expose-gc", "--input-type=module", "--eval", program], {
+  const flags = ["--expose-gc", "--input-type=module"]
+  const output = execFileSync(process.execPath, [...flags, "--eval", programWithCollections], {
     cwd: import.meta.dirname,
     encoding: "utf8"
   })
-  const [first, afterMinor, afterMajor] = JSON.parse(output) as [number, number, number]
-  assert.isAbove(first, 0)
-  assert.strictEqual(afterMinor, first)
-  assert.notStrictEqual(afterMajor, first)
+  const [afterFirstMajor, afterMinor, afterSecondMajor] = JSON.parse(output) as [number, number, number]
+  assert.isAbove(afterFirstMajor, 0)
+  assert.strictEqual(afterMinor, afterFirstMajor)
+  assert.notStrictEqual(afterSecondMajor, afterFirstMajor)
 })
 
+/**
+ * Allocates a buffer, waits until `usedBytes` has reached the heap's limit, and prints `percentFull`. If the
+ * buffer does not count for the quota, the wait times out, and the program fails.
+ *
+ * The quota ignores the first 256 MiB of buffers. The rest of the 600 MB still exceeds the limit of 256 MiB
+ * that the test sets.
+ */
 const programWithBuffers = `
   import { Heap } from "@effect-raft/core/RaftNode"
   import * as Effect from "effect/Effect"
@@ -54,8 +66,10 @@ it("buffers that are larger than the heap's limit count for the quota, but do no
   const output = execFileSync(process.execPath, [...flags, "--eval", programWithBuffers], {
     cwd: import.meta.dirname,
     encoding: "utf8",
+    // With colors, `console.log` would put escape codes around the number.
     env: { ...process.env, FORCE_COLOR: "0" }
   })
-  assert.isAbove(Number(output), 0)
-  assert.isBelow(Number(output), 50)
+  const percentFull = Number(output)
+  assert.isAbove(percentFull, 0)
+  assert.isBelow(percentFull, 50)
 })

@@ -1,4 +1,12 @@
-/** Operators' requests over HTTP: they reach the node unchanged, and each error has the outcome. */
+/**
+ * Tests requests with which an operator changes a cluster: they must reach the node unchanged, and the node's
+ * errors must become the right HTTP answers. An error's `outcome` is "none" if nothing has changed, and
+ * "unknown" if something may have.
+ *
+ * `serving` gives each test its own HTTP server on a loopback socket, and `ask` sends it a request. Behind
+ * the server is a real node in memory, whose answers the test can partly fake through `raft`. `raft.changes`
+ * lists the changes of membership that have reached the node; they are not carried out.
+ */
 import * as Reason from "@effect-raft/core/RaftError"
 import { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
 import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
@@ -6,46 +14,36 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import * as Admin from "../../src/Admin.ts"
-import type * as HttpProbe from "../../../../tests/support/HttpProbe.ts"
-import * as Serving from "../support/FakeNode.ts"
+import { members, type Serving, serving } from "../support/FakeNode.ts"
 
-const serving = <A, E>(
-  test: (context: {
-    readonly change: (body: unknown) => Effect.Effect<HttpProbe.Answer>
-    readonly raft: Serving.FakeNode
-  }) => Effect.Effect<A, E>
-) =>
-  Serving.serving(({ ask, raft }) =>
-    test({
-      raft,
-      change: (body) =>
-        ask("POST", "/membership", {
-          headers: { "content-type": "application/json" },
-          body: JSON.stringify(body)
-        })
-    })
-  )
+const jsonHeaders = { "content-type": "application/json" }
 
+const postJson = (ask: Serving["ask"], path: string, body: unknown) =>
+  ask("POST", path, { headers: jsonHeaders, body: JSON.stringify(body) })
+
+/** A valid change of membership. */
 const removeN2 = { _tag: "Remove", nodeId: "n2" }
 
 describe("POST /membership", () => {
-  it.live("reaches the node, and answers with the members", () =>
-    serving(({ change, raft }) =>
+  it.live("passes the change to the node, and answers with the members", () =>
+    serving(({ ask, raft }) =>
       Effect.gen(function* () {
-        const asked = { _tag: "AddLearner", nodeId: "n3", address: "127.0.0.1:7003", autoPromote: true }
-        const { json, status } = yield* change(asked)
+        const change = { _tag: "AddLearner", nodeId: "n3", address: "127.0.0.1:7003", autoPromote: true }
+        const { json, status } = yield* postJson(ask, "/membership", change)
         assert.strictEqual(status, 200)
-        assert.deepStrictEqual(json, { members: Serving.members })
-        assert.deepStrictEqual(JSON.parse(JSON.stringify(raft.changes)), [asked])
+        assert.deepStrictEqual(json, { members })
+        assert.deepStrictEqual(JSON.parse(JSON.stringify(raft.changes)), [change])
       })
     )
   )
 
   it.live("refuses a body that is larger than any valid request", () =>
-    Serving.serving(({ ask, raft }) =>
+    serving(({ ask, raft }) =>
       Effect.gen(function* () {
+        // The limit is 64 KiB. A chunked request does not declare its length, so the server has to count the
+        // bytes.
         const { json, status } = yield* ask("POST", "/membership", {
-          headers: { "content-type": "application/json" },
+          headers: jsonHeaders,
           body: JSON.stringify(removeN2) + " ".repeat(100_000),
           chunked: true
         })
@@ -56,6 +54,10 @@ describe("POST /membership", () => {
     )
   )
 
+  /**
+   * In each case the node fails with `reason`, and the answer must have this `status` and include this
+   * `json`.
+   */
   const failures = [
     {
       name: "400 if the node rejects an argument",
@@ -64,7 +66,7 @@ describe("POST /membership", () => {
       json: { error: "BadRequest", in: "body" }
     },
     {
-      name: "421 with the leader's URL from another node",
+      name: "421 with the leader's URL if another node leads",
       reason: new Reason.NotLeader({ leader: NodeId.make("n2") }),
       status: 421,
       json: { error: "NotLeader", outcome: "none", leader: "n2", url: "http://127.0.0.1:8002" }
@@ -84,7 +86,7 @@ describe("POST /membership", () => {
       json: { error: "OperationRefused", outcome: "none", reason: "ChangeInFlight" }
     },
     {
-      name: "503 if the outcome is none",
+      name: "503 if the node is shutting down, and has changed nothing",
       reason: new Reason.ShuttingDown(),
       status: 503,
       json: { error: "Unavailable", outcome: "none", reason: "ShuttingDown" }
@@ -98,10 +100,10 @@ describe("POST /membership", () => {
   ]
   for (const { json, name, reason, status } of failures) {
     it.live(`answers ${name}`, () =>
-      serving(({ change, raft }) =>
+      serving(({ ask, raft }) =>
         Effect.gen(function* () {
           raft.failWith = Reason.fromReason(reason)
-          const answer = yield* change(removeN2)
+          const answer = yield* postJson(ask, "/membership", removeN2)
           assert.strictEqual(answer.status, status)
           assert.deepInclude(answer.json, json)
           assert.nestedProperty(answer.json, "message")
@@ -110,16 +112,17 @@ describe("POST /membership", () => {
     )
   }
 
-  it.live("refuses an invalid change and does nothing", () =>
-    serving(({ change, raft }) =>
+  it.live("refuses an invalid change without passing it to the node", () =>
+    serving(({ ask, raft }) =>
       Effect.gen(function* () {
-        for (const body of [
+        const invalidChanges = [
           {},
           { _tag: "Remove" },
           { _tag: "Remove", nodeId: "bad name" },
           { _tag: "Explode" }
-        ]) {
-          const { json, status } = yield* change(body)
+        ]
+        for (const body of invalidChanges) {
+          const { json, status } = yield* postJson(ask, "/membership", body)
           assert.strictEqual(status, 400, JSON.stringify(body))
           assert.deepInclude(json, { error: "BadRequest", in: "body" })
         }
@@ -129,36 +132,58 @@ describe("POST /membership", () => {
   )
 })
 
-describe("POST /schedule/failed says that nothing has changed only if that is certain", () => {
-  const outcomes = {
+// This request retries several failed timers or jobs. Each needs a log entry of its own, so some may be
+// retried while others are refused.
+describe("POST /schedule/failed", () => {
+  /** What the node's `retryScheduled` does for the timer or job with each id. */
+  const resultsById = {
     retried: Effect.succeed(true),
     gone: Effect.succeed(false),
     refused: Reason.fromReason(new Reason.NotLeader({ leader: NodeId.make("n2") })),
     lost: Reason.fromReason(new Reason.OutcomeUnknown({ detail: "the leader has changed" }))
   }
 
-  it.live.each([
-    { ids: ["retried", "gone", "retried"], json: { count: 2 } },
-    { ids: ["gone", "refused"], json: { error: "NotLeader", outcome: "none" } },
-    { ids: ["refused", "retried"], json: { outcome: "unknown" } },
-    { ids: ["refused", "lost"], json: { outcome: "unknown" } }
-  ])("$ids", ({ ids, json }) =>
-    Serving.serving(({ ask, raft }) =>
-      Effect.gen(function* () {
-        raft.retryScheduled = (id) => outcomes[id as keyof typeof outcomes]
-        const answer = yield* ask("POST", "/schedule/failed", {
-          headers: { "content-type": "application/json" },
-          body: JSON.stringify({ action: "Retry", ids })
+  const cases = [
+    {
+      title: "counts the retries that have had an effect",
+      ids: ["retried", "gone", "retried"],
+      json: { count: 2 }
+    },
+    {
+      title: "says that nothing has changed if one retry was refused, and the other had no effect",
+      ids: ["gone", "refused"],
+      json: { error: "NotLeader", outcome: "none" }
+    },
+    {
+      title: "reports an unknown outcome if one retry was refused, and the other has succeeded",
+      ids: ["refused", "retried"],
+      json: { outcome: "unknown" }
+    },
+    {
+      title: "reports an unknown outcome if one retry was refused, and the other may have succeeded",
+      ids: ["refused", "lost"],
+      json: { outcome: "unknown" }
+    }
+  ]
+  for (const { ids, json, title } of cases)
+    it.live(title, () =>
+      serving(({ ask, raft }) =>
+        Effect.gen(function* () {
+          raft.retryScheduled = (id) => resultsById[id as keyof typeof resultsById]
+          const answer = yield* postJson(ask, "/schedule/failed", { action: "Retry", ids })
+          assert.deepInclude(answer.json, json)
         })
-        assert.deepInclude(answer.json, json)
-      })
+      )
     )
-  )
 })
 
-it.live("cancelAllFailed does not take a missing name for all items", () =>
-  Effect.gen(function* () {
-    const admin = yield* Admin.make({ endpoints: ["http://127.0.0.1:1"] })
-    assert.deepInclude(yield* Effect.flip(admin.cancelAllFailed({ name: undefined })), { kind: "Invalid" })
-  }).pipe(Effect.provide(FetchHttpClient.layer))
+it.live(
+  "Admin.cancelAllFailed refuses an undefined name, instead of cancelling all failed timers and jobs",
+  () =>
+    Effect.gen(function* () {
+      // Nothing listens at this address, because the client must refuse before it sends a request.
+      const admin = yield* Admin.make({ endpoints: ["http://127.0.0.1:1"] })
+      const error = yield* Effect.flip(admin.cancelAllFailed({ name: undefined }))
+      assert.deepInclude(error, { kind: "Invalid" })
+    }).pipe(Effect.provide(FetchHttpClient.layer))
 )
