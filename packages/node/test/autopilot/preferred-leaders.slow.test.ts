@@ -1,46 +1,59 @@
-/** A list of preferred leaders on nodes with the autopilot, in virtual time. */
+/**
+ * Tests the option `preferredLeader` on nodes with the autopilot. It lists nodes, best first, and the first
+ * of them that keeps up with the log is meant to lead. The autopilot must follow the list too when it
+ * transfers leadership.
+ *
+ * The nodes run in virtual time. `Piloted.make` starts three unless a `size` is given, and `declare` changes
+ * the members that the cluster is meant to have.
+ */
 import { makeRng } from "@effect-raft/testing/internal/Rng"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
-import * as Logger from "effect/Logger"
 import { virtually } from "../../../../tests/support/ClusterTest.ts"
 import { Journal } from "../../../../tests/support/fixtures/Journal.ts"
+import * as LogCapture from "../../../../tests/support/LogCapture.ts"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as Piloted from "../support/Piloted.ts"
 
+/** The ids of the first nodes: `first(3)` is n1, n2 and n3. */
 const { first } = Piloted
 
 it.effect("a list that names a node twice is refused", () =>
-  Effect.map(Effect.flip(Piloted.make({ preferredLeader: ["n2", "n1", "n2"] })), ({ message }) =>
-    assert.match(message, /preferredLeader.*n2 is listed twice/)
-  )
+  Effect.gen(function* () {
+    const error = yield* Effect.flip(Piloted.make({ preferredLeader: ["n2", "n1", "n2"] }))
+    assert.match(error.message, /preferredLeader.*n2 is listed twice/)
+  })
 )
 
 it.effect("a node logs its list, and marks a name that is not a member", () =>
   Effect.gen(function* () {
-    const lines: Array<unknown> = []
-    const logging = Logger.layer([Logger.make(({ message }) => lines.push(message))])
-    yield* Effect.provide(Piloted.make({ preferredLeader: ["n2", "n9", "n3"] }), logging)
-    assert.include(lines.join(), "best first: n2, n9 (not a member), n3")
+    const logs = LogCapture.make()
+    yield* Effect.provide(Piloted.make({ preferredLeader: ["n2", "n9", "n3"] }), logs.layer)
+    assert.include(logs.lines.join(), "best first: n2, n9 (not a member), n3")
   })
 )
 
-it.effect("a leader that is about to stop chooses the next in the list, and does not lead again", () =>
-  Effect.gen(function* () {
-    const { autopilot, cluster } = yield* Piloted.make({
-      preferredLeader: ["n2", "n9", "n3"],
-      maxStopDelay: "1 minute"
+it.effect(
+  "a leader that is about to stop hands over to the next member in the list, and does not lead again",
+  () =>
+    Effect.gen(function* () {
+      const { autopilot, cluster } = yield* Piloted.make({
+        preferredLeader: ["n2", "n9", "n3"],
+        maxStopDelay: "1 minute"
+      })
+      // Give n2 the time to take over.
+      yield* cluster.advance("5 seconds")
+      yield* cluster.drive(autopilot("n2").prepareStop())
+      assert.strictEqual(yield* cluster.awaitLeader(), "n3")
+
+      // n2 is the best in the list and still runs, because it has only prepared to stop.
+      yield* cluster.advance("10 seconds")
+      assert.strictEqual(yield* cluster.awaitLeader(), "n3")
     })
-    yield* cluster.advance("5 seconds")
-    yield* cluster.drive(autopilot("n2").prepareStop())
-    assert.strictEqual(yield* cluster.awaitLeader(), "n3")
-    yield* cluster.advance("10 seconds")
-    assert.strictEqual(yield* cluster.awaitLeader(), "n3")
-  })
 )
 
-it.effect("a leader that is no longer declared chooses the best declared voter", () =>
+it.effect("a leader that is no longer declared hands over directly to the best voter that is declared", () =>
   Effect.gen(function* () {
     const { atLeader, cluster, declare } = yield* Piloted.make({
       size: 5,
@@ -49,21 +62,30 @@ it.effect("a leader that is no longer declared chooses the best declared voter",
     })
     yield* cluster.advance("5 seconds")
     const before = yield* atLeader((node) => node.status)
-    yield* Effect.andThen(declare(first(3)), cluster.advance("20 seconds"))
+    yield* declare(first(3))
+    yield* cluster.advance("20 seconds")
     const after = yield* atLeader((node) => node.status)
-    assert.deepStrictEqual([before.nodeId, after.nodeId, after.term - before.term], ["n5", "n3", 1])
+    assert.strictEqual(before.nodeId, "n5")
+    assert.strictEqual(after.nodeId, "n3")
+    assert.strictEqual(after.term - before.term, 1, "no other node has led in between")
   })
 )
 
-const runFaults = Effect.fnUntraced(function* (seed: string) {
+/**
+ * Puts a cluster through random faults while a client writes, and then takes down up to a minority of its
+ * nodes for good. Checks that the best preferred leader that is still up takes over, and stays the leader.
+ */
+const checkLeaderAfterFaults = Effect.fnUntraced(function* (seed: string) {
   const rng = makeRng(seed)
   const size = rng.oneOf([3, 5])
-  const shuffle = () =>
-    first(size).reduce<ReadonlyArray<string>>(
-      (ids, id) => ids.toSpliced(rng.within([0, ids.length]), 0, id),
-      []
-    )
-  const preferredLeader = shuffle().slice(1)
+  /** All node ids, in a new random order. */
+  const shuffledIds = () => {
+    const ids: Array<string> = []
+    for (const id of first(size)) ids.splice(rng.within([0, ids.length]), 0, id)
+    return ids
+  }
+  // One node is not in the list.
+  const preferredLeader = shuffledIds().slice(1)
   const { atLeader, autopilot, cluster } = yield* Piloted.make({
     size,
     seed,
@@ -75,46 +97,70 @@ const runFaults = Effect.fnUntraced(function* (seed: string) {
   const write = Effect.ignore(cluster.client(Journal).Append({ text: "more" }))
   const writer = yield* Effect.forkScoped(Effect.forever(Effect.andThen(write, Effect.sleep(200))))
 
-  const pause = Effect.suspend(() => cluster.advance(rng.within([1, rng.oneOf([300, 4000])])))
-  const drain = (id: string) => Effect.andThen(cluster.drive(autopilot(id).prepareStop()), cluster.stop(id))
+  /** Lets a random time pass: either less than the election timeout of 500 ms, or up to several of them. */
+  const pause = Effect.suspend(() => {
+    const maxMillis = rng.oneOf([300, 4000])
+    return cluster.advance(rng.within([1, maxMillis]))
+  })
+  /** Stops a node as a signal would: the autopilot first waits until the cluster can do without it. */
+  const terminate = (id: string) =>
+    Effect.andThen(cluster.drive(autopilot(id).prepareStop()), cluster.stop(id))
+  /** Takes all these nodes down, and then starts them again, with a pause after each step. */
   const restart = Effect.fnUntraced(function* (
     ids: ReadonlyArray<string>,
-    end: (id: string) => Effect.Effect<void, unknown>
+    takeDown: (id: string) => Effect.Effect<void, unknown>
   ) {
-    for (const id of ids) yield* Effect.andThen(end(id), pause)
+    for (const id of ids) yield* Effect.andThen(takeDown(id), pause)
     for (const id of ids) yield* Effect.andThen(cluster.start(id), pause)
   })
-  const faults = [
-    () => restart(shuffle().slice(0, rng.within([1, 2])), cluster.kill),
-    () => restart(shuffle().slice(0, 1), cluster.stop),
-    () => Effect.forEach(shuffle(), (id) => restart([id], drain)),
-    Effect.fnUntraced(function* () {
-      const [one, ...others] = shuffle()
-      yield* cluster.heal
-      for (const other of others.slice(0, rng.within([1, size - 2]))) {
-        yield* cluster.cut({ from: one!, to: other })
-        yield* cluster.cut({ from: other, to: one! })
-      }
-      yield* pause
-    })
-  ]
-  for (let left = rng.within([3, 8]); left > 0; left--) yield* rng.oneOf(faults)()
-  const gone = shuffle().slice(0, rng.within([0, (size - 1) / 2]))
-  for (const id of gone) yield* rng.oneOf([cluster.kill, drain])(id)
+
+  const crashOneOrTwo = () => restart(shuffledIds().slice(0, rng.within([1, 2])), cluster.kill)
+  const restartOne = () => restart(shuffledIds().slice(0, 1), cluster.stop)
+  const rollOut = () => Effect.forEach(shuffledIds(), (id) => restart([id], terminate))
+  /** Cuts one node off from some of the others, but not all. This replaces the previous partition. */
+  const partitionPartly = Effect.fnUntraced(function* () {
+    const [one, ...others] = shuffledIds()
+    yield* cluster.heal
+    for (const other of others.slice(0, rng.within([1, size - 2]))) {
+      yield* cluster.cut({ from: one!, to: other })
+      yield* cluster.cut({ from: other, to: one! })
+    }
+    yield* pause
+  })
+
+  // Inject the faults, one after the other.
+  const faults = [crashOneOrTwo, restartOne, rollOut, partitionPartly]
+  const faultCount = rng.within([3, 8])
+  for (let count = 0; count < faultCount; count++) {
+    const injectFault = rng.oneOf(faults)
+    yield* injectFault()
+  }
+
+  // Take down up to a minority for good, and end the other faults.
+  const down = shuffledIds().slice(0, rng.within([0, (size - 1) / 2]))
+  for (const id of down) {
+    const takeDown = rng.oneOf([cluster.kill, terminate])
+    yield* takeDown(id)
+  }
   yield* cluster.heal
   yield* Fiber.interrupt(writer)
 
-  const best = preferredLeader.find((id) => !gone.includes(id))!
+  // The best node that is up must take over. After the faults, the transfer to it may have to wait for a
+  // backoff, which lasts at most 160 seconds.
+  const best = preferredLeader.find((id) => !down.includes(id))!
   yield* cluster.advance("2 seconds")
-  // The longest backoff is 160 seconds.
   yield* cluster.awaitLeader({ among: [best], within: "3 minutes" })
+
+  // It must stay the leader, without another election.
   const { term } = yield* atLeader((node) => node.status)
   yield* cluster.advance("10 minutes")
   assert.include(yield* atLeader((node) => node.status), { nodeId: best, term })
 })
 
 // `TEST_SCALE=50` runs 200 seeds.
-it.effect.each(Array.from({ length: scaled(4) }, (_, at) => String(at + 1)))(
+const seeds = Array.from({ length: scaled(4) }, (_, index) => String(index + 1))
+
+it.effect.each(seeds)(
   "after crashes, partial partitions and rollouts, the best voter that is up leads for ten minutes (seed %s)",
-  (seed) => virtually(seed, runFaults(seed))
+  (seed) => virtually(seed, checkLeaderAfterFaults(seed))
 )

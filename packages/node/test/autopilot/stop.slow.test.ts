@@ -1,235 +1,305 @@
-/** A node that the majority needs delays its stop. */
+/**
+ * Tests the delayed stop. A node that is asked to stop announces that to its peers, and waits until the other
+ * voters form a majority without it, or until `maxStopDelay` is over. It does not wait where waiting cannot
+ * help. `StopRules.ts` has the rules.
+ *
+ * The nodes are real, and run in virtual time. `Piloted.make` starts three unless a `size` is given, and n1
+ * leads. With `declared`, a fake _member source_ names the members that the cluster is meant to have, and
+ * `declare` changes its answer. A member that the source leaves out is removed as soon as it announces its
+ * stop, but otherwise only after 5 seconds. `members` lists the leader's members.
+ */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Piloted from "../support/Piloted.ts"
 
+/** The ids of the first nodes: `first(3)` is n1, n2 and n3. */
 const { first } = Piloted
 
+/** Starts a cluster whose nodes delay a stop for up to a minute, which is longer than the tests run. */
 const make = Effect.fnUntraced(function* (options: Parameters<typeof Piloted.make>[0] = {}) {
   const piloted = yield* Piloted.make({ maxStopDelay: "1 minute", ...options })
   const { autopilot, cluster } = piloted
   yield* cluster.advance("1 second")
-  /** The nodes that have decided to go, in order. */
-  const gone: Array<string> = []
-  /** As `NodeRaft.launch` does at a signal. Closing the node takes `closeMillis`. */
-  const terminate = (nodeId: string, closeMillis = 0) =>
+  /** The nodes that have ended their wait, and so are closing or closed, in that order. */
+  const stopped: Array<string> = []
+  /**
+   * Asks a node to stop, as `NodeRaft.launch` does at a signal, and returns at once. When the node has ended
+   * its wait, it keeps running for another `closeMillis`, like a process that takes time to close.
+   */
+  const terminate = (nodeId: string, { closeMillis = 0 } = {}) =>
     autopilot(nodeId)
       .prepareStop()
       .pipe(
-        Effect.andThen(Effect.sync(() => gone.push(nodeId))),
+        Effect.andThen(Effect.sync(() => stopped.push(nodeId))),
         Effect.andThen(Effect.sleep(closeMillis)),
         Effect.andThen(cluster.stop(nodeId)),
         Effect.forkScoped({ startImmediately: true })
       )
-  return { ...piloted, gone, terminate }
+  return { ...piloted, stopped, terminate }
 })
 
 describe("a node that is asked to stop", () => {
-  it.effect("goes at once if all others are well, and a leader transfers leadership first", () =>
+  it.effect("stops at once if all others are healthy, and transfers leadership first if it leads", () =>
     Effect.gen(function* () {
-      const { cluster, gone, terminate } = yield* make()
-      yield* Effect.andThen(terminate("n1", 1_000), cluster.advance("1 milli"))
-      assert.deepStrictEqual(gone, ["n1"])
+      const { cluster, stopped, terminate } = yield* make()
+      yield* terminate("n1", { closeMillis: 1_000 })
+      yield* cluster.advance("1 milli")
+      assert.deepStrictEqual(stopped, ["n1"])
+      // n1 has not closed yet, which would transfer leadership too.
+      assert.strictEqual((yield* cluster.node("n2").status).role, "Leader")
       assert.strictEqual(yield* cluster.awaitLeader(), "n2")
     })
   )
 
-  it.effect.each(["n1", "n2"])("stays while another is down, and goes when that has caught up: %s", (id) =>
-    Effect.gen(function* () {
-      const { activityOf, autopilot, cluster, gone, startWriter, terminate } = yield* make()
-      const other = id === "n1" ? "n2" : "n1"
-      yield* cluster.kill("n3")
-      const writes = yield* startWriter(other)
-      yield* Effect.andThen(terminate(id), cluster.advance("30 seconds"))
-      assert.deepStrictEqual(gone, [])
-      assert.strictEqual(yield* cluster.awaitLeader(), other)
-      assert.include(yield* activityOf(id), "n3 is not connected")
-      assert.isTrue((yield* autopilot(id).status).isStopping)
-      yield* Effect.andThen(cluster.start("n3"), cluster.advance("2 seconds"))
-      assert.deepStrictEqual([gone, writes.failed], [[id], 0])
-      assert.isAbove(writes.succeeded, 300)
-    })
+  it.effect.each(["n1", "n2"])(
+    "waits while another voter is down, and stops when that one has caught up: %s",
+    (id) =>
+      Effect.gen(function* () {
+        const { activityOf, autopilot, cluster, stopped, startWriter, terminate } = yield* make()
+        const other = id === "n1" ? "n2" : "n1"
+        yield* cluster.kill("n3")
+        const writes = yield* startWriter(other)
+
+        // While n3 is down, the node waits and says why. If it is the leader, it hands over all the same.
+        yield* terminate(id)
+        yield* cluster.advance("30 seconds")
+        assert.deepStrictEqual(stopped, [])
+        assert.strictEqual(yield* cluster.awaitLeader(), other)
+        assert.include(yield* activityOf(id), "n3 is not connected")
+        assert.isTrue((yield* autopilot(id).status).isStopping)
+
+        // When n3 is back, the node stops. The writer has tried every 100 ms for 32 seconds, and never
+        // failed.
+        yield* cluster.start("n3")
+        yield* cluster.advance("2 seconds")
+        assert.deepStrictEqual(stopped, [id])
+        assert.strictEqual(writes.failed, 0)
+        assert.isAbove(writes.succeeded, 300)
+      })
   )
 
   it.effect.each([
-    { title: "goes with all other voters", stopped: first(3), down: [], expected: first(3) },
-    { title: "stays while a voter is down", stopped: ["n2"], down: ["n3"], expected: [] }
-  ])("beside a learner that keeps running, $title", ({ down, expected, stopped }) =>
+    { title: "stops if all voters are asked to", terminated: first(3), down: [], expected: first(3) },
+    { title: "waits while a voter is down", terminated: ["n2"], down: ["n3"], expected: [] }
+  ])("ignores a permanent learner that keeps running, and so $title", ({ down, expected, terminated }) =>
     Effect.gen(function* () {
-      const { atLeader, cluster, gone, terminate } = yield* make({ spares: 1 })
+      const { atLeader, cluster, stopped, terminate } = yield* make({ spares: 1 })
       yield* atLeader((node) =>
         node.changeMembership({ _tag: "AddLearner", nodeId: "n4", address: "memory:n4" })
       )
       yield* cluster.advance("1 second")
       for (const id of down) yield* cluster.kill(id)
-      for (const id of stopped) yield* terminate(id)
+      for (const id of terminated) yield* terminate(id)
       yield* cluster.advance("5 seconds")
-      assert.deepStrictEqual(gone.toSorted(), expected)
+      assert.deepStrictEqual(stopped.toSorted(), expected)
     })
   )
 
-  it.effect("goes when its delay is over", () =>
+  it.effect("stops exactly when `maxStopDelay` is over, although a voter is still down", () =>
     Effect.gen(function* () {
-      const { cluster, gone, terminate } = yield* make({ maxStopDelay: "10 seconds" })
+      const { cluster, stopped, terminate } = yield* make({ maxStopDelay: "10 seconds" })
       yield* cluster.kill("n3")
-      yield* Effect.andThen(terminate("n2"), cluster.advance(9_999))
-      assert.deepStrictEqual(gone, [])
+      yield* terminate("n2")
+      yield* cluster.advance(9_999)
+      assert.deepStrictEqual(stopped, [])
       yield* cluster.advance(1)
-      assert.deepStrictEqual(gone, ["n2"])
+      assert.deepStrictEqual(stopped, ["n2"])
     })
   )
 
-  it.effect("stays while the others reach the leader, but cannot reach each other", () =>
+  it.effect("waits while the others reach the leader, but cannot reach each other", () =>
     Effect.gen(function* () {
-      const { cluster, gone, terminate } = yield* make()
-      yield* Effect.andThen(cluster.cut({ from: "n2", to: "n3" }), cluster.cut({ from: "n3", to: "n2" }))
-      // As with a stale DNS record: after its restart, n3 has never reached n2.
-      yield* Effect.andThen(cluster.restart("n3"), cluster.advance("2 seconds"))
-      yield* Effect.andThen(terminate("n1"), cluster.advance("10 seconds"))
-      assert.deepStrictEqual(gone, [])
+      const { cluster, stopped, terminate } = yield* make()
+      yield* cluster.cut({ from: "n2", to: "n3" })
+      yield* cluster.cut({ from: "n3", to: "n2" })
+      // After its restart, n3 has never been connected to n2, as if it had a stale DNS record.
+      yield* cluster.restart("n3")
+      yield* cluster.advance("2 seconds")
+
+      // n2 and n3 could not elect a leader, and neither could lead the other. So n1 waits, and keeps leading.
+      yield* terminate("n1")
+      yield* cluster.advance("10 seconds")
+      assert.deepStrictEqual(stopped, [])
       assert.strictEqual((yield* cluster.node("n1").status).role, "Leader")
-      yield* Effect.andThen(cluster.heal, cluster.advance("2 seconds"))
-      assert.deepStrictEqual(gone, ["n1"])
+
+      yield* cluster.heal
+      yield* cluster.advance("2 seconds")
+      assert.deepStrictEqual(stopped, ["n1"])
     })
   )
 
-  it.effect("stays during a rebuild, although there are only two voters then", () =>
-    Effect.gen(function* () {
-      const { atLeader, cluster, gone, terminate } = yield* make()
-      yield* cluster.kill("n3")
-      yield* atLeader((node) => node.changeMembership({ _tag: "Demote", nodeId: "n3", autoPromote: true }))
-      yield* Effect.andThen(terminate("n2"), cluster.advance("10 seconds"))
-      assert.deepStrictEqual(gone, [])
-      yield* Effect.andThen(cluster.start("n3"), cluster.advance("3 seconds"))
-      assert.deepStrictEqual(gone, ["n2"])
-    })
+  it.effect(
+    "waits while the third node is a learner that awaits its promotion, although only two nodes vote",
+    () =>
+      Effect.gen(function* () {
+        const { atLeader, cluster, stopped, terminate } = yield* make()
+
+        // This is how the autopilot rebuilds a voter that has lost its data. In a cluster that is meant to
+        // have only two voters, n2 would not wait.
+        yield* cluster.kill("n3")
+        yield* atLeader((node) => node.changeMembership({ _tag: "Demote", nodeId: "n3", autoPromote: true }))
+        yield* terminate("n2")
+        yield* cluster.advance("10 seconds")
+        assert.deepStrictEqual(stopped, [])
+
+        yield* cluster.start("n3")
+        yield* cluster.advance("3 seconds")
+        assert.deepStrictEqual(stopped, ["n2"])
+      })
   )
 
   it.effect("is removed first if it is no longer declared, so that a further node can stop at once", () =>
     Effect.gen(function* () {
-      const { autopilot, cluster, declare, gone, members, terminate } = yield* make({
+      const { autopilot, cluster, declare, stopped, members, terminate } = yield* make({
         size: 5,
         declared: first(5)
       })
       yield* declare(first(3))
-      yield* Effect.andThen(terminate("n5"), terminate("n4"))
-      yield* cluster.until("both are gone", () => gone.length === 2, { within: "2 seconds" })
+      yield* terminate("n5")
+      yield* terminate("n4")
+      yield* cluster.until("both have stopped", () => stopped.length === 2, { within: "2 seconds" })
       assert.strictEqual(yield* members, "n1 n2 n3")
       assert.isTrue((yield* cluster.drive(autopilot("n2").okToStop)).isOk)
     })
   )
 
   it.effect.each(["n1", "n3"])(
-    "is removed while it drains, but no other member that the answer leaves out: %s",
+    "is removed while it drains if the source leaves it out, but others that are left out stay: %s",
     (id) =>
       Effect.gen(function* () {
         const { autopilot, cluster, declare, members } = yield* make({ size: 5, declared: first(5) })
         yield* declare(["n2"])
+        // The argument is the _drain_, in which an application finishes its work. This one never ends.
         yield* Effect.forkScoped(autopilot(id).prepareStop(Effect.never))
         yield* cluster.advance("4 seconds")
-        assert.strictEqual(
-          yield* members,
-          first(5)
-            .filter((other) => other !== id)
-            .join(" ")
-        )
+        const others = first(5).filter((other) => other !== id)
+        assert.strictEqual(yield* members, others.join(" "))
       })
   )
 
-  it.effect("no longer counts as stopping after its restart", () =>
+  it.effect(
+    "no longer counts as stopping after its restart, so it is not removed at once if the source omits it",
+    () =>
+      Effect.gen(function* () {
+        const { cluster, declare, members, terminate } = yield* make({ declared: first(3) })
+        yield* terminate("n3")
+        yield* cluster.advance(100)
+        yield* cluster.start("n3")
+        yield* cluster.advance("1 second")
+        yield* declare(first(2))
+        yield* cluster.advance("3 seconds")
+        assert.strictEqual(yield* members, "n1 n2 n3")
+      })
+  )
+
+  it.effect("still waits for a majority if the source has only just begun to declare two members", () =>
     Effect.gen(function* () {
-      const { cluster, declare, members, terminate } = yield* make({ declared: first(3) })
-      yield* Effect.andThen(terminate("n3"), cluster.advance(100))
-      yield* Effect.andThen(cluster.start("n3"), cluster.advance("1 second"))
-      yield* Effect.andThen(declare(first(2)), cluster.advance("3 seconds"))
-      assert.strictEqual(yield* members, "n1 n2 n3")
+      const { cluster, declare, stopped, terminate } = yield* make({ declared: first(3) })
+      // A cluster that is meant to have two members would not wait. But this answer may be incomplete.
+      yield* cluster.kill("n3")
+      yield* declare(first(2))
+      yield* terminate("n2")
+      yield* cluster.advance("3 seconds")
+      assert.deepStrictEqual(stopped, [])
     })
   )
 
-  it.effect("stays for the majority although one answer names only two members", () =>
+  it.effect("stops waiting when the cluster has no leader", () =>
     Effect.gen(function* () {
-      const { cluster, declare, gone, terminate } = yield* make({ declared: first(3) })
-      yield* Effect.andThen(cluster.kill("n3"), declare(first(2)))
-      yield* Effect.andThen(terminate("n2"), cluster.advance("3 seconds"))
-      assert.deepStrictEqual(gone, [])
-    })
-  )
-
-  it.effect("does not wait without a leader", () =>
-    Effect.gen(function* () {
-      const { cluster, gone, terminate } = yield* make()
-      yield* Effect.andThen(cluster.kill("n1"), cluster.kill("n3"))
-      yield* Effect.andThen(terminate("n2"), cluster.advance("3 seconds"))
-      assert.deepStrictEqual(gone, ["n2"])
+      const { cluster, stopped, terminate } = yield* make()
+      yield* cluster.kill("n1")
+      yield* cluster.kill("n3")
+      yield* terminate("n2")
+      yield* cluster.advance("3 seconds")
+      assert.deepStrictEqual(stopped, ["n2"])
     })
   )
 
   it.effect.each([
+    // Two voters can never spare one, so waiting would not help.
     { size: 2, count: 2 },
+    // If nobody is declared, the whole cluster is being stopped.
     { size: 3, count: 0 }
   ])("does not wait if $count members are declared", ({ count, size }) =>
     Effect.gen(function* () {
-      const { cluster, declare, gone, terminate } = yield* make({ size, declared: first(size) })
+      const { cluster, declare, stopped, terminate } = yield* make({ size, declared: first(size) })
       yield* declare(first(count))
-      for (const id of first(size).toReversed()) yield* Effect.andThen(terminate(id), cluster.advance(10))
-      assert.lengthOf(gone, size)
+      for (const id of first(size).toReversed()) {
+        yield* terminate(id)
+        yield* cluster.advance(10)
+      }
+      assert.lengthOf(stopped, size)
     })
   )
 })
 
 describe("nodes that are asked to stop together", () => {
-  it.effect("leave a majority, although their notices cross", () =>
+  it.effect("leave a majority running, although their announcements cross on the network", () =>
     Effect.gen(function* () {
-      const { cluster, gone, startWriter, terminate } = yield* make({ size: 5 })
+      const { cluster, stopped, startWriter, terminate } = yield* make({ size: 5 })
       yield* cluster.setLinks({ requestDelay: [5, 20] })
       const writes = yield* startWriter("n5")
-      for (const id of first(4)) yield* terminate(id, 200)
+
+      // Four of the five are asked to stop, but the cluster can spare only two.
+      for (const id of first(4)) yield* terminate(id, { closeMillis: 200 })
       yield* cluster.advance("10 seconds")
-      assert.lengthOf(gone, 2)
-      for (const id of gone.slice()) yield* cluster.start(id)
+      assert.lengthOf(stopped, 2)
+
+      // When those two are back, the other two stop.
+      for (const id of stopped.slice()) yield* cluster.start(id)
       yield* cluster.advance("5 seconds")
-      assert.deepStrictEqual([gone.toSorted(), writes.failed], [first(4), 0])
+      assert.deepStrictEqual(stopped.toSorted(), first(4))
+      assert.strictEqual(writes.failed, 0)
     })
   )
 
-  it.effect("leave a majority if one has just answered the other", () =>
+  it.effect("leave a majority running if the second has just answered the first that it is staying", () =>
     Effect.gen(function* () {
-      const { cluster, gone, terminate } = yield* make()
+      const { cluster, stopped, terminate } = yield* make()
       yield* cluster.setLinks({ requestDelay: [10, 10] })
-      // At 10 ms n2 answers n3, which will count on it. Its own question reaches n3 before that answer has
-      // been judged.
       yield* cluster.setLinks({ requestDelay: [100, 100] }, { from: "n1", to: "n3" })
-      yield* Effect.andThen(terminate("n3", 500), cluster.advance(11))
-      yield* Effect.andThen(terminate("n2", 500), cluster.advance("5 seconds"))
-      assert.deepStrictEqual(gone, ["n3"])
+
+      // At 10 ms, n2 answers n3 that it is staying, so n3 will count on it. At 11 ms, n2 is asked to stop
+      // too. Its question reaches n3 while that is still waiting for the slow answer of n1. n2 must not count
+      // on n3 in turn, or both would stop.
+      yield* terminate("n3", { closeMillis: 500 })
+      yield* cluster.advance(11)
+      yield* terminate("n2", { closeMillis: 500 })
+      yield* cluster.advance("5 seconds")
+      assert.deepStrictEqual(stopped, ["n3"])
     })
   )
 
-  it.effect("all go if they are all", () =>
+  it.effect("all stop if they are the whole cluster", () =>
     Effect.gen(function* () {
-      const { cluster, gone, terminate } = yield* make()
-      for (const id of first(3)) yield* terminate(id, 100)
+      const { cluster, stopped, terminate } = yield* make()
+      for (const id of first(3)) yield* terminate(id, { closeMillis: 100 })
       yield* cluster.advance("1 second")
-      assert.lengthOf(gone, 3)
+      assert.lengthOf(stopped, 3)
     })
   )
 
-  it.effect("all go if they are all that are left", () =>
+  it.effect("all stop if every other voter is down", () =>
     Effect.gen(function* () {
-      const { cluster, gone, terminate } = yield* make()
+      const { cluster, stopped, terminate } = yield* make()
       yield* cluster.kill("n3")
-      yield* Effect.andThen(terminate("n2", 100), cluster.advance("5 seconds"))
-      yield* Effect.andThen(terminate("n1", 100), cluster.advance("3 seconds"))
-      assert.lengthOf(gone, 2)
+      yield* terminate("n2", { closeMillis: 100 })
+      yield* cluster.advance("5 seconds")
+      yield* terminate("n1", { closeMillis: 100 })
+      yield* cluster.advance("3 seconds")
+      assert.lengthOf(stopped, 2)
     })
   )
 })
 
-it.effect("a script is told whether a node can stop, which announces nothing", () =>
+it.effect("`okToStop` tells whether a node could stop, and does not announce a stop", () =>
   Effect.gen(function* () {
     const { autopilot, cluster } = yield* make()
     const ask = (id: string) => cluster.drive(autopilot(id).okToStop)
+
+    // If asking announced a stop, the second node could no longer count on the first.
     for (const id of first(3)) assert.isTrue((yield* ask(id)).isOk)
+
     yield* cluster.kill("n3")
     assert.deepStrictEqual(yield* ask("n2"), {
       isOk: false,
