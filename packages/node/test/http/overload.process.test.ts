@@ -1,4 +1,10 @@
-/** The node's HTTP port in a saturated process. */
+/**
+ * Tests how the node's HTTP port drops work: requests that have waited too long because the process is short
+ * of CPU time, and requests whose client has gone.
+ *
+ * The server, its sockets and its node are real, but the load is not. The test clock stands still, and a slow
+ * handler only moves the server's clock forward, as if it had blocked the process for that long.
+ */
 import { expect, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
@@ -12,36 +18,58 @@ import { createConnection } from "node:net"
 import * as NodeHttp from "../../src/NodeHttp.ts"
 import * as Serving from "../support/Serving.ts"
 
-/** The sockets are real, so this waits while the virtual time stands still. */
+/** Polls on the real clock, because the sockets are real while the test clock stands still. */
 const waitUntil = (holds: () => boolean) =>
   TestClock.withLive(Effect.repeat(Effect.sleep(2), { until: holds }))
 
-/** `/slow` takes half a second on a clock that only the server sees, and `/wait` never ends. */
+/** How long each request to `/slow` seems to block the process: half a second. */
+const slowRequestNanos = 500_000_000n
+
+/**
+ * Starts a node's server with two more routes. `/slow` takes `slowRequestNanos` on a clock that only the
+ * server sees, and the handler of `/wait` runs until it is interrupted.
+ */
 const start = Effect.gen(function* () {
-  const seen = { slow: 0, waiting: 0 }
-  const still = yield* Clock.Clock
-  const nanos = () => still.monotonicTimeNanosUnsafe() + BigInt(seen.slow) * 500_000_000n
-  const clock = Object.assign(Object.create(still) as Clock.Clock, {
-    monotonicTimeNanosUnsafe: nanos,
-    monotonicTimeNanos: Effect.sync(nanos)
+  const handlers = {
+    /** How often the handler of `/slow` has run. */
+    slowRuns: 0,
+    /** How many handlers of `/wait` are running now. */
+    waiting: 0
+  }
+
+  // The server's clock is the test clock, plus the time that the requests to `/slow` have taken.
+  const testClock = yield* Clock.Clock
+  const serverNanos = () =>
+    testClock.monotonicTimeNanosUnsafe() + BigInt(handlers.slowRuns) * slowRequestNanos
+  const serverClock = Object.assign(Object.create(testClock) as Clock.Clock, {
+    monotonicTimeNanosUnsafe: serverNanos,
+    monotonicTimeNanos: Effect.sync(serverNanos)
   })
+
+  // The node is built first, so that it keeps the test clock. The connection limit is above what a test
+  // opens.
+  const node = yield* Layer.build(Serving.layerNode)
   const context = yield* NodeHttp.layer({ listen: "127.0.0.1:0", maxConnections: 200 }).pipe(
-    Layer.provide(
-      Layer.succeedContext(Context.add(yield* Layer.build(Serving.layerNode), Clock.Clock, clock))
-    ),
+    Layer.provide(Layer.succeedContext(Context.add(node, Clock.Clock, serverClock))),
     Layer.build
   )
   const { addRoute, port } = Context.get(context, NodeHttp.Server)
-  const slow = Effect.sync(() => HttpServerResponse.text(`${++seen.slow}`))
+  const slow = Effect.sync(() => {
+    handlers.slowRuns++
+    return HttpServerResponse.text(`${handlers.slowRuns}`)
+  })
   const wait = Effect.acquireUseRelease(
-    Effect.sync(() => seen.waiting++),
+    Effect.sync(() => handlers.waiting++),
     () => Effect.never,
-    () => Effect.sync(() => seen.waiting--)
+    () => Effect.sync(() => handlers.waiting--)
   )
   yield* addRoute(HttpRouter.route("GET", "/slow", slow), { access: "open" })
   yield* addRoute(HttpRouter.route("GET", "/wait", wait), { access: "open" })
 
-  /** A connection that the server has accepted and answered once. */
+  /**
+   * Opens a connection, and waits until the server has answered one request on it. The client's `get` sends a
+   * request without waiting, and its `reply` is the raw HTTP that has arrived since the last `get`.
+   */
   const connect = Effect.gen(function* () {
     const socket = createConnection(port, "127.0.0.1").setEncoding("utf8")
     yield* Effect.addFinalizer(() => Effect.sync(() => socket.destroy()))
@@ -50,40 +78,51 @@ const start = Effect.gen(function* () {
       socket.write(`GET ${path} HTTP/1.1\r\nHost: localhost\r\n\r\n`)
     }
     const client = { socket, reply: "", get }
-    socket.on("data", (text: string) => (client.reply += text))
+    socket.on("data", (text: string) => {
+      client.reply += text
+    })
     get("/livez")
     yield* Effect.promise(() => once(socket, "data"))
     return client
   })
-  return { seen, connect }
+  return { handlers, connect }
 })
 
 it.effect(
-  "requests that have waited too long get a 503 without effect, and probes and operators behind them do not",
+  "requests that have waited too long get a 503 and are not run, but later probes and operators' requests are served",
   () =>
     Effect.gen(function* () {
-      const { connect, seen } = yield* start
-      const clients = yield* Effect.replicateEffect(connect, 60)
-      const urgent = yield* Effect.replicateEffect(connect, 3)
-      for (const { get } of clients) get("/slow")
-      for (const [at, path] of ["/livez", "/metrics", "/status"].entries()) urgent[at]!.get(path)
-      yield* waitUntil(() => [...clients, ...urgent].every(({ reply }) => reply !== ""))
-      const refused = clients.filter(({ reply }) => reply.startsWith("HTTP/1.1 503"))
+      const { connect, handlers } = yield* start
+      // These requests would take 30 seconds in all, but one is refused when it has waited for 10.
+      const slowCount = 60
+      // Requests to these paths never wait in a queue.
+      const urgentPaths = ["/livez", "/metrics", "/status"]
+      const slowClients = yield* Effect.replicateEffect(connect, slowCount)
+      const urgentClients = yield* Effect.replicateEffect(connect, urgentPaths.length)
+
+      // Send all requests at once, with the urgent ones last.
+      for (const { get } of slowClients) get("/slow")
+      for (const [index, path] of urgentPaths.entries()) urgentClients[index]!.get(path)
+      yield* waitUntil(() => [...slowClients, ...urgentClients].every(({ reply }) => reply !== ""))
+
+      const refused = slowClients.filter(({ reply }) => reply.startsWith("HTTP/1.1 503"))
       expect(refused[0]!.reply).toMatch(
         /retry-after: 1\r.*"Unavailable".*"outcome":"none","reason":"Overloaded"/s
       )
-      expect(seen.slow).toBe(60 - refused.length)
-      for (const { reply } of urgent) expect(reply).toMatch(/^HTTP\/1.1 200/)
+      expect(handlers.slowRuns).toBe(slowCount - refused.length)
+      for (const { reply } of urgentClients) expect(reply).toMatch(/^HTTP\/1.1 200/)
     })
 )
 
-it.effect("a client that hangs up interrupts its request", () =>
+it.effect("when a client closes its connection, the handler of its request is interrupted", () =>
   Effect.gen(function* () {
-    const { connect, seen } = yield* start
+    const { connect, handlers } = yield* start
     const { get, socket } = yield* connect
     get("/wait")
-    yield* waitUntil(() => seen.waiting === 1)
+    yield* waitUntil(() => handlers.waiting === 1)
+
+    // If the handler is not interrupted, the test times out.
     socket.destroy()
-    yield* waitUntil(() => seen.waiting === 0)
+    yield* waitUntil(() => handlers.waiting === 0)
   })
 )

@@ -1,4 +1,10 @@
-/** The HTTP server on a node whose status and errors the test selects. Its members are `n1` and `n2`. */
+/**
+ * A real HTTP server in front of a partly fake node, for tests of the admin API.
+ *
+ * Underneath is a real cluster of one node (see `Serving.ts`), which runs the state machine `Total`. The
+ * server sees it through a wrapper, which pretends that the cluster has the voters n1 and n2. The test
+ * chooses the leader, the health and the errors that the wrapper reports, and reads which calls it has got.
+ */
 import { StoreId, ClusterId, NodeId } from "@effect-raft/core/Identity"
 import * as Membership from "@effect-raft/core/Membership"
 import type { AnyRaftError, NodeStopped, RaftError } from "@effect-raft/core/RaftError"
@@ -11,49 +17,64 @@ import * as HttpProbe from "../../../../tests/support/HttpProbe.ts"
 import { layerNode } from "./Serving.ts"
 import { Total } from "./Total.ts"
 
+/** Controls the wrapper, and records its calls. A test assigns to the fields directly. */
 export interface FakeNode {
-  /** The error of every call from now on, if any. */
+  /** If this is set, `ready`, `catchUp`, `changeMembership` and `backup` fail with it. */
   failWith: AnyRaftError | undefined
+  /** The leader in the node's status. At first it is the node itself. */
   leader: NodeId | null
+  /** The health in the node's status. At first the node is healthy. */
   health: RaftNode.Health
-  /** How often the server has waited for all committed writes. */
+  /** How often the server has called `ready` or `catchUp`, which both wait for all committed writes. */
   catchUps: number
-  /** The requested membership changes. */
+  /** The membership changes that the server has requested. They have no effect on the members. */
   readonly changes: Array<Membership.MembershipChange>
+  /** Stands in for the node's method of this name. At first it returns false. */
   retryScheduled: RaftNode.RaftNode["Service"]["retryScheduled"]
+  /** Makes the node's `failure` report this error, as if it had stopped. The real node keeps running. */
   readonly stop: (error: RaftError) => Effect.Effect<void>
 }
 
+/** What {@link serving} gives to a test. */
 export interface Serving {
+  /** Sends a request to the server. */
   readonly ask: (
     method: string,
     path: string,
     options?: Omit<HttpProbe.Question, "port" | "method" | "path">
   ) => Effect.Effect<HttpProbe.Answer>
   readonly raft: FakeNode
+  /** The state machine of the real node. */
   readonly total: Total["Service"]
+  /** The port of the HTTP server. */
   readonly port: number
 }
 
+/** The membership that the wrapper reports. Its addresses are made up, as are those of n2 below. */
 const membership = Membership.ofVoters({ n1: "127.0.0.1:7001", n2: "127.0.0.1:7002" })
 
-/** The members, as the API returns them. */
+/** The URL that the server advertises as its own. */
+const ownUrl = "http://self"
+const urlOfN2 = "http://127.0.0.1:8002"
+const clientAddressOfN2 = "127.0.0.1:9002"
+
+/** The members as the admin API of n1 should return them. */
 export const members = [
+  { id: "n1", address: "127.0.0.1:7001", membership: "voter", http: ownUrl, clients: null, refusal: null },
   {
-    id: "n1",
-    address: "127.0.0.1:7001",
+    id: "n2",
+    address: "127.0.0.1:7002",
     membership: "voter",
-    http: "http://self",
-    clients: null,
+    http: urlOfN2,
+    clients: clientAddressOfN2,
     refusal: null
-  },
-  {
-    ...{ id: "n2", address: "127.0.0.1:7002", membership: "voter" },
-    ...{ http: "http://127.0.0.1:8002", clients: "127.0.0.1:9002", refusal: null }
   }
 ]
 
-/** Runs a test with its own server. */
+/**
+ * Runs a test with a server and a node of its own. `name` is the id that the node claims to have. With "n3",
+ * for example, it is not a member.
+ */
 export const serving = <A, E>(test: (context: Serving) => Effect.Effect<A, E>, name = "n1") => {
   const nodeId = NodeId.make(name)
   const failure = Deferred.makeUnsafe<never, RaftError<NodeStopped>>()
@@ -73,37 +94,45 @@ export const serving = <A, E>(test: (context: Serving) => Effect.Effect<A, E>, n
     retryScheduled: () => Effect.succeed(false),
     stop: (error) => Effect.asVoid(Deferred.fail(failure, error as RaftError<NodeStopped>))
   }
-  const orFail = <B, E, R>(effect: Effect.Effect<B, E, R>, record?: () => void) =>
-    Effect.suspend((): Effect.Effect<B, E, R> => {
+
+  /** Calls `record`, and then runs `effect`, or fails instead if the test has set `failWith`. */
+  const orFail = <A2, E2, R>(effect: Effect.Effect<A2, E2, R>, record?: () => void) =>
+    Effect.suspend((): Effect.Effect<A2, E2, R> => {
       record?.()
-      // The test chooses a reason that the method can have.
-      return raft.failWith === undefined ? effect : Effect.fail(raft.failWith as E)
+      // The cast trusts the test to choose an error that this method can have.
+      return raft.failWith === undefined ? effect : Effect.fail(raft.failWith as E2)
     })
-  const node = Effect.map(
-    // It waits for the election.
-    Effect.tap(RaftNode.RaftNode, ({ catchUp }) => Effect.orDie(catchUp)),
-    (real): RaftNode.RaftNode["Service"] => ({
-      ...real,
+  const countCatchUp = () => {
+    raft.catchUps += 1
+  }
+  const wrap = (real: RaftNode.RaftNode["Service"]): RaftNode.RaftNode["Service"] => ({
+    ...real,
+    nodeId,
+    status: Effect.map(real.status, (status) => ({
+      ...status,
+      // The real ids are random, so a test could not compare them.
+      clusterId: ClusterId.make("c".repeat(32)),
+      storeId: StoreId.make("d".repeat(32)),
       nodeId,
-      status: Effect.map(real.status, (status) => ({
-        ...status,
-        ...{
-          clusterId: ClusterId.make("c".repeat(32)),
-          storeId: StoreId.make("d".repeat(32)),
-          nodeId,
-          membership
-        },
-        ...{ leader: raft.leader, health: raft.health }
-      })),
-      attributesOf: (id) => (id === "n2" ? { http: "http://127.0.0.1:8002" } : {}),
-      clientAddressOf: (id) => (id === "n2" ? "127.0.0.1:9002" : undefined),
-      ready: orFail(real.ready, () => (raft.catchUps += 1)),
-      catchUp: orFail(real.catchUp, () => (raft.catchUps += 1)),
-      changeMembership: (change) => orFail(Effect.succeed(membership), () => raft.changes.push(change)),
-      retryScheduled: (id) => raft.retryScheduled(id),
-      backup: orFail(real.backup),
-      failure: Deferred.await(failure)
-    })
+      membership,
+      leader: raft.leader,
+      health: raft.health
+    })),
+    attributesOf: (id) => (id === "n2" ? { http: urlOfN2 } : {}),
+    clientAddressOf: (id) => (id === "n2" ? clientAddressOfN2 : undefined),
+    ready: orFail(real.ready, countCatchUp),
+    catchUp: orFail(real.catchUp, countCatchUp),
+    changeMembership: (change) => orFail(Effect.succeed(membership), () => raft.changes.push(change)),
+    retryScheduled: (id) => raft.retryScheduled(id),
+    backup: orFail(real.backup),
+    failure: Deferred.await(failure)
+  })
+
+  // `catchUp` needs a leader, so the server starts only when the real node has elected itself.
+  const electedNode = Effect.tap(RaftNode.RaftNode, ({ catchUp }) => Effect.orDie(catchUp))
+  const layer = NodeHttp.layer({ listen: "127.0.0.1:0", url: ownUrl }).pipe(
+    Layer.provide(Layer.effect(RaftNode.RaftNode, Effect.map(electedNode, wrap))),
+    Layer.provideMerge(layerNode)
   )
   return Effect.flatMap(Effect.all([NodeHttp.Server, Total]), ([{ port }, total]) =>
     test({
@@ -112,12 +141,5 @@ export const serving = <A, E>(test: (context: Serving) => Effect.Effect<A, E>, n
       total,
       port
     })
-  ).pipe(
-    Effect.provide(
-      NodeHttp.layer({ listen: "127.0.0.1:0", url: "http://self" }).pipe(
-        Layer.provide(Layer.effect(RaftNode.RaftNode, node)),
-        Layer.provideMerge(layerNode)
-      )
-    )
-  )
+  ).pipe(Effect.provide(layer))
 }

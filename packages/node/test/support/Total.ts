@@ -1,3 +1,4 @@
+/** A minimal state machine, for tests that need any one: its state is a number, to which `Add` adds. */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as Schema from "effect/Schema"
 
