@@ -1,3 +1,8 @@
+/**
+ * The basics of a `SqlMachine`, through its public API: how commands fail, live queries, `allow` rules, and
+ * what helps a developer to find slow statements. SQLite is real, and keeps its databases in memory. The
+ * nodes use an in-memory network and storage.
+ */
 import { AccessDenied } from "@effect-raft/core/RaftError"
 import * as Caller from "@effect-raft/core/Caller"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
@@ -7,26 +12,32 @@ import { expect, expectTypeOf, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as Logger from "effect/Logger"
 import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
+import * as LogCapture from "../../../../tests/support/LogCapture.ts"
 import * as TestStopwatch from "../../../../tests/support/TestStopwatch.ts"
 
 class Banned extends Schema.TaggedError<Banned>()("Banned", {}) {}
 const User = Schema.Struct({ id: Schema.Int, name: Schema.String })
 
-const schema = "CREATE TABLE users (id INTEGER PRIMARY KEY, name TEXT UNIQUE, city TEXT) STRICT"
+const createUsers = "CREATE TABLE users (id INTEGER PRIMARY KEY, name TEXT UNIQUE, city TEXT) STRICT"
+/** A query that lists the users. Several state machines in this file share it. */
 const All = {
   success: Schema.Array(User),
   read: (sql: SqlMachine.ReadSql) => sql.all<typeof User.Type>`SELECT id, name FROM users ORDER BY id`
 }
 
-const define = (...later: ReadonlyArray<string>) =>
+/**
+ * Defines a state machine of users, with `laterMigrations` after the one that creates the table. `Add` has
+ * two special names: for "mallory" it returns an error, and for "crash" it throws. Both happen after its
+ * INSERT.
+ */
+const define = (...laterMigrations: ReadonlyArray<string>) =>
   SqlMachine.Service<"Users">()("Users", {
-    migrations: [schema, ...later],
+    migrations: [createUsers, ...laterMigrations],
     commands: {
       Add: {
         payload: { name: Schema.String },
@@ -47,7 +58,7 @@ const define = (...later: ReadonlyArray<string>) =>
     },
     queries: {
       All,
-      In: {
+      CountInCity: {
         payload: { city: Schema.String },
         success: Schema.Int,
         read: (sql, { city }) => sql.all`SELECT id FROM users WHERE city = ${city}`.length
@@ -58,24 +69,28 @@ const define = (...later: ReadonlyArray<string>) =>
 const Users = define()
 const Indexed = define("CREATE INDEX by_city ON users (city)")
 
-it.effect("an error, a violated constraint and an exception reach the caller, and change nothing", () =>
-  Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Users)
-    const users = cluster.remote(Users, yield* cluster.awaitLeader())
-    const add = (name: string) => Effect.flip(users.Add({ name }))
-    expect(yield* cluster.client(Users).Add({ name: "ann" })).toBe(1)
-    expect(yield* add("ann")).toEqual(
-      new SqlMachine.ConstraintViolated({ kind: "Unique", constraint: "users.name" })
-    )
-    expect(yield* add("mallory")).toEqual(new Banned())
-    expect(yield* add("crash")).toMatchObject({ reason: { _tag: "CommandFailed", detail: "a bug" } })
-    expect(yield* cluster.client(Users).All()).toEqual([{ id: 1, name: "ann" }])
-    type Errors = Effect.Error<ReturnType<typeof users.Add>>
-    expectTypeOf<Errors["_tag"]>().toEqualTypeOf<"Banned" | "ConstraintViolated" | "RaftError">()
-  })
+it.effect(
+  "a command's declared error, violated constraint or exception reaches the caller, and changes nothing",
+  () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Users)
+      const users = cluster.remote(Users, yield* cluster.awaitLeader())
+      const failToAdd = (name: string) => Effect.flip(users.Add({ name }))
+      expect(yield* cluster.client(Users).Add({ name: "ann" })).toBe(1)
+      expect(yield* failToAdd("ann")).toEqual(
+        new SqlMachine.ConstraintViolated({ kind: "Unique", constraint: "users.name" })
+      )
+      expect(yield* failToAdd("mallory")).toEqual(new Banned())
+      expect(yield* failToAdd("crash")).toMatchObject({ reason: { _tag: "CommandFailed", detail: "a bug" } })
+      expect(yield* cluster.client(Users).All()).toEqual([{ id: 1, name: "ann" }])
+
+      // The type of the method lists the same three kinds of failure.
+      type Errors = Effect.Error<ReturnType<typeof users.Add>>
+      expectTypeOf<Errors["_tag"]>().toEqualTypeOf<"Banned" | "ConstraintViolated" | "RaftError">()
+    })
 )
 
-it.effect("changes of a query emits each new answer", () =>
+it.effect("a live query emits its first answer, and a new one after a command has changed it", () =>
   Effect.gen(function* () {
     const users = yield* Users
     const answers = yield* Stream.toQueue(users.All.changes(), { capacity: 4 })
@@ -85,41 +100,51 @@ it.effect("changes of a query emits each new answer", () =>
   }).pipe(Effect.provide(Users.layerMemory))
 )
 
-it.effect("replicas agree under random faults, with snapshots", () =>
-  RaftTest.simulate(
-    Indexed,
-    RaftTest.workload(Indexed, {
+it.effect("replicas agree under random faults, and none keeps a row of a failed command", () =>
+  Effect.gen(function* () {
+    const workload = RaftTest.workload(Indexed, {
       next: ({ rng }) => ({
         _tag: rng.oneOf(["Add", "Remove"] as const),
         name: rng.oneOf(["ann", "bob", "mallory"])
       }),
+      // Adding this user always fails, so no replica may ever keep the row.
       invariant: (sql) => sql.get`SELECT 1 FROM users WHERE name = 'mallory'` === undefined
-    }),
-    { runs: scaled(2) }
-  ).pipe(TestStopwatch.provide)
+    })
+    // The simulation itself compares the replicas, and fails if they differ.
+    yield* RaftTest.simulate(Indexed, workload, { runs: scaled(2) })
+  }).pipe(TestStopwatch.provide)
 )
 
-it.effect("a test sees the statements that scan a table, until a migration adds an index", () =>
-  Effect.gen(function* () {
-    const scansOf = (machine: SqlMachine.Any) =>
-      SqlMachine.fullScans(machine).filter(({ handler }) => handler !== "All")
-    const use = (users: typeof Users.Service) =>
-      Effect.all([users.Add({ name: "ann" }), users.Remove({ name: "ann" }), users.In({ city: "Oslo" })])
-    yield* Effect.provide(Users.use(use), Users.layerMemory)
-    yield* Effect.provide(Indexed.use(use), Indexed.layerMemory)
-    expect(scansOf(Users)).toEqual([
-      { handler: "In", statement: "SELECT id FROM users WHERE city = ?", plan: "SCAN users" }
-    ])
-    expect(scansOf(Indexed)).toEqual([])
-  })
+it.effect(
+  "fullScans reports a statement that scans a table, but not after a migration has added an index",
+  () =>
+    Effect.gen(function* () {
+      // `All` reads the whole table on purpose.
+      const scansOf = (machine: SqlMachine.Any) =>
+        SqlMachine.fullScans(machine).filter(({ handler }) => handler !== "All")
+      // `fullScans` knows only the statements that have run.
+      const callMethods = (users: typeof Users.Service) =>
+        Effect.all([
+          users.Add({ name: "ann" }),
+          users.Remove({ name: "ann" }),
+          users.CountInCity({ city: "Oslo" })
+        ])
+      yield* Effect.provide(Users.use(callMethods), Users.layerMemory)
+      yield* Effect.provide(Indexed.use(callMethods), Indexed.layerMemory)
+      expect(scansOf(Users)).toEqual([
+        { handler: "CountInCity", statement: "SELECT id FROM users WHERE city = ?", plan: "SCAN users" }
+      ])
+      expect(scansOf(Indexed)).toEqual([])
+    })
 )
 
-it.effect("allow reads the database, and denies access if it fails", () =>
+it.effect("an allow rule decides by the current rows, and denies access if its statement throws", () =>
   Effect.gen(function* () {
     const denied = new AccessDenied({ kind: "PermissionDenied", detail: "not an admin" })
     class Guarded extends SqlMachine.Service<Guarded>()("Guarded", {
       migrations: ["CREATE TABLE admins (name TEXT PRIMARY KEY); INSERT INTO admins VALUES ('root')"],
       allow: {
+        // NaN cannot be bound, so the statement throws for a caller without a name.
         operate: (sql, { id: name }) =>
           sql.get`SELECT 1 FROM admins WHERE name = ${name ?? Number.NaN}` !== undefined || denied
       },
@@ -133,25 +158,28 @@ it.effect("allow reads the database, and denies access if it fails", () =>
     }) {}
     const cluster = yield* RaftTest.make(Guarded)
     const leader = cluster.at(Guarded, yield* cluster.awaitLeader())
-    const clear = (name: string | null) =>
+    const clearAs = (name: string | null) =>
       Effect.provideService(leader.Clear(), Caller.Current, { kind: "client", id: name })
-    expect((yield* Effect.flip(clear("ann"))).message).toContain("not an admin")
-    expect((yield* Effect.flip(clear(null))).message).toContain("allow.operate of Guarded failed")
-    yield* clear("root")
-    expect((yield* Effect.flip(clear("root"))).message).toContain("not an admin")
+    expect((yield* Effect.flip(clearAs("ann"))).message).toContain("not an admin")
+    expect((yield* Effect.flip(clearAs(null))).message).toContain("allow.operate of Guarded failed")
+
+    // By clearing the table, root removes its own permission.
+    yield* clearAs("root")
+    expect((yield* Effect.flip(clearAs("root"))).message).toContain("not an admin")
   })
 )
 
 it.effect("an asynchronous handler fails its command, which changes nothing", () =>
   Effect.gen(function* () {
-    const late = async (sql: SqlMachine.Sql) => {
+    const asyncHandler = async (sql: SqlMachine.Sql) => {
       await Promise.resolve(sql.run`INSERT INTO users (name) VALUES ('early')`)
       return sql.run`INSERT INTO users (name) VALUES ('late')`
     }
     class Late extends SqlMachine.Service<Late>()("Users", {
-      migrations: [schema],
+      migrations: [createUsers],
       queries: { All },
-      commands: { Late: { apply: late as never } }
+      // The cast is needed because the types already forbid such a handler.
+      commands: { Late: { apply: asyncHandler as never } }
     }) {}
     const result = Late.use((users) => Effect.all([Effect.flip(users.Late()), users.All()]))
     const [error, rows] = yield* Effect.provide(result, Late.layerMemory)
@@ -160,32 +188,42 @@ it.effect("an asynchronous handler fails its command, which changes nothing", ()
   })
 )
 
-it.effect.each<readonly [message: string, result: () => unknown]>([
-  ["returned no { success }", () => 1],
-  ["must be synchronous", () => ({ success: Promise.reject(new Error("later")) })],
-  ["Add its Schema to the command's error", () => ({ error: "no" })]
-])("an invalid result undoes its command: $0", ([message, result]) =>
+it.effect.each([
+  { what: "a bare value", makeResult: (): unknown => 1, message: "returned no { success }" },
+  {
+    what: "a Promise as its success",
+    makeResult: () => ({ success: Promise.reject(new Error("later")) }),
+    message: "must be synchronous"
+  },
+  {
+    what: "an undeclared error",
+    makeResult: () => ({ error: "no" }),
+    message: "Add its Schema to the command's error"
+  }
+])("a handler that returns $what fails its command, which changes nothing", ({ makeResult, message }) =>
   Effect.gen(function* () {
     const apply = (sql: SqlMachine.Sql) => {
       sql.run`INSERT INTO users (name) VALUES ('ann')`
-      return result() as { readonly success: number }
+      return makeResult() as { readonly success: number }
     }
-    class Slips extends SqlMachine.Service<Slips>()("Users", {
-      migrations: [schema],
+    class Buggy extends SqlMachine.Service<Buggy>()("Users", {
+      migrations: [createUsers],
       queries: { All },
-      commands: { Slip: { success: Schema.Int, apply } }
+      commands: { Insert: { success: Schema.Int, apply } }
     }) {}
-    const calls = Slips.use((users) => Effect.all([Effect.flip(users.Slip()), users.All()]))
-    const [error, rows] = yield* Effect.provide(calls, Slips.layerMemory)
+    const calls = Buggy.use((users) => Effect.all([Effect.flip(users.Insert()), users.All()]))
+    const [error, rows] = yield* Effect.provide(calls, Buggy.layerMemory)
     expect(error.message).toContain(message)
-    expect([error, rows]).toMatchObject([{ outcome: "none" }, []])
+    expect(error).toMatchObject({ outcome: "none" })
+    expect(rows).toEqual([])
   })
 )
 
 it.effect("a node with an invalid migration does not start", () =>
   Effect.gen(function* () {
+    // The table is named `users`.
     const Broken = define("CREATE INDEX i ON user (city)")
-    // It fails before it asks for a transport or a storage.
+    // The layer fails before it asks for a transport or a storage, so the cast may drop those requirements.
     const node = Broken.layer({ nodeId: "n1", members: { n1: "memory:n1" } }) as unknown as Layer.Layer<
       "Users",
       Error
@@ -196,30 +234,38 @@ it.effect("a node with an invalid migration does not start", () =>
   })
 )
 
-it.live("a slow query is named in a warning", () => {
-  let spentNanos = 0n
+it.live("a query that blocks the event loop is named in a warning", () => {
+  // The query doesn't really block. It moves the node's monotonic clock forward by 100 ms. A node warns if a
+  // handler takes a fifth of the election timeout or longer.
+  const queryNanos = 100_000_000n
+  let skippedNanos = 0n
+  const addSkippedTime = (clock: Clock.Clock): Clock.Clock =>
+    Object.assign(Object.create(clock) as Clock.Clock, {
+      monotonicTimeNanosUnsafe: () => clock.monotonicTimeNanosUnsafe() + skippedNanos
+    })
   class Slow extends SqlMachine.Service<Slow>()("Users", {
-    migrations: [schema],
-    queries: { Report: { success: Schema.Void, read: () => void (spentNanos += 100_000_000n) } }
+    migrations: [createUsers],
+    queries: {
+      Report: {
+        success: Schema.Void,
+        read: () => {
+          skippedNanos += queryNanos
+        }
+      }
+    }
   }) {}
-  const warnings: Array<string> = []
-  const logger = Logger.make(({ message }) => warnings.push(String(message)))
+
+  const logs = LogCapture.make()
   const node = Slow.layer({
     nodeId: "n1",
     members: { n1: "memory:n1" },
     config: { requestTimeout: "1 minute" }
-  }).pipe(Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory, Logger.layer([logger])]))
+  }).pipe(Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory, logs.layer]))
   return Effect.gen(function* () {
     const slow = yield* Slow
     yield* slow.Report()
+    // The warning is logged by another fiber.
     yield* Effect.yieldNow
-    expect(warnings.join()).toContain("Users: Report blocked the event loop")
-  }).pipe(
-    Effect.provide(node),
-    Effect.updateService(Clock.Clock, (clock) =>
-      Object.assign(Object.create(clock) as Clock.Clock, {
-        monotonicTimeNanosUnsafe: () => clock.monotonicTimeNanosUnsafe() + spentNanos
-      })
-    )
-  )
+    expect(logs.lines.join()).toContain("Users: Report blocked the event loop")
+  }).pipe(Effect.provide(node), Effect.updateService(Clock.Clock, addSkippedTime))
 })

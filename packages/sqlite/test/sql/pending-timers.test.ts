@@ -1,5 +1,7 @@
 /**
- * A user's test of a release must fail if that release cannot run a timer that an earlier one has scheduled.
+ * A timer that one release has scheduled may become due under the next. If that release cannot decode it, no
+ * caller sees an error. So `RaftTest` must fail the user's test of that release, or the problem would first
+ * show in production. The tests here run such a user's test, and check whether it passes.
  */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { expect, it } from "@effect/vitest"
@@ -17,6 +19,7 @@ const bill = (sql: SqlMachine.Sql) => {
   sql.run`INSERT INTO invoices DEFAULT VALUES`
 }
 
+/** The release in production. `Subscribe` schedules the timer `Renew`, which adds an invoice. */
 class Deployed extends SqlMachine.Service<Deployed>()("test/Billing", {
   migrations,
   commands: {
@@ -30,7 +33,8 @@ class Deployed extends SqlMachine.Service<Deployed>()("test/Billing", {
 }) {}
 
 /**
- * The next release, in which this command replaces `Renew`. The tests call only `Subscribe`, hence the type.
+ * Defines the next release, in which a command with this name and payload replaces `Renew`. It is cast to the
+ * type of `Deployed`, which is safe because the tests call only `Subscribe`.
  */
 const defineRelease = (name: string, payload: Record<string, Schema.Codec<unknown>>) =>
   SqlMachine.Service<"Next">()("test/Billing", {
@@ -38,7 +42,10 @@ const defineRelease = (name: string, payload: Record<string, Schema.Codec<unknow
     commands: { Subscribe: { apply: () => {} }, [name]: { payload, apply: bill } }
   }) as unknown as typeof Deployed
 
-/** Tests a release as the guide on migrations advises, and returns the invoices. */
+/**
+ * The user's test, as docs/guides/sql/migrations.md advises it: schedule a timer under the deployed release,
+ * upgrade all nodes, and wait until the timer is due. Returns the invoices.
+ */
 const testRelease = (Next: typeof Deployed) =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Next, { startWith: Deployed, timeoutScale: 10 })
@@ -49,9 +56,12 @@ const testRelease = (Next: typeof Deployed) =>
   }).pipe(Effect.scoped, Effect.provide(Logger.layer([])), TestStopwatch.provide)
 
 it.effect.each([
-  { change: "renames its command", Next: defineRelease("Bill", { plan }) },
+  { change: "renames the timer's command", Next: defineRelease("Bill", { plan }) },
   { change: "requires a new field", Next: defineRelease("Renew", { plan, zone: Schema.String }) },
-  { change: "refuses its value", Next: defineRelease("Renew", { plan: Schema.Literal("pro") }) }
+  {
+    change: "no longer accepts the timer's payload",
+    Next: defineRelease("Renew", { plan: Schema.Literal("pro") })
+  }
 ])("a pending timer fails the test of a release that $change", ({ Next }) =>
   Effect.gen(function* () {
     const exit = yield* Effect.exit(testRelease(Next))

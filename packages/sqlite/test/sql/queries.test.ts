@@ -1,4 +1,12 @@
-/** What only queries have: a budget of visited rows, and the time of their node. */
+/**
+ * Two things that a query gets from its node: a _budget_ of rows that it may visit (`maxQueryRows`), and the
+ * time for SQL's date functions.
+ *
+ * To count the visited rows, the database rewrites each statement that reads (see `sql/Metering.ts`). The
+ * first tests check on a database without a node that this counts the rows of many kinds of statements, and
+ * changes no result. The others go through real nodes. All databases are in memory, where no child process
+ * can take over an expensive statement.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import { QueryTooExpensive } from "@effect-raft/core/RaftError"
 import { RaftTest } from "@effect-raft/testing"
@@ -12,6 +20,10 @@ import { inMemory } from "../../src/internal/sql/Database.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 import { execute } from "../support/Commands.ts"
 
+/**
+ * `t` and "the pairs" have 300 rows each, which is three times the budget. `t.v` has no index of its own. The
+ * indexes, the views and the table without a rowid are cases that the rewriting must handle.
+ */
 const schema = `
   CREATE TABLE t (id INTEGER PRIMARY KEY, v, w TEXT COLLATE NOCASE); CREATE INDEX by_w ON t (w);
   CREATE INDEX by_day ON t (date(v));
@@ -21,9 +33,11 @@ const schema = `
   CREATE VIEW inner_view (x) AS SELECT v FROM t; CREATE VIEW outer_view AS SELECT * FROM inner_view -- all of it
   ;`
 
+const maxQueryRows = 100
+
 describe("with a budget of 100 rows", () => {
   const database = inMemory([schema])
-  const ask = (text: string) => database.query((sql) => sql.executeArrays(text), 100)
+  const runAsQuery = (text: string) => database.query((sql) => sql.executeArrays(text), maxQueryRows)
 
   it.each([
     "SELECT * FROM t WHERE v < 0",
@@ -37,8 +51,9 @@ describe("with a budget of 100 rows", () => {
     "WITH own AS (SELECT v FROM t) SELECT * FROM own WHERE v < 0",
     "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 200) SELECT count(*) FROM n",
     `SELECT count(*) FROM t INDEXED BY by_w, "the pairs" WHERE w = 'a1' AND c < 0`
-  ])("a query is ended, and a command is not: %s", (text) => {
-    expect(() => ask(text)).toThrow(QueryTooExpensive)
+  ])("a statement that visits more rows fails in a query, but works without a budget: %s", (text) => {
+    expect(() => runAsQuery(text)).toThrow(QueryTooExpensive)
+    // `execute` runs the statement in a command that may visit any number of rows.
     expect(execute(database, text)).toBeInstanceOf(Array)
   })
 
@@ -55,22 +70,23 @@ describe("with a budget of 100 rows", () => {
     "SELECT DISTINCT b.v FROM t a LEFT JOIN t b ON b.id = a.v WHERE a.id = 7",
     `SELECT c FROM t JOIN "the pairs" ON a = 1 AND b = id WHERE id = 7`,
     "WITH t(v) AS (SELECT -1) SELECT * FROM t, (SELECT * FROM outer_view LIMIT 1)"
-  ])("a cheap query has the result that it has in a command: %s", (text) =>
-    expect(ask(text)).toEqual(database.executeArrays(text))
+  ])("a statement that visits few rows has the same result as without a budget: %s", (text) =>
+    expect(runAsQuery(text)).toEqual(database.executeArrays(text))
   )
 
-  it("the statements of a query share the budget, and its handler cannot catch the error", () => {
+  it("many small statements together exceed the budget, and the query fails even if its handler catches the error", () => {
     const read = (sql: SqlMachine.ReadSql) => {
-      for (let id = 1; id <= 101; id++) Result.try(() => sql.get`SELECT v FROM t WHERE id = ${id}`)
+      for (let id = 1; id <= maxQueryRows + 1; id++)
+        Result.try(() => sql.get`SELECT v FROM t WHERE id = ${id}`)
     }
-    expect(() => database.query(read, 100)).toThrow(QueryTooExpensive)
+    expect(() => database.query(read, maxQueryRows)).toThrow(QueryTooExpensive)
   })
 })
 
-const define = SqlMachine.Service<"Numbers">()
-const Numbers = define("Numbers", {
+/** `Ask` runs any statement, and returns its first value. The `allow` rule visits 60 rows. */
+const Numbers = SqlMachine.Service<"Numbers">()("Numbers", {
   migrations: [schema],
-  maxQueryRows: 100,
+  maxQueryRows,
   allow: { operate: (sql) => sql.all`SELECT * FROM t LIMIT 60`.length > 0 },
   queries: {
     Ask: {
@@ -80,25 +96,40 @@ const Numbers = define("Numbers", {
     }
   }
 })
-const count = { text: "SELECT count(id) FROM t" }
+/** A payload for `Ask` that visits all 300 rows. */
+const countAll = { text: "SELECT count(id) FROM t" }
 
-it.effect("local and remote callers and subscribers get the error, and allow has its own budget", () =>
+it.effect("local and remote callers and subscribers of a query over its budget get QueryTooExpensive", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Numbers, { size: 1 })
-    const reason = { _tag: "QueryTooExpensive", bound: "maxQueryRows", limit: 100, method: "Ask" }
+    const reason = { _tag: "QueryTooExpensive", bound: "maxQueryRows", limit: maxQueryRows, method: "Ask" }
     for (const { Ask } of [cluster.at(Numbers, "n1"), cluster.remote(Numbers, "n1")])
-      for (const call of [Ask(count), Stream.runDrain(Ask.changes(count))])
+      for (const call of [Ask(countAll), Stream.runDrain(Ask.changes(countAll))])
         expect((yield* cluster.drive(Effect.flip(call))).reason).toMatchObject(reason)
-    const asAnn = Effect.provideService(Caller.Current, { kind: "client", id: "ann" })
-    expect(yield* asAnn(cluster.at(Numbers, "n1").Ask({ text: `${count.text} WHERE id <= 60` }))).toBe(60)
+  })
+)
+
+it.effect("the rows that an allow rule visits don't count against the budget of the query", () =>
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(Numbers, { size: 1 })
+    // The rule runs for a client. Its 60 rows and the 60 of the query would together exceed the budget.
+    const asClient = Effect.provideService(Caller.Current, { kind: "client", id: "ann" })
+    const countSixty = { text: `${countAll.text} WHERE id <= 60` }
+    expect(yield* asClient(cluster.at(Numbers, "n1").Ask(countSixty))).toBe(60)
   })
 )
 
 it.effect("maxQueryRows also limits what a command reads", () => {
   const Counter = SqlMachine.Service<"Counter">()("Counter", {
     migrations: [schema],
-    maxQueryRows: 100,
-    commands: { Count: { apply: (sql) => void sql.execute(count.text) } }
+    maxQueryRows,
+    commands: {
+      Count: {
+        apply: (sql) => {
+          sql.execute(countAll.text)
+        }
+      }
+    }
   })
   return Effect.gen(function* () {
     const { Count } = yield* Counter
@@ -106,20 +137,23 @@ it.effect("maxQueryRows also limits what a command reads", () => {
   }).pipe(Effect.provide(Counter.layerMemory))
 })
 
-it.effect("a query has the time of its node's Clock, unless it is followed", () =>
+it.effect("a query gets the time from its node's Clock, but a live query fails if it reads the time", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Numbers, { size: 1 })
     yield* cluster.advance("5 seconds")
     const now = { text: "SELECT unixepoch() WHERE date('now') NOT NULL" }
     for (const { Ask } of [cluster.at(Numbers, "n1"), cluster.remote(Numbers, "n1")]) {
-      expect(yield* cluster.drive(Ask(now))).toBeCloseTo((yield* Clock.currentTimeMillis) / 1000, -0.5)
+      const seconds = yield* cluster.drive(Ask(now))
+      // `unixepoch()` has whole seconds. A precision of -0.5 digits allows a difference of about 1.6.
+      expect(seconds).toBeCloseTo((yield* Clock.currentTimeMillis) / 1000, -0.5)
       const error = yield* cluster.drive(Effect.flip(Stream.runDrain(Ask.changes(now))))
       expect(error.message).toContain("would go stale")
     }
   })
 )
 
-it("allow has no time, because it also decides about commands", () =>
+// An `allow` rule also decides about commands, so it doesn't get the time of a query.
+it("a read outside of a command or query, such as that of an allow rule, cannot use the time", () =>
   expect(() => inMemory([]).read((sql) => sql.get`SELECT date()`)).toThrow(
     "only the handler of a command or a query"
   ))

@@ -1,4 +1,8 @@
-/** Applications make tokens with `randomblob()`, so nobody may predict it. Tests must repeat all the same. */
+/**
+ * Where a node's random values come from. Applications make secret tokens with `randomblob()`, so in
+ * production nobody may be able to predict it. Yet all nodes must get the same values, and a test or a
+ * simulation must repeat them for the same seed. The nodes are real, with in-memory storage and databases.
+ */
 import { RaftNode, RaftStorage, RaftTransport } from "@effect-raft/core"
 import { RaftTest } from "@effect-raft/testing"
 import { expect, it, vi } from "@effect/vitest"
@@ -6,6 +10,9 @@ import { Effect, Layer, Logger, Random, Schema } from "effect"
 import * as TestStopwatch from "../../../../tests/support/TestStopwatch.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 
+/**
+ * The migration draws one random token. `Issue` draws another, and schedules a job, whose id is random too.
+ */
 class Tokens extends SqlMachine.Service<Tokens>()("test/Tokens", {
   migrations: [
     "CREATE TABLE tokens (token DEFAULT (hex(randomblob(16)))); INSERT INTO tokens DEFAULT VALUES"
@@ -30,64 +37,87 @@ class Tokens extends SqlMachine.Service<Tokens>()("test/Tokens", {
   }
 }) {}
 
-/** The tokens of a migration and of a command, and the ids of the store and of a job. */
+/**
+ * Returns four random values: the tokens of the migration and of a command, and the ids of a job and of the
+ * cluster.
+ */
 const drawValues = Effect.gen(function* () {
-  const [tokens, node] = [yield* Tokens, yield* RaftNode.RaftNode]
+  const tokens = yield* Tokens
+  const node = yield* RaftNode.RaftNode
   yield* tokens.Issue()
   const [job] = yield* node.scheduled()
   return [...(yield* tokens.All()), job!.id, (yield* node.status).clusterId]
 })
+const valuesPerRun = 4
 
-const ownNode = Tokens.layer({ nodeId: "n1", members: { n1: "memory:n1" } }).pipe(
+/** A node that is composed from its layers as in production, and not by a helper for tests. */
+const productionNode = Tokens.layer({ nodeId: "n1", members: { n1: "memory:n1" } }).pipe(
   Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory, Logger.layer([])])
 )
 
 /**
- * Runs a node twice, at the same time of the clock, and returns the number of values that it has repeated.
+ * Runs `run` twice, and counts the values of the first run that the second has too. Both see the same time on
+ * the test's clock, so the time cannot make them differ.
  */
 const countRepeats = <E>(run: Effect.Effect<ReadonlyArray<unknown>, E>) =>
   Effect.zipWith(run, run, (first, second) => first.filter((value) => second.includes(value)).length)
 
-it.effect("a node's values don't follow from Random, even if the application has replaced it", () =>
-  Effect.gen(function* () {
-    expect(yield* countRepeats(drawValues.pipe(Effect.provide(ownNode)))).toBe(0)
-    expect(yield* countRepeats(drawValues.pipe(Effect.provide(ownNode), Random.withSeed(1)))).toBe(0)
-  })
+it.effect(
+  "a production node draws new values in each run, even if the application has seeded Effect's Random",
+  () =>
+    Effect.gen(function* () {
+      const run = Effect.provide(drawValues, productionNode)
+      expect(yield* countRepeats(run)).toBe(0)
+      expect(yield* countRepeats(Random.withSeed(run, 1))).toBe(0)
+    })
 )
 
 it.effect.each([
   ["layerMemory", Tokens.layerMemory],
-  ["a node under RaftTest.layerClock", Layer.provide(ownNode, RaftTest.layerClock)]
-] as const)("%s repeats its values from a seed, and never takes them from Math.random()", ([, layer]) =>
-  Effect.gen(function* () {
-    const run = Effect.provide(drawValues, layer)
-    expect(yield* countRepeats(Random.withSeed(run, 1))).toBe(4)
-    const mocked = vi.spyOn(Math, "random").mockReturnValue(0.5)
-    yield* Effect.addFinalizer(() => Effect.sync(() => mocked.mockRestore()))
-    expect(yield* countRepeats(run)).toBe(0)
-  })
+  ["a node under RaftTest.layerClock", Layer.provide(productionNode, RaftTest.layerClock)]
+] as const)(
+  "$0 repeats its values under Random.withSeed, and otherwise does not take them from Math.random()",
+  ([, layer]) =>
+    Effect.gen(function* () {
+      const run = Effect.provide(drawValues, layer)
+      expect(yield* countRepeats(Random.withSeed(run, 1))).toBe(valuesPerRun)
+
+      // Without a seed, Effect's Random uses Math.random(). Values from there would now be the same in both
+      // runs.
+      const mocked = vi.spyOn(Math, "random").mockReturnValue(0.5)
+      yield* Effect.addFinalizer(() => Effect.sync(() => mocked.mockRestore()))
+      expect(yield* countRepeats(run)).toBe(0)
+    })
 )
 
-it.effect("the nodes of a cluster have the same values, also after they have replayed their logs", () =>
-  Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Tokens)
-    const issued = [yield* cluster.client(Tokens).Issue(), yield* cluster.client(Tokens).Issue()]
-    const all = yield* cluster.client(Tokens).All()
-    expect([all.slice(1), new Set(all).size]).toEqual([issued, 3])
-    for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId)
-    for (const nodeId of cluster.nodeIds) yield* cluster.restart(nodeId)
-    yield* cluster.awaitLeader()
-    for (const nodeId of cluster.nodeIds) expect(yield* cluster.at(Tokens, nodeId).All()).toEqual(all)
-  }).pipe(TestStopwatch.provide)
+it.effect(
+  "after all nodes have crashed and replayed their logs, each has the tokens that the cluster had before",
+  () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Tokens)
+      const issued = [yield* cluster.client(Tokens).Issue(), yield* cluster.client(Tokens).Issue()]
+      const all = yield* cluster.client(Tokens).All()
+      // The first token is that of the migration, and all three differ.
+      expect(all.slice(1)).toEqual(issued)
+      expect(new Set(all).size).toBe(3)
+
+      for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId)
+      for (const nodeId of cluster.nodeIds) yield* cluster.restart(nodeId)
+      yield* cluster.awaitLeader()
+      for (const nodeId of cluster.nodeIds) expect(yield* cluster.at(Tokens, nodeId).All()).toEqual(all)
+    }).pipe(TestStopwatch.provide)
 )
 
-it.effect("a simulation draws the same values for the same seed", () =>
+it.effect("a simulation draws the same tokens for the same seed, and others for another seed", () =>
   Effect.gen(function* () {
-    const repliesOf = Effect.fnUntraced(function* (seed: number) {
+    /** Runs a simulation, and returns the tokens that its clients have received. */
+    const simulateTokens = Effect.fnUntraced(function* (seed: number) {
       const replies: Array<unknown> = []
       const workload = RaftTest.workload(Tokens, {
         next: () => ({ _tag: "Issue" }),
-        check: (history) => void replies.push(...history.map(({ outcome }) => outcome))
+        check: (history) => {
+          replies.push(...history.map(({ outcome }) => outcome))
+        }
       })
       yield* RaftTest.simulate(Tokens, workload, {
         seed,
@@ -96,11 +126,12 @@ it.effect("a simulation draws the same values for the same seed", () =>
         duration: "3 seconds",
         operationsPerSecond: 5
       })
+      // A token is 16 bytes in hexadecimal.
       return JSON.stringify(replies).match(/[\dA-F]{32}/g)
     })
-    const first = yield* repliesOf(1)
+    const first = yield* simulateTokens(1)
     expect(first!.length).toBeGreaterThan(2)
-    expect(yield* repliesOf(1)).toEqual(first)
-    expect(yield* repliesOf(10)).not.toContain(first![0])
+    expect(yield* simulateTokens(1)).toEqual(first)
+    expect(yield* simulateTokens(10)).not.toContain(first![0])
   }).pipe(TestStopwatch.provide)
 )

@@ -1,12 +1,19 @@
 /**
- * What operators and callers are told while a migration runs. The files are simulated, and the test decides
- * when it ends.
+ * What operators and callers are told while a long migration runs, during which all writes must wait.
+ *
+ * Three real nodes run in virtual time, with simulated database files. Each node's migration is held until
+ * the test lets it finish. The releases come from `support/Notes.ts`: `First` has one migration, and
+ * `Indexed` adds a second one, "by_text". `Unique` has a version of that which fails if there are two notes.
+ *
+ * `withLog` runs a test with its log captured, and passes it the growing list of lines.
  */
 import { RaftClientTransport, RaftError } from "@effect-raft/core"
 import { DatabaseFiles } from "@effect-raft/core/internal/machines/database/DatabaseFiles"
 import * as Session from "@effect-raft/core/internal/machines/sessions/Session"
 import * as RemoteChannel from "@effect-raft/core/internal/service/client/RemoteChannel"
 import * as MemoryClientTransport from "@effect-raft/core/internal/service/ports/MemoryClientTransport"
+import { specificOf } from "@effect-raft/core/RaftError"
+import { describeHealth, isServing, migrationOf } from "@effect-raft/core/unstable"
 import * as ClusterControl from "@effect-raft/testing/internal/cluster/ClusterControl"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { DatabaseDisk } from "@effect-raft/testing/internal/disk/DatabaseDisk"
@@ -18,15 +25,17 @@ import * as Metric from "effect/Metric"
 import * as Scope from "effect/Scope"
 import { First, Indexed, Unique } from "../support/Notes.ts"
 import { withLog } from "../support/Scripts.ts"
-import { specificOf } from "@effect-raft/core/RaftError"
-import { describeHealth, isServing, migrationOf } from "@effect-raft/core/unstable"
 
-const ids = ["n1", "n2", "n3"]
-const running = { machine: "test/Notes", name: "migration 2 (by_text)", position: 2 }
-const within = { within: "1 minute" } as const
+const nodeIds = ["n1", "n2", "n3"]
+/** How the health of a node, or an error, describes the migration. */
+const runningMigration = { machine: "test/Notes", name: "migration 2 (by_text)", position: 2 }
 
-/** n1 leads. n3 has brought a migration, and was rolled back while all nodes were running it. */
-const rollBack = Effect.fnUntraced(function* (release: TestCluster.Version = Indexed) {
+/**
+ * Sets up a cluster with two notes, in which n1 leads and all three nodes are running migration 2. n3 has
+ * started that migration by deploying `release`, and has then been rolled back to `First`. So the migration
+ * continues although no node's release lists it.
+ */
+const startMigrationAndRollBack = Effect.fnUntraced(function* (release: TestCluster.Version = Indexed) {
   const deployed = new Map<string, TestCluster.Version>()
   const states = new DatabaseDisk({
     seed: "1",
@@ -44,6 +53,7 @@ const rollBack = Effect.fnUntraced(function* (release: TestCluster.Version = Ind
   if (leader !== "n1") yield* cluster.drive(cluster.raftNode(leader).transferLeadership({ to: "n1" }))
   yield* cluster.advance("1 second")
 
+  // Connect a remote client with a session, while writes are still possible.
   const { listen, transport } = yield* MemoryClientTransport.make
   yield* listen("n1:7201", cluster.local("n1").clientService)
   const channel = yield* RemoteChannel.make(First.key, { endpoints: ["n1:7201"], clusterName: "test" }).pipe(
@@ -53,12 +63,13 @@ const rollBack = Effect.fnUntraced(function* (release: TestCluster.Version = Ind
   const scope = yield* Effect.acquireRelease(Scope.make(), (opened) =>
     Effect.orDie(cluster.drive(Scope.close(opened, Exit.void)))
   )
-  const remote = First.internals.makeMethods(
+  const remoteClient = First.internals.makeMethods(
     yield* Scope.provide(Session.make(channel, { timeoutMillis: 10_000 }), scope)
   )
-  yield* cluster.drive(remote.Add())
+  yield* cluster.drive(remoteClient.Add())
 
-  const mayFinish = new Map(ids.map((id) => [id, Latch.makeUnsafe()]))
+  // Hold each node's migration until its latch opens. The attributes of a fiber's metrics tell us its node.
+  const mayFinish = new Map(nodeIds.map((id) => [id, Latch.makeUnsafe()]))
   // oxlint-disable-next-line typescript/unbound-method -- it is called with its `this`
   const { prepareMigration } = DatabaseFiles.prototype
   const spy = vi.spyOn(DatabaseFiles.prototype, "prepareMigration").mockImplementation(function (
@@ -72,22 +83,29 @@ const rollBack = Effect.fnUntraced(function* (release: TestCluster.Version = Ind
   onTestFinished(() => spy.mockRestore())
 
   const healthOf = (id: string) => cluster.local(id).running.health.current()
-  const deploy = Effect.fnUntraced(function* (version: TestCluster.Version) {
+  const deployOnN3 = Effect.fnUntraced(function* (version: TestCluster.Version) {
     deployed.set("n3", version)
     yield* cluster.restart("n3")
-    yield* cluster.until("all run it", () => ids.every((id) => healthOf(id).migration !== undefined))
+    yield* cluster.until("all nodes run the migration", () =>
+      nodeIds.every((id) => healthOf(id).migration !== undefined)
+    )
   })
-  yield* deploy(release)
-  const atNewRelease = yield* Effect.flip(cluster.at("n3").Add())
-  yield* deploy(First)
+  yield* deployOnN3(release)
+  const errorAtNewRelease = yield* Effect.flip(cluster.at("n3").Add())
+  yield* deployOnN3(First)
+
+  /** Lets these nodes finish the migration, and gives them time for it. */
   const finish = (...nodes: ReadonlyArray<string>) =>
     Effect.andThen(
       Effect.forEach(nodes, (id) => mayFinish.get(id)!.open),
       cluster.advance("2 seconds")
     )
-  return { atNewRelease, cluster, finish, healthOf, remote }
+  return { errorAtNewRelease, cluster, finish, healthOf, remoteClient }
 })
 
+/**
+ * Reads a node's two gauges: the position of its running migration, and the seconds for which that has run.
+ */
 const readGauges = (node: string) =>
   Effect.map(Metric.snapshot, (all) =>
     all
@@ -95,12 +113,18 @@ const readGauges = (node: string) =>
       .map(({ state }) => state)
   )
 
-const expectCause = (error: Error, outcome: RaftError.Outcome) => {
+/**
+ * Checks that the error of a write has this outcome, and names the migration in its reason and its message.
+ */
+const expectNamesMigration = (error: Error, outcome: RaftError.Outcome) => {
   expect(error).toMatchObject({ outcome })
-  expect(error instanceof RaftError.RaftError && migrationOf(specificOf(error.reason))).toMatchObject(running)
+  expect(error instanceof RaftError.RaftError && migrationOf(specificOf(error.reason))).toMatchObject(
+    runningMigration
+  )
   expect(error.message).toMatch(
     /Writes wait for migration 2 \(by_text\) of test\/Notes, which has been running for \d/
   )
+  // The message must not say that the write had no effect, mention overload, or repeat itself.
   expect(error.message).not.toMatch(/no effect|Overloaded|is unknown.*is unknown|Writes wait.*Writes wait/)
 }
 
@@ -109,35 +133,48 @@ it.effect(
   () =>
     withLog((lines) =>
       Effect.gen(function* () {
-        const { cluster, finish, healthOf } = yield* rollBack()
-        const count = (pattern: RegExp) => lines.filter((line) => pattern.test(line)).length
-        expect(count(/^test\/Notes: running migration 2 \(by_text\)/)).toBe(4)
-        expect(count(/is stopping after .* of migration 2 .*will run it again/)).toBe(1)
+        const { cluster, finish, healthOf } = yield* startMigrationAndRollBack()
+        const countLines = (pattern: RegExp) => lines.filter((line) => pattern.test(line)).length
+
+        // Each node has logged the start. n3 has logged it twice, and warned when it stopped for the
+        // rollback.
+        expect(countLines(/^test\/Notes: running migration 2 \(by_text\)/)).toBe(4)
+        expect(countLines(/is stopping after .* of migration 2 .*will run it again/)).toBe(1)
+
+        // After 10 seconds each node warns. The leader and the two followers describe the wait differently.
         yield* cluster.advance("12 seconds")
         expect(
-          count(/migration 2 .* has been running for 10\.\d s on this node.*restart runs it again/)
+          countLines(/migration 2 .* has been running for 10\.\d s on this node.*restart runs it again/)
         ).toBe(3)
-        expect(count(/for 10\.\d s on this node\. Writes wait until it has finished/)).toBe(1)
-        expect(count(/for 10\.\d s on this node\. Writes wait only while the leader runs it too/)).toBe(2)
+        expect(countLines(/for 10\.\d s on this node\. Writes wait until it has finished/)).toBe(1)
+        expect(countLines(/for 10\.\d s on this node\. Writes wait only while the leader runs it too/)).toBe(
+          2
+        )
 
-        for (const id of ids) expect(healthOf(id).migration).toMatchObject(running)
-        const health = healthOf("n2")
-        expect([health.state, isServing(health)]).toEqual(["Migrating", true])
-        expect(describeHealth(health)).toMatch(
+        // The health names the migration. n2 still serves, whereas the restarted n3 has not finished its
+        // start.
+        for (const id of nodeIds) expect(healthOf(id).migration).toMatchObject(runningMigration)
+        const healthOfN2 = healthOf("n2")
+        expect(healthOfN2.state).toBe("Migrating")
+        expect(isServing(healthOfN2)).toBe(true)
+        expect(describeHealth(healthOfN2)).toMatch(
           /^it has been running migration 2 .* of test\/Notes for 1\d\.\d s$/
         )
         expect(describeHealth(healthOf("n3"))).toMatch(
           /running migration 2 .* 12\.\d s, and it has not yet compared its state/
         )
-        expect(yield* readGauges("n2")).toEqual([
-          { value: 2 },
-          { value: health.migration!.runningMillis / 1000 }
-        ])
 
-        yield* finish(...ids)
-        for (const id of ids) expect(describeHealth(healthOf(id))).toBe("it is up to date")
-        expect(yield* readGauges("n2")).toEqual([{ value: 0 }, { value: 0 }])
-        expect(count(/^test\/Notes: finished migration 2 \(by_text\) after 1\d\.\d s$/)).toBe(3)
+        // The gauges agree with the health.
+        for (const id of nodeIds) {
+          const seconds = healthOf(id).migration!.runningMillis / 1000
+          expect(yield* readGauges(id)).toEqual([{ value: runningMigration.position }, { value: seconds }])
+        }
+
+        // When the migration has finished, each node says so, and resets its health and gauges.
+        yield* finish(...nodeIds)
+        for (const id of nodeIds) expect(describeHealth(healthOf(id))).toBe("it is up to date")
+        for (const id of nodeIds) expect(yield* readGauges(id)).toEqual([{ value: 0 }, { value: 0 }])
+        expect(countLines(/^test\/Notes: finished migration 2 \(by_text\) after 1\d\.\d s$/)).toBe(3)
       })
     )
 )
@@ -145,39 +182,52 @@ it.effect(
 it.effect("each node logs that a migration has failed, although no node has its release any more", () =>
   withLog((lines) =>
     Effect.gen(function* () {
-      yield* (yield* rollBack(Unique)).finish(...ids)
-      const ends = lines.filter((line) => /finished migration|failed after/.test(line))
-      expect(ends).toEqual(
-        ids.map(() => expect.stringMatching(/migration 2 \(by_text\) failed.*UNIQUE/) as unknown)
+      const { finish } = yield* startMigrationAndRollBack(Unique)
+      yield* finish(...nodeIds)
+      const linesAboutEnd = lines.filter((line) => /finished migration|failed after/.test(line))
+      expect(linesAboutEnd).toEqual(
+        nodeIds.map(() => expect.stringMatching(/migration 2 \(by_text\) failed.*UNIQUE/) as unknown)
       )
     })
   )
 )
 
-it.effect("a write names the migration at each node, also at a follower that has finished it", () =>
-  withLog(() =>
-    Effect.gen(function* () {
-      const { atNewRelease, cluster, finish, healthOf } = yield* rollBack()
-      expectCause(atNewRelease, "none")
-      yield* finish("n2")
-      expect(healthOf("n2").state).toBe("Healthy")
-      // Without a delay, the leader's answer would arrive in the instant in which the follower gives up.
-      yield* ClusterControl.make(cluster).setLinks({ requestDelay: [20, 20], replyDelay: [20, 20] })
-      for (const id of ids) expectCause(yield* Effect.flip(cluster.at(id).Add()), "none")
-      yield* finish(...ids)
-      expect(yield* cluster.client.Count()).toBe(2)
-    })
-  )
+it.effect(
+  "the error of a write names the migration at every node, even at a follower that has already finished it",
+  () =>
+    withLog(() =>
+      Effect.gen(function* () {
+        const { errorAtNewRelease, cluster, finish, healthOf } = yield* startMigrationAndRollBack()
+        expectNamesMigration(errorAtNewRelease, "none")
+
+        // The leader is still running the migration, so writes at n2 must wait too.
+        yield* finish("n2")
+        expect(healthOf("n2").state).toBe("Healthy")
+        // Without a delay, the leader's answer would arrive in the instant in which the follower gives up.
+        yield* ClusterControl.make(cluster).setLinks({ requestDelay: [20, 20], replyDelay: [20, 20] })
+        for (const id of nodeIds) expectNamesMigration(yield* Effect.flip(cluster.at(id).Add()), "none")
+
+        // None of the refused writes has added to the two notes of the set-up.
+        yield* finish(...nodeIds)
+        expect(yield* cluster.client.Count()).toBe(2)
+      })
+    )
 )
 
-it.effect("a session names the migration when it gives up, in a node and in a remote client", () =>
-  withLog(() =>
-    Effect.gen(function* () {
-      const { cluster, finish, remote } = yield* rollBack()
-      expectCause(yield* Effect.flip(cluster.client.Add()), "none")
-      // The client's last attempt ends at its deadline, without an answer.
-      expectCause(yield* cluster.drive(Effect.flip(remote.Add()), within), "unknown")
-      yield* finish(...ids)
-    })
-  )
+it.effect(
+  "when a session gives up retrying a write, its error names the migration, both in a node and in a remote client",
+  () =>
+    withLog(() =>
+      Effect.gen(function* () {
+        const { cluster, finish, remoteClient } = yield* startMigrationAndRollBack()
+        // `cluster.client` uses a session inside a node.
+        expectNamesMigration(yield* Effect.flip(cluster.client.Add()), "none")
+        // The remote client's last attempt ends at its deadline without an answer, so its outcome is unknown.
+        expectNamesMigration(
+          yield* cluster.drive(Effect.flip(remoteClient.Add()), { within: "1 minute" }),
+          "unknown"
+        )
+        yield* finish(...nodeIds)
+      })
+    )
 )

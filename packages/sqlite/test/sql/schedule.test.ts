@@ -1,4 +1,10 @@
-/** The schedule of a `SqlMachine` changes together with its rows, or not at all. */
+/**
+ * The timers, jobs and crons of a `SqlMachine`, which are together called scheduled _items_. They are stored
+ * in its database, so a command changes its rows and its items together, or not at all.
+ *
+ * The nodes are real, with in-memory databases and virtual time. Jobs stay pending unless a test gives them a
+ * handler.
+ */
 import { RaftNode } from "@effect-raft/core"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
@@ -6,17 +12,20 @@ import * as Cron from "effect/Cron"
 import * as TestClock from "effect/testing/TestClock"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as Logger from "effect/Logger"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as SqlMachine from "../../src/SqlMachine.ts"
+import * as LogCapture from "../../../../tests/support/LogCapture.ts"
 import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 class Rows extends SqlMachine.Service<Rows>()("test/Rows", {
   migrations: ["CREATE TABLE rows (id INTEGER PRIMARY KEY)"],
   jobs: { Mail: { payload: { id: Schema.Int } } },
   commands: {
-    /** Schedules before the insert, and after it with this delay. */
+    /**
+     * Schedules a job, inserts a row, and schedules a second job with the delay `after`. If that delay is
+     * invalid, `meta.schedule` throws, and `catches` says whether the handler catches the exception.
+     */
     Add: {
       payload: { id: Schema.Int, after: Schema.Int, catches: Schema.Boolean },
       apply: (sql, { after, catches, id }, meta) => {
@@ -29,84 +38,100 @@ class Rows extends SqlMachine.Service<Rows>()("test/Rows", {
   }
 }) {}
 
-const counts = Effect.all([
-  Rows.Node.use((node) => node.read((sql) => sql.all`SELECT id FROM rows`.length)),
-  RaftNode.RaftNode.use((node) => Effect.map(node.scheduled(), ({ length }) => length))
-])
+/** A delay of about 30,000 years, which `meta.schedule` refuses. */
+const invalidDelay = 1e15
 
-it.effect("a violated constraint and an invalid delay each undo both the rows and the items", () =>
-  Effect.gen(function* () {
-    const { Add } = yield* Rows
-    yield* Add({ id: 1, after: 0, catches: false })
-    const violated = yield* Effect.flip(Add({ id: 1, after: 0, catches: false }))
-    const { message } = yield* Effect.flip(Add({ id: 2, after: 1e15, catches: false }))
-    assert.strictEqual(violated._tag, "ConstraintViolated")
-    assert.include(message, "after: invalid value 1000000000000000")
-    assert.deepEqual(yield* counts, [1, 2])
-  }).pipe(Effect.provide(Rows.layerMemory))
+const readCounts = Effect.all({
+  rows: Rows.Node.use((node) => node.read((sql) => sql.all`SELECT id FROM rows`.length)),
+  items: RaftNode.RaftNode.use((node) => Effect.map(node.scheduled(), ({ length }) => length))
+})
+
+it.effect(
+  "a command that violates a constraint or has an invalid delay leaves neither rows nor scheduled items",
+  () =>
+    Effect.gen(function* () {
+      const { Add } = yield* Rows
+      yield* Add({ id: 1, after: 0, catches: false })
+      const violated = yield* Effect.flip(Add({ id: 1, after: 0, catches: false }))
+      const { message } = yield* Effect.flip(Add({ id: 2, after: invalidDelay, catches: false }))
+      assert.strictEqual(violated._tag, "ConstraintViolated")
+      assert.include(message, "after: invalid value 1000000000000000")
+      // Only the first command has left its row and its two jobs.
+      assert.deepEqual(yield* readCounts, { rows: 1, items: 2 })
+    }).pipe(Effect.provide(Rows.layerMemory))
 )
 
 it.effect("a handler that catches the exception of meta.schedule keeps its row and its other item", () =>
   Effect.gen(function* () {
-    yield* (yield* Rows).Add({ id: 1, after: 1e15, catches: true })
-    assert.deepEqual(yield* counts, [1, 1])
+    const { Add } = yield* Rows
+    yield* Add({ id: 1, after: invalidDelay, catches: true })
+    assert.deepEqual(yield* readCounts, { rows: 1, items: 1 })
   }).pipe(Effect.provide(Rows.layerMemory))
 )
 
 it.effect("two clusters that schedule jobs at the same index and time give them different ids", () =>
   Effect.gen(function* () {
-    const scheduleTwo = Effect.gen(function* () {
-      yield* (yield* Rows).Add({ id: 1, after: 0, catches: false })
-      return yield* (yield* RaftNode.RaftNode).scheduled()
+    const scheduleTwoInNewCluster = Effect.gen(function* () {
+      const { Add } = yield* Rows
+      const node = yield* RaftNode.RaftNode
+      yield* Add({ id: 1, after: 0, catches: false })
+      return yield* node.scheduled()
     }).pipe(Effect.provide(Rows.layerMemory))
-    const ids = [...(yield* scheduleTwo), ...(yield* scheduleTwo)].map(({ id }) => id)
-    assert.lengthOf(new Set(ids.map((id) => id.slice(0, id.lastIndexOf("-")))), 1)
+    const firstJobs = yield* scheduleTwoInNewCluster
+    const secondJobs = yield* scheduleTwoInNewCluster
+    const ids = [...firstJobs, ...secondJobs].map(({ id }) => id)
+
+    // An id has the form "time-index-number". The time and index are the same, yet all four ids differ.
+    const timesAndIndexes = ids.map((id) => id.slice(0, id.lastIndexOf("-")))
+    assert.lengthOf(new Set(timesAndIndexes), 1)
     assert.lengthOf(new Set(ids), 4)
   })
 )
 
-it.effect("a timer that violates a constraint is kept as failed, logs its line, and can be retried", () => {
-  class Invoices extends SqlMachine.Service<Invoices>()("test/Invoices", {
-    migrations: ["CREATE TABLE invoices (id INTEGER PRIMARY KEY); INSERT INTO invoices VALUES (1)"],
-    commands: {
-      Plan: { apply: (_sql, _, meta) => meta.schedule("Bill", {}) },
-      Bill: {
-        apply: (sql) => {
-          sql.run`INSERT INTO invoices VALUES (1)`
+it.effect(
+  "a timer that violates a constraint is kept as failed, is logged with its source line, and can be retried",
+  () => {
+    // `Plan` schedules the timer `Bill`, which fails until `Repair` has deleted the invoice with its id.
+    class Invoices extends SqlMachine.Service<Invoices>()("test/Invoices", {
+      migrations: ["CREATE TABLE invoices (id INTEGER PRIMARY KEY); INSERT INTO invoices VALUES (1)"],
+      commands: {
+        Plan: { apply: (_sql, _, meta) => meta.schedule("Bill", {}) },
+        Bill: {
+          apply: (sql) => {
+            sql.run`INSERT INTO invoices VALUES (1)`
+          }
+        },
+        Repair: {
+          apply: (sql) => {
+            sql.run`DELETE FROM invoices`
+          }
         }
       },
-      Repair: {
-        apply: (sql) => {
-          sql.run`DELETE FROM invoices`
-        }
-      }
-    },
-    queries: { Count: { success: Schema.Int, read: (sql) => sql.all`SELECT id FROM invoices`.length } }
-  }) {}
-  const lines: Array<string> = []
-  return Effect.gen(function* () {
-    const [invoices, node] = [yield* Invoices, yield* RaftNode.RaftNode]
-    yield* invoices.Plan()
-    yield* TestClock.adjust("1 second")
-    const [item] = yield* node.scheduled({ state: "Failed" })
-    assert.include(item?.lastError, "Unique constraint violated: invoices.id")
-    assert.match(lines.join("\n"), /constraint violated.*schedule\.test\.ts\S*:\d+/s)
+      queries: { Count: { success: Schema.Int, read: (sql) => sql.all`SELECT id FROM invoices`.length } }
+    }) {}
+    const logs = LogCapture.make()
+    return Effect.gen(function* () {
+      const invoices = yield* Invoices
+      const node = yield* RaftNode.RaftNode
+      yield* invoices.Plan()
+      yield* TestClock.adjust("1 second")
+      const [item] = yield* node.scheduled({ state: "Failed" })
+      assert.include(item?.lastError, "Unique constraint violated: invoices.id")
+      assert.match(logs.lines.join("\n"), /constraint violated.*schedule\.test\.ts\S*:\d+/s)
 
-    yield* invoices.Repair()
-    yield* node.retryScheduled(item!.id)
-    yield* TestClock.adjust("1 second")
-    assert.deepEqual([yield* invoices.Count(), yield* node.scheduled()], [1, []])
-  }).pipe(
-    Effect.provide(
-      Layer.provide(
-        Invoices.layerMemory,
-        Logger.layer([Logger.make(({ message }) => lines.push(String(message)))])
-      )
-    ),
-    RaftTest.expectFailure("the timer Bill failed")
-  )
-})
+      yield* invoices.Repair()
+      yield* node.retryScheduled(item!.id)
+      yield* TestClock.adjust("1 second")
+      assert.strictEqual(yield* invoices.Count(), 1)
+      assert.deepEqual(yield* node.scheduled(), [])
+    }).pipe(
+      Effect.provide(Layer.provide(Invoices.layerMemory, logs.layer)),
+      RaftTest.expectFailure("the timer Bill failed")
+    )
+  }
+)
 
+/** `Send` schedules a job of 60 kB. */
 class Letters extends SqlMachine.Service<Letters>()("test/Letters", {
   migrations: ["CREATE TABLE rows (id INTEGER PRIMARY KEY)"],
   jobs: { Mail: { payload: { text: Schema.String } } },
@@ -116,15 +141,22 @@ class Letters extends SqlMachine.Service<Letters>()("test/Letters", {
 }) {}
 
 if (includesSlow)
-  it.effect("a SQL machine schedules more than the 8 MiB that a machine in memory may", () =>
-    Effect.gen(function* () {
-      for (let sent = 0; sent < 150; sent++) yield* (yield* Letters).Send()
-      const { schedule } = yield* (yield* Letters.Node).status
-      assert.strictEqual(schedule.count, 150)
-      assert.isAbove(schedule.bytes, 8 * 1024 * 1024)
-    }).pipe(Effect.provide(Letters.layerMemory))
+  it.effect(
+    "the schedule of a SQL machine may exceed 8 MiB, which is the limit for an in-memory state machine",
+    () =>
+      Effect.gen(function* () {
+        const letters = yield* Letters
+        const node = yield* Letters.Node
+        // Together, the jobs have 9 MB.
+        const jobCount = 150
+        for (let sent = 0; sent < jobCount; sent++) yield* letters.Send()
+        const { schedule } = yield* node.status
+        assert.strictEqual(schedule.count, jobCount)
+        assert.isAbove(schedule.bytes, 8 * 1024 * 1024)
+      }).pipe(Effect.provide(Letters.layerMemory))
   )
 
+/** An hourly cron records the minute of each run, counted from 0. The run at minute 120 then throws. */
 class Ticks extends SqlMachine.Service<Ticks>()("test/Ticks", {
   migrations: ["CREATE TABLE ticks (minute INTEGER PRIMARY KEY)"],
   crons: { hourly: { cron: Cron.parseUnsafe("0 * * * *"), run: "Tick", payload: { failsAt: 120 } } },
@@ -151,61 +183,75 @@ it.effect("a cron of a SQL machine continues after a run that has thrown", () =>
   }).pipe(Effect.provide(Ticks.layerMemory), RaftTest.expectFailure("as asked"))
 )
 
+// A job that was running when several leaders crashed may be the cause. So it then runs _alone_, without any
+// other timer or job, and a further crash can be blamed on it (see `schedule/Attempts.ts` in the core).
 if (includesSlow)
-  it.effect("a timer that may have crashed a leader waits for a job that runs alone", () =>
-    Effect.gen(function* () {
-      const runs = { job: 0, timer: 0 }
-      class Bell extends SqlMachine.Service<Bell>()("test/Bell", {
-        migrations: ["CREATE TABLE rows (id INTEGER PRIMARY KEY)"],
-        jobs: { Mail: {} },
-        commands: {
-          Plan: {
-            apply: (_sql, _, meta) => {
-              meta.schedule("Mail", {})
-              meta.schedule("Ring", {})
-            }
-          },
-          Ring: {
-            apply: () => {
-              runs.timer++
+  it.effect(
+    "a timer that was interrupted by a leader's crash does not run again while a job runs alone",
+    () =>
+      Effect.gen(function* () {
+        /** How often the handlers of the job `Mail` and of the timer `Ring` have started. */
+        const runs = { job: 0, timer: 0 }
+        class Bell extends SqlMachine.Service<Bell>()("test/Bell", {
+          migrations: ["CREATE TABLE rows (id INTEGER PRIMARY KEY)"],
+          jobs: { Mail: {} },
+          commands: {
+            Plan: {
+              apply: (_sql, _, meta) => {
+                meta.schedule("Mail", {})
+                meta.schedule("Ring", {})
+              }
+            },
+            Ring: {
+              apply: () => {
+                runs.timer++
+              }
             }
           }
+        }) {}
+        const Mail = () => {
+          runs.job++
+          return Effect.sleep("3 seconds")
         }
-      }) {}
-      const Mail = () => {
-        runs.job++
-        return Effect.sleep("3 seconds")
-      }
-      const cluster = yield* RaftTest.make(Bell, {
-        app: Bell.layerJobs({ Mail }),
-        network: { requestDelay: [15, 15], replyDelay: [1, 1] }
-      })
-      const switchTimer = (method: "pauseSchedule" | "resumeSchedule") =>
-        Effect.flatMap(cluster.awaitLeader(), (id) =>
-          cluster.drive(cluster.node(id)[method]({ name: "Ring" }))
+        const cluster = yield* RaftTest.make(Bell, {
+          app: Bell.layerJobs({ Mail }),
+          // The delay leaves time to crash the leader before the timer's entry has reached a follower.
+          network: { requestDelay: [15, 15], replyDelay: [1, 1] }
+        })
+        const controlTimer = (method: "pauseSchedule" | "resumeSchedule") =>
+          Effect.flatMap(cluster.awaitLeader(), (id) =>
+            cluster.drive(cluster.node(id)[method]({ name: "Ring" }))
+          )
+        const pauseTimer = controlTimer("pauseSchedule")
+        const resumeTimer = controlTimer("resumeSchedule")
+        const awaitJobRun = (count: number) => cluster.until("the job runs", () => runs.job === count)
+        // Isolating the leader first drops the entries that are in transit.
+        const crashLeader = Effect.flatMap(cluster.awaitLeader(), (id) =>
+          Effect.all([
+            cluster.isolate(id),
+            cluster.kill(id),
+            cluster.awaitLeader(),
+            cluster.heal,
+            cluster.start(id)
+          ])
         )
-      const awaitJob = (count: number) => cluster.until("the job runs", () => runs.job === count)
-      // The isolation drops the entries that are in transit.
-      const crash = Effect.flatMap(cluster.awaitLeader(), (id) =>
-        Effect.all([
-          cluster.isolate(id),
-          cluster.kill(id),
-          cluster.awaitLeader(),
-          cluster.heal,
-          cluster.start(id)
-        ])
-      )
-      yield* cluster.advance("1 second")
-      yield* switchTimer("pauseSchedule")
-      yield* cluster.client(Bell).Plan()
-      for (const count of [1, 2]) yield* Effect.andThen(awaitJob(count), crash)
-      yield* Effect.andThen(awaitJob(3), switchTimer("resumeSchedule"))
-      yield* cluster.until("the timer runs", () => runs.timer === 1)
-      yield* Effect.andThen(crash, switchTimer("pauseSchedule"))
-      yield* Effect.andThen(awaitJob(4), switchTimer("resumeSchedule"))
-      yield* cluster.advance("2 seconds")
-      assert.deepEqual(runs, { job: 4, timer: 1 })
-      yield* cluster.advance("2 seconds")
-      assert.deepEqual(runs, { job: 4, timer: 2 })
-    })
+
+        // Schedule both, with the timer paused. Two leaders crash while they run the job.
+        yield* cluster.advance("1 second")
+        yield* pauseTimer
+        yield* cluster.client(Bell).Plan()
+        for (const count of [1, 2]) yield* Effect.andThen(awaitJobRun(count), crashLeader)
+
+        // The third leader runs the job and the timer, and crashes before the timer's entry is committed.
+        yield* Effect.andThen(awaitJobRun(3), resumeTimer)
+        yield* cluster.until("the timer runs", () => runs.timer === 1)
+        yield* Effect.andThen(crashLeader, pauseTimer)
+
+        // The fourth leader runs the job alone, which takes 3 seconds. The resumed timer waits for its end.
+        yield* Effect.andThen(awaitJobRun(4), resumeTimer)
+        yield* cluster.advance("2 seconds")
+        assert.deepEqual(runs, { job: 4, timer: 1 })
+        yield* cluster.advance("2 seconds")
+        assert.deepEqual(runs, { job: 4, timer: 2 })
+      })
   )
