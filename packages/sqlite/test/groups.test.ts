@@ -1,4 +1,7 @@
-/** A SQL machine in several groups. */
+/**
+ * Tests a SQL machine whose keys are spread over several Raft groups (`Groups.Service`). The groups run on
+ * `layerMemory`, so their databases are in memory.
+ */
 import { Groups } from "@effect-raft/core"
 import { SqlMachine } from "@effect-raft/sqlite"
 import { assert, it } from "@effect/vitest"
@@ -17,11 +20,15 @@ class Users extends SqlMachine.Service<Users>()("test/Users", {
   }
 }) {}
 
-class Two extends Groups.Service<Two>()("test/Two", { machine: Users, count: 2 }) {}
+class TwoGroups extends Groups.Service<TwoGroups>()("test/Two", { machine: Users, count: 2 }) {}
 
-/** For each group, whether it had this name already. */
+// A key belongs to the group whose index is the key's CRC-32 modulo the number of groups.
+const nameInFirstGroup = "123456789"
+const nameInSecondGroup = "a"
+
+/** Tries to register a name in every group, and returns for each group whether the name was already taken. */
 const registerEverywhere = (name: string) =>
-  Two.use(({ all }) =>
+  TwoGroups.use(({ all }) =>
     Effect.forEach(all, (users) =>
       users.Register({ name }).pipe(
         Effect.as(false),
@@ -30,15 +37,12 @@ const registerEverywhere = (name: string) =>
     )
   )
 
-const register = Two.use(({ forKey }) =>
-  Effect.forEach(["a", "123456789"], (name) => forKey(name).Register({ name }))
-)
+it.effect("each group has its own database, so a name is taken only in the group that owns it", () =>
+  Effect.gen(function* () {
+    const { forKey } = yield* TwoGroups
+    for (const name of [nameInSecondGroup, nameInFirstGroup]) yield* forKey(name).Register({ name })
 
-const expectRouted = Effect.gen(function* () {
-  assert.deepStrictEqual(yield* registerEverywhere("a"), [false, true])
-  assert.deepStrictEqual(yield* registerEverywhere("123456789"), [true, false])
-})
-
-it.effect("in memory, each group has its own database", () =>
-  Effect.provide(Effect.andThen(register, expectRouted), Two.layerMemory)
+    assert.deepStrictEqual(yield* registerEverywhere(nameInSecondGroup), [false, true])
+    assert.deepStrictEqual(yield* registerEverywhere(nameInFirstGroup), [true, false])
+  }).pipe(Effect.provide(TwoGroups.layerMemory))
 )

@@ -1,18 +1,39 @@
+/**
+ * Tests `SqlMachine.implement` and `StateMachine.implement`, with which a state machine is put together from
+ * features. A _contract_ has the Schemas of some commands, queries and jobs. A _feature_ is a contract with
+ * its handlers and crons, as `implement` returns it. `Contract.merge` joins features, and the result is
+ * spread into the definition of the machine's class.
+ *
+ * The machines run on `layerMemory` and on virtual time. The checks at the end are only for the compiler.
+ */
 import * as Contract from "@effect-raft/core/Contract"
 import * as StateMachine from "@effect-raft/core/StateMachine"
-import { assert, expectTypeOf, it } from "@effect/vitest"
+import { assert, describe, expectTypeOf, it } from "@effect/vitest"
 import { Cron, Effect, Layer, Schema } from "effect"
 import { TestClock } from "effect/testing"
 import * as SqlMachine from "../src/SqlMachine.ts"
 
 const payload = { title: Schema.String }
+
+/** The contract of a feature that stores the titles of cards. */
 const cards = {
   commands: { Add: { payload, success: Schema.Int, error: Schema.Literal("Empty") } },
   queries: { Titles: { success: Schema.Array(Schema.String) } }
 }
+
+/** The contract of a second feature. Its job `Send` has the same payload as `Add`, and `Ping` has none. */
 const mail = { commands: { Notify: {} }, jobs: { Send: { payload }, Ping: {} } }
+
+/** An `allow` rule that lets everyone in. `implement` requires a rule for each command and query. */
 const allow = () => true
+
+/** Fires every minute. */
 const cron = Cron.parseUnsafe("* * * * *")
+
+/** Lets 70 seconds pass, in which `cron` fires once, and what it has scheduled has time to run. */
+const passOneCronRun = Effect.gen(function* () {
+  for (let second = 0; second < 70; second++) yield* TestClock.adjust("1 second")
+})
 
 const Cards = SqlMachine.implement(cards, {
   Add: {
@@ -28,6 +49,15 @@ const Cards = SqlMachine.implement(cards, {
     read: (sql) => sql.all`SELECT title FROM cards ORDER BY title`.map((row) => String(row["title"]))
   }
 })
+
+/**
+ * The cron runs `Notify`, which reaches `Add` of the other feature in two ways:
+ *
+ * - It schedules the job `Send`, whose failure runs `Add` with the job's title, "job".
+ * - It schedules `Add` as a timer. The title is the kind of `Notify`'s caller, which is "timer" for a cron.
+ *
+ * The option `schedules` names the contracts of other features whose commands this one may schedule.
+ */
 const Mail = SqlMachine.implement(
   mail,
   {
@@ -42,27 +72,41 @@ const Mail = SqlMachine.implement(
   },
   { schedules: [cards], crons: { often: { cron, run: "Notify" } } }
 )
+
 class Board extends SqlMachine.Service<Board>()("Board", {
   migrations: ["CREATE TABLE cards (title TEXT PRIMARY KEY) STRICT"],
   ...Contract.merge(Cards, Mail)
 }) {}
 
+/** `Send` always fails. */
 const jobs = Board.layerJobs({ Send: ({ title }) => Effect.fail(title.length), Ping: () => Effect.void })
 
-it.effect("the cron, timer and failed job of one feature reach the command of another", () =>
+const boardWithJobs = Layer.provideMerge(jobs, Board.layerMemory)
+
+it.effect(
+  "a machine has the methods of all its features, with the results and errors of their contracts",
+  () =>
+    Effect.gen(function* () {
+      const board = yield* Board
+      const added = board.Add({ title: "" })
+      expectTypeOf<Effect.Success<typeof added>>().toEqualTypeOf<number>()
+      expectTypeOf<Extract<Effect.Error<typeof added>, string>>().toEqualTypeOf<"Empty">()
+      expectTypeOf<keyof typeof board>().toEqualTypeOf<"Add" | "Notify" | "Titles">()
+      assert.equal(yield* Effect.flip(added), "Empty")
+    }).pipe(Effect.provide(boardWithJobs))
+)
+
+it.effect("a feature's cron runs, and its timer and its failed job call the command of another feature", () =>
   Effect.gen(function* () {
     const board = yield* Board
-    const added = board.Add({ title: "" })
-    expectTypeOf<Effect.Success<typeof added>>().toEqualTypeOf<number>()
-    expectTypeOf<Extract<Effect.Error<typeof added>, string>>().toEqualTypeOf<"Empty">()
-    expectTypeOf<keyof typeof board>().toEqualTypeOf<"Add" | "Notify" | "Titles">()
-    assert.equal(yield* Effect.flip(added), "Empty")
-    for (let second = 0; second < 70; second++) yield* TestClock.adjust("1 second")
+    yield* passOneCronRun
     assert.deepEqual(yield* board.Titles(), ["job", "timer"])
-  }).pipe(Effect.provide(Layer.provideMerge(jobs, Board.layerMemory)))
+  }).pipe(Effect.provide(boardWithJobs))
 )
 
 const state = Schema.Struct({ titles: Schema.Array(Schema.String) })
+
+/** The contract `cards` again, as a feature of an in-memory state machine. */
 const InMemory = StateMachine.implement(
   cards,
   {
@@ -71,6 +115,7 @@ const InMemory = StateMachine.implement(
   },
   { state }
 )
+
 class List extends StateMachine.Service<List>()("List", {
   state,
   initial: { titles: [] },
@@ -78,47 +123,68 @@ class List extends StateMachine.Service<List>()("List", {
   ...Contract.merge(InMemory)
 }) {}
 
-it.effect("a machine in memory runs a feature, and keeps the crons of its class", () =>
+it.effect("an in-memory state machine runs a feature's handlers, and also the crons of its own class", () =>
   Effect.gen(function* () {
     const list = yield* List
     yield* list.Add({ title: "a" })
-    for (let second = 0; second < 70; second++) yield* TestClock.adjust("1 second")
+    yield* passOneCronRun
     assert.deepEqual(yield* list.Titles(), ["a", "cron"])
   }).pipe(Effect.provide(List.layerMemory))
 )
 
 const { implement } = SqlMachine
+
+/** A valid handler for the only command of `mail`. */
 const Notify = { allow, apply: () => {} }
 
-it("a missing or unknown handler, a missing allow and a repeated cron are refused", () => {
-  // @ts-expect-error no handler
-  assert.throws(() => implement(mail, {}), '"Notify" needs the function apply')
-  // @ts-expect-error no allow
-  assert.throws(() => implement(mail, { Notify: { apply: () => {} } }), "needs the function allow")
-  // @ts-expect-error not in the contract
-  assert.throws(() => implement(mail, { Notify, Sent: {} }), 'the contract has no "Sent"')
-  const Again = implement({}, {}, { schedules: [mail], crons: { often: { cron, run: "Ping" } } })
-  assert.throws(() => Contract.merge(Mail, Again), "the cron often is defined twice")
+describe("implement throws", () => {
+  it("if a command has no handler", () => {
+    // @ts-expect-error no handler
+    assert.throws(() => implement(mail, {}), '"Notify" needs the function apply')
+  })
+
+  it("if a handler has no allow rule", () => {
+    // @ts-expect-error no allow
+    assert.throws(() => implement(mail, { Notify: { apply: () => {} } }), "needs the function allow")
+  })
+
+  it("if a handler is not in the contract", () => {
+    // @ts-expect-error not in the contract
+    assert.throws(() => implement(mail, { Notify, Sent: {} }), 'the contract has no "Sent"')
+  })
 })
 
-it("the crons of features and of the class are joined in either order, unless a name repeats", () => {
+describe("the crons of a machine with features", () => {
+  // Of these features, `Mail` has a cron, which is named "often".
   const features = { migrations: ["CREATE TABLE cards (title TEXT) STRICT"], ...Contract.merge(Cards, Mail) }
   const ping = { cron, run: "Ping" } as const
-  class First extends SqlMachine.Service<First>()("First", { crons: { ping }, ...features }) {}
-  class Last extends SqlMachine.Service<Last>()("Last", { ...features, crons: { ping } }) {}
-  for (const { internals } of [First, Last])
-    assert.deepEqual(
-      internals.machine.crons.map(({ label }) => label),
-      ["often", "ping"]
+
+  it("are those of the features and of the class, whichever comes first in the definition", () => {
+    class CronsFirst extends SqlMachine.Service<CronsFirst>()("First", { crons: { ping }, ...features }) {}
+    class CronsLast extends SqlMachine.Service<CronsLast>()("Last", { ...features, crons: { ping } }) {}
+    for (const { internals } of [CronsFirst, CronsLast])
+      assert.deepEqual(
+        internals.machine.crons.map(({ label }) => label),
+        ["often", "ping"]
+      )
+  })
+
+  it("must not have the same name in two features", () => {
+    const WithSameCron = implement({}, {}, { schedules: [mail], crons: { often: ping } })
+    assert.throws(() => Contract.merge(Mail, WithSameCron), "the cron often is defined twice")
+  })
+
+  it("must not have the same name in a feature and in the class", () => {
+    assert.throws(
+      () => SqlMachine.Service()("Twice", { ...features, crons: { often: ping } }),
+      "the cron often is defined in a feature and in the class"
     )
-  assert.throws(
-    () => SqlMachine.Service()("Twice", { ...features, crons: { often: ping } }),
-    "the cron often is defined in a feature and in the class"
-  )
+  })
 })
 
-// Mistakes that the compiler finds.
+// Invalid features that the compiler must reject. This function is type-checked, but never called.
 expectTypeOf(() => {
+  // Features of a SQL machine.
   const Titles = { allow, read: () => [] }
   const options = { schedules: [cards] }
   // @ts-expect-error a wrong success
@@ -129,14 +195,16 @@ expectTypeOf(() => {
   implement(mail, { Notify: { ...Notify, allow: () => undefined } })
   // @ts-expect-error an asynchronous handler
   implement(mail, { Notify: { allow, apply: async () => {} } })
-  // @ts-expect-error the other feature is not named
+  // @ts-expect-error `Add` belongs to another feature, which `schedules` does not name
   implement(mail, { Notify: { allow, apply: (_, __, meta) => meta.schedule("Add", { title: "" }) } })
   // @ts-expect-error a wrong payload
   implement(mail, { Notify: { allow, apply: (_, __, meta) => meta.schedule("Add", { title: 1 }) } }, options)
-  // @ts-expect-error the job has no title for its failure command
+  // @ts-expect-error the job `Ping` lacks the title that its failure command needs
   implement(mail, { Notify, Ping: { onFailure: "Add" } }, options)
   // @ts-expect-error the cron lacks the payload
   implement(mail, { Notify }, { crons: { often: { cron, run: "Send" } } })
+
+  // Features of an in-memory state machine.
   // @ts-expect-error a wrong state
   StateMachine.implement(mail, { Notify: { allow, apply: () => ({ state: 1 }) } }, { state })
   const inMemory = StateMachine.implement
@@ -146,7 +214,8 @@ expectTypeOf(() => {
   inMemory(mail, { Notify: { allow, apply: (old) => ({ state: old }), roel: "operator" } }, { state })
   // @ts-expect-error not in the contract
   inMemory(mail, { Notify: { allow, apply: (old) => ({ state: old }) }, Sent: {} }, { state })
-  // No mistake: an error beside a state, a literal, and another feature's command.
+  // This one is valid. Its handler returns either a literal error or a new state, and schedules the job of
+  // another feature.
   inMemory(
     cards,
     {

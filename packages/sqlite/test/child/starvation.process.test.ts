@@ -1,6 +1,10 @@
 /**
- * At `queryTimeout`, the CPU time of the child decides whether the query is to blame. Virtual time sets that
- * deadline.
+ * Tests which error a slow query gets if its child process does not finish it. The CPU time decides: a query
+ * that has had less than a quarter of `queryTimeout` on a CPU is _starved_. It is not to blame, and fails
+ * with a retryable `Overloaded`. Any other query fails with `QueryTooExpensive`.
+ *
+ * The database file, the child process and its CPU time are real, while the node around `SlowQueries` is a
+ * fake. `queryTimeout` passes on virtual time, so a test can choose how it compares to the CPU time.
  */
 import { QueryTooExpensive } from "@effect-raft/core/RaftError"
 import { SlowQuery } from "@effect-raft/core/unstable"
@@ -20,11 +24,26 @@ import * as TestStopwatch from "../../../../tests/support/TestStopwatch.ts"
 import { waitUntil } from "../support/FileCluster.ts"
 import { temporaryDirectory } from "../support/Files.ts"
 
+/** It would visit 20,000³ rows. */
 const endless = "SELECT max(a.v + b.v + c.v) FROM t a, t b, t c"
 
-/** Starts an endless query, whose child is up and has been asked for the statement when this returns. */
-const start = Effect.fnUntraced(function* (timeoutMillis: number, isChildBehind: boolean = false) {
+/** A `queryTimeout` compared to which the child process gets almost no CPU time during a test. */
+const hourMillis = 3_600_000
+
+/** The fields of the error of a starved query. */
+const starved = { bound: "slowQueryCpuShare", isRetryable: true }
+
+/**
+ * Starts an endless query, and returns when its child process is up and its handler has run. The returned
+ * fiber succeeds with the query's error.
+ *
+ * With `isChildBehind`, the child process never sees the same commit as the node, as if it were too slow to
+ * follow the commits. The query then falls back to the event loop, where it exceeds `maxQueryRows`.
+ */
+const startQuery = Effect.fnUntraced(function* (timeoutMillis: number, { isChildBehind = false } = {}) {
   yield* TestStopwatch.install
+
+  // The checksum in `raft_position` identifies a commit. An uncommitted change of it is seen only by `db`.
   const path = NodePath.join(yield* temporaryDirectory, "state.db")
   const db = yield* Effect.acquireRelease(
     Effect.sync(() => new DatabaseSync(path)),
@@ -34,7 +53,11 @@ const start = Effect.fnUntraced(function* (timeoutMillis: number, isChildBehind:
     CREATE TABLE raft_position (checksum); INSERT INTO raft_position VALUES (1);
     CREATE TABLE t (v); WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 20000) INSERT INTO t SELECT i FROM n`)
   if (isChildBehind) db.exec("BEGIN; UPDATE raft_position SET checksum = 2")
-  const [main, handler] = [new Database(db), { name: "Report", timeoutMillis }]
+
+  // Make the query whose first run was abandoned at the endless statement. The fake `readers` never make it
+  // wait.
+  const main = new Database(db)
+  const handler = { name: "Report", timeoutMillis }
   const readers = {
     isWalLarge: () => false,
     resetLargeWal: () => Effect.void,
@@ -43,18 +66,22 @@ const start = Effect.fnUntraced(function* (timeoutMillis: number, isChildBehind:
   } as unknown as Readers
   const onSlowQuery = yield* SlowQueries.make(main, () => ({ path, readers }))
   const prepared = main.statements.get(endless, handler)
-  const slow = { key: "", prepared, values: [], isFirstOnly: false }
-  const query = onSlowQuery(handler, slow)
+  const statement = { key: "", prepared, values: [], isFirstOnly: false }
+  const query = onSlowQuery(handler, statement)
   assert(query instanceof SlowQuery)
+
+  // Finish the query, with a fake node.
   const spawn = vi.spyOn(process.getBuiltinModule("node:child_process"), "spawn")
   onTestFinished(() => spawn.mockRestore())
-  const isAsked = yield* Latch.make()
+  const hasHandlerRun = yield* Latch.make()
   const finished = query.finish({
-    ask: (snapshot) => {
-      assert(snapshot instanceof Database)
-      isAsked.openUnsafe()
-      if (snapshot === main) return Exit.fail(new QueryTooExpensive({ bound: "maxQueryRows", limit: 1 }))
-      snapshot.earlierRuns!.pending = slow
+    // Stands for a run of the handler. On the main connection it visits too many rows. On a snapshot it is
+    // abandoned at the endless statement, which then goes to the child process.
+    ask: (connection) => {
+      assert(connection instanceof Database)
+      hasHandlerRun.openUnsafe()
+      if (connection === main) return Exit.fail(new QueryTooExpensive({ bound: "maxQueryRows", limit: 1 }))
+      connection.earlierRuns!.pending = statement
       return Exit.void
     },
     inTimeSlice: Effect.sync,
@@ -63,47 +90,56 @@ const start = Effect.fnUntraced(function* (timeoutMillis: number, isChildBehind:
     countRefusals: () => {}
   })
   const fiber = yield* Effect.forkChild(Effect.flip(finished))
-  yield* isAsked.await
+  yield* hasHandlerRun.await
   const [result] = spawn.mock.results
   assert(result?.type === "return")
   return { child: result.value, fiber }
 })
 
-it.effect("a query whose child has used its time is too expensive", () =>
+it.effect("a query that times out after a quarter of queryTimeout on a CPU is too expensive", () =>
   Effect.gen(function* () {
-    const { child, fiber } = yield* start(2000)
+    const timeoutMillis = 2000
+    const { child, fiber } = yield* startQuery(timeoutMillis)
+
+    // Let the child process compute, in real time. It answers each byte on its input with its CPU time.
     let cpuMillis = 0
-    child.stdout!.on("data", (line: Buffer) => (cpuMillis = Number.parseFloat(line.toString())))
-    const askChild = Effect.sync(() => child.stdin!.write("?"))
-    yield* TestClock.withLive(waitUntil(askChild, () => cpuMillis > 500))
-    yield* TestClock.adjust(2000)
+    child.stdout!.on("data", (line: Buffer) => {
+      cpuMillis = Number.parseFloat(line.toString())
+    })
+    const askForCpuTime = Effect.sync(() => child.stdin!.write("?"))
+    yield* TestClock.withLive(waitUntil(askForCpuTime, () => cpuMillis > timeoutMillis / 4))
+
+    yield* TestClock.adjust(timeoutMillis)
     expect(yield* Fiber.join(fiber)).toMatchObject({ _tag: "QueryTooExpensive", bound: "queryTimeout" })
   })
 )
 
-it.effect("a query whose child has used little of its time is retryable", () =>
+it.effect("a query that times out after little CPU time is starved, and may be retried", () =>
   Effect.gen(function* () {
-    const { fiber } = yield* start(3_600_000)
-    yield* TestClock.adjust(3_600_000)
-    expect(yield* Fiber.join(fiber)).toMatchObject({ bound: "slowQueryCpuShare", isRetryable: true })
+    const { fiber } = yield* startQuery(hourMillis)
+    yield* TestClock.adjust(hourMillis)
+    expect(yield* Fiber.join(fiber)).toMatchObject(starved)
   })
 )
 
-it.effect("a query whose child cannot follow the commits is not blamed for its rows on the event loop", () =>
-  Effect.gen(function* () {
-    const { fiber } = yield* start(10_000, true)
-    expect(yield* Fiber.join(fiber)).toMatchObject({ bound: "slowQueryCpuShare", isRetryable: true })
-  })
+it.effect(
+  "if the child process cannot follow the commits, a query that exceeds maxQueryRows instead is starved",
+  () =>
+    Effect.gen(function* () {
+      const { fiber } = yield* startQuery(10_000, { isChildBehind: true })
+      expect(yield* Fiber.join(fiber)).toMatchObject(starved)
+    })
 )
 
 it.effect.runIf(process.platform !== "win32")(
-  "a query whose child gets no time at all still ends, and so does the child",
+  "if the child process gets no CPU time at all, the query still times out, and the process is killed",
   () =>
     Effect.gen(function* () {
-      const { child, fiber } = yield* start(3_600_000)
+      const { child, fiber } = yield* startQuery(hourMillis)
       child.kill("SIGSTOP")
-      yield* TestClock.adjust(3_600_500)
-      expect(yield* Fiber.join(fiber)).toMatchObject({ bound: "slowQueryCpuShare", isRetryable: true })
+      // At the deadline, the node waits half a second for the child process to report its CPU time.
+      yield* TestClock.adjust(hourMillis + 500)
+      expect(yield* Fiber.join(fiber)).toMatchObject(starved)
       expect(Children.isRunning(child.pid!)).toBe(false)
     })
 )

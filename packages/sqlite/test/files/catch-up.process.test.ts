@@ -1,4 +1,10 @@
-/** A node with real files gets the leader's database. This also runs on the simulated Windows. */
+/**
+ * Tests a node that is so far behind that it needs a snapshot, which for a SQL machine is a copy of the
+ * leader's database. The node stores each such copy as a new _generation_ N of its files, `state.N.db`.
+ *
+ * The nodes and their files are real. The Vitest project `simulated-windows` also runs this test, with
+ * Windows's restrictions on open files.
+ */
 import { RaftNode } from "@effect-raft/core"
 import { expect, it } from "@effect/vitest"
 import * as Context from "effect/Context"
@@ -8,26 +14,41 @@ import * as FileCluster from "../support/FileCluster.ts"
 import { filesOf, namesIn } from "../support/Files.ts"
 import { First } from "../support/Notes.ts"
 
+/** The notes that each round adds. That is enough for several snapshots of the leader. */
+const notesPerRound = 20
+
 it.live("a node installs one snapshot after another, keeps serving, and removes its earlier databases", () =>
   Effect.gen(function* () {
     const cluster = yield* FileCluster.make(["n1"], { snapshotEveryEntries: 5, snapshotTrailingEntries: 0 })
+    // `First` is a SQL machine that counts its notes.
     const { Add } = Context.get(yield* cluster.start("n1", First), First)
     const leader = yield* cluster.leader
+    const databaseFilesOfN2 = () =>
+      namesIn(cluster.directoryOf("n2")).filter((name) => name.startsWith("state"))
+
     for (const round of [1, 2]) {
+      // While n2 is away, the leader adds all notes but one, and removes the entries that n2 would need next.
       const { commitIndex } = yield* leader.status
-      yield* Effect.replicateEffect(Add(), 19)
+      yield* Effect.replicateEffect(Add(), notesPerRound - 1)
       yield* FileCluster.waitUntil(leader.log, ({ baseIndex }) => baseIndex > commitIndex + 1)
-      const services = yield* cluster.start("n2", First)
+
+      // n2 starts, and must end up with only the files of this round's generation. It gets the last note from
+      // the log. The race ends the wait with n2's error if that node stops.
+      const n2 = yield* cluster.start("n2", First)
       if (round === 1) yield* leader.changeMembership({ _tag: "AddLearner", nodeId: "n2", address: "n2" })
-      const listFiles = () => namesIn(cluster.directoryOf("n2")).filter((name) => name.startsWith("state"))
-      const count = FileCluster.waitUntil(
-        Effect.sync(listFiles),
-        (names) => names.join() === filesOf(round).join()
-      ).pipe(Effect.andThen(Add()), Effect.andThen(Context.get(services, First).Count()))
-      expect(yield* Effect.raceFirst(count, Context.get(services, RaftNode.RaftNode).failure)).toBe(
-        20 * round
-      )
-      // A leader that has not yet heard that the catch-up is over would continue it, with entries.
+      const countAfterCatchUp = Effect.gen(function* () {
+        yield* FileCluster.waitUntil(
+          Effect.sync(databaseFilesOfN2),
+          (names) => names.join() === filesOf(round).join()
+        )
+        yield* Add()
+        return yield* Context.get(n2, First).Count()
+      })
+      const count = yield* Effect.raceFirst(countAfterCatchUp, Context.get(n2, RaftNode.RaftNode).failure)
+      expect(count).toBe(notesPerRound * round)
+
+      // n2 stops once the leader has heard that it has caught up. Otherwise the leader would continue this
+      // catch-up in the next round, with entries instead of a snapshot.
       yield* FileCluster.waitUntil(leader.status, ({ peers }) => peers[0]?.receiving === null)
       yield* cluster.stop("n2")
     }
