@@ -1,4 +1,8 @@
-/** Nodes in this process with real directories, which are connected by the transport in memory. */
+/**
+ * A cluster whose nodes run in this process, on the real clock, and keep their logs and databases in real
+ * temporary directories. Only the transport is in memory. A test starts and stops each node itself, and can
+ * make a node lose its incoming messages or make its writes to the log hang.
+ */
 import { type RaftConfig, RaftNode, RaftStorage, RaftTransport, StateMachine } from "@effect-raft/core"
 import { FileStorage } from "@effect-raft/storage-file"
 import * as Context from "effect/Context"
@@ -12,10 +16,14 @@ import * as NodePath from "node:path"
 import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import { temporaryDirectory } from "./Files.ts"
 
+/** Repeats `read` every 10 milliseconds until its value satisfies `until`, and returns that value. */
 export const waitUntil = <A, E, R>(read: Effect.Effect<A, E, R>, until: (value: A) => boolean) =>
   Effect.repeat(read, { until: (value) => until(value), schedule: Schedule.spaced(10) })
 
-/** The nodes stop when the Scope closes. */
+/**
+ * Prepares a cluster whose bootstrap members are `nodeIds`, but starts no node. When the Scope closes, the
+ * nodes stop and their directories are removed.
+ */
 export const make = Effect.fnUntraced(function* (
   nodeIds: ReadonlyArray<string>,
   config?: RaftConfig.RaftConfig
@@ -25,7 +33,8 @@ export const make = Effect.fnUntraced(function* (
     yield* Layer.build(Layer.fresh(RaftTransport.layerMemory)),
     RaftTransport.RaftTransport
   )
-  /** The nodes that lose all messages to them. */
+
+  /** While a node's id is in this set, all messages to it are lost. It can still send. */
   const deaf = new Set<string>()
   const transport = Layer.succeed(RaftTransport.RaftTransport, {
     ...network,
@@ -34,11 +43,15 @@ export const make = Effect.fnUntraced(function* (
         ...options,
         handler: {
           ...handler,
-          onMessage: (from, message) => deaf.has(options.nodeId) || handler.onMessage(from, message)
+          onMessage: (from, message) => {
+            if (!deaf.has(options.nodeId)) handler.onMessage(from, message)
+          }
         }
       })
   })
-  const parent = yield* Effect.scope
+
+  const clusterScope = yield* Effect.scope
+  // With the transport in memory, a node's address is its id.
   const members = Object.fromEntries(nodeIds.map((id) => [id, id]))
   const running = new Map<
     string,
@@ -46,7 +59,7 @@ export const make = Effect.fnUntraced(function* (
   >()
   const directoryOf = (nodeId: string) => NodePath.join(root, nodeId)
 
-  /** The nodes whose writes to the log do not return. */
+  /** A write to the log that begins while its node's id is in this set never returns. */
   const hanging = new Set<string>()
   const storageOf = (nodeId: string) =>
     Layer.effect(
@@ -60,6 +73,7 @@ export const make = Effect.fnUntraced(function* (
       }))
     ).pipe(Layer.provide(FileStorage.layer({ directory: directoryOf(nodeId) })))
 
+  /** Stops a node if it is running. Its directory stays. */
   const stop = (nodeId: string) =>
     Effect.suspend(() => {
       const found = running.get(nodeId)
@@ -67,16 +81,20 @@ export const make = Effect.fnUntraced(function* (
       return found === undefined ? Effect.void : Scope.close(found.scope, Exit.void)
     })
 
-  /** Starts or restarts a node, and returns its services. One that is not in `nodeIds` joins. */
+  /**
+   * Starts or restarts a node with these state machines, and returns its services. A node that is not in
+   * `nodeIds` starts with `join: true`.
+   */
   const start = <const M extends StateMachine.Machines>(nodeId: string, machines: M) =>
     Effect.gen(function* () {
       yield* stop(nodeId)
-      const scope = yield* Scope.fork(parent)
+      const scope = yield* Scope.fork(clusterScope)
       const layer = StateMachine.layer(machines, {
         nodeId,
         ...(nodeId in members ? { members } : { join: true, address: nodeId }),
         config: { ...LongTimeouts.configFor(nodeIds.length), ...config }
       }).pipe(Layer.provide([transport, storageOf(nodeId)]))
+      // Each start gets a registry of its own, so that the metrics of the nodes don't mix.
       const registry = new Map()
       const context = yield* Layer.buildWithScope(Layer.fresh(layer), scope).pipe(
         Effect.provideService(Metric.MetricRegistry, registry),
@@ -86,12 +104,13 @@ export const make = Effect.fnUntraced(function* (
       return Context.add(context, Metric.MetricRegistry, registry)
     })
 
-  const findLeader = Effect.map(
+  const findLeaderId = Effect.map(
     Effect.suspend(() => Effect.forEach(running.values(), ({ node }) => node.status)),
-    (all) => all.find(({ role }) => role === "Leader")?.nodeId
+    (statuses) => statuses.find(({ role }) => role === "Leader")?.nodeId
   )
+  /** Waits until a running node says that it leads, and returns its `RaftNode`. */
   const leader = Effect.map(
-    waitUntil(findLeader, (id) => id !== undefined),
+    waitUntil(findLeaderId, (id) => id !== undefined),
     (id) => running.get(id!)!.node
   )
 

@@ -1,4 +1,17 @@
-/** Random schemas, live queries and writes, on a leader without subscribers and a follower with them. */
+/**
+ * A random test of how live queries are invalidated, for `live/keys.test.ts`.
+ *
+ * A live query runs again only if a write touches what it has read. For a search by an index, that is decided
+ * by _keys_: the normalized values that the query has searched for and that the write has changed (see
+ * `src/internal/live/Keys.ts`). If a match is missed, a subscriber keeps a stale answer.
+ *
+ * Each seed generates a schema, queries and writes, and runs them on two databases in memory, without nodes.
+ * The "leader" evaluates the writes and has no subscribers. The "follower" has all the live queries. Two
+ * things are checked:
+ *
+ * - After each write, every query that was not invalidated still gives the same answer.
+ * - At the end both databases have the same digest, so tracking the queries has not changed the state.
+ */
 import { CommandDefect } from "@effect-raft/core/StateMachine"
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -9,26 +22,44 @@ import * as Digest from "../../src/internal/sql/Digest.ts"
 import { defaultMaxRows } from "../../src/internal/sql/RowBudget.ts"
 import { ConstraintViolated } from "../../src/SqlMachine.ts"
 import { evaluate, replay, watch } from "./Commands.ts"
+import * as Grammar from "./Grammar.ts"
 
 /**
- * A run uses small integers and one of these families, whose members are equal under some affinity or
- * collation.
+ * The values for the parameters of statements. A seed uses small integers and one of these families. Within a
+ * family, values that differ in JavaScript can be equal in SQLite, under some affinity or collation.
  */
 const families: ReadonlyArray<ReadonlyArray<unknown>> = [
+  // The collations NOCASE and RTRIM ignore case and trailing spaces.
   ["a", "A", "a ", "b", null],
+  // A numeric affinity turns these texts into the small integers.
   ["1", "1.0", " 2", "02", "3e0", null],
+  // Floating-point numbers, and texts that resemble them.
   [1.5, "1.50", 0.1 + 0.2, "0.3", 1e20, "1.0e+20", Infinity, "Inf"],
+  // Integers that a floating-point number can't tell apart.
   [2n ** 60n, 2n ** 60n + 1n, 2 ** 60, String(2n ** 60n + 1n)],
+  // Blobs (49 is the character "1"), texts with a NUL, and a lone surrogate, which is stored as U+FFFD.
   [Uint8Array.of(49), new Uint8Array(), "", "a\0b", "A\0c", "\ud800", "\ufffd"],
+  // Texts that are longer than the 1,024 characters on which a key depends.
   ["x".repeat(2000), "X".repeat(2000), "x".padEnd(2000), "x"]
 ]
 
-/** Each <name> becomes one of its alternatives, and each ? gets a value. */
-const grammar: Readonly<Record<string, ReadonlyArray<string>>> = {
+/**
+ * Each `<name>` becomes one of its alternatives, and each `?` gets a value. An alternative that is listed
+ * several times is drawn more often.
+ *
+ * The schema has the tables `p` (parent) and `q`, which may have a foreign key to `p`, and a view `v` of one
+ * of them. Both tables have the columns `id`, `a` and `b`, which statements search and set, `n`, which mostly
+ * gets a random number so that a write changes the row, and the generated column `g`.
+ */
+const grammar: Grammar.Grammar = {
+  // The names: `t` is a table, `from` may also be the view, `c` is a column that can be set, and `k` may also
+  // be the generated one.
   t: ["p", "q"],
   from: ["p", "q", "p", "q", "v"],
   c: ["id", "a", "b"],
   k: ["<c>", "<c>", "<c>", "g"],
+
+  // The schema. `makeGenerator` replaces the `@` in a table with its foreign key, if it has one.
   type: ["", "INT", "TEXT", "REAL", "NUMERIC"],
   collate: ["", "", "", "COLLATE NOCASE", "COLLATE RTRIM"],
   order: ["", "DESC"],
@@ -50,6 +81,8 @@ const grammar: Readonly<Record<string, ReadonlyArray<string>>> = {
     "(<k>) WHERE b NOT NULL",
     "(lower(a), b)"
   ],
+
+  // Triggers.
   time: ["BEFORE", "AFTER"],
   event: ["INSERT", "UPDATE", "DELETE"],
   body: [
@@ -58,6 +91,8 @@ const grammar: Readonly<Record<string, ReadonlyArray<string>>> = {
     "UPDATE <t> SET <c> = 2 WHERE <c> = 1",
     "REPLACE INTO <t> VALUES (1, 2, 3, random())"
   ],
+
+  // Queries. `equal`, `other` and `where` are conditions on the alias `x`, and `on` is one on the alias `y`.
   value: ["?", "?", "?", "?", "?", "?", "2", "'a'", "<computed>"],
   computed: [
     "? + 1",
@@ -124,6 +159,8 @@ const grammar: Readonly<Record<string, ReadonlyArray<string>>> = {
     "SELECT n FROM <t> x WHERE <where> UNION SELECT n FROM <t> x WHERE <where> ORDER BY 1",
     "WITH x AS MATERIALIZED (SELECT * FROM <t> x WHERE <where>) SELECT * FROM x <join> <t> y ON <on>"
   ],
+
+  // Writes and migrations.
   conflict: ["", "OR IGNORE", "OR IGNORE", "OR REPLACE", "OR FAIL"],
   write: [
     "INSERT <conflict> INTO <t> VALUES (?, ?, ?, random())",
@@ -145,17 +182,26 @@ const grammar: Readonly<Record<string, ReadonlyArray<string>>> = {
   ]
 }
 
+interface Statement {
+  readonly text: string
+  readonly values: ReadonlyArray<unknown>
+}
+
+/** Draws the schema of a seed, and returns it with the functions that draw further SQL. */
 const makeGenerator = (seed: number) => {
   const random = Effect.runSync(Random.withSeed(Effect.service(Random.Random), seed))
-  const oneOf = <A>(items: ReadonlyArray<A>): A =>
-    items[Math.floor(random.nextDoubleUnsafe() * items.length)]!
-  const expand = (text: string): string =>
-    text.replaceAll(/<(\w+)>/g, (_, name: string) => expand(oneOf(grammar[name]!)))
-  const pools = [[1, 2, 3, 4], families[seed % families.length]!]
-  const makeStatement = (pattern: string) => {
+  const draw = () => random.nextDoubleUnsafe()
+  const oneOf = <A>(items: ReadonlyArray<A>): A => items[Math.floor(draw() * items.length)]!
+  const expand = (text: string): string => Grammar.expand(grammar, text, draw)
+
+  const smallIntegers = [1, 2, 3, 4]
+  const family = families[seed % families.length]!
+  const drawValue = () => oneOf(oneOf([smallIntegers, family]))
+  const makeStatement = (pattern: string): Statement => {
     const text = expand(pattern)
-    return { text, values: Array.from(text.matchAll(/\?/g), () => oneOf(oneOf(pools))) }
+    return { text, values: Array.from(text.matchAll(/\?/g), drawValue) }
   }
+
   const schema = expand(`
     CREATE TABLE p ${expand("<table>").replace("@", "")};
     CREATE TABLE q ${expand("<table>").replace("@", "<reference>")};
@@ -167,76 +213,101 @@ const makeGenerator = (seed: number) => {
   return { schema, expand, makeStatement }
 }
 
-interface Statement {
-  readonly text: string
-  readonly values: ReadonlyArray<unknown>
-}
-
 const ask = (database: Database, { text, values }: Statement) =>
   database.query((sql) => sql.executeArrays(text, values).rows, defaultMaxRows)
 
+/** Runs a query as a live query. `isOutdated` tells whether a write has invalidated its `answer` since. */
 const subscribe = (database: Database, query: Statement) => {
   let answer: unknown
-  const isOutdated = watch(database, () => (answer = ask(database, query)))
+  const isOutdated = watch(database, () => {
+    answer = ask(database, query)
+  })
   return { query, answer, isOutdated }
 }
 
-/** The command goes on after a violated constraint, so it keeps what OR FAIL has written. */
+/** Evaluates a statement as the command at a log index. Returns the writes to replay, if there are any. */
 const evaluateWrite = (leader: Database, index: number, { text, values }: Statement) => {
   try {
     return evaluate(leader, { index }, (sql) => {
       try {
         sql.execute(text, values)
       } catch (cause) {
+        // The command goes on after a violated constraint, so that it keeps what OR FAIL has written.
         if (!(cause instanceof ConstraintViolated)) throw cause
       }
       return {}
     }).writes
   } catch (cause) {
+    // A random value may not fit an INTEGER PRIMARY KEY. That fails the command, which then writes nothing.
     if (cause instanceof CommandDefect && inspect(cause).includes("datatype mismatch")) return undefined
     throw cause
   }
 }
 
-const [queryCount, writeCount] = [30, 60]
+const queriesPerSeed = 30
+const writesPerSeed = 60
 
-/**
- * Counts the answers that have `changed`, and the runs that were `spared` although a write has changed the
- * query's table.
- */
-export const runSeeds = (count: number) => {
-  const totals = { changed: 0, spared: 0 }
-  for (let seed = 0; seed < count; seed++) {
-    const { expand, makeStatement, schema } = makeGenerator(seed)
-    const nodes = [inMemory([schema]), inMemory([schema])] as const
-    const [leader, follower] = nodes
-    const readTable = (name: string) => leader.executeArrays(`SELECT * FROM ${name}`).rows
-    const subscribers = Array.from({ length: queryCount }, () =>
-      subscribe(follower, makeStatement("<query>"))
-    )
-    for (let index = 0; index < writeCount; index++) {
-      const before = readTable("p")
-      const write = makeStatement("<write>")
-      const writes = evaluateWrite(leader, index, write)
-      if (writes !== undefined) for (const node of nodes) replay(node, writes)
-      const hasWrittenP = !isDeepStrictEqual(before, readTable("p"))
-      // With mixed affinities, SQLite can accept a row that its own check of foreign keys, and so a
-      // migration, refuses.
-      if (index === writeCount / 2 && leader.db.prepare("PRAGMA foreign_key_check").get() === undefined) {
-        const script = expand("<migration>")
-        for (const node of nodes) node.migrate([script])
-      }
-      for (const [at, { answer, isOutdated, query }] of subscribers.entries()) {
-        if (isOutdated()) {
-          subscribers[at] = subscribe(follower, query)
-          if (!isDeepStrictEqual(answer, subscribers[at].answer)) totals.changed += 1
-        } else if (!isDeepStrictEqual(answer, ask(follower, query)))
-          assert.fail(`a stale answer: ${inspect({ seed, index, schema, query, write, answer })}`)
-        else if (hasWrittenP && /\bp\b/.test(query.text)) totals.spared += 1
-      }
+const violatesForeignKey = (database: Database): boolean =>
+  database.db.prepare("PRAGMA foreign_key_check").get() !== undefined
+
+/** Counts that show whether the runs have tested anything. */
+interface Totals {
+  /** How often an invalidated query has had a new answer. */
+  changed: number
+  /**
+   * How often a query that names the table `p` was rightly not invalidated, although a write has changed that
+   * table. This would be 0 if each write simply invalidated all queries of its table.
+   */
+  spared: number
+}
+
+/** Runs one seed, and adds to `totals`. */
+const runSeed = (seed: number, totals: Totals): void => {
+  const { expand, makeStatement, schema } = makeGenerator(seed)
+  const leader = inMemory([schema])
+  const follower = inMemory([schema])
+  const databases = [leader, follower]
+  const readTableP = () => leader.executeArrays("SELECT * FROM p").rows
+  const subscribers = Array.from({ length: queriesPerSeed }, () =>
+    subscribe(follower, makeStatement("<query>"))
+  )
+
+  for (let index = 0; index < writesPerSeed; index++) {
+    // Apply a random write to both databases.
+    const rowsBefore = readTableP()
+    const write = makeStatement("<write>")
+    const writes = evaluateWrite(leader, index, write)
+    if (writes !== undefined) for (const database of databases) replay(database, writes)
+    const hasChangedP = !isDeepStrictEqual(rowsBefore, readTableP())
+
+    // Halfway through, migrate the schema, unless that would fail. With mixed affinities, SQLite can accept a
+    // row that its own check of foreign keys refuses, and a migration runs that check.
+    if (index === writesPerSeed / 2 && !violatesForeignKey(leader)) {
+      const script = expand("<migration>")
+      for (const database of databases) database.migrate([script])
     }
-    assert.strictEqual(Digest.compute(follower.db), Digest.compute(leader.db), `the digest of seed ${seed}`)
-    for (const node of nodes) node.db.close()
+
+    // Run the invalidated queries again, and check that the answers of all others are still right.
+    for (const [at, { answer, isOutdated, query }] of subscribers.entries()) {
+      if (isOutdated()) {
+        subscribers[at] = subscribe(follower, query)
+        if (!isDeepStrictEqual(answer, subscribers[at].answer)) totals.changed += 1
+        continue
+      }
+      if (!isDeepStrictEqual(answer, ask(follower, query)))
+        assert.fail(`a stale answer: ${inspect({ seed, index, schema, query, write, answer })}`)
+      const namesP = /\bp\b/.test(query.text)
+      if (hasChangedP && namesP) totals.spared += 1
+    }
   }
+
+  assert.strictEqual(Digest.compute(follower.db), Digest.compute(leader.db), `the digest of seed ${seed}`)
+  for (const database of databases) database.db.close()
+}
+
+/** Runs the first `count` seeds. Throws at the first stale answer, or if the digests of a seed differ. */
+export const runSeeds = (count: number): Totals => {
+  const totals = { changed: 0, spared: 0 }
+  for (let seed = 0; seed < count; seed++) runSeed(seed, totals)
   return totals
 }
