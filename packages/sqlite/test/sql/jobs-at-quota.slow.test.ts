@@ -1,5 +1,11 @@
 /**
- * A job whose command is refused by the quota waits for space, and neither repeats its work nor undoes it.
+ * Tests a job that calls a command while its state machine is over its quota, so that the command is refused.
+ *
+ * The job here charges a customer, and then calls a command to record the payment. Retrying it while there is
+ * no space would charge again in vain, and its `onFailure` command would cancel a paid order. So a refused
+ * job waits for space, and the refusal does not count as an attempt (see `QuotaRefusals.ts` in the core).
+ *
+ * Three real nodes run on virtual time. The payment provider is a counter.
  */
 import { fromReason, QuotaExceeded } from "@effect-raft/core/RaftError"
 import { Heap } from "@effect-raft/core/RaftNode"
@@ -10,6 +16,11 @@ import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 
+/**
+ * `Checkout` schedules the job `Pay` for a minute later, and `Settle` records a payment. The job has a single
+ * attempt, so any failure that counts shows up as a cancelled order. `Fill` puts the database over the tests'
+ * quota of 256 KiB, and `Free` brings it back under.
+ */
 class Shop extends SqlMachine.Service<Shop>()("test/Shop", {
   migrations: ["CREATE TABLE files (bytes BLOB); CREATE TABLE orders (status TEXT)"],
   jobs: { Pay: { maxAttempts: 1, onFailure: "Cancel" } },
@@ -46,13 +57,21 @@ class Shop extends SqlMachine.Service<Shop>()("test/Shop", {
 
 const settle = Shop.use((shop) => shop.Settle())
 
-/** A cluster with one order, whose job charges and then does `record`. */
-const checkOut = Effect.fnUntraced(function* <E>(record: Effect.Effect<void, E, Shop>) {
+/**
+ * Starts a cluster, and checks out one order. Each run of the job adds 1 to `provider.charges`, and then runs
+ * `afterCharge`.
+ */
+const startWithOrder = Effect.fnUntraced(function* <E>(afterCharge: Effect.Effect<void, E, Shop>) {
   const provider = { charges: 0 }
-  const Pay = () => Effect.suspend(() => Effect.andThen(Effect.succeed(provider.charges++), record))
+  const Pay = () =>
+    Effect.suspend(() => {
+      provider.charges += 1
+      return afterCharge
+    })
   const cluster = yield* RaftTest.make(Shop, {
     app: Shop.layerJobs({ Pay }),
     config: { diskQuotaBytes: "256 KiB" },
+    // With fewer heartbeats, the many minutes of these tests take less real time.
     timeoutScale: 20
   })
   const shop = cluster.client(Shop)
@@ -62,41 +81,54 @@ const checkOut = Effect.fnUntraced(function* <E>(record: Effect.Effect<void, E, 
 
 it.effect.each([
   ["fails with the refusal", settle],
-  ["dies with it", Effect.orDie(settle)],
-  ["wraps it", Effect.mapError(settle, (cause) => new Error("could not settle", { cause }))]
-] as const)("a job that %s runs again only when there is space, and keeps its attempts", ([, record]) =>
+  ["dies with the refusal", Effect.orDie(settle)],
+  [
+    "wraps the refusal in its own error",
+    Effect.mapError(settle, (cause) => new Error("could not settle", { cause }))
+  ]
+] as const)("a job that %s runs again only when there is space, and uses up no attempt", ([, afterCharge]) =>
   Effect.gen(function* () {
-    const { cluster, provider, shop } = yield* checkOut<Error>(record)
+    const { cluster, provider, shop } = yield* startWithOrder<Error>(afterCharge)
     yield* shop.Fill()
     yield* cluster.advance("20 minutes")
-    assert.deepEqual([provider.charges, yield* shop.Orders()], [1, []])
+    assert.strictEqual(provider.charges, 1)
+    assert.deepEqual(yield* shop.Orders(), [])
+
+    // Waiting jobs check for space every five seconds.
     yield* shop.Free()
     yield* cluster.advance("10 seconds")
-    assert.deepEqual([provider.charges, yield* shop.Orders()], [2, ["paid"]])
+    assert.strictEqual(provider.charges, 2)
+    assert.deepEqual(yield* shop.Orders(), ["paid"])
   })
 )
 
 it.effect("each new leader tries a waiting job once, which counts neither as an attempt nor as a crash", () =>
   Effect.gen(function* () {
-    const { cluster, provider, shop } = yield* checkOut(settle)
+    const { cluster, provider, shop } = yield* startWithOrder(settle)
     yield* shop.Fill()
-    for (let round = 0; round < 4; round++) {
+
+    // Only the leader knows of a refusal. If its death counted as a crash caused by the job, three of them
+    // would fail the job.
+    const leaderKills = 4
+    for (let kill = 0; kill < leaderKills; kill++) {
       yield* cluster.advance("2 minutes")
       const leader = yield* cluster.awaitLeader()
       yield* cluster.kill(leader)
       yield* cluster.start(leader)
     }
     yield* cluster.advance("2 minutes")
-    assert.strictEqual(provider.charges, 5)
+    assert.strictEqual(provider.charges, 1 + leaderKills)
+
     yield* shop.Free()
     yield* cluster.advance("10 seconds")
     assert.deepEqual(yield* shop.Orders(), ["paid"])
   })
 )
 
-it.effect("a refusal does not count even if there is space by the time that the job ends", () =>
+it.effect("a refusal uses up no attempt even if there is space again by the time that the job ends", () =>
   Effect.gen(function* () {
-    const { cluster, shop } = yield* checkOut(Effect.tapError(settle, () => Effect.sleep("1 minute")))
+    // The job is refused at second 60, but ends only at second 120. Space is freed in between.
+    const { cluster, shop } = yield* startWithOrder(Effect.tapError(settle, () => Effect.sleep("1 minute")))
     yield* shop.Fill()
     yield* cluster.advance("90 seconds")
     yield* shop.Free()
@@ -105,45 +137,65 @@ it.effect("a refusal does not count even if there is space by the time that the 
   })
 )
 
-it.effect("a job that fills the quota itself, again and again, backs off", () =>
-  Effect.gen(function* () {
-    const fillAndFree = Shop.use((shop) =>
-      shop.Fill().pipe(
-        Effect.andThen(Effect.sleep("1 second")),
-        Effect.andThen(settle),
-        Effect.tapError(() => shop.Free())
+it.effect(
+  "a job that fills the quota itself in each run, and frees it after the refusal, is retried with a growing delay",
+  () =>
+    Effect.gen(function* () {
+      const fillAndFree = Shop.use((shop) =>
+        shop.Fill().pipe(
+          Effect.andThen(Effect.sleep("1 second")),
+          Effect.andThen(settle),
+          Effect.tapError(() => shop.Free())
+        )
       )
-    )
-    const { cluster, provider, shop } = yield* checkOut(fillAndFree)
-    yield* cluster.advance("20 minutes")
-    assert.deepEqual(yield* shop.Orders(), [])
-    assert.closeTo(provider.charges, 11, 1)
-  })
+      const { cluster, provider, shop } = yield* startWithOrder(fillAndFree)
+      yield* cluster.advance("20 minutes")
+      assert.deepEqual(yield* shop.Orders(), [])
+      // The delay starts at one second and doubles. Ten delays, less their jitter, fill most of the 19
+      // minutes.
+      assert.closeTo(provider.charges, 11, 1)
+    })
 )
 
-it.effect("waiting jobs stop running when the quota is full again", () =>
-  Effect.gen(function* () {
-    const { cluster, provider, shop } = yield* checkOut(Effect.andThen(Effect.sleep("10 seconds"), settle))
-    yield* Effect.replicateEffect(shop.Checkout(), 47)
-    yield* shop.Fill()
-    yield* cluster.advance("2 minutes")
-    assert.strictEqual(provider.charges, 48)
-    yield* shop.Free()
-    yield* cluster.until("the jobs run again", () => provider.charges > 48)
-    yield* shop.Fill()
-    yield* cluster.advance("2 minutes")
-    // Those that had begun, as many as the default concurrency.
-    assert.strictEqual(provider.charges, 48 + 16)
-  })
+it.effect(
+  "if the quota fills up again while waiting jobs resume, those that have not begun keep waiting",
+  () =>
+    Effect.gen(function* () {
+      const defaultConcurrency = 16
+      const jobCount = 3 * defaultConcurrency
+      const { cluster, provider, shop } = yield* startWithOrder(
+        Effect.andThen(Effect.sleep("10 seconds"), settle)
+      )
+      yield* Effect.replicateEffect(shop.Checkout(), jobCount - 1)
+
+      // Each job runs once, and is refused.
+      yield* shop.Fill()
+      yield* cluster.advance("2 minutes")
+      assert.strictEqual(provider.charges, jobCount)
+
+      // There is space just long enough for the first jobs to begin again.
+      yield* shop.Free()
+      yield* cluster.until("the jobs run again", () => provider.charges > jobCount)
+      yield* shop.Fill()
+      yield* cluster.advance("2 minutes")
+      assert.strictEqual(provider.charges, jobCount + defaultConcurrency)
+    })
 )
 
-it.effect("in memory, a waiting job runs when a new version gives its command freesSpace", () => {
+it.effect("in memory, a waiting job runs when a new version exempts its command from the quota", () => {
+  // `freesSpace` exempts a command from the quota. `Checkout` always has it, and `Settle` only in version 1.
   const definition = { state: Schema.String, initial: "new", jobs: { Pay: {} } }
   const Settle = { apply: () => ({ state: "paid" }) }
   class V0 extends StateMachine.Service<V0>()("test/Order", {
     ...definition,
     commands: {
-      Checkout: { freesSpace: true, apply: (state, _, meta) => (meta.schedule("Pay", {}), { state }) },
+      Checkout: {
+        freesSpace: true,
+        apply: (state, _, meta) => {
+          meta.schedule("Pay", {})
+          return { state }
+        }
+      },
       Settle
     }
   }) {}
@@ -151,6 +203,7 @@ it.effect("in memory, a waiting job runs when a new version gives its command fr
     previous: V0,
     commands: { Settle: { ...Settle, freesSpace: true } }
   }) {}
+  // A fake heap, which is always above the quota of 400 bytes.
   const heap = {
     limitBytes: 1000,
     usedBytes: () => 500,
@@ -161,26 +214,35 @@ it.effect("in memory, a waiting job runs when a new version gives its command fr
     const app = V1.layerJobs({ Pay: () => V1.use((order) => order.Settle()) })
     const cluster = yield* RaftTest.make(V1, { startWith: V0, app, config: { memoryQuotaBytes: 400 } })
     const order = cluster.client(V1)
+    const readStatus = Effect.gen(function* () {
+      const { machines } = yield* cluster.node(yield* cluster.awaitLeader()).status
+      return machines[0]
+    })
+
+    // The first job may run before the leader has measured the heap. The second certainly comes after that.
     yield* order
       .Checkout()
       .pipe(Effect.andThen(cluster.advance("1 second")), Effect.andThen(order.Checkout()))
+
+    // Version 1 becomes active only when all nodes have it. Until then, a job stays in the schedule.
     for (const nodeId of cluster.nodeIds) {
+      assert.isAbove((yield* readStatus)!.schedule.count, 0)
       yield* cluster.deploy(nodeId, V1)
       yield* cluster.advance("10 seconds")
     }
-    const { machines } = yield* cluster.node(yield* cluster.awaitLeader()).status
-    assert.deepNestedInclude(machines[0], { isOverQuota: true, "schedule.count": 0 })
+    assert.deepNestedInclude(yield* readStatus, { isOverQuota: true, "schedule.count": 0 })
   }).pipe(Effect.provideService(Heap, heap))
 })
 
 it.effect.each([
-  ["the quota of another cluster", false, fromReason(new QuotaExceeded({ resource: "disk" }))],
-  ["another error while the machine is full", true, new Error("declined")]
-] as const)("%s uses up an attempt", ([, isFull, error]) =>
+  ["the QuotaExceeded of another cluster", false, fromReason(new QuotaExceeded({ resource: "disk" }))],
+  ["an unrelated error while the state machine is over its quota", true, new Error("declined")]
+] as const)("a job that fails with %s uses up an attempt", ([, isFull, error]) =>
   Effect.gen(function* () {
-    const { cluster, provider, shop } = yield* checkOut<Error>(Effect.fail(error))
+    const { cluster, provider, shop } = yield* startWithOrder<Error>(Effect.fail(error))
     if (isFull) yield* shop.Fill()
     yield* cluster.advance("2 minutes")
-    assert.deepEqual([provider.charges, yield* shop.Orders()], [1, ["cancelled"]])
+    assert.strictEqual(provider.charges, 1)
+    assert.deepEqual(yield* shop.Orders(), ["cancelled"])
   })
 )

@@ -1,6 +1,10 @@
 /**
- * Subscribers of `changes` miss nothing, although a query runs again only after something that it has read
- * was written.
+ * Tests the live queries of a SQL machine. A subscriber of `changes` gets a new answer whenever a write has
+ * changed it. To save work, a node runs a query again only after a write to something that the query has
+ * read. If it overlooks such a write, the subscriber keeps a stale answer.
+ *
+ * The main test looks for that with random writes. Its oracle is the same query, asked afresh on the same
+ * node. The nodes are real, and run on virtual time.
  */
 import * as Caller from "@effect-raft/core/Caller"
 import { AccessDenied } from "@effect-raft/core/RaftError"
@@ -19,6 +23,10 @@ import { inMemory } from "../../src/internal/sql/Database.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 import { watch } from "../support/Commands.ts"
 
+/**
+ * It has many ways for a statement to read or write a table that it does not name: cascades, triggers that
+ * fire other triggers, a view, AUTOINCREMENT, and virtual tables, one of which reads its text from `stars`.
+ */
 const schema = `
   CREATE TABLE teams (id INTEGER PRIMARY KEY);
   CREATE TABLE Players (name INT PRIMARY KEY, id REFERENCES teams ON DELETE CASCADE ON UPDATE SET NULL) WITHOUT ROWID;
@@ -35,7 +43,7 @@ const schema = `
   CREATE TRIGGER note AFTER INSERT ON audit BEGIN INSERT INTO notes VALUES ('left ' || new.name); END;
   INSERT INTO teams VALUES (0), (1), (2)`
 
-/** Each $ becomes a small random number. */
+/** Each $ becomes a random number from 0 to 3. The leading semicolon here and in `reads` is deliberate. */
 const writes = [
   "INSERT INTO teams VALUES ($)",
   "REPLACE INTO teams VALUES ($)",
@@ -50,7 +58,10 @@ const writes = [
   "DELETE FROM notes WHERE notes MATCH '$'"
 ]
 
-/** Statements that run in turn, until one has a row. */
+/**
+ * The payloads of the query `Read`, which runs the statements of a list until one returns a row. So with the
+ * last list, the tables that the query reads depend on the state.
+ */
 const reads = [
   ["SELECT * FROM teams"],
   ["SELECT count(*) FROM players"],
@@ -67,11 +78,16 @@ const reads = [
   ["SELECT * FROM stars", "SELECT * FROM players"]
 ]
 
-let runs = 0
+/** How often the query `Read` of the SQL machine has run. A test resets it before it counts. */
+let queryRuns = 0
 
-const define = (...later: ReadonlyArray<string>) =>
+/**
+ * A SQL machine that runs whatever statements it is given. With `fails`, the command `Write` returns an error
+ * after its statement, which is then undone.
+ */
+const defineLeague = (...laterMigrations: ReadonlyArray<string>) =>
   SqlMachine.Service<"League">()("League", {
-    migrations: [schema, ...later],
+    migrations: [schema, ...laterMigrations],
     allow: {
       operate: (sql, { id }) =>
         sql.get`SELECT 1 FROM banned WHERE name = ${id}` === undefined ||
@@ -92,7 +108,7 @@ const define = (...later: ReadonlyArray<string>) =>
         payload: { texts: Schema.Array(Schema.String) },
         success: Schema.String,
         read: (sql, { texts }) => {
-          runs += 1
+          queryRuns += 1
           for (const text of texts) {
             const rows = sql.execute(text)
             if (rows.length > 0) return JSON.stringify(rows)
@@ -103,14 +119,17 @@ const define = (...later: ReadonlyArray<string>) =>
     }
   })
 
-const League = define()
-const Migrated = define(`
+const League = defineLeague()
+/** The next release. Its migration adds a row, and changes what the view `starred` reads and writes. */
+const Migrated = defineLeague(`
     INSERT INTO teams VALUES (7);
     DROP VIEW starred;
     CREATE VIEW starred AS SELECT name FROM audit;
     CREATE TRIGGER star INSTEAD OF INSERT ON starred BEGIN REPLACE INTO stars VALUES (new.name + 1); END`)
 
-/** A machine in memory in the same log. */
+/**
+ * An in-memory state machine in the same log. It counts modulo 3, so many commands leave its answer as it is.
+ */
 class Counter extends StateMachine.Service<Counter>()("Counter", {
   state: Schema.Int,
   initial: 0,
@@ -118,8 +137,8 @@ class Counter extends StateMachine.Service<Counter>()("Counter", {
   queries: { Read: { success: Schema.String, read: (total) => String(total) } }
 }) {}
 
-const below = (count: number) => Random.nextIntBetween(0, count, { halfOpen: true })
-const oneOf = <A>(items: ReadonlyArray<A>) => Effect.map(below(items.length), (at) => items[at]!)
+const randomBelow = (count: number) => Random.nextIntBetween(0, count, { halfOpen: true })
+const oneOf = <A>(items: ReadonlyArray<A>) => Effect.map(randomBelow(items.length), (index) => items[index]!)
 
 const seeds = Array.from({ length: scaled(8, 2) }, (_, seed) => String(seed))
 
@@ -132,13 +151,20 @@ it.effect.each(seeds)(
         startWith: [League, Counter],
         config: { snapshotEveryEntries: 8, snapshotTrailingEntries: 0 }
       })
-      // This node keeps its release and its subscribers.
+      // All subscribers are at this node. It is never restarted, so it keeps the first release.
       const nodeId = "n1"
+      // Wait until it answers queries.
       yield* cluster.at(Migrated, nodeId).Read({ texts: [] })
-      const [league, counter] = [cluster.at(Migrated, nodeId), cluster.at(Counter, nodeId)]
+      const league = cluster.at(Migrated, nodeId)
+      const counter = cluster.at(Counter, nodeId)
 
-      const join = Effect.fnUntraced(function* (texts: ReadonlyArray<string> | undefined) {
-        const [isRemote, isSlow] = [yield* Random.nextBoolean, (yield* below(4)) === 0]
+      /**
+       * Subscribes to the league's query with these statements, or to the counter if there are none. Half of
+       * the subscribers are remote clients, and a quarter are slow to take their answers.
+       */
+      const subscribe = Effect.fnUntraced(function* (texts: ReadonlyArray<string> | undefined) {
+        const isRemote = yield* Random.nextBoolean
+        const isSlow = (yield* randomBelow(4)) === 0
         const answers =
           texts === undefined
             ? (isRemote ? cluster.remote(Counter, nodeId) : counter).Read.changes()
@@ -151,73 +177,90 @@ it.effect.each(seeds)(
         )
         return { texts, seen, fiber }
       })
-      const subjects = [...reads, undefined]
-      const subscribers = yield* Effect.forEach([...subjects, ...subjects], join)
+      // Each query begins with two subscribers.
+      const queries = [...reads, undefined]
+      const subscribers = yield* Effect.forEach([...queries, ...queries], subscribe)
 
-      const compare = Effect.gen(function* () {
+      /** Gives even the slow subscribers time to catch up, and then compares each with a fresh query. */
+      const checkSubscribers = Effect.gen(function* () {
         yield* cluster.advance(40)
         for (const { fiber, seen, texts } of subscribers) {
           const options = { consistency: "stale" } as const
           const fresh = texts === undefined ? counter.Read({}, options) : league.Read({ texts }, options)
-          expect(fiber.pollUnsafe()).toBeUndefined()
+          expect(fiber.pollUnsafe(), "the subscription has ended").toBeUndefined()
           expect(seen.at(-1), String(texts)).toBe(yield* fresh)
-          expect(seen.filter((answer, at) => answer === seen[at - 1])).toEqual([])
+          const repeatedAnswers = seen.filter((answer, index) => answer === seen[index - 1])
+          expect(repeatedAnswers).toEqual([])
         }
       })
-      const write = Effect.fnUntraced(function* (at: string) {
+
+      /** Sends a random command to each state machine. One in eight SQL commands is undone on purpose. */
+      const writeRandomly = Effect.fnUntraced(function* (leader: string) {
         let text = yield* oneOf(writes)
-        while (text.includes("$")) text = text.replace("$", String(yield* below(4)))
+        while (text.includes("$")) text = text.replace("$", String(yield* randomBelow(4)))
         yield* cluster
-          .at(Migrated, at)
-          .Write({ text, fails: (yield* below(8)) === 0 })
+          .at(Migrated, leader)
+          .Write({ text, fails: (yield* randomBelow(8)) === 0 })
           .pipe(
             Effect.catchIf(
               (error) => error === "undone" || error instanceof SqlMachine.ConstraintViolated,
               () => Effect.void
             )
           )
-        yield* cluster.at(Counter, at).Add({ by: yield* below(3) })
+        yield* cluster.at(Counter, leader).Add({ by: yield* randomBelow(3) })
       })
+
+      /** Each step replaces one subscriber, writes once or twice, and checks all subscribers. */
       const randomSteps = Effect.gen(function* () {
         const leader = yield* cluster.awaitLeader()
         for (let step = 0; step < 25; step++) {
-          const at = yield* below(subscribers.length)
-          yield* Fiber.interrupt(subscribers[at]!.fiber)
-          subscribers[at] = yield* join(yield* oneOf(subjects))
-          yield* Effect.replicateEffect(write(leader), 1 + (yield* below(2)))
-          yield* compare
+          const replaced = yield* randomBelow(subscribers.length)
+          yield* Fiber.interrupt(subscribers[replaced]!.fiber)
+          subscribers[replaced] = yield* subscribe(yield* oneOf(queries))
+          yield* Effect.replicateEffect(writeRandomly(leader), 1 + (yield* randomBelow(2)))
+          yield* checkSubscribers
         }
       })
 
+      // Phase 1: the node applies the writes from the log.
       yield* randomSteps
+
+      // Phase 2: the node is cut off while the others compact their logs, so it gets the writes in a
+      // snapshot.
       if ((yield* cluster.awaitLeader()) === nodeId)
         yield* cluster.drive(cluster.node(nodeId).transferLeadership())
       const leader = yield* cluster.awaitLeader({ among: ["n2", "n3"] })
       yield* cluster.isolate(nodeId)
-      yield* Effect.replicateEffect(write(leader), 12)
-      const traced = cluster.trace().length
+      yield* Effect.replicateEffect(writeRandomly(leader), 12)
+      const traceLengthBefore = cluster.trace().length
       yield* cluster.heal
       yield* cluster.advance(500)
-      expect(cluster.trace().slice(traced).join("\n")).toMatch(/n1.*restored/i)
-      yield* compare
+      expect(cluster.trace().slice(traceLengthBefore).join("\n")).toMatch(/n1.*restored/i)
+      yield* checkSubscribers
 
+      // Phase 3: the other nodes get the next release, and this node applies its migration, which adds team
+      // 7.
       for (const other of ["n2", "n3"]) yield* cluster.deploy(other, [Migrated, Counter])
       yield* cluster.advance("3 seconds")
       expect(cluster.stateOf(Migrated, nodeId).all`SELECT 1 FROM teams WHERE id = 7`).toHaveLength(1)
-      yield* compare
+      yield* checkSubscribers
+
+      // Phase 4: more writes, under the new schema.
       yield* randomSteps
     }).pipe(Random.withSeed(seed), Effect.provideService(References.MinimumLogLevel, "Error"))
 )
 
 it.effect(
-  "a query runs once for all callers, only after its table was written, and a banned caller leaves",
+  "a live query runs once for all callers, and again only after a write to its table, and a ban ends a caller's subscription",
   () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(League, { size: 1 })
       const write = (text: string) =>
         Effect.andThen(cluster.client(League).Write({ text, fails: false }), cluster.advance(10))
       yield* write("DELETE FROM stars")
-      runs = 0
+      queryRuns = 0
+
+      // Two clients subscribe to the same query. Each fiber ends with the error of its subscription, if any.
       const [ann, bob] = yield* Effect.forEach(["ann", "bob"], (id) =>
         cluster
           .at(League, "n1")
@@ -229,15 +272,19 @@ it.effect(
             Effect.forkChild
           )
       )
+
+      // None of these commands writes to `stars`. But the rule has read `banned`, so Bob is denied.
       yield* write("INSERT INTO teams VALUES (5)")
       yield* write("SELECT * FROM stars")
       yield* write("INSERT INTO banned VALUES ('bob')")
-      expect(runs).toBe(1)
+      expect(queryRuns).toBe(1)
       expect(yield* cluster.drive(Fiber.join(bob!))).toMatchObject({
         reason: { _tag: "Denied", cause: { _tag: "AccessDenied" } }
       })
+
+      // A write to `stars` runs the query again. The metric agrees, and Ann is still subscribed.
       yield* write("INSERT INTO stars VALUES (1)")
-      expect(runs).toBe(2)
+      expect(queryRuns).toBe(2)
       expect((yield* Metric.snapshot).filter(({ id }) => id === "raft_live_query_runs_total")).toMatchObject([
         { attributes: { machine: "League", query: "Read" }, state: { count: 2 } }
       ])
@@ -245,12 +292,15 @@ it.effect(
     })
 )
 
-it("every table counts as written when a node with files continues with an installed database", () => {
+it("a live query is outdated when the database continues with the connection of an installed snapshot", () => {
   const database = inMemory([schema])
-  const isWritten = watch(database, () => database.all`SELECT * FROM teams`)
-  expect(isWritten()).toBe(false)
+  // `watch` runs the function as a live query, and tells us whether that would have to run again.
+  const isQueryOutdated = watch(database, () => database.all`SELECT * FROM teams`)
+  expect(isQueryOutdated()).toBe(false)
+
+  // A node whose database is a file calls `use` when it has installed a snapshot.
   const installed = inMemory([schema])
   installed.commit()
   database.use(installed.db)
-  expect(isWritten()).toBe(true)
+  expect(isQueryOutdated()).toBe(true)
 })
