@@ -1,4 +1,15 @@
-/** Work that a node can do without fails before it takes the disk's reserve, and the node keeps running. */
+/**
+ * The _disk reserve_ is the free space that a node keeps for its log. Work that the node can do without, such
+ * as a query or a copy of the database, must fail before it uses up the reserve, and the node must keep
+ * running.
+ *
+ * A query takes space when a sort or a temporary table _spills_ into a temporary file. On the event loop, a
+ * SQL function that is added to the statement counts its rows and checks the free space. A slow statement
+ * _moves_ to a child process, which watches the disk with a thread. See `sql/QuerySpace.ts`.
+ *
+ * The database files and the child process are real. The disk never really fills up: the tests fake its free
+ * space, or SQLite's error for a full disk.
+ */
 import { StorageError } from "@effect-raft/core/RaftStorage"
 import { diskReserveBytes } from "@effect-raft/core/unstable"
 import { describe, expect, it, onTestFinished, vi } from "@effect/vitest"
@@ -29,32 +40,61 @@ import {
 } from "../support/Files.ts"
 
 const mebibyte = 2 ** 20
+/** The error for a query that has itself used up the space above the reserve. */
 const outOfSpace = { _tag: "QueryTooExpensive", bound: "diskReserveBytes" }
+/** The retryable error for a query that needs space on a disk that was already within its reserve. */
 const nearlyFull = { _tag: "Overloaded", bound: "diskReserveBytes" }
+
 const stats = NodeFs.statfsSync(".")
+/** What `statfs` reports for a large disk with this much free space. */
 const toStats = (freeBytes: number) => Object.assign(stats, { bavail: freeBytes, blocks: 2 ** 40, bsize: 1 })
 
-const restoreLater = () => onTestFinished(() => void vi.restoreAllMocks())
+const SQLITE_FULL = 13
+const makeFullDiskError = () => Object.assign(new Error("database or disk is full"), { errcode: SQLITE_FULL })
 
-/** The disk has `firstBytes` free, and `lostBytes` less at each further look. */
-const shrinkDisk = (firstBytes: number, lostBytes: number) => {
-  restoreLater()
-  let looks = 0
-  return vi
-    .spyOn(process.getBuiltinModule("node:fs"), "statfsSync")
-    .mockImplementation(() => toStats(firstBytes - lostBytes * looks++))
+const restoreMocksAfterTest = () =>
+  onTestFinished(() => {
+    vi.restoreAllMocks()
+  })
+
+/**
+ * Makes `statfsSync` in this thread report `firstBytes` of free space, and `lostBytesPerCheck` less at each
+ * further call. Returns the spy.
+ */
+const fakeFreeSpace = (firstBytes: number, { lostBytesPerCheck = 0 } = {}) => {
+  restoreMocksAfterTest()
+  let checks = 0
+  return vi.spyOn(process.getBuiltinModule("node:fs"), "statfsSync").mockImplementation(() => {
+    const freeBytes = firstBytes - lostBytesPerCheck * checks
+    checks += 1
+    return toStats(freeBytes)
+  })
 }
 
+/** Opens a new database with the empty table `rows`, without a node. */
 const openFiles = Effect.gen(function* () {
   const directory = yield* temporaryDirectory
   return { directory, files: yield* withSchema(databasePort()).open(directory) }
 })
 
 describe("on the event loop", () => {
+  /**
+   * The first argument of `QueryRuns`: none of these queries is a live query. The second one, if it is given,
+   * is a reason why the query cannot use the child process.
+   */
+  const isLive = false
+
+  // Both may spill, and both count to 100.
   const sort = "SELECT count(*) AS n FROM (SELECT 1 FROM rows GROUP BY id || value)"
   const recursion = "WITH n(i) AS (SELECT 1 UNION SELECT i + 1 FROM n LIMIT 100) SELECT count(*) AS n FROM n"
 
-  /** 100 rows that are not committed yet. Each reading of the stopwatch takes a millisecond. */
+  /**
+   * Opens a database with 100 rows in an open transaction. `query` runs a handler as the query "Report", and
+   * `ask` does so for one statement.
+   *
+   * The free space is checked once per millisecond. Here each reading of the stopwatch takes a millisecond,
+   * so even a short statement makes many checks.
+   */
   const start = Effect.gen(function* () {
     const { files } = yield* openFiles
     for (let row = 0; row < 100; row++) addRow(files)
@@ -64,14 +104,20 @@ describe("on the event loop", () => {
     return { files, query, ask: (text: string) => query((sql) => sql.execute(text)) }
   })
 
+  /** The 11th check finds exactly the reserve, and the 12th is the first that finds less. */
+  const shrinkToReserve = () =>
+    fakeFreeSpace(diskReserveBytes + 10 * mebibyte, { lostBytesPerCheck: mebibyte })
+
   it.effect.each([sort, recursion])(
-    "a query ends at the reserve, and the open transaction stays: %s",
+    "a query that reaches the reserve fails, and the open transaction keeps its rows: %s",
     (text) =>
       Effect.gen(function* () {
         const { ask, files } = yield* start
-        const statfs = shrinkDisk(diskReserveBytes + 10 * mebibyte, mebibyte)
+        const statfs = shrinkToReserve()
         expect(() => ask(text)).toThrow(/The query Report was aborted.*64 MiB are reserved for the log/)
         expect(statfs).toHaveBeenCalledTimes(12)
+
+        // With space again, the query succeeds, and a commit has the 100 rows and a new one.
         statfs.mockRestore()
         expect(ask(text)).toEqual([{ n: 100 }])
         yield* commitRow(files)
@@ -79,60 +125,93 @@ describe("on the event loop", () => {
       })
   )
 
-  it.effect("so do an operator's SQL, a query that has no child, and one that catches the error", () =>
+  it.effect("an operator's SQL fails when it reaches the reserve", () =>
     Effect.gen(function* () {
-      const { files, query } = yield* start
-      const expectFailure = (read: (sql: ReadSql) => unknown) => {
-        shrinkDisk(diskReserveBytes + 10 * mebibyte, mebibyte)
-        expect(() => query(read)).toThrow(expect.objectContaining(outOfSpace))
-      }
-      expectFailure((sql) => BuiltIns.queries["~SqlRead"].read(sql, { statement: sort }))
-      expectFailure((sql) => expect(() => sql.execute(sort)).toThrow("nearly full"))
-      files.state.earlierRuns = new QueryRuns(false, "there is no child")
-      expectFailure((sql) => sql.execute(sort))
+      const { query } = yield* start
+      shrinkToReserve()
+      // This built-in query runs the statements of `effect-raft sql`.
+      const readAsOperator = (sql: ReadSql) => BuiltIns.queries["~SqlRead"].read(sql, { statement: sort })
+      expect(() => query(readAsOperator)).toThrow(expect.objectContaining(outOfSpace))
     })
   )
 
-  it.effect("within the reserve, a sort is answered if it takes no space, and is otherwise retryable", () =>
+  it.effect("a query that reaches the reserve fails even if its handler catches the error", () =>
     Effect.gen(function* () {
-      const { ask } = yield* start
-      shrinkDisk(mebibyte, 0)
-      expect(ask(sort)).toEqual([{ n: 100 }])
-      shrinkDisk(diskReserveBytes - mebibyte, 100_000)
-      expect(() => ask(sort)).toThrow(expect.objectContaining(nearlyFull))
+      const { query } = yield* start
+      shrinkToReserve()
+      let caught: unknown
+      const catchError = (sql: ReadSql) => {
+        try {
+          sql.execute(sort)
+        } catch (error) {
+          caught = error
+        }
+      }
+      expect(() => query(catchError)).toThrow(expect.objectContaining(outOfSpace))
+      expect(String(caught)).toContain("nearly full")
     })
+  )
+
+  it.effect("a query that cannot use the child process fails when it reaches the reserve", () =>
+    Effect.gen(function* () {
+      const { ask, files } = yield* start
+      files.state.earlierRuns = new QueryRuns(isLive, "there is no child")
+      shrinkToReserve()
+      expect(() => ask(sort)).toThrow(expect.objectContaining(outOfSpace))
+    })
+  )
+
+  it.effect(
+    "within the reserve, a sort succeeds if it takes no space, and otherwise fails as retryable",
+    () =>
+      Effect.gen(function* () {
+        const { ask } = yield* start
+        fakeFreeSpace(mebibyte)
+        expect(ask(sort)).toEqual([{ n: 100 }])
+        fakeFreeSpace(diskReserveBytes - mebibyte, { lostBytesPerCheck: 100_000 })
+        expect(() => ask(sort)).toThrow(expect.objectContaining(nearlyFull))
+      })
   )
 
   it.effect("within the reserve, a command and an allow rule can sort if that takes no space", () =>
     Effect.gen(function* () {
       const { files } = yield* start
-      const statfs = shrinkDisk(mebibyte, 0)
-      expect(command(files.state, {}, (sql) => ({ success: sql.execute(sort) })).success).toEqual([
-        { n: 100 }
-      ])
-      expect(files.state.allow((sql) => sql.execute(sort), 1000, {})).toEqual([{ n: 100 }])
+      const statfs = fakeFreeSpace(mebibyte)
+      const outcome = command(files.state, {}, (sql) => ({ success: sql.execute(sort) }))
+      expect(outcome.success).toEqual([{ n: 100 }])
+      const maxRows = 1000
+      expect(files.state.allow((sql) => sql.execute(sort), maxRows, {})).toEqual([{ n: 100 }])
       expect(statfs).toHaveBeenCalled()
     })
   )
 
-  /** Whether the statement is left to the child process. */
-  const isMoved = (database: Database, text: string, runs = new QueryRuns(false)) => {
+  /**
+   * Runs a statement as a query, and tells whether the event loop has left it to the child process. Any other
+   * failure is thrown.
+   */
+  const isMoved = (database: Database, text: string, runs = new QueryRuns(isLive)) => {
     database.earlierRuns = runs
     const result = Result.try(() => database.query((sql) => sql.execute(text), Infinity))
-    if (runs.pending === undefined) Result.getOrThrow(result)
-    return runs.pending !== undefined
+    if (runs.pending !== undefined) return true
+    Result.getOrThrow(result)
+    return false
   }
 
+  // The function that counts rows and checks the free space does not see the rows of `json_each`, of a table
+  // named with `main.`, or of a subquery's result. In a statement that has a bare `rowid` or `oid`, it sees
+  // no table's rows. A join of such rows could spill any amount unnoticed.
   it.effect.each([
     "SELECT max(a.id) AS oid FROM rows a, rows b WHERE a.id < 3 GROUP BY a.value || b.id",
     "SELECT 1 FROM rows, json_each('[1]') a, json_each('[1]') b WHERE rows.id = 1 GROUP BY a.key || b.key",
     "SELECT 1 FROM main.rows a, main.rows b WHERE a.id < 3 ORDER BY a.id + b.id",
     "SELECT 1 FROM (SELECT id FROM rows LIMIT 3) a, (SELECT id FROM rows LIMIT 4) b ORDER BY a.id + b.id"
-  ])("a sorted join whose rows cannot be counted moves to the child, even if that is busy: %s", (text) =>
+  ])("a sorted join of uncounted rows moves to the child process, even if that is busy: %s", (text) =>
     Effect.gen(function* () {
       const { files } = yield* start
       expect(isMoved(files.state, text)).toBe(true)
-      const trial = new QueryRuns(false, "the child process for slow queries is busy")
+
+      // While the child process is busy, a query gets a trial on the event loop. This one has ample time.
+      const trial = new QueryRuns(isLive, "the child process for slow queries is busy")
       trial.giveUpAtMillis = Number.MAX_VALUE
       expect(isMoved(files.state, text, trial)).toBe(true)
     })
@@ -147,67 +226,78 @@ describe("on the event loop", () => {
     "SELECT value FROM rows UNION SELECT id FROM rows ORDER BY 1",
     "SELECT a.rowid AS oid FROM rows a, rows b WHERE a.id < 3",
     recursion
-  ])("a cheap statement stays, however full the disk is: %s", (text) =>
+  ])("a cheap statement that cannot spill unnoticed stays here, even on a nearly full disk: %s", (text) =>
     Effect.gen(function* () {
       const { files } = yield* start
-      shrinkDisk(mebibyte, 0)
+      fakeFreeSpace(mebibyte)
       expect(isMoved(files.state, text)).toBe(false)
     })
   )
 
+  // The rows of one table are no larger than the database, but a sort may write them twice.
   it.effect.each([
     "SELECT rowid FROM rows ORDER BY -id",
     "SELECT rowid FROM rows WHERE value IN ('a', 'b', 'c') ORDER BY -id",
     "SELECT rowid FROM rows WHERE -id IN (SELECT value FROM json_each('[1]')) ORDER BY -id"
-  ])("an uncounted sort of one table stays while the disk has space for the database twice: %s", (text) =>
-    Effect.gen(function* () {
-      const { files } = yield* start
-      files.state.db.exec("CREATE INDEX by_value ON rows (value)")
-      const enoughBytes = diskReserveBytes + 2 * files.state.usedBytes()
-      shrinkDisk(enoughBytes, 0)
-      expect(isMoved(files.state, text)).toBe(false)
-      shrinkDisk(enoughBytes - 1, 0)
-      expect(isMoved(files.state, text)).toBe(true)
-    })
+  ])(
+    "an uncounted sort of one table moves only if twice the database does not fit above the reserve: %s",
+    (text) =>
+      Effect.gen(function* () {
+        const { files } = yield* start
+        files.state.db.exec("CREATE INDEX by_value ON rows (value)")
+        const enoughBytes = diskReserveBytes + 2 * files.state.usedBytes()
+        fakeFreeSpace(enoughBytes)
+        expect(isMoved(files.state, text)).toBe(false)
+        fakeFreeSpace(enoughBytes - 1)
+        expect(isMoved(files.state, text)).toBe(true)
+      })
   )
 
-  /** The next run of `sort` fails as on a full disk, where SQLite also rolls back the open transaction. */
+  /**
+   * Makes the next run of `sort` fail as on a full disk, where SQLite also rolls back the open transaction.
+   * `sort` must have run before, because only then has its counting (`metered`) form been prepared.
+   */
   const fillDiskOnce = ({ db, statements }: Database) => {
-    restoreLater()
+    restoreMocksAfterTest()
     vi.spyOn(statements.get(sort, undefined).metered!, "iterate").mockImplementationOnce(() => {
       if (db.isTransaction) db.exec("ROLLBACK")
-      throw Object.assign(new Error("database or disk is full"), { errcode: 13 })
+      throw makeFullDiskError()
     })
   }
 
-  it.effect("a read that fills the disk unnoticed only fails itself, if no transaction is open", () =>
+  it.effect("if a read fills the disk while no transaction is open, only that read fails", () =>
     Effect.gen(function* () {
       const { ask, files } = yield* start
       yield* commitRow(files)
+      // `commitRow` may have begun the next transaction.
       files.state.commit()
       ask(sort)
       fillDiskOnce(files.state)
-      shrinkDisk(2 * diskReserveBytes, 0)
+      fakeFreeSpace(2 * diskReserveBytes)
       expect(() => ask(sort)).toThrow(expect.objectContaining(outOfSpace))
+
+      // The database still works. It has the first 100 rows, and one from each `commitRow`.
       yield* commitRow(files)
       expect(ask(sort)).toEqual([{ n: 102 }])
     })
   )
 
-  it.effect("a read that fills the disk and loses the open transaction stops the node, and is named", () =>
-    Effect.gen(function* () {
-      const { ask, files } = yield* start
-      ask(sort)
-      fillDiskOnce(files.state)
-      expect(() => ask(sort)).toThrow(StorageError)
-      expect((yield* Effect.flip(files.failure!)).message).toMatch(/disk is full.*statement of Report/)
-    })
+  it.effect(
+    "if a read fills the disk and loses the open transaction, the node stops and names the query",
+    () =>
+      Effect.gen(function* () {
+        const { ask, files } = yield* start
+        ask(sort)
+        fillDiskOnce(files.state)
+        expect(() => ask(sort)).toThrow(StorageError)
+        expect((yield* Effect.flip(files.failure!)).message).toMatch(/disk is full.*statement of Report/)
+      })
   )
 
-  it.effect("a statement without a sort or a temporary table never looks at the disk", () =>
+  it.effect("a statement without a sort or a temporary table never checks the free space", () =>
     Effect.gen(function* () {
       const { ask } = yield* start
-      const statfs = shrinkDisk(0, 0)
+      const statfs = fakeFreeSpace(0)
       expect(ask("SELECT max(length(value)) AS n FROM rows")).toEqual([{ n: 1 }])
       expect(statfs).not.toHaveBeenCalled()
     })
@@ -216,49 +306,64 @@ describe("on the event loop", () => {
 
 describe("in the child process", () => {
   const childProcess = process.getBuiltinModule("node:child_process")
+  // Both visit more rows than the event loop allows. `endless` would not finish during the test.
   const slow = { text: "SELECT count(price) FROM books" }
   const endless = { text: "SELECT count(*) FROM books a, books b, books c WHERE a.id + b.id + c.id = 0" }
 
+  /**
+   * Starts a single node whose table `books` has `books` rows, and returns its client. `Buy` adds rows, and
+   * the query `Read` runs any statement.
+   */
   const start = Effect.gen(function* () {
     const Club = makeClub()
-    const club = Context.get(yield* (yield* FileCluster.make(["n1"])).start("n1", Club), Club)
+    const cluster = yield* FileCluster.make(["n1"])
+    const club = Context.get(yield* cluster.start("n1", Club), Club)
+    // The migration has inserted the first book.
     yield* club.Buy({ count: books - 1 })
-    restoreLater()
+    restoreMocksAfterTest()
     return club
   })
 
-  it.live(
-    "a query ends at the reserve without a second attempt, and later queries and commands succeed",
-    () =>
-      Effect.gen(function* () {
-        const club = yield* start
-        const { spawn } = childProcess
-        // The child looks at the real disk, so the first one is told to leave more space than any disk has.
-        const spawned = vi.spyOn(childProcess, "spawn").mockImplementationOnce((...parameters) => {
-          const child = spawn(...parameters)
-          const send = child.send.bind(child)
-          const raise = (part: unknown) =>
-            typeof part === "object" && part !== null && "floorBytes" in part
-              ? { ...part, floorBytes: Infinity }
-              : part
-          return Object.assign(child, {
-            send: (message: string | Array<unknown>) =>
-              send(Array.isArray(message) ? message.map(raise) : message)
-          })
-        })
-        expect((yield* Effect.flip(club.Read(endless))).reason).toMatchObject({
-          ...outOfSpace,
-          method: "Read"
-        })
-        expect(spawned).toHaveBeenCalledTimes(1)
-        yield* club.Buy({ count: 1 })
-        expect(yield* club.Read(slow)).toBe(`${books + 1}`)
+  /**
+   * A child process checks the real disk, which a spy in this process cannot fake. So this edits the node's
+   * messages to the next child process: `floorBytes`, the free space that a query must leave, becomes more
+   * than any disk has. Returns the spy on `spawn`.
+   */
+  const raiseFloorOfNextChild = () => {
+    const { spawn } = childProcess
+    const raiseFloor = (part: unknown) =>
+      typeof part === "object" && part !== null && "floorBytes" in part
+        ? { ...part, floorBytes: Infinity }
+        : part
+    return vi.spyOn(childProcess, "spawn").mockImplementationOnce((...parameters) => {
+      const child = spawn(...parameters)
+      const send = child.send.bind(child)
+      return Object.assign(child, {
+        send: (message: string | Array<unknown>) =>
+          send(Array.isArray(message) ? message.map(raiseFloor) : message)
       })
-  )
+    })
+  }
 
-  it.live("a query that fills the disk in its snapshot fails, and the node continues", () =>
+  it.live("a query that reaches the reserve gets no second attempt, and later calls succeed", () =>
     Effect.gen(function* () {
       const club = yield* start
+      const spawn = raiseFloorOfNextChild()
+      const { reason } = yield* Effect.flip(club.Read(endless))
+      expect(reason).toMatchObject({ ...outOfSpace, method: "Read" })
+      // The child process has killed itself, so a second attempt would have started another.
+      expect(spawn).toHaveBeenCalledTimes(1)
+
+      yield* club.Buy({ count: 1 })
+      expect(yield* club.Read(slow)).toBe(`${books + 1}`)
+    })
+  )
+
+  it.live("a query that fills the disk on its read-only connection fails, and the node continues", () =>
+    Effect.gen(function* () {
+      const club = yield* start
+      // A slow query runs first on the node's main connection, and then again on a read-only one of its own.
+      // The disk is full when the second connection prepares the statement.
       let connections = 0
       const get = Reflect.get(Statements.prototype, "get")
       const spy = vi.spyOn(Statements.prototype, "get").mockImplementation(function (
@@ -266,69 +371,84 @@ describe("in the child process", () => {
         ...all
       ) {
         const prepared = get.apply(this, all)
-        if (prepared.text === slow.text && prepared.metered === undefined && ++connections === 2) {
-          this["db"].exec("ROLLBACK")
-          throw Object.assign(new Error("database or disk is full"), { errcode: 13 })
-        }
-        return prepared
+        const isFirstUseOnConnection = prepared.text === slow.text && prepared.metered === undefined
+        if (!isFirstUseOnConnection) return prepared
+        connections += 1
+        if (connections !== 2) return prepared
+        this["db"].exec("ROLLBACK")
+        throw makeFullDiskError()
       })
       expect((yield* Effect.flip(club.Read(slow))).reason).toMatchObject(outOfSpace)
+
       spy.mockRestore()
       yield* club.Buy({ count: 1 })
       expect(yield* club.Read(slow)).toBe(`${books + 1}`)
     })
   )
 
-  it.live("on a nearly full disk a scan is answered, and a sort is refused as retryable", () =>
-    Effect.gen(function* () {
-      const club = yield* start
-      const sort = { text: "SELECT count(*) FROM (SELECT 1 FROM books GROUP BY id || '')" }
-      shrinkDisk(diskReserveBytes / 4, 0)
-      expect(yield* club.Read(sort)).toBe(`${books}`)
-      shrinkDisk(diskReserveBytes / 4 - 1, 0)
-      expect(yield* club.Read(slow)).toBe(`${books}`)
-      expect((yield* Effect.flip(club.Read(sort))).reason).toMatchObject(nearlyFull)
-    })
+  it.live(
+    "with less than a quarter of the reserve free, a scan succeeds, and a sort fails as retryable",
+    () =>
+      Effect.gen(function* () {
+        const club = yield* start
+        const sort = { text: "SELECT count(*) FROM (SELECT 1 FROM books GROUP BY id || '')" }
+        const leastBytesForSort = diskReserveBytes / 4
+        fakeFreeSpace(leastBytesForSort)
+        expect(yield* club.Read(sort)).toBe(`${books}`)
+
+        fakeFreeSpace(leastBytesForSort - 1)
+        expect(yield* club.Read(slow)).toBe(`${books}`)
+        expect((yield* Effect.flip(club.Read(sort))).reason).toMatchObject(nearlyFull)
+      })
   )
 })
 
 describe("a copy of the database", () => {
-  it.effect("is ended and removed when the disk fills up while it is written", () =>
+  it.effect("fails and is removed if the disk reaches the reserve while it is written", () =>
     Effect.gen(function* () {
       const { directory, files } = yield* openFiles
       yield* commitRow(files, 10 * mebibyte)
-      restoreLater()
+      restoreMocksAfterTest()
+
+      // A worker thread writes the copy. Only new threads see a full disk, so the check that the node makes
+      // before the copy still passes.
       const threads = process.getBuiltinModule("node:worker_threads")
       const { Worker } = threads
       const fillDisk = `process.getBuiltinModule("node:fs").statfsSync = () => (${JSON.stringify(toStats(diskReserveBytes - 1))});`
-      const started = vi.spyOn(threads, "Worker").mockImplementation(function (program, options) {
+      const workerSpy = vi.spyOn(threads, "Worker").mockImplementation(function (program, options) {
         const patched = `${fillDisk} await import(${JSON.stringify(program)})`
         return new Worker(new URL(`data:text/javascript,${encodeURIComponent(patched)}`), options)
       })
       expect((yield* Effect.flip(files.export(Effect.void))).message).toContain("too full for a copy")
+      // Only the database and its WAL files are left.
       expect(namesIn(directory)).toEqual(filesOf(0))
-      started.mockRestore()
+
+      // With space again, a commit and a copy succeed.
+      workerSpy.mockRestore()
       yield* commitRow(files)
       yield* files.export(Effect.void)
     })
   )
 
   it.effect(
-    "is not checked any further when the disk is down to the reserve, and its download says why it ends",
+    "has its integrity check ended at the reserve, and a later read of it says that the disk is too full",
     () =>
       Effect.gen(function* () {
         const { directory, files } = yield* openFiles
         yield* commitRow(files)
         const copy = yield* files.export(Effect.void)
-        restoreLater()
+        restoreMocksAfterTest()
         vi.spyOn(NodeFs.promises, "statfs").mockResolvedValue(toStats(diskReserveBytes - 1))
-        // Virtual time passes, and the mock answers, before the check's thread can reply.
+        // The free space is read once a second during the check. Virtual time passes, and the mock answers,
+        // before the check's thread can reply.
         const checking = yield* Effect.forkChild(Effect.flip(copy.checkIntegrity!), {
           startImmediately: true
         })
         yield* TestClock.adjust("1 second")
         expect((yield* Fiber.join(checking)).message).toContain("too full")
-        // The check empties the copy only if its statement has begun, which depends on the thread.
+
+        // An interrupted check empties the copy, but only if its statement has begun. That depends on the
+        // timing of its thread, so the test makes sure that the copy is empty.
         NodeFs.truncateSync(`${directory}/state.export-1`)
         expect((yield* Effect.flip(copy.read(copy.sizeBytes - 1, 1))).message).toContain("too full")
       })

@@ -1,3 +1,18 @@
+/**
+ * Tests how `files/Files.ts` keeps a SQL machine's database in a directory. The files are real, but there is
+ * no node: the tests commit, copy and install as a node would.
+ *
+ * - The database is the file `state.N.db`, where N is its _generation_. It begins at 0, and each snapshot that
+ *   is installed becomes the next one. `filesOf(N)` lists that file, its `-shm` file and its write-ahead log
+ *   (WAL).
+ * - Each commit stores a _position_, which tells a node where in the log to continue. `commitRow` adds a row to
+ *   the table `rows`, and commits with the number of rows as the position. After a restart, the last position
+ *   is in `recovered`.
+ * - `export` makes a _copy_ of the last commit, for a snapshot or a backup, in a file `state.export-N`.
+ * - `install` makes a snapshot the next generation, and returns a function that puts it into use.
+ *   `snapshotOf(N)` is a snapshot with N rows.
+ * - `afterCrash` copies a directory's files into a new one, as a crash of the process would leave them.
+ */
 import { assert, describe, it } from "@effect/vitest"
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
@@ -25,92 +40,192 @@ import {
   withSchema
 } from "../support/Files.ts"
 
+const pageBytes = 4096
+/** Small limits for the WAL, so that a few commits reach them. A _frame_ of the WAL holds one page. */
 const limits = { checkpointFrames: 16, maxFramesDuringCopy: 64 }
 const { open } = withSchema(databasePort(limits))
 
-const withRows = Effect.fnUntraced(function* (count: number) {
+/** Opens a new database, and makes `count` commits of one row each. */
+const openWithRows = Effect.fnUntraced(function* (count: number) {
   const directory = yield* temporaryDirectory
   const files = yield* open(directory)
   for (let row = 0; row < count; row++) yield* commitRow(files)
   return { directory, files }
 })
 
-describe("the files", () => {
-  it.effect("shrink after a delete, whose rows are in no later copy", () =>
+/** Returns a directory as a crash after `count` commits would leave it. */
+const crashWithRows = Effect.fnUntraced(function* (count: number) {
+  const { directory } = yield* openWithRows(count)
+  return yield* afterCrash(directory)
+})
+
+/** Runs an effect that must fail, and returns the message of its error. */
+const failureMessage = <A, E extends { readonly message: string }, R>(effect: Effect.Effect<A, E, R>) =>
+  Effect.map(Effect.flip(effect), ({ message }) => message)
+
+/** Waits until the directory has exactly these files. Old generations are removed in the background. */
+const awaitNames = (directory: string, names: ReadonlyArray<string>) =>
+  Effect.promise(() => vi.waitFor(() => assert.deepStrictEqual(namesIn(directory), names), 60_000))
+
+describe("an open database", () => {
+  it.effect("shrinks after a delete, and a later copy has no trace of the deleted rows", () =>
     Effect.gen(function* () {
-      const { files } = yield* withRows(0)
-      const run = (text: string) =>
+      const { files } = yield* openWithRows(0)
+      const runAndCommit = (text: string) =>
         Effect.suspend(() => {
-          command(files.state, { index: 1, timestampMillis: 0 }, (sql) => (sql.execute(text), {}))
+          command(files.state, { index: 1, timestampMillis: 0 }, (sql) => {
+            sql.execute(text)
+            return {}
+          })
           return commitRow(files)
         })
-      yield* run(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 9000)
+      // Insert 9,000 rows of about 1 kB.
+      yield* runAndCommit(`WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 9000)
         INSERT INTO rows (value) SELECT printf('secret%.1000c', '.') FROM n`)
       assert.isAbove(files.sizeBytes(), 9e6)
-      yield* run("DELETE FROM rows WHERE id > 1")
-      yield* run("UPDATE rows SET value = NULL")
+
+      // Each commit returns at most 4 MiB to the file system, and the file keeps up to 4 MiB of free pages.
+      yield* runAndCommit("DELETE FROM rows WHERE id > 1")
+      yield* runAndCommit("UPDATE rows SET value = NULL")
       assert.isBelow(files.sizeBytes(), 4.5e6)
+
+      // A copy has no free pages at all.
       const copy = Bytes.concat(yield* Stream.runCollect(bytesOf(yield* files.export(Effect.void))))
       assert.isBelow(copy.byteLength, 50_000)
       assert.isFalse(Buffer.from(copy).includes("secret"))
     })
   )
 
-  it.effect("are flushed from the drive's cache on macOS", () =>
+  // On macOS, a plain fsync leaves the data in the drive's cache.
+  it.effect("has the settings with which SQLite flushes the drive's cache on macOS", () =>
     Effect.gen(function* () {
-      const { files } = yield* withRows(0)
+      const { files } = yield* openWithRows(0)
       for (const name of ["fullfsync", "checkpoint_fullfsync"])
         assert.strictEqual(files.state.db.prepare(`PRAGMA ${name}`).get()?.[name], 1, name)
     })
   )
 
-  it.effect("spill a large sort into the node's directory", () =>
+  it.effect("has the settings that put the temporary files of sorts into the node's directory", () =>
     Effect.gen(function* () {
-      const { directory, files } = yield* withRows(0)
+      const { directory, files } = yield* openWithRows(0)
       const pragma = (name: string) => files.state.db.prepare(`PRAGMA ${name}`).get()?.[name]
+      // 0 is SQLite's default, with which temporary data goes into files.
       assert.deepStrictEqual([pragma("temp_store"), pragma("temp_store_directory")], [0, directory])
     })
   )
 
-  it.effect.each(["a query", "a copy"])("fail when %s meets a damaged page", (reader) =>
+  // Windows has no file modes.
+  it.effect.skipIf(process.platform === "win32")(
+    "has files, including copies, that only their owner can read",
+    () =>
+      Effect.gen(function* () {
+        const { directory, files } = yield* openWithRows(1)
+        const copy = yield* files.export(Effect.void)
+        yield* files.install(bytesOf(copy), Uint8Array.of(9))
+        assert.deepStrictEqual(namesIn(directory), [...filesOf(0), ...filesOf(1), "state.export-1"])
+        for (const name of namesIn(directory)) {
+          assert.strictEqual(NodeFs.statSync(NodePath.join(directory, name)).mode & 0o777, 0o600, name)
+        }
+      })
+  )
+
+  it.effect("keeps its WAL bounded under continuous writes, also during a copy", () =>
+    Effect.gen(function* () {
+      const { directory, files } = yield* openWithRows(1)
+      /** Makes 40 commits. A reset of the WAL does not shrink so small a file, so its size is the peak. */
+      const writeAndMeasureFrames = Effect.fnUntraced(function* () {
+        yield* Effect.replicateEffect(commitRow(files, 20_000), 40)
+        return NodeFs.statSync(NodePath.join(directory, "state.0.db-wal")).size / pageBytes
+      })
+      // An upper bound for a commit with a row of 20 kB. The limits are checked only after a commit, so each
+      // can be passed by that much.
+      const framesPerCommit = 10
+
+      // A checkpoint begins at `checkpointFrames`, and commits wait for it after twice as many more.
+      assert.isBelow(yield* writeAndMeasureFrames(), 3 * limits.checkpointFrames + 3 * framesPerCommit)
+
+      // No checkpoint begins during a copy, so commits wait for the copy at `maxFramesDuringCopy`.
+      const exporting = yield* Effect.forkChild(files.export(Effect.void), { startImmediately: true })
+      assert.isBelow(
+        yield* writeAndMeasureFrames(),
+        limits.maxFramesDuringCopy + 4 * limits.checkpointFrames + 3 * framesPerCommit
+      )
+
+      // Despite the writes, the copy has exactly the rows of its position.
+      const copy = yield* Fiber.join(exporting)
+      const db = new DatabaseSync(":memory:")
+      db.deserialize(CopyFormat.unwrap(yield* Stream.runCollect(bytesOf(copy))))
+      assert.strictEqual(db.prepare("SELECT count(*) AS count FROM rows").get()?.["count"], copy.position[0])
+    })
+  )
+
+  // With POSIX locks, closing any descriptor of a file releases all of the process's locks on it.
+  it.effect("is still locked against other processes after a flush and a copy", () =>
+    Effect.gen(function* () {
+      const { directory, files } = yield* openWithRows(1)
+      yield* Effect.all([files.flush, Effect.scoped(files.export(Effect.void))])
+      // This statement needs the exclusive lock of the file. A process that could take that lock would remove
+      // the WAL when it closes its connection.
+      const script = `new (require("node:sqlite").DatabaseSync)(process.argv[1]).exec("PRAGMA journal_mode = DELETE")`
+      const { stderr } = NodeChildProcess.spawnSync(process.execPath, [
+        "-e",
+        script,
+        `${directory}/state.0.db`
+      ])
+      assert.include(String(stderr), "database is locked")
+    })
+  )
+})
+
+describe("checks for damage", () => {
+  it.effect.each(["a query", "a copy"])("%s that meets a damaged page fails, and stops the node", (reader) =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
+      // Write 20 rows that each take a page, and close the database. Then zero one of those pages.
       yield* Effect.scoped(
         Effect.flatMap(open(directory), (files) => Effect.replicateEffect(commitRow(files, 3000), 20))
       )
       const path = NodePath.join(directory, "state.0.db")
-      NodeFs.writeFileSync(path, NodeFs.readFileSync(path).fill(0, 10 * 4096, 11 * 4096))
+      NodeFs.writeFileSync(path, NodeFs.readFileSync(path).fill(0, 10 * pageBytes, 11 * pageBytes))
+
       const files = yield* open(directory)
       const message = /state\.0\.db is damaged.*restart the node with an empty directory/
-      if (reader === "a copy") assert.match((yield* Effect.flip(files.export(Effect.void))).message, message)
+      if (reader === "a copy") assert.match(yield* failureMessage(files.export(Effect.void)), message)
       else assert.throws(() => files.state.read((sql) => sql.all`SELECT value FROM rows`), message)
-      assert.match((yield* Effect.flip(files.failure!)).message, message)
+      // A node stops when `failure` fails.
+      assert.match(yield* failureMessage(files.failure!), message)
     })
   )
 
   it.effect.each(["position = x'03'", "checksum = checksum + 1", "id = 0"])(
-    "are not copied, verified or opened after the position record has changed to %s",
+    "a copy, SqlAdmin.verify and a start all fail if the row of the position is changed to %s",
     (change) =>
       Effect.gen(function* () {
-        const { directory, files } = yield* withRows(2)
+        const { directory, files } = yield* openWithRows(2)
         files.state.db.exec(`UPDATE raft_position SET ${change}`)
         const crashed = yield* afterCrash(directory)
         const message = /state\.0\.db is damaged.*does not match its checksum/
-        assert.match((yield* Effect.flip(files.export(Effect.void))).message, message)
-        assert.match((yield* Effect.flip(SqlAdmin.verify(crashed))).message, message)
-        assert.match((yield* Effect.flip(open(crashed))).message, message)
+        assert.match(yield* failureMessage(files.export(Effect.void)), message)
+        assert.match(yield* failureMessage(SqlAdmin.verify(crashed)), message)
+        assert.match(yield* failureMessage(open(crashed)), message)
       })
   )
 
   it.effect.each([0, 2])(
-    "with %d commits are verified while in use, and unchanged after a crash or a stop",
+    "SqlAdmin.verify accepts a database with %d commits in use, and changes no file after a crash or a stop",
     (commits) =>
       Effect.gen(function* () {
-        const { directory, files } = yield* withRows(commits)
-        const [crashed, stopped] = [yield* afterCrash(directory), yield* afterCrash(directory)]
+        const { directory, files } = yield* openWithRows(commits)
+        const crashed = yield* afterCrash(directory)
+        // Opening and closing a second copy leaves the files of a clean stop.
+        const stopped = yield* afterCrash(directory)
         yield* Effect.scoped(open(stopped))
+
+        // The database that is in use passes, and can still commit.
         yield* SqlAdmin.verify(directory)
         yield* commitRow(files)
+
+        // The other two pass, and keep every byte.
         for (const copy of [crashed, stopped]) {
           const readAll = () =>
             namesIn(copy).map((name) => NodeFs.readFileSync(NodePath.join(copy, name), "hex"))
@@ -121,9 +236,10 @@ describe("the files", () => {
       })
   )
 
-  it.effect("are copied although their schema calls functions that the check does not have", () =>
+  // A copy is checked on a connection of its own, which lacks the application's SQL functions.
+  it.effect("a copy succeeds although the schema calls one of the application's SQL functions", () =>
     Effect.gen(function* () {
-      const { files } = yield* withRows(0)
+      const { files } = yield* openWithRows(0)
       files.state.db.function("own", { deterministic: true }, (value) => value)
       files.state.db.exec(
         "CREATE TABLE t (a CHECK (own(a)), b AS (own(a)) NOT NULL); INSERT INTO t VALUES (1)"
@@ -133,60 +249,107 @@ describe("the files", () => {
     })
   )
 
-  // Windows has no file modes.
-  it.effect.skipIf(process.platform === "win32")("can be read only by their owner, copies too", () =>
+  it.effect("a start fails with advice if the file is not a SQLite database", () =>
     Effect.gen(function* () {
-      const { directory, files } = yield* withRows(1)
-      yield* files.install(bytesOf(yield* files.export(Effect.void)), Uint8Array.of(9))
-      assert.deepStrictEqual(namesIn(directory), [...filesOf(0), ...filesOf(1), "state.export-1"])
-      for (const name of namesIn(directory)) {
-        assert.strictEqual(NodeFs.statSync(NodePath.join(directory, name)).mode & 0o777, 0o600, name)
-      }
-    })
-  )
-
-  it.effect("are those of the highest generation after a crash, and leftovers are removed", () =>
-    Effect.gen(function* () {
-      const { directory, files } = yield* withRows(3)
-      yield* files.install(Stream.make(snapshotOf(1)), Uint8Array.of(0))
-      assert.throws(() => files.commit(Uint8Array.of(4)), /about to replace the state/)
-      const crashed = yield* afterCrash(directory)
-      for (const name of ["state.install-2", "state.export-1-journal", "state.2.db-wal", "other"]) {
-        NodeFs.writeFileSync(NodePath.join(crashed, name), "x")
-      }
-      const reopened = yield* open(crashed)
-      assert.deepStrictEqual([reopened.recovered, countRows(reopened)], [Uint8Array.of(0), 1])
-      // A node that refuses the highest generation must still have the earlier one.
-      assert.deepStrictEqual(namesIn(crashed), ["other", ...filesOf(0), ...filesOf(1)])
-      yield* commitRow(reopened)
-      yield* Effect.promise(() =>
-        vi.waitFor(() => assert.deepStrictEqual(namesIn(crashed), ["other", ...filesOf(1)]), 60_000)
+      const directory = yield* temporaryDirectory
+      const path = NodePath.join(directory, "state.1.db")
+      NodeFs.writeFileSync(path, "x".repeat(8192))
+      assert.match(
+        yield* failureMessage(open(directory)),
+        /state\.1\.db is damaged.*not a database.*have a leader, move the node's directory aside/
       )
     })
   )
 
-  it.effect("name an earlier generation that may be deleted if the start or the first commit fails", () =>
+  it.effect("a start fails if the file is a SQLite database that no node has written", () =>
     Effect.gen(function* () {
-      const { directory, files } = yield* withRows(3)
+      const directory = yield* temporaryDirectory
+      const plainDatabase = CopyFormat.unwrap([snapshotOf(1)])
+      NodeFs.writeFileSync(NodePath.join(directory, "state.1.db"), plainDatabase)
+      assert.include(yield* failureMessage(open(directory)), "no position in the log")
+    })
+  )
+
+  it.effect(
+    "a snapshot with a changed bit, a missing end or another format is refused, and changes nothing",
+    () =>
+      Effect.gen(function* () {
+        const { directory, files } = yield* openWithRows(1)
+        // A snapshot is a header followed by a SQLite file, here of two pages. The header begins with 8 bytes
+        // that identify it, and then has the format's version.
+        const good = snapshotOf(2)
+        const cases = [
+          [good.with(5000, 1), "its checksum does not match"],
+          [good.subarray(0, -pageBytes), "it has 4096 bytes, expected 8192"],
+          [good.with(8, 2), "format version 2"],
+          [good.subarray(1), "another kind of state machine"],
+          [good.subarray(0, 0), "another kind of state machine"]
+        ] as const
+        for (const [bytes, expected] of cases) {
+          assert.include(yield* failureMessage(files.install(Stream.make(bytes), Uint8Array.of(2))), expected)
+          assert.throws(() => CopyFormat.unwrap([bytes]), expected)
+        }
+
+        // Generation 0 is still in use, and no other file is left.
+        yield* commitRow(files)
+        assert.deepStrictEqual([countRows(files), namesIn(directory)], [2, filesOf(0)])
+      })
+  )
+})
+
+describe("a start", () => {
+  it.effect(
+    "opens the highest generation, and removes leftovers at once and earlier generations after a commit",
+    () =>
+      Effect.gen(function* () {
+        const { directory, files } = yield* openWithRows(3)
+        // Crash when generation 1 is installed, but not yet in use. A commit now would be lost, so it is
+        // refused.
+        yield* files.install(Stream.make(snapshotOf(1)), Uint8Array.of(0))
+        assert.throws(() => files.commit(Uint8Array.of(4)), /about to replace the state/)
+        const crashed = yield* afterCrash(directory)
+        // The first three are leftovers of a node, and the last is not.
+        for (const name of ["state.install-2", "state.export-1-journal", "state.2.db-wal", "other"]) {
+          NodeFs.writeFileSync(NodePath.join(crashed, name), "x")
+        }
+
+        // The start finds the position and the single row of the snapshot.
+        const reopened = yield* open(crashed)
+        assert.deepStrictEqual([reopened.recovered, countRows(reopened)], [Uint8Array.of(0), 1])
+        // A node that refuses the highest generation must still have the earlier one.
+        assert.deepStrictEqual(namesIn(crashed), ["other", ...filesOf(0), ...filesOf(1)])
+
+        yield* commitRow(reopened)
+        yield* awaitNames(crashed, ["other", ...filesOf(1)])
+      })
+  )
+
+  // The earlier generation may take the very space that the start or the commit needs.
+  it.effect("advises deleting an earlier generation if it fails, or if the first commit does", () =>
+    Effect.gen(function* () {
+      const { directory, files } = yield* openWithRows(3)
       yield* files.install(Stream.make(snapshotOf(1)), Uint8Array.of(0))
       const advice = /If the disk is full, delete the outdated \S+state\.0\.db, unless you put state\.1\.db/
 
+      // The start fails, because a directory is in the place of the WAL.
       const unopenable = yield* afterCrash(directory)
       NodeFs.rmSync(NodePath.join(unopenable, "state.1.db-wal"))
       NodeFs.mkdirSync(NodePath.join(unopenable, "state.1.db-wal"))
-      assert.match((yield* Effect.flip(open(unopenable))).message, advice)
+      assert.match(yield* failureMessage(open(unopenable)), advice)
+      // Without an earlier generation, there is no such advice.
       NodeFs.rmSync(NodePath.join(unopenable, "state.0.db"))
-      assert.notInclude((yield* Effect.flip(open(unopenable))).message, "delete")
+      assert.notInclude(yield* failureMessage(open(unopenable)), "delete")
 
+      // The first commit fails as on a full disk, because the database may not grow for its large position.
       const full = yield* open(yield* afterCrash(directory))
       full.state.db.exec("PRAGMA max_page_count = 1")
       assert.throws(() => full.commit(new Uint8Array(100_000)), advice)
     })
   )
 
-  it.effect("of an operator stay, whatever their names begin with", () =>
+  it.effect("leaves an operator's files alone, even if their names resemble the node's own", () =>
     Effect.gen(function* () {
-      const crashed = yield* afterCrash((yield* withRows(3)).directory)
+      const crashed = yield* crashWithRows(3)
       const names = ["state-old.db", "state.01.db", "state.7.db.bak", "state.export", "statements.txt"]
       for (const name of names) NodeFs.writeFileSync(NodePath.join(crashed, name), "x")
       assert.strictEqual(countRows(yield* open(crashed)), 3)
@@ -194,176 +357,112 @@ describe("the files", () => {
     })
   )
 
-  it.effect("that are removed leave an operator's hard link intact", () =>
+  it.effect(
+    "fails and removes nothing if the date in the name of an operator's copy looks like a generation",
+    () =>
+      Effect.gen(function* () {
+        const crashed = yield* crashWithRows(3)
+        NodeFs.copyFileSync(NodePath.join(crashed, "state.0.db"), NodePath.join(crashed, "state.20270103.db"))
+        assert.include(yield* failureMessage(open(crashed)), "state.0.db and state.20270103.db")
+        assert.sameMembers(namesIn(crashed), ["state.20270103.db", ...filesOf(0)])
+      })
+  )
+
+  it.effect("finds the last whole commit, with its position, if the WAL is cut off after a flush", () =>
+    Effect.gen(function* () {
+      const { directory, files } = yield* openWithRows(1)
+      yield* files.flush
+      const walBytes = () => NodeFs.statSync(NodePath.join(directory, "state.0.db-wal")).size
+      const flushedBytes = walBytes()
+      yield* Effect.replicateEffect(commitRow(files), 2)
+
+      // The first cut is within the second commit, and the other takes the last byte of the third.
+      const found = []
+      for (const keptBytes of [flushedBytes + 5000, walBytes() - 1]) {
+        const crashed = yield* afterCrash(directory)
+        NodeFs.truncateSync(NodePath.join(crashed, "state.0.db-wal"), keptBytes)
+        const reopened = yield* open(crashed)
+        found.push({ rows: countRows(reopened), position: reopened.recovered?.[0] })
+      }
+      assert.deepStrictEqual(found, [
+        { rows: 1, position: 1 },
+        { rows: 2, position: 2 }
+      ])
+    })
+  )
+
+  it.effect("fails and removes nothing if the database is missing, but its WAL is there", () =>
+    Effect.gen(function* () {
+      const crashed = yield* crashWithRows(1)
+      NodeFs.rmSync(NodePath.join(crashed, "state.0.db"))
+      assert.match(yield* failureMessage(open(crashed)), /state\.0\.db is damaged.*missing/)
+      assert.deepStrictEqual(namesIn(crashed), filesOf(0).slice(1))
+    })
+  )
+
+  it.effect("finds an empty database if the previous run has committed nothing", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
-      const [path, link] = [NodePath.join(directory, "state.0.db"), NodePath.join(directory, "kept.db")]
+      yield* Effect.scoped(withSchema(databasePort(), "CREATE TABLE draft (a)").open(directory))
+      // `open` creates the table `rows` only in a database that it finds empty.
+      assert.strictEqual(countRows(yield* open(directory)), 0)
+    })
+  )
+})
+
+describe("the removal of a database file", () => {
+  it.effect("waits for a running copy of the generation that a snapshot has replaced", () =>
+    Effect.gen(function* () {
+      const { directory, files } = yield* openWithRows(3)
+      const putIntoUse = yield* files.install(Stream.make(snapshotOf(1)), Uint8Array.of(1))
+      const exporting = yield* Effect.forkChild(files.export(Effect.void), { startImmediately: true })
+      putIntoUse()
+
+      // The copy is of generation 0, and is complete: `unwrap` checks its length and its checksum.
+      const copy = yield* Fiber.join(exporting)
+      assert.deepStrictEqual(copy.position, Uint8Array.of(3))
+      assert.isAbove(CopyFormat.unwrap(yield* Stream.runCollect(bytesOf(copy))).byteLength, 0)
+      // Temporary files are numbered, and the installation has used number 1.
+      yield* awaitNames(directory, [...filesOf(1), "state.export-2"])
+    })
+  )
+
+  // A file that is larger than `Disk.stepBytes` is normally freed by truncating it in steps.
+  it.effect("leaves an operator's hard link to it intact", () =>
+    Effect.gen(function* () {
+      const directory = yield* temporaryDirectory
+      const path = NodePath.join(directory, "state.0.db")
+      const link = NodePath.join(directory, "kept.db")
       NodeFs.writeFileSync(path, new Uint8Array(Disk.stepBytes + 1))
       NodeFs.linkSync(path, link)
       yield* Disk.remove(path)
       assert.strictEqual(NodeFs.statSync(link).size, Disk.stepBytes + 1)
     })
   )
-
-  it.effect("are not replaced by a copy whose date looks like a generation", () =>
-    Effect.gen(function* () {
-      const crashed = yield* afterCrash((yield* withRows(3)).directory)
-      NodeFs.copyFileSync(NodePath.join(crashed, "state.0.db"), NodePath.join(crashed, "state.20270103.db"))
-      assert.include((yield* Effect.flip(open(crashed))).message, "state.0.db and state.20270103.db")
-      assert.sameMembers(namesIn(crashed), ["state.20270103.db", ...filesOf(0)])
-    })
-  )
-
-  it.effect("of a replaced generation are removed, after the copy that is being made of them", () =>
-    Effect.gen(function* () {
-      const { directory, files } = yield* withRows(3)
-      const replace = yield* files.install(Stream.make(snapshotOf(1)), Uint8Array.of(1))
-      const exporting = yield* Effect.forkChild(files.export(Effect.void), { startImmediately: true })
-      replace()
-      const copy = yield* Fiber.join(exporting)
-      assert.deepStrictEqual(copy.position, Uint8Array.of(3))
-      assert.isAbove(CopyFormat.unwrap(yield* Stream.runCollect(bytesOf(copy))).byteLength, 0)
-      yield* Effect.promise(() =>
-        vi.waitFor(
-          () => assert.deepStrictEqual(namesIn(directory), [...filesOf(1), "state.export-2"]),
-          60_000
-        )
-      )
-    })
-  )
-
-  it.effect("contain one whole commit, and the flushed one, wherever the rest of the WAL is lost", () =>
-    Effect.gen(function* () {
-      const { directory, files } = yield* withRows(1)
-      yield* files.flush
-      const walBytes = () => NodeFs.statSync(NodePath.join(directory, "state.0.db-wal")).size
-      const flushedBytes = walBytes()
-      yield* Effect.replicateEffect(commitRow(files), 2)
-      const found = []
-      for (const keptBytes of [flushedBytes + 5000, walBytes() - 1]) {
-        const crashed = yield* afterCrash(directory)
-        NodeFs.truncateSync(NodePath.join(crashed, "state.0.db-wal"), keptBytes)
-        const reopened = yield* open(crashed)
-        found.push([countRows(reopened), reopened.recovered?.[0]])
-      }
-      assert.deepStrictEqual(found, [
-        [1, 1],
-        [2, 2]
-      ])
-    })
-  )
-
-  it.effect("are refused with advice if they are damaged, or were not written by a node", () =>
-    Effect.gen(function* () {
-      const directory = yield* temporaryDirectory
-      const path = NodePath.join(directory, "state.1.db")
-      NodeFs.writeFileSync(path, "x".repeat(8192))
-      assert.match(
-        (yield* Effect.flip(open(directory))).message,
-        /state\.1\.db is damaged.*not a database.*have a leader, move the node's directory aside/
-      )
-      NodeFs.writeFileSync(path, CopyFormat.unwrap([snapshotOf(1)]))
-      assert.include((yield* Effect.flip(open(directory))).message, "no position in the log")
-    })
-  )
-
-  it.effect("are refused, and left as they are, if only the WAL of the database is there", () =>
-    Effect.gen(function* () {
-      const crashed = yield* afterCrash((yield* withRows(1)).directory)
-      NodeFs.rmSync(NodePath.join(crashed, "state.0.db"))
-      assert.match((yield* Effect.flip(open(crashed))).message, /state\.0\.db is damaged.*missing/)
-      assert.deepStrictEqual(namesIn(crashed), filesOf(0).slice(1))
-    })
-  )
-
-  it.effect("stay empty as long as nothing was committed", () =>
-    Effect.gen(function* () {
-      const directory = yield* temporaryDirectory
-      yield* Effect.scoped(withSchema(databasePort(), "CREATE TABLE draft (a)").open(directory))
-      assert.strictEqual(countRows(yield* open(directory)), 0)
-    })
-  )
-
-  it.effect("keep a bounded WAL under continuous writes and copies", () =>
-    Effect.gen(function* () {
-      const { directory, files } = yield* withRows(1)
-      const largestFrames = Effect.fnUntraced(function* () {
-        yield* Effect.replicateEffect(commitRow(files, 20_000), 40)
-        return NodeFs.statSync(NodePath.join(directory, "state.0.db-wal")).size / 4096
-      })
-      const framesPerCommit = 10
-      assert.isBelow(yield* largestFrames(), 3 * limits.checkpointFrames + 3 * framesPerCommit)
-      const exporting = yield* Effect.forkChild(files.export(Effect.void), { startImmediately: true })
-      assert.isBelow(
-        yield* largestFrames(),
-        limits.maxFramesDuringCopy + 4 * limits.checkpointFrames + 3 * framesPerCommit
-      )
-      const copy = yield* Fiber.join(exporting)
-      const db = new DatabaseSync(":memory:")
-      db.deserialize(CopyFormat.unwrap(yield* Stream.runCollect(bytesOf(copy))))
-      assert.strictEqual(db.prepare("SELECT count(*) AS count FROM rows").get()?.["count"], copy.position[0])
-    })
-  )
 })
 
-describe("the live file and its copies", () => {
-  it.effect("the database is still locked against other processes after a flush and a copy", () =>
+describe("a copy", () => {
+  it.effect("is not begun if it would fill the disk, and commits and later copies succeed", () =>
     Effect.gen(function* () {
-      const { directory, files } = yield* withRows(1)
-      yield* Effect.all([files.flush, Effect.scoped(files.export(Effect.void))])
-      // It needs the exclusive lock of the file, which a process that closes the last connection also takes
-      // to remove the WAL.
-      const script = `new (require("node:sqlite").DatabaseSync)(process.argv[1]).exec("PRAGMA journal_mode = DELETE")`
-      const { stderr } = NodeChildProcess.spawnSync(process.execPath, [
-        "-e",
-        script,
-        `${directory}/state.0.db`
-      ])
-      assert.include(String(stderr), "database is locked")
-    })
-  )
-
-  it.effect("a snapshot with a changed bit, a missing end or another format changes nothing", () =>
-    Effect.gen(function* () {
-      const { directory, files } = yield* withRows(1)
-      const good = snapshotOf(2)
-      const cases = [
-        [good.with(5000, 1), "its checksum does not match"],
-        [good.subarray(0, -4096), "it has 4096 bytes, expected 8192"],
-        [good.with(8, 2), "format version 2"],
-        [good.subarray(1), "another kind of state machine"],
-        [good.subarray(0, 0), "another kind of state machine"]
-      ] as const
-      for (const [bytes, expected] of cases) {
-        assert.include(
-          (yield* Effect.flip(files.install(Stream.make(bytes), Uint8Array.of(2)))).message,
-          expected
-        )
-        assert.throws(() => CopyFormat.unwrap([bytes]), expected)
-      }
-      yield* commitRow(files)
-      assert.deepStrictEqual([countRows(files), namesIn(directory)], [2, filesOf(0)])
-    })
-  )
-})
-
-describe("a full disk", () => {
-  it.effect("a copy that would fill the disk is not begun, and commits and later copies succeed", () =>
-    Effect.gen(function* () {
-      const { directory, files } = yield* withRows(1)
+      const { directory, files } = yield* openWithRows(1)
+      // For one check, only 100 blocks are free, which is far less than the node reserves for its log.
       const full = Object.assign(NodeFs.statfsSync(directory), { bavail: 100 })
       const statfs = vi.spyOn(NodeFs.promises, "statfs").mockResolvedValueOnce(full)
-      const { message } = yield* Effect.flip(files.export(Effect.void))
+      // `export` runs its argument when it has chosen the commit to copy, and before it copies any page.
+      const onBegun = vi.fn<() => void>()
+      const message = yield* failureMessage(files.export(Effect.sync(onBegun)))
       statfs.mockRestore()
       assert.include(message, "too full for a copy")
+      assert.isEmpty(onBegun.mock.calls)
+
       yield* commitRow(files)
       assert.deepStrictEqual((yield* files.export(Effect.void)).position, Uint8Array.of(2))
     })
   )
 
-  it.effect("an interrupted copy leaves no file", () =>
+  it.effect("leaves no file if it is interrupted", () =>
     Effect.gen(function* () {
-      const { directory, files } = yield* withRows(1)
+      const { directory, files } = yield* openWithRows(1)
       const exporting = yield* Effect.forkChild(files.export(Effect.void))
       yield* Effect.promise(() =>
         vi.waitFor(() => assert.include(namesIn(directory), "state.export-1"), {
@@ -371,6 +470,7 @@ describe("a full disk", () => {
           timeout: 60_000
         })
       )
+      // On a busy host the copy may have finished already. Its file then stays until the Scope closes.
       const wasRunning = exporting.pollUnsafe() === undefined
       yield* Fiber.interrupt(exporting)
       assert.deepStrictEqual(namesIn(directory), wasRunning ? filesOf(0) : [...filesOf(0), "state.export-1"])

@@ -1,3 +1,8 @@
+/**
+ * The default quota of a database is a quarter of its disk. A node measures the disk every few seconds, so an
+ * operator can enlarge the volume without a restart. The test runs a real node on the real clock, and fakes
+ * only the size of its disk.
+ */
 import * as NodeFs from "node:fs"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { expect, it, vi } from "@effect/vitest"
@@ -8,6 +13,7 @@ import { FileSystem } from "effect/FileSystem"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 
+/** Each `Add` makes the database grow by 100 kB. */
 class Files extends SqlMachine.Service<Files>()("test/Files", {
   migrations: ["CREATE TABLE files (bytes BLOB)"],
   commands: {
@@ -24,6 +30,7 @@ const polling = Schedule.spaced("100 millis").pipe(Schedule.upTo({ duration: "1 
 it.live("a database at its default quota takes writes again when its disk has grown", () =>
   Effect.gen(function* () {
     const directory = yield* FileSystem.use((fs) => fs.makeTempDirectoryScoped())
+    // The disk has about 1 MB, so a few commands exceed the quota.
     const stats = Object.assign(NodeFs.statfsSync(directory), { bsize: 4096, blocks: 250 })
     const statfs = vi.spyOn(NodeFs.promises, "statfs").mockResolvedValue(stats)
     yield* Effect.addFinalizer(() => Effect.sync(() => statfs.mockRestore()))
@@ -35,8 +42,11 @@ it.live("a database at its default quota takes writes again when its disk has gr
     }
     yield* Effect.gen(function* () {
       const files = yield* Files
+      // Add rows until a command is refused.
       const error = yield* Effect.flip(Effect.repeat(files.Add(), polling))
       expect(error.message).toContain("over its quota")
+
+      // Enlarge the disk, and retry until the node has noticed.
       stats.blocks *= 100
       expect(yield* Effect.isSuccess(Effect.retry(files.Add(), polling))).toBe(true)
     }).pipe(Effect.provide(NodeRaft.layer(Files, options)))

@@ -1,4 +1,8 @@
-/** An existing SQLite file becomes a backup, and its schema is compared with a machine's. */
+/**
+ * Tests the two steps by which an existing SQLite database becomes the state of a SQL machine.
+ * `SqlBackup.fromFile` turns a real file into a backup, and `SchemaComparison` checks that its schema is the
+ * one that the state machine's migrations would have built.
+ */
 import * as Backup from "@effect-raft/core/Backup"
 import { backupStateBytes } from "@effect-raft/core/unstable"
 import { assert, describe, it } from "@effect/vitest"
@@ -14,78 +18,111 @@ import * as SchemaComparison from "../../src/internal/sql/SchemaComparison.ts"
 import * as SqlBackup from "../../src/SqlBackup.ts"
 import { namesIn, temporaryDirectory } from "../support/Files.ts"
 
-/** The state in the backup of a file. */
+/** Turns a SQLite file into a backup, and loads the database in that backup into memory. */
 const importFile = Effect.fnUntraced(
   function* (path: string) {
     const directory = NodePath.dirname(path)
     const backup = yield* Backup.open(
       yield* SqlBackup.fromFile(path, { machine: "test/Shop", migrations: 1, directory })
     )
-    return inMemory([], CopyFormat.unwrap(yield* Stream.runCollect(backupStateBytes(backup, "test/Shop"))))
+    const chunks = yield* Stream.runCollect(backupStateBytes(backup, "test/Shop"))
+    return inMemory([], CopyFormat.unwrap(chunks))
   },
   Effect.scoped,
   Effect.provide(Digest.layerWebCrypto)
 )
 
-const write = (script: string) => (path: string) => {
+/** Returns a function that creates a SQLite file with this script, which may violate foreign keys. */
+const createWith = (script: string) => (path: string) => {
   using db = new DatabaseSync(path, { enableForeignKeyConstraints: false })
   db.exec(script)
 }
 
 describe("SqlBackup.fromFile", () => {
-  it.effect("has the commits in a WAL, the rowids and the sequences, and changes neither file", () =>
-    Effect.gen(function* () {
-      const directory = yield* temporaryDirectory
-      const [live, path] = [NodePath.join(directory, "live.db"), NodePath.join(directory, "app.db")]
-      const schema = `CREATE TABLE t (a UNIQUE); CREATE TABLE s (id INTEGER PRIMARY KEY AUTOINCREMENT);
+  /** `t` has only a hidden rowid, `s` has a sequence, and a trigger copies `t` into a full-text table. */
+  const schema = `CREATE TABLE t (a UNIQUE); CREATE TABLE s (id INTEGER PRIMARY KEY AUTOINCREMENT);
         CREATE VIRTUAL TABLE f USING fts5(a); CREATE VIEW v AS SELECT a FROM t;
         CREATE TRIGGER copy AFTER INSERT ON t BEGIN INSERT INTO f VALUES (new.a); END`
-      using db = new DatabaseSync(live)
-      db.exec(`PRAGMA journal_mode = WAL; ${schema}; INSERT INTO t (rowid, a) VALUES (5, 'red fox');
-        INSERT INTO s VALUES (9); DELETE FROM s; ANALYZE`)
-      // What a crash leaves.
-      for (const end of ["", "-wal"]) NodeFs.copyFileSync(live + end, path + end)
-      const readFiles = () => ["", "-wal"].map((end) => NodeFs.readFileSync(path + end))
-      const before = readFiles()
+  const fileSuffixes = ["", "-wal"]
 
-      const state = yield* importFile(path)
-      assert.deepEqual(readFiles(), before)
+  /**
+   * Creates a database whose commits are all still in its write-ahead log (WAL), as after a crash, and
+   * returns its path. `t` has one row with the rowid 5. `s` is empty, but its sequence is at 9.
+   */
+  const createCrashedDatabase = Effect.gen(function* () {
+    const directory = yield* temporaryDirectory
+    const livePath = NodePath.join(directory, "live.db")
+    const path = NodePath.join(directory, "app.db")
+    using db = new DatabaseSync(livePath)
+    db.exec(`PRAGMA journal_mode = WAL; ${schema}; INSERT INTO t (rowid, a) VALUES (5, 'red fox');
+        INSERT INTO s VALUES (9); DELETE FROM s; ANALYZE`)
+    // Closing the connection empties the WAL, so the files are copied while it is open.
+    for (const suffix of fileSuffixes) NodeFs.copyFileSync(livePath + suffix, path + suffix)
+    return path
+  })
+
+  it.effect("keeps the commits in a WAL, with their schema, rowids, full-text index and sequences", () =>
+    Effect.gen(function* () {
+      const state = yield* importFile(yield* createCrashedDatabase)
       assert.deepEqual(
         { ...state.get`SELECT t.rowid AS id, seq FROM t, f('fox'), sqlite_sequence` },
         { id: 5, seq: 9 }
       )
-      assert.isUndefined(state.db.prepare("SELECT 1 FROM sqlite_schema WHERE name GLOB 'sqlite_stat*'").get())
       assert.deepEqual(SchemaComparison.compare(state.db, inMemory([schema]).db), [])
     })
   )
 
-  const damage = (path: string) => {
-    write("CREATE TABLE t (a UNIQUE); INSERT INTO t VALUES ('marked')")(path)
+  it.effect("changes neither the file nor its WAL", () =>
+    Effect.gen(function* () {
+      const path = yield* createCrashedDatabase
+      const readFiles = () => fileSuffixes.map((suffix) => NodeFs.readFileSync(path + suffix))
+      const before = readFiles()
+      yield* importFile(path)
+      assert.deepEqual(readFiles(), before)
+    })
+  )
+
+  // With the statistics, SQLite would choose other query plans than in the application's tests.
+  it.effect("drops the statistics of ANALYZE", () =>
+    Effect.gen(function* () {
+      const state = yield* importFile(yield* createCrashedDatabase)
+      assert.isUndefined(state.db.prepare("SELECT 1 FROM sqlite_schema WHERE name GLOB 'sqlite_stat*'").get())
+    })
+  )
+
+  /** Changes the first letter of a row's value to "A", so that the row no longer matches its index. */
+  const createDamaged = (path: string) => {
+    createWith("CREATE TABLE t (a UNIQUE); INSERT INTO t VALUES ('marked')")(path)
     const bytes = NodeFs.readFileSync(path)
     NodeFs.writeFileSync(path, bytes.with(bytes.indexOf("marked"), 0x41))
   }
-  const cutOff = (path: string) => {
-    write("CREATE TABLE t (a); INSERT INTO t VALUES (zeroblob(50000))")(path)
+
+  /** Cuts the file off in the middle of a large value. */
+  const createTruncated = (path: string) => {
+    createWith("CREATE TABLE t (a); INSERT INTO t VALUES (zeroblob(50000))")(path)
     NodeFs.truncateSync(path, 20_000)
   }
 
   it.effect.each<readonly [message: string, create: (path: string) => void]>([
     ["not a database", (path) => NodeFs.writeFileSync(path, "text ".repeat(100))],
     ["no tables", (path) => NodeFs.writeFileSync(path, "")],
-    ["it is damaged", damage],
-    ["malformed", cutOff],
-    ["UTF-8", write("PRAGMA encoding = 'UTF-16'; CREATE TABLE t (a)")],
-    ["it has raft_trips", write("CREATE TABLE t (a); CREATE TABLE raft_trips (a)")],
-    ["use ABORT", write("CREATE TABLE t (a UNIQUE ON CONFLICT ROLLBACK)")],
+    ["it is damaged", createDamaged],
+    ["malformed", createTruncated],
+    ["UTF-8", createWith("PRAGMA encoding = 'UTF-16'; CREATE TABLE t (a)")],
+    // Names that begin with raft_ belong to the node.
+    ["it has raft_trips", createWith("CREATE TABLE t (a); CREATE TABLE raft_trips (a)")],
+    // A ROLLBACK would also undo the other commands in the node's transaction.
+    ["use ABORT", createWith("CREATE TABLE t (a UNIQUE ON CONFLICT ROLLBACK)")],
     [
+      // After the largest possible rowid, SQLite would choose random ones.
       "smaller ids",
-      write("CREATE TABLE t (id INTEGER PRIMARY KEY); INSERT INTO t VALUES (9223372036854775807)")
+      createWith("CREATE TABLE t (id INTEGER PRIMARY KEY); INSERT INTO t VALUES (9223372036854775807)")
     ],
     [
       "refers to no row",
-      write("CREATE TABLE t (id INTEGER PRIMARY KEY, up REFERENCES t); INSERT INTO t VALUES (1, 2)")
+      createWith("CREATE TABLE t (id INTEGER PRIMARY KEY, up REFERENCES t); INSERT INTO t VALUES (1, 2)")
     ]
-  ])("rejects a file, and leaves no copy: $0", ([message, create]) =>
+  ])("rejects an unsuitable file with the message $0, and leaves no copy", ([message, create]) =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
       const path = NodePath.join(directory, "app.db")
@@ -101,9 +138,10 @@ describe("the comparison of schemas", () => {
   const schema = `CREATE TABLE p (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT COLLATE NOCASE UNIQUE);
     CREATE TABLE c (p INT REFERENCES p ON DELETE CASCADE, n REAL DEFAULT 1 CHECK (n > 0));
     CREATE INDEX by_p ON c (p); CREATE VIEW v AS SELECT 'a' AS a`
+  /** Lists the differences between a database with `schema` and migrations that build `other`. */
   const compare = (other: string) => SchemaComparison.compare(inMemory([schema]).db, inMemory([other]).db)
 
-  it("ignores how a schema is written", () => {
+  it("ignores case, quotes, comments, equivalent type names and the order of statements", () => {
     const other = `create view [v] as select 'a' as "a";
       CREATE TABLE \`C\` (\`p\` bigint, FOREIGN KEY (\`p\`) REFERENCES \`p\`(\`id\`) ON UPDATE no action ON DELETE cascade);
       ALTER TABLE c ADD n double default 1 check(n>0 /* positive */); CREATE INDEX IF NOT EXISTS "by_p" ON "c"("p");
@@ -111,6 +149,7 @@ describe("the comparison of schemas", () => {
     assert.deepEqual(compare(other), [])
   })
 
+  // Each case has a part of `schema`, what the migrations have in its place, and the expected report.
   it.each([
     [
       " AUTOINCREMENT",
@@ -125,7 +164,7 @@ describe("the comparison of schemas", () => {
     ["CASCADE", "RESTRICT", 'the foreign key c (p) is "p (id) ON UPDATE NO ACTION ON DELETE CASCADE"'],
     ["CREATE INDEX", "CREATE UNIQUE INDEX", "the index by_p is"],
     ["'a'", "'A'", "the view v is"]
-  ])("names the difference when %s becomes %s", (before, after, difference) =>
+  ])("names the difference when %j becomes %j", (before, after, difference) =>
     assert.include(compare(schema.replace(before, after)).join("; "), difference)
   )
 })

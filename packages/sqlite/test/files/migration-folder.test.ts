@@ -1,3 +1,12 @@
+/**
+ * `SqlMachine.readMigrations` reads the folders of drizzle-kit, golang-migrate, dbmate, goose and Diesel.
+ * Each test writes a real folder.
+ *
+ * An _up_ script or part makes a change, and a _down_ one undoes it. A _directive_ is a comment that marks
+ * such a part. Running a down script as a migration would destroy data, so whatever looks like the convention
+ * of an unknown tool is refused. In the scripts here, `A` and `B` stand for SQL that must run, and `X` for
+ * SQL that must not.
+ */
 import * as fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as path from "node:path"
@@ -5,9 +14,12 @@ import { pathToFileURL } from "node:url"
 import { expect, it, onTestFinished } from "vitest"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 
+/** The text of each file, by its path within the folder. */
 type Files = Readonly<Record<string, string>>
 
+/** Writes the files into a new folder, and reads its migrations. With no files, there is no folder. */
 const read = (files: Files) => {
+  // The space in the name is escaped in the URL, and must be decoded again.
   const root = fs.mkdtempSync(path.join(tmpdir(), "migration folder-"))
   onTestFinished(() => fs.rmSync(root, { recursive: true }))
   const folder = path.join(root, "migrations")
@@ -18,26 +30,31 @@ const read = (files: Files) => {
   return SqlMachine.readMigrations(pathToFileURL(folder))
 }
 
+/** drizzle-kit's _journal_: the file that lists the names of the scripts, in order. */
 const journal = (...tags: ReadonlyArray<string>) => ({
   "meta/_journal.json": JSON.stringify({ dialect: "sqlite", entries: tags.map((tag, idx) => ({ idx, tag })) })
 })
 
-it("a journal decides the order", () =>
+it("scripts are read in the order of drizzle-kit's journal", () =>
   expect(read({ ...journal("b", "a"), "a.sql": "A", "b.sql": "B", "migrations.js": "" })).toEqual([
     { name: "b", sql: "B" },
     { name: "a", sql: "A" }
   ]))
 
-it.each([".sql", "/migration.sql"])("without a journal, NAME%s is ordered by the number in its name", (end) =>
-  expect(read({ [`10_a${end}`]: "A", [`9_b${end}`]: "B", "._9_b.sql": "" })).toEqual([
-    { name: "9_b", sql: "B" },
-    { name: "10_a", sql: "A" }
-  ])
+// Hidden files, such as those that macOS adds to an archive, are ignored.
+it.each([".sql", "/migration.sql"])(
+  "without a journal, NAME%s is ordered by the number in its name",
+  (suffix) =>
+    expect(read({ [`10_a${suffix}`]: "A", [`9_b${suffix}`]: "B", "._9_b.sql": "" })).toEqual([
+      { name: "9_b", sql: "B" },
+      { name: "10_a", sql: "A" }
+    ])
 )
 
 it.each<readonly [string, Files]>([
   [
     "golang-migrate",
+    // A down script belongs to the up script with its number, even if the rest of their names differ.
     { "9_a.up.sql": "A;", "9_a.down.sql": "X;", "10_b.up.sql": "B;", "10_typo.down.sql": "X;" }
   ],
   [
@@ -55,7 +72,7 @@ it.each<readonly [string, Files]>([
       "embed.go": ""
     }
   ]
-])("only the up parts of %s are read", (_, files) =>
+])("in a folder of %s, only the up scripts or parts are read", (_, files) =>
   expect(read(files)).toEqual([
     { name: "9_a", sql: "A;" },
     { name: "10_b", sql: "B;" }
@@ -71,14 +88,14 @@ it("the up scripts of Diesel are read in its order, which ignores dashes", () =>
   expect(read(Object.fromEntries(files))).toEqual(names.map((name) => ({ name, sql: "A" })))
 })
 
-it("names and comments may contain the word down", () => {
+it("a script is accepted if 'down' is an ordinary word in its name or in a comment", () => {
   const sql = "-- Down payments get a table\nA"
   expect(read({ "1_add_down_payments.sql": sql })).toMatchObject([{ sql }])
   expect(read({ ...journal("1_thumbs_down"), "1_thumbs_down.sql": sql })).toMatchObject([{ sql }])
 })
 
 it.each(["1_a_down", "1-a-down", "1.undo.a", "1_a.rollback", "U1__a", "R__views", "down"])(
-  "the script %s.sql of an unknown tool is refused",
+  "%s.sql is refused, because it looks like an unknown tool's down script or repeatable script",
   (name) => expect(() => read({ [`${name}.sql`]: "X" })).toThrow(`${name}.sql looks like`)
 )
 
@@ -102,7 +119,8 @@ it.each([
   expect(() => read({ "1.sql": `A;\n${line}\nX;` })).toThrow(`1.sql has the unknown directive "${line}"`)
 )
 
-it("a checkout on Windows has the same scripts", () =>
+// Otherwise a checkout on Windows would make an applied migration look as if it had been edited.
+it("a byte order mark and Windows line ends do not change a script", () =>
   expect(read({ "a.sql": "\uFEFFA;\r\nB" })).toEqual(read({ "a.sql": "A;\nB" })))
 
 it.each<readonly [string, Files]>([
@@ -118,4 +136,6 @@ it.each<readonly [string, Files]>([
   ["1_a/migration.sql is missing", { "1_a/snapshot.json": "" }],
   ["b.sql is not in meta/_journal.json", { ...journal("a"), "a.sql": "", "b.sql": "" }],
   ["meta/_journal.json is invalid", { "meta/_journal.json": "{" }]
-])("a wrong folder is explained: %s", (message, files) => expect(() => read(files)).toThrow(message))
+])("an invalid folder is refused with a message that says: %s", (message, files) =>
+  expect(() => read(files)).toThrow(message)
+)

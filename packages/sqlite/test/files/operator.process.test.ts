@@ -1,4 +1,7 @@
-/** What an operator does to the directory of a node between two starts. */
+/**
+ * Tests what a node with a SQL machine does at a restart, after an operator has changed its release or its
+ * directory. Each test runs a single node several times, with real files and on the real clock.
+ */
 import { RaftTransport } from "@effect-raft/core"
 import { FileAdmin, FileStorage } from "@effect-raft/storage-file"
 import { assert, describe, it } from "@effect/vitest"
@@ -12,10 +15,17 @@ import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 import { namesIn, temporaryDirectory } from "../support/Files.ts"
 
-const nodeIn = (directory: string) => Layer.merge(RaftTransport.layerMemory, FileStorage.layer({ directory }))
-const alone = { nodeId: "n1", members: { n1: "n1" }, config: LongTimeouts.soleConfig }
+const transportAndStorage = (directory: string) =>
+  Layer.merge(RaftTransport.layerMemory, FileStorage.layer({ directory }))
 
-const notesWith = (schema: string) => {
+const nodeOptions = {
+  nodeId: "n1",
+  members: { n1: "n1" },
+  config: { ...LongTimeouts.soleConfig, snapshotEveryEntries: 1 }
+}
+
+/** Defines a release whose only migration is `schema`. `counts.applied` counts the runs of its handler. */
+const defineRelease = (schema: string) => {
   const counts = { applied: 0 }
   class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
     migrations: [schema],
@@ -29,14 +39,15 @@ const notesWith = (schema: string) => {
       }
     }
   }) {}
-  const layer = (directory: string) =>
-    Layer.provide(
-      Notes.layer({ ...alone, config: { ...alone.config, snapshotEveryEntries: 1 } }),
-      nodeIn(directory)
-    )
+  const layer = (directory: string) => Layer.provide(Notes.layer(nodeOptions), transportAndStorage(directory))
   const add = Notes.use((notes) => notes.Add())
-  /** Runs a node that adds a note, until a mark covers that. Returns the note's id. */
-  const addDurably = (directory: string) =>
+  /**
+   * Starts a node, adds a note, and stops the node when its latest snapshot covers the whole log. That
+   * snapshot has no data, and only records that the database file is durable up to there.
+   *
+   * Returns the note's id, which is also the number of notes in the database.
+   */
+  const startAndAdd = (directory: string) =>
     Effect.gen(function* () {
       const id = yield* add
       yield* Effect.repeat(FileAdmin.inspect(directory), {
@@ -45,44 +56,45 @@ const notesWith = (schema: string) => {
       })
       return id
     }).pipe(Effect.provide(layer(directory)))
-  return { Notes, counts, addDurably }
+  return { counts, startAndAdd }
 }
 
 const schema = "CREATE TABLE notes (id INTEGER PRIMARY KEY)"
 
-// Each start waits for the snapshot of an idle node.
+// The tests run concurrently, because they mostly wait for an idle node to take its snapshot.
 describe.concurrent("a node with a directory", () => {
   it.live("a restart continues from the files, and applies no command again", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
-      const { addDurably, counts } = notesWith(schema)
-      assert.deepStrictEqual([yield* addDurably(directory), yield* addDurably(directory)], [1, 2])
+      const { startAndAdd, counts } = defineRelease(schema)
+      assert.deepStrictEqual([yield* startAndAdd(directory), yield* startAndAdd(directory)], [1, 2])
       assert.strictEqual(counts.applied, 2)
     })
   )
 
-  it.live("a migration that was edited is refused", () =>
+  it.live("a node does not start with an edited migration, and starts again with the original one", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
-      yield* notesWith(schema).addDurably(directory)
-      const error = yield* Effect.flip(notesWith(`${schema} STRICT`).addDurably(directory))
+      yield* defineRelease(schema).startAndAdd(directory)
+      const error = yield* Effect.flip(defineRelease(`${schema} STRICT`).startAndAdd(directory))
       assert.match(error.message, /migration 1 of this release differs .* append the change/)
-      assert.strictEqual(yield* notesWith(schema).addDurably(directory), 2)
+      assert.strictEqual(yield* defineRelease(schema).startAndAdd(directory), 2)
     })
   )
 
   it.live("a node whose database was deleted does not start, and inspect says so", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
-      const { addDurably } = notesWith(schema)
-      yield* addDurably(directory)
+      const { startAndAdd } = defineRelease(schema)
+      yield* startAndAdd(directory)
       const { stateFiles, verdict } = yield* FileAdmin.inspect(directory)
       assert.deepStrictEqual([stateFiles[0], verdict._tag], ["state.0.db", "Sound"])
+
       for (const name of namesIn(directory))
         if (name.startsWith("state")) NodeFs.rmSync(NodePath.join(directory, name))
       assert.strictEqual((yield* FileAdmin.inspect(directory)).verdict._tag, "Damaged")
       assert.include(
-        (yield* Effect.flip(addDurably(directory))).message,
+        (yield* Effect.flip(startAndAdd(directory))).message,
         "state files are missing or too old"
       )
     })
@@ -90,21 +102,23 @@ describe.concurrent("a node with a directory", () => {
 
   it.live("a node does not start with the database of another one", () =>
     Effect.gen(function* () {
-      const [own, other] = [yield* temporaryDirectory, yield* temporaryDirectory]
-      const { addDurably } = notesWith(schema)
-      yield* Effect.forEach([own, other], addDurably, { concurrency: 2 })
+      const own = yield* temporaryDirectory
+      const other = yield* temporaryDirectory
+      const { startAndAdd } = defineRelease(schema)
+      yield* Effect.forEach([own, other], startAndAdd, { concurrency: 2 })
       NodeFs.copyFileSync(NodePath.join(other, "state.0.db"), NodePath.join(own, "state.0.db"))
-      assert.include((yield* Effect.flip(addDurably(own))).message, "were written by another node")
+      assert.include((yield* Effect.flip(startAndAdd(own))).message, "were written by another node")
     })
   )
 
-  it.live("a recovered node keeps its rows, also at the start after that", () =>
+  it.live("after FileAdmin.recover, a node keeps its rows through two starts", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
-      const { addDurably } = notesWith(schema)
-      yield* addDurably(directory)
+      const { startAndAdd } = defineRelease(schema)
+      yield* startAndAdd(directory)
+      // This is how an operator makes a new cluster from one node's directory, after losing the majority.
       const { continuesAfter } = yield* FileAdmin.recover({ directory })
-      assert.deepStrictEqual([yield* addDurably(directory), yield* addDurably(directory)], [2, 3])
+      assert.deepStrictEqual([yield* startAndAdd(directory), yield* startAndAdd(directory)], [2, 3])
       assert.isAbove((yield* FileAdmin.inspect(directory)).log!.lastIndex, continuesAfter)
     })
   )

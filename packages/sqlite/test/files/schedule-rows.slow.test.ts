@@ -1,4 +1,8 @@
-/** The schedule of a `SqlMachine` is rows of its database. */
+/**
+ * A SQL machine keeps its _schedule_, which has its timers, jobs and crons, as rows of the internal table
+ * `raft_rows_schedule`. The first test runs a node on virtual time, and the second one a node with real
+ * files. The others use an in-memory database directly.
+ */
 import { Backup, RaftNode } from "@effect-raft/core"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { expect, it } from "@effect/vitest"
@@ -10,6 +14,10 @@ import * as Digest from "../../src/internal/sql/Digest.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 import * as FileCluster from "../support/FileCluster.ts"
 
+/**
+ * `Plan` sets `count` timers with the keys "0", "1" and so on, all due in a minute. `Fired` returns the
+ * numbers of those that have fired, in that order.
+ */
 class Timers extends SqlMachine.Service<Timers>()("test/Timers", {
   migrations: ["CREATE TABLE fired (number INTEGER)"],
   commands: {
@@ -37,32 +45,43 @@ class Timers extends SqlMachine.Service<Timers>()("test/Timers", {
 }) {}
 
 it.effect(
-  "a schedule that fills the disk quota cannot grow, but its items can be cancelled, and fire in order",
+  "a schedule that fills the disk quota cannot grow, but its timers can be cancelled, and fire in order",
   () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Timers, { size: 1, config: { diskQuotaBytes: "50 KiB" } })
       const timers = cluster.client(Timers)
+      // 300 timers exceed the quota, which the leader notices within a second.
       yield* timers.Plan({ count: 300 })
       yield* cluster.advance("1 second")
+      // This would replace the 300 timers, and add one.
       expect(yield* Effect.flip(timers.Plan({ count: 301 }))).toMatchObject({ reason: { resource: "disk" } })
+
       yield* timers.Cancel({ key: "299" })
       yield* cluster.advance("61 seconds")
-      expect(yield* timers.Fired()).toEqual(Array.from({ length: 299 }, (_, at) => at))
+      expect(yield* timers.Fired()).toEqual(Array.from({ length: 299 }, (_, number) => number))
     })
 )
 
-it.live("items are found by their keys after a restart, and a backup has them in its database", () =>
+it.live("timers are in the database of a backup, and can be cancelled by their keys after a restart", () =>
   Effect.gen(function* () {
     const cluster = yield* FileCluster.make(["n1"])
-    yield* Context.get(yield* cluster.start("n1", Timers), Timers).Plan({ count: 3 })
-    const backup = yield* Effect.scoped(
+    const started = yield* cluster.start("n1", Timers)
+    yield* Context.get(started, Timers).Plan({ count: 3 })
+
+    // Take a backup, and check that it loads.
+    const snapshot = yield* Effect.scoped(
       Effect.gen(function* () {
-        const opened = yield* Backup.open((yield* (yield* cluster.leader).backup).bytes)
+        const leader = yield* cluster.leader
+        const { bytes } = yield* leader.backup
+        const opened = yield* Backup.open(bytes)
         yield* Backup.load(opened, [Timers])
         return opened.header.snapshot
       })
     )
-    expect(backup.machines).toMatchObject([{ scheduleBytes: 0, scheduleRows: [{ name: "Fire", count: 3 }] }])
+    // `scheduleBytes` is the size of a schedule that is stored outside of the database.
+    expect(snapshot.machines).toMatchObject([
+      { scheduleBytes: 0, scheduleRows: [{ name: "Fire", count: 3 }] }
+    ])
 
     const restarted = yield* cluster.start("n1", Timers)
     yield* Context.get(restarted, Timers).Cancel({ key: "1" })
@@ -71,6 +90,7 @@ it.live("items are found by their keys after a restart, and a backup has them in
   }).pipe(Effect.provide(layerWebCrypto))
 )
 
+/** A database whose schedule has one row, with the id "a" and the key "k". */
 const withOneRow = () => {
   const database = inMemory([])
   database.schedule.insert({ id: "a", key: "k", group: "g", dueMillis: 1, value: Uint8Array.of(1) })
@@ -84,16 +104,25 @@ it.each(["value = x'02'", "value = NULL", "due = 2", "key = 'l'", "grp = 'h'"])(
     const digest = Digest.compute(database.db)
     database.db.exec(`UPDATE raft_rows_schedule SET ${change}`)
     expect(Digest.compute(database.db)).not.toBe(digest)
+
+    // In a node, `onFault` stops the node. It returns the error that the read should throw.
     const faults: Array<unknown> = []
-    database.onFault = (cause) => (faults[0] = cause)
+    database.onFault = (cause) => {
+      faults[0] = cause
+      return cause
+    }
     expect(() => database.schedule.get("a")).toThrow("does not match its checksum")
     expect(faults.map(isUnreadable)).toEqual([true])
   }
 )
 
-it("queries and migrations cannot reach the rows, and other migrations keep them", () => {
+it("a query cannot read the schedule's table", () => {
   const database = withOneRow()
   expect(() => database.all`SELECT * FROM raft_rows_schedule`).toThrow("belong to the node")
+})
+
+it("a migration cannot drop the schedule's index, and one that renames a table keeps the schedule", () => {
+  const database = withOneRow()
   expect(() => database.migrate(["DROP INDEX raft_rows_schedule_due"])).toThrow("belong to the node")
   database.migrate(["CREATE TABLE a (b); ALTER TABLE a RENAME TO c"])
   expect(database.schedule.withKey("k")?.id).toBe("a")

@@ -1,5 +1,13 @@
-/** Which writes run a live query again. */
-import { expect, it } from "@effect/vitest"
+/**
+ * Tests which writes _outdate_ a live query, so that it must run again (see `live/ReadTracker.ts`). If a
+ * query searches an index for known values, its _keys_, only a write of a row with one of these keys should
+ * outdate it. Any other query depends on the whole table. Temporary triggers report the keys of each written
+ * row.
+ *
+ * The tests use in-memory databases without a node. `watch` runs a function as a live query, and returns a
+ * function that tells whether it has been outdated since. `execute` and `apply` run a command.
+ */
+import { expect, it, vi } from "@effect/vitest"
 import { includesSlow, scaled } from "../../../../tools/vitest/Scale.ts"
 import { maxReportedRows, maxTopics } from "../../src/internal/live/ReadTracker.ts"
 import { inMemory } from "../../src/internal/sql/Database.ts"
@@ -8,12 +16,16 @@ import * as KeyRuns from "../support/KeyRuns.ts"
 
 if (includesSlow)
   it("with random schemas, queries and writes, no answer is stale, and subscribers do not change the digest", () => {
+    // `runSeeds` throws at a stale answer, or if a node with subscribers has another digest than one without.
     const runs = scaled(24, 4)
     const { changed, spared } = KeyRuns.runSeeds(runs)
+    // The random cases must not be trivial: many answers have `changed`, and many queries were `spared` from
+    // running again although their table was written.
     expect(changed).toBeGreaterThan(20 * runs)
     expect(spared).toBeGreaterThan(20 * runs)
   })
 
+/** In each table, row 1 belongs to team 1, and row 2 to team 2. `n` is a column that no index has. */
 const schema = `
   CREATE TABLE teams (id INTEGER PRIMARY KEY, n);
   CREATE TABLE issues (id INTEGER PRIMARY KEY, team INT REFERENCES teams ON DELETE CASCADE, due INT, n);
@@ -25,8 +37,10 @@ const schema = `
   INSERT INTO issues VALUES (1, 1, 5, 0), (2, 2, 5, 0);
   INSERT INTO tags VALUES (1, 1, 0), (2, 2, 0)`
 
+/** For the tests that write only to `n`, and so cannot disturb each other. */
 const shared = inMemory([schema])
 
+// Each query gets the value 1 for its placeholders.
 it.each([
   "SELECT * FROM teams WHERE id = ?",
   "SELECT * FROM issues WHERE team = ?1 ORDER BY n DESC LIMIT ?1 OFFSET ?1",
@@ -41,7 +55,7 @@ it.each([
   "SELECT * FROM issues JOIN teams ON teams.id = issues.team JOIN tags USING (team) WHERE issues.team = ?",
   "SELECT * FROM teams LEFT JOIN issues ON team = teams.id WHERE teams.id = ?",
   "SELECT (SELECT json_group_array(n) FROM issues WHERE team = teams.id) FROM teams WHERE id = ?"
-])("only a row with its key outdates %s", (text) => {
+])("a query is outdated by a write to the rows of its team, and not to those of another: %s", (text) => {
   const isOutdated = watch(shared, () => shared.executeArrays(text, [1]))
   for (const id of [2, 1]) {
     for (const table of ["teams", "issues", "tags"])
@@ -50,22 +64,27 @@ it.each([
   }
 })
 
+// These read issue 2, but do not search for its key with a plain literal or a placeholder.
 it.each([
   "SELECT * FROM issues WHERE team BETWEEN 1 AND 3",
   "SELECT * FROM issues WHERE team = coalesce(2, 1)",
   "SELECT * FROM issues WHERE team IN (1, 1 + 1, 3)",
   "SELECT * FROM issues a, issues b WHERE a.id = 1 AND b.id = a.due - 3",
   "SELECT count(*) FROM issues"
-])("a row with another key outdates %s", (text) => {
-  const isOutdated = watch(shared, () => shared.executeArrays(text))
-  execute(shared, "UPDATE issues SET n = 1 WHERE id = 2")
-  expect(isOutdated()).toBe(true)
-})
+])(
+  "a query with a range, a computed key or no key is outdated by a row that it does not name: %s",
+  (text) => {
+    const isOutdated = watch(shared, () => shared.executeArrays(text))
+    execute(shared, "UPDATE issues SET n = 1 WHERE id = 2")
+    expect(isOutdated()).toBe(true)
+  }
+)
 
 it.each([[[]], [[1]], [[7, 1]], [[7, 1, 8]]])(
-  "only a row with a key of the array %j outdates its query",
+  "a query for the teams in the array %j is outdated only by a row of one of them",
   (teams) => {
     const isOutdated = watch(shared, () => shared.all`SELECT * FROM issues WHERE team IN (${teams})`)
+    // There is no issue 3. It is only there so that the write has an array of several values too.
     apply(shared, (sql) => sql.run`UPDATE issues SET n = 1 WHERE id IN (${[3, 2]})`)
     expect(isOutdated()).toBe(false)
     apply(shared, (sql) => sql.run`UPDATE issues SET n = 1 WHERE id IN (${[3, 1]})`)
@@ -73,24 +92,34 @@ it.each([[[]], [[1]], [[7, 1]], [[7, 1, 8]]])(
   }
 )
 
+/** Makes a database of its own, with further migrations if given, and watches the issues of team 1. */
 const watchTeam = (...scripts: ReadonlyArray<string>) => {
   const database = inMemory([schema, ...scripts])
   return { database, isOutdated: watch(database, () => database.all`SELECT * FROM issues WHERE team = ${1}`) }
 }
 
 it.each([
-  ["UPDATE issues SET team = 2", ""],
-  ["DELETE FROM teams WHERE id = 1", ""],
-  ["REPLACE INTO issues VALUES (1, 2, 0, 0)", ""],
-  ["DELETE FROM issues", "CREATE TRIGGER g AFTER DELETE ON issues BEGIN SELECT RAISE(IGNORE); END"],
-  ["DELETE FROM tags", "CREATE TRIGGER g AFTER DELETE ON TAGS BEGIN REPLACE INTO issues (id) VALUES (1); END"]
-])("a query is outdated when it loses a row by %s %s", (text, trigger) => {
+  ["an update of its key", "UPDATE issues SET team = 2", ""],
+  ["a cascade", "DELETE FROM teams WHERE id = 1", ""],
+  ["a REPLACE", "REPLACE INTO issues VALUES (1, 2, 0, 0)", ""],
+  [
+    "a delete whose trigger raises IGNORE",
+    "DELETE FROM issues",
+    "CREATE TRIGGER g AFTER DELETE ON issues BEGIN SELECT RAISE(IGNORE); END"
+  ],
+  [
+    "a REPLACE in a trigger of another table",
+    "DELETE FROM tags",
+    "CREATE TRIGGER g AFTER DELETE ON TAGS BEGIN REPLACE INTO issues (id) VALUES (1); END"
+  ]
+])("a query is outdated when it loses a row through %s", (_, text, trigger) => {
   const { database, isOutdated } = watchTeam(trigger)
   execute(database, text)
   expect(isOutdated()).toBe(true)
 })
 
-it("a row that is deleted before its cascade fails outdates its query", () => {
+// RAISE(FAIL) keeps what the statement has written, but ends it before the deleted team's key is reported.
+it("a query is outdated if its row is deleted by a statement whose cascade then fails", () => {
   const database = inMemory([
     schema,
     "CREATE TRIGGER g AFTER DELETE ON issues BEGIN SELECT RAISE(FAIL, 'no'); END"
@@ -104,6 +133,7 @@ it("a row that is deleted before its cascade fails outdates its query", () => {
 it("a REPLACE that names the hidden rowid outdates the query of the row that it removes", () => {
   const database = inMemory(["CREATE TABLE t (a PRIMARY KEY); INSERT INTO t VALUES ('a')"])
   const isOutdated = watch(database, () => database.all`SELECT * FROM t WHERE a = 'a'`)
+  // The row 'a' has the rowid 1, so only the second statement replaces it.
   execute(database, "REPLACE INTO t VALUES ('b')")
   expect(isOutdated()).toBe(false)
   execute(database, "REPLACE INTO t (rowid, a) VALUES (1, 'c')")
@@ -111,13 +141,14 @@ it("a REPLACE that names the hidden rowid outdates the query of the row that it 
 })
 
 it("a write to a full-text table outdates a query that reads only an index of its content", () => {
+  // FTS5 stores the rows of `f` in the table `f_content`, where the column `a` is called `c0`.
   const database = inMemory(["CREATE VIRTUAL TABLE f USING fts5 (a); CREATE INDEX i ON f_content (c0)"])
   const isOutdated = watch(database, () => database.all`SELECT c0 FROM f_content WHERE c0 = 'a'`)
   execute(database, "INSERT INTO f VALUES ('a')")
   expect(isOutdated()).toBe(true)
 })
 
-it("a query follows its key in a renamed table whose index has spelled it otherwise", () => {
+it("a query depends only on its key if its table was renamed, and is spelled in varying case", () => {
   const database = inMemory([
     "CREATE TABLE t (a, b); CREATE INDEX i ON T (a); ALTER TABLE T RENAME TO Renamed; CREATE INDEX j ON RENAMED (b)"
   ])
@@ -130,8 +161,10 @@ it("a query follows its key in a renamed table whose index has spelled it otherw
   }
 })
 
-it("a query follows its key after the quota's alarm has replaced the triggers", () => {
+// The first command after the database has gone over its quota makes it create all temporary triggers anew.
+it("a query still depends only on its key after the database has gone over its quota", () => {
   const { database, isOutdated } = watchTeam()
+  // This command creates the triggers for a database that is below its quota.
   execute(database, "UPDATE issues SET n = 1 WHERE id = 2")
   for (const id of [2, 1]) {
     apply(database, (sql) => sql.run`DELETE FROM issues WHERE id = ${id}`, { overQuota: "Refuse" })
@@ -139,37 +172,43 @@ it("a query follows its key after the quota's alarm has replaced the triggers", 
   }
 })
 
-it("a command with too many rows counts as a write of the whole table", () => {
+it("a command that writes more than maxReportedRows rows outdates queries for other keys too", () => {
   const { database, isOutdated } = watchTeam()
   for (const rows of [maxReportedRows, maxReportedRows + 1]) {
+    // Inserts `rows` issues, all of team 2.
     execute(database, "INSERT INTO issues (team) SELECT 2 FROM json_each(?)", JSON.stringify(Array(rows)))
     expect(isOutdated()).toBe(rows > maxReportedRows)
   }
 })
 
-it("a query with too many keys depends on the whole table", () => {
+it("a query that searches for maxTopics keys depends on the whole table", () => {
   const isOutdated = watch(shared, () => {
+    // No team has any of these ids.
     for (let id = 0; id < maxTopics; id++) shared.execute("SELECT * FROM teams WHERE id = ?", [-id])
   })
   execute(shared, "UPDATE teams SET n = 1")
   expect(isOutdated()).toBe(true)
 })
 
-it("a query that has ended or thrown is told nothing", () => {
-  let calls = 0
-  const read = () => shared.all`SELECT * FROM teams`
-  shared.tracker.track(read, () => calls++)()
-  expect(() =>
-    shared.tracker.track(
-      () => [read(), shared.all`SELECT wrong`],
-      () => calls++
-    )
-  ).toThrow("wrong")
+it("a query whose tracking has ended is not told about a write", () => {
+  const onChange = vi.fn<() => void>()
+  const stopTracking = shared.tracker.track(() => shared.all`SELECT * FROM teams`, onChange)
+  stopTracking()
   execute(shared, "UPDATE teams SET n = 1")
-  expect(calls).toBe(0)
+  expect(onChange).not.toHaveBeenCalled()
 })
 
-it("a statement cannot find out whether its node has subscribers", () => {
+it("a query that has thrown is not told about a write to what it had read before", () => {
+  const onChange = vi.fn<() => void>()
+  const readAndThrow = () => [shared.all`SELECT * FROM teams`, shared.all`SELECT wrong`]
+  expect(() => shared.tracker.track(readAndThrow, onChange)).toThrow("wrong")
+  execute(shared, "UPDATE teams SET n = 1")
+  expect(onChange).not.toHaveBeenCalled()
+})
+
+// The result of `raft_on_row` depends on whether the node has subscribers, so it differs between nodes. The
+// statement tries to pass for one of the node's triggers, whose names begin with `raft_key`.
+it("a statement cannot call the SQL function with which the triggers report rows", () => {
   expect(() => shared.all`WITH raft_key AS (SELECT raft_on_row(0)) SELECT * FROM raft_key`).toThrow(
     "belong to the node"
   )

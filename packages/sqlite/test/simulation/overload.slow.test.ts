@@ -1,6 +1,9 @@
 /**
- * A SQL machine keeps serving under overload. Its commands wait for the evaluator, and not for capacity in
- * the log.
+ * A SQL machine must keep serving under overload. It needs a test of its own, because its commands wait for
+ * the leader to run their handlers, and not for capacity in the log.
+ *
+ * Each case is a fixed plan for the simulator (see `MildPlans`), in which callers send three times as many
+ * commands as the handlers can run. The simulator reports a `failure` if the cluster serves them too poorly.
  */
 import * as Simulation from "@effect-raft/testing/internal/simulation/Simulation"
 import { assert, it } from "@effect/vitest"
@@ -22,9 +25,10 @@ class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
 }) {}
 
 it.each<MildPlans.Name>(["a spike at the leader", "a spike at the followers, with sessions"])(
-  "a SQL machine serves during %s",
+  "a SQL machine keeps serving during %s",
   (name) => {
     const plan = MildPlans.planOf(name)
+    // The stopwatches that time SQL statements are stopped, so that the host's speed cannot change the run.
     const { counters, failure } = TestStopwatch.whileStopped(() =>
       Simulation.run(
         Notes,
