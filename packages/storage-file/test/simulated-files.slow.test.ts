@@ -1,6 +1,9 @@
 /**
- * The simulator on the write-ahead log: whole clusters of nodes on files that lose and tear writes, and fail.
- * All checks pass, all kinds of failures occur, and a seed gives the same run again.
+ * Runs whole clusters in the simulator, with `SimulatedFiles` as their disks. Each node then uses the real
+ * write-ahead log, on files in memory that lose writes, tear them, or report errors.
+ *
+ * A _plan_ is the configuration and the schedule of faults for one run, and is drawn from a seed. The
+ * simulator itself checks each run, and reports a violation as `failure`.
  */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import type { Workload } from "@effect-raft/testing/internal/simulation/Workload"
@@ -12,6 +15,7 @@ import * as SimulatedFiles from "../src/SimulatedFiles.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
 
+/** A minimal state machine, which adds up the lengths of the texts that it gets. */
 class Total extends StateMachine.Service<Total>()("test/Total", {
   state: Schema.Int,
   initial: 0,
@@ -24,48 +28,66 @@ class Total extends StateMachine.Service<Total>()("test/Total", {
   }
 }) {}
 
+/** Each client's commands grow with their number, up to 700 characters, so the writes differ in size. */
 const workload: Workload<number, StateMachine.CommandOf<typeof Total>> = {
   next: ({ client, count }) => ({ _tag: "Append", text: `${client}.${count}.`.padEnd(count % 700, "x") })
 }
 
+/**
+ * The plan of this seed, with additions that make it reach more of the log's code:
+ *
+ * - The leader's disk reports an error twice. Few drawn plans have this fault, and only some of those errors
+ *   hit an fsync.
+ * - With an even seed, the nodes compact their logs often and completely, so that a node that was down needs a
+ *   snapshot.
+ */
+const planFor = (seed: number) => {
+  const drawn = DrawPlan.draw(`${seed}`, { durationMillis: 5_000, operationsPerSecond: 50 })
+  const failingWrites = [1_000, 3_000].map((atMillis) => ({
+    atMillis,
+    forMillis: 500,
+    fault: { _tag: "FailingWrite", node: "leader", keepsUnsynced: true } as const
+  }))
+  const compaction = seed % 2 === 0 ? { snapshotEveryEntries: 10, snapshotTrailingEntries: 0 } : {}
+  return {
+    ...drawn,
+    config: { ...drawn.config, ...compaction },
+    faults: [...drawn.faults, ...failingWrites]
+  }
+}
+
+/** Events that occur even in the few runs of a quick test. `Coverage` and `DiskEvent` describe them. */
+const commonEvents = [
+  "failedFsyncs",
+  "segmentsRolled",
+  "segmentsRemoved",
+  "segmentsReused",
+  "recoveries",
+  "snapshotsInstalled",
+  "pagesRead"
+] as const
+
+/** Events that need the full number of runs. */
+const rareEvents = ["tornWrites", "failedWrites", "tailsCut"] as const
+
 describe("the simulator on the write-ahead log", () => {
-  it("all checks pass with torn, failing and full disks", () => {
-    let summary = emptySummary(1)
-    for (let seed = 1; seed <= scaled(40, 6); seed++) {
-      const plan = DrawPlan.draw(`${seed}`, { durationMillis: 5_000, operationsPerSecond: 50 })
-      // Few drawn plans have one, and only some of those meet an fsync.
-      const failing = [1_000, 3_000].map((atMillis) => ({
-        atMillis,
-        forMillis: 500,
-        fault: { _tag: "FailingWrite", node: "leader", keepsUnsynced: true } as const
-      }))
-      // So that a node that was down needs a snapshot.
-      const compacting = seed % 2 === 0 && { snapshotEveryEntries: 10, snapshotTrailingEntries: 0 }
-      const aimed = {
-        ...plan,
-        config: { ...plan.config, ...compacting },
-        faults: [...plan.faults, ...failing]
-      }
-      const report = Simulation.run(Total, workload, aimed, { disks: SimulatedFiles.make })
+  it("finds no violation in runs with crashes, disk errors and compaction", () => {
+    const firstSeed = 1
+    let summary = emptySummary(firstSeed)
+    // `scaled` gives 40 runs in CI, and at least 6 in a quick test, where `scale` is below 1.
+    for (let seed = firstSeed; seed <= scaled(40, 6); seed++) {
+      const report = Simulation.run(Total, workload, planFor(seed), { disks: SimulatedFiles.make })
       assert.isUndefined(report.failure, `seed ${seed}`)
       summary = addToSummary(summary, { ...report, seed, operations: report.history.length })
     }
-    const common = [
-      "failedFsyncs",
-      "segmentsRolled",
-      "segmentsRemoved",
-      "segmentsReused",
-      "recoveries",
-      "snapshotsInstalled",
-      "pagesRead"
-    ] as const
-    // These need more seeds than the short form has.
-    const rare = scale < 1 ? [] : (["tornWrites", "failedWrites", "tailsCut"] as const)
-    for (const met of [...common, ...rare]) assert.isAbove(summary.counters[met], 0, met)
+
+    // The runs would prove little if these events had never occurred.
+    const expectedEvents = scale < 1 ? commonEvents : [...commonEvents, ...rareEvents]
+    for (const event of expectedEvents) assert.isAbove(summary.counters[event], 0, event)
   })
 
-  it("the same seed gives the same run, byte for byte", () => {
-    const run = () => {
+  it("gives the same trace, byte for byte, when a seed is run again", () => {
+    const traceOfRun = () => {
       const plan = DrawPlan.draw("7", { durationMillis: 2_000, size: 3, operationsPerSecond: 100 })
       const { trace } = Simulation.run(Total, workload, plan, {
         trace: true,
@@ -73,8 +95,9 @@ describe("the simulator on the write-ahead log", () => {
       })
       return trace.join("\n")
     }
-    const first = run()
+    const first = traceOfRun()
+    // Two empty traces would be equal too.
     assert.isAbove(first.length, 10_000)
-    assert.strictEqual(run(), first)
+    assert.strictEqual(traceOfRun(), first)
   })
 })

@@ -1,4 +1,15 @@
-/** A store that is restored from a backup has all of its data, or no node opens it. */
+/**
+ * Tests `Restore`, which creates a node's store from a backup. The store must have all of the backup's data,
+ * or no node may open it. Most tests use files in memory, which can simulate a power failure.
+ *
+ * The restored cluster must not repeat an index or a term of the lost one, so `Continuation` gives the
+ * snapshot a much higher index, which `restore` returns. That index is 100,000 for each second since the
+ * start of 2026. If this is not above the backup's index, a billion indexes are skipped instead. The new term
+ * is a thousandth of the new index.
+ *
+ * The option `continueAfter` is the time to use for this, in seconds since 1970. Several members need it,
+ * because they must all arrive at the same index. It has to be within 30 minutes of the clock.
+ */
 import { writeFileSync } from "node:fs"
 import type { LogStore } from "@effect-raft/core/RaftStorage"
 import { ofVoters } from "@effect-raft/core/internal/raft/model/Membership"
@@ -27,26 +38,54 @@ import {
 } from "../support/Stores.ts"
 import { sample } from "../../../../tools/vitest/Scale.ts"
 
-const snapshot = snapshotOf(42, { sizeBytes: 1_300, term: 7 })
+/** The backup. Its index, size and term are arbitrary. */
+const backupIndex = 42
+const snapshot = snapshotOf(backupIndex, { sizeBytes: 1_300, term: 7 })
 const meta = { ...snapshot.meta, membership: ofVoters({ n1: "127.0.0.1:7001" }) }
+const metaOfTwoVoters = { ...meta, membership: ofVoters({ n1: "127.0.0.1:7001", n2: "127.0.0.1:7002" }) }
+
+/** The backup's bytes arrive in two pieces, which don't line up with the chunks of the snapshot's file. */
+const contents = Stream.fromArray([snapshot.bytes.subarray(0, 700), snapshot.bytes.subarray(700)])
 const options = { directory, segmentBytes, snapshotChunkBytes: 512 }
 
-const contents = Stream.fromArray([snapshot.bytes.subarray(0, 700), snapshot.bytes.subarray(700)])
+/** The second of the backup's last entry. It is second 0, in which the `TestClock` starts too. */
+const continueAfter = Math.floor(meta.lastTimestampMillis / 1000)
 
+/** That time is before 2026, so a restore with it skips a billion indexes. */
+const skippedIndexes = 1_000_000_000
+const restoredIndex = backupIndex + skippedIndexes
+const restoredTerm = Term.make(1_000_000)
+const restoredMeta = { ...meta, lastIndex: LogIndex.LogIndex.make(restoredIndex) }
+
+const indexesPerSecond = 100_000
+
+/** Restores the backup to these files. */
 const restore = (files: MemoryLogFileSystem.MemoryLogFileSystem) =>
   Effect.provide(Restore.restore({ ...options, owner, meta, contents, continueAfter }), files.layer)
 
-/** The time of the `TestClock` is before the first index from a clock, so the log skips a billion indexes. */
-const continueAfter = Math.floor(meta.lastTimestampMillis / 1000)
-const restored = { ...meta, lastIndex: LogIndex.LogIndex.make(1_000_000_042) }
+/**
+ * Restores a backup that ends at `lastIndex` to new files, and returns the index after which the log
+ * continues. Unless `overrides` has a `continueAfter`, the time comes from the clock.
+ */
+const indexAfterRestore = (
+  lastIndex: number,
+  overrides: Partial<Restore.RestoreOptions<never, never>> = {}
+) => {
+  const backupMeta = { ...meta, ...overrides.meta, lastIndex: LogIndex.LogIndex.make(lastIndex) }
+  const restoring = Restore.restore({ ...options, owner, contents, ...overrides, meta: backupMeta })
+  return Effect.provide(restoring, MemoryLogFileSystem.make().layer)
+}
 
+/**
+ * Checks that a store has all that `restore` writes: the new term, the snapshot, and an empty log after it.
+ */
 const expectWhole = (store: LogStore) =>
   Effect.gen(function* () {
     const { base, blocks, hardState } = store.recovered
-    assert.deepStrictEqual(hardState, { currentTerm: Term.make(1_000_000), votedFor: null })
-    assert.deepStrictEqual(base, { index: restored.lastIndex, term: meta.lastTerm })
+    assert.deepStrictEqual(hardState, { currentTerm: restoredTerm, votedFor: null })
+    assert.deepStrictEqual(base, { index: restoredMeta.lastIndex, term: meta.lastTerm })
     assert.deepStrictEqual(blocks, [])
-    yield* expectSnapshot(store, { meta: restored, bytes: snapshot.bytes })
+    yield* expectSnapshot(store, { meta: restoredMeta, bytes: snapshot.bytes })
   })
 
 describe("a restored store", () => {
@@ -56,12 +95,12 @@ describe("a restored store", () => {
       yield* restore(files)
       yield* withStore(
         files.layer,
-        (store) => Effect.andThen(expectWhole(store), store.write(append(block(1_000_000_043, 8)))),
+        (store) => Effect.andThen(expectWhole(store), store.write(append(block(restoredIndex + 1, 8)))),
         options
       )
       const report = yield* Effect.provide(Inspect.inspect(directory), files.layer)
       assert.strictEqual(report.verdict._tag, "Sound")
-      assert.strictEqual(report.log?.lastIndex, 1_000_000_043)
+      assert.strictEqual(report.log?.lastIndex, restoredIndex + 1)
     })
   )
 
@@ -74,7 +113,7 @@ describe("a restored store", () => {
     })
   )
 
-  it.effect("is the same on a disk", () =>
+  it.effect("is complete on real files too, in a directory that did not exist", () =>
     Effect.gen(function* () {
       const path = `${yield* temporaryDirectory}/deep/down`
       yield* Restore.restore({ directory: path, owner, meta, contents, continueAfter })
@@ -84,14 +123,22 @@ describe("a restored store", () => {
 })
 
 describe("a restore", () => {
-  it.effect("refuses an invalid continueAfter, and none for several members, and changes nothing", () =>
+  it.effect("for two members refuses a missing or invalid continueAfter, and changes nothing", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
-      const two = { ...meta, membership: ofVoters({ n1: "127.0.0.1:7001", n2: "127.0.0.1:7002" }) }
-      yield* TestClock.setTime(1_800_000_000_000)
-      for (const continueAfter of [undefined, meta.lastIndex, 100.5, NaN, 1_800_000_000_000_000]) {
-        const restoring = Restore.restore({ ...options, owner, meta: two, contents, continueAfter })
+      const nowMillis = 1_800_000_000_000
+      yield* TestClock.setTime(nowMillis)
+      const nowMicros = nowMillis * 1000
+      for (const continueAfter of [undefined, meta.lastIndex, 100.5, NaN, nowMicros]) {
+        const restoring = Restore.restore({
+          ...options,
+          owner,
+          meta: metaOfTwoVoters,
+          contents,
+          continueAfter
+        })
         const { message } = yield* Effect.flip(Effect.provide(restoring, files.layer))
+        // The message ends by suggesting the current time in seconds.
         assert.match(message, /continueAfter.*nothing was changed.*: 1800000000$/)
       }
       assert.strictEqual(files.operations(), 0)
@@ -101,6 +148,7 @@ describe("a restore", () => {
   it.effect("refuses a string as continueAfter with a typed error", () =>
     Effect.gen(function* () {
       const path = `${yield* temporaryDirectory}/restored`
+      // An environment variable that was not parsed. The public `FileAdmin.restore` checks the types.
       const fromEnvironment = String(continueAfter) as never
       const error = yield* Effect.flip(
         FileAdmin.restore({ directory: path, owner, meta, contents, continueAfter: fromEnvironment })
@@ -112,67 +160,74 @@ describe("a restore", () => {
 
   it.effect("refuses a continueAfter from before the backup or more than 30 minutes from now", () =>
     Effect.gen(function* () {
-      const now = 1_800_000_000_000
-      yield* TestClock.setTime(now)
-      const isAccepted = (continueAfter: number, lastTimestampMillis = 0) =>
+      const nowMillis = 1_800_000_000_000
+      yield* TestClock.setTime(nowMillis)
+      const isAccepted = (continueAfter: number, backupMillis = 0) =>
         Restore.restore({
           ...options,
           owner,
-          meta: { ...meta, lastTimestampMillis },
+          meta: { ...meta, lastTimestampMillis: backupMillis },
           contents,
           continueAfter
         }).pipe(Effect.provide(MemoryLogFileSystem.make().layer), Effect.isSuccess)
-      const minutesAgo = (minutes: number) => now / 1000 - minutes * 60
-      assert.isFalse(yield* isAccepted(minutesAgo(-31)))
+      const minutesAgo = (minutes: number) => nowMillis / 1000 - minutes * 60
+      const minutesAhead = (minutes: number) => nowMillis / 1000 + minutes * 60
+
+      assert.isFalse(yield* isAccepted(minutesAhead(31)))
       assert.isFalse(yield* isAccepted(minutesAgo(31)))
       assert.isTrue(yield* isAccepted(minutesAgo(29)))
-      assert.isFalse(yield* isAccepted(minutesAgo(2), now - 60_000))
-      assert.isTrue(yield* isAccepted(minutesAgo(1), now - 59_500), "in the same second as the backup")
+
+      // These backups were taken about a minute ago.
+      assert.isFalse(yield* isAccepted(minutesAgo(2), nowMillis - 60_000))
+      assert.isTrue(yield* isAccepted(minutesAgo(1), nowMillis - 59_500), "in the same second as the backup")
     })
   )
 
-  const restoreAt = (index: number, changed: Partial<Restore.RestoreOptions<never, never>> = {}) => {
-    const late = { ...meta, ...changed.meta, lastIndex: LogIndex.LogIndex.make(index) }
-    const restoring = Restore.restore({ ...options, owner, contents, ...changed, meta: late })
-    return Effect.provide(restoring, MemoryLogFileSystem.make().layer)
-  }
-
-  it.effect(
-    "continues 100,000 indexes later each second, or a billion later if the log is ahead of the clock",
-    () =>
-      Effect.gen(function* () {
-        yield* TestClock.setTime(Date.UTC(2027, 0, 1))
-        const first = yield* restoreAt(42)
-        assert.strictEqual(yield* restoreAt(42, { continueAfter: Date.UTC(2027, 0, 1) / 1000 }), first)
-        yield* TestClock.adjust("1 second")
-        assert.strictEqual(yield* restoreAt(42), first + 100_000)
-        assert.strictEqual(yield* restoreAt(2e15), 2e15 + 1e9)
-      })
-  )
-
-  it.effect("of a log that is a year ahead takes the current time, and continues later at each restore", () =>
+  it.effect("continues at an index that follows from the time, and grows by 100,000 each second", () =>
     Effect.gen(function* () {
-      const now = Date.UTC(2027, 0, 1)
-      yield* TestClock.setTime(now)
-      const ahead = { ...meta, lastTimestampMillis: Date.UTC(2028, 0, 1) }
-      const first = yield* restoreAt(42, { meta: ahead, continueAfter: now / 1000 })
+      const nowMillis = Date.UTC(2027, 0, 1)
+      yield* TestClock.setTime(nowMillis)
+      const first = yield* indexAfterRestore(backupIndex)
+      assert.strictEqual(yield* indexAfterRestore(backupIndex, { continueAfter: nowMillis / 1000 }), first)
       yield* TestClock.adjust("1 second")
-      assert.strictEqual(yield* restoreAt(42, { meta: ahead }), first + 100_000)
+      assert.strictEqual(yield* indexAfterRestore(backupIndex), first + indexesPerSecond)
     })
   )
 
-  it.effect("in 2057 still continues below 10^14, the most that Lua clients keep", () =>
+  it.effect("skips a billion indexes if the backup's index is above the one that follows from the time", () =>
+    Effect.gen(function* () {
+      // The index for this time is about 3 * 10^12.
+      yield* TestClock.setTime(Date.UTC(2027, 0, 1) + 1000)
+      const highIndex = 2e15
+      assert.strictEqual(yield* indexAfterRestore(highIndex), highIndex + skippedIndexes)
+    })
+  )
+
+  // If the backup's timestamp decided, every restore of it would continue at the same index.
+  it.effect("takes the index from the current time, even if the backup's timestamp is a year ahead", () =>
+    Effect.gen(function* () {
+      const nowMillis = Date.UTC(2027, 0, 1)
+      yield* TestClock.setTime(nowMillis)
+      const ahead = { ...meta, lastTimestampMillis: Date.UTC(2028, 0, 1) }
+      const first = yield* indexAfterRestore(backupIndex, { meta: ahead, continueAfter: nowMillis / 1000 })
+      yield* TestClock.adjust("1 second")
+      assert.strictEqual(yield* indexAfterRestore(backupIndex, { meta: ahead }), first + indexesPerSecond)
+    })
+  )
+
+  // Indexes become revisions in the etcd API, and its Lua clients keep only 14 digits of a revision.
+  it.effect("at the start of 2057 still continues at an index of at most 14 digits", () =>
     Effect.gen(function* () {
       yield* TestClock.setTime(Date.UTC(2057, 0, 1))
-      assert.isBelow(yield* restoreAt(42), 1e14)
+      assert.isBelow(yield* indexAfterRestore(backupIndex), 1e14)
     })
   )
 
-  it.effect("of an import needs no time, also for several members", () =>
+  it.effect("of data from another system skips a billion indexes, so two members need no continueAfter", () =>
     Effect.gen(function* () {
       yield* TestClock.setTime(Date.UTC(2027, 0, 1))
-      const two = { ...meta, membership: ofVoters({ n1: "127.0.0.1:7001", n2: "127.0.0.1:7002" }) }
-      assert.strictEqual(yield* restoreAt(42, { meta: two, isImport: true }), 1_000_000_042)
+      const index = yield* indexAfterRestore(backupIndex, { meta: metaOfTwoVoters, isImport: true })
+      assert.strictEqual(index, restoredIndex)
     })
   )
 
@@ -188,14 +243,19 @@ describe("a restore", () => {
     })
   )
 
-  it.live("accepts a directory with only lost+found, but not one with a file of another process", () =>
+  it.live("accepts a directory with only lost+found", () =>
     Effect.gen(function* () {
       const path = yield* temporaryDirectory
       writeFileSync(`${path}/lost+found`, "")
       yield* Restore.restore({ directory: path, owner, meta, contents })
-      const other = yield* temporaryDirectory
-      writeFileSync(`${other}/letter.txt`, "dear")
-      const failure = yield* Effect.flip(Restore.restore({ directory: other, owner, meta, contents }))
+    }).pipe(Effect.scoped, Effect.provide(NodeLogFileSystem.layer))
+  )
+
+  it.live("refuses a directory with an unknown file, and names that file", () =>
+    Effect.gen(function* () {
+      const path = yield* temporaryDirectory
+      writeFileSync(`${path}/letter.txt`, "dear")
+      const failure = yield* Effect.flip(Restore.restore({ directory: path, owner, meta, contents }))
       assert.match(failure.message, /is not empty: it holds letter\.txt/)
     }).pipe(Effect.scoped, Effect.provide(NodeLogFileSystem.layer))
   )
@@ -208,6 +268,7 @@ describe("a restore", () => {
         Effect.provide(Restore.restore({ ...options, owner, meta, contents: broken }), files.layer)
       )
       assert.strictEqual(failure, "cut off")
+
       const refusal = yield* Effect.flip(withStore(files.layer, () => Effect.void, options))
       assert.match(refusal.message, /an unfinished restore/)
       const inspection = yield* Effect.flip(Effect.provide(Inspect.inspect(directory), files.layer))
@@ -215,21 +276,27 @@ describe("a restore", () => {
     })
   )
 
+  // A fate says which of the bytes and file names that were not fsynced survive the power failure.
   for (const [name, fate] of sample(fates)) {
     it.effect(`is complete, refused or not begun after a power failure at any operation: ${name}`, () =>
       Effect.gen(function* () {
+        // Count the file operations of an undisturbed restore. With too few, the loop would prove little.
         const counted = MemoryLogFileSystem.make()
         yield* restore(counted)
         assert.isAtLeast(counted.operations(), 20)
-        for (let at = 0; at < counted.operations(); at++) {
+
+        for (let operation = 0; operation < counted.operations(); operation++) {
           const files = MemoryLogFileSystem.make()
-          files.powerOffAfter(at)
+          files.powerOffAfter(operation)
           yield* Effect.ignore(restore(files))
           files.restart(fate)
-          if (files.namesOf(directory).length === 0) continue
+
+          const isNotBegun = files.namesOf(directory).length === 0
+          if (isNotBegun) continue
+          // If the store opens, `expectWhole` checks that it is complete.
           const opened = yield* Effect.result(withStore(files.layer, expectWhole, options))
           if (Result.isFailure(opened))
-            assert.match(opened.failure.message, /unfinished restore/, `operation ${at}`)
+            assert.match(opened.failure.message, /unfinished restore/, `operation ${operation}`)
         }
       })
     )

@@ -1,4 +1,10 @@
-/** On real files, what the store acknowledges has reached the disk. */
+/**
+ * Tests that the store, on real files, fsyncs what it acknowledges, and reports an fsync that fails.
+ *
+ * No power fails here. `Fsyncs.watch` replaces Node's fsync functions, and returns the `disk` of these tests.
+ * Its `unsynced()` lists what a power failure could undo now, and `failNext` makes the next fsync of a file
+ * or of a directory report an error.
+ */
 import Fs from "node:fs"
 import { newStore } from "@effect-raft/core/unstable"
 import { snapshotOf, takeSnapshot } from "@effect-raft/testing/internal/contracts/StorageContractKit"
@@ -16,17 +22,20 @@ afterEach(() => {
   vi.restoreAllMocks()
 })
 
+/** Opens the store until the Scope closes. */
 const open = (directory: string) => openStore(NodeLogFileSystem.layer, { directory, segmentBytes })
 
+/** A new directory whose fsyncs are watched. The files of the lock need not be durable, and are ignored. */
 const setUp = Effect.gen(function* () {
   const root = yield* temporaryDirectory
   return { root, disk: yield* Fsyncs.watch(root, lockFiles) }
 })
 
-describe.each(["on the event loop", "in the thread pool"])("with fsyncs %s", (place) => {
-  // The policy belongs to the process, so earlier tests would otherwise decide where an fsync runs.
+describe.each(["on the event loop", "in the thread pool"])("with fsyncs %s", (where) => {
+  // `FsyncPolicy` chooses between the two by how long earlier fsyncs took. The whole process shares one
+  // policy, so without this mock, earlier tests would decide where an fsync runs.
   beforeEach(() => {
-    vi.spyOn(FsyncPolicy.prototype, "mayRunOnEventLoop").mockReturnValue(place === "on the event loop")
+    vi.spyOn(FsyncPolicy.prototype, "mayRunOnEventLoop").mockReturnValue(where === "on the event loop")
   })
 
   it.effect("an identity, a vote, entries and a snapshot are durable when they are acknowledged", () =>
@@ -42,9 +51,11 @@ describe.each(["on the event loop", "in the thread pool"])("with fsyncs %s", (pl
         yield* change
         expect(disk.unsynced()).toEqual(Fsyncs.nothing)
       }
-      // A file that got its name before its contents could be found empty.
-      const written = disk.takeHistory().flatMap((moment) => moment.written)
-      expect(written.filter((name) => /\.(identity|snapshot)$/.test(name))).toEqual([])
+
+      // The identity and the snapshot must never have unsynced contents under their final names. Otherwise a
+      // power failure could leave an empty file with such a name.
+      const everUnsynced = disk.takeHistory().flatMap((moment) => moment.written)
+      expect(everUnsynced.filter((name) => /\.(identity|snapshot)$/.test(name))).toEqual([])
     })
   )
 
@@ -59,7 +70,7 @@ describe.each(["on the event loop", "in the thread pool"])("with fsyncs %s", (pl
 })
 
 describe("a data directory", () => {
-  it.effect("is durable with all its new parents", () =>
+  it.effect("is durable once the store has opened, and so are its new parents", () =>
     Effect.gen(function* () {
       const { disk, root } = yield* setUp
       yield* open(`${root}/data/cluster/n1`)
@@ -67,7 +78,7 @@ describe("a data directory", () => {
     })
   )
 
-  it.effect("is made durable if an earlier process has only created it", () =>
+  it.effect("is made durable if an earlier process has created it without an fsync", () =>
     Effect.gen(function* () {
       const { disk, root } = yield* setUp
       Fs.mkdirSync(`${root}/n1`)
@@ -80,17 +91,19 @@ describe("a data directory", () => {
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
       yield* Effect.scoped(open(directory))
+      // All that exists when the watch begins counts as unsynced.
       const disk = yield* Fsyncs.watch(directory, lockFiles)
       yield* open(directory)
       expect(disk.unsynced()).toEqual(Fsyncs.nothing)
     })
   )
 
-  it.effect("whose fsync fails is reported, at the start and later", () =>
+  it.effect("whose fsync fails makes opening the store fail, and later also saving the identity", () =>
     Effect.gen(function* () {
       const { disk, root } = yield* setUp
       disk.failNext("Directory")
       expect((yield* Effect.flip(open(root))).reason._tag).toBe("IoFailed")
+
       const store = yield* open(root)
       disk.failNext("Directory")
       expect((yield* Effect.flip(store.saveIdentity(yield* newStore))).reason._tag).toBe("IoFailed")
@@ -100,6 +113,7 @@ describe("a data directory", () => {
   it.effect("is accepted if this user may not read its parent", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
+      // The first call of `open` is for the fsync of the parent.
       vi.spyOn(Fs.promises, "open").mockRejectedValueOnce(
         Object.assign(new Error("denied"), { code: "EACCES" })
       )
@@ -108,25 +122,30 @@ describe("a data directory", () => {
   )
 })
 
-// The system reports a lost write only once, so the last fsync would succeed.
+// A snapshot's writer starts an fsync in the background after every `fsyncBytes`. The system reports a lost
+// write only once, so the fsync of the commit would succeed. With one write, the commit has to notice the
+// earlier failure. With two, the second write has to.
 it.effect.each([1, 2])(
   "a snapshot of %d large writes fails if an fsync in the background has failed",
   (writes) =>
     Effect.gen(function* () {
       const { disk, root } = yield* setUp
-      const writer = yield* (yield* open(root)).snapshots.writer({
+      const store = yield* open(root)
+      const writer = yield* store.snapshots.writer({
         meta: snapshotOf(3).meta,
         purpose: "Take"
       })
       disk.failNext("File")
-      const write = Effect.replicateEffect(writer.write(new Uint8Array(fsyncBytes)), writes)
-      expect((yield* Effect.flip(Effect.andThen(write, writer.commit))).reason._tag).toBe("IoFailed")
+      const writeContents = Effect.replicateEffect(writer.write(new Uint8Array(fsyncBytes)), writes)
+      const { reason } = yield* Effect.flip(Effect.andThen(writeContents, writer.commit))
+      expect(reason._tag).toBe("IoFailed")
     })
 )
 
 it.effect("an identity can be saved after a crash has left an unfinished one", () =>
   Effect.gen(function* () {
     const directory = yield* temporaryDirectory
+    // An identity is written under this name, and then renamed.
     Fs.writeFileSync(`${directory}/store.identity.new`, "{")
     const identity = yield* newStore
     yield* Effect.scoped(Effect.flatMap(open(directory), (store) => store.saveIdentity(identity)))
