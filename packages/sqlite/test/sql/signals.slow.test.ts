@@ -1,4 +1,10 @@
-/** The metrics, spans and log lines of an application's commands and jobs, in memory and with SQL. */
+/**
+ * Tests the metrics, tracing spans and log lines of an application's commands, timers and jobs.
+ *
+ * Every test runs twice, with an in-memory state machine and with an equivalent SQL machine. An in-memory
+ * handler runs on every node, and a SQL handler only on the leader, but both must be reported alike. Each
+ * test gets a cluster of three nodes in virtual time, with its own metric registry, tracer and logger.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
@@ -6,32 +12,43 @@ import { describe, expect, it, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
-import * as Logger from "effect/Logger"
 import * as Metric from "effect/Metric"
-import * as References from "effect/References"
 import * as Schema from "effect/Schema"
 import * as Tracer from "effect/Tracer"
+import * as LogCapture from "../../../../tests/support/LogCapture.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 
+// The parts of the definition that both state machines share.
 const payload = { text: Schema.String }
 const Issue = { payload, error: Schema.TaggedStruct("Declined", {}), allow: () => true }
 const Plan = { payload: { ...payload, after: Schema.Int } }
 const jobs = { Charge: { payload } }
+/** No test calls this query, so it must have no histogram. */
 const queries = { Unused: { success: Schema.Int, read: () => 0 } }
 type Meta = Pick<
   StateMachine.CommandMeta<{ _tag: "Charge"; text: string } | { _tag: "Issue"; text: string }>,
   "log" | "schedule"
 >
 
-const runs: Array<string> = []
+/** The text of each run of `Issue`'s handler in the current test, on any node. */
+const issueRuns: Array<string> = []
+
+/**
+ * The handler of `Issue`. It logs each comma-separated part of `text` as a line. Then it throws if the text
+ * is "throw", returns the declared error if it is "decline", and otherwise returns `undefined` for a
+ * success.
+ */
 const issue = (text: string, meta: Pick<Meta, "log">) => {
-  runs.push(text)
+  issueRuns.push(text)
+  // The node has an annotation `command` of its own, which the handler must not be able to replace.
   for (const line of text.split(","))
     meta.log(line, { level: "Warn", annotations: { order: 7, command: "forged" } })
   if (text === "throw") throw new Error("boom")
   return text === "decline" ? ({ error: { _tag: "Declined" } } as const) : undefined
 }
-const plan = ({ after, text }: { after: number; text: string }, meta: Meta): undefined => {
+
+/** The handler of `Plan`. It schedules the job `Charge` and a timer for `Issue`, both due in `after` ms. */
+const plan = ({ after, text }: { after: number; text: string }, meta: Meta): void => {
   meta.schedule("Charge", { text }, { after })
   meta.schedule("Issue", { text }, { after })
 }
@@ -43,11 +60,17 @@ class Billing extends StateMachine.Service<Billing>()("test/Billing", {
   queries,
   commands: {
     Issue: { ...Issue, apply: (count, { text }, meta) => issue(text, meta) ?? { state: count + 1 } },
-    Plan: { ...Plan, apply: (state, given, meta) => plan(given, meta) ?? { state } }
+    Plan: {
+      ...Plan,
+      apply: (state, given, meta) => {
+        plan(given, meta)
+        return { state }
+      }
+    }
   }
 }) {}
 
-class InSql extends SqlMachine.Service<InSql>()("test/Billing", {
+class SqlBilling extends SqlMachine.Service<SqlBilling>()("test/Billing", {
   migrations: ["CREATE TABLE invoices (text TEXT)"],
   jobs,
   queries,
@@ -65,27 +88,45 @@ class InSql extends SqlMachine.Service<InSql>()("test/Billing", {
 
 const asAnn = Effect.provideService(Caller.Current, Caller.web("ann"))
 
+/** How long a successful attempt of the job `Charge` takes. */
+const chargeMillis = 700
+
+/** The job `Charge` always fails for the text "down", and fails in its first attempt for "flaky". */
+const charge = (text: string, attempt: number) => {
+  const fails = text === "down" || (text === "flaky" && attempt === 1)
+  return fails ? Effect.fail("503") : Effect.sleep(chargeMillis)
+}
+
+/** The value of a gauge or a counter, or the number of observations in a histogram. */
+const toNumber = ({ state }: Metric.Metric.Snapshot): number => {
+  if ("value" in state) return Number(state.value)
+  return "count" in state ? Number(state.count) : 0
+}
+
+/**
+ * Starts a cluster, and waits for its leader. `spans` is the array to which the test's tracer adds its spans.
+ */
 const start = Effect.fnUntraced(function* (Machine: typeof Billing, spans: ReadonlyArray<Tracer.Span>) {
-  runs.length = 0
-  const lines: Array<Record<string, unknown>> = []
-  const logger = Logger.make(({ fiber, logLevel, message }) => {
-    if (String(message) === "poison") throw new Error("the logger has a bug")
-    lines.push({ text: String(message), logLevel, ...fiber.getRef(References.CurrentLogAnnotations) })
+  issueRuns.length = 0
+  const logs = LogCapture.make({
+    onEntry: ({ text }) => {
+      if (text === "poison") throw new Error("the logger has a bug")
+    }
   })
-  const app = Machine.layerJobs({
-    Charge: ({ text }, { attempt }) =>
-      text === "down" || (text === "flaky" && attempt === 1) ? Effect.fail("503") : Effect.sleep(700)
-  })
+  const app = Machine.layerJobs({ Charge: ({ text }, { attempt }) => charge(text, attempt) })
   const cluster = yield* Effect.provide(
     RaftTest.make(Machine, { app, trace: true, timeoutScale: 5 }),
-    Logger.layer([logger])
+    logs.layer
   )
   const leader = yield* cluster.awaitLeader()
   const context = yield* Effect.context()
-  const series = (name: string, ...labels: ReadonlyArray<string>) =>
+  /**
+   * The series of a metric that have all of these label values, such as a node id, a method or an outcome.
+   */
+  const series = (name: string, ...labelValues: ReadonlyArray<string>) =>
     Metric.snapshotUnsafe(context).filter(
       ({ attributes = {}, id }) =>
-        id === name && labels.every((label) => Object.values(attributes).includes(label))
+        id === name && labelValues.every((value) => Object.values(attributes).includes(value))
     )
   return {
     cluster,
@@ -93,13 +134,15 @@ const start = Effect.fnUntraced(function* (Machine: typeof Billing, spans: Reado
     followers: cluster.nodeIds.filter((id) => id !== leader),
     billing: cluster.client(Machine),
     series,
-    /** The sum over all nodes. */
+    /** The sum of the selected `series`. It covers all nodes, unless one of the label values is a node id. */
     total: (...selector: Parameters<typeof series>) =>
-      series(...selector).reduce(
-        (sum, { state }) => sum + Number("value" in state ? state.value : "count" in state && state.count),
-        0
-      ),
-    logged: (part: string) => lines.filter(({ text }) => String(text).includes(part)),
+      series(...selector).reduce((sum, snapshot) => sum + toNumber(snapshot), 0),
+    /** The log lines of all nodes whose text contains `part`. */
+    logged: (part: string) => logs.entries.filter(({ text }) => text.includes(part)),
+    /**
+     * The nodes' spans with the name `Billing.<step>`, oldest first. The step is "apply" for a command that a
+     * client has sent, and the method's name for a timer or a job.
+     */
     spansOf: (step: string) =>
       spans.filter(({ kind, name }) => kind !== "client" && name === `Billing.${step}`)
   }
@@ -107,8 +150,9 @@ const start = Effect.fnUntraced(function* (Machine: typeof Billing, spans: Reado
 
 describe.each([
   ["in memory", Billing],
-  ["with SQL", InSql as unknown as typeof Billing]
+  ["with SQL", SqlBilling as unknown as typeof Billing]
 ])("%s", (_, Machine) => {
+  /** Declares a test whose body gets a newly started cluster. */
   const test = (
     title: string,
     body: (
@@ -118,7 +162,11 @@ describe.each([
     it.effect(title, () => {
       const spans: Array<Tracer.Span> = []
       const tracer = Tracer.make({
-        span: (options) => spans[spans.push(new Tracer.NativeSpan(options)) - 1]!
+        span: (options) => {
+          const span = new Tracer.NativeSpan(options)
+          spans.push(span)
+          return span
+        }
       })
       return Effect.flatMap(start(Machine, spans), Effect.fnUntraced(body)).pipe(
         Effect.withTracer(tracer),
@@ -132,23 +180,29 @@ describe.each([
     logged,
     total
   }) {
+    // Three commands: one succeeds and is sent three times, one returns an error, and one throws.
     const idempotencyKey = "3b241101-e2bb-4255-8caf-4136c566a962"
     yield* Effect.replicateEffect(billing.Issue({ text: "keyed" }, { idempotencyKey }), 3)
     for (const text of ["decline", "throw"]) yield* Effect.flip(billing.Issue({ text }))
+
     for (const outcome of ["success", "error", "defect"])
       expect(total("raft_commands_total", "Issue", outcome)).toBe(1)
     for (const text of ["keyed", "decline", "throw"]) expect(logged(text)).toHaveLength(1)
     expect(total("raft_command_duration_seconds", "Issue")).toBe(3)
   })
 
-  test("only a method that was called has a histogram", function* ({ billing, series }) {
+  test("a method gets a histogram only once it is called, but has its counters from the start", function* ({
+    billing,
+    series
+  }) {
     yield* billing.Issue({ text: "a" })
     expect(series("raft_command_duration_seconds")).toHaveLength(1)
     expect([...series("raft_query_duration_seconds"), ...series("raft_job_duration_seconds")]).toEqual([])
+    // `Plan` was never called, yet each of the three nodes has its counter.
     expect(series("raft_commands_total", "Plan", "defect")).toHaveLength(3)
   })
 
-  test("a line names its command, caller and trace, and shows in the cluster's trace", function* ({
+  test("a handler's log line names its command, caller and trace id, and appears in cluster.trace()", function* ({
     billing,
     cluster,
     leader,
@@ -159,25 +213,37 @@ describe.each([
     const { attributes, traceId } = spansOf("apply")[0]!
     expect(logged("issued")).toMatchObject([
       {
-        logLevel: "Warn",
-        order: 7,
-        command: "Issue",
-        caller: "web:ann",
-        nodeId: leader,
-        index: attributes.get("raft.index"),
-        traceId
+        level: "Warn",
+        annotations: {
+          order: 7,
+          command: "Issue",
+          caller: "web:ann",
+          nodeId: leader,
+          index: attributes.get("raft.index"),
+          traceId
+        }
       }
     ])
     expect(cluster.trace().filter((line) => line.endsWith("Issue: issued order=7"))).toHaveLength(1)
   })
 
-  test("lines are limited in number and length, and can't forge others", function* ({ billing, logged }) {
+  test("a handler logs at most 100 lines, which are cut to 2,000 characters and have no line breaks", function* ({
+    billing,
+    logged
+  }) {
+    // The handler logs one long line with a line break in it, and then 200 short ones.
     yield* billing.Issue({ text: `long\n${"x".repeat(5000)}${",many".repeat(200)}` })
     expect(logged("many")).toHaveLength(99)
-    expect(logged("long")[0]!["text"]).toMatch(/^.{2001}$/)
+    // The cut adds an ellipsis. The dot of the pattern matches no line break, with which a caller could forge
+    // a line.
+    expect(logged("long")[0]!.text).toMatch(/^.{2001}$/)
   })
 
-  test("a logger that throws loses only that line", function* ({ billing, logged }) {
+  test("if the logger throws on a handler's line, that is reported, and the later lines are still logged", function* ({
+    billing,
+    logged
+  }) {
+    // The logger of `start` throws on the line "poison".
     yield* billing.Issue({ text: "poison,alive" })
     yield* billing.Issue({ text: "alive" })
     expect(logged("alive")).toHaveLength(2)
@@ -185,13 +251,15 @@ describe.each([
   })
 
   for (const method of ["attribute", "end"] as const)
-    test(`a span whose ${method} throws stops no node, and fails no timer or job`, function* ({
+    test(`a span whose method ${method}() throws stops no node, and fails no timer or job`, function* ({
       billing,
       cluster,
       logged,
       total
     }) {
       yield* billing.Plan({ text: "later", after: 1000 })
+
+      // The spans throw while the timer and the job run. A node that stopped would fail the test by itself.
       const spy = vi.spyOn(Tracer.NativeSpan.prototype, method).mockImplementation(() => {
         throw new Error("the tracer has a bug")
       })
@@ -199,12 +267,14 @@ describe.each([
         cluster.advance("5 seconds"),
         Effect.sync(() => spy.mockRestore())
       )
+
       expect(total("raft_commands_total", "Issue", "success")).toBe(1)
       expect(total("raft_job_attempts_total", "success")).toBe(1)
+      // The node, which fires the timer, and the runner of jobs each warn once.
       expect(logged("The tracer threw")).toHaveLength(2)
     })
 
-  test("a command that a deposed leader could not commit is reported once, by the next", function* ({
+  test("a command that a deposed leader could not commit is logged and counted as a success only by the next leader", function* ({
     billing,
     cluster,
     followers,
@@ -213,94 +283,116 @@ describe.each([
     total
   }) {
     yield* billing.Issue({ text: "first" })
+
+    // The leader gets the command, but cannot replicate it. The client then retries with the next leader.
     for (const to of followers) yield* cluster.cut({ from: leader, to })
     const call = yield* Effect.forkChild(billing.Issue({ text: "twice" }))
-    const next = yield* cluster.awaitLeader({ among: followers })
+    const nextLeader = yield* cluster.awaitLeader({ among: followers })
     yield* cluster.heal
     yield* cluster.drive(Fiber.join(call))
     yield* cluster.advance("2 seconds")
-    expect(runs.filter((text) => text === "twice").length).toBeGreaterThan(1)
-    expect(logged("twice")).toMatchObject([{ nodeId: next }])
+
+    // The handler has run several times, but its line appears once.
+    expect(issueRuns.filter((text) => text === "twice").length).toBeGreaterThan(1)
+    expect(logged("twice")).toMatchObject([{ annotations: { nodeId: nextLeader } }])
+    // The two successes are "first" and "twice". The old leader never learned the outcome of its attempt.
     expect(total("raft_commands_total", "success")).toBe(2)
     expect(total("raft_commands_total", "unknown", leader)).toBe(1)
   })
 
-  test("a replay after a restart counts and logs nothing", function* ({ billing, cluster, logged, total }) {
+  test("a command that is applied again after a restart is not counted or logged again", function* ({
+    billing,
+    cluster,
+    logged,
+    total
+  }) {
     yield* billing.Issue({ text: "replayed!" })
     for (const id of cluster.nodeIds) yield* cluster.kill(id)
     for (const id of cluster.nodeIds) yield* cluster.start(id)
+    // Once this command has its reply, the leader has applied the earlier one again. Its timer is never due.
     yield* billing.Plan({ text: "later", after: 60_000 })
     expect(logged("replayed!")).toHaveLength(1)
+    // A node's counters begin at 0 when it starts.
     expect(total("raft_commands_total", "Issue")).toBe(0)
     expect(total("raft_commands_total", "Plan", "success")).toBe(1)
   })
 
-  test("a throw fails the leader's span and names the caller, and a declared error does not fail it", function* ({
+  test("a handler that throws fails its span and is reported with its caller, but a declared error fails no span", function* ({
     billing,
     logged,
     spansOf
   }) {
     for (const text of ["throw", "decline"]) yield* Effect.flip(asAnn(billing.Issue({ text })))
-    expect(spansOf("apply").map(({ status }) => status._tag === "Ended" && status.exit._tag)).toEqual([
-      "Failure",
-      "Success"
-    ])
+    const exits = spansOf("apply").map(({ status }) => status._tag === "Ended" && status.exit._tag)
+    expect(exits).toEqual(["Failure", "Success"])
     expect(spansOf("apply")[0]!.attributes.get("raft.caller")).toBe("web:ann")
-    expect(logged("boom")[0]).toMatchObject({ caller: "web:ann" })
+    expect(logged("boom")[0]).toMatchObject({ annotations: { caller: "web:ann" } })
   })
 
-  test("a slow disk shows as the time of the commit", function* ({ billing, cluster, spansOf }) {
+  test("a command's span attributes the delay of a slow disk to the commit, and to no other phase", function* ({
+    billing,
+    cluster,
+    spansOf
+  }) {
     yield* billing.Issue({ text: "fast" })
     for (const id of cluster.nodeIds) yield* cluster.disk(id).setWriteLatency(80)
     yield* billing.Issue({ text: "slow" })
     const { attributes } = spansOf("apply")[1]!
-    expect(
-      ["queue", "handler", "commit", "apply"].map((phase) => attributes.get(`raft.${phase}_ms`))
-    ).toEqual([0, 0, 80, 0])
+    const millisOf = (phase: string) => attributes.get(`raft.${phase}_ms`)
+    expect(millisOf("commit")).toBe(80)
+    for (const phase of ["queue", "handler", "apply"]) expect(millisOf(phase), phase).toBe(0)
   })
 
-  test("timers and jobs link to their command, and keep its index after a failover", function* ({
+  test("the spans of timers and jobs link to the command that scheduled them, and after a failover have only its log index", function* ({
     billing,
     cluster,
     leader,
     spansOf
   }) {
+    // The first command's timer and job run on this leader, and those of the second on the next leader.
     yield* billing.Plan({ text: "flaky", after: 100 })
     yield* billing.Plan({ text: "later", after: 20_000 })
     yield* cluster.advance("5 seconds")
     yield* cluster.kill(leader)
     yield* cluster.advance("20 seconds")
+
+    // Spans are not replicated, so the next leader cannot link to that of the second command.
     const [first, second] = spansOf("apply")
-    const linked = [first!.attributes.get("raft.index"), first!.spanId]
-    const unlinked = [second!.attributes.get("raft.index"), undefined]
+    const linkedToFirst = { index: first!.attributes.get("raft.index"), spanId: first!.spanId }
+    const indexOfSecond = { index: second!.attributes.get("raft.index"), spanId: undefined }
     const originsOf = (name: string) =>
-      spansOf(name).map(({ attributes, links }) => [
-        attributes.get("raft.scheduled_index"),
-        links[0]?.span.spanId
-      ])
-    expect(originsOf("Charge")).toEqual([linked, linked, unlinked])
-    expect(originsOf("Issue")).toEqual([linked, unlinked])
+      spansOf(name).map(({ attributes, links }) => ({
+        index: attributes.get("raft.scheduled_index"),
+        spanId: links[0]?.span.spanId
+      }))
+    // The flaky job has two attempts, each with a span.
+    expect(originsOf("Charge")).toEqual([linkedToFirst, linkedToFirst, indexOfSecond])
+    expect(originsOf("Issue")).toEqual([linkedToFirst, indexOfSecond])
   })
 
-  test("a job's attempts are counted with their time, also one that a leadership transfer interrupts", function* ({
+  test("a job's attempts are counted and timed, whether they fail, succeed or are interrupted by a leadership transfer", function* ({
     billing,
     cluster,
     leader,
     total
   }) {
+    // The first attempt fails at once, and the second succeeds.
     yield* billing.Plan({ text: "flaky", after: 0 })
     yield* cluster.advance("5 seconds")
-    expect(total("raft_job_handler_seconds_total")).toBeCloseTo(0.7)
+    expect(total("raft_job_handler_seconds_total")).toBeCloseTo(chargeMillis / 1000)
     expect(total("raft_job_max_failed_attempts")).toBe(0)
+
+    // The leader hands over 100 ms into the attempt of another job.
     yield* billing.Plan({ text: "cut short", after: 0 })
     yield* cluster.advance(100)
     yield* cluster.drive(cluster.node(leader).transferLeadership())
     yield* cluster.advance(100)
     for (const outcome of ["failed", "success", "interrupted"])
       expect(total("raft_job_attempts_total", leader, outcome), outcome).toBe(1)
+    expect(total("raft_job_handler_seconds_total", leader)).toBeCloseTo((chargeMillis + 100) / 1000, 1)
   })
 
-  test("every node shows a job that keeps failing, even behind many others, until it is paused", function* ({
+  test("every node's gauge shows a job that keeps failing, even if many others are due first, until the schedule is paused", function* ({
     billing,
     cluster,
     leader,
@@ -310,12 +402,19 @@ describe.each([
     yield* cluster.until("it has failed four times", () => total("raft_job_attempts_total", "failed") === 4, {
       within: "1 minute"
     })
+
+    // The gauge samples the 100 jobs that are due first. These push the failing job out of that
+    // sample.
     yield* Effect.replicateEffect(billing.Plan({ text: "fine", after: 2000 }), 101)
     for (const id of cluster.nodeIds) expect(total("raft_job_max_failed_attempts", id)).toBe(4)
+
     expect(total("raft_schedule_paused")).toBe(0)
     yield* cluster.drive(cluster.node(leader).pauseSchedule())
-    expect([total("raft_schedule_paused", leader), total("raft_job_max_failed_attempts", leader)]).toEqual([
-      1, 0
-    ])
+    expect(total("raft_schedule_paused", leader)).toBe(1)
+    expect(total("raft_job_max_failed_attempts", leader)).toBe(0)
+
+    // The followers apply the pause a little later.
+    yield* cluster.advance("1 second")
+    for (const id of cluster.nodeIds) expect(total("raft_job_max_failed_attempts", id), id).toBe(0)
   })
 })

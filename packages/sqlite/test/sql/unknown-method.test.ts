@@ -1,23 +1,38 @@
+/**
+ * Tests a client that has a newer release of a SQL machine than the nodes, and calls methods that only its
+ * own release has. The cluster runs in memory.
+ */
 import { Effect, Schema } from "effect"
 import { SqlMachine } from "@effect-raft/sqlite"
 import { RaftTest } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
 
 const migrations = ["CREATE TABLE issues (title TEXT)"]
-const nothing = { apply: () => {} }
+const doNothing = { apply: () => {} }
 
-class Old extends SqlMachine.Service<Old>()("test/Issues", { migrations, commands: { Open: nothing } }) {}
-
-class New extends SqlMachine.Service<New>()("test/Issues", {
+class OldRelease extends SqlMachine.Service<OldRelease>()("test/Issues", {
   migrations,
-  commands: { Open: nothing, Close: nothing },
+  commands: { Open: doNothing }
+}) {}
+
+/** Adds the command `Close` and the query `Count`. */
+class NewRelease extends SqlMachine.Service<NewRelease>()("test/Issues", {
+  migrations,
+  commands: { Open: doNothing, Close: doNothing },
   queries: { Count: { success: Schema.Int, read: () => 0 } }
 }) {}
 
-it.effect("the error names a method that the nodes lack", () =>
-  Effect.gen(function* () {
-    const client = (yield* RaftTest.make(New, { startWith: Old })).client(New)
-    assert.include((yield* Effect.flip(client.Close())).message, `no such command ("Close")`)
-    assert.include((yield* Effect.flip(client.Count())).message, `no such query ("Count")`)
-  })
+it.effect(
+  "calling a command or a query that the nodes' release lacks fails with an error that names it",
+  () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(NewRelease, { startWith: OldRelease })
+      const client = cluster.client(NewRelease)
+
+      const commandError = yield* Effect.flip(client.Close())
+      assert.include(commandError.message, `no such command ("Close")`)
+
+      const queryError = yield* Effect.flip(client.Count())
+      assert.include(queryError.message, `no such query ("Count")`)
+    })
 )

@@ -4,6 +4,9 @@
  * SQLite caches the columns of a view on each connection, and the checks of a migration fill that cache when
  * they read the catalog. If the cache outlived a change of the schema, a view would put its values under the
  * wrong names.
+ *
+ * Each script runs as a migration of our `Database`, and in a transaction of a plain connection, which is the
+ * oracle. Both must accept or refuse it alike, and must then return the same rows.
  */
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -15,8 +18,12 @@ import { inMemory } from "../../src/internal/sql/Database.ts"
 import { expand, type Grammar } from "../support/Grammar.ts"
 
 /**
- * The view `top` reads `middle`, which reads `bottom`, which reads `t`. Scripts store what they read in
- * `log`.
+ * Generates the scripts: `expand` replaces each `<name>` with a random one of the alternatives under that
+ * name.
+ *
+ * `<schema>` creates the view `top`, which reads `middle`, which reads `bottom`, which reads the table `t`. A
+ * `<script>` changes some of them, or copies a column of a view into the table `log`, or does both. So `log`
+ * shows what a view returned in the middle of a migration.
  */
 const grammar: Grammar = {
   columns: ["a, b, c", "b, a, c", "c, b, a", "b, a", "a, c"],
@@ -53,7 +60,10 @@ const grammar: Grammar = {
 
 const succeeds = (run: () => void): boolean => Result.isSuccess(Result.try(run))
 
-/** The rows of the log and of each view as JSON, which shows the order of columns, or else SQLite's error. */
+/**
+ * Returns the rows of `log` and of each view as JSON, which also shows the order of their columns. For a view
+ * that cannot be read, it returns SQLite's error instead.
+ */
 const readAll = (db: DatabaseSync): ReadonlyArray<string> =>
   ["log", "bottom", "middle", "top"].map((name) => {
     const rows = Result.try(() => JSON.stringify(db.prepare(`SELECT * FROM ${name}`).all()))
@@ -69,19 +79,24 @@ it.effect("migrations that change what is under nested views give the same rows 
       using plain = new DatabaseSync(":memory:")
       const database = inMemory([])
       const scripts = ["<schema>", "<script>", "<script>", "<script>"].map(generate)
-      for (const [at, script] of scripts.entries()) {
-        const history = scripts.slice(0, at + 1).join("\n-- next migration\n")
+      for (const [index, script] of scripts.entries()) {
+        // A failure prints this, so that it can be reproduced by hand.
+        const scriptsSoFar = scripts.slice(0, index + 1).join("\n-- next migration\n")
+
+        // Plain SQLite decides what is expected.
         plain.exec("BEGIN")
         const isAccepted = succeeds(() => plain.exec(script))
         plain.exec(isAccepted ? "COMMIT" : "ROLLBACK")
         counts[isAccepted ? "accepted" : "refused"]++
 
         const migrate = () => database.migrate([script])
-        expect(succeeds(migrate), history).toBe(isAccepted)
-        expect(readAll(database.db), history).toEqual(readAll(plain))
+        expect(succeeds(migrate), scriptsSoFar).toBe(isAccepted)
+        expect(readAll(database.db), scriptsSoFar).toEqual(readAll(plain))
       }
       database.db.close()
     }
+
+    // The grammar must produce mostly valid scripts, but also some that are rolled back.
     expect(counts.accepted).toBeGreaterThan(counts.refused)
     expect(counts.refused).toBeGreaterThan(0)
   }).pipe(Random.withSeed("views"))

@@ -1,26 +1,37 @@
-/** Releases of a machine whose members may look at its books. */
+/**
+ * A SQL machine for tests of migrations and slow queries: a club whose members may look at its books. It
+ * starts with one member, "ann", and one book, which has 300 pages and costs 7.
+ */
 import * as Schema from "effect/Schema"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 
+/** The number of books in a test that needs a large table. The test adds them with `Buy`. */
 export const books = 20_000
 
-/** Moves the column `price` to the place of `pages`. */
+/**
+ * A migration that drops the middle column of `books`, so that `price` moves to the position of `pages`. The
+ * answer of `Look` shows whether a query has run before or after it.
+ */
 export const dropPages = "ALTER TABLE books DROP pages"
 
-export const makeClub = (...later: ReadonlyArray<string>) =>
+/** Defines a release of the machine, in which `laterMigrations` follow the one that creates the tables. */
+export const makeClub = (...laterMigrations: ReadonlyArray<string>) =>
   SqlMachine.Service<"Club">()("test/Club", {
     migrations: [
       `CREATE TABLE members (name TEXT PRIMARY KEY); INSERT INTO members VALUES ('ann');
        CREATE TABLE books (id INTEGER PRIMARY KEY, pages INT, price INT); INSERT INTO books VALUES (1, 300, 7)`,
-      ...later
+      ...laterMigrations
     ],
+    // A query that reads a table with that many books exceeds this limit, unless it runs as a slow statement.
     maxQueryRows: books / 2,
     commands: {
+      /** Removes all members, so that nobody may call `Look` any more. */
       Revoke: {
         apply: (sql) => {
           sql.run`DELETE FROM members`
         }
       },
+      /** Adds `count` books, at least one, which cost 7 each. */
       Buy: {
         payload: { count: Schema.Int },
         apply: (sql, { count }) => {
@@ -30,11 +41,13 @@ export const makeClub = (...later: ReadonlyArray<string>) =>
       }
     },
     queries: {
+      /** Returns the first book as JSON. Only members may call it. */
       Look: {
         success: Schema.String,
         allow: (sql, _, caller) => sql.get`SELECT 1 FROM members WHERE name = ${caller.id}` !== undefined,
         read: (sql) => JSON.stringify(sql.get`SELECT * FROM books WHERE id = 1`)
       },
+      /** Runs the SQL in `text`. The result has commas between values, and spaces between rows. */
       Read: {
         payload: { text: Schema.String },
         success: Schema.String,
@@ -43,5 +56,8 @@ export const makeClub = (...later: ReadonlyArray<string>) =>
     }
   })
 
-/** The answers of `Look` before and after `dropPages`. */
-export const [oldBook, newBook] = ['{"id":1,"pages":300,"price":7}', '{"id":1,"price":7}']
+/** The answer of `Look` before the migration `dropPages`. */
+export const oldBook = '{"id":1,"pages":300,"price":7}'
+
+/** The answer of `Look` after the migration `dropPages`. */
+export const newBook = '{"id":1,"price":7}'

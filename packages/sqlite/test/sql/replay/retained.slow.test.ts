@@ -1,6 +1,13 @@
 /**
- * A node that was away replays entries that all others have compacted, unless it might be unable to apply
- * them.
+ * Tests how a node with a SQL machine catches up after the others have compacted the entries that it lacks.
+ *
+ * A node _retains_ compacted entries on disk, so that it can send them to such a peer instead of a whole
+ * database. But the peer must get a snapshot if it might be unable to apply them: if, in between, a state
+ * machine has switched to a new version, or the leader's version of SQLite has changed.
+ *
+ * The nodes run in virtual time, on simulated disks, and have two state machines. In the SQL machine, the
+ * command `Run` and the query `Ask` execute the SQL in their payload. The in-memory machine `Seats` is there
+ * for its two versions. In each test n3 is down while the cluster changes, and then returns.
  */
 import { Kind } from "@effect-raft/core/internal/machines/model/EntryKinds"
 import type { MembershipChange } from "@effect-raft/core/internal/raft/model/Membership"
@@ -16,28 +23,42 @@ import { Seats, SeatsV0 } from "../../../../../tests/support/fixtures/SeatVersio
 import { define, withLog } from "../../support/Scripts.ts"
 
 const schema = "CREATE TABLE t (a)"
+/** Two releases of the SQL machine. The migration of the second negates the rows that exist when it runs. */
 const First = define(schema)
 const Second = define(schema, "ALTER TABLE t RENAME a TO b; UPDATE t SET b = -b")
 
 const { machine } = First.internals
 const engine = () => ({ name: "another SQLite", runtime: "another Node.js" })
+/** The first release, on a runtime that reports a different version of SQLite. */
 const OnAnotherSqlite = {
   internals: { ...First.internals, machine: { ...machine, evaluation: { ...machine.evaluation!, engine } } }
 }
 
-/** Starts three nodes and a spare, and stops n3. */
+/**
+ * Starts the members n1 to n3, and the spare n4, which is no member yet. It writes ten rows, stops n3, and
+ * writes ten more.
+ */
 const start = Effect.gen(function* () {
+  /** The state machines that a node gets when it starts. */
   let release: ReadonlyArray<TestCluster.Version> = [First, SeatsV0]
   const disk = MemoryDisk.make()
-  const stores = new Map<string, StoredEntries>()
-  /** The bytes for which each node has asked its store to free up space. */
-  const requested = new Map<string, number>()
+  /** The log entries in the store of each node, including the retained ones. */
+  const storedEntries = new Map<string, StoredEntries>()
+  /** For how many bytes each node has last asked its store to make room, by deleting retained entries. */
+  const requestedRoom = new Map<string, number>()
   const open: typeof disk.storage.open = (owner) =>
     Effect.map(disk.storage.open(owner), (store) => {
-      stores.set(owner.nodeId, store.entries)
-      const makeRoom = (bytes: number) => Effect.sync(() => void requested.set(owner.nodeId, bytes))
+      storedEntries.set(owner.nodeId, store.entries)
+      const makeRoom = (bytes: number) =>
+        Effect.sync(() => {
+          requestedRoom.set(owner.nodeId, bytes)
+        })
       return { ...store, entries: { ...store.entries, makeRoom } }
     })
+  /**
+   * What has been sent to n3: the number of snapshots, and the kinds of entries in _pages_, which are the
+   * runs of entries that a leader reads from its store for a peer that is far behind.
+   */
   const received = { snapshots: 0, kindsInPages: new Set<LogEntry.EntryKind>() }
   const cluster = yield* TestCluster.make(
     [First, Seats],
@@ -52,6 +73,8 @@ const start = Effect.gen(function* () {
         onEvent: () => {},
         onMisuse: (what) => expect.fail(what)
       }),
+      // The nodes compact their logs and compare their states so often that each `writeTenRows` includes
+      // both.
       config: { snapshotEveryEntries: 5, snapshotTrailingBytes: 0, consistencyCheckIntervalMillis: 500 },
       observe: (nodeId) => ({
         onTurn: ({ events }) => {
@@ -66,77 +89,91 @@ const start = Effect.gen(function* () {
     },
     () => release
   )
-  const write = Effect.gen(function* () {
+  const writeTenRows = Effect.gen(function* () {
     for (let value = 1; value <= 10; value++) {
       yield* cluster.at("n1").Run({ text: `INSERT INTO t VALUES (${value})` })
       yield* cluster.advance("200 millis")
     }
   })
-  yield* write
+
+  yield* writeTenRows
   const firstMissed = LogIndex.plus(cluster.state("n3").log.lastIndex, 1)
   yield* cluster.stop("n3")
-  yield* write
+  yield* writeTenRows
 
   return {
     cluster,
     received,
-    requested,
-    /** n3 gets the release when it returns. */
+    requestedRoom,
+    /**
+     * Restarts the other nodes with these state machines, and writes ten rows. n3 gets them when it returns.
+     */
     deploy: Effect.fnUntraced(function* (...machines: ReadonlyArray<TestCluster.Version>) {
       release = machines
       for (const id of ["n4", "n2", "n1"])
         yield* Effect.andThen(cluster.restart(id), cluster.advance("2 seconds"))
-      yield* write
+      yield* writeTenRows
     }),
-    change: Effect.fnUntraced(function* (change: MembershipChange) {
+    /** Changes the membership, and writes ten rows. */
+    changeMembership: Effect.fnUntraced(function* (change: MembershipChange) {
       yield* cluster.drive(cluster.node(yield* cluster.awaitLeader()).changeMembership(change))
-      yield* write
+      yield* writeTenRows
     }),
     /**
      * Starts n3, whose missing entries are compacted but retained, and expects it to end up like the leader.
      */
     bringBack: Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
+      // The leader has compacted the first entry that n3 lacks, but its store still has it and the one
+      // before.
       expect(cluster.state(leader).log.base.index).toBeGreaterThan(firstMissed)
-      expect(stores.get(leader)!.bytesFrom(LogIndex.plus(firstMissed, -1))).toBeDefined()
+      expect(storedEntries.get(leader)!.bytesFrom(LogIndex.plus(firstMissed, -1))).toBeDefined()
+
       yield* cluster.start("n3")
       // These writes cause more consistency checks, which now include n3.
-      yield* write
+      yield* writeTenRows
       const { health, membership } = yield* cluster.raftNode("n3").status
-      expect([health.state, membership]).toEqual(["Healthy", cluster.state(leader).membership])
+      expect(health.state).toBe("Healthy")
+      expect(membership).toEqual(cluster.state(leader).membership)
       const rows = { text: "SELECT * FROM t" }
       expect(yield* cluster.at("n3").Ask(rows)).toBe(yield* cluster.at(leader).Ask(rows))
     })
   }
 })
 
+/**
+ * Declares a test whose body gets the result of `start`. `withLog` keeps the nodes from printing their logs.
+ */
 const scenario = (
   title: string,
   test: (started: Effect.Success<typeof start>) => Effect.fn.Return<void, Error>
 ) => it.effect(title, () => withLog(() => Effect.flatMap(start, Effect.fnUntraced(test))))
 
 scenario(
-  "a node replays a migration, consistency checks, and a member's addition and removal",
-  function* ({ bringBack, change, cluster, deploy, received }) {
-    yield* change({ _tag: "AddLearner", nodeId: "n4", address: "memory:n4" })
-    yield* change({ _tag: "Promote", nodeId: "n4" })
+  "a node that has missed a migration, consistency checks, and a member's addition and removal needs no snapshot",
+  function* ({ bringBack, changeMembership, cluster, deploy, received }) {
+    yield* changeMembership({ _tag: "AddLearner", nodeId: "n4", address: "memory:n4" })
+    yield* changeMembership({ _tag: "Promote", nodeId: "n4" })
     yield* deploy(Second, SeatsV0)
-    yield* change({ _tag: "Remove", nodeId: "n4" })
+    yield* changeMembership({ _tag: "Remove", nodeId: "n4" })
     yield* bringBack
     expect(received.snapshots).toBe(0)
     expect([...received.kindsInPages]).toEqual(
       expect.arrayContaining([Kind.Check, Kind.Migration, "Configuration"])
     )
+    // The migration has negated the 20 rows from `start`, and the ten from each change of membership before
+    // it.
     expect(yield* cluster.at("n3").Ask({ text: "SELECT count(*) FROM t WHERE b < 0" })).toBe("40")
   }
 )
 
 scenario(
-  "a node replays the replacement of a member that it knew",
-  function* ({ bringBack, change, cluster, received }) {
-    yield* change({ _tag: "AddLearner", nodeId: "n4", address: "memory:n4" })
-    yield* change({ _tag: "Promote", nodeId: "n4" })
-    yield* change({ _tag: "Remove", nodeId: "n2" })
+  "a node that has missed the replacement of a member needs no snapshot",
+  function* ({ bringBack, changeMembership, cluster, received }) {
+    yield* changeMembership({ _tag: "AddLearner", nodeId: "n4", address: "memory:n4" })
+    yield* changeMembership({ _tag: "Promote", nodeId: "n4" })
+    yield* changeMembership({ _tag: "Remove", nodeId: "n2" })
+    // Make n1 the leader. Unlike n4, it has been a member since before n3 stopped.
     yield* cluster.drive(cluster.raftNode(yield* cluster.awaitLeader()).transferLeadership({ to: "n1" }))
     yield* bringBack
     expect(received.snapshots).toBe(0)
@@ -145,17 +182,19 @@ scenario(
 )
 
 scenario(
-  "a node that has missed a version switch gets a snapshot",
+  "a node that has missed a state machine's switch to a new version gets a snapshot",
   function* ({ bringBack, cluster, deploy, received }) {
     yield* deploy(First, Seats)
-    // The switch waits until every member has connected with the new version, so n3 does that, but stores
-    // nothing.
+    // The switch waits until every member has connected with the new version. So n3 does that, but with a
+    // disk that hangs, so that it stores no entry.
     yield* cluster.start("n3")
     yield* cluster.disk.hang(cluster.ownerOf("n3"))
     yield* cluster.advance("2 seconds")
+    // Only the new version has this command, so its success shows that the switch has happened.
     yield* cluster.of(Seats).at("n1").Refund({ seat: 1 })
     yield* cluster.kill("n3", "Lost")
     yield* cluster.disk.repair(cluster.ownerOf("n3"))
+
     yield* bringBack
     expect(received.snapshots).toBe(1)
   }
@@ -171,10 +210,11 @@ scenario(
 )
 
 scenario(
-  "retained entries give way to the leader's copy, and to its install",
-  function* ({ bringBack, cluster, deploy, requested }) {
+  "before a snapshot is sent, both the leader and the receiver ask their stores to make room for the database's copy",
+  function* ({ bringBack, cluster, deploy, requestedRoom }) {
+    // The change of SQLite makes n3 need a snapshot.
     yield* deploy(OnAnotherSqlite, SeatsV0)
     yield* bringBack
-    for (const id of [yield* cluster.awaitLeader(), "n3"]) expect(requested.get(id)).toBeGreaterThan(0)
+    for (const id of [yield* cluster.awaitLeader(), "n3"]) expect(requestedRoom.get(id)).toBeGreaterThan(0)
   }
 )
