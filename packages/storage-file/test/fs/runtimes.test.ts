@@ -1,4 +1,10 @@
-/** Differences of Bun and Deno, simulated in Node. The store must work there, too. */
+/**
+ * How the store copes with unusual environments: Deno, Node's permission model, a lock file of another user,
+ * and a disk that blocks the event loop.
+ *
+ * All tests run in Node on real files. Each replaces a function of `node:fs` or `node:sqlite` to simulate its
+ * environment.
+ */
 import Fs from "node:fs"
 import { syncBuiltinESMExports } from "node:module"
 import { DatabaseSync } from "node:sqlite"
@@ -12,10 +18,11 @@ import { segmentBytes, temporaryDirectory, withStore } from "../support/Stores.t
 const { fdatasync, fdatasyncSync, rename, utimesSync, writevSync } = Fs
 const original = { fdatasync, fdatasyncSync, rename, utimesSync, writevSync }
 
-/** Other functions of `node:fs`, until the scope closes. */
+/** Replaces these functions of `node:fs` until the scope closes. */
 const replaceFs = (functions: Partial<typeof original>) => {
   const assign = (values: Partial<typeof original>) => {
     Object.assign(Fs, values)
+    // Without this, modules that import the functions by name would keep the old ones.
     syncBuiltinESMExports()
   }
   return Effect.acquireRelease(
@@ -24,26 +31,28 @@ const replaceFs = (functions: Partial<typeof original>) => {
   )
 }
 
+/** Opens a store in this directory, writes one batch, and closes the store. */
 const writeOnce = (directory: string) =>
   withStore(NodeLogFileSystem.layer, (store) => store.write(vote(1, "n1")), { directory, segmentBytes })
 
 describe("a store", () => {
-  it.live("works if a rename calls back without an argument, as in Deno", () =>
+  it.live("works if a successful rename calls back with no argument instead of null, as in Deno", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
-      const quiet = (from: Fs.PathLike, to: Fs.PathLike, done: () => void) =>
+      const renameAsInDeno = (from: Fs.PathLike, to: Fs.PathLike, done: () => void) =>
         rename(from, to, (error) => {
           assert.isNull(error)
           done()
         })
-      yield* replaceFs({ rename: quiet as typeof rename })
+      yield* replaceFs({ rename: renameAsInDeno as typeof rename })
       yield* writeOnce(directory)
     })
   )
 
-  it.live("that is in use is reported as locked if SQLite's errors have no code, as in Deno", () =>
+  it.live("is reported as locked if SQLite's error says so only in its message, as in Deno", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
+      // The store locks its directory through a SQLite database. In Node, this error would have an `errcode`.
       yield* Effect.acquireRelease(
         Effect.sync(() =>
           vi.spyOn(DatabaseSync.prototype, "exec").mockImplementation(() => {
@@ -57,7 +66,7 @@ describe("a store", () => {
     })
   )
 
-  it.live("that cannot fsync under Node's permission model names the option to remove", () =>
+  it.live("names the option to remove if Node's permission model forbids fsync", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
       const denied = Object.assign(new Error("fsync API is disabled when Permission Model is enabled."), {
@@ -72,60 +81,81 @@ describe("a store", () => {
       assert.match(message, /n1.*: Node's permission model forbids it.*start it without --permission/)
     })
   )
+  it.live("suggests chown if its lock file belongs to another user", () =>
+    Effect.gen(function* () {
+      // The store sets the lock file's modification time, which only the file's owner may do.
+      yield* replaceFs({
+        utimesSync: () => {
+          throw Object.assign(new Error("operation not permitted"), { code: "EPERM" })
+        }
+      })
+      const { message } = yield* Effect.flip(writeOnce(yield* temporaryDirectory))
+      assert.match(message, /belongs to another user.*chown/)
+    })
+  )
 })
 
-it.live("a slow fsync on the event loop is reported to the node", () =>
-  Effect.gen(function* () {
-    const directory = yield* temporaryDirectory
-    const reported: Array<number> = []
-    let blocked = 0
-    // Only a blocking fsync takes time, 10 ms. On the real clock of a slow host, a write could be reported
-    // too, and no fsync might be quick enough for the next one to run on the event loop.
-    const startMillis = Math.ceil(performance.now())
-    const clock = vi.spyOn(performance, "now").mockImplementation(() => startMillis + 10 * blocked)
-    yield* Effect.addFinalizer(() => Effect.sync(() => clock.mockRestore()))
-    yield* replaceFs({
-      fdatasyncSync: () => {
-        blocked += 1
-      },
-      fdatasync: ((_: number, done: Fs.NoParamCallback) => done(null)) as typeof fdatasync
-    })
-    // After a slow fsync of an earlier test, it takes many quick ones until the event loop is used again.
-    yield* withStore(
-      NodeLogFileSystem.layer,
-      (store) => Effect.repeat(store.write(vote(1, "n1")), { until: () => blocked > 0 }),
-      { directory, segmentBytes }
-    ).pipe(Effect.provideService(OnBlockingFsync, (millis) => void reported.push(millis)))
-    assert.lengthOf(reported, blocked)
-  })
-)
+// The store calls `OnBlockingFsync` with the duration, so that the node knows that the disk caused its pause.
+describe("a disk that blocks the event loop", () => {
+  it.live("is reported to the node for each slow fsync", () =>
+    Effect.gen(function* () {
+      const directory = yield* temporaryDirectory
+      const reportedMillis: Array<number> = []
+      /** Well above `FsyncPolicy.slowMillis`. */
+      const fsyncMillis = 10
+      let blockingFsyncs = 0
 
-it.live("a write that blocks, as on a frozen volume, is reported to the node", () =>
-  Effect.gen(function* () {
-    const directory = yield* temporaryDirectory
-    const reported: Array<number> = []
-    let frozenMillis = 0
-    const now = performance.now.bind(performance)
-    const clock = vi.spyOn(performance, "now").mockImplementation(() => now() + frozenMillis)
-    yield* Effect.addFinalizer(() => Effect.sync(() => clock.mockRestore()))
-    yield* replaceFs({ writevSync: (...written) => ((frozenMillis += 60_000), writevSync(...written)) })
-    yield* Effect.provideService(
-      writeOnce(directory),
-      OnBlockingFsync,
-      (millis) => void reported.push(millis)
-    )
-    assert.isAtLeast(Math.max(...reported), 60_000)
-  })
-)
+      // Time passes only during an fsync on the event loop. With the real clock of a slow host, a write could
+      // be reported too, and no fsync might be quick enough for the next one to run on the event loop.
+      const startMillis = Math.ceil(performance.now())
+      const clock = vi
+        .spyOn(performance, "now")
+        .mockImplementation(() => startMillis + fsyncMillis * blockingFsyncs)
+      yield* Effect.addFinalizer(() => Effect.sync(() => clock.mockRestore()))
+      yield* replaceFs({
+        fdatasyncSync: () => {
+          blockingFsyncs += 1
+        },
+        fdatasync: ((_: number, done: Fs.NoParamCallback) => done(null)) as typeof fdatasync
+      })
 
-it.live("a store whose lock file belongs to another user says how to change that", () =>
-  Effect.gen(function* () {
-    yield* replaceFs({
-      utimesSync: () => {
-        throw Object.assign(new Error("operation not permitted"), { code: "EPERM" })
-      }
+      // Write until an fsync has run on the event loop. After a slow fsync in an earlier test, the process
+      // uses the thread pool until many fsyncs in a row have been quick.
+      yield* withStore(
+        NodeLogFileSystem.layer,
+        (store) => Effect.repeat(store.write(vote(1, "n1")), { until: () => blockingFsyncs > 0 }),
+        { directory, segmentBytes }
+      ).pipe(
+        Effect.provideService(OnBlockingFsync, (millis) => {
+          reportedMillis.push(millis)
+        })
+      )
+      assert.lengthOf(reportedMillis, blockingFsyncs)
     })
-    const { message } = yield* Effect.flip(writeOnce(yield* temporaryDirectory))
-    assert.match(message, /belongs to another user.*chown/)
-  })
-)
+  )
+
+  it.live("is reported to the node if a write hangs, as on a frozen volume", () =>
+    Effect.gen(function* () {
+      const directory = yield* temporaryDirectory
+      const reportedMillis: Array<number> = []
+      const writeMillis = 60_000
+
+      // Each write moves the clock forward, as if it had taken that long.
+      let skippedMillis = 0
+      const realNow = performance.now.bind(performance)
+      const clock = vi.spyOn(performance, "now").mockImplementation(() => realNow() + skippedMillis)
+      yield* Effect.addFinalizer(() => Effect.sync(() => clock.mockRestore()))
+      yield* replaceFs({
+        writevSync: (...args) => {
+          skippedMillis += writeMillis
+          return writevSync(...args)
+        }
+      })
+
+      yield* Effect.provideService(writeOnce(directory), OnBlockingFsync, (millis) => {
+        reportedMillis.push(millis)
+      })
+      assert.isAtLeast(Math.max(...reportedMillis), writeMillis)
+    })
+  )
+})

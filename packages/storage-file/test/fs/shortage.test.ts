@@ -1,4 +1,9 @@
-/** A process that temporarily has no free file descriptor while its node needs a file. */
+/**
+ * What the store does in a _shortage_, when a file cannot be opened because the process or the host is out of
+ * file descriptors or memory. It retries up to `maxRetries` times, with pauses of `backoffMillis`.
+ *
+ * The files are real. The tests inject the errors by replacing functions of `node:fs`.
+ */
 import Fs from "node:fs"
 import { syncBuiltinESMExports } from "node:module"
 import { setImmediate } from "node:timers/promises"
@@ -13,33 +18,39 @@ import * as TestClock from "effect/testing/TestClock"
 import { prefixOf, segmentBytes, temporaryDirectory, withStore } from "../support/Stores.ts"
 
 const { openSync } = Fs
-const use = (open: typeof openSync) => {
-  Object.assign(Fs, { openSync: open })
+
+const setOpenSync = (replacement: typeof openSync) => {
+  Object.assign(Fs, { openSync: replacement })
+  // Without this, modules that import the function by name would keep the old one.
   syncBuiltinESMExports()
 }
 
-/** No file can be opened until the scope closes. */
-const shortage = (code: string) =>
+/** Makes every `openSync` fail with this error code, until the scope closes. */
+const startShortage = (code: string) =>
   Effect.acquireRelease(
     Effect.sync(() =>
-      use(() => {
+      setOpenSync(() => {
         throw Object.assign(new Error(`${code}: injected, open`), { code })
       })
     ),
-    () => Effect.sync(() => use(openSync))
+    () => Effect.sync(() => setOpenSync(openSync))
   )
 
-/** Each takes a segment of its own. */
+/** Each batch nearly fills a segment (a file of the log) of 16 KiB, so the next batch needs a new file. */
 const batches = [1, 2, 3].map((index) => append(block(index, 1, 1, 14_000)))
 
+// On Windows, the store does not fsync directories.
 it.effect.skipIf(process.platform === "win32")(
-  "the fsync of a directory waits for a descriptor, but is not repeated if it fails",
+  "syncing a directory retries an open that fails in a shortage, but not an fsync that does",
   () =>
     Effect.gen(function* () {
       const path = yield* temporaryDirectory
       const directory = yield* LogFileSystem.use((files) => files.openDirectory(path))
       const failure = (code: string, syscall: string) =>
         Object.assign(new Error(`${code}: injected`), { code, syscall })
+
+      // The first open fails. The second returns a handle whose fsync fails. A third would be real, and
+      // succeed.
       const handle = yield* Effect.promise(() => Fs.promises.open(path))
       handle.sync = () => Promise.reject(failure("ENOMEM", "fsync"))
       yield* Effect.acquireRelease(
@@ -51,46 +62,56 @@ it.effect.skipIf(process.platform === "win32")(
         ),
         (spy) => Effect.sync(() => spy.mockRestore())
       )
-      assert.include((yield* TestClock.withLive(Effect.flip(directory.sync))).message, "ENOMEM")
+
+      const { message } = yield* TestClock.withLive(Effect.flip(directory.sync))
+      assert.include(message, "ENOMEM")
     }).pipe(Effect.provide(NodeLogFileSystem.layer))
 )
 
+/** Opens a store on real files while `test` runs. */
 const withNodeStore = <A, E>(directory: string, test: Parameters<typeof withStore<A, E>>[1]) =>
   withStore(NodeLogFileSystem.layer, test, { directory, segmentBytes })
 
-describe("a node that needs a new segment while the process has too many open files", () => {
-  it.effect.each(["EMFILE", "ENFILE", "ENOMEM"])("waits until it can open one: %s", (code) =>
-    Effect.gen(function* () {
-      const directory = yield* temporaryDirectory
-      yield* withNodeStore(directory, (store) =>
-        Effect.gen(function* () {
-          const writing = yield* Effect.scoped(
-            Effect.gen(function* () {
-              yield* shortage(code)
-              const writing = yield* Effect.forkChild(
-                Effect.forEach(batches, (batch) => store.write(batch), { discard: true }),
-                { startImmediately: true }
-              )
-              yield* TestClock.adjust(10 * backoffMillis)
-              assert.isUndefined(writing.pollUnsafe())
-              return writing
-            })
-          )
-          yield* TestClock.adjust(backoffMillis)
-          yield* Fiber.join(writing)
-        })
-      )
-      const found = yield* withNodeStore(directory, (store) => Effect.sync(() => prefixOf(batches, store)))
-      assert.strictEqual(found, batches.length)
-    })
+describe("a write that needs a new segment during a shortage", () => {
+  it.effect.each(["EMFILE", "ENFILE", "ENOMEM"])(
+    "waits while opening a file fails with %s, and then succeeds",
+    (code) =>
+      Effect.gen(function* () {
+        const directory = yield* temporaryDirectory
+        yield* withNodeStore(directory, (store) =>
+          Effect.gen(function* () {
+            // The shortage lasts as long as this scope, for ten retries.
+            const writing = yield* Effect.scoped(
+              Effect.gen(function* () {
+                yield* startShortage(code)
+                const fiber = yield* Effect.forkChild(
+                  Effect.forEach(batches, (batch) => store.write(batch), { discard: true }),
+                  { startImmediately: true }
+                )
+                yield* TestClock.adjust(10 * backoffMillis)
+                assert.isUndefined(fiber.pollUnsafe())
+                return fiber
+              })
+            )
+
+            // The next retry succeeds.
+            yield* TestClock.adjust(backoffMillis)
+            yield* Fiber.join(writing)
+          })
+        )
+
+        // `prefixOf` returns how many of the batches the reopened store has.
+        const found = yield* withNodeStore(directory, (store) => Effect.sync(() => prefixOf(batches, store)))
+        assert.strictEqual(found, batches.length)
+      })
   )
 
-  it.effect("fails after its last retry, and names the missing resource", () =>
+  it.effect("fails if the shortage outlasts the retries, and names the resource that is lacking", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
       yield* withNodeStore(directory, (store) =>
         Effect.gen(function* () {
-          yield* shortage("EMFILE")
+          yield* startShortage("EMFILE")
           const writing = yield* Effect.forkChild(
             Effect.flip(Effect.forEach(batches, (batch) => store.write(batch), { discard: true })),
             { startImmediately: true }
@@ -100,10 +121,8 @@ describe("a node that needs a new segment while the process has too many open fi
             // An fsync may be under way, which takes real time.
             yield* Effect.promise(() => setImmediate())
           }
-          assert.match(
-            (yield* Fiber.join(writing)).message,
-            /this process has too many open files \(EMFILE\)/
-          )
+          const { message } = yield* Fiber.join(writing)
+          assert.match(message, /this process has too many open files \(EMFILE\)/)
         }).pipe(Effect.scoped)
       )
     })

@@ -1,5 +1,13 @@
-/** Segments that are removed when a snapshot has replaced them. */
+/**
+ * How compaction removes _segments_, the numbered files of the write-ahead log, and how a start tells a
+ * removed segment from a lost one. The store is real, and its files are in memory.
+ *
+ * The batch `beginAfter(index, term)` compacts the log, so that it begins after this entry. `writeAll` takes
+ * a snapshot before such a batch, because the store requires one. A segment is removed once all its entries
+ * are compacted. `block(firstIndex, term, count, payloadBytes)` makes entries.
+ */
 import { join } from "node:path"
+import type { WriteBatch } from "@effect-raft/core/RaftStorage"
 import {
   snapshotOf,
   sumOf,
@@ -21,158 +29,94 @@ import * as Effect from "effect/Effect"
 import { directory, prefixOf, scanOf, withStore } from "../support/Stores.ts"
 import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
+type Files = MemoryLogFileSystem.MemoryLogFileSystem
+
 const segmentBytes = 4096
 const options = { directory, segmentBytes }
-/** The number of unneeded segments that are kept for reuse. */
-const keptSegments = 4
 
-const segmentsOf = (files: MemoryLogFileSystem.MemoryLogFileSystem) =>
+/** How many of `thirtyEntries` fit into a segment. */
+const entriesPerSegment = 3
+
+/** One batch for each of the entries 1 to 30. They fill ten segments: 1 to 3, 4 to 6, and so on. */
+const thirtyEntries = Array.from({ length: 30 }, (_, position) => append(block(position + 1, 1, 1, 1000)))
+
+/** The names of the log's segments, oldest first. The last may be empty, because it is created in advance. */
+const segmentsOf = (files: Files) =>
   files
     .namesOf(directory)
     .filter((name) => name.endsWith(".wal"))
     .toSorted()
 
-/** Thirty entries of a kilobyte: ten segments. */
-const thirty = Array.from({ length: 30 }, (_, position) => append(block(position + 1, 1, 1, 1000)))
+/** Opens the store, writes these batches, and closes it. */
+const writeAndClose = (files: Files, batches: ReadonlyArray<WriteBatch>) =>
+  withStore(files.layer, (store) => writeAll(store, batches), options)
 
-describe("segments", () => {
-  it.effect("are removed when the log begins after them, and the others are read", () =>
+const openAndClose = (files: Files) => withStore(files.layer, () => Effect.void, options)
+
+/** Opens the store, and expects it to contain exactly the result of these batches. */
+const expectRecovered = Effect.fnUntraced(function* (files: Files, batches: ReadonlyArray<WriteBatch>) {
+  const recovered = yield* withStore(
+    files.layer,
+    (store) => Effect.succeed(StorageModel.ofRecovered(store.recovered)),
+    options
+  )
+  assert.isUndefined(StorageModel.difference(sumOf(batches), recovered))
+})
+
+describe("compaction", () => {
+  it.effect("up to any index removes the segments before it, and the rest of the log is recovered", () =>
     Effect.gen(function* () {
       for (let index = 1; index <= 30; index++) {
         const files = MemoryLogFileSystem.make()
-        const batches = [...thirty, beginAfter(index, 1), append(block(31, 1, 1, 1000))]
-        yield* withStore(files.layer, (store) => writeAll(store, batches), options)
-        const kept = segmentsOf(files).length
-        assert.isAtMost(kept, Math.ceil((31 - index) / 3) + 2, `after ${index}`)
-        const found = yield* withStore(
-          files.layer,
-          (store) => Effect.succeed(StorageModel.ofRecovered(store.recovered)),
-          options
-        )
-        assert.isUndefined(StorageModel.difference(sumOf(batches), found))
+        const batches = [...thirtyEntries, beginAfter(index, 1), append(block(31, 1, 1, 1000))]
+        yield* writeAndClose(files, batches)
+        // Two more segments are allowed: one that is partly compacted, and one that was created in advance.
+        const neededSegments = Math.ceil((31 - index) / entriesPerSegment)
+        assert.isAtMost(segmentsOf(files).length, neededSegments + 2, `after ${index}`)
+        yield* expectRecovered(files, batches)
       }
     })
   )
 
+  // The truncation is in segment 3, which begins with entry 7. So from index 2 or 6, it reaches back into the
+  // two segments that the compaction then removes.
   it.effect.each([2, 6, 7])(
-    "are read if a truncation from index %d follows segments that have been removed",
+    "up to index 6 leaves a log that can be recovered, although it has a truncation from index %d",
     (from) =>
       Effect.gen(function* () {
         const files = MemoryLogFileSystem.make()
+        // The truncation replaces the removed entries with eight of term 2.
+        const termOfEntry6 = from > 6 ? 1 : 2
         const batches = [
-          ...thirty.slice(0, 7),
+          ...thirtyEntries.slice(0, 7),
           truncate(from, block(from, 2, 8)),
-          beginAfter(6, from > 6 ? 1 : 2)
+          beginAfter(6, termOfEntry6)
         ]
-        yield* withStore(files.layer, (store) => writeAll(store, batches), options)
+        yield* writeAndClose(files, batches)
         assert.strictEqual(segmentsOf(files)[0], "00000003.wal")
-        assert.strictEqual(
-          prefixOf(batches, yield* withStore(files.layer, Effect.succeed, options)),
-          batches.length
-        )
+        const reopened = yield* withStore(files.layer, Effect.succeed, options)
+        // `prefixOf` returns how many of the batches the store has recovered.
+        assert.strictEqual(prefixOf(batches, reopened), batches.length)
       })
   )
 
-  it.effect("that have lost their last batch are reported, even if it did not change the log's length", () =>
-    Effect.gen(function* () {
-      const files = MemoryLogFileSystem.make()
-      const batches = [...thirty.slice(0, 2), truncate(2, block(2, 2, 1, 1000)), append(block(3, 2, 1, 1000))]
-      yield* withStore(files.layer, (store) => writeAll(store, batches), options)
-      const name = "00000001.wal"
-      const bytes = files.bytesOf(directory, name)
-      files.replace(directory, name, bytes.slice().fill(0, offsetOf(scanOf(name, bytes).records[2]!.at)))
-      const { reason } = yield* Effect.flip(withStore(files.layer, () => Effect.void, options))
-      assert.deepInclude(reason, { _tag: "DamagedStore", location: join(directory, name) })
-    })
-  )
-
-  it.effect("that are still needed are reported if they are missing", () =>
-    Effect.gen(function* () {
-      const batches = [...thirty, beginAfter(14, 1), append(block(31, 1, 1, 1000))]
-      const files = MemoryLogFileSystem.make()
-      yield* withStore(files.layer, (store) => writeAll(store, batches), options)
-      for (const name of segmentsOf(files)) {
-        const bytes = files.bytesOf(directory, name)
-        files.remove(directory, name)
-        const { message, reason } = yield* Effect.flip(withStore(files.layer, () => Effect.void, options))
-        assert.strictEqual(reason._tag, "DamagedStore")
-        assert.include(message, name)
-        files.replace(directory, name, bytes)
-      }
-    })
-  )
-
-  it.effect("of different logs are detected, because a segment identifies the previous one", () =>
-    Effect.gen(function* () {
-      const writtenBy = (term: number, candidate: string) =>
-        Effect.gen(function* () {
-          const files = MemoryLogFileSystem.make()
-          const batches = [vote(term, candidate, block(1, 1, 1, 1000)), ...thirty.slice(1, 9)]
-          yield* withStore(files.layer, (store) => writeAll(store, batches), options)
-          return files
-        })
-      const one = yield* writtenBy(1, "n1")
-      for (const two of [yield* writtenBy(1, "n2"), yield* writtenBy(2, "n1")]) {
-        one.replace(directory, "00000001.wal", two.bytesOf(directory, "00000001.wal"))
-        const { reason } = yield* Effect.flip(withStore(one.layer, () => Effect.void, options))
-        assert.deepInclude(reason, { _tag: "DamagedStore", location: join(directory, "00000002.wal") })
-      }
-    })
-  )
-
-  it.effect("whose removal was lost in a crash are removed again", () =>
-    Effect.gen(function* () {
-      for (let subset = 0; subset < 16; subset++) {
-        const files = MemoryLogFileSystem.make()
-        yield* withStore(files.layer, (store) => writeAll(store, thirty), options)
-        const before = segmentsOf(files).slice(0, 4)
-        const bytes = before.map((name) => files.bytesOf(directory, name))
-        const batches = [...thirty, beginAfter(20, 1)]
-        yield* withStore(files.layer, (store) => writeAll(store, batches.slice(30)), options)
-        const after = segmentsOf(files)
-        assert.isFalse(before.some((name) => after.includes(name)))
-        for (const [position, name] of before.entries()) {
-          if ((subset & (1 << position)) !== 0) files.replace(directory, name, bytes[position]!)
-        }
-        const found = yield* withStore(
-          files.layer,
-          (store) => Effect.succeed(StorageModel.ofRecovered(store.recovered)),
-          options
-        )
-        assert.isUndefined(StorageModel.difference(sumOf(batches), found))
-        assert.deepStrictEqual(segmentsOf(files), after)
-      }
-    })
-  )
-
-  it.effect("that a start has removed do not come back after a power failure", () =>
-    Effect.gen(function* () {
-      const files = MemoryLogFileSystem.make()
-      yield* withStore(
-        files.layer,
-        (store) => writeAll(store, [...thirty.slice(0, 7), beginAfter(6, 1)]),
-        options
-      )
-      files.replace(directory, "00000001.wal", new Uint8Array(segmentBytes))
-      yield* withStore(files.layer, () => Effect.void, options)
-      files.restart({ bytes: { firstBytes: 0 }, names: "Lost" })
-      assert.notInclude(segmentsOf(files), "00000001.wal")
-    })
-  )
-
-  it.effect("that cannot be removed are removed later, and the log accepts writes meanwhile", () =>
+  it.effect("that fails to remove a segment does not stop writes, and the next compaction removes it", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
       yield* withStore(
         files.layer,
         (store) =>
           Effect.gen(function* () {
-            yield* writeAll(store, thirty)
+            yield* writeAll(store, thirtyEntries)
             yield* takeSnapshot(store, snapshotOf(20))
             const before = segmentsOf(files)
+
+            // The write and the fsync of the batch succeed. Taking the first segment out of the log fails.
             files.failAfter(2, "EIO")
             yield* store.write(beginAfter(20, 1))
             assert.deepStrictEqual(segmentsOf(files), before)
+
+            // Entry 21 is the last one of the seventh segment, so the eighth must stay.
             yield* writeAll(store, [append(block(31, 1, 1, 100)), beginAfter(21, 1)])
             assert.isFalse(segmentsOf(files).includes(before[6]!))
             assert.isTrue(segmentsOf(files).includes(before[7]!))
@@ -183,9 +127,24 @@ describe("segments", () => {
   )
 
   if (includesSlow)
-    it.effect("keep a directory small however much is written", () =>
+    it.effect("after every tenth entry keeps the directory small while 500 entries are written", () =>
       Effect.gen(function* () {
+        // A compaction leaves 5 entries, and 10 more follow until the next one. Each takes about 1100 bytes.
+        const entriesBytes = 15 * 1100
+        // One segment is partly compacted, one is partly filled, and one is created in advance.
+        const partlyUsedSegments = 3
+        // The store keeps up to this many old files for reuse (`RetainedSegments.maxRetired`).
+        const reusableSegments = 4
+        // For the snapshot and the store's identity.
+        const otherFilesBytes = 2000
+        const maxBytes =
+          entriesBytes + (partlyUsedSegments + reusableSegments) * segmentBytes + otherFilesBytes
+
         const files = MemoryLogFileSystem.make()
+        const directoryBytes = () =>
+          files
+            .namesOf(directory)
+            .reduce((total, name) => total + files.bytesOf(directory, name).byteLength, 0)
         yield* withStore(
           files.layer,
           (store) =>
@@ -193,14 +152,117 @@ describe("segments", () => {
               for (let index = 1; index <= 500; index++) {
                 yield* store.write(append(block(index, 1, 1, 1000)))
                 if (index % 10 === 0) yield* writeAll(store, [beginAfter(index - 5, 1)])
-                const bytes = files
-                  .namesOf(directory)
-                  .reduce((total, name) => total + files.bytesOf(directory, name).byteLength, 0)
-                assert.isAtMost(bytes, 15 * 1100 + (3 + keptSegments) * segmentBytes + 2000, `entry ${index}`)
+                assert.isAtMost(directoryBytes(), maxBytes, `entry ${index}`)
               }
             }),
           options
         )
       })
     )
+})
+
+describe("a start reports the store as damaged", () => {
+  it.effect("if a full segment has lost its last batch, even one that did not change the log's length", () =>
+    Effect.gen(function* () {
+      const files = MemoryLogFileSystem.make()
+      // The third batch replaces entry 2, and fills the first segment. The fourth begins the second segment.
+      yield* writeAndClose(files, [
+        ...thirtyEntries.slice(0, 2),
+        truncate(2, block(2, 2, 1, 1000)),
+        append(block(3, 2, 1, 1000))
+      ])
+
+      // Wipe the first segment from its third batch on.
+      const name = "00000001.wal"
+      const bytes = files.bytesOf(directory, name)
+      const thirdBatchOffset = offsetOf(scanOf(name, bytes).records[2]!.at)
+      files.replace(directory, name, bytes.slice().fill(0, thirdBatchOffset))
+
+      const { reason } = yield* Effect.flip(openAndClose(files))
+      assert.deepInclude(reason, { _tag: "DamagedStore", location: join(directory, name) })
+    })
+  )
+
+  it.effect("if any of the segments that a compaction has left is missing, and names that segment", () =>
+    Effect.gen(function* () {
+      const files = MemoryLogFileSystem.make()
+      yield* writeAndClose(files, [...thirtyEntries, beginAfter(14, 1), append(block(31, 1, 1, 1000))])
+      for (const name of segmentsOf(files)) {
+        const bytes = files.bytesOf(directory, name)
+        files.remove(directory, name)
+        const { message, reason } = yield* Effect.flip(openAndClose(files))
+        assert.strictEqual(reason._tag, "DamagedStore")
+        assert.include(message, name)
+        files.replace(directory, name, bytes)
+      }
+    })
+  )
+
+  // Each segment begins with the term and the vote that the log had at that point. So the error names the
+  // second segment, which does not continue the foreign first one.
+  it.effect("if a segment comes from a log with another vote or term", () =>
+    Effect.gen(function* () {
+      /** A log of three segments, whose first batch has this term and vote. */
+      const logWithVote = (term: number, candidate: string) =>
+        Effect.gen(function* () {
+          const files = MemoryLogFileSystem.make()
+          yield* writeAndClose(files, [
+            vote(term, candidate, block(1, 1, 1, 1000)),
+            ...thirtyEntries.slice(1, 9)
+          ])
+          return files
+        })
+      const files = yield* logWithVote(1, "n1")
+      const withOtherVote = yield* logWithVote(1, "n2")
+      const withOtherTerm = yield* logWithVote(2, "n1")
+      for (const foreign of [withOtherVote, withOtherTerm]) {
+        files.replace(directory, "00000001.wal", foreign.bytesOf(directory, "00000001.wal"))
+        const { reason } = yield* Effect.flip(openAndClose(files))
+        assert.deepInclude(reason, { _tag: "DamagedStore", location: join(directory, "00000002.wal") })
+      }
+    })
+  )
+})
+
+describe("compacted segments that a crash has brought back", () => {
+  it.effect("are removed by the next start, whichever of them came back", () =>
+    Effect.gen(function* () {
+      const candidateCount = 4
+      const compaction = beginAfter(20, 1)
+      // Bit n of `subset` says whether the segment at index n comes back.
+      for (let subset = 0; subset < 2 ** candidateCount; subset++) {
+        // Save the oldest segments, and then have the compaction remove them.
+        const files = MemoryLogFileSystem.make()
+        yield* writeAndClose(files, thirtyEntries)
+        const oldest = segmentsOf(files)
+          .slice(0, candidateCount)
+          .map((name) => ({ name, bytes: files.bytesOf(directory, name) }))
+        yield* writeAndClose(files, [compaction])
+        const afterCompaction = segmentsOf(files)
+        assert.isFalse(oldest.some(({ name }) => afterCompaction.includes(name)))
+
+        // Put some back, as if their removal had not reached the disk.
+        for (const [index, { bytes, name }] of oldest.entries()) {
+          const comesBack = (subset & (1 << index)) !== 0
+          if (comesBack) files.replace(directory, name, bytes)
+        }
+        yield* expectRecovered(files, [...thirtyEntries, compaction])
+        assert.deepStrictEqual(segmentsOf(files), afterCompaction)
+      }
+    })
+  )
+
+  it.effect("do not come back again if the power fails after a start has removed them", () =>
+    Effect.gen(function* () {
+      // The compaction removes segments 1 and 2. Only the first comes back, and its contents don't matter.
+      const files = MemoryLogFileSystem.make()
+      yield* writeAndClose(files, [...thirtyEntries.slice(0, 7), beginAfter(6, 1)])
+      files.replace(directory, "00000001.wal", new Uint8Array(segmentBytes))
+      yield* openAndClose(files)
+
+      // The power fails, and everything that was not fsynced is lost.
+      files.restart({ bytes: { firstBytes: 0 }, names: "Lost" })
+      assert.notInclude(segmentsOf(files), "00000001.wal")
+    })
+  )
 })

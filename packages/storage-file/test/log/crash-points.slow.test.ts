@@ -1,10 +1,15 @@
 /**
- * The power fails at every single operation of a run, and the bytes and names that were not synced are lost,
- * kept or torn in many ways; then it fails again while the node recovers. Whatever happens: every
- * acknowledged batch and snapshot is there, the log never begins after what the newest snapshot covers, and
- * nothing comes back that was removed.
+ * Cuts the power at every disk operation of a _script_, a fixed series of batches and snapshots. The store is
+ * real, and its files are in memory. Each failure is combined with each _fate_ (`Fates.ts`), which says
+ * whether the bytes and file names that were not fsynced are lost, kept or torn. In some cases, the power
+ * fails again during the recovery.
  *
- * Many failures leave the same state of the disk. Each state is tried once.
+ * After each failure, the store must be in a state that the script has passed through. It must have every
+ * acknowledged batch and snapshot, its log must not begin after the end of its newest snapshot, and it must
+ * be able to finish the script.
+ *
+ * A _segment_ is one file of the log. After compaction it may be _retained_, so that a peer that lags can
+ * still get its entries, and its file may be _reused_ for a later segment.
  */
 import { createHash } from "node:crypto"
 import type { LogStore, WriteBatch } from "@effect-raft/core/RaftStorage"
@@ -23,7 +28,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
 import { fates, isPowerOff } from "../support/Fates.ts"
-import { retain, retainedIn } from "../support/Retaining.ts"
+import { overriding, retain, retainedIn } from "../support/Retaining.ts"
 import { directory, expectSnapshot, isInReusedFile, prefixOf, withStore } from "../support/Stores.ts"
 
 type Files = MemoryLogFileSystem.MemoryLogFileSystem
@@ -31,11 +36,17 @@ type Files = MemoryLogFileSystem.MemoryLogFileSystem
 /** Small enough that the log has several segments, and a snapshot several chunks. */
 const options = { directory, segmentBytes: 4096, snapshotChunkBytes: 512 }
 
+/** The size of a snapshot of three chunks. */
 const large = { sizeBytes: 1300 }
 
+/**
+ * In the steps below, `block(firstIndex, term, count, payloadBytes)` makes entries, `snapshotOf(lastIndex)`
+ * is a snapshot, and `beginAfter(index, term)` compacts the log up to that entry.
+ */
 type Steps = ReadonlyArray<WriteBatch | Snapshot>
 
-const ofBatches: Steps = [
+/** Votes, appends and truncations over several segments. Entry 7 is larger than a usual segment. */
+const onlyBatches: Steps = [
   vote(1, "n1"),
   append(block(1, 1, 3)),
   append(block(4, 1, 2, 900)),
@@ -48,6 +59,9 @@ const ofBatches: Steps = [
   append(block(9, 4, 1, 1500))
 ]
 
+/**
+ * Snapshots and compactions. One snapshot is ahead of the whole log, as if from a leader, and one is empty.
+ */
 const withSnapshots: Steps = [
   vote(1, "n1", block(1, 1, 2, 1400)),
   append(block(3, 1, 2, 1400)),
@@ -65,13 +79,19 @@ const withSnapshots: Steps = [
   beginAfter(42, 5)
 ]
 
-/** Records of one size, so that those of a reused segment are at the same positions as the old ones. */
+/**
+ * Compacts after every fourth entry, so that files are reused. All entries have the same size, so that the
+ * new records of a reused file are at the same positions as the old ones.
+ */
 const overReused: Steps = Array.from({ length: 17 }, (_, position) => position + 1).flatMap((index) => {
   const entry = append(block(index, 1, 1, 1300))
   return index % 4 === 0 ? [entry, snapshotOf(index), beginAfter(index - 1, 1)] : [entry]
 })
 
-/** Segments with truncated entries are retained. Later one is reused, and the oversized one is deleted. */
+/**
+ * Segments with truncated entries are retained. Later, the file of segment 1 is reused. Segment 2 is larger
+ * than usual, to hold the second batch, so its file is deleted instead.
+ */
 const withRetained: Steps = [
   append(block(1, 1, 2, 1300)),
   truncate(2, block(2, 2, 3, 1500)),
@@ -93,8 +113,11 @@ const isBatch = (step: WriteBatch | Snapshot): step is WriteBatch => "blocks" in
 interface Script {
   readonly name: string
   readonly steps: Steps
+  /** How many bytes of compacted segments the store is told to retain. */
   readonly retainedBytes: number
+  /** The batches among `steps`. */
   readonly batches: ReadonlyArray<WriteBatch>
+  /** The snapshots among `steps`. */
   readonly snapshots: ReadonlyArray<Snapshot>
 }
 
@@ -106,89 +129,122 @@ const scriptOf = (name: string, steps: Steps, retainedBytes = 0): Script => ({
   snapshots: steps.flatMap((step) => (isBatch(step) ? [] : [step]))
 })
 
+const reusingScript = scriptOf("with reused files", overReused)
+const retainingScript = scriptOf("with retained segments", withRetained, 2 * options.segmentBytes)
 const scripts = [
-  scriptOf("of batches", ofBatches),
+  scriptOf("with only batches", onlyBatches),
   scriptOf("with snapshots", withSnapshots),
-  scriptOf("over reused segments", overReused),
-  scriptOf("with retained segments", withRetained, 2 * options.segmentBytes)
+  reusingScript,
+  retainingScript
 ]
 
-/** The batches and snapshots that were acknowledged or recovered, and must not be lost. */
+/** How many of a script's batches and snapshots were acknowledged or recovered, and so must not be lost. */
 interface Progress {
   batches: number
   snapshots: number
 }
 
-const expectAtLeast = (found: Progress, { batches, snapshots }: Progress, name: string): void => {
-  assert.isAtLeast(found.batches, batches, `an acknowledged batch is missing: ${name}`)
-  assert.isAtLeast(found.snapshots, snapshots, `an acknowledged snapshot is missing: ${name}`)
+const noProgress = (): Progress => ({ batches: 0, snapshots: 0 })
+
+const expectAtLeast = (found: Progress, { batches, snapshots }: Progress, label: string): void => {
+  assert.isAtLeast(found.batches, batches, `an acknowledged batch is missing: ${label}`)
+  assert.isAtLeast(found.snapshots, snapshots, `an acknowledged snapshot is missing: ${label}`)
 }
 
-/** What was recovered, which must be a state that the script has passed through. */
-const recoveredIn = Effect.fnUntraced(function* (
+/**
+ * Checks the contents of a store that has just been opened, and returns how far they are in the script. The
+ * number of batches is -1 if the script never had this log, which makes `expectAtLeast` fail.
+ */
+const checkRecovered = Effect.fnUntraced(function* (
   { batches, retainedBytes, snapshots }: Script,
   store: LogStore
 ) {
   const { base, snapshot } = store.recovered
-  const taken = snapshots.findIndex(({ meta }) => meta.id === snapshot?.id) + 1
+  const snapshotCount = snapshots.findIndex(({ meta }) => meta.id === snapshot?.id) + 1
   assert.isAtMost(base.index, snapshot?.lastIndex ?? 0, "the log begins after the newest snapshot")
-  if (taken > 0) yield* expectSnapshot(store, snapshots[taken - 1]!)
-  const written = prefixOf(batches, store)
-  if (retainedBytes > 0)
-    yield* Effect.catchTag(
-      expectEntries(store, batches.slice(0, written), base.index),
-      "ContractViolation",
-      Effect.die
-    )
-  return { batches: written, snapshots: taken } satisfies Progress
+  if (snapshotCount > 0) yield* expectSnapshot(store, snapshots[snapshotCount - 1]!)
+  const batchCount = prefixOf(batches, store)
+  if (retainedBytes > 0) {
+    // Compacted entries may be missing, but each one that can still be read must be right.
+    const checkReads = expectEntries(store, batches.slice(0, batchCount), base.index)
+    yield* Effect.catchTag(checkReads, "ContractViolation", Effect.die)
+  }
+  return { batches: batchCount, snapshots: snapshotCount } satisfies Progress
 })
 
-const takeSnapshot = (store: LogStore, { bytes, meta }: Snapshot) =>
+/** Opens the store only to apply `checkRecovered`. */
+const openAndCheck = (script: Script, files: Files) =>
+  withStore(files.layer, (store) => checkRecovered(script, store), options)
+
+/** Expects one snapshot at most, no unfinished snapshot or segment, and no compacted segment in the log. */
+const expectNoUnneededFiles = (script: Script, files: Files, label?: string): void => {
+  const count = (ending: string) => files.namesOf(directory).filter((name) => name.endsWith(ending)).length
+  assert.strictEqual(count(".snapshot"), Math.min(1, script.snapshots.length), label)
+  assert.strictEqual(count(".part") + count(".new"), 0, label)
+  // The scripts with snapshots end with a short log.
+  if (script.snapshots.length > 0) assert.isAtMost(count(".wal"), 2, label)
+}
+
+/** Stores a snapshot in pieces, as a follower does. It resumes from what an earlier attempt has left. */
+const receiveSnapshot = (store: LogStore, { bytes, meta }: Snapshot) =>
   Effect.scoped(
     Effect.gen(function* () {
+      const pieceBytes = 500
       const writer = yield* store.snapshots.writer({ meta, purpose: "Receive", resume: true })
-      for (let at = writer.offset(); at < bytes.byteLength; at += 500) {
-        yield* writer.write(bytes.subarray(at, at + 500))
+      for (let offset = writer.offset(); offset < bytes.byteLength; offset += pieceBytes) {
+        yield* writer.write(bytes.subarray(offset, offset + pieceBytes))
       }
       yield* writer.commit
     })
   )
 
-/** Opens the store and executes the rest of the script. `life` is the number of this start. */
-const run = (script: Script, files: Files, progress: Progress, life: number) =>
+/**
+ * Opens the store, expects it to have at least `progress`, and executes the steps that it still lacks. It
+ * updates `progress` after each step, so that the caller knows what was acknowledged if the power fails.
+ *
+ * `startNumber` seeds the store's random numbers. Runs with the same number write the same bytes.
+ */
+const run = (script: Script, files: Files, progress: Progress, startNumber: number) =>
   withStore(
     files.layer,
     (store) =>
       Effect.gen(function* () {
-        const found = yield* recoveredIn(script, store)
+        const found = yield* checkRecovered(script, store)
         expectAtLeast(found, progress, "opened again")
         Object.assign(progress, found)
         retain(store, script.retainedBytes)
-        let [written, taken] = [0, 0]
+        let batchNumber = 0
+        let snapshotNumber = 0
         for (const step of script.steps) {
           if (isBatch(step)) {
-            if (++written <= progress.batches) continue
+            batchNumber++
+            if (batchNumber <= progress.batches) continue
             yield* store.write(step)
-            progress.batches = written
+            progress.batches = batchNumber
           } else {
-            if (++taken <= progress.snapshots) continue
-            yield* takeSnapshot(store, step)
-            progress.snapshots = taken
+            snapshotNumber++
+            if (snapshotNumber <= progress.snapshots) continue
+            yield* receiveSnapshot(store, step)
+            progress.snapshots = snapshotNumber
           }
         }
       }),
     options
-  ).pipe(Random.withSeed(`life ${life}`))
+  ).pipe(Random.withSeed(`life ${startNumber}`))
 
-const nothing = (): Progress => ({ batches: 0, snapshots: 0 })
-
-const runUntilPowerFails = (script: Script, files: Files, progress: Progress, at: number, life: number) => {
-  files.powerOffAfter(at)
-  return Effect.catchIf(run(script, files, progress, life), isPowerOff, () => Effect.void)
+/** Like `run`, but the power fails during the disk operation with this number, counted from 0. */
+const runUntilPowerFails = (
+  script: Script,
+  files: Files,
+  progress: Progress,
+  { operation, startNumber }: { readonly operation: number; readonly startNumber: number }
+) => {
+  files.powerOffAfter(operation)
+  return Effect.catchIf(run(script, files, progress, startNumber), isPowerOff, () => Effect.void)
 }
 
-/** All that is on the disk, as a key. */
-const stateOf = (files: Files): string => {
+/** A hash of the names and the contents of all files. */
+const hashOfDisk = (files: Files): string => {
   const hash = createHash("sha1")
   for (const name of files.namesOf(directory).toSorted()) {
     const bytes = files.bytesOf(directory, name)
@@ -197,89 +253,132 @@ const stateOf = (files: Files): string => {
   return hash.digest("base64")
 }
 
-/** Recovers and finishes the script. Then the power fails once more, which must lose nothing. */
-const finish = Effect.fnUntraced(function* (script: Script, files: Files, name: string) {
-  const progress = nothing()
-  yield* run(script, files, progress, 3)
+/**
+ * Recovers and finishes the script. Then the power fails once more, and takes everything that was not
+ * fsynced. The next start must have the whole script, and must leave no file that it does not need.
+ */
+const expectToFinish = Effect.fnUntraced(function* (script: Script, files: Files, label: string) {
+  yield* run(script, files, noProgress(), 3)
   files.restart({ bytes: { firstBytes: 0 }, names: "Lost" })
-  const left = yield* withStore(files.layer, (store) => recoveredIn(script, store), options)
-  assert.deepStrictEqual(left, { batches: script.batches.length, snapshots: script.snapshots.length }, name)
+  const found = yield* openAndCheck(script, files)
+  assert.deepStrictEqual(found, { batches: script.batches.length, snapshots: script.snapshots.length }, label)
+  expectNoUnneededFiles(script, files, label)
 })
 
-describe.each(scripts)("a power failure at any operation of a run $name", (script) => {
-  it.effect("loses no acknowledged write, nor does a second failure during the recovery", () =>
-    Effect.gen(function* () {
-      /** The recovered contents of each state of the disk. */
-      const known = new Map<string, Progress>()
-      const isNew = Effect.fnUntraced(function* (files: Files, acknowledged: Progress, name: string) {
-        const state = stateOf(files)
-        const before = known.get(state)
-        const found =
-          before ?? (yield* withStore(files.copy().layer, (store) => recoveredIn(script, store), options))
-        expectAtLeast(found, acknowledged, name)
-        known.set(state, found)
-        return before === undefined
-      })
+/** Recoveries are much alike, so a second power failure follows only every fifth of the first ones. */
+const getsSecondFailure = (firstOperation: number) => firstOperation % 5 === 3
 
-      const whole = MemoryLogFileSystem.make()
-      yield* run(script, whole, nothing(), 1)
-      const operations = whole.operations()
-      assert.isAtLeast(operations, 40)
-      for (const at of sample(Array.from({ length: operations }, (_, at) => at))) {
-        const cut = MemoryLogFileSystem.make()
-        const progress = nothing()
-        yield* runUntilPowerFails(script, cut, progress, at, 1)
-        for (const [fateName, fate] of fates) {
-          const name = `operation ${at}, ${fateName}`
-          const left = cut.copy()
-          left.restart(fate)
-          if (!(yield* isNew(left, progress, name))) continue
-          // Recoveries are similar, so the power fails only in every fifth one, at each of its first
-          // operations.
-          for (let again = 0; at % 5 === 3 && again < 8; again++) {
-            const twice = left.copy()
-            const recovered = { ...progress }
-            yield* runUntilPowerFails(script, twice, recovered, again, 2)
-            twice.restart(fate)
-            const nameOfBoth = `${name}, then operation ${again}`
-            if (yield* isNew(twice, recovered, nameOfBoth)) yield* finish(script, twice, nameOfBoth)
+/** The second power failure is tried at each of this many operations after the restart. */
+const secondFailureOperations = 8
+
+describe.each(scripts)("the script $name", (script) => {
+  it.effect(
+    "loses no acknowledged write if the power fails at any operation, or again during the recovery",
+    () =>
+      Effect.gen(function* () {
+        /** What was recovered from each disk, by its hash. Many failures leave the same disk. */
+        const recoveredByDisk = new Map<string, Progress>()
+
+        /**
+         * Expects the disk to have all that was acknowledged. `isNew` is false if it has been seen before.
+         */
+        const checkDisk = Effect.fnUntraced(function* (files: Files, acknowledged: Progress, label: string) {
+          const hash = hashOfDisk(files)
+          const known = recoveredByDisk.get(hash)
+          // Opening a store repairs its files, so this opens a copy.
+          const found = known ?? (yield* openAndCheck(script, files.copy()))
+          expectAtLeast(found, acknowledged, label)
+          recoveredByDisk.set(hash, found)
+          return { isNew: known === undefined }
+        })
+
+        /** Cuts the power again, at each of the first operations after a restart from `afterFirstFailure`. */
+        const trySecondFailures = Effect.fnUntraced(function* (
+          afterFirstFailure: Files,
+          acknowledgedBefore: Progress,
+          fate: MemoryLogFileSystem.RestartOptions,
+          firstLabel: string
+        ) {
+          for (let operation = 0; operation < secondFailureOperations; operation++) {
+            const files = afterFirstFailure.copy()
+            const acknowledged = { ...acknowledgedBefore }
+            yield* runUntilPowerFails(script, files, acknowledged, { operation, startNumber: 2 })
+            files.restart(fate)
+            const label = `${firstLabel}, then operation ${operation}`
+            const { isNew } = yield* checkDisk(files, acknowledged, label)
+            if (isNew) yield* expectToFinish(script, files, label)
           }
-          yield* finish(script, left, name)
+        })
+
+        // Count the operations of a run without a failure. With few of them, the test would prove little.
+        const undisturbed = MemoryLogFileSystem.make()
+        yield* run(script, undisturbed, noProgress(), 1)
+        const operationCount = undisturbed.operations()
+        assert.isAtLeast(operationCount, 40)
+
+        // Cut the power at each of them, and restart with each fate. `sample` skips some in a quick test run.
+        const operations = Array.from({ length: operationCount }, (_, operation) => operation)
+        for (const operation of sample(operations)) {
+          const poweredOff = MemoryLogFileSystem.make()
+          const acknowledged = noProgress()
+          yield* runUntilPowerFails(script, poweredOff, acknowledged, { operation, startNumber: 1 })
+          for (const [fateName, fate] of fates) {
+            const label = `operation ${operation}, ${fateName}`
+            const files = poweredOff.copy()
+            files.restart(fate)
+            const { isNew } = yield* checkDisk(files, acknowledged, label)
+            if (!isNew) continue
+            if (getsSecondFailure(operation)) yield* trySecondFailures(files, acknowledged, fate, label)
+            yield* expectToFinish(script, files, label)
+          }
         }
-      }
-    })
+      })
   )
 
-  it.effect("leaves no file behind that is not needed", () =>
+  it.effect("leaves no unneeded file after a run without a failure and a restart", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
-      yield* run(script, files, nothing(), 1)
+      yield* run(script, files, noProgress(), 1)
       yield* withStore(files.layer, () => Effect.void, options)
-      const count = (ending: string) =>
-        files.namesOf(directory).filter((name) => name.endsWith(ending)).length
-      assert.strictEqual(count(".snapshot"), Math.min(1, script.snapshots.length))
-      assert.strictEqual(count(".part") + count(".new"), 0)
-      if (script.snapshots.length > 0) assert.isAtMost(count(".wal"), 2)
+      expectNoUnneededFiles(script, files)
     })
   )
 })
 
-describe("the run with retained segments", () => {
-  it.effect("retains two of them, and has reused and deleted others", () =>
-    Effect.gen(function* () {
-      const files = MemoryLogFileSystem.make()
-      yield* run(scripts[3]!, files, nothing(), 1)
-      assert.lengthOf(retainedIn(files), 2)
-      assert.notMatch(files.namesOf(directory).join(), /0000000[12]\.wal/)
-    })
-  )
-})
+// These tests make sure that the scripts reach the situations for which they were written.
+describe("without a power failure", () => {
+  it.effect(
+    "the script with retained segments reuses segment 1, deletes segment 2, and retains two others",
+    () =>
+      Effect.gen(function* () {
+        const files = MemoryLogFileSystem.make()
+        const renames: Array<string> = []
+        const removals: Array<string> = []
+        const layer = overriding(files.layer, ({ remove, rename }) => ({
+          rename: (from, to) => {
+            renames.push(`${from} to ${to}`)
+            return rename(from, to)
+          },
+          remove: (name) => {
+            removals.push(name)
+            return remove(name)
+          }
+        }))
+        yield* run(retainingScript, { ...files, layer }, noProgress(), 1)
 
-describe("the run over reused segments", () => {
-  it.effect("ends in a reused file", () =>
+        // A file ends with ".old" while it waits for reuse, with ".new" while a segment is created in it, and
+        // with ".kept" while it is retained.
+        assert.match(renames.join("\n"), /^00000001\.wal\.old to \d+\.wal\.new$/m)
+        assert.match(removals.join("\n"), /^00000002\.wal\..*\.kept$/m)
+        assert.lengthOf(retainedIn(files), 2)
+        assert.notMatch(files.namesOf(directory).join(), /0000000[12]\.wal/)
+      })
+  )
+
+  it.effect("the script with reused files has its last segment in a reused file", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
-      yield* run(scripts[2]!, files, nothing(), 1)
+      yield* run(reusingScript, files, noProgress(), 1)
       assert.isTrue(isInReusedFile(files))
     })
   )

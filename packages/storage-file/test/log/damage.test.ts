@@ -1,5 +1,17 @@
-/** Damage in acknowledged records is detected and changes nothing, in new and in reused segment files. */
+/**
+ * A start must refuse a log in which acknowledged data has changed. In particular, it must not take such
+ * _damage_ for a _torn write_, which a crash has left incomplete, and which a start removes.
+ *
+ * The store is real, and its files are in memory. Each test writes a log, changes the bytes of a _segment_
+ * (one file of the log), and opens the store again.
+ *
+ * Each batch is one _record_. A record is followed by zeros up to the end of its sector, until the next
+ * record overwrites them. An orderly close appends an empty record, which proves that the last batch was
+ * fsynced. An _offset_ counts the bytes of a file, and a _position_ leaves out the four-byte _stamp_ that
+ * ends each sector.
+ */
 import { join } from "node:path"
+import type { StorageError } from "@effect-raft/core/RaftStorage"
 import { writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import { append, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import { sample } from "../../../../tools/vitest/Scale.ts"
@@ -15,6 +27,7 @@ import {
   endOf,
   lastSegment,
   openStore,
+  prefixOf,
   segmentBytes,
   segmentOf,
   withStore
@@ -29,102 +42,153 @@ import {
   withZeros
 } from "../support/WrittenLogs.ts"
 
-const toSectorEnd = (offset: number) =>
+/** `kind.write` ends its log with this many batches. They are numbered from 0 in `log.boundaries`. */
+const batchCount = 4
+
+const roundUpToSector = (offset: number) =>
   Math.ceil(offset / SectorFormat.sectorBytes) * SectorFormat.sectorBytes
 
-describe.each(segmentKinds)("damage $name", (kind) => {
-  it.effect("of an earlier record is reported with file and offset, and the file is not changed", () =>
-    Effect.gen(function* () {
-      const log = yield* kind.write("Killed")
-      const { boundaries, bytes, files, segment } = log
-      for (let record = 0; record < 3; record++) {
-        const damaged = withZeros(bytes, boundaries[record]! + 8, boundaries[record + 1]!)
-        const found = yield* openOn(log, damaged)
-        assert.isTrue(Result.isFailure(found))
-        if (Result.isSuccess(found)) return
-        assert.deepInclude(found.failure.reason, {
-          _tag: "DamagedStore",
-          location: join(directory, segment),
-          offset: boundaries[record]!
-        })
-        assert.deepStrictEqual(files.bytesOf(directory, segment), damaged)
+/** Expects that opening the store has failed with `DamagedStore`, and returns that reason. */
+const expectDamaged = (opened: Result.Result<unknown, StorageError>, label?: string) => {
+  assert(Result.isFailure(opened), label ?? "the store has opened")
+  assert.strictEqual(opened.failure.reason._tag, "DamagedStore", label)
+  return opened.failure.reason
+}
+
+/**
+ * A flipped bit is harmless outside the records, for example in a stamp or after the last record. This is a
+ * generous limit for the number of such bytes among those that `expectNoSilentLoss` tries.
+ */
+const maxHarmlessFlips = 144
+
+/**
+ * Flips one bit at a time in the last segment. Each time, the store must either open with every batch, or
+ * report damage. `bytesToTry` chooses the bytes around the edges of records and sectors, and a sample of the
+ * others.
+ */
+const expectNoSilentLoss = (kind: SegmentKind, end: End) =>
+  Effect.gen(function* () {
+    const log = yield* kind.write(end)
+    const closingRecordBytes = end === "Closed" ? Record.emptyRecordBytes : 0
+    const usedBytes = log.boundaries[batchCount]! + closingRecordBytes
+    let harmlessFlips = 0
+    // Go a little beyond the last record.
+    for (const offset of bytesToTry({ edges: [0, ...log.boundaries], to: usedBytes + 64 })) {
+      const opened = yield* openOn(log, flipped(log.bytes, offset, offset % 8))
+      const label = `byte ${offset} of ${usedBytes}`
+      if (Result.isSuccess(opened)) {
+        harmlessFlips++
+        assert.strictEqual(opened.success.prefix, batchCount, label)
+      } else {
+        expectDamaged(opened, label)
       }
-    })
+    }
+    assert.isAtMost(harmlessFlips, maxHarmlessFlips)
+    assert.isAtMost(usedBytes, segmentBytes)
+  })
+
+// `kind.write` writes a log, and then kills the process or closes the store. `log.boundaries` has the offset
+// at which each batch begins, and then the end of the last one. `openOn` opens the store with the given bytes
+// as its last segment. `without` puts back what a range of the file contained before the batches were
+// written.
+describe.each(segmentKinds)("$name", (kind) => {
+  it.effect(
+    "a wiped record before the last is reported with file and offset, and the file is not changed",
+    () =>
+      Effect.gen(function* () {
+        const log = yield* kind.write("Killed")
+        const { boundaries, bytes, files, segment } = log
+        for (let batch = 0; batch < batchCount - 1; batch++) {
+          const start = boundaries[batch]!
+          // Only the first 8 bytes remain, which are the record's start mark and the checksum of its header.
+          const damaged = withZeros(bytes, start + 8, boundaries[batch + 1]!)
+          const reason = expectDamaged(yield* openOn(log, damaged))
+          assert.deepInclude(reason, { location: join(directory, segment), offset: start })
+          assert.deepStrictEqual(files.bytesOf(directory, segment), damaged)
+        }
+      })
   )
 
-  it.effect("of one bit, in any byte, loses nothing silently after a crash", () =>
-    expectNoBitLost(kind, "Killed")
+  it.effect("a bit that flips after a crash is reported as damage, or loses nothing", () =>
+    expectNoSilentLoss(kind, "Killed")
   )
 
-  it.effect("of one bit, in any byte, loses nothing silently after an orderly close", () =>
-    expectNoBitLost(kind, "Closed")
+  it.effect("a bit that flips after an orderly close is reported as damage, or loses nothing", () =>
+    expectNoSilentLoss(kind, "Closed")
   )
 
-  it.effect("of the last batch is detected after an orderly close, even if the whole batch is missing", () =>
+  it.effect("the loss of the whole last batch after an orderly close is reported as damage", () =>
     Effect.gen(function* () {
       const log = yield* kind.write("Closed")
-      const [start, end] = [log.boundaries[3]!, log.boundaries[4]!]
+      const start = log.boundaries[batchCount - 1]!
+      const end = log.boundaries[batchCount]!
       for (const bytes of [withZeros(log.bytes, start, end), without(log, start, end)]) {
-        const found = yield* openOn(log, bytes)
-        assert.isTrue(Result.isFailure(found) && found.failure.reason._tag === "DamagedStore")
+        expectDamaged(yield* openOn(log, bytes))
       }
     })
   )
 
-  it.effect("is not taken for a torn write if lost sectors hide the headers of all later records", () =>
+  it.effect("lost sectors are reported as damage, even if they held the headers of all later records", () =>
     Effect.gen(function* () {
       const log = yield* kind.write("Killed")
-      const [from, to] = [toSectorEnd(log.boundaries[1]!), toSectorEnd(log.boundaries[3]!)]
-      const found = yield* openOn(log, without(log, from, to))
-      assert.isTrue(Result.isFailure(found) && found.failure.reason._tag === "DamagedStore")
+      // The loss begins within batch 1, and ends within batch 3, the last one. Only the sectors with the rest
+      // of that batch show that this is not a torn write of batch 1.
+      const from = roundUpToSector(log.boundaries[1]!)
+      const to = roundUpToSector(log.boundaries[3]!)
+      expectDamaged(yield* openOn(log, without(log, from, to)))
     })
   )
 
-  it.effect("is detected if the file was cut short in its last record", () =>
+  it.effect("a file that ends within its last record is reported as damaged", () =>
     Effect.gen(function* () {
       const log = yield* kind.write("Killed")
-      const found = yield* openOn(log, log.bytes.slice(0, log.writtenEnd - SectorFormat.sectorBytes))
-      assert.isTrue(Result.isFailure(found) && found.failure.reason._tag === "DamagedStore")
+      const shortened = log.bytes.slice(0, log.writtenEnd - SectorFormat.sectorBytes)
+      expectDamaged(yield* openOn(log, shortened))
     })
   )
 
-  it.effect("includes a copy of an earlier record after the last one", () =>
+  it.effect("a whole or partial copy of an earlier record after the last one is reported as damage", () =>
     Effect.gen(function* () {
       const log = yield* kind.write("Killed")
-      const { bytes, segment } = log
-      const { header, records, scan } = segmentOf(segment, bytes)
+      const { header, records, scan } = segmentOf(log.segment, log.bytes)
       const { stamp } = Record.marksOf(header)
-      const [first, second] = scan.records.slice(-4)
-      for (const end of [second!.at, second!.at - 8]) {
-        const part = records.slice(first!.at, end)
-        const copied = bytes.slice()
-        for (const portion of SectorFormat.makeLayout()([part], scan.end, stamp))
-          copied.set(portion.bytes, portion.offset)
-        const found = yield* openOn(log, copied)
-        assert.isTrue(Result.isFailure(found) && found.failure.reason._tag === "DamagedStore")
+      const [first, second] = scan.records.slice(-batchCount)
+      const wholeCopy = records.slice(first!.at, second!.at)
+      // This one lacks its end mark, as a torn write would.
+      const partialCopy = records.slice(first!.at, second!.at - 8)
+      for (const copy of [wholeCopy, partialCopy]) {
+        // Append the copy as the log itself would, in sectors with stamps.
+        const damaged = log.bytes.slice()
+        for (const portion of SectorFormat.makeLayout()([copy], scan.end, stamp))
+          damaged.set(portion.bytes, portion.offset)
+        expectDamaged(yield* openOn(log, damaged))
       }
     })
   )
 })
 
-describe("damage", () => {
-  it.effect("is detected in a last record that ends exactly with its sector", () =>
+describe("at the end of the log", () => {
+  it.effect("a flipped bit is reported as damage if the last record ends exactly with its sector", () =>
     Effect.gen(function* () {
+      // Write one entry, whose size makes its record end with sector 2.
       const files = MemoryLogFileSystem.make()
       const store = yield* openStore(files.layer)
       const { bytes, name } = lastSegment(files)
+      const start = endOf(name, bytes)
       const end = SectorFormat.endOf(2)
-      const payloadBytes = end - endOf(name, bytes) - Record.sizeOf(append(block(1, 1, 1, 0)))
-      yield* store.write(append(block(1, 1, 1, payloadBytes)))
+      const overheadBytes = Record.sizeOf(append(block(1, 1, 1, 0)))
+      yield* store.write(append(block(1, 1, 1, end - start - overheadBytes)))
       files.kill()
       const written = files.bytesOf(directory, name)
       assert.strictEqual(endOf(name, written), end)
-      files.replace(directory, name, flipped(written, end - 100, 0))
-      assert.strictEqual((yield* Effect.flip(openStore(files.layer))).reason._tag, "DamagedStore")
+
+      const offsetInPayload = end - 100
+      files.replace(directory, name, flipped(written, offsetInPayload, 0))
+      expectDamaged(yield* Effect.result(openStore(files.layer)))
     })
   )
 
-  it.effect("is detected if the start of a record is wiped, and the last record is in the same sector", () =>
+  it.effect("a record whose start is wiped is reported as damage if a later one is in the same sector", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
       const store = yield* openStore(files.layer)
@@ -132,18 +196,52 @@ describe("damage", () => {
       const start = endOf(name, bytes)
       yield* writeAll(store, [vote(1, "n1"), vote(2, "n2")])
       files.kill()
+
+      // Without its start mark, the first vote looks unwritten. Only the second shows that it was fsynced.
       files.replace(directory, name, withZeros(files.bytesOf(directory, name), start, start + 8))
-      assert.strictEqual((yield* Effect.flip(openStore(files.layer))).reason._tag, "DamagedStore")
+      expectDamaged(yield* Effect.result(openStore(files.layer)))
+    })
+  )
+})
+
+describe("in a full segment", () => {
+  const segment = "00000001.wal"
+
+  /** Enough entries for three segments. */
+  const batches = Array.from({ length: 40 }, (_, position) => append(block(position + 1, 1, 1, 1000)))
+
+  /** Writes `batches`. Returns the bytes of the first segment, and the offsets at which to damage them. */
+  const writeLog = Effect.gen(function* () {
+    const files = MemoryLogFileSystem.make()
+    yield* withStore(files.layer, (store) => writeAll(store, batches))
+    const bytes = files.bytesOf(directory, segment).slice()
+    // Every 13th byte, up to the length of an empty record before the end of the last written sector.
+    const stride = 13
+    const writtenEnd = bytes.findLastIndex((byte) => byte !== 0) + 1
+    const length = Math.ceil((writtenEnd - Record.emptyRecordBytes) / stride)
+    const offsets = sample(Array.from({ length }, (_, count) => stride * count))
+    return { files, bytes, offsets }
+  })
+
+  it.effect("a flipped bit is reported as damage, or loses nothing", () =>
+    Effect.gen(function* () {
+      const { bytes, files, offsets } = yield* writeLog
+      const countRecovered = withStore(files.layer, (store) => Effect.sync(() => prefixOf(batches, store)))
+      assert.strictEqual(yield* countRecovered, batches.length)
+      for (const offset of offsets) {
+        files.replace(directory, segment, flipped(bytes, offset, 3))
+        const opened = yield* Effect.result(countRecovered)
+        if (Result.isSuccess(opened)) assert.strictEqual(opened.success, batches.length, `byte ${offset}`)
+        else expectDamaged(opened, `byte ${offset}`)
+      }
     })
   )
 
-  it.effect("is detected at any byte of a segment that is not the last one", () =>
+  it.effect("a flipped bit does not hide that the later segments are missing", () =>
     Effect.gen(function* () {
-      const files = MemoryLogFileSystem.make()
-      const many = Array.from({ length: 40 }, (_, position) => append(block(position + 1, 1, 1, 1000)))
-      yield* withStore(files.layer, (store) => writeAll(store, many))
-      const segment = "00000001.wal"
-      const bytes = files.bytesOf(directory, segment).slice()
+      const { bytes, files, offsets } = yield* writeLog
+      // `openOn` removes the segments after this one. It does not use `previous`, `boundaries` or
+      // `writtenEnd`.
       const log = {
         files,
         segment,
@@ -151,39 +249,12 @@ describe("damage", () => {
         previous: bytes,
         boundaries: [],
         writtenEnd: 0,
-        written: many,
+        written: batches,
         prepared: 0
       }
-      const sealBytes = 72
-      const used = bytes.findLastIndex((byte) => byte !== 0) + 1
-      for (const at of sample(
-        Array.from({ length: Math.ceil((used - sealBytes) / 13) }, (_, count) => 13 * count)
-      )) {
-        const found = yield* openOn(log, flipped(bytes, at, 3))
-        const isSafe = Result.isSuccess(found)
-          ? found.success.prefix === many.length
-          : found.failure.reason._tag === "DamagedStore"
-        assert.isTrue(isSafe, `byte ${at}`)
+      for (const offset of offsets) {
+        expectDamaged(yield* openOn(log, flipped(bytes, offset, 3)), `byte ${offset}`)
       }
     })
   )
 })
-
-/** Either the store opens with every batch, or it does not open. */
-const expectNoBitLost = (kind: SegmentKind, end: End) =>
-  Effect.gen(function* () {
-    const log = yield* kind.write(end)
-    const used = log.boundaries[4]! + (end === "Closed" ? Record.emptyRecordBytes : 0)
-    let detected = 0
-    const tried = bytesToTry({ edges: [0, ...log.boundaries], to: used + 64 })
-    for (const at of tried) {
-      const found = yield* openOn(log, flipped(log.bytes, at, at % 8))
-      if (Result.isSuccess(found)) assert.strictEqual(found.success.prefix, 4, `byte ${at} of ${used}`)
-      else {
-        detected++
-        assert.strictEqual(found.failure.reason._tag, "DamagedStore")
-      }
-    }
-    assert.isAtMost(tried.length - detected, 144)
-    assert.isAtMost(used, segmentBytes)
-  })

@@ -1,5 +1,13 @@
-/** After an error of the disk the store accepts no more writes, and repeats no operation. */
+/**
+ * The write-ahead log on a disk that fails or is slow. After a failed or interrupted write, nobody knows what
+ * the disk contains, so the store must refuse all further writes and repeat no operation.
+ *
+ * The store is real, and its files are in memory. `files.failAfter(count, code)` lets `count` disk operations
+ * succeed, and makes the next one fail. A _segment_ is one file of the log. When the log has moved on to the
+ * next segment, the full one gets a last record, its _seal_.
+ */
 import { join } from "node:path"
+import type { WriteBatch } from "@effect-raft/core/RaftStorage"
 import { writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import { append, beginAfter, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import { type LogFile, LogFileSystem } from "../../src/internal/fs/LogFileSystem.ts"
@@ -12,22 +20,32 @@ import * as Layer from "effect/Layer"
 import * as TestClock from "effect/testing/TestClock"
 import { directory, openStore, prefixOf, segmentBytes, withStore } from "../support/Stores.ts"
 
+type Files = MemoryLogFileSystem.MemoryLogFileSystem
+
+/** Small batches, which all fit into the first segment. */
 const batches = [vote(1, "n1"), append(block(1, 1)), append(block(2, 1))]
 
-const failingWrite = (
-  files: MemoryLogFileSystem.MemoryLogFileSystem,
-  operation: number,
-  code: "EIO" | "ENOSPC"
-) =>
+/** A batch that fits into its segment takes two disk operations. These are their numbers for `failAfter`. */
+const operationOfBatch = { write: 0, fsync: 1 }
+
+/** Opens the store, and returns how many of these batches it has recovered. */
+const countRecovered = (files: Files, written: ReadonlyArray<WriteBatch> = batches) =>
+  withStore(files.layer, (store) => Effect.sync(() => prefixOf(written, store)))
+
+/**
+ * Writes the first batch, and makes one operation of the second fail. Expects another attempt to fail with
+ * the same error, without using the disk. Returns that error.
+ */
+const failSecondBatch = (files: Files, operation: keyof typeof operationOfBatch, code: "EIO" | "ENOSPC") =>
   withStore(files.layer, (store) =>
     Effect.gen(function* () {
       yield* store.write(batches[0]!)
-      files.failAfter(operation, code)
+      files.failAfter(operationOfBatch[operation], code)
       const failure = yield* Effect.flip(store.write(batches[1]!))
-      const operations = files.operations()
-      const later = yield* Effect.flip(store.write(batches[1]!))
-      assert.strictEqual(later, failure)
-      assert.strictEqual(files.operations(), operations, "the disk was used again")
+      const operationsBefore = files.operations()
+      const laterFailure = yield* Effect.flip(store.write(batches[1]!))
+      assert.strictEqual(laterFailure, failure)
+      assert.strictEqual(files.operations(), operationsBefore, "the disk was used again")
       return failure
     })
   )
@@ -36,76 +54,81 @@ describe("a store on a failing disk", () => {
   it.effect("accepts no more writes after a failed one, and reports the reason", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
-      const { message, reason } = yield* failingWrite(files, 0, "ENOSPC")
+      const { message, reason } = yield* failSecondBatch(files, "write", "ENOSPC")
       assert.strictEqual(reason._tag, "IoFailed")
       assert.strictEqual(
         message,
-        `write failed on ${join("/store", "00000001.wal")}: the disk is full (ENOSPC); free up space or inodes`
+        `write failed on ${join(directory, "00000001.wal")}: the disk is full (ENOSPC); free up space or inodes`
       )
-      const prefix = yield* withStore(files.layer, (store) => Effect.sync(() => prefixOf(batches, store)))
-      assert.strictEqual(prefix, 1)
+      assert.strictEqual(yield* countRecovered(files), 1)
     })
   )
 
   it.effect("accepts no more writes after a failed fsync, and does not repeat the fsync", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
-      const { message } = yield* failingWrite(files, 1, "EIO")
+      const { message } = yield* failSecondBatch(files, "fsync", "EIO")
       assert.strictEqual(
         message,
-        `fsync failed on ${join("/store", "00000001.wal")}: the disk reports an error (EIO); check the disk`
+        `fsync failed on ${join(directory, "00000001.wal")}: the disk reports an error (EIO); check the disk`
       )
     })
   )
 
-  it.effect("does not lose recovered data after a failed fsync", () =>
+  // After a failed fsync, the kernel may show the batch to readers and yet never write it. A start that
+  // recovers such a batch must therefore write it again.
+  it.effect("makes a batch durable that it recovers after a failed fsync", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
-      yield* failingWrite(files, 1, "EIO")
+      yield* failSecondBatch(files, "fsync", "EIO")
       const recovered = yield* withStore(files.layer, (store) =>
         Effect.sync(() => {
+          // The power fails right after the start, and everything that was not fsynced is lost.
           files.restart({ bytes: { firstBytes: 0 }, names: "Lost" })
           return prefixOf(batches, store)
         })
       )
-      const afterPowerFailure = yield* withStore(files.layer, (store) =>
-        Effect.sync(() => prefixOf(batches, store))
-      )
+      const afterPowerFailure = yield* countRecovered(files)
       assert.strictEqual(recovered, 2)
       assert.strictEqual(afterPowerFailure, recovered)
     })
   )
 
-  it.effect("accepts no more writes after a failure while a segment is created or begun", () =>
+  it.effect("accepts no more writes if any operation of a batch that needs a new segment fails", () =>
     Effect.gen(function* () {
-      const first = vote(1, "n1", block(1, 1))
-      const large = append(block(2, 1, 1, 20_000))
-      for (let operation = 0; operation < 7; operation++) {
+      const small = vote(1, "n1", block(1, 1))
+      const largerThanSegment = append(block(2, 1, 1, 20_000))
+      const operations = [
+        "create the file",
+        "write the header",
+        "fsync the header",
+        "rename the file",
+        "fsync the directory",
+        "write the batch",
+        "fsync the batch"
+      ]
+      for (const [operationNumber, operation] of operations.entries()) {
         const files = MemoryLogFileSystem.make()
         yield* withStore(files.layer, (store) =>
           Effect.gen(function* () {
-            yield* store.write(first)
-            files.failAfter(operation, "EIO")
-            const failure = yield* Effect.flip(store.write(large))
-            assert.strictEqual(yield* Effect.flip(store.write(large)), failure)
+            yield* store.write(small)
+            files.failAfter(operationNumber, "EIO")
+            const failure = yield* Effect.flip(store.write(largerThanSegment))
+            assert.strictEqual(yield* Effect.flip(store.write(largerThanSegment)), failure)
           })
         )
-        const written = [first, large]
-        const prefix = yield* withStore(files.layer, (store) => Effect.sync(() => prefixOf(written, store)))
-        assert.strictEqual(prefix, operation === 6 ? 2 : 1, `operation ${operation}`)
+        // If only its fsync has failed, the next start can read the large batch.
+        const expected = operation === "fsync the batch" ? 2 : 1
+        assert.strictEqual(yield* countRecovered(files, [small, largerThanSegment]), expected, operation)
       }
     })
   )
 })
 
-/** The files of `files`, but the fsyncs of those whose names end with `ending` wait for `gate`. */
-const withSlowFsync = (
-  { files }: MemoryLogFileSystem.MemoryLogFileSystem,
-  gate: Latch.Latch,
-  ending = ".wal"
-) => {
+/** Wraps the files, so that the fsyncs of those whose names end with `ending` wait until `latch` is open. */
+const withSlowFsync = ({ files }: Files, latch: Latch.Latch, ending = ".wal") => {
   const slowDown = (name: string) => (file: LogFile) =>
-    name.endsWith(ending) ? { ...file, sync: Effect.andThen(gate.await, file.sync) } : file
+    name.endsWith(ending) ? { ...file, sync: Effect.andThen(latch.await, file.sync) } : file
   return Layer.succeed(LogFileSystem, {
     ...files,
     openDirectory: (path) =>
@@ -118,16 +141,17 @@ const withSlowFsync = (
 }
 
 describe("a store on a slow disk", () => {
-  /** Each needs a segment of its own. */
+  /** Each of these batches takes three quarters of a segment, so no two share one. */
   const large = [1, 2, 3].map((index) => append(block(index, 1, 1, 0.75 * segmentBytes)))
 
-  it.effect("compacts its log while the next segment is still being created", () =>
+  it.effect("writes a compaction without waiting for the next segment, which is still being created", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
+      // The first batch starts the creation of segment 2, whose fsync never ends. The second compacts the
+      // whole log, and would move on to that segment if it were ready.
       const written = [large[0]!, beginAfter(1, 1)]
-      yield* withStore(withSlowFsync(files, Latch.makeUnsafe(false), "2.wal.new"), (store) =>
-        writeAll(store, written)
-      )
+      const neverOpened = Latch.makeUnsafe(false)
+      yield* withStore(withSlowFsync(files, neverOpened, "2.wal.new"), (store) => writeAll(store, written))
       assert.strictEqual(prefixOf(written, yield* openStore(files.layer)), 2)
     })
   )
@@ -135,38 +159,44 @@ describe("a store on a slow disk", () => {
   // A start repairs only the last missing seal, and compaction expects the segments to be closed in order.
   it.effect("does not begin a third segment until the first one is sealed", () =>
     Effect.gen(function* () {
-      const gate = Latch.makeUnsafe(true)
-      const store = yield* openStore(withSlowFsync(MemoryLogFileSystem.make(), gate, "1.wal"))
+      const latch = Latch.makeUnsafe(true)
+      const store = yield* openStore(withSlowFsync(MemoryLogFileSystem.make(), latch, "1.wal"))
       yield* store.write(large[0]!)
-      gate.closeUnsafe()
+
+      // The second batch begins segment 2. It does not wait for the seal of segment 1, whose fsync hangs.
+      latch.closeUnsafe()
       yield* store.write(large[1]!)
+
+      // The third batch has to wait until that fsync ends.
       const writing = yield* Effect.forkChild(store.write(large[2]!), { startImmediately: true })
       yield* TestClock.adjust("1 second")
       assert.isUndefined(writing.pollUnsafe())
-      yield* Effect.andThen(gate.open, Fiber.join(writing))
+      yield* Effect.andThen(latch.open, Fiber.join(writing))
     })
   )
 })
 
 describe("an interrupted write", () => {
-  it.effect("ends the store, and its batch is either complete or missing", () =>
+  it.effect("makes later writes fail, and its batch is dropped if a power failure then tears it", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
-      const gate = Latch.makeUnsafe(true)
-      yield* withStore(withSlowFsync(files, gate), (store) =>
+      const latch = Latch.makeUnsafe(true)
+      yield* withStore(withSlowFsync(files, latch), (store) =>
         Effect.gen(function* () {
           yield* store.write(batches[0]!)
-          gate.closeUnsafe()
+          // Interrupt the second batch while it waits for its fsync.
+          latch.closeUnsafe()
           const writing = yield* Effect.forkChild(store.write(batches[1]!), { startImmediately: true })
           yield* Fiber.interrupt(writing)
-          gate.openUnsafe()
+          latch.openUnsafe()
           const { reason } = yield* Effect.flip(store.write(batches[1]!))
           assert.strictEqual(reason._tag, "IoFailed")
         })
       )
+
+      // The power fails. Only 80 unsynced bytes reach the disk, which is less than the record of the batch.
       files.restart({ bytes: { firstBytes: 80 }, names: "Kept" })
-      const prefix = yield* withStore(files.layer, (store) => Effect.sync(() => prefixOf(batches, store)))
-      assert.strictEqual(prefix, 1)
+      assert.strictEqual(yield* countRecovered(files), 1)
       assert.deepStrictEqual(files.namesOf(directory), ["00000001.wal"])
     })
   )

@@ -1,4 +1,17 @@
-/** How many compacted segments a store retains, and when it deletes them. */
+/**
+ * How many compacted segments (files of the log) a store _retains_, and when it deletes them. A retained
+ * segment lets a peer that lags get entries instead of a snapshot. Its name is
+ * `NUMBER.wal.FIRST-LAST.BYTES.kept`.
+ *
+ * The node says how many bytes it wants, and may set a cap: `retain(store, bytes, maxBytes)`. The files
+ * beyond that are _surplus_. The store also deletes retained files, oldest first, to leave an eighth of the
+ * volume free.
+ *
+ * The store is real, and its files are in memory. `onVolume` fakes the size and the free space of their
+ * volume. Most tests use the batches `eightCovered`: 30 entries, three to a segment, and a compaction that
+ * covers the first eight segments. `expectEntries(store, batches, index)` checks a read at every index, and
+ * allows only the entries up to `index` to be missing.
+ */
 import type { LogStore } from "@effect-raft/core/RaftStorage"
 import { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
 import { checkRead, expectEntries } from "@effect-raft/testing/internal/contracts/CatchUpContract"
@@ -24,11 +37,21 @@ import { directory, openStore, scanOf, withStore } from "../support/Stores.ts"
 
 const { segmentBytes } = smallSegments
 
-const withEight = Effect.suspend(() => {
+const entriesPerSegment = 3
+
+/** The last index that is gone when only the newest `retainedCount` of the eight segments are left. */
+const lastDeletedIndex = (retainedCount: number) => (8 - retainedCount) * entriesPerSegment
+
+/** A large volume, of which the store leaves 1000 MiB free. */
+const volumeBytes = 8000 * mebibyte
+
+/** The files of a closed store that has written `eightCovered`, and has retained all eight segments. */
+const filesWithEightRetained = Effect.suspend(() => {
   const files = MemoryLogFileSystem.make()
   return Effect.as(withStore(files.layer, retainEight, smallSegments), files)
 })
 
+/** Lets the store make its next check for surplus files and free space. It makes one every 500 ms. */
 const nextCheck = Effect.andThen(Effect.yieldNow, TestClock.adjust(500))
 
 const read = (store: LogStore, from: number) => store.entries.read(LogIndex.make(from))
@@ -36,230 +59,311 @@ const read = (store: LogStore, from: number) => store.entries.read(LogIndex.make
 describe("a start", () => {
   it.effect("opens no retained file, and deletes none until it is told how much to retain", () =>
     Effect.gen(function* () {
-      const files = yield* withEight
-      const opened: Array<string> = []
-      const noting =
+      const files = yield* filesWithEightRetained
+      const openedNames: Array<string> = []
+      const recordingName =
         <A>(open: (name: string) => A) =>
-        (name: string) => (opened.push(name), open(name))
+        (name: string) => {
+          openedNames.push(name)
+          return open(name)
+        }
       const watched = overriding(files.layer, (given) => ({
-        open: noting(given.open),
-        openToRead: noting(given.openToRead),
-        read: noting(given.read)
+        open: recordingName(given.open),
+        openToRead: recordingName(given.openToRead),
+        read: recordingName(given.read)
       }))
+
+      // The names of the files are enough to estimate the size of the 30 entries, of a little over 1 kB each.
       const store = yield* openStore(watched, smallSegments)
       yield* Effect.replicateEffect(nextCheck, 3)
       assert.closeTo(store.entries.bytesFrom(LogIndex.make(1))!, 35_000, 5000)
-      assert.notInclude(opened.join(), ".kept")
+      assert.notInclude(openedNames.join(), ".kept")
       assert.lengthOf(retainedIn(files), 8)
+
+      // Reading the entries opens the files.
       yield* expectEntries(store, eightCovered)
-      assert.includeMembers(opened, retainedIn(files))
+      assert.includeMembers(openedNames, retainedIn(files))
+
+      // The node says that it wants none.
       retain(store, 0)
       yield* nextCheck
       assert.isEmpty(retainedIn(files))
     })
   )
 
-  it.effect("on a volume that is nearly full deletes the retained files", () =>
+  it.effect("deletes the retained files if less than an eighth of the volume is free", () =>
     Effect.gen(function* () {
-      const files = yield* withEight
+      const files = yield* filesWithEightRetained
       yield* openStore(
-        onVolume(files.layer, 8000 * mebibyte, () => 900 * mebibyte),
+        onVolume(files.layer, volumeBytes, () => 900 * mebibyte),
         smallSegments
       )
       assert.isEmpty(retainedIn(files))
     })
   )
 
-  it.effect("drops the retained name of a file that a crash has left with two names", () =>
+  it.effect("drops the retained name of a file that a crash during a rename has left with two names", () =>
     Effect.gen(function* () {
-      const files = yield* withEight
+      const files = yield* filesWithEightRetained
       const names = retainedIn(files)
+      // Segment 1 is retained, and also waits for reuse. Segment 9 is in the log, and is also retained.
       files.replace(directory, "00000001.wal.old", files.bytesOf(directory, names[0]!))
       files.replace(directory, "00000009.wal.25-27.4096.kept", files.bytesOf(directory, "00000009.wal"))
-      yield* expectEntries(yield* openStore(files.layer, smallSegments), eightCovered, 3)
+
+      const store = yield* openStore(files.layer, smallSegments)
+      yield* expectEntries(store, eightCovered, lastDeletedIndex(7))
       assert.deepStrictEqual(retainedIn(files), names.slice(1))
     })
   )
 })
 
 describe("a store", () => {
-  it.effect.each([
-    ["rounds the wanted amount up to whole files", 2.5 * segmentBytes, undefined, 3],
-    ["rounds the cap down to whole files", Infinity, 2.5 * segmentBytes, 2],
-    ["retains at most an eighth of the volume by default", Infinity, undefined, 5],
-    ["retains more than an eighth of the volume with a higher cap", Infinity, 7 * segmentBytes, 7]
-  ] as const)("$0", ([, bytes, maxBytes, expected]) =>
-    Effect.gen(function* () {
-      const files = MemoryLogFileSystem.make()
-      const store = yield* openStore(
-        onVolume(files.layer, 40 * segmentBytes, () => Infinity),
-        smallSegments
-      )
-      retain(store, bytes, maxBytes)
-      yield* writeAll(store, eightCovered)
-      assert.lengthOf(retainedIn(files), expected)
-      yield* expectEntries(store, eightCovered, 24 - 3 * expected)
-    })
-  )
+  /** Limits are in segments here. The volume has the size of 40 segments, and never runs low. */
+  const limitCases = [
+    { title: "rounds the wanted amount up to whole files", wanted: 2.5, cap: undefined, retainedCount: 3 },
+    { title: "rounds the cap down to whole files", wanted: Infinity, cap: 2.5, retainedCount: 2 },
+    {
+      title: "retains at most an eighth of the volume by default",
+      wanted: Infinity,
+      cap: undefined,
+      retainedCount: 5
+    },
+    {
+      title: "retains more than an eighth of the volume with a higher cap",
+      wanted: Infinity,
+      cap: 7,
+      retainedCount: 7
+    }
+  ]
+  for (const { cap, retainedCount, title, wanted } of limitCases) {
+    it.effect(title, () =>
+      Effect.gen(function* () {
+        const files = MemoryLogFileSystem.make()
+        const store = yield* openStore(
+          onVolume(files.layer, 40 * segmentBytes, () => Infinity),
+          smallSegments
+        )
+        retain(store, wanted * segmentBytes, cap === undefined ? undefined : cap * segmentBytes)
+        yield* writeAll(store, eightCovered)
+        assert.lengthOf(retainedIn(files), retainedCount)
+        yield* expectEntries(store, eightCovered, lastDeletedIndex(retainedCount))
+      })
+    )
+  }
 
-  it.effect("frees a large surplus in steps of 64 MiB", () =>
+  it.effect("deletes a large surplus in steps of 64 MiB, one at each check", () =>
     Effect.gen(function* () {
-      const files = yield* withEight
-      // The store takes the size of a file from its name.
+      const files = yield* filesWithEightRetained
+      // The store takes the size of a file from its name, so a new name makes it seem to have 32 MiB.
       for (const name of retainedIn(files)) {
         files.replace(directory, name.replace(".4096.", `.${32 * mebibyte}.`), new Uint8Array(0))
         files.remove(directory, name)
       }
-      retain(yield* openStore(files.layer, smallSegments), 0)
-      const left = yield* Effect.replicateEffect(
-        Effect.map(nextCheck, () => retainedIn(files).length),
-        4
-      )
-      assert.deepStrictEqual(left, [6, 4, 2, 0])
+      const store = yield* openStore(files.layer, smallSegments)
+      retain(store, 0)
+      const countAfterNextCheck = Effect.map(nextCheck, () => retainedIn(files).length)
+      assert.deepStrictEqual(yield* Effect.replicateEffect(countAfterNextCheck, 4), [6, 4, 2, 0])
     })
   )
 
-  it.effect.each([
-    ["an eighth of the volume", 8000, 1000, 1e9],
-    ["a thirty-second of it while a peer is catching up", 8000, 250, Infinity],
-    ["twice the reserve on a small volume", 400, 128, Infinity]
-  ] as const)("that is idle deletes its oldest files to leave free $0", ([, volume, free, bytes]) =>
-    Effect.gen(function* () {
-      const files = MemoryLogFileSystem.make()
-      let fitting = 8
-      const freeBytes = () => free * mebibyte + (fitting - retainedIn(files).length) * segmentBytes
-      const store = yield* openStore(onVolume(files.layer, volume * mebibyte, freeBytes), smallSegments)
-      yield* retainEight(store)
-      store.entries.retain(() => ({ bytes, maxBytes: undefined }))
-      for (fitting of [8, 5, 5, 0]) {
-        yield* nextCheck
-        assert.lengthOf(retainedIn(files), fitting)
-        yield* expectEntries(store, eightCovered, 24 - 3 * fitting)
-      }
-    })
+  /** A node wants `Infinity` while a peer is catching up. The disk reserve is 64 MiB. */
+  const freeSpaceCases = [
+    { share: "an eighth of the volume", volumeMiB: 8000, minFreeMiB: 1000, wantedBytes: 1e9 },
+    {
+      share: "1/32 of the volume while a peer is catching up",
+      volumeMiB: 8000,
+      minFreeMiB: 250,
+      wantedBytes: Infinity
+    },
+    {
+      share: "twice the disk reserve on a small volume",
+      volumeMiB: 400,
+      minFreeMiB: 128,
+      wantedBytes: Infinity
+    }
+  ]
+  for (const { minFreeMiB, share, volumeMiB, wantedBytes } of freeSpaceCases) {
+    it.effect(`that is idle deletes its oldest files to leave free ${share}`, () =>
+      Effect.gen(function* () {
+        const files = MemoryLogFileSystem.make()
+        /** With this many retained files, exactly the minimum is free. It falls as others fill the volume. */
+        let roomForFiles = 8
+        const freeBytes = () =>
+          minFreeMiB * mebibyte + (roomForFiles - retainedIn(files).length) * segmentBytes
+        const store = yield* openStore(onVolume(files.layer, volumeMiB * mebibyte, freeBytes), smallSegments)
+        yield* retainEight(store)
+        retain(store, wantedBytes)
+        for (const count of [8, 5, 5, 0]) {
+          roomForFiles = count
+          yield* nextCheck
+          assert.lengthOf(retainedIn(files), count)
+          yield* expectEntries(store, eightCovered, lastDeletedIndex(count))
+        }
+      })
+    )
+  }
+
+  it.effect(
+    "deletes as many files as it takes to make room for a large file, and reports the size of the rest",
+    () =>
+      Effect.gen(function* () {
+        const files = yield* filesWithEightRetained
+        // With all eight files, 3000 MiB are free, of which 1000 must stay free. Each deletion frees a
+        // segment.
+        const freeBytes = () => 3000 * mebibyte + (8 - retainedIn(files).length) * segmentBytes
+        const availableBytes = 2000 * mebibyte
+        const store = yield* openStore(onVolume(files.layer, volumeBytes, freeBytes), smallSegments)
+        for (const lackingSegments of [0, 3, 8]) {
+          // A node calls this before it copies its database.
+          yield* store.entries.makeRoom(availableBytes + lackingSegments * segmentBytes)
+          const retainedCount = 8 - lackingSegments
+          assert.lengthOf(retainedIn(files), retainedCount)
+          assert.strictEqual(store.entries.retainedBytes(), retainedCount * segmentBytes)
+          yield* expectEntries(store, eightCovered, lastDeletedIndex(retainedCount))
+        }
+      })
   )
 
-  it.effect("deletes as many files as a copy of the database needs, and reports the size of the rest", () =>
+  it.effect("keeps its files on a full volume while a removed file is about to free enough space", () =>
     Effect.gen(function* () {
-      const files = yield* withEight
-      const freeBytes = () => 3000 * mebibyte + (8 - retainedIn(files).length) * segmentBytes
-      const store = yield* openStore(onVolume(files.layer, 8000 * mebibyte, freeBytes), smallSegments)
-      for (const lacking of [0, 3, 8]) {
-        yield* store.entries.makeRoom(2000 * mebibyte + lacking * segmentBytes)
-        assert.lengthOf(retainedIn(files), 8 - lacking)
-        assert.strictEqual(store.entries.retainedBytes(), (8 - lacking) * segmentBytes)
-        yield* expectEntries(store, eightCovered, 3 * lacking)
-      }
-    })
-  )
-
-  it.effect("keeps its files while a removed copy is about to free enough space", () =>
-    Effect.gen(function* () {
-      const files = yield* withEight
+      const files = yield* filesWithEightRetained
+      // The free space is 100 MiB below the minimum, but that much is being freed.
       let freeingBytes = 100 * mebibyte
-      const space = Effect.sync(() => ({
-        volumeBytes: 8000 * mebibyte,
-        freeBytes: 900 * mebibyte,
-        freeingBytes
-      }))
+      const space = Effect.sync(() => ({ volumeBytes, freeBytes: 900 * mebibyte, freeingBytes }))
       yield* openStore(
         overriding(files.layer, () => ({ space })),
         smallSegments
       )
       yield* nextCheck
       assert.lengthOf(retainedIn(files), 8)
+
+      // The removal is over, and the space is still lacking.
       freeingBytes = 0
       yield* nextCheck
       assert.isEmpty(retainedIn(files))
     })
   )
 
-  it.effect("deletes the files before one that was deleted by hand", () =>
+  // A peer cannot use entries that are followed by a gap.
+  it.effect("deletes the older files when a read finds that someone has deleted a retained file", () =>
     Effect.gen(function* () {
-      const files = yield* withEight
+      const files = yield* filesWithEightRetained
       const store = yield* openStore(files.layer, smallSegments)
+      // The third file has the entries 7 to 9.
       files.remove(directory, retainedIn(files)[2]!)
       yield* Effect.flip(read(store, 8))
       yield* nextCheck
       assert.lengthOf(retainedIn(files), 5)
-      yield* expectEntries(store, eightCovered, 9)
+      yield* expectEntries(store, eightCovered, lastDeletedIndex(5))
     })
   )
 
-  it.effect("keeps writing during a slow read, but does not reuse the file", () =>
-    Effect.gen(function* () {
-      const files = yield* withEight
-      const gate = Latch.makeUnsafe(true)
-      const slow = overriding(files.layer, ({ openToRead }) => ({
-        openToRead: (name) => Effect.tap(openToRead(name), name.endsWith(".kept") ? gate.await : Effect.void)
-      }))
-      const store = yield* openStore(slow, smallSegments)
-      gate.closeUnsafe()
-      const reading = yield* Effect.forkChild(checkRead(store, toHistory(eightCovered), 1), {
-        startImmediately: true
+  it.effect(
+    "keeps writing during a slow read of a retained file, and does not reuse that file meanwhile",
+    () =>
+      Effect.gen(function* () {
+        const files = yield* filesWithEightRetained
+        const latch = Latch.makeUnsafe(true)
+        const slowFiles = overriding(files.layer, ({ openToRead }) => ({
+          openToRead: (name) =>
+            Effect.tap(openToRead(name), name.endsWith(".kept") ? latch.await : Effect.void)
+        }))
+        const store = yield* openStore(slowFiles, smallSegments)
+
+        // A read from index 1 opens its file, and then waits. `checkRead` fails if it gets wrong entries, and
+        // returns whether it got any.
+        latch.closeUnsafe()
+        const reading = yield* Effect.forkChild(checkRead(store, toHistory(eightCovered), 1), {
+          startImmediately: true
+        })
+
+        // The file becomes surplus, and the log needs several new segments, for which it could be reused.
+        retain(store, 0)
+        for (let index = 30; index < 50; index++)
+          yield* writeAll(store, [beginAfter(index, 1, block(index + 1, 1, 1, 1000))])
+
+        latch.openUnsafe()
+        assert.isTrue(yield* Fiber.join(reading))
       })
-      retain(store, 0)
-      for (let index = 30; index < 50; index++)
-        yield* writeAll(store, [beginAfter(index, 1, block(index + 1, 1, 1, 1000))])
-      gate.openUnsafe()
-      assert.isTrue(yield* Fiber.join(reading))
-    })
   )
 
   it.effect("keeps its log if any operation fails while it retains, reuses and deletes segments", () =>
     Effect.gen(function* () {
-      const failed: Array<string> = []
-      const [compaction, later] = [beginAfter(24, 1), beginAfter(30, 1, block(31, 1, 9, 1000))]
-      const batches = [...eightCovered.slice(0, 30), compaction, later]
-      for (let operation = 0; !failed.includes("sync"); operation++) {
+      // The first compaction covers eight segments, of which only two are wanted. The second covers two more,
+      // and gives the store a chance to make up for the failure.
+      const firstCompaction = beginAfter(24, 1)
+      const secondCompaction = beginAfter(30, 1, block(31, 1, 9, 1000))
+      const batches = [...eightCovered.slice(0, 30), firstCompaction, secondCompaction]
+
+      // Each round makes the next operation of the first compaction fail. Its last one is the directory's
+      // "sync".
+      const failedOperations: Array<string> = []
+      for (let operation = 0; !failedOperations.includes("sync"); operation++) {
         const files = MemoryLogFileSystem.make()
-        // The count begins at the rename of the first segment.
-        let isArmed = true
-        const failing = overriding(files.layer, ({ rename }) => ({
+        // Operation 0 is the rename that retains the first segment.
+        let isFailurePlanned = false
+        const failingFiles = overriding(files.layer, ({ rename }) => ({
           rename: (from, to) => {
-            if (isArmed && to.endsWith(".kept")) {
-              isArmed = false
-              files.failAfter(operation, "EIO", (name) => failed.push(name))
+            if (!isFailurePlanned && to.endsWith(".kept")) {
+              isFailurePlanned = true
+              files.failAfter(operation, "EIO", (name) => failedOperations.push(name))
             }
             return rename(from, to)
           }
         }))
-        for (const written of [batches, []])
-          yield* Effect.scoped(
+        const openWriteAndCheck = (toWrite: typeof batches) =>
+          Effect.scoped(
             Effect.gen(function* () {
-              const store = yield* openStore(failing, smallSegments)
+              const store = yield* openStore(failingFiles, smallSegments)
               retain(store, 2 * segmentBytes)
-              yield* writeAll(store, written)
+              yield* writeAll(store, toWrite)
               yield* nextCheck
+              // The log must be readable, and so must the newest retained segment, with the entries 28 to 30.
               yield* expectEntries(store, batches, 27)
             })
           )
-        assert.lengthOf(failed, operation + 1)
+
+        yield* openWriteAndCheck(batches)
+        // Check once more after a restart.
+        yield* openWriteAndCheck([])
+        assert.lengthOf(failedOperations, operation + 1)
         assert.lengthOf(retainedIn(files), 2)
       }
-      assert.includeMembers(failed, ["rename", "remove"])
+      assert.includeMembers(failedOperations, ["rename", "remove"])
     }).pipe(Effect.provide(Logger.layer([])))
   )
 })
 
-describe("damage that hides a truncation", () => {
-  it.effect.each(["before", "after"])("fails the read %s a restart", (when) =>
+// A read that stopped at the damage would return the entries that the truncation has replaced.
+describe("a retained segment in which the record of a truncation is damaged", () => {
+  it.effect.each(["before", "after"])("fails a read %s a restart, and the log still works", (when) =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
+      // The first segment gets the entries 1 to 3, and the truncation that replaces 2 and 3. The large entry
+      // 4 goes to the next segment, so the compaction retains the first one.
       const batches = [
         append(block(1, 1, 3)),
         truncate(2, block(2, 2, 2)),
         append(block(4, 2, 1, 5000)),
         beginAfter(3, 2)
       ]
-      const write = (store: LogStore) => (retain(store, Infinity), writeAll(store, batches))
-      if (when === "after") yield* withStore(files.layer, write, smallSegments)
+      const writeAndRetain = (store: LogStore) => {
+        retain(store, Infinity)
+        return writeAll(store, batches)
+      }
+      // The batches are written either by an earlier store, or by the one that reads them.
+      if (when === "after") yield* withStore(files.layer, writeAndRetain, smallSegments)
       const store = yield* openStore(files.layer, smallSegments)
-      if (when === "before") yield* write(store)
+      if (when === "before") yield* writeAndRetain(store)
+
+      // Flip a bit in the header of the truncation's record, directly in the file.
       const name = retainedIn(files)[0]!
       const bytes = files.bytesOf(directory, name)
-      bytes[SectorFormat.offsetOf(scanOf(name, bytes).records[1]!.at + 10)]! ^= 1
-      assert.strictEqual((yield* Effect.flip(read(store, 2))).reason._tag, "DamagedStore")
+      const truncationRecord = scanOf(name, bytes).records[1]!
+      bytes[SectorFormat.offsetOf(truncationRecord.at + 10)]! ^= 1
+
+      const { reason } = yield* Effect.flip(read(store, 2))
+      assert.strictEqual(reason._tag, "DamagedStore")
       yield* expectEntries(store, batches, 3)
       yield* store.write(append(block(5, 2)))
     })
