@@ -1,6 +1,10 @@
 /**
- * The storage witness accepts a correct store, and rejects one that loses data, adds data or continues after
- * a failure.
+ * Tests of `StorageWitness`. The _witness_ wraps a storage, and records which writes it acknowledges. It dies
+ * with `StorageBroken` if a reopened store has lost data or gained some, or if a store accepts a write after
+ * a failed one.
+ *
+ * The storages here are correct ones in memory. A test simulates a bug by wrapping one, usually to falsify
+ * the state that it recovers when it is reopened.
  */
 import { assert, describe, it } from "@effect/vitest"
 import * as Cause from "effect/Cause"
@@ -15,10 +19,11 @@ import {
 } from "@effect-raft/core/RaftStorage"
 import * as MemoryStorage from "@effect-raft/core/internal/raft/memory/MemoryStorage"
 import * as StorageContractKit from "../../src/internal/contracts/StorageContractKit.ts"
-import { append, block, vote } from "../../src/internal/contracts/StorageScripts.ts"
+import { append, block, truncate, vote } from "../../src/internal/contracts/StorageScripts.ts"
 import * as MemoryDisk from "../../src/internal/disk/MemoryDisk.ts"
 import * as StorageWitness from "../../src/internal/disk/StorageWitness.ts"
 
+/** The owner of the only store in these tests: the node n1. */
 const owner = StorageContractKit.home
 
 const diskFailed = new StorageError({
@@ -27,56 +32,72 @@ const diskFailed = new StorageError({
 
 type Storage = RaftStorage["Service"]
 
-/** A storage that returns a changed state when it is opened. */
-const showing = (storage: Storage, change: (recovered: RecoveredState) => RecoveredState): Storage => ({
-  open: (owner) =>
-    Effect.map(storage.open(owner), (store) => ({ ...store, recovered: change(store.recovered) }))
-})
+/** Turns the state that a store has recovered into the one that a store with a bug would report. */
+type Falsify = (recovered: RecoveredState) => RecoveredState
 
-const using = <A, E>(storage: Storage, use: (store: LogStore) => Effect.Effect<A, E>) =>
+/** Makes a storage that opens correctly the first time, and reports a falsified state after that. */
+const falsifiedOnReopening = (falsify: Falsify): Storage => {
+  const storage = MemoryStorage.make()
+  let openCount = 0
+  return {
+    open: (owner) =>
+      Effect.map(storage.open(owner), (store) => {
+        openCount += 1
+        return openCount === 1 ? store : { ...store, recovered: falsify(store.recovered) }
+      })
+  }
+}
+
+/** Opens the store, runs `use`, and closes the store again. */
+const withStore = <A, E>(storage: Storage, use: (store: LogStore) => Effect.Effect<A, E>) =>
   Effect.scoped(Effect.flatMap(storage.open(owner), use))
 
-const writeSome = (store: LogStore) =>
+/** Opens and closes the store. The witness checks a store's contents whenever it is opened. */
+const reopen = (storage: Storage) => withStore(storage, () => Effect.void)
+
+/**
+ * Writes a vote for n1 in term 1, and two blocks of entries: 1 to 3, and 4 to 5. The arguments of `block` are
+ * the first index, the term and the number of entries, which is 1 by default.
+ */
+const writeVoteAndFiveEntries = (store: LogStore) =>
   StorageContractKit.writeAll(store, [vote(1, "n1"), append(block(1, 1, 3)), append(block(4, 1, 2))])
 
-/** Writes, closes and opens the storage again. Returns the error of the witness, if any. */
-const reopened = (change: (recovered: RecoveredState) => RecoveredState) =>
-  Effect.gen(function* () {
-    let isFirst = true
-    const storage = showing(MemoryStorage.make(), (recovered) => {
-      if (!isFirst) return change(recovered)
-      isFirst = false
-      return recovered
-    })
-    const witness = StorageWitness.make(storage)
-    yield* using(witness.storage, writeSome)
-    return messageOf(yield* Effect.exit(using(witness.storage, () => Effect.void)))
-  })
-
-const messageOf = (exit: Exit.Exit<unknown, unknown>): string | undefined => {
+/** The message of the witness's `StorageBroken`, or `undefined` after a success. */
+const complaintOf = (exit: Exit.Exit<unknown, unknown>): string | undefined => {
   if (Exit.isSuccess(exit)) return undefined
   const error = Cause.squash(exit.cause)
   assert.instanceOf(error, StorageWitness.StorageBroken)
   return error.message
 }
 
-describe("a witness of a store", () => {
-  it.effect("accepts a correct store", () =>
+/** Runs `write` on a new store, reopens it with a falsified state, and returns the witness's complaint. */
+const complaintOnReopening = (falsify: Falsify, write = writeVoteAndFiveEntries) =>
+  Effect.gen(function* () {
+    const witness = StorageWitness.make(falsifiedOnReopening(falsify))
+    yield* withStore(witness.storage, write)
+    return complaintOf(yield* Effect.exit(reopen(witness.storage)))
+  })
+
+describe("the storage witness", () => {
+  it.effect("accepts a store that recovers exactly what was written", () =>
     Effect.gen(function* () {
-      assert.isUndefined(yield* reopened((recovered) => recovered))
+      assert.isUndefined(yield* complaintOnReopening((recovered) => recovered))
     })
   )
 
-  it.effect("detects a lost entry", () =>
+  it.effect("detects that a store has lost its last entries", () =>
     Effect.gen(function* () {
-      const message = yield* reopened((recovered) => ({ ...recovered, blocks: recovered.blocks.slice(0, 1) }))
+      const message = yield* complaintOnReopening((recovered) => ({
+        ...recovered,
+        blocks: recovered.blocks.slice(0, 1)
+      }))
       assert.match(message ?? "", /n1 does not contain what it acknowledged: the log has 3 entries, not 5/)
     })
   )
 
-  it.effect("detects a lost vote", () =>
+  it.effect("detects that a store has lost its vote", () =>
     Effect.gen(function* () {
-      const message = yield* reopened((recovered) => ({
+      const message = yield* complaintOnReopening((recovered) => ({
         ...recovered,
         hardState: { ...recovered.hardState, votedFor: null }
       }))
@@ -84,9 +105,21 @@ describe("a witness of a store", () => {
     })
   )
 
-  it.effect("detects a removed entry that returns", () =>
+  it.effect("detects that a store has lost its snapshot", () =>
     Effect.gen(function* () {
-      const message = yield* reopened((recovered) => ({
+      const snapshot = StorageContractKit.snapshotOf(5)
+      const message = yield* complaintOnReopening(
+        (recovered) => ({ ...recovered, snapshot: undefined }),
+        (store) =>
+          Effect.andThen(writeVoteAndFiveEntries(store), StorageContractKit.takeSnapshot(store, snapshot))
+      )
+      assert.match(message ?? "", /the newest snapshot is none/)
+    })
+  )
+
+  it.effect("detects an entry that was never written", () =>
+    Effect.gen(function* () {
+      const message = yield* complaintOnReopening((recovered) => ({
         ...recovered,
         blocks: [...recovered.blocks, block(6, 1)]
       }))
@@ -94,35 +127,53 @@ describe("a witness of a store", () => {
     })
   )
 
-  it.effect("accepts an unacknowledged write whether it was lost or kept", () =>
+  it.effect("detects that entries which were truncated have returned", () =>
+    Effect.gen(function* () {
+      const message = yield* complaintOnReopening(
+        (recovered) => ({ ...recovered, blocks: [...recovered.blocks, block(4, 1, 2)] }),
+        // `truncate(4)` removes the entries from index 4 on.
+        (store) => Effect.andThen(writeVoteAndFiveEntries(store), store.write(truncate(4)))
+      )
+      assert.match(message ?? "", /the log has 5 entries, not 3/)
+    })
+  )
+
+  it.effect("accepts a store after a failed write, whether that write's data was lost or kept", () =>
     Effect.gen(function* () {
       for (const fate of ["Lost", "Kept"] as const) {
         const disk = MemoryDisk.make()
         const witness = StorageWitness.make(disk.storage)
-        yield* using(witness.storage, writeSome)
-        const failing = (store: LogStore) => Effect.flip(store.write(append(block(6, 1))))
+        yield* withStore(witness.storage, writeVoteAndFiveEntries)
+
+        // The write of a third block reports an error, and `fate` decides whether the block is on the disk.
         yield* disk.failNextWrite(owner, fate)
-        yield* using(witness.storage, failing)
-        yield* using(witness.storage, () => Effect.void)
+        yield* withStore(witness.storage, (store) => Effect.flip(store.write(append(block(6, 1)))))
+
+        // The witness accepts either, and from then on expects what it has found.
+        yield* reopen(witness.storage)
         const { blocks } = witness.acknowledged(owner)
         assert.strictEqual(blocks.length, fate === "Kept" ? 3 : 2)
       }
     })
   )
 
-  it.effect("detects a write after one that had failed", () =>
+  it.effect("detects that an open store accepts a write after a failed one", () =>
     Effect.gen(function* () {
-      let writes = 0
+      // This storage fails its second write. Its bug is that it then goes on accepting writes.
+      let writeCount = 0
       const forgiving: Storage = {
         open: (owner) =>
           Effect.map(MemoryDisk.make().storage.open(owner), (store) => ({
             ...store,
-            write: (batch) => (++writes === 2 ? Effect.fail(diskFailed) : store.write(batch))
+            write: (batch) => {
+              writeCount += 1
+              return writeCount === 2 ? Effect.fail(diskFailed) : store.write(batch)
+            }
           }))
       }
       const witness = StorageWitness.make(forgiving)
       const exit = yield* Effect.exit(
-        using(witness.storage, (store) =>
+        withStore(witness.storage, (store) =>
           Effect.gen(function* () {
             yield* store.write(vote(1, "n1"))
             yield* Effect.flip(store.write(append(block(1, 1))))
@@ -130,25 +181,7 @@ describe("a witness of a store", () => {
           })
         )
       )
-      assert.match(messageOf(exit) ?? "", /accepted a batch after one that had failed/)
-    })
-  )
-
-  it.effect("detects a lost snapshot", () =>
-    Effect.gen(function* () {
-      let isFirst = true
-      const storage = showing(MemoryStorage.make(), (recovered) => {
-        const shown = isFirst ? recovered : { ...recovered, snapshot: undefined }
-        isFirst = false
-        return shown
-      })
-      const witness = StorageWitness.make(storage)
-      const snapshot = StorageContractKit.snapshotOf(5)
-      yield* using(witness.storage, (store) =>
-        Effect.andThen(writeSome(store), StorageContractKit.takeSnapshot(store, snapshot))
-      )
-      const exit = yield* Effect.exit(using(witness.storage, () => Effect.void))
-      assert.match(messageOf(exit) ?? "", /the newest snapshot is none/)
+      assert.match(complaintOf(exit) ?? "", /accepted a batch after one that had failed/)
     })
   )
 })

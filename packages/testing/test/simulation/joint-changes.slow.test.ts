@@ -1,6 +1,11 @@
 /**
- * The voters are replaced by joint consensus (paper, section 6) during partitions and crashes. Here the old
- * and the new voters have no node in common, which is rare in an ordinary plan.
+ * Simulates the replacement of all voters at once by joint consensus (Raft paper, section 6), during
+ * partitions and crashes. The old and the new voters have no node in common, so if either group could decide
+ * alone, the cluster could split in two.
+ *
+ * A _plan_ lists the faults of a simulated run. The simulator's own random plans rarely have such a change,
+ * so this file makes its own. The simulator does the checking: a run fails if an invariant of Raft is
+ * violated, if the clients' results are wrong, or if the cluster does not recover after the faults.
  */
 import { NodeId } from "@effect-raft/core/Identity"
 import * as StateMachine from "@effect-raft/core/StateMachine"
@@ -12,6 +17,7 @@ import type { Fault, Plan, ScheduledFault } from "../../src/internal/simulation/
 import * as Simulation from "../../src/internal/simulation/Simulation.ts"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 
+/** A single text that clients set and read. */
 class Register extends StateMachine.Service<Register>()("test/Register", {
   state: Schema.String,
   initial: "",
@@ -20,10 +26,21 @@ class Register extends StateMachine.Service<Register>()("test/Register", {
 
 const nodes = ["n1", "n2", "n3", "n4", "n5", "n6"].map((id) => NodeId.make(id))
 const halves = [nodes.slice(0, 3), nodes.slice(3)]
+
+// Each round has one change of the voters.
 const roundMillis = 4_000
 const rounds = 4
 
-/** The halves take turns as the voters, and are cut off from each other at some point in each change. */
+/** When the voters are replaced, counted from the start of the round. */
+const replaceAtMillis = 2_000
+
+/** A fault strikes this long after the change was requested, which is about the time that it takes. */
+const faultDelayMillis = [0, 60] as const
+
+/**
+ * The two halves take turns as the voters, and are cut off from each other around the time of each change. n1
+ * to n3 create the cluster, and n4 to n6 begin as _spares_: running nodes that are not yet members.
+ */
 const drawPlan = (seed: string): Plan => {
   const rng = makeRng(seed)
   const plan = DrawPlan.faultFreePlan(seed, {
@@ -33,18 +50,28 @@ const drawPlan = (seed: string): Plan => {
   })
   const faults: Array<ScheduledFault> = []
   for (let round = 0; round < rounds; round++) {
-    const add = (afterMillis: number, fault: Fault, forMillis = 0) =>
+    const schedule = (afterMillis: number, fault: Fault, { forMillis } = { forMillis: 0 }) =>
       faults.push({ atMillis: round * roundMillis + afterMillis, forMillis, fault })
-    const voters = halves[(round + 1) % 2]!
-    for (const [at, nodeId] of voters.entries())
-      add(800 + 300 * at, {
+
+    // The other half joins as learners, 300 ms apart, and then replaces the voters.
+    const newVoters = halves[(round + 1) % 2]!
+    for (const [index, nodeId] of newVoters.entries())
+      schedule(800 + 300 * index, {
         _tag: "ChangeMembership",
         change: { _tag: "AddLearner", nodeId, address: `memory:${nodeId}` }
       })
-    add(2_000, { _tag: "ChangeMembership", change: { _tag: "ReplaceVoters", voters, mayRemove: nodes } })
-    add(2_000 + rng.within([0, 60]), { _tag: "Partition", groups: halves }, 1_500)
-    if (rng.happens(0.5))
-      add(2_000 + rng.within([0, 60]), { _tag: "Crash", node: "leader", keepsUnsynced: false }, 200)
+    schedule(replaceAtMillis, {
+      _tag: "ChangeMembership",
+      change: { _tag: "ReplaceVoters", voters: newVoters, mayRemove: nodes }
+    })
+
+    // A partition separates the old voters from the new ones. In half of the rounds, the leader also crashes.
+    const partitionAtMillis = replaceAtMillis + rng.within(faultDelayMillis)
+    schedule(partitionAtMillis, { _tag: "Partition", groups: halves }, { forMillis: 1_500 })
+    if (rng.happens(0.5)) {
+      const crashAtMillis = replaceAtMillis + rng.within(faultDelayMillis)
+      schedule(crashAtMillis, { _tag: "Crash", node: "leader", keepsUnsynced: false }, { forMillis: 200 })
+    }
   }
   return {
     ...plan,
@@ -54,19 +81,25 @@ const drawPlan = (seed: string): Plan => {
   }
 }
 
+/** A workload returns a function of the state to ask for a linearizable read. */
+const readText = (text: string) => text
+
 it("a cluster stays safe and recovers while all of its voters are replaced at once", () => {
+  const runs = scaled(8)
   let jointChanges = 0
-  for (let seed = 1; seed <= scaled(8); seed++) {
+  for (let seed = 1; seed <= runs; seed++) {
     const { counters, failure } = Simulation.run(
       Register,
       {
         next: ({ client, count, rng }) =>
-          rng.happens(0.4) ? (text: string) => text : { _tag: "Set", text: `${client}.${count}` }
+          rng.happens(0.4) ? readText : { _tag: "Set", text: `${client}.${count}` }
       },
       drawPlan(`joint ${seed}`)
     )
     assert.isUndefined(failure, `seed ${seed}`)
     jointChanges += counters.jointChanges
   }
-  assert.isAtLeast(jointChanges, scaled(8))
+  // A fault may abort a change. But if hardly any got past the joint configuration, the runs would prove
+  // nothing, so require one for each run on average.
+  assert.isAtLeast(jointChanges, runs)
 })

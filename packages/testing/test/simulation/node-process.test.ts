@@ -1,4 +1,11 @@
-/** A simulated process that is paused, or runs a slow handler, does nothing else meanwhile. */
+/**
+ * Tests of `NodeProcess`, the event loop of a simulated node. A pause or a slow command handler _holds up_
+ * the process: no timer fires, no message arrives and no fiber runs, while the simulation's time goes on.
+ * Afterwards it catches up in the order of Node.js: timers, then messages, then fibers.
+ *
+ * The process runs in virtual time, without a Raft node in it. Its network is a fake that only notes when the
+ * messages are released.
+ */
 import { NodeId } from "@effect-raft/core/Identity"
 import type { LogEntry } from "@effect-raft/core/LogEntry"
 import { Monotonic } from "@effect-raft/core/unstable"
@@ -12,30 +19,39 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Scheduler from "effect/Scheduler"
 
-/** What happens in a process with a timer due at 10 ms and a ready fiber, after `holdUp` at 0 ms. */
-const eventsAfter = (holdUp: (process: NodeProcess, note: (what: string) => void) => Effect.Effect<void>) => {
+/** Records an event, with the simulation's time and the time on the process's own clock. */
+type Note = (event: string) => void
+
+/**
+ * Makes a process with a timer that is due at 10 ms and a fiber that is ready to run, and calls `holdUp` at 0
+ * ms. Returns the `Exit` of a run that lists the events of the next second, in their order.
+ */
+const eventsAfter = (holdUp: (process: NodeProcess, note: Note) => Effect.Effect<void>) => {
   const program = Effect.gen(function* () {
     const clock = yield* Clock.Clock
     const events: Array<string> = []
-    const note = (what: string) =>
-      void events.push(
-        `${what} at ${Monotonic.millisOf(clock)}, own clock ${Monotonic.millisOf(process.clock)}`
-      )
+    const note: Note = (event) => {
+      events.push(`${event} at ${Monotonic.millisOf(clock)}, own clock ${Monotonic.millisOf(process.clock)}`)
+    }
     const world = {
       clock,
       scheduler: yield* Scheduler.Scheduler,
       setTimer: yield* Timers.make,
       network: () => ({ pause: () => {}, resume: () => note("messages") })
     }
-    const process: NodeProcess = new NodeProcess(NodeId.make("n1"), world, 0)
-    const start = (what: string, wait: Effect.Effect<void>) =>
-      Effect.map(wait, () => note(what)).pipe(
+    const clockDriftPerMille = 0
+    const process: NodeProcess = new NodeProcess(NodeId.make("n1"), world, clockDriftPerMille)
+
+    /** Starts a fiber on the clock and the scheduler of the process, which notes `event` after `wait`. */
+    const forkInProcess = (event: string, wait: Effect.Effect<void>) =>
+      Effect.map(wait, () => note(event)).pipe(
         Effect.forkChild({ startImmediately: true }),
         Effect.provideService(Clock.Clock, process.clock),
         Effect.provideService(Scheduler.Scheduler, process.scheduler)
       )
-    yield* start("timer", Effect.sleep(10))
-    yield* start("fiber", Effect.yieldNow)
+    yield* forkInProcess("timer", Effect.sleep(10))
+    yield* forkInProcess("fiber", Effect.yieldNow)
+
     yield* holdUp(process, note)
     yield* Effect.sleep(1_000)
     return events
@@ -43,8 +59,9 @@ const eventsAfter = (holdUp: (process: NodeProcess, note: (what: string) => void
   return VirtualRuntime.run(Effect.scoped(program), { seed: "1" }).exit
 }
 
+/** The events of a process that has done nothing until `millis`, and then catches up. */
 const resumedAt = (millis: number) =>
-  ["timer", "messages", "fiber"].map((what) => `${what} at ${millis}, own clock ${millis}`)
+  ["timer", "messages", "fiber"].map((event) => `${event} at ${millis}, own clock ${millis}`)
 
 it("after a pause, overdue timers fire before the messages are read and the fibers run", () => {
   const events = eventsAfter(
@@ -57,11 +74,13 @@ it("after a pause, overdue timers fire before the messages are read and the fibe
   assert.deepStrictEqual(events, Exit.succeed(resumedAt(100)))
 })
 
-it("slow handlers take their time on the node's clock at once, and hold up the process for that long", () => {
+it("slow handlers move the node's clock ahead at once, and hold up the process until that time has come", () => {
   const events = eventsAfter((process, note) =>
     Effect.sync(() => {
+      // A node reports each entry that it applies to this tracer, which simulates the time of the handler.
       const { onApplied } = process.makeTracer(Coverage.zero())
       process.handlerMillis = 30
+      // Only commands have a handler, so these three entries take 60 ms.
       for (const kind of ["Command", "NoOp", "Command"]) onApplied!({ kind } as LogEntry, { _tag: "Applied" })
       note("handlers")
     })

@@ -1,4 +1,11 @@
-/** Tests of the simulator's oracle, which compares the clients' results with the applied commands. */
+/**
+ * Tests of the simulator's _oracle_. At the end of a run, it compares the outcomes that clients have received
+ * for their commands with the log entries that the nodes have applied. `Oracle.check` describes the first
+ * contradiction, or returns `undefined`.
+ *
+ * No simulation runs here: both the clients' _attempts_ and the log are written by hand, and a command is a
+ * single letter.
+ */
 import { describe, expect, it } from "vitest"
 import type { LogEntry } from "@effect-raft/core/internal/raft/model/LogEntry"
 import type { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
@@ -7,23 +14,31 @@ import * as Oracle from "../../src/internal/simulation/Oracle.ts"
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text)
 
+/** The client was told that its command was applied at `index`. */
 const acknowledged = (client: number, text: string, index: number): Oracle.Attempt => ({
   client,
   payload: bytes(text),
   outcome: { _tag: "Acknowledged", index: index as LogIndex }
 })
+
+/** The client does not know the outcome, so its command may be in the log once, or not at all. */
 const unknown = (client: number, text: string): Oracle.Attempt => ({
   client,
   payload: bytes(text),
   outcome: { _tag: "Unknown" }
 })
-const none = (client: number, text: string): Oracle.Attempt => ({
+
+/** The client was told that its command had no effect, so it must not be in the log. */
+const refused = (client: number, text: string): Oracle.Attempt => ({
   client,
   payload: bytes(text),
   outcome: { _tag: "None" }
 })
 
-/** The commands that were applied from index 1 on; an empty one is the no-op of a leader. */
+/** Stands for the entry without a command that a new leader appends. */
+const noOp = ""
+
+/** A log in which these commands were applied from index 1 on, with the timestamps 10 ms, 20 ms and so on. */
 const log =
   (...texts: ReadonlyArray<string>) =>
   (index: LogIndex): LogEntry | undefined => {
@@ -33,62 +48,65 @@ const log =
       : {
           index,
           term: 1 as Term,
-          kind: text === "" ? "NoOp" : "Command",
+          kind: text === noOp ? "NoOp" : "Command",
           machine: 1,
           payload: bytes(text),
           timestampMillis: 10 * index
         }
   }
 
-describe("the clients' results are compared with the applied commands", () => {
-  it("succeeds if all results are correct", () => {
+describe("the oracle", () => {
+  it("accepts a log that agrees with every outcome", () => {
     const attempts = [
       acknowledged(1, "a", 2),
       unknown(2, "b"),
       unknown(2, "c"),
-      none(1, "d"),
+      refused(1, "d"),
       acknowledged(1, "a", 4)
     ]
-    expect(Oracle.check(attempts, log("", "a", "c", "a"))).toBeUndefined()
+    // Of the two commands with an unknown outcome, only "c" was applied. "a" was sent twice, and applied
+    // twice.
+    expect(Oracle.check(attempts, log(noOp, "a", "c", "a"))).toBeUndefined()
   })
 
   it.each([
-    ["is missing", [acknowledged(1, "a", 3)], log("", "a")],
+    ["is missing from the log", [acknowledged(1, "a", 3)], log(noOp, "a")],
     ["was replaced by another", [acknowledged(1, "a", 1)], log("b")]
-  ])("an acknowledged command %s", (_, attempts, applied) => {
+  ])("reports an acknowledged command that %s", (_, attempts, applied) => {
     expect(Oracle.check(attempts, applied)).toMatch(/client 1 was acknowledged at index \d, but is not there/)
   })
 
-  it("two commands cannot have the same index, even if they are equal", () => {
+  it("reports two commands that were acknowledged with the same index, even if they are equal", () => {
     expect(Oracle.check([acknowledged(1, "a", 1), acknowledged(2, "a", 1)], log("a", "a"))).toBe(
       "clients 1 and 2 both received index 1"
     )
   })
 
   it.each([
-    ["was not proposed", [], log("a")],
-    ["has failed", [none(1, "a")], log("a")],
+    ["no client has sent", [], log("a")],
+    ["was refused", [refused(1, "a")], log("a")],
     ["was acknowledged once and applied twice", [acknowledged(1, "a", 1)], log("a", "a")],
-    ["was proposed once and applied twice", [unknown(1, "a")], log("a", "a")]
-  ])("an applied command %s", (_, attempts, applied) => {
+    ["was sent once with an unknown outcome, and applied twice", [unknown(1, "a")], log("a", "a")]
+  ])("reports a command in the log that %s", (_, attempts, applied) => {
     expect(Oracle.check(attempts, applied)).toMatch(
       /the command a was applied \d times without an acknowledgement/
     )
   })
 
-  it("a client's commands are in the order in which they were acknowledged", () => {
+  it("reports a client whose later command is in the log before its earlier one", () => {
     expect(Oracle.check([acknowledged(1, "b", 2), acknowledged(1, "a", 1)], log("a", "b"))).toBe(
       "client 1 received index 1 after index 2"
     )
   })
 
-  it("timestamps do not decrease", () => {
+  it("reports an entry whose timestamp is earlier than that of the entry before it", () => {
     const applied = log("a", "b")
-    const turned = (index: LogIndex): LogEntry | undefined => {
+    // Turns the timestamps 10 and 20 into 90 and 80.
+    const withFallingTimestamps = (index: LogIndex): LogEntry | undefined => {
       const entry = applied(index)
       return entry === undefined ? undefined : { ...entry, timestampMillis: 100 - entry.timestampMillis }
     }
-    expect(Oracle.check([unknown(1, "a"), unknown(1, "b")], turned)).toBe(
+    expect(Oracle.check([unknown(1, "a"), unknown(1, "b")], withFallingTimestamps)).toBe(
       "the entry at index 2 has the timestamp 80 ms, but the previous entry has 90 ms"
     )
   })
