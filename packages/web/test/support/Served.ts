@@ -1,6 +1,10 @@
 /**
- * A machine of private notes on a real port, and clients that send whatever they are told to. Time is
- * virtual.
+ * The fixture for tests of the web server. `serve` starts a real `WebServer` on a real port, in front of a
+ * `RaftTest` cluster whose state machine keeps private notes for each user. The cluster and the server run on
+ * virtual time.
+ *
+ * The clients are not real pages. They send whatever a test tells them to, over HTTP or a WebSocket. There is
+ * no login: a request names its user in the header `user`, and is anonymous without it.
  */
 import * as Caller from "@effect-raft/core/Caller"
 import type * as RaftConfig from "@effect-raft/core/RaftConfig"
@@ -12,11 +16,16 @@ import * as PageSocket from "../../../../tests/support/PageSocket.ts"
 import * as MachineWeb from "../../src/MachineWeb.ts"
 import * as WebServer from "../../src/WebServer.ts"
 
+/** A field whose default differs each time. A retry must be recognised although it gets another value. */
 const salt = Schema.Finite.pipe(Schema.withConstructorDefault(Random.next))
+
+/** Adds a note, and returns its id. `extra` is ignored; it lets a test send arbitrary JSON. */
 const Add = {
   payload: { text: Schema.String, salt, extra: Schema.optionalKey(Schema.Json) },
   success: Schema.Int
 }
+
+/** The texts of the caller's notes. */
 const Mine = { success: Schema.Array(Schema.String) }
 
 class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
@@ -31,6 +40,7 @@ class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
         }>`INSERT INTO notes (user, text) VALUES (${caller.id}, ${text}) RETURNING id`!.id
       })
     },
+    // The contract lacks this command, so the web must not be able to call it, although `allow` would let it.
     Clear: {
       allow: () => true,
       apply: (sql) => {
@@ -52,14 +62,20 @@ class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
   }
 }) {}
 
+/** Options that are not listed here go to `MachineWeb.layer`. */
 interface Options extends Partial<MachineWeb.Options> {
+  /** How the server reaches the leader: from inside that node (the default), or through a remote client. */
   readonly via?: "node" | "client"
+  /** The server's limit on open connections. */
   readonly connections?: number
+  /** The number of nodes. Default: 1. */
   readonly size?: number
   readonly config?: RaftConfig.RaftConfig
+  /** For how many milliseconds the server keeps serving after `stop`. Default: 0. */
   readonly drainDelay?: number
 }
 
+/** Starts the cluster and the server, which serves the notes at `/notes`. Both stop when the Scope closes. */
 export const serve = Effect.fnUntraced(function* ({
   config = {},
   connections = 1000,
@@ -72,24 +88,27 @@ export const serve = Effect.fnUntraced(function* ({
   const leader = yield* cluster.awaitLeader()
   yield* cluster.at(Notes, leader).Clear()
   const notes = via === "node" ? Context.get(cluster.app(leader), Notes) : cluster.remote(Notes, leader)
-  /** A note with this text stays on its way to the node until the test releases it. */
+
+  /**
+   * Lets a test keep a command in flight. When the server passes on a note with this `text`, `arrived` opens,
+   * and the note does not reach the node until the test opens `released`.
+   */
   const heldBack = { text: "held back", arrived: Latch.makeUnsafe(), released: Latch.makeUnsafe() }
   const holdBack = Effect.andThen(heldBack.arrived.open, heldBack.released.await)
   const addUnlessHeld: typeof notes.Add = (payload, ...rest) =>
     Effect.andThen(payload.text === heldBack.text ? holdBack : Effect.void, notes.Add(payload, ...rest))
-  const machine = Context.add(via === "node" ? cluster.app(leader) : Context.empty(), Notes, {
-    ...notes,
-    Add: addUnlessHeld
-  })
+  const nodeServices = via === "node" ? cluster.app(leader) : Context.empty()
+  const services = Context.add(nodeServices, Notes, { ...notes, Add: addUnlessHeld })
+
   const routes = MachineWeb.layer("notes", { commands: { Add }, queries: { Mine } }, Notes, {
     caller: ({ headers }) => Effect.succeed(Caller.web(headers["user"] ?? null)),
     ...options
   })
-  const scope = yield* Scope.fork(yield* Effect.scope)
+  const serverScope = yield* Scope.fork(yield* Effect.scope)
   const context = yield* HttpRouter.serve(routes, { disableLogger: true, disableListenLog: true }).pipe(
     Layer.provideMerge(WebServer.layer({ port: 0, drainDelay, limits: { connections } })),
-    Layer.provide(Layer.succeedContext(machine)),
-    Layer.buildWithScope(scope)
+    Layer.provide(Layer.succeedContext(services)),
+    Layer.buildWithScope(serverScope)
   )
   const url = HttpServer.formatAddress(Context.get(context, HttpServer.HttpServer).address)
   return {
@@ -97,12 +116,15 @@ export const serve = Effect.fnUntraced(function* ({
     leader,
     heldBack,
     url,
-    stop: Scope.close(scope, Exit.void),
+    /** Shuts the web server down. The cluster keeps running. */
+    stop: Scope.close(serverScope, Exit.void),
+    /** Opens a WebSocket that speaks the protocol of a page. */
     connect: (headers = {}) => PageSocket.connect(`${url}/notes`, headers),
     get: (path: string, headers = {}) => Effect.promise(() => fetch(url + path, { headers })),
-    add: (text: string, more: Record<string, string>) =>
+    /** Calls `Add` over HTTP. */
+    add: (text: string, extraHeaders: Record<string, string>) =>
       Effect.promise(async () => {
-        const headers = { "content-type": "application/json", ...more }
+        const headers = { "content-type": "application/json", ...extraHeaders }
         const response = await fetch(`${url}/notes/Add`, {
           method: "POST",
           headers,

@@ -1,9 +1,11 @@
 /**
- * What has happened in simulated runs. A check that never meets its situation would pass without showing
- * anything.
+ * Counts the situations that the simulated runs of pages have reached (see `Run.ts`). A check passes
+ * trivially if its situation never occurs, so `simulation.slow.test.ts` requires each of these to occur in at
+ * least one run.
  */
 
 const situations = [
+  // Faults and their consequences.
   "a new leader",
   "a killed node",
   "a restarted node",
@@ -12,10 +14,12 @@ const situations = [
   "a snapshot installed in a running node",
   "a dropped socket",
   "a stalled link",
+  // What the servers send. A state is a message with the new results of all live queries of a page.
   "a state from a leader",
   "a state from a follower",
   "a state from a web process",
   "a reply before its follower has applied the command",
+  // What the pages show.
   "a state of several queries",
   "a shown denial",
   "a denial that ends",
@@ -25,14 +29,17 @@ const situations = [
   "a query that leaves",
   "a shown optimistic update",
   "a post of another page beside an optimistic update",
+  // Live lists. Here, a page is a part of a list, and a patch is an answer that is sent as a difference.
   "a further page of a list",
   "a row that is inserted into a list",
   "a row that leaves a list",
   "a patch",
+  // Commands. A slot is an idempotency key that a page reuses for one command after another. A server skips a
+  // command if the one before it has not run.
   "a state that arrives together with its socket's close",
   "a state that includes several commands",
-  "a late copy of the latest command of a slot",
-  "a late copy of an earlier command of a slot",
+  "a late duplicate of the latest command of a slot",
+  "a late duplicate of an earlier command of a slot",
   "a reload with pending commands",
   "a skipped command",
   "a successful command",
@@ -49,6 +56,7 @@ export class Coverage {
     this.counts.set(situation, (this.counts.get(situation) ?? 0) + 1)
   }
 
+  /** The situations that have not occurred. */
   listMissing(): ReadonlyArray<Situation> {
     return situations.filter((situation) => !this.counts.has(situation))
   }

@@ -1,6 +1,7 @@
 /**
- * The connections outside the cluster, in memory: the WebSockets of pages, and those of a web process to the
- * nodes.
+ * The simulated connections outside the cluster, in memory and on virtual time: the WebSockets between pages
+ * and servers, and the connections from a web process to the nodes. They delay messages, but never reorder
+ * them. `Servers.ts` creates them, and `Faults.ts` stalls and closes them.
  */
 import type { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import type { Rng } from "@effect-raft/testing/internal/Rng"
@@ -9,8 +10,9 @@ import { Clock, Effect } from "effect"
 
 /** One direction of a connection. Like TCP, it keeps the order. */
 export interface Link {
+  /** Calls `deliver` when the message arrives at the other end. */
   readonly send: (deliver: () => void) => void
-  /** Holds back all that is sent during this time. */
+  /** Holds back all messages that are sent during the next `millis`, until that time is over. */
   readonly stall: (millis: number) => void
 }
 
@@ -22,35 +24,48 @@ export const makeLinks = Effect.fnUntraced(function* (rng: Rng) {
   const clock = yield* Clock.Clock
   const setTimer = (yield* Timers.Timers)!
   return (): Link => {
-    const maxMillis = rng.oneOf([2, 20, 50, 100])
+    const maxLatencyMillis = rng.oneOf([2, 20, 50, 100])
     const inTransit: Array<() => void> = []
-    let freeMillis = 0
+    /**
+     * No further message may arrive before this time: the arrival of the previous one, or the end of a stall.
+     */
+    let earliestArrivalMillis = 0
     return {
       send: (deliver) => {
         const nowMillis = clock.currentTimeMillisUnsafe()
-        freeMillis = Math.max(freeMillis, nowMillis + rng.within([0, maxMillis]))
+        earliestArrivalMillis = Math.max(earliestArrivalMillis, nowMillis + rng.within([0, maxLatencyMillis]))
+        // Each timer delivers the oldest message, so the order holds whichever of two equal timers fires
+        // first.
         inTransit.push(deliver)
-        setTimer(freeMillis - nowMillis, () => inTransit.shift()!())
+        setTimer(earliestArrivalMillis - nowMillis, () => inTransit.shift()!())
       },
-      stall: (millis) => void (freeMillis = Math.max(freeMillis, clock.currentTimeMillisUnsafe() + millis))
+      stall: (millis) => {
+        earliestArrivalMillis = Math.max(earliestArrivalMillis, clock.currentTimeMillisUnsafe() + millis)
+      }
     }
   }
 })
 
-const [connecting, open, closed] = [0, 1, 3]
+/** The values of `WebSocket.readyState`. */
+const ReadyState = { connecting: 0, open: 1, closed: 3 }
+/** The close code of a connection that has failed or was lost (RFC 6455). */
+const abnormalClosure = 1006
 
-/** One end of a WebSocket. */
+/** One end of a WebSocket, with as much of the standard interface as pages and servers use. */
 export class SocketEnd extends EventTarget {
-  readyState = connecting
+  readyState = ReadyState.connecting
+  /** The other end, which `makeSocketPair` sets. */
   peer!: SocketEnd
+  /** Lets the simulation see each frame that this end sends. */
   onSend: (frame: string) => void = () => {}
   /** A silent end sends nothing, not even that it has closed, like a host without power. */
   isSilent = false
   /**
-   * Whether this end closes as soon as it has received a frame, before any of its fibers or promises has
-   * continued.
+   * If this returns true for a received frame, this end closes right after that frame, before any fiber or
+   * promise that waits for the frame has continued.
    */
   closesAfter: (frame: string) => boolean = () => false
+  /** The link from this end to its peer. */
   readonly link: Link
 
   constructor(link: Link) {
@@ -58,40 +73,46 @@ export class SocketEnd extends EventTarget {
     this.link = link
   }
 
-  /** Opens this end at once, and the other one when the response to its upgrade arrives. */
+  /**
+   * Called on the server's end. Opens it at once, and the page's end when the response to the upgrade
+   * arrives.
+   */
   accept(): void {
-    this.readyState = open
+    this.readyState = ReadyState.open
     this.transmit((peer) => {
-      if (peer.readyState !== connecting) return
-      peer.readyState = open
+      if (peer.readyState !== ReadyState.connecting) return
+      peer.readyState = ReadyState.open
       peer.dispatchEvent(new Event("open"))
     })
   }
 
   send(data: string): void {
-    if (this.readyState !== open) return
+    if (this.readyState !== ReadyState.open) return
     this.onSend(data)
     this.transmit((peer) => {
-      if (peer.readyState !== open) return
+      if (peer.readyState !== ReadyState.open) return
       peer.dispatchEvent(new MessageEvent("message", { data }))
       if (peer.closesAfter(data)) peer.close()
     })
   }
 
-  close(code = 1006): void {
-    if (this.readyState === closed) return
-    this.readyState = closed
+  close(code = abnormalClosure): void {
+    if (this.readyState === ReadyState.closed) return
+    this.readyState = ReadyState.closed
     this.transmit((peer) => peer.close(code))
     this.dispatchEvent(Object.assign(new Event("close"), { code }))
   }
 
+  /** Calls `deliver` with the other end after the delay of the link, unless this end is silent. */
   private transmit(deliver: (peer: SocketEnd) => unknown): void {
     if (!this.isSilent) this.link.send(() => deliver(this.peer))
   }
 }
 
+/** Makes both ends of a WebSocket, which stays unopened until the server's end accepts it. */
 export const makeSocketPair = (makeLink: () => Link) => {
-  const [page, server] = [new SocketEnd(makeLink()), new SocketEnd(makeLink())]
+  const page = new SocketEnd(makeLink())
+  const server = new SocketEnd(makeLink())
   page.peer = server
   server.peer = page
   return { page, server }
@@ -99,27 +120,44 @@ export const makeSocketPair = (makeLink: () => Link) => {
 
 type Transport = RaftClientTransport["Service"]
 
-/** Sends the messages of each connection over two links, which are in `links` while it is open. */
-export const delayTransport = (transport: Transport, makeLink: () => Link, links: Set<Link>): Transport => ({
+/**
+ * Wraps the transport of a remote client, so that the messages of each connection travel over two links.
+ * These are in `openLinks` for as long as the connection is open, so that a fault can stall them.
+ */
+export const delayTransport = (
+  transport: Transport,
+  makeLink: () => Link,
+  openLinks: Set<Link>
+): Transport => ({
   ...transport,
   connect: Effect.fnUntraced(function* ({ handler, ...options }) {
-    const [up, down] = [makeLink(), makeLink()]
-    const ifOpen = (deliver: () => void) => () => links.has(down) && deliver()
+    const toNode = makeLink()
+    const toClient = makeLink()
+    /** Drops the message if the connection is closed by the time it arrives. */
+    const sendToClient = (deliver: () => void) =>
+      toClient.send(() => {
+        if (openLinks.has(toClient)) deliver()
+      })
     const { handshake, send } = yield* transport.connect({
       ...options,
       handler: {
-        // One by one, so that the parts of a transition can arrive at different times.
-        onAnswers: (answers) =>
-          answers.forEach((answer) => down.send(ifOpen(() => handler.onAnswers([answer])))),
-        onLost: (...reason) => down.send(ifOpen(() => handler.onLost(...reason)))
+        // A node may send one change of a page's queries in several parts. Each answer travels by itself, so
+        // that those parts can arrive at different times.
+        onAnswers: (answers) => answers.forEach((answer) => sendToClient(() => handler.onAnswers([answer]))),
+        onLost: (...reason) => sendToClient(() => handler.onLost(...reason))
       }
     })
-    links.add(up).add(down)
-    yield* Effect.addFinalizer(() => Effect.sync(() => links.delete(up) && links.delete(down)))
+    openLinks.add(toNode).add(toClient)
+    yield* Effect.addFinalizer(() =>
+      Effect.sync(() => {
+        openLinks.delete(toNode)
+        openLinks.delete(toClient)
+      })
+    )
     return {
       handshake,
       send: (request) => {
-        up.send(() => send(request))
+        toNode.send(() => send(request))
         return true
       }
     }

@@ -1,34 +1,45 @@
 /**
- * Checks what a page has shown against the states that have existed. It computes those from the journal, and
- * uses neither the machine's queries nor any index that a server has sent.
+ * The checks of the simulation of pages (see `Run.ts`). They compare what each page has shown, and how its
+ * commands have ended, with the states that the state machine has really had.
+ *
+ * `replay` computes those states from the state machine's journal, which lists every change in order. The
+ * _version_ of a state is the number of changes before it. The model uses neither the code of the queries nor
+ * any log index that a server has sent, so a bug in those cannot hide itself.
+ *
+ * An _observation_ is all that a page shows at one moment (see `Page.ts`). In its lists of posts, a positive
+ * number is the id of a real post, and a negative one is the optimistic update for the post with the opposite
+ * id.
  */
 import type { Coverage } from "./Coverage.ts"
-import type { Observation, Page, Post, Query, Shown } from "./Page.ts"
+import { isPostList, type Observation, type Page, type Post, type Query, type Shown } from "./Page.ts"
 import { type Change, feedRoom, flags, rankOf, rooms } from "./Rooms.ts"
 
 interface State {
   readonly version: number
+  /** For each room, the ids of its posts, oldest first. */
   readonly posts: ReadonlyArray<ReadonlyArray<number>>
-  readonly set: ReadonlySet<string>
+  readonly activeFlags: ReadonlySet<string>
 }
 
 export interface History {
-  /** By their versions. */
+  /** Every state that has existed. The index is its version. */
   readonly states: ReadonlyArray<State>
-  /** The version that each post has made, by its id. */
+  /** For the id of each post that was applied, the version of the first state that has it. */
   readonly versions: ReadonlyMap<number, number>
 }
 
+/** Computes all states from the journal. Throws if a post was applied twice. */
 export const replay = (journal: ReadonlyArray<Change>): History => {
-  const states: Array<State> = [{ version: 0, posts: rooms.map(() => []), set: new Set() }]
+  const states: Array<State> = [{ version: 0, posts: rooms.map(() => []), activeFlags: new Set() }]
   const versions = new Map<number, number>()
   for (const change of journal) {
-    const [previous, version] = [states.at(-1)!, states.length]
+    const previous = states.at(-1)!
+    const version = states.length
     if (change._tag === "SetFlag") {
-      const set = new Set(previous.set)
-      if (change.isSet) set.add(change.flag)
-      else set.delete(change.flag)
-      states.push({ ...previous, version, set })
+      const activeFlags = new Set(previous.activeFlags)
+      if (change.isSet) activeFlags.add(change.flag)
+      else activeFlags.delete(change.flag)
+      states.push({ ...previous, version, activeFlags })
       continue
     }
     if (versions.has(change.id)) throw new Error(`post ${change.id} was applied twice`)
@@ -39,132 +50,181 @@ export const replay = (journal: ReadonlyArray<Change>): History => {
   return { states, versions }
 }
 
+const isRealPost = (id: number) => id > 0
+const isOptimisticUpdate = (id: number) => id < 0
+
 const roomOf = (query: number | "feed") => (query === "feed" ? feedRoom : query)
 
-const answer = ({ posts, set, version }: State, user: string, query: Query, feedReach: number): Shown => {
+/**
+ * What a query must show to this user in this state. The feed is loaded in parts, so it is expected only up
+ * to the rank `feedReach`.
+ */
+const expectedAnswer = (state: State, user: string, query: Query, feedReach: number): Shown => {
+  const { activeFlags, posts, version } = state
   if (query === "version") return version
   const room = roomOf(query)
-  if (set.has(flags.banned(room, user))) return "denied"
-  if (set.has(flags.broken(room))) return "exception"
-  if (set.has(flags.closed(room))) return "closed"
+  if (activeFlags.has(flags.banned(room, user))) return "denied"
+  if (activeFlags.has(flags.broken(room))) return "exception"
+  if (activeFlags.has(flags.closed(room))) return "closed"
   if (query !== "feed") return posts[room]!
-  const visible = posts[room]!.filter((id) => rankOf(id) <= feedReach && !set.has(flags.hidden(id)))
+  const visible = posts[room]!.filter((id) => rankOf(id) <= feedReach && !activeFlags.has(flags.hidden(id)))
   return visible.toSorted((a, b) => rankOf(a) - rankOf(b))
 }
 
 const isEqual = (a: Shown, b: Shown) =>
-  typeof a === "object" && typeof b === "object"
-    ? a.length === b.length && a.every((id, at) => id === b[at])
-    : a === b
+  isPostList(a) && isPostList(b) ? a.length === b.length && a.every((id, at) => id === b[at]) : a === b
 
-/** Whether the page shows the latest state, and nothing else. */
+/** Whether all queries of the page show the latest state right now, without any optimistic update. */
 export const showsLatest = ({ states }: History, { observations, read, user }: Page): boolean =>
   Array.from(read()).every(([query, shown]) =>
-    isEqual(shown, answer(states.at(-1)!, user, query, observations.at(-1)!.feedReach))
+    isEqual(shown, expectedAnswer(states.at(-1)!, user, query, observations.at(-1)!.feedReach))
   )
 
-/** Without optimistic updates, and without exceptions, which are shown until their backoff ends. */
-const listOfState = ({ shown }: Observation) =>
+/**
+ * The answers of an observation that must all come from one state. This leaves out optimistic updates,
+ * queries without an answer, and exceptions. A page keeps showing an exception until it retries the query,
+ * even if the room has been repaired since.
+ */
+const listCommittedAnswers = ({ shown }: Observation) =>
   Array.from(shown)
-    .filter(([, each]) => each !== "nothing" && each !== "exception")
-    .map(([query, each]) => [query, typeof each === "object" ? each.filter((id) => id > 0) : each] as const)
+    .filter(([, answer]) => answer !== "nothing" && answer !== "exception")
+    .map(([query, answer]) => [query, isPostList(answer) ? answer.filter(isRealPost) : answer] as const)
 
-const listRooms = ({ shown }: Observation) =>
-  Array.from(shown).filter(
-    (entry): entry is [number | "feed", ReadonlyArray<number>] => typeof entry[1] === "object"
-  )
+/** The queries of an observation that show posts, each with its ids, including optimistic updates. */
+const listPostLists = ({ shown }: Observation) =>
+  Array.from(shown).filter((entry): entry is [number | "feed", ReadonlyArray<number>] => isPostList(entry[1]))
 
-/** The version at which a command has run, if its page was told so. */
-const versionOf = ({ result }: Post) => (result?._tag === "ApiError" ? undefined : result?.version)
+/** The version that the state machine has returned for a command, if its page has got that reply. */
+const reportedVersionOf = ({ result }: Post) => (result?._tag === "ApiError" ? undefined : result?.version)
 
-const findWrongResult = ({ states, versions }: History, { id, result, to }: Post): string | undefined => {
-  const version = versions.get(id)
-  if (result === undefined) return "has not ended"
-  if (result._tag === "Posted") return result.version === version ? undefined : `has made version ${version}`
-  if (version !== undefined && (result._tag === "Refused" || result.outcome === "none")) return "was applied"
-  // No outage lasts as long as a page retries.
-  if (result._tag === "ApiError") return result.status === 403 ? undefined : "should have been retried"
-  return to.some((room) => states[result.version]?.set.has(flags.closed(room)))
-    ? undefined
-    : "had no closed room"
-}
-
-/** An optimistic update is shown only while its command is pending, and never beside its post. */
+/**
+ * An optimistic update may be shown only while its command is pending, only once, and never with its post.
+ */
 const findWrongUpdate = (observation: Observation): string | undefined => {
-  for (const [, ids] of listRooms(observation))
-    for (const id of ids.filter((each) => each < 0)) {
-      if (ids.includes(-id) || ids.indexOf(id) !== ids.lastIndexOf(id)) return `post ${-id} is shown twice`
-      if (!observation.pending.some((post) => post.id === -id))
-        return `the update of post ${-id} outlasts its command`
+  for (const [, ids] of listPostLists(observation)) {
+    for (const update of ids.filter(isOptimisticUpdate)) {
+      const postId = -update
+      const isRepeated = ids.indexOf(update) !== ids.lastIndexOf(update)
+      if (ids.includes(postId) || isRepeated) return `post ${postId} is shown twice`
+      const isPending = observation.pending.some((post) => post.id === postId)
+      if (!isPending) return `the update of post ${postId} outlasts its command`
     }
+  }
   return undefined
 }
 
-const listWithoutUpdate = (observation: Observation) =>
+/** The pending posts with an optimistic update that one of their rooms does not show. */
+const listPostsWithEndedUpdate = (observation: Observation) =>
   observation.pending.filter(
     ({ id, isOptimistic, to }) =>
       isOptimistic &&
-      listRooms(observation).some(([room, ids]) => to.includes(roomOf(room)) && !ids.includes(-id))
+      listPostLists(observation).some(([query, ids]) => to.includes(roomOf(query)) && !ids.includes(-id))
   )
 
-const describe = ({ millis, shown }: Observation) =>
-  Array.from(shown, ([query, each]) => {
-    const text =
-      typeof each === "object" ? `${each.length} posts, ending in ${each.slice(-6).join(" ")}` : each
+/** An observation as lines for an error message. */
+const describeObservation = ({ millis, shown }: Observation) => {
+  const lines = Array.from(shown, ([query, answer]) => {
+    const text = isPostList(answer)
+      ? `${answer.length} posts, ending in ${answer.slice(-6).join(" ")}`
+      : answer
     return `\n  ${query}: ${text}`
-  }).join("") + `\n  at ${millis} ms`
+  })
+  return `${lines.join("")}\n  at ${millis} ms`
+}
 
-/** Throws at the first violation. */
+/** The earliest version, from `minVersion` on, whose state gives all answers of the observation. */
+const findMatchingVersion = (
+  { states }: History,
+  user: string,
+  observation: Observation,
+  minVersion: number
+): number | undefined => {
+  const answers = listCommittedAnswers(observation)
+  for (let version = minVersion; version < states.length; version++) {
+    const isMatch = answers.every(([query, answer]) =>
+      isEqual(answer, expectedAnswer(states[version]!, user, query, observation.feedReach))
+    )
+    if (isMatch) return version
+  }
+  return undefined
+}
+
+/** Checks everything that a page has shown, in order, and throws at the first violation. */
 export const checkStates = (history: History, { name, observations, user }: Page): void => {
   /**
-   * Several states can look alike. The earliest one that fits leaves the most room for the following
-   * observations.
+   * The version that the page is taken to show. Several states can look alike to a page. We take the earliest
+   * one that fits, because that rules out the fewest states for the following observations.
    */
   let shownVersion = 0
+  /** The highest version that a resolved command of this page has returned so far. */
   let resolvedVersion = 0
 
   for (const observation of observations) {
-    const fail = (problem: string) => new Error(`${name}: ${problem}${describe(observation)}`)
+    const toError = (problem: string) => new Error(`${name}: ${problem}${describeObservation(observation)}`)
+
+    /** Advances `shownVersion` to a matching state of at least `minVersion`, or throws if there is none. */
+    const requireVersion = (minVersion: number, problem: string): void => {
+      const version = findMatchingVersion(history, user, observation, Math.max(minVersion, shownVersion))
+      if (version !== undefined) {
+        shownVersion = version
+        return
+      }
+      const olderVersion = findMatchingVersion(history, user, observation, 0)
+      if (olderVersion === undefined) throw toError("this state has never existed")
+      throw toError(`${problem}; it shows ${olderVersion}`)
+    }
+
     const wrongUpdate = findWrongUpdate(observation)
-    if (wrongUpdate !== undefined) throw fail(wrongUpdate)
-    if (observation.isFeedBlank) throw fail("the feed has lost its rows, and is loading again")
+    if (wrongUpdate !== undefined) throw toError(wrongUpdate)
+    if (observation.isFeedBlank) throw toError("the feed has lost its rows, and is loading again")
 
-    const shown = listOfState(observation)
-    const findFrom = (first: number) => {
-      for (let version = first; version < history.states.length; version++)
-        if (
-          shown.every(([query, each]) =>
-            isEqual(each, answer(history.states[version]!, user, query, observation.feedReach))
-          )
-        )
-          return version
-      return undefined
-    }
-    const advanceTo = (first: number, problem: string) => {
-      const found = findFrom(Math.max(first, shownVersion))
-      if (found === undefined)
-        throw fail(
-          findFrom(0) === undefined ? "this state has never existed" : `${problem}; it shows ${findFrom(0)}`
-        )
-      shownVersion = found
-    }
+    // All queries show the same state, which has existed, and is not older than the one shown before.
+    requireVersion(0, `the state has gone back from version ${shownVersion}`)
 
-    advanceTo(0, `the state has gone back from version ${shownVersion}`)
+    // That state includes every command that has resolved.
     if (observation.resolved)
-      resolvedVersion = Math.max(resolvedVersion, versionOf(observation.resolved) ?? 0)
-    advanceTo(resolvedVersion, `the state lacks a resolved command of version ${resolvedVersion}`)
-    for (const post of listWithoutUpdate(observation))
-      advanceTo(
-        versionOf(post) ?? 0,
-        `post ${post.id} flickers: its update has ended before version ${versionOf(post)}`
-      )
+      resolvedVersion = Math.max(resolvedVersion, reportedVersionOf(observation.resolved) ?? 0)
+    requireVersion(resolvedVersion, `the state lacks a resolved command of version ${resolvedVersion}`)
+
+    // It also includes every command whose optimistic update has ended. Otherwise the post would disappear
+    // for a moment.
+    for (const post of listPostsWithEndedUpdate(observation)) {
+      const version = reportedVersionOf(post)
+      requireVersion(version ?? 0, `post ${post.id} flickers: its update has ended before version ${version}`)
+    }
   }
 }
 
+/** Says what is wrong with the result that a page has got for a command, if it disagrees with the journal. */
+const findWrongResult = ({ states, versions }: History, { id, result, to }: Post): string | undefined => {
+  if (result === undefined) return "has not ended"
+  const appliedVersion = versions.get(id)
+  const wasApplied = appliedVersion !== undefined
+  switch (result._tag) {
+    case "Posted":
+      return result.version === appliedVersion ? undefined : `has made version ${appliedVersion}`
+    case "Refused": {
+      if (wasApplied) return "was applied"
+      const hadClosedRoom = to.some((room) => states[result.version]?.activeFlags.has(flags.closed(room)))
+      return hadClosedRoom ? undefined : "had no closed room"
+    }
+    case "ApiError":
+      if (wasApplied && result.outcome === "none") return "was applied"
+      // No outage lasts as long as a page retries, so only a ban (403) may make it give up a command.
+      return result.status === 403 ? undefined : "should have been retried"
+  }
+}
+
+/**
+ * Checks that the commands of a page have run in the order of their calls, and that each has got the right
+ * result. Throws at the first violation. Commands that were pending when the page was closed are left out.
+ */
 export const checkResults = (history: History, { name, posts }: Page): void => {
   let previousVersion = 0
   for (const post of posts.filter(({ isAbandoned }) => isAbandoned !== true)) {
-    const version = history.versions.get(post.id) ?? versionOf(post) ?? previousVersion
+    // A refused post is not in the journal, but its error has a version. If a command has neither, its order
+    // cannot be checked.
+    const version = history.versions.get(post.id) ?? reportedVersionOf(post) ?? previousVersion
     const problem =
       version < previousVersion ? "has run before an earlier command" : findWrongResult(history, post)
     if (problem !== undefined) throw new Error(`${name}: ${JSON.stringify(post)} ${problem}`)
@@ -172,32 +232,39 @@ export const checkResults = (history: History, { name, posts }: Page): void => {
   }
 }
 
+/**
+ * Optimistic updates are at the end of a list. A post among this many last entries counts as next to them.
+ */
+const nearEndCount = 8
+
+/** Counts the situations that the page has been in. It checks nothing. */
 export const countSituations = ({ observations, posts }: Page, coverage: Coverage): void => {
-  const own = new Set(posts.map(({ id }) => id))
+  const ownIds = new Set(posts.map(({ id }) => id))
   for (const [at, observation] of observations.entries()) {
-    if (listOfState(observation).length > 1) coverage.count("a state of several queries")
+    const previous = observations[at - 1]
+    if (listCommittedAnswers(observation).length > 1) coverage.count("a state of several queries")
     for (const [query, shown] of observation.shown) {
-      const before = observations[at - 1]?.shown.get(query)
+      const before = previous?.shown.get(query)
       if (shown === before) continue
       if (shown === "denied") coverage.count("a shown denial")
       if (shown === "closed") coverage.count("a shown declared error")
       if (shown === "exception") coverage.count("a shown exception")
-      if (typeof shown !== "object") continue
+
+      if (!isPostList(shown)) continue
       if (before === "denied") coverage.count("a denial that ends")
-      if (query === "feed" && typeof before === "object") {
-        if (before.some((id) => id > 0 && !shown.includes(id))) coverage.count("a row that leaves a list")
-        if (
-          shown.some((id) => id > 0 && !before.includes(id) && rankOf(id) < observations[at - 1]!.feedReach)
-        )
-          coverage.count("a row that is inserted into a list")
-      }
-      if (!shown.some((id) => id < 0)) continue
-      coverage.count("a shown optimistic update")
-      if (
-        typeof before === "object" &&
-        shown.slice(-8).some((id) => id > 0 && !own.has(id) && !before.includes(id))
-      )
+      const hasUpdate = shown.some(isOptimisticUpdate)
+      if (hasUpdate) coverage.count("a shown optimistic update")
+
+      if (!isPostList(before)) continue
+      const isNew = (id: number) => isRealPost(id) && !before.includes(id)
+      if (hasUpdate && shown.slice(-nearEndCount).some((id) => isNew(id) && !ownIds.has(id)))
         coverage.count("a post of another page beside an optimistic update")
+
+      if (query !== "feed") continue
+      if (before.some((id) => isRealPost(id) && !shown.includes(id)))
+        coverage.count("a row that leaves a list")
+      if (shown.some((id) => isNew(id) && rankOf(id) < previous!.feedReach))
+        coverage.count("a row that is inserted into a list")
     }
   }
   for (const { result } of posts) {

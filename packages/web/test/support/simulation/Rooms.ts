@@ -1,8 +1,13 @@
 /**
- * The machine of the simulated pages, in memory and in SQL. Users post to rooms, and one post can go to two
- * of them, so the answers of different queries depend on each other. Each command that changes something also
- * goes into a journal. The length of that journal is the `version` of a state. The posts of one room are also
- * a list, the _feed_.
+ * The state machine of the simulation of pages (see `Run.ts`), written twice: in memory and in SQL. It is
+ * designed so that `Model.ts` can tell from a page's answers which state the page shows.
+ *
+ * - Users post to _rooms_. One post can go to two rooms, so a page that mixes two states is noticed: it shows
+ *   the post in one room, but not in the other.
+ * - The test sets and clears _flags_, which make queries and commands fail in various ways.
+ * - Each command that is not refused goes into a _journal_. The length of the journal is the _version_ of a
+ *   state.
+ * - The posts of one room are also served as a live list, the _feed_, which a page loads in parts.
  */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
@@ -10,68 +15,90 @@ import { Schema } from "effect"
 
 export const rooms = [0, 1, 2, 3]
 
-/**
- * A closed room causes declared errors, a broken one an exception in its query, and a ban denials. The feed
- * lacks hidden posts.
- */
+/** The names of the flags. A state has the set of those that currently apply. */
 export const flags = {
+  /** Queries of the room, and posts to it, fail with a declared error. */
   closed: (room: number) => `${room} is closed`,
+  /** Queries of the room throw. */
   broken: (room: number) => `${room} is broken`,
+  /**
+   * The user's queries of the room are denied, and so are the user's posts that name it as their first room.
+   */
   banned: (room: number, user: string | null) => `${room} bans ${user}`,
+  /** The feed leaves out this post, so a row can leave the list. */
   hidden: (id: number) => `post ${id} is hidden`
 }
 
+/** The room whose posts make up the feed. */
 export const feedRoom = 0
 
-/** The place of a post in the feed. It is scattered, so that posts are inserted into all pages. */
+/**
+ * The _rank_ of a post, by which the feed is sorted. It scatters consecutive ids, so that new posts are
+ * inserted all over the feed and not only at its end. The modulus is a prime, so no two posts of a run have
+ * the same rank, and the factor is that prime divided by the golden ratio, roughly, which spreads them
+ * evenly.
+ */
 export const rankOf = (id: number) => (id * 61_803) % 100_003
 
-const post = { id: Schema.Int, to: Schema.Array(Schema.Int) }
-const setFlag = { flag: Schema.String, isSet: Schema.Boolean }
-const Change = Schema.Union([Schema.TaggedStruct("Post", post), Schema.TaggedStruct("SetFlag", setFlag)])
+const postFields = { id: Schema.Int, to: Schema.Array(Schema.Int) }
+const setFlagFields = { flag: Schema.String, isSet: Schema.Boolean }
+
+/** An entry of the journal. */
+const Change = Schema.Union([
+  Schema.TaggedStruct("Post", postFields),
+  Schema.TaggedStruct("SetFlag", setFlagFields)
+])
 export type Change = typeof Change.Type
 
-/** A reply is the version after its command. */
+/**
+ * Adds a post to the rooms `to`, and returns the new version. If one of those rooms is closed, it changes
+ * nothing, and its error has the current version.
+ */
 const Post = {
-  payload: post,
+  payload: postFields,
   success: Schema.Int,
   error: Schema.TaggedStruct("Refused", { version: Schema.Int })
 }
+/** The ids of a room's posts, oldest first. */
 const Room = {
   payload: { room: Schema.Int },
   success: Schema.Array(Schema.Int),
   error: Schema.Literal("Closed")
 }
 const bound = Schema.optionalKey(Schema.Int)
+/** The posts with a rank above `after` and up to `through`, as a live list asks for them. */
 const Feed = {
   payload: { after: bound, through: bound, limit: bound },
-  // With its text, a row is long enough to be worth a patch.
+  // The text only makes the rows longer. A server sends no patches for arrays with short rows.
   success: Schema.Array(Schema.Struct({ id: Schema.Int, text: Schema.String })),
   error: Room.error
 }
 const Version = { success: Schema.Int }
 
+/** The methods that pages can call. */
 export const contract = { commands: { Post }, queries: { Room, Feed, Version } }
 
-/** These two are for the test itself. */
-const SetFlag = { payload: setFlag, success: Schema.Int }
+// These two methods are not in the contract. The test calls them directly.
+const SetFlag = { payload: setFlagFields, success: Schema.Int }
 const Journal = { success: Schema.Array(Change) }
 
 const refuse = (version: number) => ({ error: { _tag: "Refused" as const, version } })
 
-const readRoom = <A>(room: number, has: (flag: string) => boolean, read: () => A) => {
-  if (has(flags.broken(room))) throw new Error(flags.broken(room))
-  return has(flags.closed(room)) ? { error: "Closed" as const } : read()
+/** Returns what `read` returns, unless the room is broken or closed. Both state machines use it. */
+const readRoom = <A>(room: number, isSet: (flag: string) => boolean, read: () => A) => {
+  if (isSet(flags.broken(room))) throw new Error(flags.broken(room))
+  return isSet(flags.closed(room)) ? { error: "Closed" as const } : read()
 }
 
+/** Answers `Feed` from the ids of all posts in its room. */
 const readFeed = (
   { after = -1, limit, through = Infinity }: Schema.Struct.Type<typeof Feed.payload>,
-  has: (flag: string) => boolean,
+  isSet: (flag: string) => boolean,
   ids: ReadonlyArray<number>
 ) =>
-  readRoom(feedRoom, has, () =>
+  readRoom(feedRoom, isSet, () =>
     ids
-      .filter((id) => rankOf(id) > after && rankOf(id) <= through && !has(flags.hidden(id)))
+      .filter((id) => rankOf(id) > after && rankOf(id) <= through && !isSet(flags.hidden(id)))
       .toSorted((a, b) => rankOf(a) - rankOf(b))
       .slice(0, limit)
       .map((id) => ({ id, text: `post ${id}`.padEnd(60) }))
@@ -81,7 +108,9 @@ const makeInMemory = (onRead: () => void) => {
   class Rooms extends StateMachine.Service<Rooms>()("test/Rooms", {
     state: Schema.Struct({
       journal: Schema.Array(Change),
+      // For each room, the ids of its posts.
       posts: Schema.Array(Schema.Array(Schema.Int)),
+      // The flags that are set.
       set: Schema.Array(Schema.String)
     }),
     initial: { journal: [], posts: rooms.map(() => []), set: [] },
@@ -91,9 +120,9 @@ const makeInMemory = (onRead: () => void) => {
         allow: ({ set }, { to }, { id }) => !set.includes(flags.banned(to[0]!, id)),
         apply: ({ journal, posts, set }, { id, to }) => {
           if (to.some((room) => set.includes(flags.closed(room)))) return refuse(journal.length)
-          const added = posts.map((ids, room) => (to.includes(room) ? [...ids, id] : ids))
+          const nextPosts = posts.map((ids, room) => (to.includes(room) ? [...ids, id] : ids))
           return {
-            state: { journal: [...journal, { _tag: "Post" as const, id, to }], posts: added, set },
+            state: { journal: [...journal, { _tag: "Post" as const, id, to }], posts: nextPosts, set },
             success: journal.length + 1
           }
         }
@@ -135,7 +164,7 @@ const makeInMemory = (onRead: () => void) => {
   return Rooms
 }
 
-const has = (sql: SqlMachine.ReadSql, flag: string) =>
+const hasFlag = (sql: SqlMachine.ReadSql, flag: string) =>
   sql.get`SELECT 1 FROM flags WHERE flag = ${flag}` !== undefined
 
 const listPosts = (sql: SqlMachine.ReadSql, room: number) =>
@@ -144,6 +173,7 @@ const listPosts = (sql: SqlMachine.ReadSql, room: number) =>
 const versionOf = (sql: SqlMachine.ReadSql) =>
   sql.get<{ version: number | null }>`SELECT max(version) AS version FROM journal`!.version ?? 0
 
+/** Appends a change to the journal, and returns the new version. */
 const record = (sql: SqlMachine.Sql, change: Change) => {
   const version = versionOf(sql) + 1
   sql.run`INSERT INTO journal VALUES (${version}, ${JSON.stringify(change)})`
@@ -160,9 +190,9 @@ const makeInSql = (onRead: () => void) => {
     commands: {
       Post: {
         ...Post,
-        allow: (sql, { to }, { id }) => !has(sql, flags.banned(to[0]!, id)),
+        allow: (sql, { to }, { id }) => !hasFlag(sql, flags.banned(to[0]!, id)),
         apply: (sql, { id, to }) => {
-          if (to.some((room) => has(sql, flags.closed(room)))) return refuse(versionOf(sql))
+          if (to.some((room) => hasFlag(sql, flags.closed(room)))) return refuse(versionOf(sql))
           const version = record(sql, { _tag: "Post", id, to })
           for (const room of to) sql.run`INSERT INTO posts VALUES (${room}, ${version}, ${id})`
           return { success: version }
@@ -180,22 +210,24 @@ const makeInSql = (onRead: () => void) => {
     queries: {
       Room: {
         ...Room,
-        allow: (sql, { room }, { id }) => !has(sql, flags.banned(room, id)),
+        allow: (sql, { room }, { id }) => !hasFlag(sql, flags.banned(room, id)),
         read: (sql, { room }) => {
           onRead()
           return readRoom(
             room,
-            (flag) => has(sql, flag),
+            (flag) => hasFlag(sql, flag),
             () => listPosts(sql, room)
           )
         }
       },
       Feed: {
         ...Feed,
-        allow: (sql, _, { id }) => !has(sql, flags.banned(feedRoom, id)),
+        allow: (sql, _, { id }) => !hasFlag(sql, flags.banned(feedRoom, id)),
         read: (sql, bounds) => {
-          const set = new Set(sql.all<{ flag: string }>`SELECT flag FROM flags`.map(({ flag }) => flag))
-          return readFeed(bounds, (flag) => set.has(flag), listPosts(sql, feedRoom))
+          const activeFlags = new Set(
+            sql.all<{ flag: string }>`SELECT flag FROM flags`.map(({ flag }) => flag)
+          )
+          return readFeed(bounds, (flag) => activeFlags.has(flag), listPosts(sql, feedRoom))
         }
       },
       Version: { ...Version, allow: () => true, read: versionOf },
@@ -214,6 +246,10 @@ const makeInSql = (onRead: () => void) => {
 export type Kind = "in memory" | "in SQL"
 export type Rooms = ReturnType<typeof makeInMemory>
 
-/** Both have the same methods. `onRead` is called in each run of `Room`, and may let time pass. */
+/**
+ * Makes one of the two state machines. They have the same methods, so the one in SQL is cast to the type of
+ * the other. `onRead` is called whenever the query `Room` runs, and may advance the clock to make that query
+ * slow.
+ */
 export const make = (kind: Kind, onRead: () => void): Rooms =>
   kind === "in memory" ? makeInMemory(onRead) : (makeInSql(onRead) as unknown as Rooms)

@@ -1,7 +1,8 @@
 /**
- * Runs the unchanged code of pages in a `VirtualRuntime`. A page starts its fibers with `Effect.runFork`, so
- * it inherits nothing from the simulation. Instead, the globals that it uses are replaced while the
- * simulation runs.
+ * Runs the unchanged code of web pages in a `VirtualRuntime`, so that a run depends only on its seed. A page
+ * starts its fibers with `Effect.runFork`, so it inherits neither the simulation's clock nor its scheduler.
+ * Instead, `install` replaces the globals that a page uses. A page also uses promises, which
+ * `VirtualRuntime.run` would never continue, so this file has a `run` of its own.
  */
 import type { Rng } from "@effect-raft/testing/internal/Rng"
 import * as VirtualRuntime from "@effect-raft/testing/internal/time/VirtualRuntime"
@@ -28,37 +29,49 @@ export const override = (target: object, properties: object) =>
 /** Gives pages the simulation's clock, task queue and random numbers, until the Scope closes. */
 export const install = Effect.fnUntraced(function* (rng: Rng): Effect.fn.Return<void, never, Scope.Scope> {
   const dispatcher = (yield* Scheduler.Scheduler).makeDispatcher()
+  // An empty Context yields Effect's default Clock, which is the object that the pages' fibers use.
   yield* override(Context.get(Context.empty(), Clock.Clock), yield* Clock.Clock)
   yield* override(Math, { random: () => rng.next() })
+  // Unlike the real function, this one returns a new array. That is enough for the page's `makeUuid`.
   yield* override(crypto, { getRandomValues: (bytes: Uint8Array) => bytes.map(() => rng.below(256)) })
+  // Effect's default scheduler continues fibers through `setImmediate`.
   yield* override(globalThis, {
     setImmediate: (task: () => void) => {
       const immediate = { isCleared: false }
-      dispatcher.scheduleTask(() => immediate.isCleared || task(), 0)
+      dispatcher.scheduleTask(() => {
+        if (!immediate.isCleared) task()
+      }, 0)
       return immediate
     },
-    clearImmediate: (immediate: { isCleared: boolean }) => (immediate.isCleared = true)
+    clearImmediate: (immediate: { isCleared: boolean }) => {
+      immediate.isCleared = true
+    }
   })
 })
 
 /**
- * Node runs the callback when no microtask is left, but before any timer or I/O, so nothing else sees the
- * replaced globals.
+ * Waits until all promises that can continue have done so. Node runs the callback of `nextTick` when no
+ * microtask is left, but before any timer or I/O, so no code outside the simulation sees the replaced
+ * globals.
  */
 const drainMicrotasks = () => new Promise((resolve) => process.nextTick(resolve))
 
 /**
- * Like `VirtualRuntime.run`, but promises continue after each step, as in a browser. The program gets a
- * function with which synchronous code can take time.
+ * Like `VirtualRuntime.run`, but promises continue after each step, as in a browser. The program gets the
+ * function `spend`, which advances the clock at once, to simulate synchronous code that takes time. Rejects
+ * if the program fails, or waits for something that cannot happen.
  */
 export const run = async <A, E>(
   seed: string,
   program: (spend: (millis: number) => void) => Effect.Effect<A, E>
 ): Promise<A> => {
-  const execution: VirtualRuntime.Execution<A, E> = VirtualRuntime.start(
-    program((millis) => (execution.nowMillis += millis)),
-    { seed, interleave: true }
-  )
+  const spend = (millis: number): void => {
+    execution.nowMillis += millis
+  }
+  const execution: VirtualRuntime.Execution<A, E> = VirtualRuntime.start(program(spend), {
+    seed,
+    interleave: true
+  })
   do await drainMicrotasks()
   while (execution.exit === undefined && execution.step())
   return Effect.runSync(execution.exit ?? Exit.die(new VirtualRuntime.Stuck(execution.nowMillis)))
