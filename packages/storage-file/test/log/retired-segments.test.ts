@@ -1,5 +1,12 @@
 /**
- * Segments that are no longer needed after a snapshot: some of their files are reused, also after a restart.
+ * Tests the reuse of the log's files, with the real store on files in memory.
+ *
+ * A _segment_ is one file of the log, such as `00000007.wal`. When a snapshot covers it and no peer needs it,
+ * the store may _retire_ it: the file is renamed to `00000007.wal.old`, and later reused for a new segment. A
+ * new segment is called `….wal.new` until it is ready, whether its file was created or reused.
+ *
+ * `beginAfter(index, term)` is a batch that compacts the log up to `index`. `writeAll` takes a snapshot for
+ * it.
  */
 import type { WriteBatch } from "@effect-raft/core/RaftStorage"
 import { sumOf, writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"
@@ -13,15 +20,51 @@ import { overriding } from "../support/Retaining.ts"
 import { directory, withStore } from "../support/Stores.ts"
 import { watched } from "../support/WatchedFiles.ts"
 
+type Files = MemoryLogFileSystem.MemoryLogFileSystem
+
+/** A segment of this size has room for three entries of 1000 bytes. */
 const options = { directory, segmentBytes: 4096 }
-/** The number of unneeded segments that are kept for reuse. */
-const keptSegments = 4
 
-/** Thirty entries of a kilobyte: ten segments. */
-const thirty = Array.from({ length: 30 }, (_, position) => append(block(position + 1, 1, 1, 1000)))
+/** The largest number of retired files that a store keeps (`RetainedSegments.maxRetired`). */
+const maxRetired = 4
 
-/** Opens the store, which must have what these batches add up to. */
-const expectFound = (files: MemoryLogFileSystem.MemoryLogFileSystem, written: ReadonlyArray<WriteBatch>) =>
+/** Batches that append one entry of 1000 bytes each, beginning at `firstIndex`. */
+const appends = (firstIndex: number, count: number) =>
+  Array.from({ length: count }, (_, position) => append(block(firstIndex + position, 1, 1, 1000)))
+
+/** Fills ten segments, and then compacts the log, so that it no longer needs the first six. */
+const retiringBatches = [...appends(1, 30), beginAfter(20, 1)]
+
+/** Continues `retiringBatches`, and fills four more segments, one for each retired file. */
+const laterBatches = appends(31, 12)
+
+const retiredIn = (files: Files) => files.namesOf(directory).filter((name) => name.endsWith(".old"))
+
+/** Makes new files with a closed store, which has `retiringBatches` and `maxRetired` retired files. */
+const makeFilesWithRetired = Effect.fnUntraced(function* () {
+  const files = MemoryLogFileSystem.make()
+  yield* withStore(files.layer, (store) => writeAll(store, retiringBatches), options)
+  assert.strictEqual(retiredIn(files).length, maxRetired)
+  return files
+})
+
+/** Opens the store and writes the batches. Returns how many segment files it has created, and reused. */
+const writeAndCountFiles = Effect.fnUntraced(function* (
+  files: Files,
+  batches: ReadonlyArray<WriteBatch>,
+  segmentBytes: number = options.segmentBytes
+) {
+  const operations: Array<string> = []
+  yield* withStore(watched(files, operations), (store) => writeAll(store, batches), {
+    directory,
+    segmentBytes
+  })
+  const count = (wanted: string) => operations.filter((operation) => operation === wanted).length
+  return { created: count("create .wal.new"), reused: count("rename .wal.old .wal.new") }
+})
+
+/** Opens the store, and asserts that it recovers exactly the result of these batches. */
+const expectRecovered = (files: Files, written: ReadonlyArray<WriteBatch>) =>
   withStore(
     files.layer,
     (store) =>
@@ -33,27 +76,27 @@ const expectFound = (files: MemoryLogFileSystem.MemoryLogFileSystem, written: Re
   )
 
 describe("a segment that is no longer needed", () => {
-  it.effect("is reused for a later one, and its old records are not read again", () =>
+  it.effect("has its file reused for a later segment, and its old records are not recovered", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
+      // About 40 segments, with a compaction after every tenth entry.
       const written: Array<WriteBatch> = []
       for (let index = 1; index <= 120; index++) {
         written.push(append(block(index, 1, 1, 1000)))
         if (index % 10 === 0) written.push(beginAfter(index - 3, 1))
       }
-      const operations: Array<string> = []
-      yield* withStore(watched(files, operations), (store) => writeAll(store, written), options)
-      const reused = operations.filter((name) => name === "rename .wal.old .wal.new").length
-      const created = operations.filter((name) => name === "create .wal.new").length
+      const { created, reused } = yield* writeAndCountFiles(files, written)
+      // Most of the segments must be in reused files.
       assert.isAbove(reused, 20)
       assert.isAbove(reused, 2 * created)
-      yield* expectFound(files, written)
+      yield* expectRecovered(files, written)
     })
   )
 
-  it.effect("is not kept for reuse if it is larger than the others", () =>
+  it.effect("is deleted instead of retired if it is larger than the others", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
+      // This entry does not fit into segment 1, so it gets segment 2, which is made large enough for it.
       const large = append(block(1, 1, 1, 9000))
       const batches = [large, append(block(2, 1, 1, 3000)), append(block(3, 1, 1, 3000)), beginAfter(2, 1)]
       yield* withStore(files.layer, (store) => writeAll(store, batches), options)
@@ -64,68 +107,47 @@ describe("a segment that is no longer needed", () => {
     })
   )
 
-  const retiredIn = (files: MemoryLogFileSystem.MemoryLogFileSystem) =>
-    files.namesOf(directory).filter((name) => name.endsWith(".old"))
-
-  /** Writes after a restart. Returns how many files were created, and how many were reused. */
-  const createdAndReused = Effect.fnUntraced(function* (
-    files: MemoryLogFileSystem.MemoryLogFileSystem,
-    segmentBytes: number
-  ) {
-    const operations: Array<string> = []
-    const later = Array.from({ length: 12 }, (_, position) => append(block(31 + position, 1, 1, 1000)))
-    yield* withStore(watched(files, operations), (store) => writeAll(store, later), {
-      directory,
-      segmentBytes
-    })
-    const count = (wanted: string) => operations.filter((name) => name === wanted).length
-    return [count("create .wal.new"), count("rename .wal.old .wal.new")]
-  })
-
-  const withRetired = Effect.fnUntraced(function* () {
-    const files = MemoryLogFileSystem.make()
-    yield* withStore(files.layer, (store) => writeAll(store, [...thirty, beginAfter(20, 1)]), options)
-    assert.strictEqual(retiredIn(files).length, keptSegments)
-    return files
-  })
-
-  it.effect("is not overwritten before the removal of its old name is durable", () =>
+  // Otherwise a power failure could bring back the old name for a file that already holds a new segment.
+  it.effect("is not overwritten before the rename that retires it is durable", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
       const operations: Array<string> = []
-      const batches = [...thirty, beginAfter(20, 1), append(block(31, 1, 2, 1000))]
+      const batches = [...retiringBatches, append(block(31, 1, 2, 1000))]
       yield* withStore(watched(files, operations), (store) => writeAll(store, batches), options)
-      const last = operations.findLastIndex((operation) => operation.endsWith(".kept .wal.old"))
-      assert.isAbove(last, 0)
-      assert.strictEqual(operations[last + 1], "sync names")
+      // A segment that leaves the log is first renamed to `….kept`, and then retired from there.
+      const lastRetirement = operations.findLastIndex((operation) => operation.endsWith(".kept .wal.old"))
+      assert.isAbove(lastRetirement, 0)
+      // The very next operation must be the fsync of the directory.
+      assert.strictEqual(operations[lastRetirement + 1], "sync names")
+    })
+  )
+})
+
+describe("a retired file that the store finds after a restart", () => {
+  it.effect("is reused", () =>
+    Effect.gen(function* () {
+      const files = yield* makeFilesWithRetired()
+      const { reused } = yield* writeAndCountFiles(files, laterBatches)
+      assert.strictEqual(reused, maxRetired)
+      yield* expectRecovered(files, [...retiringBatches, ...laterBatches])
     })
   )
 
-  it.effect("is reused after a restart, too", () =>
+  it.effect("is removed instead of reused if the size of segments has changed", () =>
     Effect.gen(function* () {
-      const files = yield* withRetired()
-      const [, reused] = yield* createdAndReused(files, options.segmentBytes)
-      assert.strictEqual(reused, keptSegments)
-      const written = [...thirty, beginAfter(20, 1)]
-      for (let index = 31; index <= 42; index++) written.push(append(block(index, 1, 1, 1000)))
-      yield* expectFound(files, written)
-    })
-  )
-
-  it.effect("is removed if the size of segments has changed", () =>
-    Effect.gen(function* () {
-      const files = yield* withRetired()
-      const [created, reused] = yield* createdAndReused(files, 2 * options.segmentBytes)
-      assert.isAbove(created!, 0)
+      const files = yield* makeFilesWithRetired()
+      const { created, reused } = yield* writeAndCountFiles(files, laterBatches, 2 * options.segmentBytes)
+      assert.isAbove(created, 0)
       assert.strictEqual(reused, 0)
-      assert.isBelow(retiredIn(files).length, keptSegments)
+      // The store examines one retired file for each new segment, so some of them may be left.
+      assert.isBelow(retiredIn(files).length, maxRetired)
     })
   )
 
-  it.effect("is removed if its file cannot be read, and the log continues", () =>
+  it.effect("is removed if it cannot be read, and the log continues", () =>
     Effect.gen(function* () {
-      const files = yield* withRetired()
-      const unreadable = overriding(files.layer, ({ open }) => ({
+      const files = yield* makeFilesWithRetired()
+      const withUnreadableRetired = overriding(files.layer, ({ open }) => ({
         open: (name) =>
           Effect.map(open(name), (file) =>
             name.endsWith(".old")
@@ -133,35 +155,41 @@ describe("a segment that is no longer needed", () => {
               : file
           )
       }))
-      const later = Array.from({ length: 12 }, (_, position) => append(block(31 + position, 1, 1, 1000)))
-      yield* withStore(unreadable, (store) => writeAll(store, later), options)
+      yield* withStore(withUnreadableRetired, (store) => writeAll(store, laterBatches), options)
       assert.isEmpty(retiredIn(files))
-      yield* expectFound(files, [...thirty, beginAfter(20, 1), ...later])
+      yield* expectRecovered(files, [...retiringBatches, ...laterBatches])
     })
   )
 
-  it.effect("is removed if its file is damaged, or still has its old name as well", () =>
-    Effect.gen(function* () {
-      const damages: ReadonlyArray<(files: MemoryLogFileSystem.MemoryLogFileSystem, name: string) => void> = [
-        (files, name) =>
-          files.replace(directory, name, files.bytesOf(directory, name).slice().fill(7, 20, 30)),
-        (files, name) => files.replace(directory, name, files.bytesOf(directory, "00000008.wal").slice()),
-        (files, name) => files.replace(directory, name, new Uint8Array(100))
-      ]
-      for (const damage of damages) {
-        const files = yield* withRetired()
-        for (const name of retiredIn(files)) damage(files, name)
-        const [created, reused] = yield* createdAndReused(files, options.segmentBytes)
-        assert.isAbove(created!, 0)
+  /** Each function returns the damaged contents for the retired file with this name. */
+  const damages: ReadonlyArray<readonly [string, (files: Files, name: string) => Uint8Array]> = [
+    ["its header is damaged", (files, name) => files.bytesOf(directory, name).slice().fill(7, 20, 30)],
+    ["it holds another segment", (files) => files.bytesOf(directory, "00000008.wal").slice()],
+    ["it is shorter than a header", () => new Uint8Array(100)]
+  ]
+
+  for (const [problem, damagedContents] of damages)
+    it.effect(`is removed instead of reused if ${problem}`, () =>
+      Effect.gen(function* () {
+        const files = yield* makeFilesWithRetired()
+        for (const name of retiredIn(files)) files.replace(directory, name, damagedContents(files, name))
+        const { created, reused } = yield* writeAndCountFiles(files, laterBatches)
+        assert.isAbove(created, 0)
         assert.strictEqual(reused, 0)
-      }
-      const files = yield* withRetired()
-      // Otherwise the file would be removed anyway, as one too many.
+        assert.isEmpty(retiredIn(files))
+      })
+    )
+
+  // A crash can leave one file with both names. Reusing it would then overwrite a segment of the log.
+  it.effect("is removed if the same segment still has its name in the log", () =>
+    Effect.gen(function* () {
+      const files = yield* makeFilesWithRetired()
+      // Without this, the file under test would be removed anyway, for exceeding `maxRetired`.
       for (const retired of retiredIn(files)) files.remove(directory, retired)
-      const name = files.namesOf(directory).find((one) => one.endsWith(".wal"))!
-      files.replace(directory, `${name}.old`, files.bytesOf(directory, name))
+      const segment = files.namesOf(directory).find((name) => name.endsWith(".wal"))!
+      files.replace(directory, `${segment}.old`, files.bytesOf(directory, segment))
       yield* withStore(files.layer, () => Effect.void, options)
-      assert.notInclude(files.namesOf(directory), `${name}.old`)
+      assert.notInclude(files.namesOf(directory), `${segment}.old`)
     })
   )
 })

@@ -1,4 +1,15 @@
-/** Whatever happens to a log and its retained files, a read returns the right entries or none. */
+/**
+ * Tests the reads with which a leader gets old entries for a peer that lags. Whatever has happened to the log
+ * and its files, a read must return the right entries or none. The store is real, and its files are in
+ * memory.
+ *
+ * A _segment_ is one file of the log, and holds a _record_ for each batch. It is _retained_ if it is kept for
+ * peers after a snapshot has covered it. A _slice_ is a run of records that is read at once (`Slices`).
+ *
+ * The log's _base_ is the last entry that compaction has removed, and `beginAfter(index, term)` is a batch
+ * that moves it. A leader's snapshot can move the base past the log's end, which leaves a _gap_ in the
+ * entries.
+ */
 import type { LogStore, WriteBatch } from "@effect-raft/core/RaftStorage"
 import { LogEntry, LogIndex, MemoryStorage } from "@effect-raft/core/unstable"
 import { makeRng, type Rng } from "@effect-raft/testing/Faults"
@@ -9,157 +20,210 @@ import { append, beginAfter, block, truncate } from "@effect-raft/testing/intern
 import { assert, describe, it } from "@effect/vitest"
 import { Effect, Logger, Random } from "effect"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
+import { sectorBytes } from "../../src/internal/log/SectorFormat.ts"
 import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSystem.ts"
 import { mebibyte, retain, retainedIn, smallSegments } from "../support/Retaining.ts"
 import { directory, openStore, owner, withStore } from "../support/Stores.ts"
 
 /**
- * Appends, truncations, compactions and installs, also merged into one batch. Each batch has its own term.
+ * Draws a valid sequence of batches. Each may truncate the log, move its base and append entries, in any
+ * combination. Each batch has its own term, so an entry that replaces a truncated one always differs from
+ * it.
  */
 const drawBatches = (rng: Rng, count: number): ReadonlyArray<WriteBatch> => {
+  /** The term of the entry at each index, from index 0 on. So its length is the index of the next entry. */
   const terms = [0]
-  let base = 0
-  return Array.from({ length: count }, (_, at) => {
-    const term = at + 1
+  let baseIndex = 0
+  const batches: Array<WriteBatch> = []
+  for (let term = 1; term <= count; term++) {
     let batch = append()
+
+    // Perhaps truncate up to six entries, but only after the base.
     if (rng.happens(0.3)) {
-      terms.length = Math.max(base + 1, terms.length - rng.within([1, 6]))
+      terms.length = Math.max(baseIndex + 1, terms.length - rng.within([1, 6]))
       batch = truncate(terms.length)
     }
-    const isInstall = rng.happens(0.02)
-    if (isInstall) terms.push(...Array<number>(rng.within([1, 3])).fill(term))
-    if (isInstall || (rng.happens(0.2) && terms.length > base + 1)) {
-      base = isInstall ? terms.length - 1 : rng.within([base + 1, terms.length - 1])
-      batch = { ...batch, ...beginAfter(base, terms[base]!) }
+
+    if (rng.happens(0.02)) {
+      // Install a leader's snapshot, which ends up to three entries after the log.
+      terms.push(...Array<number>(rng.within([1, 3])).fill(term))
+      baseIndex = terms.length - 1
+      batch = { ...batch, ...beginAfter(baseIndex, term) }
+    } else if (rng.happens(0.2) && terms.length > baseIndex + 1) {
+      // Compact the log up to one of its entries.
+      baseIndex = rng.within([baseIndex + 1, terms.length - 1])
+      batch = { ...batch, ...beginAfter(baseIndex, terms[baseIndex]!) }
     }
-    const added = rng.below(5)
-    const blocks =
-      added === 0 ? [] : [block(terms.length, term, added, rng.below(rng.oneOf([50, 400, 400, 1500])))]
-    terms.push(...Array<number>(added).fill(term))
-    return { ...batch, blocks }
-  })
+
+    // Append up to four entries. Their sizes vary, so that some batches don't fit into a usual segment.
+    const entryCount = rng.below(5)
+    if (entryCount > 0) {
+      const payloadBytes = rng.below(rng.oneOf([50, 400, 400, 1500]))
+      batch = { ...batch, blocks: [block(terms.length, term, entryCount, payloadBytes)] }
+      terms.push(...Array<number>(entryCount).fill(term))
+    }
+    batches.push(batch)
+  }
+  return batches
 }
 
-const damage = (files: MemoryLogFileSystem.MemoryLogFileSystem, rng: Rng): void => {
+/** Damages or deletes one of the four newest retained files, if there are any. */
+const damageRetainedFile = (files: MemoryLogFileSystem.MemoryLogFileSystem, rng: Rng): void => {
   const names = retainedIn(files).slice(-4)
   if (names.length === 0) return
   const name = rng.oneOf(names)
+  // These are the file's own bytes, so changing them changes the file.
   const bytes = files.bytesOf(directory, name)
   const at = rng.below(bytes.byteLength)
-  rng.oneOf<() => unknown>([
-    () => bytes.fill(7, at, at + 1),
-    () => bytes.fill(0, at - (at % 512)),
-    () => files.replace(directory, name, bytes.slice(0, at)),
-    () => files.replace(directory, name, files.bytesOf(directory, rng.oneOf(names)).slice()),
-    () => files.remove(directory, name)
-  ])()
+  const changeOneByte = () => bytes.fill(7, at, at + 1)
+  const zeroFromSectorOn = () => bytes.fill(0, at - (at % sectorBytes))
+  const cutShort = () => files.replace(directory, name, bytes.slice(0, at))
+  const mixUp = () => files.replace(directory, name, files.bytesOf(directory, rng.oneOf(names)).slice())
+  const remove = () => files.remove(directory, name)
+  const damage = rng.oneOf<() => unknown>([changeOneByte, zeroFromSectorOn, cutShort, mixUp, remove])
+  damage()
 }
 
 describe("random batches and restarts", () => {
-  const [lives, steps] = [8, 25]
+  /** A _session_ lasts from opening the store to closing it. */
+  const sessionCount = 8
+  const batchesPerSession = 25
 
+  // "files" is the store under test. "memory" is `MemoryStorage`, which must behave in the same way.
   it.effect.each(["files", "memory"])("leave all entries since the last gap readable in %s", (kind) =>
     Effect.gen(function* () {
       for (let seed = 1; seed <= scaled(8); seed++) {
-        const batches = drawBatches(makeRng(`${seed}`), lives * steps)
+        const batches = drawBatches(makeRng(`${seed}`), sessionCount * batchesPerSession)
         const open =
           kind === "files"
             ? openStore(MemoryLogFileSystem.make().layer, smallSegments)
             : MemoryStorage.make().open(owner)
-        for (let done = 0; done < batches.length; done += steps)
+        for (let writtenCount = 0; writtenCount < batches.length; writtenCount += batchesPerSession)
           yield* Effect.scoped(
             Effect.gen(function* () {
               const store = yield* open
               retain(store, Infinity)
-              yield* writeAll(store, batches.slice(done, done + steps))
-              yield* expectEntries(store, batches.slice(0, done + steps))
+              yield* writeAll(store, batches.slice(writtenCount, writtenCount + batchesPerSession))
+              // This reads from every index, and compares the result with all batches so far.
+              yield* expectEntries(store, batches.slice(0, writtenCount + batchesPerSession))
             })
           )
       }
     })
   )
 
-  it.effect("with power failures, damage and deleted files never yield a wrong entry or a failed log", () =>
-    Effect.gen(function* () {
-      const seen = { retained: 0, refused: 0 }
-      for (let seed = 1; seed <= scaled(15, 4); seed++) {
-        const [rng, files] = [makeRng(`${seed}`), MemoryLogFileSystem.make()]
-        const batches = drawBatches(rng, lives * steps)
-        const written: Array<WriteBatch> = []
-        const live = Effect.fnUntraced(function* (store: LogStore) {
-          yield* expectStored(sumOf(written), store, `seed ${seed}`)
-          retain(store, rng.oneOf([1, 20_000, Infinity]))
-          let { base } = store.recovered
-          for (const batch of batches.slice(written.length, written.length + steps)) {
-            yield* writeAll(store, [batch])
-            written.push(batch)
-            base = batch.base ?? base
-            if (rng.happens(0.1)) damage(files, rng)
-            const history = toHistory(written)
-            const from = Math.max(1, (history.at(-1)?.index ?? base.index) - rng.below(50))
-            const has = yield* Effect.catchTag(checkRead(store, history, from), "StorageError", () =>
-              Effect.succeed("refused")
+  it.effect(
+    "with power failures and damaged retained files yield no wrong entry, and leave the log intact",
+    () =>
+      Effect.gen(function* () {
+        const reads = { ofCompactedEntries: 0, failed: 0 }
+        for (let seed = 1; seed <= scaled(15, 4); seed++) {
+          const rng = makeRng(`${seed}`)
+          const files = MemoryLogFileSystem.make()
+          const batches = drawBatches(rng, sessionCount * batchesPerSession)
+          const written: Array<WriteBatch> = []
+
+          /**
+           * Reads from one of the last 50 entries on. `checkRead` fails the test if it gets a wrong entry.
+           */
+          const checkRandomRead = Effect.fnUntraced(function* (store: LogStore, baseIndex: number) {
+            const entries = toHistory(written)
+            const lastIndex = entries.at(-1)?.index ?? baseIndex
+            const from = Math.max(1, lastIndex - rng.below(50))
+            const outcome = yield* checkRead(store, entries, from).pipe(
+              Effect.map((hasEntry) => (hasEntry ? "found" : "missing")),
+              Effect.catchTag("StorageError", () => Effect.succeed("failed"))
             )
-            if (has === "refused") seen.refused++
-            if (from > base.index && history.length > 0) assert.isTrue(has, `seed ${seed}`)
-            else if (has === true) seen.retained++
-          }
-          if (rng.happens(0.5))
-            files.restart({ bytes: { firstBytes: 0 }, names: rng.oneOf(["Lost", "Kept"]) })
-        })
-        yield* Random.withSeed(
-          Effect.replicateEffect(withStore(files.layer, live, smallSegments), lives),
-          seed
-        )
-      }
-      assert.isAbove(seen.retained, 50)
-      assert.isAbove(seen.refused, 5)
-    }).pipe(Effect.provide(Logger.layer([])))
+            if (outcome === "failed") reads.failed++
+            // A compacted entry may be missing or unreadable, but an entry of the log itself must be found.
+            const isInLog = from > baseIndex && entries.length > 0
+            if (isInLog) assert.strictEqual(outcome, "found", `seed ${seed}`)
+            else if (outcome === "found") reads.ofCompactedEntries++
+          })
+
+          const runSession = Effect.fnUntraced(function* (store: LogStore) {
+            yield* expectStored(sumOf(written), store, `seed ${seed}`)
+            // Retain one segment, a few, or all.
+            retain(store, rng.oneOf([1, 20_000, Infinity]))
+            let { base } = store.recovered
+            for (const batch of batches.slice(written.length, written.length + batchesPerSession)) {
+              yield* writeAll(store, [batch])
+              written.push(batch)
+              base = batch.base ?? base
+              if (rng.happens(0.1)) damageRetainedFile(files, rng)
+              yield* checkRandomRead(store, base.index)
+            }
+            // Half of the sessions end with a power failure, which loses all bytes that were not fsynced.
+            if (rng.happens(0.5))
+              files.restart({ bytes: { firstBytes: 0 }, names: rng.oneOf(["Lost", "Kept"]) })
+          })
+
+          yield* Random.withSeed(
+            Effect.replicateEffect(withStore(files.layer, runSession, smallSegments), sessionCount),
+            seed
+          )
+        }
+        // The test would prove little if hardly any read had reached a compacted entry, or a damaged file.
+        assert.isAbove(reads.ofCompactedEntries, 50)
+        assert.isAbove(reads.failed, 5)
+      }).pipe(Effect.provide(Logger.layer([])))
   )
 })
 
-describe("a large segment is read in slices, also after a restart", () => {
-  const appends = (from: number, count: number, term: number, bytes: number) =>
-    Array.from({ length: count }, (_, at) => append(block(from + at, term, 1, bytes)))
+// A slice has at most 2048 records and 4 MiB. A record that is larger gets a slice of its own.
+describe("a large retained segment is read in slices, also after a restart", () => {
+  /** Batches that append one entry each, beginning at `firstIndex`. */
+  const appends = (firstIndex: number, count: number, term: number, payloadBytes: number) =>
+    Array.from({ length: count }, (_, at) => append(block(firstIndex + at, term, 1, payloadBytes)))
 
+  // In each case, the batches go into one segment, and `sliceEnds` has the last index of each of its slices.
   it.effect.each([
-    [
-      "with many small records",
-      mebibyte,
-      () => [...appends(1, 4200, 1, 8), truncate(4000), ...appends(4000, 300, 2, 8)],
-      [2048, 3999, 4299]
-    ],
-    [
-      "with records that are larger than a slice",
-      16 * mebibyte,
-      () => [
+    {
+      name: "with many small records",
+      segmentBytes: mebibyte,
+      makeBatches: () => [...appends(1, 4200, 1, 8), truncate(4000), ...appends(4000, 300, 2, 8)],
+      // The first two slices are full, but the truncation has removed the last entries of the second.
+      sliceEnds: [2048, 3999, 4299]
+    },
+    {
+      name: "with a record larger than 4 MiB",
+      segmentBytes: 16 * mebibyte,
+      makeBatches: () => [
         ...appends(1, 3, 1, 1.5 * mebibyte),
         truncate(2),
         ...appends(2, 1, 2, 5 * mebibyte),
         ...appends(3, 2, 2, 8)
       ],
-      [1, 2, 4]
-    ]
-  ] as const)("$0", ([, segmentBytes, makeBatches, ends]) =>
+      // Entry 2, with its 5 MiB, is alone in its slice.
+      sliceEnds: [1, 2, 4]
+    }
+  ])("$name", ({ makeBatches, segmentBytes, sliceEnds }) =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
-      const filler = append(block(ends[2] + 1, 2, 1, segmentBytes / 1.5))
-      const batches = [...makeBatches(), filler, beginAfter(ends[2], 2)]
-      const history = toHistory(batches)
-      for (const written of [batches, []])
-        yield* Effect.scoped(
-          Effect.gen(function* () {
-            const store = yield* openStore(files.layer, { directory, segmentBytes })
-            retain(store, Infinity)
-            yield* writeAll(store, written)
-            for (const [at, end] of ends.entries()) {
-              const from = LogIndex.LogIndex.make((ends[at - 1] ?? 0) + 1)
-              assert.isTrue(yield* checkRead(store, history, from))
-              assert.strictEqual<number>(LogEntry.lastIndex((yield* store.entries.read(from)).at(-1)!), end)
-            }
-            assert.lengthOf(retainedIn(files), 1)
-          })
-        )
+      const lastIndex = sliceEnds.at(-1)!
+      // The filler does not fit into the first segment. So the log moves on, and can retain that one.
+      const filler = append(block(lastIndex + 1, 2, 1, segmentBytes / 1.5))
+      const batches = [...makeBatches(), filler, beginAfter(lastIndex, 2)]
+      const entries = toHistory(batches)
+
+      const writeAndCheckSlices = Effect.fnUntraced(function* (toWrite: ReadonlyArray<WriteBatch>) {
+        const store = yield* openStore(files.layer, { directory, segmentBytes })
+        retain(store, Infinity)
+        yield* writeAll(store, toWrite)
+        // A read from the first index of a slice must return right entries, and stop at the slice's end.
+        let sliceStart = 1
+        for (const sliceEnd of sliceEnds) {
+          assert.isTrue(yield* checkRead(store, entries, sliceStart))
+          const blocks = yield* store.entries.read(LogIndex.LogIndex.make(sliceStart))
+          assert.strictEqual<number>(LogEntry.lastIndex(blocks.at(-1)!), sliceEnd)
+          sliceStart = sliceEnd + 1
+        }
+        assert.lengthOf(retainedIn(files), 1)
+      }, Effect.scoped)
+
+      yield* writeAndCheckSlices(batches)
+      // After a restart, the store must find the same slices by scanning the file.
+      yield* writeAndCheckSlices([])
     })
   )
 })

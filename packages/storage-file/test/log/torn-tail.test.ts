@@ -1,4 +1,16 @@
-/** A torn write is removed and reported wherever it was torn, in new and in reused segment files. */
+/**
+ * Tests the recovery from a _torn_ write, which a crash has left incomplete. The store must remove it, and
+ * must not take it for damage. The store is real, its files are in memory, and the tests edit their bytes.
+ *
+ * A _segment_ is one file of the log, and holds a _record_ for each batch. Each written sector of it ends
+ * with a _stamp_, which tells it from unwritten space. That space has zeros in a new file, and old records in
+ * a reused one, so most tests run with both.
+ *
+ * Most tests use a log from `WrittenLogs.ts` that ends with four batches, and tear the record of the fourth.
+ * `openOn(log, bytes)` opens the store with other bytes as its last segment. Its `prefix` says how many of
+ * the four batches were recovered.
+ */
+import type { WriteBatch } from "@effect-raft/core/RaftStorage"
 import { append, block } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSystem.ts"
 import { offsetOf, sectorBytes } from "../../src/internal/log/SectorFormat.ts"
@@ -9,120 +21,160 @@ import * as Result from "effect/Result"
 import { bytesToTry, directory, endOf, prefixOf, withStore } from "../support/Stores.ts"
 import { segmentKinds, openOn, without, withZeros, type WrittenLog } from "../support/WrittenLogs.ts"
 
-/** Disks tear between sectors; the files in memory tear between words. */
+/** Real disks tear a write between sectors. These tests are stricter, and tear it between any two words. */
 const wordBytes = 4
+const stampBytes = 4
+/** The length of a record's header (`Record`). */
+const recordHeaderBytes = 64
 
-/**
- * Whether this byte may remain after the removal of a write that was torn at `cut`. It may in the stamp of
- * the sector in which the previous record ends, and in a partially written sector. No real disk leaves such a
- * sector, and it counts as not written.
- */
-const mayRemain = ({ boundaries }: WrittenLog, at: number, cut: number): boolean => {
-  const sector = Math.floor(at / sectorBytes)
-  return sector === Math.floor(boundaries[3]! / sectorBytes)
-    ? at % sectorBytes >= sectorBytes - 4
-    : sector === Math.floor(cut / sectorBytes)
+/** The number of batches before the torn one, which must all be recovered. */
+const intactBatches = 3
+
+/** The number of the sector that contains an offset of the file. */
+const sectorAt = (offset: number) => Math.floor(offset / sectorBytes)
+
+const roundUpToSector = (offset: number) => Math.ceil(offset / sectorBytes) * sectorBytes
+
+/** The offsets at which the last record begins and ends. */
+const lastRecordOf = ({ boundaries }: WrittenLog) => ({
+  start: boundaries[intactBatches]!,
+  end: boundaries[intactBatches + 1]!
+})
+
+/** The offsets in the last record at which the tests tear it. */
+const cutsOf = (log: WrittenLog) => {
+  const { end, start } = lastRecordOf(log)
+  return bytesToTry({ edges: [start, end], from: start, step: wordBytes, to: end })
 }
 
-/** Places in the last record. */
-const cutsOf = ({ boundaries: [, , , start = 0, end = 0] }: WrittenLog) =>
-  bytesToTry({ edges: [start, end], from: start, step: wordBytes, to: end })
+/** Whether recovery may leave the byte at offset `at` uncleared, when it removes a write torn at `cut`. */
+const mayRemain = (log: WrittenLog, at: number, cut: number): boolean => {
+  // The record shares its first sector with the previous record, which still needs the sector's stamp.
+  if (sectorAt(at) === sectorAt(lastRecordOf(log).start)) return at % sectorBytes >= sectorBytes - stampBytes
+  // A partly written sector has no stamp, so it counts as not written. No real disk leaves such a sector.
+  return sectorAt(at) === sectorAt(cut)
+}
+
+/** Asserts that the store opens with these bytes as its last segment, and lacks exactly the last batch. */
+const expectLastBatchRemoved = Effect.fnUntraced(function* (
+  log: WrittenLog,
+  bytes: Uint8Array,
+  label: string
+) {
+  const opened = yield* openOn(log, bytes)
+  if (Result.isFailure(opened)) return assert.fail(`${label}: ${opened.failure.message}`)
+  assert.strictEqual(opened.success.prefix, intactBatches, label)
+  return opened.success
+})
 
 describe.each(segmentKinds)("a torn last record $name", (kind) => {
   it.effect("is removed and reported wherever it was torn, and the next write replaces it", () =>
     Effect.gen(function* () {
       const log = yield* kind.write("Killed")
-      const { boundaries, files, prepared, segment, writtenEnd, written } = log
-      const start = boundaries[3]!
+      const { files, segment, writtenEnd, written } = log
+      const { start } = lastRecordOf(log)
       for (const cut of cutsOf(log)) {
-        const found = yield* openOn(log, without(log, cut, writtenEnd))
-        if (Result.isFailure(found)) return assert.fail(`cut at ${cut - start}: ${found.failure.message}`)
-        assert.strictEqual(found.success.prefix, 3, `cut at ${cut - start}`)
-        assert.strictEqual(found.success.notes.length, cut === start ? 0 : 1)
-        const left = files.bytesOf(directory, segment).subarray(start, cut)
+        const label = `cut at ${cut - start}`
+        // The bytes from `cut` on are lost. If that is the whole record, there is nothing to report.
+        const { notes } = yield* expectLastBatchRemoved(log, without(log, cut, writtenEnd), label)
+        assert.strictEqual(notes.length, cut === start ? 0 : 1)
+
+        // Recovery has overwritten the remains of the record with zeros.
+        const remains = files.bytesOf(directory, segment).subarray(start, cut)
         assert.isTrue(
-          left.every((byte, at) => byte === 0 || mayRemain(log, start + at, cut)),
-          `cut at ${cut - start}`
+          remains.every((byte, at) => byte === 0 || mayRemain(log, start + at, cut)),
+          label
         )
-        yield* withStore(files.layer, (store) => store.write(written[prepared + 3]!))
+
+        // The lost batch can be written again, and is there after another restart.
+        yield* withStore(files.layer, (store) => store.write(written.at(-1)!))
         const prefix = yield* withStore(files.layer, (store) => Effect.sync(() => prefixOf(written, store)))
         assert.strictEqual(prefix, written.length)
       }
     })
   )
 
-  it.effect("is removed if only some of its sectors were written", () =>
+  it.effect("is removed if only some of its sectors were written, whichever they are", () =>
     Effect.gen(function* () {
       const log = yield* kind.write("Killed")
-      const { boundaries, bytes, previous, writtenEnd } = log
-      const start = boundaries[3]!
-      const first = Math.floor(start / sectorBytes)
-      const sectors = Math.ceil(writtenEnd / sectorBytes) - first
-      assert.isAtLeast(sectors, 4)
-      for (let subset = 0; subset < 2 ** sectors - 1; subset++) {
+      const { bytes, previous, writtenEnd } = log
+      const { start } = lastRecordOf(log)
+      const firstSector = sectorAt(start)
+      const sectorCount = Math.ceil(writtenEnd / sectorBytes) - firstSector
+      assert.isAtLeast(sectorCount, 4)
+      // Bit `n` of `subset` is set if the record's sector `n` was written. Try all subsets but the full one.
+      for (let subset = 0; subset < 2 ** sectorCount - 1; subset++) {
         const torn = bytes.slice()
-        for (let sector = 0; sector < sectors; sector++) {
-          if ((subset & (1 << sector)) !== 0) continue
-          const from = Math.max(start, (first + sector) * sectorBytes)
-          const to = Math.min(writtenEnd, (first + sector + 1) * sectorBytes)
+        for (let sector = 0; sector < sectorCount; sector++) {
+          const wasWritten = (subset & (1 << sector)) !== 0
+          if (wasWritten) continue
+          const from = Math.max(start, (firstSector + sector) * sectorBytes)
+          const to = Math.min(writtenEnd, (firstSector + sector + 1) * sectorBytes)
           torn.set(previous.subarray(from, to), from)
         }
-        const found = yield* openOn(log, torn)
-        assert.isTrue(Result.isSuccess(found) && found.success.prefix === 3, `sectors ${subset.toString(2)}`)
+        yield* expectLastBatchRemoved(log, torn, `sectors ${subset.toString(2)}`)
       }
     })
   )
 
-  it.effect("is removed if an earlier recovery crashed while it removed the record", () =>
+  it.effect("is removed if an earlier recovery crashed while it was removing the record", () =>
     Effect.gen(function* () {
       const log = yield* kind.write("Killed")
-      const [start, end] = [log.boundaries[3]!, log.boundaries[4]!]
+      const { end, start } = lastRecordOf(log)
+      // The record lacks its last 100 bytes, and the earlier recovery has zeroed it up to `clearedEnd`.
       const torn = without(log, end - 100, log.writtenEnd)
-      for (const cleared of cutsOf(log)) {
-        const found = yield* openOn(log, withZeros(torn, start, cleared))
-        assert.isTrue(Result.isSuccess(found) && found.success.prefix === 3, `cleared ${cleared - start}`)
-      }
+      for (const clearedEnd of cutsOf(log))
+        yield* expectLastBatchRemoved(
+          log,
+          withZeros(torn, start, clearedEnd),
+          `cleared ${clearedEnd - start}`
+        )
     })
   )
 
-  it.effect("is removed if another torn record was removed at the same place before", () =>
+  it.effect("is removed if an earlier recovery has removed a longer torn record at the same offset", () =>
     Effect.gen(function* () {
       const log = yield* kind.write("Killed")
-      const { boundaries, bytes, previous } = log
-      const [start, end] = [boundaries[3]!, boundaries[4]!]
+      const { bytes, previous } = log
+      const { end, start } = lastRecordOf(log)
+      // The earlier record was 2000 bytes longer, and its removal has left zeros.
+      const clearedEnd = roundUpToSector(end + 2000)
       for (const cut of cutsOf(log)) {
-        const torn = withZeros(previous, start, Math.ceil((end + 2000) / sectorBytes) * sectorBytes)
+        const torn = withZeros(previous, start, clearedEnd)
         torn.set(bytes.subarray(0, cut))
-        const found = yield* openOn(log, torn)
-        assert.isTrue(Result.isSuccess(found) && found.success.prefix === 3, `cut at ${cut - start}`)
+        yield* expectLastBatchRemoved(log, torn, `cut at ${cut - start}`)
       }
     })
   )
 })
 
 it.effect(
-  "a torn record whose header continues in a sector with a part of an earlier torn write is removed",
+  "a record whose header spans two sectors is removed as torn if the second only has remains of an earlier torn write",
   () =>
     Effect.gen(function* () {
       const segment = SegmentHeader.nameOf(1)
-      let tested = 0
+      let testedCount = 0
+      // Vary the size of the first record, so that the second begins at each possible offset in a sector.
       for (let payloadBytes = 200; payloadBytes < 200 + sectorBytes; payloadBytes += 8) {
         const files = MemoryLogFileSystem.make()
-        yield* withStore(files.layer, (store) =>
-          Effect.andThen(store.write(append(block(1, 1, 1, payloadBytes))), Effect.sync(files.kill))
-        )
-        const before = files.bytesOf(directory, segment).slice()
-        const start = offsetOf(endOf(segment, before))
-        const nextSector = Math.ceil(start / sectorBytes) * sectorBytes
-        yield* withStore(files.layer, (store) =>
-          Effect.andThen(store.write(append(block(2, 1, 1, 8))), Effect.sync(files.kill))
-        )
-        const written = files.bytesOf(directory, segment).slice()
-        if (nextSector - start >= 64 || nextSector === start) continue
-        // The second sector has the end of another header, and no stamp.
-        written.fill(0, nextSector + 64, nextSector + sectorBytes)
-        written[nextSector] = written[nextSector]! ^ 1
-        files.replace(directory, segment, written)
+        const writeAndKill = (batch: WriteBatch) =>
+          withStore(files.layer, (store) => Effect.andThen(store.write(batch), Effect.sync(files.kill)))
+        yield* writeAndKill(append(block(1, 1, 1, payloadBytes)))
+        const start = offsetOf(endOf(segment, files.bytesOf(directory, segment)))
+        yield* writeAndKill(append(block(2, 1, 1, 8)))
+
+        const nextSector = roundUpToSector(start)
+        const headerSpansSectors = nextSector > start && nextSector - start < recordHeaderBytes
+        if (!headerSpansSectors) continue
+
+        // Make the second sector look like the remains of another write. It has no stamp, and it begins with
+        // the end of a header that differs from this record's by one bit.
+        const torn = files.bytesOf(directory, segment).slice()
+        torn.fill(0, nextSector + recordHeaderBytes, nextSector + sectorBytes)
+        torn[nextSector] = torn[nextSector]! ^ 1
+        files.replace(directory, segment, torn)
+
+        // The store reports the removal, and has only the first entry.
         yield* withStore(files.layer, ({ recovered }) =>
           Effect.sync(() => {
             assert.strictEqual(recovered.notes.length, 1)
@@ -132,19 +184,23 @@ it.effect(
             )
           })
         )
-        tested++
+        testedCount++
       }
-      assert.isAbove(tested, 3)
+      // Several of the sizes must have made the header span two sectors.
+      assert.isAbove(testedCount, 3)
     })
 )
 
+// This is a known limit (see `TornWrite`): such a loss looks like a write that never reached the disk.
 it.effect(
-  "fsynced sectors at the end that read as zeros take several records with them, and the store opens",
+  "if fsynced sectors at the log's end later read as zeros, the store opens without their records",
   () =>
     Effect.gen(function* () {
-      const log = yield* segmentKinds[0]!.write("Killed")
-      const lost = Math.ceil(log.boundaries[1]! / sectorBytes) * sectorBytes
-      const found = yield* openOn(log, withZeros(log.bytes, lost, log.writtenEnd))
-      assert.strictEqual(Result.getOrThrow(found).prefix, 1)
+      const inNewFile = segmentKinds[0]!
+      const log = yield* inNewFile.write("Killed")
+      // Zero all sectors after the one in which the first of the four records ends.
+      const lostFrom = roundUpToSector(log.boundaries[1]!)
+      const opened = yield* openOn(log, withZeros(log.bytes, lostFrom, log.writtenEnd))
+      assert.strictEqual(Result.getOrThrow(opened).prefix, 1)
     })
 )

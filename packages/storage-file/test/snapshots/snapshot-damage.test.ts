@@ -1,12 +1,14 @@
-/** Snapshots with a changed bit: the bit is detected, or changes nothing that is read. */
+/**
+ * Tests that damage to the file of a snapshot never goes unnoticed into the state. The store is real, its
+ * files are in memory, and the tests edit their bytes.
+ *
+ * The file has a header, the snapshot's contents in _chunks_ with a checksum each, and a footer
+ * (`SnapshotFormat`). An _unfinished_ snapshot is one that is still being received. Its file has only the
+ * header and the full chunks, and a later writer can continue after them.
+ */
 import { join } from "node:path"
 import type { LogStore, StorageError } from "@effect-raft/core/RaftStorage"
-import {
-  type Snapshot,
-  snapshotOf,
-  sumOf,
-  writeAll
-} from "@effect-raft/testing/internal/contracts/StorageContractKit"
+import { snapshotOf, sumOf, writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import * as StorageModel from "@effect-raft/testing/internal/contracts/StorageModel"
 import { append, beginAfter, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import { includesSlow, sample } from "../../../../tools/vitest/Scale.ts"
@@ -15,80 +17,125 @@ import * as SnapshotFormat from "../../src/internal/snapshots/SnapshotFormat.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
-import { flip, name, open, snapshot, withSnapshot, writePart } from "../support/StoredSnapshot.ts"
+import {
+  chunkBytes,
+  makeFilesWithSnapshot,
+  receiveUpTo,
+  snapshot,
+  snapshotName,
+  withStoreIn
+} from "../support/StoredSnapshot.ts"
 import { bytesToTry, directory, expectSnapshot } from "../support/Stores.ts"
+import { flipped } from "../support/WrittenLogs.ts"
 
-/** The bytes of a file, always with those on both sides of an edge. */
-const bytesOfSnapshot = (length: number, ...edges: ReadonlyArray<number>) =>
+const snapshotBytes = snapshot.bytes.byteLength
+
+/** The space that a full chunk takes in the file. */
+const storedChunkBytes = SnapshotFormat.chunkHeaderBytes + chunkBytes
+
+/**
+ * The offsets in a file of `length` bytes at which a test flips a bit. At a `TEST_SCALE` of 1, these are all
+ * offsets. At a lower scale they are a sample, which includes the bytes on both sides of each edge.
+ */
+const offsetsToDamage = (length: number, edges: ReadonlyArray<number>) =>
   sample(
     Array.from({ length }, (_, at) => at),
     (at) => edges.includes(at) || edges.includes(at + 1)
   )
 
-describe("a changed bit", () => {
-  it.effect("at any byte of a snapshot is detected", () =>
+describe("a finished snapshot", () => {
+  it.effect("with a flipped bit in any byte is reported as damaged, with the name of its file", () =>
     Effect.gen(function* () {
-      const files = yield* withSnapshot
-      const bytes = files.bytesOf(directory, name).slice()
-      for (const at of bytesOfSnapshot(bytes.byteLength, bytes.byteLength - SnapshotFormat.footerBytes)) {
-        files.replace(directory, name, flip(bytes, at, at % 8))
-        const read = yield* Effect.result(open(files, (store) => expectSnapshot(store, snapshot)))
+      const files = yield* makeFilesWithSnapshot
+      const bytes = files.bytesOf(directory, snapshotName).slice()
+      const footerStart = bytes.byteLength - SnapshotFormat.footerBytes
+      for (const at of offsetsToDamage(bytes.byteLength, [footerStart])) {
+        files.replace(directory, snapshotName, flipped(bytes, at, at % 8))
+        const read = yield* Effect.result(withStoreIn(files, (store) => expectSnapshot(store, snapshot)))
         if (Result.isSuccess(read)) return assert.fail(`byte ${at} of ${bytes.byteLength}`)
         const { reason } = read.failure
         if (reason._tag !== "DamagedStore") return assert.fail(`byte ${at}: ${read.failure.message}`)
-        assert.strictEqual(reason.location, join(directory, name))
+        assert.strictEqual(reason.location, join(directory, snapshotName))
       }
     })
   )
 
-  it.effect("is not the only detected damage: two swapped chunks are detected, too", () =>
+  it.effect("with two swapped chunks is reported as damaged, at the offset of the earlier one", () =>
     Effect.gen(function* () {
-      const files = yield* withSnapshot
-      const bytes = files.bytesOf(directory, name).slice()
-      const chunk = 64 + SnapshotFormat.chunkHeaderBytes
-      const end = bytes.byteLength - SnapshotFormat.footerBytes - (200 % 64) - SnapshotFormat.chunkHeaderBytes
-      bytes.copyWithin(end - 2 * chunk, end - chunk, end)
-      bytes.set(files.bytesOf(directory, name).subarray(end - 2 * chunk, end - chunk), end - chunk)
-      files.replace(directory, name, bytes)
-      const { reason } = yield* Effect.flip(open(files, (store) => expectSnapshot(store, snapshot)))
-      assert.deepInclude(reason, { _tag: "DamagedStore", offset: end - 2 * chunk })
+      const files = yield* makeFilesWithSnapshot
+      const original = files.bytesOf(directory, snapshotName)
+      // Find the second and third chunk from the file's end. A short fourth chunk and the footer follow them.
+      const storedFourthBytes = SnapshotFormat.chunkHeaderBytes + (snapshotBytes % chunkBytes)
+      const fourthStart = original.byteLength - SnapshotFormat.footerBytes - storedFourthBytes
+      const thirdStart = fourthStart - storedChunkBytes
+      const secondStart = thirdStart - storedChunkBytes
+      const swapped = original.slice()
+      swapped.set(original.subarray(thirdStart, fourthStart), secondStart)
+      swapped.set(original.subarray(secondStart, thirdStart), thirdStart)
+      files.replace(directory, snapshotName, swapped)
+
+      const { reason } = yield* Effect.flip(withStoreIn(files, (store) => expectSnapshot(store, snapshot)))
+      assert.deepInclude(reason, { _tag: "DamagedStore", offset: secondStart })
     })
   )
+})
 
-  it.effect("after the end of an unfinished snapshot does not get into the snapshot", () =>
+describe("an unfinished snapshot", () => {
+  const unfinishedName = "receive.part"
+  const fullChunks = 2
+
+  /**
+   * Makes new files with an unfinished `snapshot`. Of the 190 bytes received, only `fullChunks` are stored.
+   */
+  const makeFilesWithUnfinished = Effect.gen(function* () {
+    const files = MemoryLogFileSystem.make()
+    yield* withStoreIn(files, (store) => receiveUpTo(store, snapshot, 190))
+    return files
+  })
+
+  /** Receives and commits the rest of `snapshot`. Returns the offset in it at which the store continued. */
+  const receiveRest = (files: MemoryLogFileSystem.MemoryLogFileSystem) =>
+    withStoreIn(files, (store) => receiveUpTo(store, snapshot, snapshotBytes))
+
+  it.effect("with junk at its end is continued after its last chunk, and the result is intact", () =>
     Effect.gen(function* () {
-      const files = MemoryLogFileSystem.make()
-      yield* open(files, (store) => writePart(store, snapshot, 190))
+      const files = yield* makeFilesWithUnfinished
+      // The junk is longer than the rest of the snapshot, so overwriting it is not enough.
       const junk = new Uint8Array(500).fill(7)
       files.replace(
         directory,
-        "receive.part",
-        new Uint8Array([...files.bytesOf(directory, "receive.part"), ...junk])
+        unfinishedName,
+        new Uint8Array([...files.bytesOf(directory, unfinishedName), ...junk])
       )
-      assert.strictEqual(yield* open(files, (store) => writePart(store, snapshot, 200)), 128)
-      yield* open(files, (store) => expectSnapshot(store, snapshot))
+      assert.strictEqual(yield* receiveRest(files), fullChunks * chunkBytes)
+      yield* withStoreIn(files, (store) => expectSnapshot(store, snapshot))
     })
   )
 
-  it.effect("at any byte of an unfinished snapshot invalidates only the bytes from there on", () =>
-    Effect.gen(function* () {
-      const files = MemoryLogFileSystem.make()
-      yield* open(files, (store) => writePart(store, snapshot, 190))
-      const bytes = files.bytesOf(directory, "receive.part").slice()
-      const headerBytes = bytes.byteLength - 2 * (64 + SnapshotFormat.chunkHeaderBytes)
-      for (const at of bytesOfSnapshot(bytes.byteLength, headerBytes, headerBytes + 72)) {
-        files.replace(directory, "receive.part", flip(bytes, at, at % 8))
-        const offset = yield* open(files, (store) => writePart(store, snapshot, 200))
-        const wholeChunks = Math.max(0, Math.floor((at - headerBytes) / 72))
-        assert.strictEqual(offset, at < headerBytes ? 0 : wholeChunks * 64, `byte ${at}`)
-        yield* open(files, (store) => expectSnapshot(store, snapshot))
-      }
-    })
-  )
-
-  if (includesSlow)
-    it.effect("anywhere in a compacted store is detected or changes nothing that is read", () =>
+  it.effect(
+    "with a flipped bit in any byte keeps only the chunks before that byte, and the result is intact",
+    () =>
       Effect.gen(function* () {
+        const files = yield* makeFilesWithUnfinished
+        const bytes = files.bytesOf(directory, unfinishedName).slice()
+        const headerBytes = bytes.byteLength - fullChunks * storedChunkBytes
+        for (const at of offsetsToDamage(bytes.byteLength, [headerBytes, headerBytes + storedChunkBytes])) {
+          files.replace(directory, unfinishedName, flipped(bytes, at, at % 8))
+          const intactChunks = at < headerBytes ? 0 : Math.floor((at - headerBytes) / storedChunkBytes)
+          assert.strictEqual(yield* receiveRest(files), intactChunks * chunkBytes, `byte ${at}`)
+          yield* withStoreIn(files, (store) => expectSnapshot(store, snapshot))
+        }
+      })
+  )
+})
+
+if (includesSlow)
+  it.effect(
+    "a flipped bit in any file of a compacted store is detected, or changes nothing that is read",
+    () =>
+      Effect.gen(function* () {
+        // Write a store that has a snapshot up to index 11 and several log files, but no longer the first
+        // one.
         const batches = [
           vote(1, "n1", block(1, 1, 9, 150)),
           append(block(10, 1, 9, 200)),
@@ -97,29 +144,34 @@ describe("a changed bit", () => {
           vote(2, null, block(28, 2, 9, 150))
         ]
         const files = MemoryLogFileSystem.make()
-        yield* open(files, (store) => writeAll(store, batches))
+        yield* withStoreIn(files, (store) => writeAll(store, batches))
         const names = files.namesOf(directory)
         assert.isFalse(names.includes("00000001.wal"))
         assert.isAtLeast(names.length, 3)
-        const copies = names.map((file) => [file, files.bytesOf(directory, file).slice()] as const)
-        for (const [file, bytes] of copies) {
+
+        /**
+         * Checks the snapshot that `writeAll` has taken, and returns how the recovered log is wrong, if it
+         * is.
+         */
+        const findWrongData = (store: LogStore) =>
+          Effect.as(
+            expectSnapshot(store, snapshotOf(11)),
+            StorageModel.difference(sumOf(batches), StorageModel.ofRecovered(store.recovered))
+          )
+        const isDamage = ({ reason }: StorageError) => reason._tag === "DamagedStore"
+
+        const originals = names.map((name) => ({ name, bytes: files.bytesOf(directory, name).slice() }))
+        for (const { bytes, name } of originals) {
+          // A file's header begins at offset 0, and a log file's first record at offset 512.
           for (const at of bytesToTry({ edges: [0, 512], to: bytes.byteLength })) {
-            for (const [other, whole] of copies) files.replace(directory, other, whole.slice())
-            files.replace(directory, file, flip(bytes, at, at % 8))
-            const problem = yield* open(files, (store) =>
-              readAll(store, sumOf(batches), snapshotOf(11))
-            ).pipe(Effect.catchIf(isDamage, () => Effect.undefined))
-            assert.isUndefined(problem, `${file}, byte ${at}`)
+            // Restore all files, because opening the store may have changed any of them.
+            for (const original of originals) files.replace(directory, original.name, original.bytes.slice())
+            files.replace(directory, name, flipped(bytes, at, at % 8))
+            const problem = yield* withStoreIn(files, findWrongData).pipe(
+              Effect.catchIf(isDamage, () => Effect.undefined)
+            )
+            assert.isUndefined(problem, `${name}, byte ${at}`)
           }
         }
       })
-    )
-})
-
-const isDamage = ({ reason }: StorageError) => reason._tag === "DamagedStore"
-
-const readAll = (store: LogStore, expected: StorageModel.StorageModel, taken: Snapshot) =>
-  Effect.as(
-    expectSnapshot(store, taken),
-    StorageModel.difference(expected, StorageModel.ofRecovered(store.recovered))
   )

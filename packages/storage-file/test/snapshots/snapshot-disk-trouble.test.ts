@@ -1,5 +1,12 @@
-/** Snapshots on a disk that fails while a snapshot is committed, or loses power after that. */
+/**
+ * Tests snapshots on a disk that fails while one is written and committed, or loses power afterwards. The
+ * store is real, and its files are in memory.
+ *
+ * `files.failAfter(count, code)` lets `count` more changes of the disk succeed, and makes the next one fail.
+ * `files.repair()` cancels a failure that has not happened yet.
+ */
 import { join } from "node:path"
+import type { LogStore } from "@effect-raft/core/RaftStorage"
 import { snapshotOf, takeSnapshot } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import { append, block } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSystem.ts"
@@ -7,135 +14,161 @@ import * as SnapshotFormat from "../../src/internal/snapshots/SnapshotFormat.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
-import { name, open, withSnapshot } from "../support/StoredSnapshot.ts"
+import { makeFilesWithSnapshot, snapshotName, withStoreIn } from "../support/StoredSnapshot.ts"
 import { directory, expectSnapshot } from "../support/Stores.ts"
+
+/** Simulates a power failure that loses everything that was not fsynced. */
+const cutPower = (files: MemoryLogFileSystem.MemoryLogFileSystem) =>
+  files.restart({ bytes: { firstBytes: 0 }, names: "Lost" })
+
+const previous = snapshotOf(5, { sizeBytes: 200 })
+const newer = snapshotOf(8, { sizeBytes: 300 })
+
+/**
+ * How many changes of the disk it takes to store `newer`. The first `operationsBeforeRename` create its file,
+ * write the header, the full chunks, the last chunk and the footer, and fsync the file. The other two rename
+ * the file and fsync the directory.
+ */
+const operationsToCommit = 8
+const operationsBeforeRename = 6
 
 describe("a power failure after a snapshot has replaced another one", () => {
   it.effect("may restore the older snapshot, which is ignored and removed when the store opens", () =>
     Effect.gen(function* () {
-      const files = yield* withSnapshot
-      const newer = snapshotOf(8, { sizeBytes: 300 })
-      yield* open(files, (store) => takeSnapshot(store, newer))
-      const snapshotsIn = () => files.namesOf(directory).filter(SnapshotFormat.isSnapshotName)
-      files.restart({ bytes: { firstBytes: 0 }, names: "Lost" })
+      const files = yield* makeFilesWithSnapshot
+      const snapshotFiles = () => files.namesOf(directory).filter(SnapshotFormat.isSnapshotName)
       const newerName = SnapshotFormat.nameOf(newer.meta)
-      assert.deepStrictEqual([...snapshotsIn()].sort(), [name, newerName])
-      yield* open(files, (store) => expectSnapshot(store, newer))
-      assert.deepStrictEqual(snapshotsIn(), [newerName])
+      yield* withStoreIn(files, (store) => takeSnapshot(store, newer))
+
+      // The removal of the older snapshot was not fsynced, so the power failure undoes it.
+      cutPower(files)
+      assert.deepStrictEqual(snapshotFiles().toSorted(), [snapshotName, newerName])
+
+      yield* withStoreIn(files, (store) => expectSnapshot(store, newer))
+      assert.deepStrictEqual(snapshotFiles(), [newerName])
     })
   )
 })
 
-describe("a disk that fails while a snapshot is committed", () => {
-  const previous = snapshotOf(5, { sizeBytes: 200 })
-  const newer = snapshotOf(8, { sizeBytes: 300 })
-
+describe("a disk error while a snapshot is written and committed", () => {
   it.effect("leaves the old or the new snapshot, and a log that accepts writes", () =>
     Effect.gen(function* () {
-      let [failed, done] = [0, 0]
+      let failedCount = 0
+      let committedCount = 0
+      // Fail each operation in turn, and continue well past the last one that the snapshot needs.
       for (let operation = 0; operation < 20; operation++) {
         const files = MemoryLogFileSystem.make()
-        const isCommitted = yield* open(files, (store) =>
+        const isCommitted = yield* withStoreIn(files, (store) =>
           Effect.gen(function* () {
             yield* store.write(append(block(1, 1, 9)))
             yield* takeSnapshot(store, previous)
+
             files.failAfter(operation, "EIO")
             const taken = yield* Effect.result(takeSnapshot(store, newer))
             if (Result.isFailure(taken)) assert.strictEqual(taken.failure.reason._tag, "IoFailed")
-            files.failAfter(Infinity, "EIO")
+            files.repair()
+
+            // The store that is still open has the snapshot that it has reported, and its log still works.
             yield* expectSnapshot(store, Result.isSuccess(taken) ? newer : previous)
             yield* store.write(append(block(10, 1)))
             return Result.isSuccess(taken)
           })
         )
-        if (isCommitted) done++
-        else failed++
-        files.restart({ bytes: { firstBytes: 0 }, names: "Lost" })
-        yield* open(files, (store) =>
+        if (isCommitted) committedCount++
+        else failedCount++
+
+        // A successful commit must survive a power failure. After a failed one, either snapshot will do.
+        cutPower(files)
+        yield* withStoreIn(files, (store) =>
           Effect.gen(function* () {
-            const found = store.recovered.snapshot?.lastIndex
-            if (isCommitted) assert.strictEqual(found, 8, `operation ${operation}`)
-            yield* expectSnapshot(store, found === 8 ? newer : previous)
+            const hasNewer = store.recovered.snapshot?.lastIndex === newer.meta.lastIndex
+            if (isCommitted) assert.isTrue(hasNewer, `operation ${operation}`)
+            yield* expectSnapshot(store, hasNewer ? newer : previous)
+            // Nothing that the failure has left behind keeps the store from taking the snapshot again.
             yield* takeSnapshot(store, newer)
           })
         )
       }
-      assert.isAtLeast(failed, 8)
-      assert.isAtLeast(done, 8)
+      // The loop has covered both outcomes.
+      assert.isAtLeast(failedCount, operationsToCommit)
+      assert.isAtLeast(committedCount, 8)
     })
   )
 
-  it.effect("leaves no unfinished snapshot, because the log needs the space", () =>
+  it.effect("leaves no unfinished snapshot on a full disk, because the log needs the space", () =>
     Effect.gen(function* () {
-      for (let operation = 0; operation < 6; operation++) {
+      for (let operation = 0; operation < operationsBeforeRename; operation++) {
         const files = MemoryLogFileSystem.make()
-        yield* open(files, (store) =>
+        yield* withStoreIn(files, (store) =>
           Effect.gen(function* () {
             files.failAfter(operation, "ENOSPC")
             yield* Effect.flip(takeSnapshot(store, newer))
-            files.failAfter(Infinity, "ENOSPC")
+            files.repair()
           })
         )
+        // An unfinished snapshot is a file with the ending `.part`.
         assert.deepStrictEqual(files.namesOf(directory).filter(SnapshotFormat.isPartName), [])
       }
     })
   )
 
-  it.effect("ends the writer, which does not repeat the failed operation", () =>
+  // A second fsync could succeed although the data of the first was lost.
+  it.effect("makes all later calls of that writer fail with the same error, without changing the disk", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
-      yield* open(files, (store) =>
+      yield* withStoreIn(files, (store) =>
         Effect.scoped(
           Effect.gen(function* () {
             const writer = yield* store.snapshots.writer({ meta: newer.meta, purpose: "Take" })
             yield* writer.write(newer.bytes)
+            // The commit writes the last chunk and the footer, and then its fsync fails.
             files.failAfter(2, "EIO")
             const failure = yield* Effect.flip(writer.commit)
             assert.strictEqual(
               failure.message,
               `fsync failed on ${join("/store", "take.part")}: the disk reports an error (EIO); check the disk`
             )
-            const operations = files.operations()
+
+            const operationsSoFar = files.operations()
             assert.strictEqual(yield* Effect.flip(writer.commit), failure)
             assert.strictEqual(yield* Effect.flip(writer.write(new Uint8Array(100))), failure)
-            assert.strictEqual(files.operations(), operations)
+            assert.strictEqual(files.operations(), operationsSoFar)
           })
         )
       )
     })
   )
 
-  it.effect("does not make the next writer rely on bytes that are only in the page cache", () =>
+  // After a failed fsync, a file can show bytes that are only in the page cache, and never reach the disk. A
+  // writer that continued after those bytes would commit a snapshot that a power failure destroys.
+  it.effect("does not harm a second attempt, whose snapshot survives a power failure", () =>
     Effect.gen(function* () {
-      let failed = 0
-      for (let hasFailed = true; hasFailed;) {
+      /** Receives and commits `newer`, and continues an unfinished copy if there is one. */
+      const receive = Effect.fnUntraced(function* (store: LogStore) {
+        const writer = yield* store.snapshots.writer({ meta: newer.meta, purpose: "Receive", resume: true })
+        yield* writer.write(newer.bytes.subarray(writer.offset()))
+        yield* writer.commit
+      }, Effect.scoped)
+
+      // Fail each operation in turn, until the first attempt ends before it reaches the planned failure.
+      let operation = 0
+      while (true) {
         const files = MemoryLogFileSystem.make()
-        hasFailed = yield* open(files, (store) =>
+        const hasFailed = yield* withStoreIn(files, (store) =>
           Effect.gen(function* () {
-            const attempt = Effect.scoped(
-              Effect.gen(function* () {
-                const writer = yield* store.snapshots.writer({
-                  meta: newer.meta,
-                  purpose: "Receive",
-                  resume: true
-                })
-                yield* writer.write(newer.bytes.subarray(writer.offset()))
-                yield* writer.commit
-              })
-            )
-            files.failAfter(failed, "EIO")
-            const first = yield* Effect.result(attempt)
-            if (Result.isSuccess(first)) return false
-            yield* attempt
+            files.failAfter(operation, "EIO")
+            const firstAttempt = yield* Effect.result(receive(store))
+            if (Result.isSuccess(firstAttempt)) return false
+            yield* receive(store)
             return true
           })
         )
-        files.restart({ bytes: { firstBytes: 0 }, names: "Lost" })
+        cutPower(files)
         if (!hasFailed) break
-        yield* open(files, (store) => expectSnapshot(store, newer))
-        failed += 1
+        yield* withStoreIn(files, (store) => expectSnapshot(store, newer))
+        operation++
       }
-      assert.isAtLeast(failed, 8)
+      assert.isAtLeast(operation, operationsToCommit)
     })
   )
 })

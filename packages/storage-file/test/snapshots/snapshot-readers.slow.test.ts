@@ -1,6 +1,8 @@
 /**
- * Readers that open a snapshot on real files while another one is committed, which creates, renames and
- * removes files. Each reader gets the complete old or new snapshot.
+ * Tests readers that open the newest snapshot while another one is committed. A commit renames the new file
+ * and removes the old one, and each reader must still get the complete old or new snapshot.
+ *
+ * These tests use real files, because operations on the files in memory never wait, and so would not overlap.
  */
 import type { LogStore } from "@effect-raft/core/RaftStorage"
 import {
@@ -8,19 +10,24 @@ import {
   snapshotOf,
   takeSnapshot
 } from "@effect-raft/testing/internal/contracts/StorageContractKit"
-import { LogFileSystem } from "../../src/internal/fs/LogFileSystem.ts"
 import * as NodeLogFileSystem from "../../src/internal/fs/NodeLogFileSystem.ts"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Latch from "effect/Latch"
-import * as Layer from "effect/Layer"
+import { overriding } from "../support/Retaining.ts"
 import { temporaryDirectory, withStore } from "../support/Stores.ts"
 
+/** The size of every snapshot here. So the bytes that `snapshotOf` makes depend only on the index. */
 const sizeBytes = 300
 
-/** Reads the newest snapshot repeatedly until it is interrupted. */
-const readOn = (store: LogStore) =>
+/** The tests repeat the commit this often, because a race shows only in some of the commits. */
+const commitCount = 100
+
+/**
+ * Reads the newest snapshot again and again, and asserts that its bytes are those that belong to its index.
+ */
+const readForever = (store: LogStore) =>
   Effect.forever(
     Effect.scoped(
       Effect.gen(function* () {
@@ -31,8 +38,8 @@ const readOn = (store: LogStore) =>
     )
   )
 
-/** Commits one snapshot after the other while four readers run. The test fails if a reader fails. */
-const commitBesideReaders = (snapshots: ReadonlyArray<Snapshot>) =>
+/** Starts with a snapshot at index 1, and commits these snapshots in order while four readers run. */
+const commitWhileReading = (snapshots: ReadonlyArray<Snapshot>) =>
   Effect.gen(function* () {
     const directory = yield* temporaryDirectory
     yield* withStore(
@@ -41,9 +48,13 @@ const commitBesideReaders = (snapshots: ReadonlyArray<Snapshot>) =>
         Effect.gen(function* () {
           yield* takeSnapshot(store, snapshotOf(1, { sizeBytes }))
           const readers = yield* Effect.forkChild(
-            Effect.all([readOn(store), readOn(store), readOn(store), readOn(store)], { concurrency: 4 })
+            Effect.all(
+              Array.from({ length: 4 }, () => readForever(store)),
+              { concurrency: 4 }
+            )
           )
           for (const snapshot of snapshots) yield* takeSnapshot(store, snapshot)
+          // The readers end only if one of them fails, so they must still be running.
           assert.isUndefined(readers.pollUnsafe())
           yield* Fiber.interrupt(readers)
         }),
@@ -51,42 +62,44 @@ const commitBesideReaders = (snapshots: ReadonlyArray<Snapshot>) =>
     )
   }).pipe(Effect.scoped)
 
-it.live("readers get a complete snapshot while the same one is committed again, as after a lost reply", () =>
-  commitBesideReaders(Array.from({ length: 100 }, () => snapshotOf(9, { sizeBytes })))
+// A leader sends the same snapshot again if the follower's reply was lost.
+it.live("readers get a complete snapshot while the same one is committed again", () =>
+  commitWhileReading(Array.from({ length: commitCount }, () => snapshotOf(9, { sizeBytes })))
 )
 
 it.live("readers get a complete snapshot while another one of the same index is committed", () =>
-  commitBesideReaders(Array.from({ length: 100 }, (_, at) => snapshotOf(9, { id: `take-${at}`, sizeBytes })))
+  commitWhileReading(
+    Array.from({ length: commitCount }, (_, at) => snapshotOf(9, { id: `take-${at}`, sizeBytes }))
+  )
 )
 
 it.live("readers get a complete snapshot while a later one is committed", () =>
-  commitBesideReaders(Array.from({ length: 100 }, (_, at) => snapshotOf(2 + at, { sizeBytes })))
+  commitWhileReading(Array.from({ length: commitCount }, (_, at) => snapshotOf(2 + at, { sizeBytes })))
 )
 
 it.live("a snapshot is not removed while a reader is about to open it", () =>
   Effect.gen(function* () {
+    // This file system delays the opening of a snapshot until the next one has been committed. In correct
+    // code that commit waits for the reader, so it is the timeout that ends the delay.
     const committed = yield* Latch.make()
-    // The commit must wait for the reader, so in correct code it is the timeout that ends this wait.
     const delay = Effect.timeoutOption(committed.await, "1 second")
-    const slowToOpen = Effect.map(LogFileSystem, (files) => ({
-      ...files,
-      openDirectory: (path: string) =>
-        Effect.map(files.openDirectory(path), (directory) => ({
-          ...directory,
-          openToRead: (name: string) =>
-            name.endsWith(".snapshot")
-              ? Effect.andThen(delay, directory.openToRead(name))
-              : directory.openToRead(name)
-        }))
+    const slowToOpen = overriding(NodeLogFileSystem.layer, ({ openToRead }) => ({
+      openToRead: (name) =>
+        name.endsWith(".snapshot") ? Effect.andThen(delay, openToRead(name)) : openToRead(name)
     }))
+
+    const older = snapshotOf(1, { sizeBytes })
+    const newer = snapshotOf(2, { sizeBytes })
     yield* withStore(
-      Layer.provide(Layer.effect(LogFileSystem, slowToOpen), NodeLogFileSystem.layer),
+      slowToOpen,
       Effect.fnUntraced(function* (store) {
-        yield* takeSnapshot(store, snapshotOf(1, { sizeBytes }))
+        yield* takeSnapshot(store, older)
+        // The reader looks up the name of the older snapshot, and is then delayed.
         const opening = yield* Effect.forkChild(store.snapshots.reader, { startImmediately: true })
-        yield* Effect.andThen(takeSnapshot(store, snapshotOf(2, { sizeBytes })), committed.open)
+        yield* takeSnapshot(store, newer)
+        yield* committed.open
         const reader = yield* Fiber.join(opening)
-        assert.deepStrictEqual(yield* reader!.read(0, sizeBytes), snapshotOf(1, { sizeBytes }).bytes)
+        assert.deepStrictEqual(yield* reader!.read(0, sizeBytes), older.bytes)
       }, Effect.scoped),
       { directory: yield* temporaryDirectory, segmentBytes: 16 * 1024 }
     )

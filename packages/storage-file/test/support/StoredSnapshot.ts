@@ -1,4 +1,7 @@
-/** A store with a snapshot that its log needs, on files in memory. */
+/**
+ * The fixture of the snapshot tests: a real store on files in memory, with a small snapshot. The log has been
+ * compacted up to that snapshot, so the store cannot do without it.
+ */
 import type { LogStore } from "@effect-raft/core/RaftStorage"
 import {
   type Snapshot,
@@ -11,29 +14,34 @@ import * as SnapshotFormat from "../../src/internal/snapshots/SnapshotFormat.ts"
 import * as Effect from "effect/Effect"
 import { directory, withStore } from "./Stores.ts"
 
-const options = { directory, segmentBytes: 4096, snapshotChunkBytes: 64 }
+/**
+ * A snapshot's file holds its contents in _chunks_, each with a checksum. They are tiny here, so that even a
+ * small snapshot has several.
+ */
+export const chunkBytes = 64
 
-export const open = <A, E>(
+const options = { directory, segmentBytes: 4096, snapshotChunkBytes: chunkBytes }
+
+/** Opens the store in `files` while `use` runs. Two calls in a row stand for an orderly restart. */
+export const withStoreIn = <A, E>(
   files: MemoryLogFileSystem.MemoryLogFileSystem,
   use: (store: LogStore) => Effect.Effect<A, E>
 ) => withStore(files.layer, use, options)
 
-export const failureOf = (files: MemoryLogFileSystem.MemoryLogFileSystem) =>
-  Effect.map(Effect.flip(open(files, () => Effect.void)), ({ reason }) => reason)
+/** Tries to open the store in `files`, which must fail, and returns the reason. */
+export const whyOpeningFails = (files: MemoryLogFileSystem.MemoryLogFileSystem) =>
+  Effect.map(Effect.flip(withStoreIn(files, () => Effect.void)), ({ reason }) => reason)
 
-export const flip = (bytes: Uint8Array, at: number, bit: number): Uint8Array => {
-  const copy = bytes.slice()
-  copy[at] = copy[at]! ^ (1 << bit)
-  return copy
-}
-
+/** The snapshot of the fixture. It ends at index 5, and has three full chunks and a last one of 8 bytes. */
 export const snapshot = snapshotOf(5, { sizeBytes: 200 })
-export const name = SnapshotFormat.nameOf(snapshot.meta)
 
-/** A store with a snapshot, which its log needs. */
-export const withSnapshot = Effect.gen(function* () {
+/** The name of the file that holds `snapshot`. */
+export const snapshotName = SnapshotFormat.nameOf(snapshot.meta)
+
+/** Makes new files with a closed store, which has `snapshot` and a log with the entries 6 to 9. */
+export const makeFilesWithSnapshot = Effect.gen(function* () {
   const files = MemoryLogFileSystem.make()
-  yield* open(files, (store) =>
+  yield* withStoreIn(files, (store) =>
     Effect.gen(function* () {
       yield* store.write(vote(1, "n1", block(1, 1, 9)))
       yield* takeSnapshot(store, snapshot)
@@ -44,10 +52,11 @@ export const withSnapshot = Effect.gen(function* () {
 })
 
 /**
- * Writes a snapshot up to `until`, and commits it if that is its end. Returns the offset at which the write
- * began.
+ * Writes a snapshot up to the byte `until`, as a follower that receives it does, and commits it if that is
+ * its end. If the store has an unfinished copy, the write continues that. Returns the offset at which the
+ * write began.
  */
-export const writePart = (store: LogStore, { bytes, meta }: Snapshot, until: number) =>
+export const receiveUpTo = (store: LogStore, { bytes, meta }: Snapshot, until: number) =>
   Effect.scoped(
     Effect.gen(function* () {
       const writer = yield* store.snapshots.writer({ meta, purpose: "Receive", resume: true })

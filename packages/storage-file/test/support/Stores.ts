@@ -1,4 +1,11 @@
-/** Helpers for the tests of the files: an owner, temporary directories, and a store to open. */
+/**
+ * The common helpers of this package's tests. They open the real store, on files in memory or in a temporary
+ * directory, compare what it has recovered with what was written, and look into its files.
+ *
+ * A _segment_ is one file of the log, and holds a _record_ for each batch that was written. An _offset_
+ * counts all bytes of that file. A _position_ leaves out the last four bytes of each sector of records, which
+ * only show that the sector was written (`SectorFormat`).
+ */
 import { accessSync, constants, mkdtempSync, rmSync } from "node:fs"
 import { tmpdir } from "node:os"
 import { join } from "node:path"
@@ -26,21 +33,26 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import type * as Scope from "effect/Scope"
 
+/** The node for which these helpers open a store. */
 export const owner: StoreOwner = {
   clusterName: ClusterName.make("test"),
   groupId: defaultGroup,
   nodeId: NodeId.make("n1")
 }
 
+/** The size of a segment, unless a test chooses another. It is small, so that tests soon fill one. */
 export const segmentBytes = 16 * 1024
 
 /** Where the tests on files in memory have their store. */
 export const directory = "/store"
 
-/** The files of the lock, which need not survive a power failure. */
+/** Matches the names of the files of the directory's lock, which need not survive a power failure. */
 export const lockFiles = /store\.(lock|owner)/
 
-/** In memory if the system supports that, because these tests do not need durable fsyncs. */
+/**
+ * The parent of the temporary directories. It is in memory if the system supports that, because these tests
+ * do not need durable fsyncs.
+ */
 const temporaryRoot = (): string => {
   try {
     accessSync("/dev/shm", constants.W_OK)
@@ -76,30 +88,46 @@ export const withStore = <A, E>(
     Effect.provide(Layer.provide(FileStore.layer(options), files))
   )
 
+/**
+ * Writes the batches in order. Unlike `writeAll` of `StorageContractKit`, it takes no snapshot before a batch
+ * that compacts the log.
+ */
 export const writeAll = (store: LogStore, batches: ReadonlyArray<WriteBatch>) =>
   Effect.forEach(batches, (batch) => store.write(batch), { discard: true })
 
-/** The states after each batch of a list. They are cached, because a list is compared with many stores. */
-const prefixes = new WeakMap<ReadonlyArray<WriteBatch>, ReadonlyArray<StorageModel.StorageModel>>()
+/** The results of `statesAfterPrefixes`. They are cached, because a list is compared with many stores. */
+const cachedStates = new WeakMap<ReadonlyArray<WriteBatch>, ReadonlyArray<StorageModel.StorageModel>>()
 
-const prefixesOf = (batches: ReadonlyArray<WriteBatch>): ReadonlyArray<StorageModel.StorageModel> => {
-  const known = prefixes.get(batches)
-  if (known?.length === batches.length + 1) return known
-  const sums = [StorageModel.empty]
-  for (const batch of batches) sums.push(StorageModel.after(sums.at(-1)!, batch))
-  prefixes.set(batches, sums)
-  return sums
-}
-
-/** The number of `batches` after which a store has this state, or -1. */
-export const prefixOf = (batches: ReadonlyArray<WriteBatch>, store: LogStore): number => {
-  const found = StorageModel.ofRecovered(store.recovered)
-  return prefixesOf(batches).findLastIndex((sum) => StorageModel.difference(sum, found) === undefined)
+/** Element `n` of the result is what a store must contain after the first `n` batches. */
+const statesAfterPrefixes = (
+  batches: ReadonlyArray<WriteBatch>
+): ReadonlyArray<StorageModel.StorageModel> => {
+  const cached = cachedStates.get(batches)
+  // A test may have appended to the list since its states were cached.
+  if (cached?.length === batches.length + 1) return cached
+  const states = [StorageModel.empty]
+  for (const batch of batches) states.push(StorageModel.after(states.at(-1)!, batch))
+  cachedStates.set(batches, states)
+  return states
 }
 
 /**
- * The bytes from `from` to `to`, every `step`, that are worth a test each: all at the edges of records and
- * sectors, and every 13th of the others. Within a payload one byte is like the next.
+ * How many of `batches` the store recovered when it was opened. This is the length of the longest prefix of
+ * the list that results in the recovered state, or -1 if no prefix does.
+ */
+export const prefixOf = (batches: ReadonlyArray<WriteBatch>, store: LogStore): number => {
+  const recovered = StorageModel.ofRecovered(store.recovered)
+  return statesAfterPrefixes(batches).findLastIndex(
+    (state) => StorageModel.difference(state, recovered) === undefined
+  )
+}
+
+/**
+ * Chooses the offsets at which a test tears or damages a file. The candidates are `step` apart, from `from`
+ * up to but not including `to`. `edges` are the offsets at which records begin or end.
+ *
+ * The bytes that frame records and sectors each have their own meaning, so all candidates near them are
+ * chosen. Within a payload one byte is like the next, so every 13th candidate is enough there.
  */
 export const bytesToTry = ({
   edges,
@@ -112,27 +140,28 @@ export const bytesToTry = ({
   readonly step?: number
   readonly to: number
 }): ReadonlyArray<number> => {
-  const bytes = Array.from(
-    { length: Math.ceil((to - from) / step) },
-    (_, count) => from + count * step
-  ).filter(
-    (at, count) =>
-      count % 13 === 0 ||
-      (at + 8) % sectorBytes < 12 ||
-      edges.some((edge) => at >= edge - 12 && at < edge + 72)
+  // The last 8 bytes of a sector, and the first 4.
+  const isNearSectorEdge = (at: number) => at % sectorBytes >= sectorBytes - 8 || at % sectorBytes < 4
+  // The last 12 bytes of one record, and the 64-byte header and the first 8 bytes of the body of the next.
+  const isNearRecordEdge = (at: number) => edges.some((edge) => at >= edge - 12 && at < edge + 72)
+  const candidates = Array.from({ length: Math.ceil((to - from) / step) }, (_, count) => from + count * step)
+  const chosen = candidates.filter(
+    (at, count) => count % 13 === 0 || isNearSectorEdge(at) || isNearRecordEdge(at)
   )
-  return sample(
-    bytes,
-    (at) => (at + step) % sectorBytes <= step || edges.some((edge) => Math.abs(at - edge) <= step)
-  )
+
+  // At a `TEST_SCALE` below 1, `sample` thins these out, but keeps those that are right at an edge.
+  const isAtSectorEdge = (at: number) => (at + step) % sectorBytes <= step
+  const isAtRecordEdge = (at: number) => edges.some((edge) => Math.abs(at - edge) <= step)
+  return sample(chosen, (at) => isAtSectorEdge(at) || isAtRecordEdge(at))
 }
 
-/** Reads the newest snapshot from end to end and compares. */
+/** Asserts that the store's newest snapshot has this metadata and exactly these bytes. */
 export const expectSnapshot = (store: LogStore, { bytes, meta }: Snapshot) =>
   Effect.scoped(
     Effect.gen(function* () {
       const reader = yield* store.snapshots.reader
       assert.deepStrictEqual(reader?.meta, meta)
+      // Ask for one more byte, to notice a snapshot that is too long.
       assert.deepStrictEqual(yield* reader?.read(0, bytes.byteLength + 1) ?? Effect.undefined, bytes)
     })
   )
@@ -143,25 +172,29 @@ const headerOf = (name: string, bytes: Uint8Array): SegmentHeader.SegmentHeader 
   return header
 }
 
+/** The intact records of the segment whose file has these bytes. Throws if its header is unusable. */
 export const scanOf = (name: string, bytes: Uint8Array): SegmentReader.SegmentScan =>
   segmentOf(name, bytes).scan
 
-/** The segment whose file has these bytes. */
+/** Reads the segment whose file has these bytes. Throws if its header is unusable. */
 export const segmentOf = (name: string, bytes: Uint8Array): SegmentReader.Segment =>
   Effect.runSync(
     SegmentReader.readRecords(fileOf(bytes), name, headerOf(name, bytes), Number.POSITIVE_INFINITY)
   )
 
-/** A file with these bytes, which are not changed. */
+/** A readable file with these bytes. Each read returns a copy, so the reader cannot change them. */
 export const fileOf = (bytes: Uint8Array): ReadableFile => ({
   sizeBytes: Effect.succeed(bytes.byteLength),
   read: (position, count) => Effect.succeed(bytes.slice(position, position + count)),
   close: Effect.void
 })
 
-/** The header of a segment or a snapshot, of `headerBytes` bytes, with another format version. */
+/**
+ * A copy of the file of a segment or a snapshot, whose header names another format version and has a correct
+ * checksum. In both formats, the version is at offset 8, and the checksum is the header's last four bytes.
+ */
 export const withVersion = (file: Uint8Array, headerBytes: number, version: number): Uint8Array => {
-  // Not `slice`: of a Buffer that is a view.
+  // `file` may be a Buffer, whose `slice` returns a view instead of a copy.
   const bytes = new Uint8Array(file)
   const view = new DataView(bytes.buffer)
   view.setUint32(8, version, true)
@@ -169,26 +202,33 @@ export const withVersion = (file: Uint8Array, headerBytes: number, version: numb
   return bytes
 }
 
-/** The position of the next record of a segment. */
+/** The position just after a segment's last intact record, where the next record will be written. */
 export const endOf = (name: string, bytes: Uint8Array): number => scanOf(name, bytes).end
 
-/** The last segment that was begun. */
+/**
+ * The segment that the log is writing to: the last one with an _opening_, which is a segment's first record.
+ * A later segment may exist, because the store creates the next one in advance, but that one is empty.
+ */
 export const lastSegment = (files: MemoryLogFileSystem) => {
   const segments = files
     .namesOf(directory)
-    .filter((one) => one.endsWith(".wal"))
+    .filter((name) => name.endsWith(".wal"))
     .toSorted()
     .map((name) => ({ name, bytes: files.bytesOf(directory, name) }))
   return segments.findLast(({ bytes, name }) => scanOf(name, bytes).opening !== undefined)!
 }
 
-/** Whether the last segment is in a reused file: it has old bytes after its last sector. */
+/**
+ * Whether the last segment reuses the file of an earlier one. Such a file has old bytes after the last
+ * written sector, where a new file has zeros.
+ */
 export const isInReusedFile = (files: MemoryLogFileSystem): boolean => {
   const { bytes, name } = lastSegment(files)
-  const offset = offsetOf(endOf(name, bytes))
-  return bytes.subarray(Math.ceil(offset / sectorBytes) * sectorBytes).some((byte) => byte !== 0)
+  const recordsEnd = offsetOf(endOf(name, bytes))
+  const writtenEnd = Math.ceil(recordsEnd / sectorBytes) * sectorBytes
+  return bytes.subarray(writtenEnd).some((byte) => byte !== 0)
 }
 
-/** Opens the store on real files and returns the error. */
+/** Tries to open the store in this real directory, which must fail, and returns the error. */
 export const openFailure = (directory: string) =>
   Effect.flip(withStore(NodeLogFileSystem.layer, () => Effect.void, { directory, segmentBytes }))
