@@ -1,6 +1,12 @@
 /**
- * `simulateService` on a register whose clerks may send a request again, and which has mistakes that a test
- * can switch on.
+ * Tests `RaftTest.simulateService`, which runs a user's own service on `Raft` under random faults. It must
+ * accept a correct service, and find each of the bugs that a test can switch on.
+ *
+ * The service stores one text, to which clients append. A _clerk_ is the client-side code that carries out a
+ * request. The clerks here send a request again if it fails, so the service has to detect duplicates.
+ *
+ * A failed run names the _property_ that was violated: "History" if the answers are not linearizable,
+ * "Liveness" if a client gets no answer after the faults have ended, and "App" if the service itself fails.
  */
 import { Raft } from "@effect-raft/core/Raft"
 import { assert, it } from "@effect/vitest"
@@ -15,7 +21,8 @@ import * as RaftTest from "../../src/RaftTest.ts"
 import { bytes, text } from "../support/Notebook.ts"
 
 type Input = Linearizability.KvInput
-type Mistake =
+
+type Bug =
   | "none"
   | "applies duplicates"
   | "reads locally"
@@ -23,45 +30,58 @@ type Mistake =
   | "never answers"
   | "cannot start"
   | "takes no snapshots"
-const Mistake = Context.Reference<Mistake>("test/Mistake", { defaultValue: () => "none" })
 
+/** The bug that the service has. A test selects it with `Effect.provideService`. */
+const Bug = Context.Reference<Bug>("test/Bug", { defaultValue: () => "none" })
+
+/** The service. `id` identifies a request, and is the same in all attempts to send it. */
 class Store extends Context.Service<
   Store,
   { readonly handle: (id: string, input: Input) => Effect.Effect<string | null, unknown> }
 >()("test/Store") {}
 
-/** Appends to one text. Reads go through the log too. */
+const snapshotEveryEntries = 5
+
+/** Runs the service on one node. Reads go through the log like appends, which makes them linearizable. */
 const layer = Layer.effect(
   Store,
   Effect.gen(function* () {
-    const [raft, mistake] = [yield* Raft, yield* Mistake]
-    if (mistake === "cannot start" && raft.nodeId === "n3") return yield* Effect.die("no port")
+    const raft = yield* Raft
+    const bug = yield* Bug
+    if (bug === "cannot start" && raft.nodeId === "n3") return yield* Effect.die("no port")
+
+    // The replicated state: the text, and the ids of the requests that have been applied.
     let value: string | null = null
-    let applied = new Set<string>()
-    const waiters = new Map<string, Deferred.Deferred<string | null>>()
+    let appliedIds = new Set<string>()
+    /** The replies to the requests that this node has received, by id. */
+    const replies = new Map<string, Deferred.Deferred<string | null>>()
+
     const applyNext = Effect.gen(function* () {
       const message = yield* Queue.take(raft.applyCh)
       if (message._tag === "Snapshot") {
-        const saved = JSON.parse(text(message.snapshot)) as [string | null, Array<string>]
-        value = saved[0]
-        applied = new Set(saved[1])
+        const [savedValue, savedIds] = JSON.parse(text(message.snapshot)) as [string | null, Array<string>]
+        value = savedValue
+        appliedIds = new Set(savedIds)
       }
       if (message._tag !== "Command") return
-      if (mistake === "throws" && message.index > 5) throw new Error("a bug in the store")
+      if (bug === "throws" && message.index > 5) throw new Error("a bug in the store")
+
       const [id, input] = JSON.parse(text(message.command)) as [string, Input]
-      if (input.op === "append" && (mistake === "applies duplicates" || !applied.has(id)))
-        value = (value ?? "") + input.value
-      applied.add(id)
-      if (waiters.has(id)) Deferred.doneUnsafe(waiters.get(id)!, Effect.succeed(value))
-      if (message.index % 5 === 0 && mistake !== "takes no snapshots")
-        yield* raft.snapshot(message.index, bytes(JSON.stringify([value, [...applied]])))
+      const isSkipped = appliedIds.has(id) && bug !== "applies duplicates"
+      if (input.op === "append" && !isSkipped) value = (value ?? "") + input.value
+      appliedIds.add(id)
+      if (replies.has(id)) Deferred.doneUnsafe(replies.get(id)!, Effect.succeed(value))
+
+      if (message.index % snapshotEveryEntries === 0 && bug !== "takes no snapshots")
+        yield* raft.snapshot(message.index, bytes(JSON.stringify([value, [...appliedIds]])))
     })
     yield* Effect.forkScoped(Effect.forever(applyNext))
+
     const handle = Effect.fnUntraced(function* (id: string, input: Input) {
-      if (mistake === "never answers") return yield* Effect.fail("closed")
-      if (mistake === "reads locally" && input.op === "get") return value
+      if (bug === "never answers") return yield* Effect.fail("closed")
+      if (bug === "reads locally" && input.op === "get") return value
       const reply = Deferred.makeUnsafe<string | null>()
-      waiters.set(id, reply)
+      replies.set(id, reply)
       yield* raft.start(bytes(JSON.stringify([id, input])))
       return yield* Effect.timeout(Deferred.await(reply), "1 second")
     })
@@ -69,20 +89,25 @@ const layer = Layer.effect(
   })
 )
 
-/** The key is the group that stores it. */
+/**
+ * Clients that read and append at random. Each Raft group stores one text, so the id of a group serves as the
+ * key. The addresses of a group's nodes start with that id, as in `a/n1`.
+ */
 const workloadOf = (
-  groups: ReadonlyArray<string>
+  groupIds: ReadonlyArray<string>
 ): RaftTest.ServiceWorkload<Linearizability.KvState, Input, Linearizability.KvOutput> => ({
   model: Linearizability.KvModel,
   next: ({ client, count, rng }) => {
-    const key = rng.oneOf(groups)
+    const key = rng.oneOf(groupIds)
     return rng.happens(0.5) ? { op: "get", key } : { op: "append", key, value: `[${client}.${count}]` }
   },
+  // The clerk tries each node of the key's group in turn. If all fail, it starts over after 100 ms.
   makeClerk: ({ addresses, client }) =>
     RaftTest.Network.useSync(({ connect }) => {
-      let count = 0
+      let requestCount = 0
       return (input) => {
-        const id = `${client}.${count++}`
+        const id = `${client}.${requestCount}`
+        requestCount += 1
         const servers = addresses.filter((address) => address.startsWith(input.key))
         const attempts = servers.map((address) => connect(Store, address).handle(id, input))
         return Effect.retry(Effect.firstSuccessOf(attempts), { schedule: Schedule.spaced(100), times: 20 })
@@ -90,50 +115,72 @@ const workloadOf = (
     })
 })
 
+/** A single group has no id. The empty key is a prefix of all its addresses. */
+const singleGroupWorkload = workloadOf([""])
+
 const options = { duration: "5 seconds", runs: 20 } as const
-const failureWith = (mistake: Mistake, seeds: { seed?: number; runs?: number } = {}) =>
-  RaftTest.simulateService(layer, workloadOf([""]), { ...options, ...seeds }).pipe(
-    Effect.provideService(Mistake, mistake),
+
+/** Simulates one group of a service that has this bug, and returns the failure. There must be one. */
+const failureWith = (bug: Bug, seeds: { seed?: number; runs?: number } = {}) =>
+  RaftTest.simulateService(layer, singleGroupWorkload, { ...options, ...seeds }).pipe(
+    Effect.provideService(Bug, bug),
     Effect.catchDefect(Effect.succeed),
     Effect.map((failed) =>
-      failed instanceof RaftTest.SimulationFailed ? failed : assert.fail(`${mistake} passes`)
+      failed instanceof RaftTest.SimulationFailed ? failed : assert.fail(`${bug} passes`)
     )
   )
 
-it.effect("a correct service in two groups passes, and both groups have calls, faults and lost replies", () =>
-  Effect.gen(function* () {
-    const lines: Array<string> = []
-    let rounds = 0
-    const background = Effect.forever(
-      Effect.delay(
-        Effect.sync(() => rounds++),
-        "1 second"
+it.effect(
+  "a correct service in two groups passes, and both groups have calls, faults and lost messages",
+  () =>
+    Effect.gen(function* () {
+      const runs = 8
+      const groupIds = ["a", "b"]
+      /** The lines about faults and lost messages in the traces of all runs. */
+      const traceLines: Array<string> = []
+      const groupsThatAnswered = new Set<string>()
+      let backgroundRounds = 0
+      const countRound = Effect.sync(() => {
+        backgroundRounds += 1
+      })
+      const background = Effect.forever(Effect.delay(countRound, "1 second"))
+
+      const { counters, operations } = yield* RaftTest.simulateService(
+        { a: layer, b: layer },
+        { ...workloadOf(groupIds), background },
+        {
+          ...options,
+          runs,
+          trace: true,
+          onRun: (_, { history, trace }): undefined => {
+            traceLines.push(...trace.filter((line) => /fault|is lost$/.test(line)))
+            for (const { input, outcome } of history) {
+              if (outcome._tag === "Ok") groupsThatAnswered.add(input.key)
+            }
+          }
+        }
       )
-    )
-    const { counters, operations } = yield* RaftTest.simulateService(
-      { a: layer, b: layer },
-      { ...workloadOf(["a", "b"]), background },
-      {
-        ...options,
-        runs: 8,
-        trace: true,
-        onRun: (_, { trace }) => void lines.push(...trace.filter((line) => /fault|is lost$/.test(line)))
+
+      // The runs have done real work: on average, each has had more than 40 answers.
+      assert.isAbove(operations - counters.unknownOutcomes, runs * 40)
+      // Followers have caught up both from snapshots, and from entries that the leader read from its disk.
+      for (const name of ["snapshotsInstalled", "pagesRead"] as const) assert.isAbove(counters[name], 0, name)
+      // In a run of five seconds, the background task completes at least four rounds.
+      assert.isAtLeast(backgroundRounds, runs * 4)
+
+      const assertTraceHas = (pattern: RegExp) =>
+        assert.isTrue(
+          traceLines.some((line) => pattern.test(line)),
+          String(pattern)
+        )
+      for (const groupId of groupIds) {
+        assert.include([...groupsThatAnswered], groupId)
+        assertTraceHas(new RegExp(`fault .*=${groupId}\\b`))
+        // In the trace, "xx" and an address mark a call that has failed in the network.
+        assertTraceHas(new RegExp(`xx ${groupId}/n.* request is lost`))
+        assertTraceHas(new RegExp(`xx ${groupId}/n.* reply is lost`))
       }
-    )
-    assert.isAbove(operations - counters.unknownOutcomes, 8 * 40)
-    for (const name of ["snapshotsInstalled", "pagesRead"] as const) assert.isAbove(counters[name], 0, name)
-    assert.isAtLeast(rounds, 8 * 4)
-    for (const pattern of [
-      /fault .*=a\b/,
-      /fault .*=b\b/,
-      /xx a\/n.* reply is lost/,
-      /xx b\/n.* request is lost/
-    ])
-      assert.isTrue(
-        lines.some((line) => pattern.test(line)),
-        String(pattern)
-      )
-  })
+    })
 )
 
 it.effect(
@@ -141,6 +188,9 @@ it.effect(
   () =>
     Effect.gen(function* () {
       const { message, report } = yield* failureWith("applies duplicates")
+      // The message has, in this order: the verdict, the times of the calls that contradict each other, the
+      // settings of the smallest run that still fails, and the end of its trace, in which ">>" marks a
+      // request.
       assert.match(
         message,
         /^History: Not linearizable[^]* ms\][^]*after shrinking: {"size"[^]* client \d+ >> n\d handle/
@@ -150,9 +200,10 @@ it.effect(
     })
 )
 
-it.effect("a failure that needs no fault is reduced to none", () =>
+it.effect("if a service throws even without faults, the message of the failure lists no fault", () =>
   Effect.map(failureWith("throws"), ({ message }) => {
     assert.match(message, /^App: The app of n\d has a fiber that died: Error: a bug in the store/)
+    // Each fault that is needed for the failure would have a line such as "  at 1200 ms for 300 ms: …".
     assert.notMatch(message, /^ {2}at \d+ ms for/m)
   })
 )
@@ -161,8 +212,8 @@ it.effect.each([
   ["reads locally", "History"],
   ["never answers", "Liveness"],
   ["cannot start", "App"]
-] as const)("a service that $0 fails with $1", ([mistake, property]) =>
-  Effect.map(failureWith(mistake), ({ report }) => assert.strictEqual(report.failure?.property, property))
+] as const)("a service that $0 violates the property $1", ([bug, property]) =>
+  Effect.map(failureWith(bug), ({ report }) => assert.strictEqual(report.failure?.property, property))
 )
 
 it.effect.each([
@@ -170,10 +221,11 @@ it.effect.each([
   [{ clients: 0 }, /^clients: /],
   [{ size: 0 }, /^size: /],
   [{ duration: 0 }, /^duration: /],
+  // These options are useless only because the service of this test takes no snapshots.
   [{ runs: 1, duration: 1000, compareSnapshots: true }, /had nothing to compare/]
-] as const)("options with which nothing would be tested are refused: $0", ([wrong, expected]) =>
-  RaftTest.simulateService(layer, workloadOf([""]), wrong).pipe(
-    Effect.provideService(Mistake, "takes no snapshots"),
+] as const)("options with which nothing would be tested are refused: $0", ([uselessOptions, expected]) =>
+  RaftTest.simulateService(layer, singleGroupWorkload, uselessOptions).pipe(
+    Effect.provideService(Bug, "takes no snapshots"),
     Effect.catchDefect(Effect.succeed),
     Effect.map((error) => assert.match((error as Error).message, expected))
   )

@@ -1,6 +1,8 @@
 /**
- * A small service on `Raft` for the tests of the kit: a list of texts, with mistakes that a test can switch
- * on.
+ * A small service on `Raft` for the tests of the test kit. Each command is a text, and each node keeps the
+ * list of the texts that it has applied. A test can plant bugs in it through {@link Options}.
+ *
+ * The file also has three helpers that other tests of the kit use: `bytes`, `text` and `outcomeOf`.
  */
 import { Raft } from "@effect-raft/core/Raft"
 import type { RaftError } from "@effect-raft/core/RaftError"
@@ -12,30 +14,46 @@ import * as Layer from "effect/Layer"
 import * as Queue from "effect/Queue"
 import type * as Scope from "effect/Scope"
 
+/** Encodes a text as UTF-8. */
 export const bytes = (text: string): Uint8Array => new TextEncoder().encode(text)
+
+/** Decodes UTF-8. */
 export const text = (encoded: Uint8Array): string => new TextDecoder().decode(encoded)
 
 export class Notebook extends Context.Service<
   Notebook,
   {
-    /** Returns as soon as the text is in the leader's log. */
+    /** Returns the text's log index as soon as it is in the leader's log, before it is committed. */
     readonly add: (text: string) => Effect.Effect<number, RaftError>
+    /** The texts that this node has applied since it started. */
     readonly texts: () => Effect.Effect<Array<string>>
-    /** Returns its argument after a while. */
+    /**
+     * Returns `value` after `afterMillis`, by default 0. It doesn't use Raft, and serves to test remote
+     * calls.
+     */
     readonly echo: <A>(value: A, afterMillis?: number) => Effect.Effect<A>
+    /** Dies with "a bug in a handler". */
     readonly crash: () => Effect.Effect<never>
   }
 >()("test/Notebook") {}
 
+/** Hooks into the _apply loop_, the fiber that takes the committed entries from `raft.applyCh`. */
 export interface Options {
-  /** Runs for each command, before it is applied. */
+  /** Runs for each command, before it is applied. If it fails, the apply loop fails. */
   readonly onCommand?: (nodeId: string, text: string) => Effect.Effect<unknown, unknown>
-  /** Wraps the apply loop. */
+  /** Wraps the apply loop, for example to catch its errors or to end it early. */
   readonly around?: (loop: Effect.Effect<never, unknown>) => Effect.Effect<unknown, unknown>
-  /** The node's snapshot at an index, if it takes one. */
+  /**
+   * Called after each message of `applyCh`. Returns the snapshot to take at that index, or `undefined` for
+   * none.
+   */
   readonly snapshotAt?: (index: number, nodeId: string, texts: ReadonlyArray<string>) => string | undefined
 }
 
+/**
+ * Runs the service on one node. It never restores a snapshot, so `texts` lacks the commands that one
+ * replaces.
+ */
 export const layer = ({ around = (loop) => loop, onCommand, snapshotAt }: Options = {}) =>
   Layer.effect(
     Notebook,
