@@ -1,4 +1,9 @@
-/** The public cluster and simulation, with a machine that has a declared error. */
+/**
+ * Tests the two main entry points of the test kit, as a user imports them. `RaftTest.make` starts a cluster
+ * that the test controls, and `RaftTest.simulate` runs random clients against one, under random faults.
+ *
+ * The nodes are real. Their network and disks are simulated, and time is virtual.
+ */
 import { StateMachine } from "@effect-raft/core"
 import { type Faults, RaftTest } from "@effect-raft/testing"
 import { simulateSeed } from "@effect-raft/testing/unstable"
@@ -7,7 +12,7 @@ import { Cause, Clock, Duration, Effect, Exit, Schema, Stream } from "effect"
 
 class Odd extends Schema.TaggedError<Odd>()("Odd", {}) {}
 
-/** A list of even numbers. */
+/** A list of even numbers. `Add` returns the index of the new number, or the declared error `Odd`. */
 class Evens extends StateMachine.Service<Evens>()("test/Evens", {
   state: Schema.Array(Schema.Int),
   initial: [],
@@ -23,16 +28,18 @@ class Evens extends StateMachine.Service<Evens>()("test/Evens", {
   queries: { All: { success: Schema.Array(Schema.Int), read: (list) => list } }
 }) {}
 
-const add = ({ rng }: { readonly rng: Faults.Rng }) => ({
+/** The `next` of a workload whose clients add random numbers, about half of which are odd. */
+const addRandomNumber = ({ rng }: { readonly rng: Faults.Rng }) => ({
   _tag: "Add" as const,
   number: rng.within([0, 99])
 })
 
+/** What an effect has died with, or `undefined` if it has succeeded. */
 const defectOf = (exit: Exit.Exit<unknown, unknown>): unknown =>
   Exit.isFailure(exit) ? Cause.squash(exit.cause) : undefined
 
 describe("RaftTest.make", () => {
-  it.effect("only the majority of a partition commits", () =>
+  it.effect("during a partition, only the side with the majority commits commands", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Evens, { size: 5 })
       yield* cluster.awaitLeader()
@@ -40,42 +47,55 @@ describe("RaftTest.make", () => {
       const leader = yield* cluster.awaitLeader({ among: ["n3", "n4", "n5"] })
       yield* cluster.at(Evens, leader).Add({ number: 2 })
       yield* cluster.advance("1 second")
-      assert.deepStrictEqual(
-        cluster.nodeIds.map((nodeId) => cluster.stateOf(Evens, nodeId)),
-        [[], [], [2], [2], [2]]
-      )
+      const states = () => cluster.nodeIds.map((nodeId) => cluster.stateOf(Evens, nodeId))
+      assert.deepStrictEqual(states(), [[], [], [2], [2], [2]])
+
+      // A command that is sent to the minority fails, and no node applies it.
+      const inMinority = yield* Effect.exit(cluster.at(Evens, "n1").Add({ number: 4 }))
+      assert.isTrue(Exit.isFailure(inMinority))
+      assert.deepStrictEqual(states(), [[], [], [2], [2], [2]])
     })
   )
 
-  it.effect("links and disks take durations", () =>
+  it.effect("a command waits for the delay of a link and the latency of a disk, given as Durations", () =>
     Effect.gen(function* () {
+      // With two nodes, no command commits before the follower has written it.
       const cluster = yield* RaftTest.make(Evens, { size: 2 })
       const leader = yield* cluster.awaitLeader()
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
       yield* cluster.at(Evens, leader).Add({ number: 0 })
       yield* cluster.setLinks({ requestDelay: ["40 millis", "40 millis"] }, { from: leader, to: follower })
       yield* cluster.disk(follower).setWriteLatency("30 millis")
+
       const startMillis = yield* Clock.currentTimeMillis
       yield* cluster.at(Evens, leader).Add({ number: 2 })
+      // The link takes 40 ms and the disk 30 ms. Anything from 70 to 80 ms is accepted.
       assert.closeTo((yield* Clock.currentTimeMillis) - startMillis, 75, 5)
     })
   )
 
-  it.effect("adds a spare node through the RaftNode", () =>
+  it.effect("`node` returns a RaftNode that has the given config, and that can add a spare node", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Evens, { spares: 1, config: { electionTimeout: "2 seconds" } })
       yield* cluster.client(Evens).Add({ number: 2 })
       const node = cluster.node(yield* cluster.awaitLeader())
       assert.strictEqual(Duration.toSeconds(node.config.electionTimeout), 2)
+
+      // The members are n1 to n3, so the spare is n4.
       yield* cluster.drive(node.changeMembership({ _tag: "AddLearner", nodeId: "n4", address: "memory:n4" }))
       yield* cluster.until("n4 has the list", () => cluster.stateOf(Evens, "n4").length === 1)
     })
   )
 
-  it.effect("refuses an invalid config, and a node that it does not have", () =>
+  it.effect("an invalid config fails with InvalidOptions", () =>
     Effect.gen(function* () {
       const error = yield* Effect.flip(RaftTest.make(Evens, { config: { electionTimeout: -1 } }))
       assert.strictEqual(error._tag, "InvalidOptions")
+    })
+  )
+
+  it.effect("a fault for an unknown node is a defect that lists the cluster's nodes", () =>
+    Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Evens)
       assert.match(
         String(defectOf(yield* Effect.exit(cluster.isolate("n7")))),
@@ -86,78 +106,107 @@ describe("RaftTest.make", () => {
 })
 
 describe("RaftTest.simulate", () => {
-  it("reports decoded replies, errors and labelled reads, to `next` and in the history", () => {
-    const length = Object.assign((list: ReadonlyArray<number>) => list.length, { label: "length" })
-    const seen = new Set<string>()
+  it("`next` and the operation history see decoded replies, declared errors and the labels of reads", () => {
+    // A request that is a function is a read of the state.
+    const readLength = Object.assign((list: ReadonlyArray<number>) => list.length, { label: "length" })
+    const seenKinds = new Set<string>()
     for (const seed of [1, 2, 3]) {
+      // `simulateSeed` makes one run, and returns the calls of its clients as `history`.
       const { failure, history } = simulateSeed(
         Evens,
         RaftTest.workload(Evens, {
-          next: (turn) =>
-            turn.last?.outcome._tag === "Ok" && turn.last.outcome.output.isError ? length : add(turn)
+          // A client reads only after an error. So a read in the history proves that `next` has seen one.
+          next: (turn) => {
+            const hasGotDeclaredError = turn.last?.outcome._tag === "Ok" && turn.last.outcome.output.isError
+            return hasGotDeclaredError ? readLength : addRandomNumber(turn)
+          }
         }),
         seed,
         { duration: "3 seconds", size: 3, faults: "none" }
       )
       assert.isUndefined(failure)
       for (const { input, outcome } of history) {
+        // "Ok" means that the client has got an answer, which may be a declared error.
         if (outcome._tag !== "Ok") continue
         const { isError, value } = outcome.output
-        seen.add(typeof input === "function" ? input.label! : isError ? "error" : "success")
-        assert.strictEqual(isError, typeof input !== "function" && input.number % 2 === 1)
-        assert.isTrue(isError ? value instanceof Odd : typeof value === "number")
+        const isRead = typeof input === "function"
+        if (isRead) seenKinds.add(input.label!)
+        else seenKinds.add(isError ? "error" : "success")
+
+        const addsOddNumber = !isRead && input.number % 2 === 1
+        assert.strictEqual(isError, addsOddNumber)
+        if (isError) assert.instanceOf(value, Odd)
+        else assert.strictEqual(typeof value, "number")
       }
     }
-    assert.sameMembers([...seen], ["length", "error", "success"])
+    assert.sameMembers([...seenKinds], ["length", "error", "success"])
   })
 
-  it.effect("dies with the seed and the report when the check of a workload fails", () =>
-    Effect.gen(function* () {
-      const exit = yield* Effect.exit(
-        RaftTest.simulate(Evens, RaftTest.workload(Evens, { next: add, check: () => "never right" }), {
-          seed: 7,
-          size: 1,
-          duration: "1 second"
-        })
-      )
-      const defect = defectOf(exit)
-      assert.instanceOf(defect, RaftTest.SimulationFailed)
-      assert.match(defect.message, /never right[^]*seed 7/)
-      assert.isNotEmpty(defect.report.trace)
-    })
+  it.effect(
+    "if a workload's `check` fails, the simulation dies with its message, the seed and the trace",
+    () =>
+      Effect.gen(function* () {
+        const exit = yield* Effect.exit(
+          RaftTest.simulate(
+            Evens,
+            RaftTest.workload(Evens, { next: addRandomNumber, check: () => "never right" }),
+            {
+              seed: 7,
+              size: 1,
+              duration: "1 second"
+            }
+          )
+        )
+        const defect = defectOf(exit)
+        assert.instanceOf(defect, RaftTest.SimulationFailed)
+        assert.match(defect.message, /never right[^]*seed 7/)
+        assert.isNotEmpty(defect.report.trace)
+      })
   )
 
-  it.effect("subscribers receive what a run without faults gives", () =>
-    Effect.gen(function* () {
-      let compared = 0
-      const summary = yield* RaftTest.simulate(
-        Evens,
-        RaftTest.workload(Evens, {
-          next: add,
-          subscribers: ({ at, nodeIds }) =>
-            Effect.gen(function* () {
-              let latest: ReadonlyArray<number> = []
-              yield* at(nodeIds[0]!)
-                .All.changes()
-                .pipe(
-                  Stream.runForEach((list) => Effect.sync(() => (latest = list))),
-                  Effect.ignore,
-                  Effect.andThen(Effect.sleep("100 millis")),
-                  Effect.forever,
-                  Effect.forkScoped
-                )
-              return (expected) =>
-                Effect.map(Effect.orDie(Stream.runCollect(expected.All.changes())), (answers) => {
-                  compared += latest.length
-                  const all = answers.at(-1)!
-                  return latest.every((number, at) => all[at] === number) ? undefined : "they differ"
-                })
-            })
-        }),
-        { runs: 3, size: 3, duration: "3 seconds", operationsPerSecond: 20 }
-      )
-      assert.strictEqual(summary.runs, 3)
-      assert.isAbove(compared, 0)
-    })
+  it.effect(
+    "a workload's `subscribers` can compare a live query with what an uninterrupted one would emit",
+    () =>
+      Effect.gen(function* () {
+        let comparedNumbers = 0
+        const summary = yield* RaftTest.simulate(
+          Evens,
+          RaftTest.workload(Evens, {
+            next: addRandomNumber,
+            subscribers: ({ at, nodeIds }) =>
+              Effect.gen(function* () {
+                // During the run, follow the list at one node, and subscribe again whenever the stream ends.
+                let latest: ReadonlyArray<number> = []
+                yield* at(nodeIds[0]!)
+                  .All.changes()
+                  .pipe(
+                    Stream.runForEach((list) =>
+                      Effect.sync(() => {
+                        latest = list
+                      })
+                    ),
+                    Effect.ignore,
+                    Effect.andThen(Effect.sleep("100 millis")),
+                    Effect.forever,
+                    Effect.forkScoped
+                  )
+
+                // After the run, the last list that was received must be a prefix of the final list. The
+                // streams of `expected` emit the whole run without interruptions, and then end.
+                return (expected) =>
+                  Effect.map(Effect.orDie(Stream.runCollect(expected.All.changes())), (answers) => {
+                    comparedNumbers += latest.length
+                    const finalList = answers.at(-1)!
+                    const isPrefix = latest.every((number, index) => finalList[index] === number)
+                    return isPrefix ? undefined : "they differ"
+                  })
+              })
+          }),
+          { runs: 3, size: 3, duration: "3 seconds", operationsPerSecond: 20 }
+        )
+        assert.strictEqual(summary.runs, 3)
+        // An empty list is a prefix of anything, so the check must have seen some numbers.
+        assert.isAbove(comparedNumbers, 0)
+      })
   )
 })

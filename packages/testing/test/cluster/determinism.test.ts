@@ -1,4 +1,10 @@
-/** The same seed gives the same trace, byte for byte, and another seed a different one. */
+/**
+ * Tests that a test cluster takes all its randomness from its seed, so that a failure can be reproduced.
+ *
+ * The nodes are real, and run `Journal`, a state machine that appends texts. Their network and disks are
+ * simulated. A cluster's _trace_ has a line for each event, with its virtual time. Each run gets a new clock
+ * from `layerClock`, so that its times begin at 0.
+ */
 import { assert, it, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -8,7 +14,8 @@ import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
 import { Journal } from "../../../../tests/support/fixtures/Journal.ts"
 import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
-const run = (seed: string) =>
+/** Returns the trace of a run on a lossy network, in which the leader is killed and started again. */
+const traceOfFailover = (seed: string) =>
   Effect.gen(function* () {
     const cluster = yield* TestCluster.make(Journal, { size: 3, seed, network: LinkFaults.unreliable })
     yield* cluster.at(yield* cluster.awaitLeader()).Append({ text: "a" })
@@ -22,36 +29,44 @@ const run = (seed: string) =>
 
 it.effect("the same seed gives the same trace, and another seed a different one", () =>
   Effect.gen(function* () {
-    const [one, two, other] = [yield* run("17"), yield* run("17"), yield* run("18")]
-    assert.strictEqual(one, two)
-    assert.notStrictEqual(one, other)
+    const first = yield* traceOfFailover("17")
+    const repeated = yield* traceOfFailover("17")
+    const withOtherSeed = yield* traceOfFailover("18")
+    assert.strictEqual(first, repeated)
+    assert.notStrictEqual(first, withOtherSeed)
   })
 )
 
-// The pauses between retries are random, and are drawn in the fiber of the test.
-it.effect("the retries of `client` follow the seed too", () =>
+// The pauses between the retries of a call are random. They are drawn in the caller's fiber, which belongs to
+// the test and not to a seeded node. The next two tests force retries by isolating the leader.
+it.effect("the same seed gives the same trace when `client` has to retry a command", () =>
   Effect.gen(function* () {
-    const once = Effect.gen(function* () {
+    const traceWithRetries = Effect.gen(function* () {
       const cluster = yield* TestCluster.make(Journal, { size: 3, seed: "1" })
       cluster.network.isolate(yield* cluster.awaitLeader())
       yield* cluster.client.Append({ text: "a" })
       return cluster.trace()
     }).pipe(Effect.scoped, Effect.provide(layerClock))
-    assert.deepStrictEqual(yield* once, yield* once)
+    assert.deepStrictEqual(yield* traceWithRetries, yield* traceWithRetries)
   })
 )
 
 if (includesSlow)
-  it.effect("the retries of a call that is not driven take no number from the unseeded `Random`", () =>
+  it.effect("a call that retries in a fiber of its own never draws from `Math.random`", () =>
     Effect.gen(function* () {
       const cluster = yield* TestCluster.make(Journal, { size: 3, seed: "1" })
       const leader = yield* cluster.awaitLeader()
+      // Unlike `client`, these methods do not advance the clock themselves, and always use the same node.
       const journal = yield* cluster.connect(leader)
       cluster.network.isolate(leader)
-      const unseeded = vi.spyOn(Math, "random")
-      yield* Effect.addFinalizer(() => Effect.sync(() => unseeded.mockRestore()))
+
+      // Without a seed, Effect's `Random` falls back to `Math.random`.
+      const mathRandom = vi.spyOn(Math, "random")
+      yield* Effect.addFinalizer(() => Effect.sync(() => mathRandom.mockRestore()))
+
+      // The call retries at the isolated node until it gives up.
       const call = yield* Effect.forkChild(Effect.flip(journal.Append({ text: "a" })))
       yield* cluster.drive(Fiber.join(call), { within: "1 minute" })
-      assert.strictEqual(unseeded.mock.calls.length, 0)
+      assert.strictEqual(mathRandom.mock.calls.length, 0)
     }).pipe(Effect.scoped, Effect.provide(layerClock))
   )

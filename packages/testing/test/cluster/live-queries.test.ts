@@ -1,3 +1,9 @@
+/**
+ * Tests that a live query of `cluster.client` continues at another node when its node is killed. A _live
+ * query_ is a stream that emits a query's answer, and then a new one whenever the state has changed it.
+ *
+ * The nodes are real. Their network and disks are simulated, and time is virtual.
+ */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -13,10 +19,11 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   queries: { Total: { success: Schema.Int, read: (total) => total } }
 }) {}
 
-it.effect("a live query of `client` continues, without a repetition, while each node is killed in turn", () =>
+it.effect("a live query of `client` emits each answer once, while each node is killed in turn", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Counter)
     const counter = cluster.client(Counter)
+    // There are four answers: the initial total, and one for the `Add` in each of the three rounds.
     const answers = yield* Effect.forkChild(Stream.runCollect(Stream.take(counter.Total.changes(), 4)))
     for (const nodeId of cluster.nodeIds) {
       yield* cluster.advance("2 seconds")
@@ -29,12 +36,13 @@ it.effect("a live query of `client` continues, without a repetition, while each 
   })
 )
 
-it.effect("it fails in the end if no node comes back", () =>
+it.effect("a live query of `client` fails with NodeStopped if the only node stays down", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Counter, { size: 1 })
     const following = yield* Effect.forkChild(Stream.runDrain(cluster.client(Counter).Total.changes()))
     yield* cluster.advance("1 second")
     yield* cluster.kill("n1")
+    // The client tries to subscribe again for about 10 seconds.
     const error = yield* cluster.drive(Effect.flip(Fiber.join(following)), { within: "11 seconds" })
     assert.strictEqual(error.reason._tag, "NodeStopped")
   })

@@ -1,4 +1,10 @@
-/** Each public contract calls every member of its port, so that a new member cannot stay without a case. */
+/**
+ * Tests that each public contract suite uses every member of its port, so that nobody can add a member
+ * without a case for it. A _port_ is an interface that users may implement, such as `RaftStorage`, and its
+ * _contract suite_ is the list of cases that every implementation must pass.
+ *
+ * Each test runs a whole suite against a correct implementation, which is wrapped in a spy.
+ */
 import { OnDiskStateMachine } from "@effect-raft/core/OnDiskRaft"
 import { RaftStorage } from "@effect-raft/core/RaftStorage"
 import { MemoryStorage, MemoryTransport } from "@effect-raft/core/unstable"
@@ -11,28 +17,54 @@ import * as RaftStorageContract from "../../src/RaftStorageContract.ts"
 import * as RaftTransportContract from "../../src/RaftTransportContract.ts"
 import * as TextEngine from "../support/TextEngine.ts"
 
-/** `watch` records the use of the functions and effects in a service, and in the objects that they return. */
-const makeSpy = (notOfPort: ReadonlyArray<string> = []) => {
-  const [found, used] = [new Set<string>(), new Set(notOfPort)]
+const isPlainObject = (value: unknown): value is Record<string, unknown> =>
+  typeof value === "object" && value !== null && Object.getPrototypeOf(value) === Object.prototype
+
+/**
+ * Makes a spy that records which functions and effects of a service are used, including those in the objects
+ * that they return. Each is named by its _path_: ".open.entries.read" is `entries.read` in the result of
+ * `open`.
+ *
+ * `ignoredPaths` are members of the implementation that do not belong to the port.
+ */
+const makeSpy = (ignoredPaths: ReadonlyArray<string> = []) => {
+  const foundPaths = new Set<string>()
+  const usedPaths = new Set(ignoredPaths)
+
+  /** Returns a stand-in for `value` that behaves the same, and records its use. */
   const wrap = (value: unknown, path: string): unknown => {
-    const record = (result: unknown) => (used.add(path), wrap(result, path))
-    if (Effect.isEffect(value)) return (found.add(path), Effect.map(value as Effect.Effect<unknown>, record))
-    if (typeof value === "function")
-      return (found.add(path), (...args: Array<unknown>) => record(Reflect.apply(value, undefined, args)))
-    if (typeof value !== "object" || value === null || Object.getPrototypeOf(value) !== Object.prototype)
-      return value
-    return Record.map(value as Record<string, unknown>, (member, name) => wrap(member, `${path}.${name}`))
+    const onResult = (result: unknown) => {
+      usedPaths.add(path)
+      return wrap(result, path)
+    }
+    if (Effect.isEffect(value)) {
+      foundPaths.add(path)
+      return Effect.map(value as Effect.Effect<unknown>, onResult)
+    }
+    if (typeof value === "function") {
+      foundPaths.add(path)
+      return (...args: Array<unknown>) => onResult(Reflect.apply(value, undefined, args))
+    }
+    if (isPlainObject(value)) return Record.map(value, (member, name) => wrap(member, `${path}.${name}`))
+    return value
   }
+
   return {
     watch: <A>(service: A) => wrap(service, "") as A,
-    /** `deepest` shows that the spy has reached the members. */
-    expectAllUsed: (...deepest: ReadonlyArray<string>) =>
-      expect([...found, ...deepest].filter((path) => !used.has(path))).toEqual([])
+    /**
+     * Asserts that every member that the spy has found was used, and so were `knownPaths`. Without those, a
+     * spy that fails to reach the nested members would pass.
+     */
+    expectAllUsed: (...knownPaths: ReadonlyArray<string>) => {
+      const unusedPaths = [...foundPaths, ...knownPaths].filter((path) => !usedPaths.has(path))
+      expect(unusedPaths).toEqual([])
+    }
   }
 }
 
-it.effect("RaftStorageContract", () =>
+it.effect("RaftStorageContract uses every member of RaftStorage", () =>
   Effect.gen(function* () {
+    // `MemoryStorage` has these two members for its own use.
     const { expectAllUsed, watch } = makeSpy([".open.entries.apply", ".open.entries.release"])
     for (const { run } of RaftStorageContract.cases({ homes: "Many" }))
       yield* Effect.provideService(run, RaftStorage, watch({ open: MemoryStorage.make().open }))
@@ -40,7 +72,7 @@ it.effect("RaftStorageContract", () =>
   })
 )
 
-it.effect("RaftTransportContract", () =>
+it.effect("RaftTransportContract uses every member of RaftTransport", () =>
   Effect.gen(function* () {
     const { expectAllUsed, watch } = makeSpy()
     const network = Effect.map(MemoryTransport.make, (transport) =>
@@ -51,9 +83,10 @@ it.effect("RaftTransportContract", () =>
   })
 )
 
-it.effect("OnDiskStateMachineContract", () =>
+it.effect("OnDiskStateMachineContract uses every member of OnDiskStateMachine", () =>
   Effect.gen(function* () {
     const { expectAllUsed, watch } = makeSpy()
+    // `TextEngine` lacks the optional `sizeBytes`. `Required` makes the compiler demand each optional member.
     const watched = OnDiskStateMachine.useSync((engine) =>
       watch<Required<typeof engine>>({ ...engine, sizeBytes: Effect.succeed(1) })
     )

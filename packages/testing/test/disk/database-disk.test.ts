@@ -1,4 +1,11 @@
-/** The simulated files of a state meet `DatabaseContract`, and the contract detects files that do not. */
+/**
+ * Tests that `DatabaseDisk`, the simulator's fake database files, passes `DatabaseContract`, which the real
+ * SQLite files pass too. It also tests that the contract detects files with a deliberate bug.
+ *
+ * `export` makes a _copy_ of the last commit. It must run `onPinned` as soon as later commits can no longer
+ * affect that copy. An _installation_ replaces the state in two steps: `install` stores the bytes, and
+ * returns a function that _switches_ to the new state.
+ */
 import type { Files } from "@effect-raft/core/unstable"
 import { assert, describe, it } from "@effect/vitest"
 import * as Bytes from "effect/Bytes"
@@ -8,14 +15,20 @@ import * as DatabaseContract from "../../../../tests/support/database/DatabaseCo
 import { DatabaseDisk } from "../../src/internal/disk/DatabaseDisk.ts"
 import { sample } from "../../../../tools/vitest/Scale.ts"
 
+/** The state in the files. It is stored as JSON. */
 type List = Array<number>
 
 const encode = (list: List) => new TextEncoder().encode(JSON.stringify(list))
 const decode = (bytes: Uint8Array) => JSON.parse(new TextDecoder().decode(bytes)) as List
 
-const casesOf = (change: (files: Files<List>) => Files<List> = identity) => {
+/** Turns correct files into broken ones. */
+type Bug = (files: Files<List>) => Files<List>
+
+/** The cases of the contract, for the files of a new `DatabaseDisk`. By default, the files have no bug. */
+const casesOf = (bug: Bug = identity) => {
   const disk = new DatabaseDisk({
     seed: "1",
+    // No operation is slow or fails at random.
     flakiness: 0,
     onEvent: constVoid,
     onMisuse: (what) => assert.fail(what)
@@ -25,42 +38,58 @@ const casesOf = (change: (files: Files<List>) => Files<List> = identity) => {
     encode,
     decode: (bytes) => {
       const items = decode(bytes)
-      return (list) => void list.splice(0, list.length, ...items)
+      return (list) => {
+        list.splice(0, list.length, ...items)
+      }
     }
   })
-  let directories = 0
+
+  let directoryCount = 0
   return DatabaseContract.cases<List>({
     structure: {
       snapshot: (list) => [encode(list)],
       restore: () => {
         const chunks: Array<Uint8Array> = []
-        return { add: (chunk) => void chunks.push(chunk), finish: () => decode(Bytes.concat(chunks)) }
+        return {
+          add: (chunk) => {
+            chunks.push(chunk)
+          },
+          finish: () => decode(Bytes.concat(chunks))
+        }
       },
-      databasePort: { open: (directory) => Effect.map(open(directory), change) }
+      databasePort: { open: (directory) => Effect.map(open(directory), bug) }
     },
     initial: () => [],
-    add: (list, item) => void list.push(item),
+    add: (list, item) => {
+      list.push(item)
+    },
     items: identity,
-    directory: Effect.sync(() => `${directories++}`),
+    directory: Effect.sync(() => {
+      const newName = String(directoryCount)
+      directoryCount += 1
+      return newName
+    }),
     losePower: (name) =>
       Effect.sync(() => {
         disk.directory(name).crash("Lost")
+        // The power returns at once, so that the case can open the files again.
         disk.directory(name).hasPower = true
       })
   })
 }
 
-describe("DatabaseDisk", () => {
+describe("DatabaseDisk passes each case of the contract", () => {
   for (const { name, run } of casesOf()) it.effect(name, () => run)
 })
 
 describe("DatabaseContract detects", () => {
-  const mistakes: Record<string, (files: Files<List>) => Files<List>> = {
+  const bugs: Record<string, Bug> = {
     "a flush that does nothing": (files) => ({ ...files, flush: Effect.void }),
     "a copy with uncommitted changes": (files) => ({
       ...files,
       export: (onPinned) =>
         Effect.map(files.export(onPinned), ({ position }) => {
+          // These are the bytes of the open state, instead of those of the last commit.
           const bytes = encode(files.state)
           const read = (offset: number, maxBytes: number) =>
             Effect.succeed(bytes.slice(offset, offset + maxBytes))
@@ -74,17 +103,20 @@ describe("DatabaseContract detects", () => {
     }),
     "an installation that switches by itself": (files) => ({
       ...files,
-      install: (bytes, position) => Effect.tap(files.install(bytes, position), Effect.sync)
+      install: (bytes, position) =>
+        Effect.tap(files.install(bytes, position), (switchState) => Effect.sync(switchState))
     }),
     "an installation that accepts invalid bytes": (files) => ({
       ...files,
       install: (bytes, position) => Effect.orElseSucceed(files.install(bytes, position), () => constVoid)
     })
   }
-  for (const [mistake, change] of sample(Object.entries(mistakes))) {
-    it.effect(mistake, () =>
+
+  // `sample` leaves out some bugs in a quick run.
+  for (const [description, bug] of sample(Object.entries(bugs))) {
+    it.effect(description, () =>
       Effect.gen(function* () {
-        const error = yield* Effect.flip(Effect.forEach(casesOf(change), ({ run }) => run))
+        const error = yield* Effect.flip(Effect.forEach(casesOf(bug), ({ run }) => run))
         assert.strictEqual(error._tag, "ContractViolation")
       })
     )
