@@ -1,6 +1,10 @@
 /**
- * An answer that stays in its process is copied instead of encoded. Its caller must not notice the
- * difference.
+ * Tests the answer of a query that is called in the process of its node, as a web server calls it. Such an
+ * answer is copied, whereas the answer for a remote client is encoded and decoded (see `AnswerCodec` in the
+ * core). The caller must not notice the difference.
+ *
+ * Each test defines a state machine with one query, `Get`, which returns a fixed value, and runs it on a
+ * single node without files or sockets.
  */
 import * as Caller from "@effect-raft/core/Caller"
 import * as StateMachine from "@effect-raft/core/StateMachine"
@@ -15,10 +19,13 @@ import { HttpApi, HttpApiTest } from "effect/http-api"
 const User = Schema.Struct({ id: Schema.Int, tags: Schema.Array(Schema.String) })
 class Point extends Schema.Class<Point>("Point")({ x: Schema.Int }) {}
 class Missing extends Schema.TaggedError<Missing>()("Missing", {}) {}
+/** Turns text into lower case when it is encoded, so a mere copy would differ from a decoded answer. */
 const Lowercase = Schema.String.pipe(Schema.decode(SchemaTransformation.toLowerCase().flip()))
 
+/** The Schema `User` has no `password`, so that field must not reach any caller. */
 const user = { id: 1, tags: ["a"], password: "secret" }
 
+/** Each sample is a `success` Schema and a value of it, under a description for the test's title. */
 const samples: Record<string, readonly [Schema.Codec<unknown, unknown>, unknown]> = {
   "a list of structs": [Schema.Array(User), [user]],
   "a record of unions": [Schema.Record(Schema.String, Schema.NullOr(User)), { a: user, b: null }],
@@ -38,9 +45,11 @@ const samples: Record<string, readonly [Schema.Codec<unknown, unknown>, unknown]
   "a field named error": [Schema.Struct({ error: Schema.String }), { error: "none" }]
 }
 
+/** Lists the value and all objects nested in it, leaving out primitives. */
 const listObjects = (value: unknown): ReadonlyArray<object> =>
   typeof value === "object" && value !== null ? [value, ...Object.values(value).flatMap(listObjects)] : []
 
+/** A query that always returns `answer`. Its `text` only serves to make a request large. */
 const makeQuery = (success: Schema.Codec<unknown, unknown>, answer: unknown) => ({
   payload: { text: Schema.optionalKey(Schema.String) },
   success,
@@ -50,7 +59,7 @@ const makeQuery = (success: Schema.Codec<unknown, unknown>, answer: unknown) => 
 })
 type Query = ReturnType<typeof makeQuery>
 
-const inMemory = (Get: Query) => {
+const defineInMemory = (Get: Query) => {
   class Answers extends StateMachine.Service<Answers>()("test/Answers", {
     state: Schema.Int,
     initial: 0,
@@ -60,17 +69,19 @@ const inMemory = (Get: Query) => {
   return Answers
 }
 
-const inSqlite = (Get: Query) =>
+/** The cast lets the tests treat both kinds of state machine alike. */
+const defineInSqlite = (Get: Query) =>
   SqlMachine.Service()("test/Answers", {
     migrations: ["CREATE TABLE t (a)"],
     commands: { Do: { apply: () => {} } },
     queries: { Get }
-  }) as unknown as ReturnType<typeof inMemory>
+  }) as unknown as ReturnType<typeof defineInMemory>
 
 describe.each([
-  ["in memory", inMemory],
-  ["in SQLite", inSqlite]
-])("the answer of a machine %s", (_, define) => {
+  ["an in-memory state machine", defineInMemory],
+  ["a SQL state machine", defineInSqlite]
+])("a query of %s", (_, define) => {
+  /** Calls the query in the node's process. */
   const ask = (query: Query, text = "") => {
     const Answers = define(query)
     return Effect.provide(
@@ -79,6 +90,7 @@ describe.each([
     )
   }
 
+  /** Calls the query through its HTTP handler, and returns the raw response. */
   const askOverHttp = Effect.fnUntraced(
     function* (query: Query) {
       const Answers = define(query)
@@ -97,32 +109,39 @@ describe.each([
   )
 
   for (const [title, [success, value]] of Object.entries(samples))
-    it.effect(`with ${title} equals a remote client's, and shares no object with the handler's`, () =>
+    it.effect(`returns a deep copy that equals what a remote client would get: ${title}`, () =>
       Effect.gen(function* () {
         const query = makeQuery(success, value)
         const { decodeAnswer, encodeAnswer } = define(query).internals.machine
         const answer = yield* ask(query)
-        assert.deepStrictEqual(answer, decodeAnswer("Get", encodeAnswer("Get", value)).value)
-        assert.isEmpty(listObjects(answer).filter((object) => listObjects(value).includes(object)))
+        const remoteAnswer = decodeAnswer("Get", encodeAnswer("Get", value)).value
+        assert.deepStrictEqual(answer, remoteAnswer)
+        const sharedObjects = listObjects(answer).filter((object) => listObjects(value).includes(object))
+        assert.isEmpty(sharedObjects)
       })
     )
 
-  it.effect("passes its Schema only once if it is plain data", () =>
+  it.effect("checks an answer of plain structs and arrays against its Schema only once", () =>
     Effect.gen(function* () {
       let checks = 0
-      yield* ask(makeQuery(Schema.Array(User.check(Schema.makeFilter(() => ++checks > 0))), [user]))
+      const countChecks = Schema.makeFilter(() => {
+        checks++
+        return true
+      })
+      yield* ask(makeQuery(Schema.Array(User.check(countChecks)), [user]))
+      // Encoding and then decoding the answer would check it twice.
       assert.strictEqual(checks, 1)
     })
   )
 
-  it.effect("reaches a web caller without the fields that its Schema does not name", () =>
+  it.effect("does not send a web caller the fields that its Schema does not name", () =>
     Effect.gen(function* () {
       const response = yield* askOverHttp(makeQuery(Schema.Array(User), [user]))
       assert.deepStrictEqual(response, { status: 200, text: '[{"id":1,"tags":["a"]}]' })
     })
   )
 
-  it.effect("fails with the path if it violates its Schema, and with 500 on the web", () =>
+  it.effect("names the field of an answer that violates its Schema, but gives a web caller a bare 500", () =>
     Effect.gen(function* () {
       const query = makeQuery(User, { ...user, id: "secret" })
       assert.match((yield* Effect.flip(ask(query))).message, /Expected number.*\["id"\]/s)
@@ -132,22 +151,26 @@ describe.each([
     })
   )
 
-  it.effect("fails the call if it is a declared error", () =>
+  it.effect("fails if its handler returns a declared error", () =>
     Effect.gen(function* () {
       assert.instanceOf(yield* Effect.flip(ask(makeQuery(User, { error: new Missing() }))), Missing)
     })
   )
 
-  it.effect("is refused to a query above maxCommandBytes", () =>
+  it.effect("is refused if its payload exceeds maxCommandBytes", () =>
     Effect.gen(function* () {
-      const error = yield* Effect.flip(ask(makeQuery(User, user), "x".repeat(2 ** 21)))
+      // This is 2 MiB, twice the default limit.
+      const text = "x".repeat(2 ** 21)
+      const error = yield* Effect.flip(ask(makeQuery(User, user), text))
       assert.include(error.message, "maxCommandBytes")
     })
   )
 })
 
-it.effect("a node does not start with an answer that no remote client could get", () => {
-  const Answers = inMemory(makeQuery(Schema.Union([Schema.Struct({ id: Schema.Int }), User]), user))
+it.effect("a node does not start if the Schema of an answer cannot be encoded for remote clients", () => {
+  // The binary encoding cannot tell these two structs apart. A copy would work, and so would hide the problem
+  // until the first remote client calls.
+  const Answers = defineInMemory(makeQuery(Schema.Union([Schema.Struct({ id: Schema.Int }), User]), user))
   return Effect.exit(Effect.provide(Effect.void, Answers.layerMemory)).pipe(
     Effect.map((exit) => assert.include(String(exit), "not uniquely identifiable"))
   )

@@ -1,3 +1,8 @@
+/**
+ * Tests a contract whose payload is a `Schema.Class`. The handlers of a SQL state machine must get an
+ * instance of that class, with its getters, even if the caller has passed a plain object or JSON. The node
+ * runs without files, and the HTTP client calls the handlers without a network.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import * as MachineHttp from "@effect-raft/web/MachineHttp"
@@ -8,6 +13,7 @@ import { HttpServer } from "effect/http"
 import { HttpApi, HttpApiTest } from "effect/http-api"
 
 class Name extends Schema.Class<Name>("Name")({ first: Schema.String, last: Schema.String }) {
+  /** The handlers use only this getter, so they fail if they get a plain object. */
   get full() {
     return `${this.first} ${this.last}`
   }
@@ -43,16 +49,16 @@ it.effect("a SQL machine whose contract has a class as a payload works in proces
         caller: () => Effect.succeed(Caller.web(null))
       })
     )
-    const { people } = yield* Effect.provide(HttpApiTest.groups(Api, ["people"]), handlers)
-    const local = yield* People
-    const [ada, alan] = [
-      { first: "Ada", last: "Lovelace" },
-      { first: "Alan", last: "Turing" }
-    ] as const
-    yield* local.Add(new Name(ada))
-    yield* people.Add({ headers: {}, payload: alan })
-    assert.isTrue(yield* people.Has({ payload: ada }))
-    assert.isTrue(yield* local.Has(alan))
-    assert.isFalse(yield* local.Has({ ...ada, last: "Byron" }))
+    const { people: overHttp } = yield* Effect.provide(HttpApiTest.groups(Api, ["people"]), handlers)
+    const inProcess = yield* People
+    const ada = { first: "Ada", last: "Lovelace" }
+    const alan = { first: "Alan", last: "Turing" }
+
+    yield* inProcess.Add(new Name(ada))
+    yield* overHttp.Add({ headers: {}, payload: alan })
+
+    assert.isTrue(yield* overHttp.Has({ payload: ada }))
+    assert.isTrue(yield* inProcess.Has(alan))
+    assert.isFalse(yield* inProcess.Has({ ...ada, last: "Byron" }))
   }).pipe(Effect.provide([People.layerMemory, HttpServer.layerServices]))
 )

@@ -1,11 +1,18 @@
-/** Only the application's own exceptions are a 500, and a user who repeats a failure cannot fill the log. */
+/**
+ * Tests how a web server answers, logs and counts calls that fail. An exception in the application's code is
+ * a 500, whereas a limit of the node or malformed input has a status of its own. A user who repeats a failure
+ * must not be able to fill the log.
+ *
+ * The server listens on a real port. Its node is a test cluster of one, on virtual time.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import * as RaftError from "@effect-raft/core/RaftError"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { expect, it } from "@effect/vitest"
-import { Context, Effect, Layer, Logger, Metric, References, Schema } from "effect"
+import { Context, Effect, Layer, Metric, References, Schema } from "effect"
 import { HttpRouter, HttpServer } from "effect/http"
+import * as LogCapture from "../../../tests/support/LogCapture.ts"
 import * as MachineWeb from "../src/MachineWeb.ts"
 import * as WebServer from "../src/WebServer.ts"
 import { serve } from "./support/Served.ts"
@@ -17,6 +24,7 @@ const throwText = (_: unknown, { text }: { readonly text: string }) => {
   throw new Error(text)
 }
 
+/** `Throw` and `Broken` throw an error that quotes their input. `Echo` returns its input six times. */
 class Texts extends SqlMachine.Service<Texts>()("test/Texts", {
   migrations: ["CREATE TABLE t (a)"],
   ...SqlMachine.implement(contract, {
@@ -26,9 +34,15 @@ class Texts extends SqlMachine.Service<Texts>()("test/Texts", {
   })
 }) {}
 
-/** With a `reason`, `Echo` and the route `/own` fail with it. */
+/**
+ * Serves `Texts` through a remote client, and captures the warnings, errors and metrics. All requests come
+ * from one user, but the option `caller`, which authenticates them, dies for a URL that ends with `?die`.
+ *
+ * If a `reason` is given, `Echo` fails with it, without reaching the node. So does `/own`, which stands for a
+ * route that the application has written itself.
+ */
 const start = (reason?: RaftError.SpecificReason) => {
-  const lines: Array<string> = []
+  const logs = LogCapture.make()
   return Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Texts, { size: 1 })
     const texts = cluster.remote(Texts, yield* cluster.awaitLeader())
@@ -45,6 +59,7 @@ const start = (reason?: RaftError.SpecificReason) => {
       Layer.build
     )
     const url = HttpServer.formatAddress(Context.get(context, HttpServer.HttpServer).address)
+    /** Sends a POST if there is a `text`, and otherwise a GET. Returns the status, a space and the body. */
     const send = (path: string, text?: string, headers = {}) =>
       Effect.promise(async () => {
         const response = await fetch(url + path, {
@@ -53,30 +68,42 @@ const start = (reason?: RaftError.SpecificReason) => {
         })
         return `${response.status} ${await response.text()}`
       })
-    return { cluster, lines, send, metrics: Effect.provideContext(Metric.snapshot, yield* Effect.context()) }
+    return { cluster, logs, send, metrics: Effect.provideContext(Metric.snapshot, yield* Effect.context()) }
   }).pipe(
-    Effect.provide(Logger.layer([Logger.make(({ message }) => lines.push(String(message)))])),
+    Effect.provide(logs.layer),
     Effect.provideService(References.MinimumLogLevel, "Warn"),
     Effect.provideService(Metric.MetricRegistry, new Map())
   )
 }
 
-for (const [what, path, text, loggers] of [
-  ["a command", "/texts/Throw", "\0".repeat(5000), 2],
-  ["a query", `/texts/Broken?text=${"%00".repeat(5000)}`, undefined, 1],
-  ["the option caller", "/texts/Broken?die", undefined, 1]
-] as const)
-  it.effect(`${what} that throws 50 times is logged five times, shortened, and the rest is counted`, () =>
-    Effect.gen(function* () {
-      const { cluster, lines, send } = yield* start()
-      for (const answer of yield* Effect.replicateEffect(send(path, text), 50)) expect(answer).toMatch(/^500/)
-      expect(lines.length).toBe(5 * loggers)
-      for (const line of lines.splice(0)) expect(line.length).toBeLessThan(5000)
-      yield* Effect.andThen(cluster.advance("1 minute"), send(path, text))
-      expect(lines.filter((line) => line.includes("(45 similar"))).toHaveLength(loggers)
-    })
+// The log escapes each NUL with several characters, so these inputs would make very long messages.
+const throwingCalls = [
+  // Both the node that applies a command and the web server log its exception.
+  { thrower: "a command", path: "/texts/Throw", text: "\0".repeat(5000), linesPerFailure: 2 },
+  { thrower: "a query", path: `/texts/Broken?text=${"%00".repeat(5000)}`, linesPerFailure: 1 },
+  { thrower: "the option `caller`", path: "/texts/Broken?die", linesPerFailure: 1 }
+]
+
+for (const { linesPerFailure, path, text, thrower } of throwingCalls)
+  it.effect(
+    `if ${thrower} throws 50 times, five errors are logged, shortened, and the rest are counted`,
+    () =>
+      Effect.gen(function* () {
+        const { cluster, logs, send } = yield* start()
+        const answers = yield* Effect.replicateEffect(send(path, text), 50)
+        for (const answer of answers) expect(answer).toMatch(/^500/)
+        expect(logs.lines.length).toBe(5 * linesPerFailure)
+        for (const line of logs.lines) expect(line.length).toBeLessThan(5000)
+
+        // The limit of five applies to each minute. The first message after that says how many were omitted.
+        logs.clear()
+        yield* Effect.andThen(cluster.advance("1 minute"), send(path, text))
+        expect(logs.lines.filter((line) => line.includes("(45 similar"))).toHaveLength(linesPerFailure)
+      })
   )
 
+// Each row has the node's reason for a refusal, the HTTP status, and the name of the limit in the log and in
+// the metric.
 for (const [reason, status, limit] of [
   [new RaftError.Overloaded({ bound: "maxQueuedRequests", limit: 1 }), 503, "maxQueuedRequests"],
   [
@@ -90,14 +117,20 @@ for (const [reason, status, limit] of [
   [new RaftError.AnswerTooLarge({ bytes: 2, maxBytes: 1, isApplied: true }), 410, "maxAnswerBytes"]
 ] as const)
   it.effect(
-    `the node's limit ${limit} is a ${status} with a metric and one warning, also in an own route`,
+    `the node's limit ${limit} gives a ${status}, a metric and one warning, also in an application's route`,
     () =>
       Effect.gen(function* () {
-        const { lines, metrics, send } = yield* start(reason)
+        const { logs, metrics, send } = yield* start(reason)
+        const warning: unknown = expect.stringContaining(limit)
+
         const answers = yield* Effect.replicateEffect(send("/texts/Echo", ""), 3)
-        expect(lines).toEqual([expect.stringContaining(limit)])
-        for (const answer of [...answers, yield* send("/own")])
-          expect(answer).toContain(`${status} {"_tag":"ApiError"`)
+        expect(logs.lines).toEqual([warning])
+
+        // The application's routes are throttled separately from those of the contract.
+        const ownAnswer = yield* send("/own")
+        expect(logs.lines).toEqual([warning, warning])
+
+        for (const answer of [...answers, ownAnswer]) expect(answer).toContain(`${status} {"_tag":"ApiError"`)
         const refusals = (yield* metrics).find(
           ({ attributes, type }) => type === "Counter" && attributes?.["limit"] === limit
         )
@@ -105,26 +138,35 @@ for (const [reason, status, limit] of [
       })
   )
 
-it.effect("half of a surrogate pair is a 400 at any depth, and other odd text is accepted", () =>
-  Effect.gen(function* () {
-    const { add, connect } = yield* serve()
-    const ann = { user: "ann" }
-    expect((yield* add("😀\0\uffff", ann)).status).toBe(200)
-    expect(yield* add("\ud83d", ann)).toMatchObject({ status: 400, body: { field: "text" } })
-    const { request } = yield* connect(ann)
-    for (const extra of [{ a: ["\udc00"] }, [{ "\ud83d": 1 }]]) {
-      const answer = yield* request("Add", { key: "a", input: { text: "", extra } })
-      expect(JSON.stringify(answer)).toContain("extra: Expected well-formed Unicode")
-    }
-  })
+it.effect(
+  "input with half of a surrogate pair gets 400 at any depth, but other unusual text is accepted",
+  () =>
+    Effect.gen(function* () {
+      // `serve` starts a server for private notes. `add` posts a note, and `connect` opens a WebSocket.
+      const { add, connect } = yield* serve()
+      const ann = { user: "ann" }
+      expect((yield* add("😀\0\uffff", ann)).status).toBe(200)
+      expect(yield* add("\ud83d", ann)).toMatchObject({ status: 400, body: { field: "text" } })
+
+      // The field `extra` takes any JSON. Here the half is in a nested value, and then in a nested key.
+      const { request } = yield* connect(ann)
+      for (const extra of [{ a: ["\udc00"] }, [{ "\ud83d": 1 }]]) {
+        const answer = yield* request("Add", { key: "a", input: { text: "", extra } })
+        expect(JSON.stringify(answer)).toContain("extra: Expected well-formed Unicode")
+        expect(answer).toMatchObject({ exit: { cause: [{ error: { status: 400 } }] } })
+      }
+    })
 )
 
-it.effect("a retry whose first reply was too large to be kept is a 410", () =>
+it.effect("a retry gets 410 if the reply to the first attempt was too large to keep", () =>
   Effect.gen(function* () {
     const { send } = yield* start()
     const echo = (key: string) => send("/texts/Echo", "x".repeat(500_000), { "idempotency-key": key })
-    // Five of these replies fit into the caller's allowance.
-    for (const key of "abcdefe") expect((yield* echo(key)).slice(0, 3)).toBe("200")
+    // The cluster keeps the reply for each idempotency key, but only five of these fit into a caller's share.
+    // The reply for "f" is therefore sent, but not kept.
+    for (const key of ["a", "b", "c", "d", "e", "f"]) expect((yield* echo(key)).slice(0, 3)).toBe("200")
+
+    expect((yield* echo("e")).slice(0, 3)).toBe("200")
     expect(yield* echo("f")).toMatch(/^410.*"outcome":"unknown"/)
   })
 )

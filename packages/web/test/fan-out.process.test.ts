@@ -1,4 +1,12 @@
-/** Many subscribers share the encoding of an answer, and let other fibers run. */
+/**
+ * Tests what many subscribers to one live query cost. They must share the encoding of each answer. They must
+ * also work in _time slices_: after about a millisecond, other fibers get their turn, so that the heartbeats
+ * of a node in the same process are not delayed.
+ *
+ * The node, its files and the connections are real. To make the subscribers slow enough, the tests give each
+ * a _step_ to take, which moves the clock on by a millisecond, and count how many steps are taken without a
+ * pause.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
@@ -14,12 +22,17 @@ import * as PageSocket from "../../../tests/support/PageSocket.ts"
 import * as MachineWeb from "../src/MachineWeb.ts"
 import * as WebServer from "../src/WebServer.ts"
 
-const subscribers = 60
+const subscriberCount = 60
 
-/** How often an answer was encoded or decoded. */
-let codings = 0
-const Total = { success: Schema.Int.check(Schema.makeFilter(() => ++codings > 0)) }
+/** How often an answer was encoded or decoded. Each of these runs the filter of its Schema once. */
+let codecRuns = 0
+const countCodecRuns = Schema.makeFilter(() => {
+  codecRuns++
+  return true
+})
+const Total = { success: Schema.Int.check(countCodecRuns) }
 
+/** The total starts at 700, so that it can be told from the ids and indexes in a message. */
 class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   state: Schema.Int,
   initial: 700,
@@ -27,29 +40,40 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   queries: { Total: { ...Total, allow: () => true, read: (total) => total } }
 }) {}
 
-/** Each step of a subscriber takes one millisecond of the clock that time slices use. */
+/** How many steps have been taken in this file. */
 let steps = 0
-const step = Effect.sync(() => steps++)
+const step = Effect.sync(() => {
+  steps++
+})
+/** Adds a millisecond for each step to the monotonic clock, by which time slices are measured. */
 const withSteps = Effect.updateService(Clock.Clock, (clock): Clock.Clock =>
   Object.assign(Object.create(clock) as Clock.Clock, {
     monotonicTimeNanosUnsafe: () => clock.monotonicTimeNanosUnsafe() + BigInt(steps) * 1_000_000n
   })
 )
 
-/** `trigger` makes each subscriber take a step. This fiber must get to run in between. */
+/**
+ * Runs `trigger`, which makes each subscriber take one step, and returns its result. Meanwhile, this fiber
+ * must get its turn again before more than a third of the subscribers have taken their step.
+ */
 const expectSlices = Effect.fnUntraced(function* <A, E, R>(trigger: Effect.Effect<A, E, R>) {
-  const end = steps + subscribers
+  const finalSteps = steps + subscriberCount
   const fiber = yield* Effect.forkChild(trigger)
-  let longest = 0
-  for (let before = steps; before < end; before = steps) {
+  let mostStepsAtOnce = 0
+  while (steps < finalSteps) {
+    const stepsBefore = steps
     yield* Effect.yieldNow
-    longest = Math.max(longest, steps - before)
+    mostStepsAtOnce = Math.max(mostStepsAtOnce, steps - stepsBefore)
   }
-  expect(longest).toBeLessThanOrEqual(subscribers / 3)
+  expect(mostStepsAtOnce).toBeLessThanOrEqual(subscriberCount / 3)
   return yield* Fiber.join(fiber)
 })
 
-const start = Effect.fnUntraced(function* (via: string) {
+/**
+ * Starts a cluster of one node, and brings the total to 701. Returns the `Counter` of the node itself, or
+ * that of a remote client.
+ */
+const start = Effect.fnUntraced(function* (via: "node" | "client") {
   const { n1, n2: clients } = yield* addresses
   const directory = yield* temporaryDirectory
   const node = yield* Layer.build(
@@ -70,14 +94,17 @@ const start = Effect.fnUntraced(function* (via: string) {
   return counter
 })
 
-/** Each subscribes, and returns the function that disconnects. */
-const doors: Record<
-  string,
-  (url: string, connection: Socket, onAnswer: (text: string) => void) => () => void
-> = {
+/**
+ * Subscribes to `Total` over a TCP connection that is already open, and passes the text of each message to
+ * `onAnswer`. Returns the function that disconnects.
+ */
+type Subscribe = (url: string, connection: Socket, onAnswer: (text: string) => void) => () => void
+
+const transports: Record<string, Subscribe> = {
   sockets: (url, connection, onAnswer) => {
     const socket = new WebSocket(url, { createConnection: () => connection })
     socket.on("open", () => {
+      // Like a page, open the stream on which the results of all live queries arrive, and then add the query.
       socket.send(PageSocket.openStates)
       socket.send(PageSocket.toQuery(0, "Total"))
     })
@@ -95,9 +122,13 @@ const doors: Record<
   }
 }
 
-const subscribeAll = Effect.fnUntraced(function* (counter: Counter["Service"], door: string) {
+/**
+ * Starts a web server for `counter`, connects all subscribers, checks that they are accepted in time slices,
+ * and waits for their first answers. In the result, `nextAnswers` waits for as many further answers.
+ */
+const subscribeAll = Effect.fnUntraced(function* (counter: Counter["Service"], transport: string) {
   const routes = MachineWeb.layer("counter", { queries: { Total } }, Counter, {
-    // Opening and closing a request are steps.
+    // A subscriber takes one step when its request begins, and another when it ends.
     caller: () =>
       Effect.as(
         Effect.acquireRelease(step, () => step),
@@ -112,44 +143,48 @@ const subscribeAll = Effect.fnUntraced(function* (counter: Counter["Service"], d
   )
   const url = `${HttpServer.formatAddress(Context.get(context, HttpServer.HttpServer).address)}/counter`
   const answers = yield* Queue.unbounded<string>()
-  const connections = Array.from({ length: subscribers }, () =>
+  const connections = Array.from({ length: subscriberCount }, () =>
     connect(Number(new URL(url).port), "127.0.0.1")
   )
-  // Once a later connection has an answer, these are accepted, and their requests arrive together as a
-  // proxy's do.
+  // When a later connection has got a response, the server has accepted all of these. Their requests then
+  // arrive together, as those from a proxy do.
   yield* Effect.promise(async () => (await fetch(new URL("/readyz", url))).text())
   const subscribe = (connection: Socket) =>
-    doors[door]!(url, connection, (text) => Queue.offerUnsafe(answers, text))
-  const clients = yield* expectSlices(Effect.sync(() => connections.map(subscribe)))
-  const nextAnswers = Effect.replicateEffect(Queue.take(answers), subscribers)
+    transports[transport]!(url, connection, (text) => Queue.offerUnsafe(answers, text))
+  const disconnects = yield* expectSlices(Effect.sync(() => connections.map(subscribe)))
+  const nextAnswers = Effect.replicateEffect(Queue.take(answers), subscriberCount)
   yield* nextAnswers
-  return { nextAnswers, closeAll: Effect.sync(() => clients.forEach((close) => close())) }
+  return { nextAnswers, closeAll: Effect.sync(() => disconnects.forEach((disconnect) => disconnect())) }
 })
 
-describe.each(["node", "client"])("through a %s", (via) => {
-  it.live.each(Object.keys(doors))(
-    "%s share one encoding of an answer, and open and close in slices",
-    (door) =>
+describe.each(["node", "client"] as const)("60 subscribers to a live query of a %s", (via) => {
+  it.live.each(Object.keys(transports))(
+    "as %s, they share one encoding of an answer, and open and close in time slices",
+    (transport) =>
       Effect.gen(function* () {
         const counter = yield* start(via)
-        const { closeAll, nextAnswers } = yield* subscribeAll(counter, door)
-        codings = 0
+        const { closeAll, nextAnswers } = yield* subscribeAll(counter, transport)
+
+        codecRuns = 0
         yield* counter.Add()
         for (const answer of yield* nextAnswers) expect(answer).toContain("702")
-        // To bytes, from bytes, and to JSON.
-        expect(codings).toBe(3)
+        // The node encodes the answer as bytes. The web server decodes it, and encodes it as JSON.
+        expect(codecRuns).toBe(3)
+
         yield* expectSlices(closeAll)
       })
   )
 
-  it.live("streams get their first answers and their next ones in slices, and close in slices", () =>
+  it.live("as Effect Streams, they get their first and later answers, and end, in time slices", () =>
     Effect.gen(function* () {
       const counter = yield* start(via)
       const subscriber = counter.Total.changes().pipe(
         Stream.runForEach(() => step),
         Effect.ensuring(step)
       )
-      const fibers = yield* expectSlices(Effect.replicateEffect(Effect.forkScoped(subscriber), subscribers))
+      const fibers = yield* expectSlices(
+        Effect.replicateEffect(Effect.forkScoped(subscriber), subscriberCount)
+      )
       yield* expectSlices(counter.Add())
       yield* expectSlices(Fiber.interruptAll(fibers))
     }).pipe(withSteps)

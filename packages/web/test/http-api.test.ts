@@ -1,3 +1,10 @@
+/**
+ * Tests the HTTP API that `MachineHttp` and `MachineWeb` derive from a _contract_, the list of a state
+ * machine's methods that the web may call: its routes, statuses, typed client and OpenAPI document.
+ *
+ * The handlers are called without a network. Behind them is a single node, or a test cluster on virtual time.
+ * The `outcome` of an error is "none" if the call had no effect, and "unknown" if it may have been applied.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import type { ApiError } from "@effect-raft/web/ApiError"
 import * as MachineHttp from "@effect-raft/web/MachineHttp"
@@ -8,15 +15,19 @@ import { assert, expect, it } from "@effect/vitest"
 import { Context, Effect, Fiber, Layer, Logger, Schema, Stream } from "effect"
 import { HttpEffect, HttpRouter, HttpServer } from "effect/http"
 import { HttpApi, HttpApiBuilder, HttpApiTest, OpenApi } from "effect/http-api"
+import * as LogCapture from "../../../tests/support/LogCapture.ts"
 import { includesSlow } from "../../../tools/vitest/Scale.ts"
 
 class Taken extends Schema.TaggedError<Taken>()("Taken", {}) {}
 class Closed extends Schema.TaggedError<Closed>()("Closed", {}, { httpApiStatus: 423 }) {}
 class Missing extends Schema.TaggedError<Missing>()("Missing", {}) {}
 
+/** A payload with a check that spans two fields. It reports a violation under `to`. */
 const Range = Schema.Struct({ from: Schema.Int, to: Schema.Int }).check(
   Schema.makeFilter(({ from, to }) => from <= to || { path: ["to"], issue: "Expected at least from" })
 )
+
+/** A payload with fields of many types, all of which must fit into the parameters of a URL. */
 const Filter = {
   name: Schema.String,
   limit: Schema.Int,
@@ -38,6 +49,7 @@ const Add = {
   error: Schema.Union([Taken, Closed])
 }
 
+/** A list of names. `Add` returns the index of the new one, and fails on purpose for "closed" and "bug". */
 class Names extends StateMachine.Service<Names>()("test/Names", {
   state: Schema.Array(Schema.String),
   initial: [],
@@ -58,6 +70,7 @@ class Names extends StateMachine.Service<Names>()("test/Names", {
       apply: (names, { from, to }) => ({ state: names.slice(from, to) })
     },
     Touch: { allow: () => true, apply: (names) => ({ state: names }) },
+    // These two must not be served to the web: `Clear` has no `allow`, and `Wipe` is only for operators.
     Clear: { apply: () => ({ state: [] }) },
     Wipe: { role: "operator", allow: () => true, apply: () => ({ state: [] }) }
   },
@@ -74,6 +87,7 @@ class Names extends StateMachine.Service<Names>()("test/Names", {
   }
 }) {}
 
+/** All methods of `Names` except `Clear` and `Wipe`. */
 const contract = {
   commands: { Add, Keep: { payload: Range }, Touch: {} },
   queries: {
@@ -85,6 +99,7 @@ const contract = {
 
 const Api = HttpApi.make("test").add(MachineHttp.group("names", contract))
 
+/** The HTTP handlers for `service`. Every request has an anonymous caller. */
 const layerHandlers = (service: Names["Service"]) =>
   Layer.merge(
     Layer.provide(
@@ -96,43 +111,62 @@ const layerHandlers = (service: Names["Service"]) =>
     HttpServer.layerServices
   )
 
+/** Returns the typed client of `Api`. */
 const makeClient = Effect.fnUntraced(function* (service: Names["Service"]) {
   const handlers = yield* Layer.build(layerHandlers(service))
   return (yield* Effect.provide(HttpApiTest.groups(Api, ["names"]), handlers)).names
 })
 
-/** Sends requests as they are, without the typed client. One with a body is a POST. */
+/**
+ * Returns a function that sends a request without the typed client, and returns the status and the parsed
+ * body. A request with a body is a POST. A string is sent as it is, and any other body as JSON.
+ */
 const makeFetch = Effect.fnUntraced(function* (service: Names["Service"]) {
   const routes = Layer.provide(HttpApiBuilder.layer(Api), layerHandlers(service))
+  // A web handler runs outside the test's fiber, so it must be given the test's loggers.
   const logging = Context.make(Logger.CurrentLoggers, yield* Logger.CurrentLoggers)
   const app = yield* HttpRouter.toHttpEffect(routes)
   const handle = HttpEffect.toWebHandler(Effect.provideContext(app, logging))
-  return (path: string, body?: unknown, type = "application/json") =>
+  return (path: string, body?: unknown, contentType = "application/json") =>
     Effect.promise(async () => {
       const text = typeof body === "string" ? body : JSON.stringify(body)
-      const init = body === undefined ? {} : { method: "POST", body: text, headers: { "content-type": type } }
+      const init =
+        body === undefined ? {} : { method: "POST", body: text, headers: { "content-type": contentType } }
       const response = await handle(new Request(`http://test/names/${path}`, init))
       const answer = await response.text()
       return { status: response.status, body: answer === "" ? undefined : (JSON.parse(answer) as unknown) }
     })
 })
 
-it.effect("successes and declared errors are JSON with their status, and other methods have no route", () =>
+/** The methods of a test cluster that call a node: `at` in its process, and `remote` as a remote client. */
+const waysToCall = ["at", "remote"] as const
+
+it.effect("successes and declared errors are sent as JSON, each with its HTTP status", () =>
   Effect.gen(function* () {
     const fetch = yield* makeFetch(yield* Names)
     expect(yield* fetch("Add", { name: "ann" })).toEqual({ status: 200, body: 0 })
+    // A command's error has the status 409, unless its Schema names another.
     expect(yield* fetch("Add", { name: "ann" })).toEqual({ status: 409, body: { _tag: "Taken" } })
     expect(yield* fetch("Add", { name: "closed" })).toEqual({ status: 423, body: { _tag: "Closed" } })
     expect(yield* fetch("Keep", { from: 0, to: 1 })).toEqual({ status: 204 })
     expect(yield* fetch("At?index=0")).toEqual({ status: 200, body: "ann" })
+    // A query's error has the status 404, also when it is followed as a live query.
     for (const path of ["At?index=1", "At/changes?index=1"])
       expect(yield* fetch(path)).toEqual({ status: 404, body: { _tag: "Missing" } })
+  }).pipe(Effect.provide(Names.layerMemory))
+)
+
+it.effect("there is no route for a method outside the contract, nor for the changes of a command", () =>
+  Effect.gen(function* () {
+    const fetch = yield* makeFetch(yield* Names)
     expect(yield* fetch("Clear", {})).toEqual({ status: 404 })
     expect(yield* fetch("Add/changes")).toEqual({ status: 404 })
   }).pipe(Effect.provide(Names.layerMemory))
 )
 
-it.effect("a `_tag` in the input of a method without fields does not select another method", () =>
+// Internally, a call is its payload plus the method's name in `_tag`. A Struct without fields lets every key
+// pass, so `All` and `Touch` are the most at risk.
+it.effect("a `_tag` in the input does not select another method", () =>
   Effect.gen(function* () {
     const names = yield* Names
     const fetch = yield* makeFetch(names)
@@ -140,13 +174,15 @@ it.effect("a `_tag` in the input of a method without fields does not select anot
     expect(yield* fetch("All?_tag=At")).toEqual({ status: 200, body: ["ann"] })
     expect(yield* fetch("Touch", { _tag: "Clear" })).toEqual({ status: 204 })
     expect(yield* fetch("Keep", { from: 0, to: 1, _tag: "Clear" })).toEqual({ status: 204 })
+
+    // The application may also pass on such input itself.
     const untrusted: object = { _tag: "Clear" }
     yield* names.Touch(untrusted)
     expect(yield* names.All()).toEqual(["ann"])
   }).pipe(Effect.provide(Names.layerMemory))
 )
 
-it.effect("a parameter that is a string in JSON needs no quotes", () =>
+it.effect("a URL parameter needs no quotes if its field is a string in JSON", () =>
   Effect.gen(function* () {
     const fetch = yield* makeFetch(yield* Names)
     const texts = { name: "12", since: "5", until: "2026-01-31T12:00:00.000Z", cursor: "+/8=", order: "up" }
@@ -158,33 +194,49 @@ it.effect("a parameter that is a string in JSON needs no quotes", () =>
   }).pipe(Effect.provide(Names.layerMemory))
 )
 
-it.effect("the typed client sends any field of a query, and may leave out a default", () =>
+it.effect("the typed client sends query fields of many types, and they arrive unchanged", () =>
   Effect.gen(function* () {
     const client = yield* makeClient(yield* Names)
-    const least = { name: "12", limit: 3, ranges: [] }
+    const required = { name: "12", limit: 3, ranges: [] }
     for (const payload of [
-      least,
-      { ...least, prefix: "a&b", since: 2n ** 70n, ranges: [{ from: 1, to: 2 }] },
-      { ...least, until: new Date(5), cursor: Uint8Array.of(251, 255), order: "down" as const }
+      required,
+      { ...required, prefix: "a&b", since: 2n ** 70n, ranges: [{ from: 1, to: 2 }] },
+      // In Base64 these bytes are "+/8=", which must be escaped in a URL.
+      { ...required, until: new Date(5), cursor: Uint8Array.of(251, 255), order: "down" as const }
     ])
       expect(yield* client.Echo({ payload })).toEqual(payload)
+  }).pipe(Effect.provide(Names.layerMemory))
+)
+
+it.effect("the typed client may omit a field with a default, and decodes results and declared errors", () =>
+  Effect.gen(function* () {
+    const client = yield* makeClient(yield* Names)
+    // The payload lacks `suffix`. The annotation checks the type of the result.
     const index: number = yield* client.Add({ headers: {}, payload: { name: "ann" } })
     expect(yield* client.At({ payload: { index } })).toBe("ann")
     expect(yield* Effect.flip(client.Add({ headers: {}, payload: { name: "ann" } }))).toBeInstanceOf(Taken)
+  }).pipe(Effect.provide(Names.layerMemory))
+)
+
+it.effect("the typed client lacks the methods outside the contract", () =>
+  Effect.gen(function* () {
+    const client = yield* makeClient(yield* Names)
     // @ts-expect-error -- it is not exposed
     expect(client.Clear).toBeUndefined()
   }).pipe(Effect.provide(Names.layerMemory))
 )
 
 it.effect(
-  "invalid input is rejected with the name of its field, and neither it nor oversized input reaches the log",
+  "invalid or oversized input is refused before it reaches the Raft log, and an invalid field is named",
   () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Names, { size: 1, config: { maxCommandBytes: "4 KiB" } })
       const leader = yield* cluster.awaitLeader()
+      // Commit one command first, so that the leader's own first entries are not counted below.
       yield* cluster.at(Names, leader).Clear()
       const fetch = yield* makeFetch(cluster.at(Names, leader))
-      const before = (yield* cluster.node(leader).status).commitIndex
+      const commitIndexBefore = (yield* cluster.node(leader).status).commitIndex
+
       for (const [path, body, status, field] of [
         ["Add", {}, 400, "name"],
         ["Add", { name: "ann", tags: [{ count: 1 }, { count: 1.5 }] }, 400, "tags.1.count"],
@@ -192,7 +244,9 @@ it.effect(
         ["Keep", { from: 2, to: 1 }, 400, "to"],
         ["At?index=one", undefined, 400, "index"],
         ["At/changes", undefined, 400, "index"],
+        // This exceeds the node's `maxCommandBytes`.
         ["Add", { name: "ann", suffix: "x".repeat(5000) }, 413, undefined],
+        // This exceeds the web server's limit of 1 MiB for a body.
         ["Add", { name: "x".repeat(700_000), suffix: "x".repeat(2_000_000) }, 413, undefined]
       ] as const) {
         const response = yield* fetch(path, body)
@@ -200,41 +254,44 @@ it.effect(
         expect((response.body as ApiError).field).toBe(field)
       }
       expect((yield* fetch("Add", { name: "ann" }, "text/plain")).status).toBe(415)
-      expect((yield* cluster.node(leader).status).commitIndex).toBe(before)
+      expect((yield* cluster.node(leader).status).commitIndex).toBe(commitIndexBefore)
     })
 )
 
-it.effect("what a handler throws is logged, and not sent", () => {
-  const logged: Array<unknown> = []
+it.effect("an exception in a command is logged, and the caller gets a 500 without its text", () => {
+  const logs = LogCapture.make()
   return Effect.gen(function* () {
-    const response = yield* (yield* makeFetch(yield* Names))("Add", { name: "bug" })
+    const fetch = yield* makeFetch(yield* Names)
+    const response = yield* fetch("Add", { name: "bug" })
     expect(response).toMatchObject({ status: 500, body: { outcome: "none" } })
     expect(JSON.stringify(response)).not.toContain("a secret")
-    expect(logged.join()).toContain("a secret")
-  }).pipe(
-    Effect.provide([Names.layerMemory, Logger.layer([Logger.make(({ message }) => logged.push(message))])])
-  )
+    expect(logs.lines.join()).toContain("a secret")
+  }).pipe(Effect.provide([Names.layerMemory, logs.layer]))
 })
 
-it.effect("without a quorum, a command that is in the log gets 504, and a later one 503", () =>
+it.effect("without a quorum, a command that is already in the Raft log gets 504, and a later one 503", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Names)
     const leader = yield* cluster.awaitLeader()
     const client = yield* makeClient(cluster.at(Names, leader))
     yield* client.Add({ headers: {}, payload: { name: "ann" } })
     yield* cluster.isolate(leader)
+    // `drive` advances the virtual time until the call has ended.
     const add = cluster.drive(Effect.flip(client.Add({ headers: {}, payload: { name: "bob" } })), {
       within: "1 minute"
     })
+    // The isolated node is still the leader, so it appends the first command, but cannot commit it.
     assert.include(yield* add, { status: 504, outcome: "unknown" })
+    // By now it has stepped down, so it refuses the second.
     assert.include(yield* add, { status: 503, outcome: "none" })
   })
 )
 
-it.effect.each(["at", "remote"] as const)(
-  "the calls of a removed machine get 500, not the 503 that pages retry: %s",
+it.effect.each(waysToCall)(
+  "the calls of a removed state machine get 500, not a 503, which pages would retry (cluster.%s)",
   (via) =>
     Effect.gen(function* () {
+      /** The state machine that the cluster still has after `Names` is removed. */
       class Other extends StateMachine.Service<Other>()("test/Other", {
         state: Schema.Null,
         initial: null,
@@ -248,6 +305,7 @@ it.effect.each(["at", "remote"] as const)(
       const add = client.Add({ headers: {}, payload: { name: "ann" } })
       yield* cluster.drive(add)
       yield* cluster.drive(cluster.node(leader).removeMachine(Names.key))
+
       const calls: ReadonlyArray<Effect.Effect<unknown, unknown>> = [
         add,
         client.All(),
@@ -259,8 +317,8 @@ it.effect.each(["at", "remote"] as const)(
 )
 
 if (includesSlow)
-  it.effect.each(["at", "remote"] as const)(
-    "a live query continues after seconds without a leader, and fails if that lasts: %s",
+  it.effect.each(waysToCall)(
+    "a live query survives six seconds without a leader, but fails with 503 if the outage lasts (cluster.%s)",
     (via) =>
       Effect.gen(function* () {
         const cluster = yield* RaftTest.make(Names)
@@ -275,6 +333,8 @@ if (includesSlow)
           Effect.flip,
           Effect.forkChild
         )
+
+        // There is no leader for less than the ten seconds for which an event stream keeps subscribing again.
         yield* cluster.kill(leader)
         yield* cluster.isolate(other)
         yield* cluster.advance("6 seconds")
@@ -283,14 +343,17 @@ if (includesSlow)
         yield* cluster.drive(client.Add({ headers: {}, payload: { name: "ann" } }))
         yield* cluster.until("the name arrives", () => seen.at(-1)?.length === 1)
 
+        // The query's node is cut off for good.
         yield* cluster.isolate(follower)
         assert.include(yield* cluster.drive(Fiber.join(following), { within: "1 minute" }), { status: 503 })
       })
   )
 
-it("OpenAPI has the exposed methods with their parameters and statuses", () => {
+it("the OpenAPI document has the methods of the contract, with their parameters and statuses", () => {
   const { paths } = OpenApi.fromApi(Api)
+  // There are three commands and three queries, and each query also has a path for its changes.
   expect(Object.keys(paths)).toHaveLength(9)
+  // 200 is the success, and 423 is `Closed`. The others are those of `ApiError`; `Taken` shares its 409.
   expect(Object.keys(paths["/names/Add"]!.post!.responses).join(" ")).toBe(
     "200 400 401 403 409 410 413 415 422 423 429 500 503 504 507"
   )
@@ -298,6 +361,7 @@ it("OpenAPI has the exposed methods with their parameters and statuses", () => {
   expect(paths["/names/All/changes"]!.get!.responses[200]!.content).toHaveProperty(["text/event-stream"])
 })
 
+// Each row has a contract, further options, and a part of the expected message.
 it.effect.each([
   [{ commands: { Clear: {} } }, {}, "Clear of test/Names has no `allow`"],
   [{ commands: { Wipe: {} } }, {}, "Wipe of test/Names needs the role operator"],
@@ -306,12 +370,15 @@ it.effect.each([
   [{}, { origins: ["https://example.com/"] }, "without a path"],
   [{}, { limits: { calls: NaN } }, "limits.calls: invalid value NaN: expected an integer of at least 1"],
   [{}, { maxConnectionAge: "1 hour" }, 'maxConnectionAge: invalid value "1 hour": expected']
-] as const)("a mistake in the contract or the options fails at startup: %j", ([wrong, options, message]) =>
-  Effect.gen(function* () {
-    const routes = MachineWeb.layer("names", wrong, Names, {
-      ...options,
-      caller: () => Effect.die("unused")
-    })
-    expect((yield* Effect.flip(Effect.asVoid(HttpRouter.toHttpEffect(routes)))).message).toContain(message)
-  }).pipe(Effect.provide([Names.layerMemory, HttpServer.layerServices]))
+] as const)(
+  "an invalid contract or option fails at startup, with an explanation: %j",
+  ([methods, options, message]) =>
+    Effect.gen(function* () {
+      const routes = MachineWeb.layer("names", methods, Names, {
+        ...options,
+        caller: () => Effect.die("unused")
+      })
+      const error = yield* Effect.flip(Effect.asVoid(HttpRouter.toHttpEffect(routes)))
+      expect(error.message).toContain(message)
+    }).pipe(Effect.provide([Names.layerMemory, HttpServer.layerServices]))
 )

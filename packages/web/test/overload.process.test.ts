@@ -1,6 +1,10 @@
 /**
- * The web port of a saturated process. Each login and each call takes a millisecond of a clock that only they
- * move.
+ * Tests a web server that gets more requests than its process can handle. Requests then wait in the queues of
+ * the web port, which refuse, or _shed_, those that have waited too long.
+ *
+ * The server and its connections are real, but the state machine is a stub, and the load is simulated.
+ * Virtual time stands still, and each call of `Add` and each _login_ (a run of the option `caller`) moves the
+ * server's monotonic clock on, as if it had used that much CPU time.
  */
 import * as Caller from "@effect-raft/core/Caller"
 import { fromReason, Overloaded, type RaftError } from "@effect-raft/core/RaftError"
@@ -12,10 +16,12 @@ import * as TestClock from "effect/testing/TestClock"
 import { once } from "node:events"
 import { createConnection } from "node:net"
 import { WebSocket } from "ws"
+import * as LogCapture from "../../../tests/support/LogCapture.ts"
 import * as MachineWeb from "../src/MachineWeb.ts"
 import * as WebServer from "../src/WebServer.ts"
 
 const allow = () => true
+/** Only its definition is used. `start` provides a stub as its service. */
 class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   state: Schema.Int,
   initial: 0,
@@ -23,33 +29,43 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   queries: { Get: { allow, success: Schema.Int, read: (state) => state } }
 }) {}
 
-/** The sockets are real, so this waits while the virtual time stands still. */
+/** Polls in real time, because the sockets are real. If `holds` never holds, the test times out. */
 const waitUntil = (holds: () => boolean) =>
   TestClock.withLive(Effect.repeat(Effect.sleep(2), { until: holds }))
 
+/** A different user for each index. */
+const distinctUser = (index: number) => `${index}`
+
+/** With this cost for each login and call, most of a burst of requests would wait for many seconds. */
+const crushingCostMillis = 500
+
+/** Starts a server whose command `Add` runs `add`. A request names its user in the header `User`. */
 const start = Effect.fnUntraced(function* (
   add: Effect.Effect<void, RaftError>,
   limits: MachineWeb.Limits = {}
 ) {
-  const seen = {
-    busyMillis: 0,
+  const cpu = {
+    /** What each login and each call of `Add` costs. A test may raise it. */
     costMillis: 1,
-    logins: 0,
-    calls: 0,
-    interrupted: 0,
-    warnings: [] as Array<string>
+    /** The sum of the costs so far, by which the server's clock is ahead. */
+    busyMillis: 0
   }
-  const still = yield* Clock.Clock
-  const nanos = () => still.monotonicTimeNanosUnsafe() + BigInt(seen.busyMillis) * 1_000_000n
-  const clock = Object.assign(Object.create(still) as Clock.Clock, {
+  /** How many logins there were, and how many calls of `Add` have begun and have been interrupted. */
+  const counts = { logins: 0, calls: 0, interrupted: 0 }
+  const testClock = yield* Clock.Clock
+  const nanos = () => testClock.monotonicTimeNanosUnsafe() + BigInt(cpu.busyMillis) * 1_000_000n
+  const clock = Object.assign(Object.create(testClock) as Clock.Clock, {
     monotonicTimeNanosUnsafe: nanos,
     monotonicTimeNanos: Effect.sync(nanos)
   })
+  const countInterruption = Effect.sync(() => {
+    counts.interrupted++
+  })
   const Add = () =>
     Effect.suspend(() => {
-      seen.calls++
-      seen.busyMillis += seen.costMillis
-      return Effect.onInterrupt(add, () => Effect.sync(() => seen.interrupted++))
+      counts.calls++
+      cpu.busyMillis += cpu.costMillis
+      return Effect.onInterrupt(add, () => countInterruption)
     })
   const routes = MachineWeb.layer(
     "app",
@@ -58,14 +74,14 @@ const start = Effect.fnUntraced(function* (
     {
       limits,
       caller: ({ headers }) => {
-        seen.logins++
-        seen.busyMillis += seen.costMillis
+        counts.logins++
+        cpu.busyMillis += cpu.costMillis
         return Effect.succeed(Caller.web(headers["user"]!))
       }
     }
   )
   const withRegistry = Effect.provideService(Metric.MetricRegistry, new Map())
-  const logger = Logger.make(({ message }) => seen.warnings.push(String(message)))
+  const logs = LogCapture.make()
   const context = yield* HttpRouter.serve(routes, { disableLogger: true, disableListenLog: true }).pipe(
     Layer.provideMerge(
       WebServer.layer({ port: 0, drainDelay: 0, drainTimeout: 0, limits: { connections: 1000 } })
@@ -73,35 +89,40 @@ const start = Effect.fnUntraced(function* (
     Layer.provide(Layer.succeed(Counter, { Add, Get: () => Effect.succeed(0) } as never)),
     Layer.build,
     Effect.provideService(Clock.Clock, clock),
-    Effect.provideService(Logger.CurrentLoggers, new Set([logger])),
+    Effect.provideService(Logger.CurrentLoggers, new Set([logs.logger])),
     withRegistry
   )
   const url = HttpServer.formatAddress(Context.get(context, HttpServer.HttpServer).address)
 
   /**
-   * A connection that the server has accepted and answered once. `send` does not wait, so that many requests
-   * arrive in one tick.
+   * Opens an HTTP connection, and waits until the server has accepted it and answered one request. The
+   * client's `send` does not wait, so that many requests can arrive in one tick of the event loop.
    */
   const connect = Effect.fnUntraced(function* (user: string) {
     const socket = createConnection(Number(new URL(url).port), "127.0.0.1").setEncoding("utf8")
     yield* Effect.addFinalizer(() => Effect.sync(() => socket.destroy()))
     const client = {
       socket,
+      /** The raw response to the latest request, as far as it has arrived. */
       reply: "",
-      send: (line = "POST /app/Add") => {
+      send: (methodAndPath = "POST /app/Add") => {
         client.reply = ""
         socket.write(
-          `${line} HTTP/1.1\r\nHost: a\r\nUser: ${user}\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n{}`
+          `${methodAndPath} HTTP/1.1\r\nHost: a\r\nUser: ${user}\r\nContent-Type: application/json\r\nContent-Length: 2\r\n\r\n{}`
         )
       },
+      /** The three digits after "HTTP/1.1 ", or 0 if there is no response yet. */
       status: () => Number(client.reply.slice(9, 12))
     }
-    socket.on("data", (text: string) => (client.reply += text))
+    socket.on("data", (text: string) => {
+      client.reply += text
+    })
     client.send("GET /readyz")
     yield* Effect.promise(() => once(socket, "data"))
     return client
   })
 
+  /** Opens a WebSocket for ann. `add` and `cancel` send their message without waiting for a reply. */
   const openSocket = Effect.fnUntraced(function* () {
     const socket = new WebSocket(`${url}/app`, { headers: { user: "ann" } })
     yield* Effect.addFinalizer(() => Effect.sync(() => socket.terminate()))
@@ -116,117 +137,152 @@ const start = Effect.fnUntraced(function* (
       cancel: (requestId: number) => socket.send(JSON.stringify({ _tag: "Interrupt", requestId }))
     }
   })
-  const shed = Effect.map(withRegistry(Metric.snapshot), (all) =>
-    all.find(({ id }) => id === "shed_requests_total")
+
+  const shedMetric = Effect.map(withRegistry(Metric.snapshot), (metrics) =>
+    metrics.find(({ id }) => id === "shed_requests_total")
   )
-  const connectMany = (length: number, user: (at: number) => string) =>
-    Effect.forEach(Array.from({ length }), (_, at) => connect(user(at)))
-  return { seen, url, connect, connectMany, openSocket, shed }
+  const connectMany = (length: number, userOf: (index: number) => string) =>
+    Effect.forEach(Array.from({ length }), (_, index) => connect(userOf(index)))
+  return { counts, cpu, logs, url, connect, connectMany, openSocket, shedMetric }
 })
 
-it.effect("500 requests of different users that connect at once are all answered", () =>
+it.effect("when 500 different users connect at once, all their queries succeed", () =>
   Effect.gen(function* () {
     const { url } = yield* start(Effect.void)
-    const get = async (_: unknown, at: number) =>
-      (await fetch(`${url}/app/Get`, { headers: { user: `${at}` } })).status
-    expect(new Set(yield* Effect.promise(() => Promise.all(Array.from({ length: 500 }, get))))).toEqual(
-      new Set([200])
+    const getStatus = async (index: number) => {
+      const response = await fetch(`${url}/app/Get`, { headers: { user: distinctUser(index) } })
+      return response.status
+    }
+    const statuses = yield* Effect.promise(() =>
+      Promise.all(Array.from({ length: 500 }, (_, index) => getStatus(index)))
     )
+    expect(new Set(statuses)).toEqual(new Set([200]))
   })
 )
 
-it.effect.each([";", "#"])("a query cannot pass the queue as an event stream with %s in its path", (mark) =>
-  Effect.gen(function* () {
-    const { connectMany, seen } = yield* start(Effect.void)
-    const clients = yield* connectMany(100, String)
-    seen.costMillis = 500
-    for (const { send } of clients) send(`GET /app/Get${mark}/changes`)
-    yield* waitUntil(() => clients.every(({ reply }) => reply !== ""))
-    expect(new Set(clients.map(({ status }) => status()))).toEqual(new Set([200, 503]))
-  })
-)
-
-it.effect(
-  "requests that have waited too long get a 503 before their login, and a probe behind them gets 200",
-  () =>
+// Requests for event streams, whose paths end with `/changes`, bypass the queue. But the router ends a path
+// at either of these characters, so to it these requests are ordinary queries.
+it.effect.each([";", "#"])(
+  "a query cannot bypass the queue by appending %s/changes to its path",
+  (separator) =>
     Effect.gen(function* () {
-      const { connect, connectMany, seen, shed } = yield* start(Effect.void)
-      const [clients, probe] = [yield* connectMany(100, String), yield* connect("proxy")]
-      seen.costMillis = 500
-      for (const { send } of clients) send()
-      probe.send("GET /readyz")
-      yield* waitUntil(() => [...clients, probe].every(({ reply }) => reply !== ""))
-      const refused = clients.filter(({ status }) => status() === 503)
-      expect([probe.status(), seen.logins]).toEqual([200, 100 - refused.length])
-      expect(refused[0]!.reply).toMatch(
-        /retry-after: 1\r.*"_tag":"ApiError","status":503,"outcome":"none".*"isOverloaded":true/s
-      )
-      expect(yield* shed).toMatchObject({ attributes: { port: "web" }, state: { count: refused.length } })
-      expect(seen.warnings).toEqual([expect.stringContaining("The web port is shedding writes")])
+      const { connectMany, cpu } = yield* start(Effect.void)
+      const clients = yield* connectMany(100, distinctUser)
+      cpu.costMillis = crushingCostMillis
+      for (const { send } of clients) send(`GET /app/Get${separator}/changes`)
+      yield* waitUntil(() => clients.every(({ reply }) => reply !== ""))
+      // The 503s show that the requests have waited in the queue.
+      expect(new Set(clients.map(({ status }) => status()))).toEqual(new Set([200, 503]))
     })
 )
 
 it.effect(
-  "the requests of clients that have hung up are not run, whether their connections are old or new",
+  "requests that have waited too long get 503 without a login, but a readiness probe behind them gets 200",
   () =>
     Effect.gen(function* () {
-      const { connect, connectMany, seen, url } = yield* start(Effect.void)
-      for (const { send, socket } of yield* connectMany(100, String)) {
+      const { connect, connectMany, counts, cpu, logs, shedMetric } = yield* start(Effect.void)
+      const clients = yield* connectMany(100, distinctUser)
+      const probe = yield* connect("proxy")
+
+      cpu.costMillis = crushingCostMillis
+      for (const { send } of clients) send()
+      probe.send("GET /readyz")
+      yield* waitUntil(() => [...clients, probe].every(({ reply }) => reply !== ""))
+
+      const refused = clients.filter(({ status }) => status() === 503)
+      expect(probe.status()).toBe(200)
+      expect(counts.logins).toBe(clients.length - refused.length)
+      expect(refused[0]!.reply).toMatch(
+        /retry-after: 1\r.*"_tag":"ApiError","status":503,"outcome":"none".*"isOverloaded":true/s
+      )
+      expect(yield* shedMetric).toMatchObject({
+        attributes: { port: "web" },
+        state: { count: refused.length }
+      })
+      expect(logs.lines).toEqual([expect.stringContaining("The web port is shedding writes")])
+    })
+)
+
+it.effect(
+  "most requests of clients that have hung up are never run, whether their connections are old or new",
+  () =>
+    Effect.gen(function* () {
+      const { connect, connectMany, counts, url } = yield* start(Effect.void)
+
+      // These clients send a request on a connection that the server has already accepted, and hang up.
+      for (const { send, socket } of yield* connectMany(100, distinctUser)) {
         send()
         socket.end()
       }
-      const fresh = Array.from({ length: 100 }, () =>
+
+      // These connect, send and hang up in one go.
+      const newSockets = Array.from({ length: 100 }, () =>
         createConnection(Number(new URL(url).port), "127.0.0.1")
           .resume()
           .end("GET /app/Get HTTP/1.1\r\nHost: a\r\nUser: a\r\n\r\n")
       )
-      yield* waitUntil(() => fresh.every(({ closed }) => closed))
+      yield* waitUntil(() => newSockets.every(({ closed }) => closed))
+
+      // Wait for a later command, so that the server has dealt with the earlier requests.
       const last = yield* connect("last")
       last.send()
       yield* waitUntil(() => last.status() === 204)
-      expect(seen.logins).toBeLessThan(30)
+      // Of the 200 requests, a few may start before the server notices that their clients are gone.
+      expect(counts.logins).toBeLessThan(30)
     })
 )
 
 it.effect(
-  "a caller that hangs up, cancels or closes its socket interrupts its command, which counts for another second",
+  "an abandoned command is interrupted, but counts towards its caller's limit for another second",
   () =>
     Effect.gen(function* () {
-      const { connect, openSocket, seen } = yield* start(Effect.never, { callsPerCaller: 3 })
-      const [client, page, next] = [yield* connect("ann"), yield* openSocket(), yield* connect("ann")]
+      const { connect, counts, openSocket } = yield* start(Effect.never, { callsPerCaller: 3 })
+      const client = yield* connect("ann")
+      const page = yield* openSocket()
+      const laterClient = yield* connect("ann")
+
+      // Ann reaches her limit with three commands that never end.
       client.send()
       for (const id of [1, 2]) page.add(id)
-      yield* waitUntil(() => seen.calls === 3)
-      const leaves = [() => client.socket.destroy(), () => page.cancel(1), () => page.socket.terminate()]
-      for (const [at, leave] of leaves.entries()) {
-        leave()
-        yield* waitUntil(() => seen.interrupted === at + 1)
-      }
-      next.send()
-      yield* waitUntil(() => next.status() === 429)
+      yield* waitUntil(() => counts.calls === 3)
+
+      // She abandons each in a different way.
+      client.socket.destroy()
+      yield* waitUntil(() => counts.interrupted === 1)
+      page.cancel(1)
+      yield* waitUntil(() => counts.interrupted === 2)
+      page.socket.terminate()
+      yield* waitUntil(() => counts.interrupted === 3)
+
+      // Her next command is refused, until a second has passed.
+      laterClient.send()
+      yield* waitUntil(() => laterClient.status() === 429)
       yield* TestClock.adjust("1 second")
-      next.send()
-      yield* waitUntil(() => seen.calls === 4)
+      laterClient.send()
+      yield* waitUntil(() => counts.calls === 4)
     })
 )
 
-it.effect("commands that wait, up to the limit, leave capacity for queries", () =>
-  Effect.gen(function* () {
-    const { connect, connectMany, seen } = yield* start(Effect.never, { calls: 2 })
-    for (const { send } of yield* connectMany(2, String)) send()
-    yield* waitUntil(() => seen.calls === 2)
-    const client = yield* connect("0")
-    client.send()
-    yield* waitUntil(() => client.status() === 503)
-    client.send("GET /app/Get")
-    yield* waitUntil(() => client.reply !== "")
-    expect(client.status()).toBe(200)
-  })
+it.effect(
+  "when pending commands have reached the limit `calls`, another gets 503, but a query succeeds",
+  () =>
+    Effect.gen(function* () {
+      const { connect, connectMany, counts } = yield* start(Effect.never, { calls: 2 })
+      for (const { send } of yield* connectMany(2, distinctUser)) send()
+      yield* waitUntil(() => counts.calls === 2)
+      const client = yield* connect("0")
+      client.send()
+      yield* waitUntil(() => client.status() === 503)
+      client.send("GET /app/Get")
+      yield* waitUntil(() => client.reply !== "")
+      expect(client.status()).toBe(200)
+    })
 )
 
-it.effect("a refusal of the node says that the server is overloaded, and when to retry", () =>
+it.effect("if the node is overloaded, the caller gets a 503 that says so, and when to retry", () =>
   Effect.gen(function* () {
-    const { connect } = yield* start(Effect.fail(fromReason(new Overloaded({ bound: "maxCalls", limit: 1 }))))
+    const overloaded = fromReason(new Overloaded({ bound: "maxCalls", limit: 1 }))
+    const { connect } = yield* start(Effect.fail(overloaded))
     const client = yield* connect("ann")
     client.send()
     yield* waitUntil(() => client.reply.endsWith("}"))
@@ -235,40 +291,62 @@ it.effect("a refusal of the node says that the server is overloaded, and when to
 )
 
 it.effect(
-  "the commands of a socket wait too: a cancelled one never runs, and an overdue one is refused",
+  "a WebSocket's commands are queued too: a cancelled one never runs, and an overdue one is refused",
   () =>
     Effect.gen(function* () {
-      const { openSocket, seen } = yield* start(Effect.void)
-      const { add, cancel, replies } = yield* openSocket()
-      const last = yield* openSocket()
-      for (let id = 0; id < 200; id++) add(id)
-      cancel(199)
-      add(200)
-      yield* waitUntil(() => replies.some((reply) => reply.includes('"requestId":200')))
-      expect(seen.calls).toBe(200)
+      const { counts, cpu, openSocket } = yield* start(Effect.void)
+      const first = yield* openSocket()
+      const second = yield* openSocket()
 
-      seen.costMillis = 500
-      for (let id = 0; id < 200; id++) last.add(id)
-      yield* waitUntil(() => last.replies.length === 200)
-      const refused = last.replies.filter((reply) => reply.includes('"isOverloaded":true'))
+      // The last command of a burst is cancelled while it waits. The reply to one more shows that the queue
+      // is empty. Of these 201 commands, 200 have run.
+      for (let id = 0; id < 200; id++) first.add(id)
+      first.cancel(199)
+      first.add(200)
+      yield* waitUntil(() => first.replies.some((reply) => reply.includes('"requestId":200')))
+      expect(counts.calls).toBe(200)
+
+      // In a burst of slow commands, some wait too long. Exactly the others run.
+      cpu.costMillis = crushingCostMillis
+      for (let id = 0; id < 200; id++) second.add(id)
+      yield* waitUntil(() => second.replies.length === 200)
+      const refused = second.replies.filter((reply) => reply.includes('"isOverloaded":true'))
       expect(refused.length).toBeGreaterThan(0)
-      expect(seen.calls).toBe(400 - refused.length)
+      expect(counts.calls).toBe(400 - refused.length)
     })
 )
 
-it.effect.each([
-  { title: "is refused, and they are not", others: 20, isLimited: true },
-  { title: "is served if there are none", others: 0, isLimited: false }
-])("a user who sends far more than the others to a saturated server $title", ({ isLimited, others }) =>
+/**
+ * Saturates a server with 300 commands at once, and waits for the responses. Those whose index `isHonest`
+ * each come from a different user, and all others from eve.
+ */
+const flood = Effect.fnUntraced(function* (isHonest: (index: number) => boolean) {
+  const { connectMany, cpu, logs } = yield* start(Effect.void)
+  cpu.costMillis = 5
+  const clients = yield* connectMany(300, (index) => (isHonest(index) ? distinctUser(index) : "eve"))
+  for (const { send } of clients) send()
+  yield* waitUntil(() => clients.every(({ reply }) => reply !== ""))
+  return { statuses: clients.map(({ status }) => status()), log: logs.lines.join() }
+})
+
+const warningAboutEve = 'far more calls than the others: "eve"'
+
+it.effect("a user who floods a saturated server mostly gets 429, and the other users are served", () =>
   Effect.gen(function* () {
-    const { connectMany, seen } = yield* start(Effect.void)
-    seen.costMillis = 5
-    const clients = yield* connectMany(300, (at) => (at % 15 === 0 && at / 15 < others ? `${at}` : "eve"))
-    const honest = clients.filter((_, at) => at % 15 === 0 && at / 15 < others)
-    for (const { send } of clients) send()
-    yield* waitUntil(() => clients.every(({ reply }) => reply !== ""))
-    expect(clients.filter(({ status }) => status() === 429).length > 150).toBe(isLimited)
-    expect(seen.warnings.join().includes('far more calls than the others: "eve"')).toBe(isLimited)
-    expect(honest.every(({ status }) => status() === 204)).toBe(true)
+    // Twenty honest users are spread among eve's 280 commands.
+    const isHonest = (index: number) => index % 15 === 0
+    const { log, statuses } = yield* flood(isHonest)
+    expect(statuses.filter((status) => status === 429).length).toBeGreaterThan(150)
+    expect(log).toContain(warningAboutEve)
+    expect(new Set(statuses.filter((_, index) => isHonest(index)))).toEqual(new Set([204]))
+  })
+)
+
+it.effect("a user who floods a saturated server gets no 429 if there are no other users", () =>
+  Effect.gen(function* () {
+    const { log, statuses } = yield* flood(() => false)
+    expect(statuses).not.toContain(429)
+    expect(statuses).toContain(204)
+    expect(log).not.toContain(warningAboutEve)
   })
 )

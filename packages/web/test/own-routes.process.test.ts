@@ -1,4 +1,8 @@
-/** What `WebServer` does for routes that are not those of a contract. */
+/**
+ * Tests that `WebServer` limits the size of bodies for the routes that an application writes itself, and not
+ * only for those that `MachineWeb` derives from a contract. The server listens on a real port, and has no
+ * node.
+ */
 import { expect, it } from "@effect/vitest"
 import { ByteSize, Context, Effect, Layer } from "effect"
 import { HttpIncomingMessage, HttpRouter, HttpServer, HttpServerResponse } from "effect/http"
@@ -6,6 +10,7 @@ import * as WebServer from "../src/WebServer.ts"
 
 const mebibyte = 1024 * 1024
 
+/** Reads the whole body, and answers with its length. */
 const Length = HttpRouter.add("POST", "/length", (request) =>
   Effect.map(request.text, ({ length }) => HttpServerResponse.text(`${length}`))
 )
@@ -25,6 +30,7 @@ it.live.each([
       Layer.build
     )
     const url = `${HttpServer.formatAddress(Context.get(context, HttpServer.HttpServer).address)}/length`
+    /** Returns the response's text, or "refused" for an error status or a broken connection. */
     const post = (bytes: number) =>
       Effect.promise(() =>
         fetch(url, { method: "POST", body: "x".repeat(bytes) }).then(
@@ -32,6 +38,7 @@ it.live.each([
           () => "refused"
         )
       )
-    expect([yield* post(maxBytes), yield* post(maxBytes + 1)]).toEqual([`${maxBytes}`, "refused"])
+    expect(yield* post(maxBytes)).toBe(`${maxBytes}`)
+    expect(yield* post(maxBytes + 1)).toBe("refused")
   })
 )

@@ -1,18 +1,31 @@
 /**
- * The schema does not reach the callers of an HTTP API, and their control characters do not reach the log.
+ * Tests where the details of a SQL state machine's errors go. The application and the log get them. A caller
+ * of the HTTP API must learn nothing of the database schema or of a thrown error, and must not be able to put
+ * control characters into the log.
+ *
+ * The node runs without files, and the HTTP client calls the handlers without a network.
  */
 import * as Caller from "@effect-raft/core/Caller"
 import * as MachineHttp from "@effect-raft/web/MachineHttp"
 import * as MachineWeb from "@effect-raft/web/MachineWeb"
 import { expect, it } from "@effect/vitest"
-import { Effect, Layer, Logger, Schema } from "effect"
+import { Effect, Layer, Schema } from "effect"
 import { HttpServer } from "effect/http"
 import { HttpApi, HttpApiTest } from "effect/http-api"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
+import * as LogCapture from "../../../tests/support/LogCapture.ts"
 import * as TestStopwatch from "../../../tests/support/TestStopwatch.ts"
 
+/** An error with private data. No method declares it. */
 class Declined extends Schema.TaggedError<Declined>()("Declined", { card: Schema.String }) {}
 
+/**
+ * `Add` fails in a different way for each of these texts:
+ *
+ * - A text that is already there violates the `UNIQUE` constraint, and "secret" violates the `CHECK`.
+ * - "admin" makes `allow` throw, because the table `secret_admins` does not exist.
+ * - "pay" makes `apply` throw `Declined`.
+ */
 class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
   migrations: [
     "CREATE TABLE notes (text UNIQUE CHECK (text <> 'secret')); CREATE VIRTUAL TABLE words USING fts5(text)"
@@ -50,10 +63,11 @@ const layer = Layer.merge(
   ),
   HttpServer.layerServices
 )
-const logTo = (lines: Array<string>) =>
-  Logger.layer([Logger.make(({ message }) => void lines.push(...String(message).split("\n")))])
 
-it.effect("a violated constraint is named to the application, but not over HTTP", () =>
+/** Splits the captured messages into lines. A message with a stack trace has several. */
+const splitLines = (logs: LogCapture.LogCapture) => logs.lines.flatMap((message) => message.split("\n"))
+
+it.effect("the application learns which constraint was violated, but an HTTP caller only its kind", () =>
   Effect.gen(function* () {
     const { notes } = yield* HttpApiTest.groups(Api, ["notes"])
     const add = (text: string) => notes.Add({ headers: {}, payload: { text } })
@@ -63,40 +77,56 @@ it.effect("a violated constraint is named to the application, but not over HTTP"
       status: 409,
       message: "Check constraint violated"
     })
-    expect(yield* Effect.flip((yield* Notes).Add({ text: "a" }))).toMatchObject({ constraint: "notes.text" })
+
+    const inProcess = yield* Notes
+    expect(yield* Effect.flip(inProcess.Add({ text: "a" }))).toMatchObject({ constraint: "notes.text" })
   }).pipe(Effect.provide(layer))
 )
 
-it.effect("an error of FTS5 that quotes the search is logged escaped, with the line of the query", () => {
-  const lines: Array<string> = []
-  return Effect.gen(function* () {
-    // Otherwise the first line could be a warning about a slow statement.
-    yield* TestStopwatch.install
-    const { notes } = yield* HttpApiTest.groups(Api, ["notes"])
-    yield* Effect.flip(notes.Search({ payload: { text: '"a\nforged\u001b[2J": b' } }))
-    expect(lines[0]).toContain("a\\nforged\\u001b[2J")
-    expect(lines.join()).toContain("public-errors.test.ts")
-  }).pipe(Effect.provide(Layer.provideMerge(layer, logTo(lines))))
-})
+it.effect(
+  "a full-text search's error is logged with its stack trace, and the input that it quotes is escaped",
+  () => {
+    const logs = LogCapture.make()
+    return Effect.gen(function* () {
+      // Stop the stopwatch for SQL, or the first line could be a warning about a slow statement.
+      yield* TestStopwatch.install
+      const { notes } = yield* HttpApiTest.groups(Api, ["notes"])
+      // FTS5 takes the text before the colon for the name of a column, and quotes it in its error. Unescaped,
+      // it would forge a line of the log, and clear the terminal of whoever reads it.
+      yield* Effect.flip(notes.Search({ payload: { text: '"a\nforged\u001b[2J": b' } }))
+      expect(splitLines(logs)[0]).toContain("a\\nforged\\u001b[2J")
+      expect(splitLines(logs).join()).toContain("public-errors.test.ts")
+    }).pipe(Effect.provide(Layer.provideMerge(layer, logs.layer)))
+  }
+)
 
-it.effect("what allow throws is logged with its line, and not sent", () => {
-  const lines: Array<string> = []
-  return Effect.gen(function* () {
-    const { notes } = yield* HttpApiTest.groups(Api, ["notes"])
-    const error = yield* Effect.flip(notes.Add({ headers: {}, payload: { text: "admin" } }))
-    expect(error).toMatchObject({ status: 500, outcome: "none" })
-    expect(JSON.stringify(error)).not.toContain("secret_admins")
-    expect(lines.join()).toMatch(/secret_admins.*public-errors\.test\.ts/)
-  }).pipe(Effect.provide(Layer.provideMerge(layer, logTo(lines))))
-})
+it.effect(
+  "an exception in `allow` is logged with its stack trace, and an HTTP caller gets a bare 500",
+  () => {
+    const logs = LogCapture.make()
+    return Effect.gen(function* () {
+      const { notes } = yield* HttpApiTest.groups(Api, ["notes"])
+      const error = yield* Effect.flip(notes.Add({ headers: {}, payload: { text: "admin" } }))
+      expect(error).toMatchObject({ status: 500, outcome: "none" })
+      expect(JSON.stringify(error)).not.toContain("secret_admins")
+      expect(splitLines(logs).join()).toMatch(/secret_admins.*public-errors\.test\.ts/)
+    }).pipe(Effect.provide(Layer.provideMerge(layer, logs.layer)))
+  }
+)
 
-it.effect("a thrown tagged error is described to the log and the application, but not over HTTP", () => {
-  const lines: Array<string> = []
-  return Effect.gen(function* () {
-    const { notes } = yield* HttpApiTest.groups(Api, ["notes"])
-    const error = yield* Effect.flip(notes.Add({ headers: {}, payload: { text: "pay" } }))
-    expect(JSON.stringify(error)).not.toMatch(/Declined|4111/)
-    expect(lines.join()).toMatch(/Declined.*4111/)
-    expect((yield* Effect.flip((yield* Notes).Add({ text: "pay" }))).message).toMatch(/Declined.*4111/)
-  }).pipe(Effect.provide(Layer.provideMerge(layer, logTo(lines))))
-})
+it.effect(
+  "the tag and fields of a thrown error reach the log and the application, but not an HTTP caller",
+  () => {
+    const logs = LogCapture.make()
+    return Effect.gen(function* () {
+      const { notes } = yield* HttpApiTest.groups(Api, ["notes"])
+      const error = yield* Effect.flip(notes.Add({ headers: {}, payload: { text: "pay" } }))
+      expect(JSON.stringify(error)).not.toMatch(/Declined|4111/)
+      expect(splitLines(logs).join()).toMatch(/Declined.*4111/)
+
+      const inProcess = yield* Notes
+      const errorInProcess = yield* Effect.flip(inProcess.Add({ text: "pay" }))
+      expect(errorInProcess.message).toMatch(/Declined.*4111/)
+    }).pipe(Effect.provide(Layer.provideMerge(layer, logs.layer)))
+  }
+)

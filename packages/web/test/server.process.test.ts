@@ -1,4 +1,12 @@
-/** HTTP and the socket as an attacker with an account would use them, and the drain. */
+/**
+ * Tests a web server's HTTP routes and WebSocket as an attacker with an account would use them, and how the
+ * server starts and stops.
+ *
+ * `serve` starts a server on a real port, in front of a test cluster on virtual time. Its state machine keeps
+ * private notes: the command `Add` returns the new note's id, from 1, and the query `Mine` lists the caller's
+ * notes. A request names its caller in the header `user`. `add` and `get` send HTTP requests. `connect` opens
+ * a WebSocket that speaks the protocol of a web page (see `PageSocket`), or fails with the HTTP status.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import { expect, it } from "@effect/vitest"
 import { Effect, Fiber, Latch, Layer } from "effect"
@@ -10,47 +18,86 @@ import { once } from "node:events"
 import { WebSocket } from "ws"
 import * as Tokens from "../src/internal/Tokens.ts"
 
-const [ann, bob] = [{ user: "ann" }, { user: "bob" }]
+// The headers of two users.
+const ann = { user: "ann" }
+const bob = { user: "bob" }
+
+/** An idempotency key. Every command on a socket needs one. */
 const key = "3b0c6c1e-8f0b-4b53-9d0e-6f1d6a2c7e55"
+
+/** The close codes of WebSockets (RFC 6455). `abnormal` means that the connection was simply cut. */
+const closeCodes = { abnormal: 1006, messageTooBig: 1009 }
+
+/**
+ * Notes that together make an answer of about 30 MiB, because JSON takes six bytes for each of these
+ * characters. That is far above a socket's limit of 16 MiB for unsent bytes. The `config` lets the node keep
+ * so large an answer for a live query.
+ */
+const hugeNotes = {
+  text: "\u0001".repeat(150_000),
+  count: 35,
+  config: { maxLiveQueryBytes: "1 GiB" }
+} as const
+
+/** The message with which a socket ends a request that has failed with this status. */
 const failure = (status: number) => ({ exit: { cause: [{ error: { _tag: "ApiError", status } }] } })
 const readText = (response: Response) => Effect.promise(() => response.text())
 
 it.effect.each(["node", "client"] as const)(
-  "a message cannot change its socket's caller, or reach beyond the contract: %s",
+  "a request cannot act as another user, or use a field or method outside the contract (server on a %s)",
   (via) =>
     Effect.gen(function* () {
       const { add, connect, get } = yield* serve({ via })
       yield* add("secret", ann)
-      expect(yield* (yield* connect(ann)).subscribe("Mine")).toMatchObject({ value: ["secret"] })
+      const annsSocket = yield* connect(ann)
+      expect(yield* annsSocket.subscribe("Mine")).toMatchObject({ value: ["secret"] })
+
+      // Bob names ann in the headers of a message, and in the field `user`, which the state machine's `Mine`
+      // has but the contract lacks.
       const { request, subscribe } = yield* connect(bob)
-      expect(yield* subscribe("Mine", ann, { headers: [["user", "ann"]] })).toMatchObject({ value: [] })
+      expect(yield* subscribe("Mine", { user: "ann" }, { headers: [["user", "ann"]] })).toMatchObject({
+        value: []
+      })
       expect(yield* readText(yield* get("/notes/Mine?user=ann", bob))).toBe("[]")
+
+      // He tries a command outside the contract, a built-in command of SQL state machines, an internal RPC of
+      // the socket, and a property that every object has.
       for (const name of ["Clear", "~SqlWrite", "~refuse", "constructor"])
         expect(yield* request(name, { key, input: {} })).toMatchObject(failure(400))
-      expect(yield* (yield* connect()).request("Add", { key, input: { text: "a" } })).toMatchObject(
-        failure(401)
-      )
+
+      // `Add` is only for users who are logged in.
+      const anonymous = yield* connect()
+      expect(yield* anonymous.request("Add", { key, input: { text: "a" } })).toMatchObject(failure(401))
     })
 )
 
 it.effect.each(["node", "client"] as const)(
-  "an idempotency key holds across HTTP and the socket, for its caller only: %s",
+  "an idempotency key holds across HTTP and the socket, for its caller only (server on a %s)",
   (via) =>
     Effect.gen(function* () {
       const { add, connect } = yield* serve({ via })
-      for (const each of [key, key, `"${key}"`])
-        expect(yield* add("a", { ...ann, "idempotency-key": each })).toEqual({ status: 200, body: 1 })
+
+      // Every retry gets the id of the first note. The header may have the key in quotes.
+      for (const header of [key, key, `"${key}"`])
+        expect(yield* add("a", { ...ann, "idempotency-key": header })).toEqual({ status: 200, body: 1 })
       const { request } = yield* connect(ann)
       expect(yield* request("Add", { key, input: { text: "a" } })).toMatchObject({ exit: { value: 1 } })
+
+      // The same key with other input is refused, and so is a key that is too long.
       expect((yield* add("b", { ...ann, "idempotency-key": key })).status).toBe(422)
       expect((yield* add("a", { ...ann, "idempotency-key": "k".repeat(1000) })).status).toBe(400)
+
+      // For bob the key is new, so he adds a second note.
       expect(yield* add("a", { ...bob, "idempotency-key": key })).toEqual({ status: 200, body: 2 })
     })
 )
 
-it.effect("a socket names its caller, and refuses a command that was made under any other", () =>
+// A page records in each command who was logged in when it was made. If the login changes before the command
+// is sent, it must not run in the new user's name.
+it.effect("a socket tells its page who the caller is, and refuses a command that names another caller", () =>
   Effect.gen(function* () {
-    const { request } = yield* (yield* serve()).connect(bob)
+    const { connect } = yield* serve()
+    const { request } = yield* connect(bob)
     expect(yield* request(Rpcs.hello, {})).toMatchObject({ exit: { value: { caller: "bob" } } })
     const add = (caller: string | null) => request("Add", { key, caller, input: { text: "a" } })
     for (const caller of ["ann", null]) expect(yield* add(caller)).toMatchObject(failure(401))
@@ -58,13 +105,14 @@ it.effect("a socket names its caller, and refuses a command that was made under 
   })
 )
 
-it.effect("a page sees a large answer arrive in fragments", () =>
+it.effect("a large answer is sent to a socket in small fragments", () =>
   Effect.gen(function* () {
     const { add, connect } = yield* serve()
     const text = "x".repeat(500_000)
     yield* add(text, ann)
     const { frames, subscribe } = yield* connect(ann)
     expect(yield* subscribe("Mine")).toMatchObject({ value: [text] })
+    // A fragment has 16,384 characters of the message, and a marker.
     expect(Math.max(...frames.map(({ length }) => length))).toBeLessThan(17_000)
   })
 )
@@ -73,116 +121,181 @@ it.effect(
   "one answer arrives whole, although its JSON is larger than a socket's limit for unsent bytes",
   () =>
     Effect.gen(function* () {
-      const { add, connect } = yield* serve({ config: { maxLiveQueryBytes: "1 GiB" } })
-      // JSON takes six bytes for each of these characters.
-      const text = "\u0001".repeat(150_000)
-      yield* Effect.replicateEffect(add(text, ann), 35)
-      expect(yield* (yield* connect(ann)).subscribe("Mine")).toHaveProperty("value.length", 35)
+      const { add, connect } = yield* serve({ config: hugeNotes.config })
+      yield* Effect.replicateEffect(add(hugeNotes.text, ann), hugeNotes.count)
+      const { subscribe } = yield* connect(ann)
+      expect(yield* subscribe("Mine")).toHaveProperty("value.length", hugeNotes.count)
     })
 )
 
-it.effect("a page hears from the server while its large command arrives, and not while it stalls", () =>
+// A page's ping would wait behind its own large command, so the page would take the server for dead. The
+// server therefore sends empty fragments as signs of life.
+it.effect("the server sends signs of life while a large command is arriving, but not while it stalls", () =>
   Effect.gen(function* () {
     const { cluster, connect, get } = yield* serve()
     const { frames, send, socket } = yield* connect(ann)
-    // The server has read what was sent, and the client its reaction, by the time that a later request is
-    // answered.
+    // By the time that a later HTTP request is answered, both ends have read what was sent on the socket.
     const settle = Effect.flatMap(get("/notes/Mine"), readText)
+    /** Sends a part of an unfinished message, if any, lets a second pass, and returns the new frames. */
     const sendForASecond = Effect.fnUntraced(function* (part?: string) {
       if (part !== undefined) socket.send(part, { fin: false })
       yield* Effect.all([settle, cluster.advance("1 second"), settle])
       return frames.splice(0)
     })
+
+    // The command begins, and its text keeps arriving for three seconds.
     yield* sendForASecond(`{"_tag":"Request","id":0,"tag":"Add","payload":{"key":"${key}","input":{"text":"`)
     for (let second = 0; second < 3; second++)
       expect(yield* sendForASecond("x".repeat(5000))).toEqual([Fragments.empty])
+
+    // It stalls for a second, and is then completed.
     expect(yield* sendForASecond()).toEqual([])
     expect(yield* send('"}}}')).toMatchObject({ exit: { value: 1 } })
   })
 )
 
-it.effect("the option caller cannot make an operator", () =>
+it.effect("the option `caller` cannot give a web request the role of a node", () =>
   Effect.gen(function* () {
     const { add } = yield* serve({ caller: () => Effect.succeed({ kind: "client", id: null, role: "node" }) })
+    // The server keeps only the id, so this is an anonymous web user, whom `Add` refuses.
     expect((yield* add("a", {})).status).toBe(401)
   })
 )
 
-it.effect.each([undefined, "https://notes.example"])(
-  "another origin is refused, with %s as the allowed one",
-  (origin) =>
-    Effect.gen(function* () {
-      const { add, connect, url } = yield* serve({ origins: origin === undefined ? undefined : [origin] })
-      for (const other of ["https://notes.example.evil.example", "null"]) {
-        expect(yield* Effect.flip(connect({ origin: other }))).toBe(403)
-        expect((yield* add("a", { ...ann, origin: other })).status).toBe(403)
-      }
-      yield* connect({ origin: origin ?? url })
-    })
-)
-
-it.effect("invalid input fails alone, but an oversized frame closes the socket", () =>
+it.effect.each([
+  { allowed: "the default", origin: undefined },
+  { allowed: "configured", origin: "https://notes.example" }
+])("sockets and commands from a foreign origin get 403, if the allowed one is $allowed", ({ origin }) =>
   Effect.gen(function* () {
-    const { closed, request, send, socket, subscribe } = yield* (yield* serve()).connect(ann)
-    const deep = "[".repeat(100_000) + "]".repeat(100_000)
-    const payload = `{"key":"${key}","input":{"text":"a","extra":${deep}}}`
-    expect(yield* send(`{"_tag":"Request","id":"deep","tag":"Add","payload":${payload}}`)).toMatchObject(
-      failure(400)
-    )
-    for (const input of [{ text: 1 }, null])
-      expect(yield* request("Add", { key, input })).toMatchObject(failure(400))
-    expect(yield* request("Add", { key, input: { text: "x".repeat(1_100_000) } })).toMatchObject(failure(413))
-    expect(yield* subscribe("Mine", { text: "x".repeat(20_000) })).toMatchObject(failure(413))
-    for (const unkeyed of [null, { key }, { key: 1, input: {} }])
-      expect(yield* request("Add", unkeyed)).toMatchObject(failure(400))
-    expect(yield* subscribe("Mine")).toMatchObject({ value: [] })
-    socket.send("x".repeat(2_200_000))
-    expect(yield* closed).toBe(1009)
+    const { add, connect, url } = yield* serve({ origins: origin === undefined ? undefined : [origin] })
+    // The first only begins like an allowed origin. A browser sends "null" for a sandboxed frame.
+    for (const other of ["https://notes.example.evil.example", "null"]) {
+      expect(yield* Effect.flip(connect({ origin: other }))).toBe(403)
+      expect((yield* add("a", { ...ann, origin: other })).status).toBe(403)
+    }
+    // The allowed origin can connect. By default, it is the server's own.
+    yield* connect({ origin: origin ?? url })
   })
 )
 
-it.effect("sockets and live queries are limited for each caller and in all, over both transports", () =>
-  Effect.gen(function* () {
-    const limits = { sockets: 3, socketsPerCaller: 2, subscriptionsPerCaller: 2 }
-    const { connect, get } = yield* serve({ limits })
-    const [first, second] = [yield* connect(ann), yield* connect(ann)]
-    expect(yield* Effect.flip(connect(ann))).toBe(429)
-    yield* connect(bob)
-    expect(yield* Effect.flip(connect(bob))).toBe(503)
+it.effect(
+  "an invalid request fails without affecting its socket, but an oversized frame closes the socket",
+  () =>
+    Effect.gen(function* () {
+      const { connect } = yield* serve()
+      const { closed, request, send, socket, subscribe } = yield* connect(ann)
 
-    yield* first.subscribe("Mine")
-    const events = yield* get("/notes/Mine/changes", ann)
-    expect(yield* second.subscribe("Mine")).toMatchObject(failure(429))
-    yield* first.interrupt(0)
-    expect(yield* second.subscribe("Mine")).toMatchObject({ value: [] })
+      // This input is nested too deeply for the stack, and the next ones violate the Schema.
+      const deep = "[".repeat(100_000) + "]".repeat(100_000)
+      const payload = `{"key":"${key}","input":{"text":"a","extra":${deep}}}`
+      expect(yield* send(`{"_tag":"Request","id":"deep","tag":"Add","payload":${payload}}`)).toMatchObject(
+        failure(400)
+      )
+      for (const input of [{ text: 1 }, null])
+        expect(yield* request("Add", { key, input })).toMatchObject(failure(400))
+
+      // A command may have 1 MiB, and a query 16 KiB.
+      expect(yield* request("Add", { key, input: { text: "x".repeat(1_100_000) } })).toMatchObject(
+        failure(413)
+      )
+      expect(yield* subscribe("Mine", { text: "x".repeat(20_000) })).toMatchObject(failure(413))
+
+      // A command must have both a string as its key and an input.
+      for (const malformed of [null, { key }, { key: 1, input: {} }])
+        expect(yield* request("Add", malformed)).toMatchObject(failure(400))
+
+      // The socket still works, and no note was added.
+      expect(yield* subscribe("Mine")).toMatchObject({ value: [] })
+
+      // A frame may have 2 MiB.
+      socket.send("x".repeat(2_200_000))
+      expect(yield* closed).toBe(closeCodes.messageTooBig)
+    })
+)
+
+it.effect(
+  "sockets are limited for each caller and in total, and a caller's live queries across both transports",
+  () =>
+    Effect.gen(function* () {
+      const limits = { sockets: 3, socketsPerCaller: 2, subscriptionsPerCaller: 2 }
+      const { connect, get } = yield* serve({ limits })
+
+      // A caller at its own limit gets 429, and one who meets the total limit gets 503.
+      const first = yield* connect(ann)
+      const second = yield* connect(ann)
+      expect(yield* Effect.flip(connect(ann))).toBe(429)
+      yield* connect(bob)
+      expect(yield* Effect.flip(connect(bob))).toBe(503)
+
+      // A live query on a socket and an event stream together bring ann to her limit.
+      yield* first.subscribe("Mine")
+      const events = yield* get("/notes/Mine/changes", ann)
+      expect(yield* second.subscribe("Mine")).toMatchObject(failure(429))
+
+      // Ending the first query, whose id is 0, makes room for another.
+      yield* first.interrupt(0)
+      expect(yield* second.subscribe("Mine")).toMatchObject({ value: [] })
+      expect(events.status).toBe(200)
+    })
+)
+
+it.effect("live queries are limited in total, across both transports", () =>
+  Effect.gen(function* () {
+    const { connect, get } = yield* serve({ limits: { subscriptions: 2 } })
+    const { subscribe } = yield* connect(ann)
+    expect(yield* subscribe("Mine")).toMatchObject({ value: [] })
+    const events = yield* get("/notes/Mine/changes", bob)
+
+    expect(yield* subscribe("Mine")).toMatchObject(failure(503))
+    expect((yield* get("/notes/Mine/changes", bob)).status).toBe(503)
     expect(events.status).toBe(200)
   })
 )
 
-it.effect("a client that asks and never reads is disconnected", () =>
+it.effect("a socket is cut if its client keeps asking, but does not read a huge answer", () =>
   Effect.gen(function* () {
-    const { add, connect, get } = yield* serve({ config: { maxLiveQueryBytes: "1 GiB" } })
-    // A socket is sent one state at a time, so this one must exceed the limit for unsent bytes by itself.
-    yield* Effect.replicateEffect(add("\u0001".repeat(150_000), ann), 35)
+    const { add, connect, get } = yield* serve({ config: hugeNotes.config })
+    // The server sends a socket no more results until it has acknowledged the last ones, so a single answer
+    // must exceed the limit for unsent bytes.
+    yield* Effect.replicateEffect(add(hugeNotes.text, ann), hugeNotes.count)
     const { closed, socket, startQuery } = yield* connect(ann)
-    const paused = new Promise((resolve) => socket.once("message", () => resolve(socket.pause())))
+
+    // The client stops reading at the first fragment of the answer.
+    const paused = new Promise<void>((resolve) =>
+      socket.once("message", () => {
+        socket.pause()
+        resolve()
+      })
+    )
     startQuery("Mine")
     yield* Effect.promise(() => paused)
+
+    // The server checks the limit when it begins its next message, the pong. By the time that a later HTTP
+    // request is answered, it has read the ping.
     socket.send('{"_tag":"Ping"}')
     yield* readText(yield* get("/notes/Mine"))
     socket.resume()
-    expect(yield* closed).toBe(1006)
+    expect(yield* closed).toBe(closeCodes.abnormal)
   })
 )
 
-it.effect("a socket and a stream expire, and no response may be cached or buffered", () =>
+it.effect("responses forbid caching, and an event stream also forbids buffering by a proxy", () =>
+  Effect.gen(function* () {
+    const { get } = yield* serve()
+    const events = yield* get("/notes/Mine/changes", ann)
+    expect(events.headers.get("x-accel-buffering")).toBe("no")
+    // The last of these is an error, because that path expects a WebSocket.
+    for (const { headers } of [events, yield* get("/notes/Mine"), yield* get("/notes")])
+      expect(headers.get("cache-control")).toBe("no-store")
+  })
+)
+
+it.effect("a socket and an event stream end by their maxConnectionAge", () =>
   Effect.gen(function* () {
     const { cluster, connect, get } = yield* serve({ maxConnectionAge: "10 seconds" })
     const { closed, subscribe } = yield* connect(ann)
     const events = yield* get("/notes/Mine/changes", ann)
-    expect(events.headers.get("x-accel-buffering")).toBe("no")
-    for (const { headers } of [events, yield* get("/notes/Mine"), yield* get("/notes")])
-      expect(headers.get("cache-control")).toBe("no-store")
+    // A connection lasts for 90 to 100% of the maximum age.
     yield* cluster.advance("8 seconds")
     expect(yield* subscribe("Mine")).toMatchObject({ value: [] })
     yield* cluster.advance("2 seconds")
@@ -191,69 +304,97 @@ it.effect("a socket and a stream expire, and no response may be cached or buffer
   })
 )
 
-it.effect("a node without a quorum limits the calls that wait, and sends its pages away", () =>
-  Effect.gen(function* () {
-    const { add, cluster, connect, leader } = yield* serve({ size: 3, limits: { callsPerCaller: 1 } })
-    const { closed, send, startRequest } = yield* connect(ann)
-    yield* cluster.isolate(leader)
-    startRequest("Add", { key, input: { text: "a" } })
-    yield* send('{"_tag":"Ping"}')
-    expect((yield* add("b", ann)).status).toBe(429)
-    yield* cluster.advance("10 seconds")
-    yield* closed
-    expect(yield* Effect.flip(connect(ann))).toBe(503)
-  })
+it.effect(
+  "a server whose node has lost its quorum limits the pending calls, and then closes and refuses sockets",
+  () =>
+    Effect.gen(function* () {
+      const { add, cluster, connect, leader } = yield* serve({ size: 3, limits: { callsPerCaller: 1 } })
+      const { closed, send, startRequest } = yield* connect(ann)
+      yield* cluster.isolate(leader)
+
+      // Ann's only permitted command cannot be committed. The pong shows that the server has read it.
+      startRequest("Add", { key, input: { text: "a" } })
+      yield* send('{"_tag":"Ping"}')
+      expect((yield* add("b", ann)).status).toBe(429)
+
+      // The node notices that it is out of touch, and its pages must move to another server.
+      yield* cluster.advance("10 seconds")
+      yield* closed
+      expect(yield* Effect.flip(connect(ann))).toBe(503)
+    })
 )
 
-it.effect("a server that stops turns unready, serves on, ends its streams, and finishes its requests", () =>
-  Effect.gen(function* () {
-    const [arrived, released] = [Latch.makeUnsafe(), Latch.makeUnsafe()]
-    const wait = Effect.andThen(arrived.open, released.await)
-    const { add, cluster, connect, get, stop } = yield* serve({
-      drainDelay: 3000,
-      caller: ({ headers }) => Effect.as("slow" in headers ? wait : Effect.void, Caller.web("ann"))
+it.effect(
+  "a stopping server is not ready, keeps serving for drainDelay, ends its streams, and finishes its requests",
+  () =>
+    Effect.gen(function* () {
+      // A request with the header `slow` is held in the option `caller` until the test releases it.
+      const arrived = Latch.makeUnsafe()
+      const released = Latch.makeUnsafe()
+      const hold = Effect.andThen(arrived.open, released.await)
+      const { add, cluster, connect, get, stop } = yield* serve({
+        drainDelay: 3000,
+        caller: ({ headers }) => Effect.as("slow" in headers ? hold : Effect.void, Caller.web("ann"))
+      })
+      const ready = yield* get("/readyz")
+      expect(ready.status).toBe(200)
+      // This is the default of `idleTimeout`, in seconds.
+      expect(ready.headers.get("keep-alive")).toBe("timeout=620")
+      const { closed } = yield* connect()
+      const events = yield* get("/notes/Mine/changes")
+
+      // During `drainDelay`, the server is not ready, but still accepts a request.
+      const stopping = yield* Effect.forkChild(stop)
+      expect((yield* get("/readyz")).status).toBe(503)
+      const slow = yield* Effect.forkChild(add("a", { slow: "yes" }))
+      yield* arrived.await
+
+      // After that, it ends the socket and the event stream.
+      yield* cluster.advance("4 seconds")
+      yield* closed
+      expect(yield* readText(events)).toContain("its server is shutting down")
+
+      // It stops only when the request has been answered.
+      expect(stopping.pollUnsafe()).toBeUndefined()
+      yield* released.open
+      expect(yield* Fiber.join(slow)).toEqual({ status: 200, body: 1 })
+      yield* Fiber.join(stopping)
     })
-    const ready = yield* get("/readyz")
-    expect([ready.status, ready.headers.get("keep-alive")]).toEqual([200, "timeout=620"])
-    const [{ closed }, events] = [yield* connect(), yield* get("/notes/Mine/changes")]
-    const stopping = yield* Effect.forkChild(stop)
-    expect((yield* get("/readyz")).status).toBe(503)
-    const slow = yield* Effect.forkChild(add("a", { slow: "yes" }))
-    yield* arrived.await
-    yield* cluster.advance("4 seconds")
-    yield* closed
-    expect(yield* readText(events)).toContain("its server is shutting down")
-    expect(stopping.pollUnsafe()).toBeUndefined()
-    yield* released.open
-    expect(yield* Fiber.join(slow)).toEqual({ status: 200, body: 1 })
-    yield* Fiber.join(stopping)
-  })
 )
 
 it.effect("a server that cannot listen names the option and the cause", () =>
   Effect.gen(function* () {
-    const port = Number(new URL((yield* serve({})).url).port)
-    const start = (host: string) => Effect.flip(Layer.build(WebServer.layer({ host, port })))
-    expect((yield* start("127.0.0.1")).message).toMatch(/^port: .*already in use 127.0.0.1/)
-    // This address is reserved for documentation.
-    expect((yield* start("192.0.2.1")).message).toMatch(/^host: .*an address of this host/)
+    const { url } = yield* serve({})
+    const port = Number(new URL(url).port)
+    const failToStart = (host: string) => Effect.flip(Layer.build(WebServer.layer({ host, port })))
+    expect((yield* failToStart("127.0.0.1")).message).toMatch(/^port: .*already in use 127.0.0.1/)
+    // This address is reserved for documentation, so no host has it.
+    expect((yield* failToStart("192.0.2.1")).message).toMatch(/^host: .*an address of this host/)
   })
 )
 
-it.effect("a token in the subprotocols replaces no header, and has only what a header could have", () =>
-  Effect.gen(function* () {
-    const seen: Array<string | undefined> = []
-    const { url } = yield* serve({
-      caller: ({ headers }) => Effect.sync(() => (seen.push(headers["authorization"]), Caller.web(null)))
+// A browser cannot set headers on a WebSocket. So a page sends its login token as a subprotocol, and the
+// server copies it into the header `authorization`.
+it.effect(
+  "a token in the subprotocols is ignored if there is an authorization header, or if it has a line break",
+  () =>
+    Effect.gen(function* () {
+      const authorizations: Array<string | undefined> = []
+      const { url } = yield* serve({
+        caller: ({ headers }) =>
+          Effect.sync(() => {
+            authorizations.push(headers["authorization"])
+            return Caller.web(null)
+          })
+      })
+      for (const [token, headers] of [
+        ["admin", { authorization: "Bearer ann" }],
+        ["a\r\nb", {}]
+      ] as const) {
+        const socket = new WebSocket(`${url}/notes`, Tokens.toProtocols(token), { headers })
+        yield* Effect.promise(() => once(socket, "open"))
+        socket.terminate()
+      }
+      expect(authorizations).toEqual(["Bearer ann", undefined])
     })
-    for (const [token, headers] of [
-      ["admin", { authorization: "Bearer ann" }],
-      ["a\r\nb", {}]
-    ] as const) {
-      const socket = new WebSocket(`${url}/notes`, Tokens.toProtocols(token), { headers })
-      yield* Effect.promise(() => once(socket, "open"))
-      socket.terminate()
-    }
-    expect(seen).toEqual(["Bearer ann", undefined])
-  })
 )

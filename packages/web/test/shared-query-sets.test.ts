@@ -1,4 +1,12 @@
-/** Query sets as a web server uses them: in the process of a node, and through a remote client. */
+/**
+ * Tests `SharedQuerySets` on a follower of a test cluster, on virtual time. Each test runs once in the
+ * process of the node (`cluster.at`), and once through a remote client (`cluster.remote`), like the two kinds
+ * of web server.
+ *
+ * A _query set_ holds the live queries of one page. It yields _states_, each of which has the results that
+ * have changed. A set can also _watch_ the idempotency key of a command, and then reports that key in the
+ * first state that includes the command.
+ */
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -12,6 +20,7 @@ import * as StateMachine from "@effect-raft/core/StateMachine"
 import { QuerySet } from "@effect-raft/core/unstable"
 import * as SharedQuerySets from "../src/internal/SharedQuerySets.ts"
 
+/** `Refuse` goes through the log, but fails and changes nothing. */
 class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   state: Schema.Int,
   initial: 0,
@@ -29,17 +38,22 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   }
 }) {}
 
-const as = (user: string) => Effect.provideService(Caller.Current, Caller.web(user))
+const asUser = (user: string) => Effect.provideService(Caller.Current, Caller.web(user))
 
 describe.each(["at", "remote"] as const)("through cluster.%s", (via) => {
+  /**
+   * Opens a set for ann with two queries, for the total and for ten times the total, and waits for their
+   * first results. `seen` gets a line for each later state: its results, and then the keys that it reports.
+   * So "2 20 a" means that the total is now 2, and includes the command with the key "a".
+   */
   const start = Effect.fnUntraced(function* (config: { readonly maxClientStreams?: number } = {}) {
     const cluster = yield* TestCluster.make(Counter, { size: 3, seed: "1", config })
     const leader = yield* cluster.awaitLeader()
     const follower = cluster.nodeIds.find((id) => id !== leader)!
     const { changes } = (via === "remote" ? cluster.remote(Counter, follower) : cluster.at(follower)).Times
     const set = SharedQuerySets.make({ Times: { changes: changes as never, render: String } })<number>()
+    /** While it is closed, the subscriber gets stuck after it has recorded one more state. */
     const mayContinue = yield* Latch.make(true)
-    /** The results of each state, and then its keys. */
     const seen: Array<string> = []
     const record = Effect.fnUntraced(function* ({
       includedKeys,
@@ -52,22 +66,28 @@ describe.each(["at", "remote"] as const)("through cluster.%s", (via) => {
       seen.push([...answers, ...includedKeys].join(" ").trim())
       yield* mayContinue.await
     })
+    // The last argument labels the results of the query, and `record` sorts by it.
     for (const factor of [1, 10]) yield* set.add("Times", { factor }, factor)
-    const fiber = yield* Effect.forkScoped(as("ann")(Stream.runForEach(set.states(0), record)))
+    const subscriber = yield* Effect.forkScoped(asUser("ann")(Stream.runForEach(set.states(0), record)))
     yield* cluster.advance(100)
     seen.length = 0
     const atLeader = cluster.at(leader)
+    /** Runs a command at the leader, and lets enough time pass for its state to reach the set. */
     const send = (name: "Add" | "Refuse", idempotencyKey: string, user = "ann") =>
-      Effect.andThen(as(user)(Effect.ignore(atLeader[name]({}, { idempotencyKey }))), cluster.advance(200))
-    return { cluster, fiber, follower, mayContinue, seen, send, set }
+      Effect.andThen(
+        asUser(user)(Effect.ignore(atLeader[name]({}, { idempotencyKey }))),
+        cluster.advance(200)
+      )
+    return { cluster, subscriber, mayContinue, seen, send, set }
   })
 
   it.effect(
-    "the first state that includes a watched command says so, also if the command has changed nothing",
+    "a watched key is reported in the first state that includes its command, even if that has changed nothing",
     () =>
       Effect.gen(function* () {
         const { seen, send, set } = yield* start()
         set.watchKey("a")
+        // Keys belong to their caller, so bob's command is not the one that ann watches.
         yield* send("Add", "a", "bob")
         yield* send("Add", "a")
         yield* send("Add", "other")
@@ -87,7 +107,7 @@ describe.each(["at", "remote"] as const)("through cluster.%s", (via) => {
     })
   )
 
-  it.effect("a slow subscriber skips states, but not the key", () =>
+  it.effect("a slow subscriber skips states, but still gets the key of a skipped one", () =>
     Effect.gen(function* () {
       const { cluster, mayContinue, seen, send, set } = yield* start()
       yield* mayContinue.close
@@ -100,13 +120,15 @@ describe.each(["at", "remote"] as const)("through cluster.%s", (via) => {
   )
 
   it.effect(
-    "each of several pending commands is reported once, and keys that are never used do not pile up",
+    "each of several watched keys is reported once, and beyond maxWatchedKeys the oldest is forgotten",
     () =>
       Effect.gen(function* () {
         const { cluster, mayContinue, seen, send, set } = yield* start()
+        // Watch one key too many: "displaced", then keys that no command uses, and then three more.
         set.watchKey("displaced")
-        for (let refused = 3; refused < QuerySet.maxWatchedKeys; refused++) set.watchKey(`${refused}`)
+        for (let unused = 3; unused < QuerySet.maxWatchedKeys; unused++) set.watchKey(`${unused}`)
         for (const key of ["a", "b", "c"]) set.watchKey(key)
+
         yield* mayContinue.close
         for (const key of ["a", "b", "displaced", "c"]) yield* send("Add", key)
         yield* mayContinue.open
@@ -115,7 +137,7 @@ describe.each(["at", "remote"] as const)("through cluster.%s", (via) => {
       })
   )
 
-  it.effect("a query that comes and goes does not repeat the answers of the others", () =>
+  it.effect("adding and removing a query does not repeat the results of the others", () =>
     Effect.gen(function* () {
       const { seen, send, set, cluster } = yield* start()
       yield* send("Add", "a")
@@ -125,15 +147,20 @@ describe.each(["at", "remote"] as const)("through cluster.%s", (via) => {
     })
   )
 
+  // The limit applies to each client connection, so not to a set in the node's process.
   if (via === "remote")
-    it.effect("each query counts towards maxClientStreams", () =>
+    it.effect("each query counts towards maxClientStreams until it is removed", () =>
       Effect.gen(function* () {
-        const { cluster, fiber, set } = yield* start({ maxClientStreams: 4 })
+        const { cluster, set, subscriber } = yield* start({ maxClientStreams: 4 })
+
+        // The stream and its two queries count as three, so one more query at a time fits.
         for (let round = 0; round < 3; round++)
           yield* Effect.scoped(Effect.andThen(set.add("Times", { factor: 2 }, 2), cluster.advance(100)))
-        assert.isUndefined(fiber.pollUnsafe())
+        assert.isUndefined(subscriber.pollUnsafe())
+
+        // Two more at once end the stream.
         for (const factor of [2, 3]) yield* set.add("Times", { factor }, factor)
-        const error = yield* cluster.drive(Effect.flip(Fiber.join(fiber)))
+        const error = yield* cluster.drive(Effect.flip(Fiber.join(subscriber)))
         assert.include((error as RaftError).message, "maxClientStreams (4)")
       })
     )
