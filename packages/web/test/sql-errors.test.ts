@@ -1,3 +1,7 @@
+/**
+ * Tests what is special about serving a SQL state machine over HTTP: the statuses of its errors, and its
+ * built-in methods. The handlers and the database are real, but the requests don't go through a network.
+ */
 import * as Caller from "@effect-raft/core/Caller"
 import * as MachineHttp from "@effect-raft/web/MachineHttp"
 import * as MachineWeb from "@effect-raft/web/MachineWeb"
@@ -8,6 +12,10 @@ import { HttpServer } from "effect/http"
 import { HttpApi, HttpApiTest } from "effect/http-api"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 
+/**
+ * `Add` stores a file of 300 kB. For the name "large", it also writes 5 MB, which is more than one command
+ * may.
+ */
 class Files extends SqlMachine.Service<Files>()("test/Files", {
   migrations: ["CREATE TABLE files (name TEXT PRIMARY KEY, bytes BLOB)"],
   commands: {
@@ -26,48 +34,62 @@ const contract = { commands: { Add: { payload: { name: Schema.String } } } }
 
 const Api = HttpApi.make("test").add(MachineHttp.group("files", contract))
 
-it.effect("over HTTP, a violated constraint is 409, a command over a limit 400, and a full quota 507", () =>
-  Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Files, { size: 1, config: { diskQuotaBytes: "250 KiB" } })
-    const handlers = yield* Layer.build(
-      Layer.provide(
-        MachineWeb.layerGroup(Api, "files", contract, Files, {
-          caller: () => Effect.succeed(Caller.web(null))
-        }),
-        Layer.succeed(Files, cluster.client(Files))
-      )
+/** Starts a node whose quota is full after one file. `files` is an HTTP client for it. */
+const start = Effect.gen(function* () {
+  const cluster = yield* RaftTest.make(Files, { size: 1, config: { diskQuotaBytes: "250 KiB" } })
+  const handlers = yield* Layer.build(
+    Layer.provide(
+      MachineWeb.layerGroup(Api, "files", contract, Files, {
+        caller: () => Effect.succeed(Caller.web(null))
+      }),
+      Layer.succeed(Files, cluster.client(Files))
     )
-    const { files } = yield* Effect.provide(HttpApiTest.groups(Api, ["files"]), handlers)
+  )
+  const { files } = yield* Effect.provide(HttpApiTest.groups(Api, ["files"]), handlers)
+  return { cluster, files }
+})
+
+it.effect("a command that writes too much gets 400, and so does its retry with the same key", () =>
+  Effect.gen(function* () {
+    const { files } = yield* start
     const headers = { "idempotency-key": crypto.randomUUID() }
-    for (let attempt = 0; attempt < 2; attempt++)
-      assert.include(yield* Effect.flip(files.Add({ headers, payload: { name: "large" } })), {
-        status: 400,
-        outcome: "none"
-      })
+    for (let attempt = 0; attempt < 2; attempt++) {
+      const error = yield* Effect.flip(files.Add({ headers, payload: { name: "large" } }))
+      assert.include(error, { status: 400, outcome: "none" })
+    }
+    // The failed attempts have not used up the quota.
+    yield* files.Add({ headers: {}, payload: { name: "a" } })
+  }).pipe(Effect.provide(HttpServer.layerServices))
+)
+
+it.effect("a command that violates a constraint gets 409, and one that exceeds the quota gets 507", () =>
+  Effect.gen(function* () {
+    const { cluster, files } = yield* start
     yield* files.Add({ headers: {}, payload: { name: "a" } })
     yield* cluster.advance("1 second")
-    for (const [name, status] of [
-      ["a", 409],
-      ["b", 507]
-    ] as const) {
-      const payload = { name }
-      assert.strictEqual(
-        (yield* files.Add({ headers: {}, payload, responseMode: "response-only" })).status,
-        status
-      )
-      assert.strictEqual((yield* Effect.flip(files.Add({ headers: {}, payload })))._tag, "ApiError")
+
+    const duplicateName = { payload: { name: "a" }, status: 409 }
+    const secondFile = { payload: { name: "b" }, status: 507 }
+    for (const { payload, status } of [duplicateName, secondFile]) {
+      const response = yield* files.Add({ headers: {}, payload, responseMode: "response-only" })
+      assert.strictEqual(response.status, status)
+      // The typed client can decode a response with this status.
+      const error = yield* Effect.flip(files.Add({ headers: {}, payload }))
+      assert.strictEqual(error._tag, "ApiError")
     }
   }).pipe(Effect.provide(HttpServer.layerServices))
 )
 
-it.effect("the operator's SQL methods cannot be served", () =>
+it.effect("a contract that names the built-in methods for an operator's SQL is refused at the start", () =>
   Effect.gen(function* () {
+    // The internal definition also has the built-in methods, such as `~SqlWrite` and `~SqlRead`.
     const { commands, queries = {} } = Files.internals.machine.definition
-    for (const builtIns of [{ commands }, { queries }]) {
-      const handlers = MachineWeb.layerGroup(Api, "files", builtIns, Files, {
+    for (const contractWithBuiltIns of [{ commands }, { queries }]) {
+      const handlers = MachineWeb.layerGroup(Api, "files", contractWithBuiltIns, Files, {
         caller: () => Effect.die("unused")
       })
-      assert.match((yield* Effect.flip(Layer.build(handlers))).message, /~Sql\w+ is not among/)
+      const error = yield* Effect.flip(Layer.build(handlers))
+      assert.match(error.message, /~Sql\w+ is not among/)
     }
   }).pipe(Effect.provide(Files.layerMemory))
 )

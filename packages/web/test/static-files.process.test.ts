@@ -1,3 +1,10 @@
+/**
+ * Tests `StaticFiles`, which serves the build directory of a web page, with real files and a real HTTP
+ * server.
+ *
+ * A _navigation_ is a request with which a browser opens a URL, as opposed to loading a script or an image.
+ * If its path has no file, it gets the main `index.html`, so that the page's own router can handle the path.
+ */
 import { expect, it } from "@effect/vitest"
 import { Context, Effect, Layer } from "effect"
 import { HttpRouter, HttpServer, HttpServerResponse } from "effect/http"
@@ -6,16 +13,21 @@ import { temporaryDirectory } from "../../../tests/support/Command.ts"
 import * as StaticFiles from "../src/StaticFiles.ts"
 import * as WebServer from "../src/WebServer.ts"
 
-const text = "text ".repeat(1000)
-const page = "<title>The page</title>"
+/** The content of the main `index.html`. */
+const mainPage = "<title>The page</title>"
+/** The content of every other file. It is repetitive enough to be worth compressing. */
+const fileText = "text ".repeat(1000)
+/** The headers of a navigation. */
 const navigation = { accept: "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8" }
 
+/** Writes a build directory and serves it, together with the route `/api/hello`. */
 const start = Effect.gen(function* () {
   const root = `${yield* temporaryDirectory}/public`
   for (const folder of ["assets", "help"]) mkdirSync(`${root}/${folder}`, { recursive: true })
+  // The name "é b.txt" has to be percent-encoded in a URL.
   for (const name of ["help/index.html", "é b.txt", "assets/a-1.js", "assets/a-1.js.map"])
-    writeFileSync(`${root}/${name}`, text)
-  writeFileSync(`${root}/index.html`, page)
+    writeFileSync(`${root}/${name}`, fileText)
+  writeFileSync(`${root}/index.html`, mainPage)
   const routes = Layer.merge(
     StaticFiles.layer({ root, immutable: "assets" }),
     HttpRouter.add("GET", "/api/hello", HttpServerResponse.text("Hello"))
@@ -25,74 +37,99 @@ const start = Effect.gen(function* () {
     Layer.build
   )
   const url = HttpServer.formatAddress(Context.get(context, HttpServer.HttpServer).address)
-  const get = (path: string, headers = {}, method = "GET") =>
+  /** Returns the response as one object: its headers, its `status`, and its decompressed body as `text`. */
+  const request = (path: string, headers = {}, method = "GET") =>
     Effect.promise(async (): Promise<Record<string, unknown>> => {
       const response = await fetch(url + path, { headers, method })
       return { ...Object.fromEntries(response.headers), status: response.status, text: await response.text() }
     })
-  return { root, get }
+  return { root, request }
 })
 
-it.live("a hashed file is immutable, compressed for those who accept it, and needs no disk", () =>
-  Effect.gen(function* () {
-    const { get, root } = yield* start
-    rmSync(root, { recursive: true })
-    expect(yield* get("/assets/a-1.js")).toMatchObject({
-      "cache-control": "public, max-age=31536000, immutable",
-      "content-encoding": "gzip",
-      "content-type": "text/javascript; charset=utf-8",
-      vary: "accept-encoding",
-      text
+it.live(
+  "a file in the immutable folder is served from memory, compressed, and may be cached for a year",
+  () =>
+    Effect.gen(function* () {
+      const { request, root } = yield* start
+      rmSync(root, { recursive: true })
+      // By default, `fetch` accepts gzip.
+      expect(yield* request("/assets/a-1.js")).toMatchObject({
+        "cache-control": "public, max-age=31536000, immutable",
+        "content-encoding": "gzip",
+        "content-type": "text/javascript; charset=utf-8",
+        vary: "accept-encoding",
+        text: fileText
+      })
     })
-    for (const accepted of ["identity", "br, gzip;q=0"])
-      expect(yield* get("/assets/a-1.js", { "accept-encoding": accepted })).toHaveProperty(
-        "content-length",
-        "5000"
-      )
+)
+
+it.live("a client that does not accept gzip gets the uncompressed file, also from memory", () =>
+  Effect.gen(function* () {
+    const { request, root } = yield* start
+    rmSync(root, { recursive: true })
+    for (const encodings of ["identity", "br, gzip;q=0"]) {
+      const response = yield* request("/assets/a-1.js", { "accept-encoding": encodings })
+      expect(response).toHaveProperty("content-length", `${fileText.length}`)
+    }
   })
 )
 
-it.live("other files are revalidated", () =>
+it.live("a file outside the immutable folder must be revalidated, and supports If-None-Match and HEAD", () =>
   Effect.gen(function* () {
-    const { get } = yield* start
-    const contents = { "/": page, "/?a=b": page, "/index.html": page, "/help/": text, "/é b.txt": text }
-    for (const [path, content] of Object.entries(contents)) {
-      const response = yield* get(path)
+    const { request } = yield* start
+    const contentByPath = {
+      "/": mainPage,
+      "/?a=b": mainPage,
+      "/index.html": mainPage,
+      "/help/": fileText,
+      "/é b.txt": fileText
+    }
+    for (const [path, content] of Object.entries(contentByPath)) {
+      const response = yield* request(path)
       expect(response, path).toMatchObject({ "cache-control": "no-cache", text: content })
-      expect(yield* get(path, { "if-none-match": response["etag"] })).toMatchObject({ status: 304 })
-      expect(yield* get(path, {}, "HEAD")).toMatchObject({ status: 200, text: "" })
+      expect(yield* request(path, { "if-none-match": response["etag"] })).toMatchObject({ status: 304 })
+      expect(yield* request(path, {}, "HEAD")).toMatchObject({ status: 200, text: "" })
     }
   })
 )
 
-it.live("source maps and paths that no file can have are not found", () =>
+it.live("source maps, and paths that no file can have, get 404", () =>
   Effect.gen(function* () {
-    const { get } = yield* start
-    for (const path of ["index.html/a", "a".repeat(300), "%00", "%ff", "..%2fpublic", "assets/a-1.js.map"])
-      expect(yield* get(`/${path}`), path).toMatchObject({ status: 404 })
+    const { request } = yield* start
+    const paths = [
+      "index.html/a", // below a file
+      "a".repeat(300), // too long for a file name
+      "%00", // a null byte
+      "%ff", // invalid UTF-8
+      "..%2fpublic", // through the parent directory
+      "assets/a-1.js.map" // a source map that exists
+    ]
+    for (const path of paths) expect(yield* request(`/${path}`), path).toMatchObject({ status: 404 })
   })
 )
 
-it.live("a navigation to an unknown path gets the page, and other requests for that path get 404", () =>
+it.live("a navigation to an unknown path gets the main page, and other requests for that path get 404", () =>
   Effect.gen(function* () {
-    const { get } = yield* start
+    const { request } = yield* start
     for (const path of ["/channels/2", "/channels/2/?a=b", "/users/ann.lee", "/assets/a-2.js", "/api/helo"]) {
-      const response = yield* get(path, navigation)
-      expect(response, path).toMatchObject({ status: 200, "cache-control": "no-cache", text: page })
-      // A cache that has stored the page for this path must not be told that it also fits a script.
-      for (const accept of ["*/*", "application/json", "text/css,*/*;q=0.1", "image/webp,*/*;q=0.8"])
-        expect(yield* get(path, { accept, "if-none-match": response["etag"] }), path).toMatchObject({
-          status: 404
-        })
+      const response = yield* request(path, navigation)
+      expect(response, path).toMatchObject({ status: 200, "cache-control": "no-cache", text: mainPage })
+      // These requests carry the page's ETag. A 304 would tell a cache that the page is also a valid script
+      // or image.
+      for (const accept of ["*/*", "application/json", "text/css,*/*;q=0.1", "image/webp,*/*;q=0.8"]) {
+        const otherResponse = yield* request(path, { accept, "if-none-match": response["etag"] })
+        expect(otherResponse, path).toMatchObject({ status: 404 })
+      }
     }
-    expect(yield* get("/channels/2", navigation, "POST")).toMatchObject({ status: 404 })
+    expect(yield* request("/channels/2", navigation, "POST")).toMatchObject({ status: 404 })
   })
 )
 
-it.live("a navigation to a file, a folder or another route does not get the page", () =>
+it.live("a navigation to a file, a folder or another route gets that, and not the main page", () =>
   Effect.gen(function* () {
-    const { get } = yield* start
-    for (const path of ["/é b.txt", "/help"]) expect(yield* get(path, navigation)).toMatchObject({ text })
-    expect(yield* get("/api/hello", navigation)).toMatchObject({ text: "Hello" })
+    const { request } = yield* start
+    for (const path of ["/é b.txt", "/help"])
+      expect(yield* request(path, navigation)).toMatchObject({ text: fileText })
+    expect(yield* request("/api/hello", navigation)).toMatchObject({ text: "Hello" })
   })
 )

@@ -1,4 +1,7 @@
-/** What the command of a real page costs its server, in counts that do not depend on the machine. */
+/**
+ * Tests what a web page's command costs its server. It counts requests and runs of a query, which unlike
+ * times are the same on every host. The page's client, its WebSocket and the server are real.
+ */
 import { Caller, StateMachine } from "@effect-raft/core"
 import { assert, it } from "@effect/vitest"
 import { Context, Effect, Exit, Layer, Schema } from "effect"
@@ -12,8 +15,8 @@ import * as WebServer from "../../src/WebServer.ts"
 const contract = { commands: { Add: {} }, queries: { Total: { success: Schema.Int } } }
 const allow = () => true
 
-/** The state of each run of the query. */
-const runs: Array<number> = []
+/** The total that each run of the query has read. */
+const queryRuns: Array<number> = []
 
 class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   state: Schema.Int,
@@ -24,7 +27,7 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
       allow,
       success: Schema.Int,
       read: (total) => {
-        runs.push(total)
+        queryRuns.push(total)
         return total
       }
     }
@@ -38,8 +41,9 @@ const Server = HttpRouter.serve(
 
 afterEach(() => vi.unstubAllGlobals())
 
-it.live("a command with an optimistic update opens no subscription, and runs the query once", () =>
+it.live("a command with an optimistic update takes one request, and one run of the live query", () =>
   Effect.gen(function* () {
+    /** The name of each RPC that the page has called. */
     const requests: Array<string> = []
     class RecordingWebSocket extends WebSocket {
       override send(frame: string) {
@@ -49,14 +53,19 @@ it.live("a command with an optimistic update opens no subscription, and runs the
       }
     }
     vi.stubGlobal("WebSocket", RecordingWebSocket)
+
+    // Open a page with a live query, and start counting when that has its first answer.
     const { address } = Context.get(yield* Layer.build(Server), HttpServer.HttpServer)
     const counter = MachineAtoms.make(contract, { urls: [`${HttpServer.formatAddress(address)}/counter`] })
     const registry = Context.get(yield* Layer.build(AtomRegistry.layer), AtomRegistry.AtomRegistry)
     const total = counter.live("Total", {})
     registry.mount(total)
     yield* AtomRegistry.getResult(registry, total)
-    requests.length = runs.length = 0
+    requests.length = 0
+    queryRuns.length = 0
 
+    // When a command resolves, the atom has the server's answer. With an optimistic one, it would be
+    // `waiting`.
     const add = registry.get(counter.command("Add", (_, update) => update("Total", {}, (shown) => shown + 1)))
     for (const expected of [1, 2, 3]) {
       assert.deepEqual(yield* Effect.promise(() => add({})), Exit.void)
@@ -64,6 +73,6 @@ it.live("a command with an optimistic update opens no subscription, and runs the
       assert.isFalse(registry.get(total).waiting)
     }
     assert.deepEqual(requests, ["Add", "Add", "Add"])
-    assert.deepEqual(runs, [1, 2, 3])
+    assert.deepEqual(queryRuns, [1, 2, 3])
   })
 )

@@ -1,10 +1,52 @@
-/** Live queries that have failed, and slow links. */
+/**
+ * Tests how a web page retries calls that have failed, and how it tells a slow link from a dead server.
+ *
+ * A page _leaves_ a server, by opening a socket to the next one, if a ping gets no pong in five seconds, or a
+ * command no reply in 20. It pings every two seconds. On a slow link, a pong can wait behind a large message.
+ * So a server sends such a message in _fragments_, and sends empty fragments while it receives one. The page
+ * takes each fragment as a sign of life (see `internal/Fragments.ts`).
+ *
+ * The page's client is real, and time is virtual. The test plays the servers through `socket()`, the page's
+ * latest `ScriptedSocket`, which answers pings unless it `isFrozen`. `openPage` (in `support/Board.ts`) opens
+ * a page whose live query `Cards` has the one card "x". `shown` has each text that the page has displayed.
+ * `add` calls the command `Add`, and resolves with the `count` in its reply; `addPlainly` does so without an
+ * optimistic update. `sent()` lists all attempts of that command.
+ */
 import { assert, it } from "vitest"
 import * as Fragments from "../../src/internal/Fragments.ts"
 import { dropSocket, openPage, sent, socket, useScriptedSockets } from "../support/Board.ts"
 import { advance, ScriptedSocket, toApiError } from "../support/ScriptedSocket.ts"
 
 useScriptedSockets()
+
+// The values of a WebSocket's `readyState`.
+const connecting = 0
+const open = 1
+
+/** The text of a card that takes about 30 fragments. */
+const largeText = "x".repeat(500_000)
+
+/** Delivers one frame a second, and no pongs, as if those were waiting behind a large message. */
+const trickle = async (frames: ReadonlyArray<string>) => {
+  const slowSocket = socket()
+  slowSocket.isFrozen = true
+  for (const frame of frames) {
+    await advance(1_000)
+    slowSocket.emit(frame)
+  }
+  await advance()
+}
+
+/**
+ * The frames of a message that answers `Cards` with `largeText`, on the stream of the page's query results.
+ */
+const splitLargeAnswer = () => {
+  const streamId = socket().requests("~states")[0]!.id
+  const queryId = socket().requests("Cards")[0]!.payload.id
+  // The answer "x" had the log index 1.
+  const state = { index: 2, results: [{ id: queryId, value: [largeText] }] }
+  return Fragments.split(JSON.stringify({ _tag: "Chunk", requestId: streamId, values: [state] }))
+}
 
 it.each([
   { failure: "a refusal with 429", fail: () => socket().refuse("Cards", 429) },
@@ -15,24 +57,35 @@ it.each([
   { failure: "an answer that the page cannot decode", fail: () => socket().answer("Cards", 1) }
 ])("after $failure, a live query is asked again with backoff, and recovers", async ({ fail }) => {
   const { shown } = await openPage()
+  const countCalls = () => socket().requests("Cards").length
+  /** Fails the query, and returns how long the page pauses before it asks again, to half a second. */
   const failAndCountSeconds = async () => {
-    const requests = socket().requests("Cards").length
+    const callsBefore = countCalls()
     await fail()
     let seconds = 0
-    for (; socket().requests("Cards").length === requests && seconds < 100; seconds += 0.5) await advance(500)
+    while (countCalls() === callsBefore && seconds < 100) {
+      await advance(500)
+      seconds += 0.5
+    }
     return seconds
   }
+
+  // The pause doubles from one second, and reaches its limit of 60 at the seventh failure. It is shortened at
+  // random by up to half, so it is then between 30 and 60 seconds.
   for (let failure = 0; failure < 6; failure++) await failAndCountSeconds()
   assert.approximately(await failAndCountSeconds(), 45, 15.5)
+
+  // The page has shown "x" and the error so far.
   await socket().answer("Cards", ["y"])
   assert.deepEqual(shown.slice(2), ["y"])
+
   // An answer alone does not reset the backoff, but half a minute without a failure does.
   assert.isAtLeast(await failAndCountSeconds(), 29)
   await advance(30_000)
   assert.isAtMost(await failAndCountSeconds(), 1.5)
 })
 
-it("a declared error ends with the next state, and its query is not asked again", async () => {
+it("after an error that its contract declares, a query stays live, and is not asked again", async () => {
   const { shown } = await openPage()
   await socket().state({ Cards: { error: "Missing", hasEnded: false } })
   await advance(20_000)
@@ -41,64 +94,53 @@ it("a declared error ends with the next state, and its query is not asked again"
   assert.lengthOf(socket().requests("Cards"), 1)
 })
 
-it("a command that an overloaded server refuses is repeated rarely, and the page stays there", async () => {
-  const result = (await openPage()).add("a")
+it("a command that an overloaded server refuses is retried with long pauses, at the same server", async () => {
+  const { add } = await openPage()
+  const result = add("a")
+
+  // For a minute, look for a new attempt every half second, and refuse it.
   const error = { ...toApiError(503), isOverloaded: true }
-  for (let [refused, halves] = [0, 0]; halves < 120; halves++) {
-    if (sent().length > refused) await socket().failWith("Add", { _tag: "Fail", error })
-    refused = sent().length
+  let refusedAttempts = 0
+  for (let elapsedMillis = 0; elapsedMillis < 60_000; elapsedMillis += 500) {
+    if (sent().length > refusedAttempts) await socket().failWith("Add", { _tag: "Fail", error })
+    refusedAttempts = sent().length
     await advance(500)
   }
+  // The shortest possible pauses are 1, 2 and 4 seconds, and then 7.5 each, which allows 11 attempts.
   assert.isAtMost(sent().length, 11)
   assert.lengthOf(ScriptedSocket.all, 1)
+
+  // After the longest possible pause, the next attempt succeeds.
   await advance(15_000)
   await socket().succeed("Add", { count: 1 })
   assert.equal(await result, 1)
 })
 
-/** One frame a second. Pongs wait behind the large message. */
-const trickle = async (frames: ReadonlyArray<string>) => {
-  const slow = socket()
-  slow.isFrozen = true
-  for (const frame of frames) {
-    await advance(1_000)
-    slow.emit(frame)
-  }
-  await advance()
-}
-
-const large = "x".repeat(500_000)
-const splitAnswer = () =>
-  Fragments.split(
-    JSON.stringify({
-      _tag: "Chunk",
-      requestId: socket().requests("~states")[0]!.id,
-      values: [{ index: 2, results: [{ id: socket().requests("Cards")[0]!.payload.id, value: [large] }] }]
-    })
-  )
-
-it("an answer that takes half a minute arrives, and so does the reply that waits behind it", async () => {
+it("a page keeps its socket while an answer takes half a minute, and a command's reply waits behind it", async () => {
   const { addPlainly, shown } = await openPage()
   const result = addPlainly("a")
-  await trickle(splitAnswer())
+  await trickle(splitLargeAnswer())
   assert.lengthOf(ScriptedSocket.all, 1)
-  assert.lengthOf(shown.at(-1)!, large.length)
+  assert.lengthOf(shown.at(-1)!, largeText.length)
   await socket().succeed("Add", { count: 1 })
   assert.equal(await result, 1)
 })
 
-it("a command that has run waits for a state that takes half a minute, without moving", async () => {
-  const result = (await openPage()).add("a")
+it("a page keeps its socket if a command has its reply, but its effect waits behind a large answer", async () => {
+  const { add } = await openPage()
+  const result = add("a")
   await advance()
   await socket().reply("Add", { count: 1 })
-  await trickle(splitAnswer())
+  // Without fragments, the page would wait only five seconds for query results that include the command.
+  await trickle(splitLargeAnswer())
   await socket().state({}, { includes: true })
   assert.equal(await result, 1)
   assert.lengthOf(ScriptedSocket.all, 1)
 })
 
-it("a command whose upload takes a minute is sent once", async () => {
-  const result = (await openPage()).add(large)
+it("a command whose upload takes a minute is sent once, if the server reports progress", async () => {
+  const { add } = await openPage()
+  const result = add(largeText)
   await trickle(Array.from({ length: 60 }, () => Fragments.empty))
   assert.lengthOf(sent(), 1)
   await socket().succeed("Add", { count: 1 })
@@ -108,8 +150,9 @@ it("a command whose upload takes a minute is sent once", async () => {
 it("small commands whose upload holds up the pings for 15 seconds are sent once", async () => {
   const { addPlainly } = await openPage()
   socket().isFrozen = true
-  const results = Array.from({ length: 5 }, (_, at) => addPlainly(String(at).repeat(1_000)))
+  const results = Array.from({ length: 5 }, (_, index) => addPlainly(String(index).repeat(1_000)))
   await advance()
+  // No pong arrives, but every three seconds a reply does, which shows just as well that the server is alive.
   for (const { id } of socket().requests("Add")) {
     await advance(3_000)
     await socket().deliver({ _tag: "Exit", requestId: id, exit: { _tag: "Success", value: { count: 1 } } })
@@ -119,71 +162,106 @@ it("small commands whose upload holds up the pings for 15 seconds are sent once"
   assert.deepEqual(await Promise.all(results), [1, 1, 1, 1, 1])
 })
 
-it("a command that a proxy holds back for a minute is sent once, and after its reply a frozen server is left", async () => {
-  const result = (await openPage()).add(large)
+it("a page tolerates a minute of silence while a proxy buffers its upload, but not after the reply", async () => {
+  const { add } = await openPage()
+  const result = add(largeText)
+
+  // The server sees nothing of the upload, and so reports no progress. The page allows the time that the
+  // slowest supported link, at 3.5 kB a second, would need for it. That is more than two minutes.
   socket().isFrozen = true
   await advance(60_000)
   assert.lengthOf(sent(), 1)
   await socket().succeed("Add", { count: 1 })
   assert.equal(await result, 1)
+
+  // The reply has ended that allowance, so the missing pongs count again.
   await advance(8_500)
   assert.lengthOf(ScriptedSocket.all, 2)
 })
 
 it.each([
-  { when: "after it has reported progress", length: 500_000, frames: [Fragments.empty], seconds: 8.5 },
-  { when: "when the slowest link would have finished", length: 35_000, frames: [], seconds: 18.5 }
-])("a server that freezes during an upload is left $when", async ({ frames, length, seconds }) => {
-  void (await openPage()).add("x".repeat(length))
+  // This server has reported progress once, so no proxy hides the upload, and only the ping timeout applies.
+  {
+    when: "after the ping timeout",
+    uploadBytes: 500_000,
+    frames: [Fragments.empty],
+    staysMillis: 4_000,
+    leftMillis: 8_500
+  },
+  // This one never has. So the page first allows the ten seconds that the upload takes at 3.5 kB a second.
+  {
+    when: "after the time for the slowest link",
+    uploadBytes: 35_000,
+    frames: [],
+    staysMillis: 10_000,
+    leftMillis: 18_500
+  }
+])("a page leaves a server that freezes during an upload $when", async (testCase) => {
+  const { frames, leftMillis, staysMillis, uploadBytes } = testCase
+  const { add } = await openPage()
+  void add("x".repeat(uploadBytes))
   await trickle(frames)
-  await advance(1_000 * seconds)
+  await advance(staysMillis)
+  assert.lengthOf(ScriptedSocket.all, 1)
+  await advance(leftMillis - staysMillis)
   assert.lengthOf(ScriptedSocket.all, 2)
 })
 
-it("a server that freezes in the middle of a large answer is left, and its fragments are forgotten", async () => {
+it("a page leaves a server that freezes in the middle of a large answer, and forgets its fragments", async () => {
   const { shown } = await openPage()
-  await trickle(splitAnswer().slice(0, 10))
+  await trickle(splitLargeAnswer().slice(0, 10))
   await advance(7_500)
   assert.lengthOf(ScriptedSocket.all, 2)
   await socket().answer("Cards", ["y"])
   assert.deepEqual(shown, ["x", "y"])
 })
 
-it("a server that answers pings, but never the command, is left after 20 seconds", async () => {
-  void (await openPage()).add("a")
+it("a command is sent again after 20 seconds if its server answers only pings", async () => {
+  const { add } = await openPage()
+  void add("a")
   await advance(19_000)
   assert.lengthOf(sent(), 1)
   await advance(2_000)
   assert.lengthOf(sent(), 2)
 })
 
+// The timeout for opening a socket starts at three seconds, and adapts to the link, up to twelve.
 it.each([4_000, 9_000])("a page connects over a link whose handshakes take %i ms", async (millis) => {
   const { shown } = await openPage()
   ScriptedSocket.openMillis = () => millis
   await dropSocket()
   await advance(30_000)
-  assert.equal(socket().readyState, 1)
+  assert.equal(socket().readyState, open)
   await socket().answer("Cards", ["y"])
   assert.deepEqual(shown, ["x", "y"])
 
-  // The next socket, and the check for a new login, get that much time at once.
-  const sockets = ScriptedSocket.all.length
+  // The page remembers the longer timeout, so its next socket opens at the first attempt.
+  const socketsBefore = ScriptedSocket.all.length
   await dropSocket()
   await advance(millis + 500)
-  assert.lengthOf(ScriptedSocket.all, sockets + 1)
+  assert.lengthOf(ScriptedSocket.all, socketsBefore + 1)
+
+  // After a denial, the page opens one socket to check its login, and one for the new user. Both get that
+  // timeout too. When the second is open, the page drops the previous user's result.
   ScriptedSocket.login = "bob"
   await socket().deny("Cards", 401)
   await advance(2 * millis + 3_000)
   assert.equal(shown.at(-1), "loading")
 })
 
-it("on a fast link, a server that never accepts costs three seconds each time", async () => {
+it("on a fast link, a page waits three seconds for a server that never accepts, however often it tries", async () => {
   await openPage()
-  ScriptedSocket.openMillis = (url) => (url === "wss://b/board" ? 3_600_000 : 0)
+  // The page alternates between two servers. The second takes an hour to accept a socket.
+  const hangingUrl = "wss://b/board"
+  ScriptedSocket.openMillis = (url) => (url === hangingUrl ? 3_600_000 : 0)
   for (let round = 0; round < 3; round++) {
+    // Five seconds on a working server reset the backoff.
     await advance(5_000)
+    // `dropSocket` takes a second, so the checks come 2.9 and 4 seconds after the loss of the socket.
     await dropSocket()
-    await advance(3_000)
-    assert.equal(socket().readyState, 1)
+    await advance(1_900)
+    assert.include(socket(), { url: hangingUrl, readyState: connecting })
+    await advance(1_100)
+    assert.equal(socket().readyState, open)
   }
 })
