@@ -1,32 +1,54 @@
-/** Runners on nodes that are composed by hand stop while the `TestClock` stands still. */
+/**
+ * Runners, the processes of Effect's cluster, must stop without waiting for a timer. Nobody advances the
+ * `TestClock` while a test's layers close, so such a wait would make a user's test hang
+ * (docs/decisions/still-clock.md). Here too, a failure shows as a timeout.
+ *
+ * The three nodes are composed from layers, as a user would do it without `RaftTest`. Their transport and
+ * storage are in memory.
+ */
 import { RaftStorage, RaftTransport } from "@effect-raft/core"
-import { it } from "@effect/vitest"
+import { RaftNode } from "@effect-raft/core/RaftNode"
+import { assert, it } from "@effect/vitest"
 import { Effect, Exit, Layer, Logger, Scope } from "effect"
 import { TestClock } from "effect/testing"
 import { ClusterMachine } from "../src/ClusterMachine.ts"
 import * as RaftRunner from "../src/RaftRunner.ts"
 
 const members = { n1: "n1", n2: "n2", n3: "n3" }
-const memory = Layer.mergeAll(RaftTransport.layerMemory, RaftStorage.layerMemory, Logger.layer([]))
+const inMemoryWithoutLogs = Layer.mergeAll(
+  RaftTransport.layerMemory,
+  RaftStorage.layerMemory,
+  Logger.layer([])
+)
 
-const start = Effect.fnUntraced(function* (nodeId: string) {
+/** Starts a Raft node. Its runner is started separately, because it needs a cluster that has a leader. */
+const startNode = Effect.fnUntraced(function* (nodeId: string) {
   const scope = yield* Scope.fork(yield* Effect.scope)
-  const runner = yield* Layer.buildWithScope(ClusterMachine.layer({ nodeId, members }), scope)
+  const services = yield* Layer.buildWithScope(ClusterMachine.layer({ nodeId, members }), scope)
   return {
-    run: Effect.provide(Layer.buildWithScope(Layer.fresh(RaftRunner.layerMemory), scope), runner),
-    close: Scope.close(scope, Exit.void)
+    status: Effect.provide(
+      RaftNode.use((node) => node.status),
+      services
+    ),
+    startRunner: Effect.provide(Layer.buildWithScope(Layer.fresh(RaftRunner.layerMemory), scope), services),
+    /** Stops the runner, and then the node. */
+    stop: Scope.close(scope, Exit.void)
   }
 })
 
 for (const concurrency of [1, 3])
-  it.effect.each([false, true])(
-    `three runners close, ${concurrency} at a time, with the leader last: %s`,
-    (isReversed) =>
+  it.effect.each(["first", "last"])(
+    `three nodes with runners stop while the clock stands still (${concurrency} at a time, the leader %s)`,
+    (leaderOrder) =>
       Effect.gen(function* () {
-        const all = yield* Effect.forEach(Object.keys(members), start)
-        yield* Effect.forEach(all, ({ run }) => run)
+        const nodes = yield* Effect.forEach(Object.keys(members), startNode)
+        yield* Effect.forEach(nodes, ({ startRunner }) => startRunner)
+        // Let the runners take their shards, which they will have to release when they stop.
         yield* TestClock.adjust("2 seconds")
-        yield* Effect.forEach(isReversed ? all.toReversed() : all, ({ close }) => close, { concurrency })
-      }).pipe(Effect.scoped, Effect.provide(memory)),
+        assert.strictEqual((yield* nodes[0]!.status).role, "Leader")
+
+        const inStopOrder = leaderOrder === "first" ? nodes : nodes.toReversed()
+        yield* Effect.forEach(inStopOrder, ({ stop }) => stop, { concurrency })
+      }).pipe(Effect.scoped, Effect.provide(inMemoryWithoutLogs)),
     60_000
   )

@@ -1,4 +1,18 @@
-/** The rules of the cluster's state, without storages. */
+/**
+ * The rules of `ClusterState`, the replicated state behind Effect's cluster. The tests call its methods
+ * directly, as the commands of `ClusterMachine` would, without a Raft node and without Effect's cluster.
+ *
+ * - A _runner_ is a process that executes the entities of the _shards_ whose locks it holds.
+ * - A client sends a _request_ to an entity. The runner answers with a final reply, which may be preceded by
+ *   the _chunks_ of a stream. A _reset_ discards the replies, so that the request is processed again.
+ * - A _signal_ is an interrupt, or the acknowledgement of a chunk, which the client sends for its request.
+ * - The _position_ of a request or signal is the log index at which it became available.
+ * - A workflow is an entity. Its _run_ is the request that executes it, and has the tag "run".
+ *
+ * The messages come from `support/Messages.ts`. `request()` has a new id, and is for the entity "a" of the
+ * type "Counter". Every entity is on the shard "default:1", except for "b", which is on "default:2". `exit`
+ * makes a final reply. The default `limits` are too high to matter.
+ */
 import { assert, describe, it } from "vitest"
 import { IdTaken, MessagesFull } from "../../src/internal/machine/MessageError.ts"
 import { ClusterState } from "../../src/internal/machine/ClusterState.ts"
@@ -7,19 +21,48 @@ import * as EncodedMessage from "../../src/internal/storage/EncodedMessage.ts"
 import { address, chunk, exit, interrupt, request } from "../support/Messages.ts"
 import { limits, metaAt } from "../support/Meta.ts"
 
-/** A state with commands one after the other, at a time that the test sets. */
-const make = () => {
+type TestRequest = ReturnType<typeof request>
+
+/** How long the registrations and the shard locks of the runners last, unless a test says otherwise. */
+const ttlMillis = 1000
+
+/** An answer takes no further message once it exceeds 4 MiB, so it has room for two of this size. */
+const largeBodyBytes = 3 * 1024 * 1024
+
+/** An empty state, and shortcuts for its commands and queries. The time is 0 until the test sets it. */
+const setUp = () => {
   const state = new ClusterState()
   let index = 0
   let nowMillis = 0
-  const meta = () => metaAt(nowMillis, ++index)
-  const save = (one = request(), primaryKey: string | null = null, given = limits) =>
-    state.messages.save(EncodedMessage.toRequest(one, primaryKey, null), given, meta())
+  /** The metadata of the next command: a new log index, and the current time. */
+  const nextMeta = () => {
+    index += 1
+    return metaAt(nowMillis, index)
+  }
   return {
     state,
-    meta,
-    save,
-    read: (given: Partial<Wanted> = {}) =>
+    nextMeta,
+    setTime: (millis: number) => {
+      nowMillis = millis
+    },
+    /**
+     * Returns `undefined` if the request was saved, the stored original if it is a duplicate, or an error.
+     */
+    save: (message = request(), primaryKey: string | null = null, senderLimits = limits) =>
+      state.messages.save(EncodedMessage.toRequest(message, primaryKey, null), senderLimits, nextMeta()),
+    /**
+     * Saves a final reply. Returns `undefined`, or why it was refused. Without a `runner`, the shard's lock
+     * is not checked.
+     */
+    reply: (message: TestRequest, runner: string | null = null, value: unknown = 1) =>
+      state.messages.reply([EncodedMessage.toReply(exit(message, value))], runner, nextMeta()),
+    saveInterrupt: (message: TestRequest) => {
+      const signal = interrupt(message)
+      // This check only narrows the type.
+      if (signal._tag !== "Request") state.messages.signal(EncodedMessage.toSignal(signal), nextMeta())
+    },
+    /** The unprocessed messages that a runner of both shards gets now. */
+    read: (overrides: Partial<Wanted> = {}) =>
       state.messages.unprocessed({
         runner: null,
         shards: ["default:1", "default:2"],
@@ -27,69 +70,78 @@ const make = () => {
         nowMillis,
         known: [],
         limit: 1000,
-        ...given
-      }).messages,
-    at: (millis: number) => {
-      nowMillis = millis
-    },
-    reply: (one: ReturnType<typeof request>, runner: string | null = null, value: unknown = 1) =>
-      state.messages.reply([EncodedMessage.toReply(exit(one, value))], runner, meta())
+        ...overrides
+      }).messages
   }
 }
 
-describe("the lock of a dead runner", () => {
-  it("ends after its duration although a new term begins before that", () => {
+describe("the shard lock of a dead runner", () => {
+  // If each new leader restarted the lock's time, frequent elections would keep the shard locked forever.
+  it("expires on time although a new Raft term has begun meanwhile", () => {
     const { locks } = new ClusterState()
-    const at = (millis: number) => ({ ...metaAt(millis, 1), termStartMillis: millis - (millis % 30_000) })
-    locks.acquire("dead", ["s"], 35_000, at(0))
-    assert.deepStrictEqual(locks.acquire("alive", ["s"], 35_000, at(34_999)), [])
-    assert.deepStrictEqual(locks.acquire("alive", ["s"], 35_000, at(35_000)), ["s"])
+    const lockMillis = 35_000
+    const termMillis = 30_000
+    const at = (millis: number) => ({ ...metaAt(millis, 1), termStartMillis: millis - (millis % termMillis) })
+    locks.acquire("dead", ["s"], lockMillis, at(0))
+    assert.deepStrictEqual(locks.acquire("alive", ["s"], lockMillis, at(lockMillis - 1)), [])
+    assert.deepStrictEqual(locks.acquire("alive", ["s"], lockMillis, at(lockMillis)), ["s"])
   })
 })
 
+// Effect puts a process's machine id into the ids of its messages. If two processes that send messages had
+// the same machine id, their message ids could collide. Even a runner that has left may still be sending.
 describe("machine ids", () => {
-  const register = ({ meta, state }: ReturnType<typeof make>, host: number) =>
-    state.runners.register(
-      { address: `${host}`, runner: `${host}`, isHealthy: true, ttlMillis: 1000 },
-      meta()
-    )
+  /** Effect's message ids have 10 bits for the machine id. */
+  const machineIdCount = 1024
 
-  it("are not given to a new runner while there are others, because the last one may still send", () => {
-    const cluster = make()
+  /** Registers a runner whose address is the number `host`, and returns its machine id. */
+  const register = ({ nextMeta, state }: ReturnType<typeof setUp>, host: number) =>
+    state.runners.register({ address: `${host}`, runner: `${host}`, isHealthy: true, ttlMillis }, nextMeta())
+
+  it("stay reserved for a runner that has left, while unused ones remain", () => {
+    const cluster = setUp()
     assert.strictEqual(register(cluster, 0), 0)
     cluster.state.runners.unregister({ address: "0" })
     assert.strictEqual(register(cluster, 1), 1)
     assert.strictEqual(register(cluster, 0), 0)
   })
 
-  it("are those of the runners that left first when all 1,024 were given", () => {
-    const cluster = make()
-    for (let host = 0; host < 1024; host++) assert.strictEqual(register(cluster, host), host)
-    cluster.at(10)
-    cluster.state.runners.renew({ address: "7" }, cluster.meta())
+  it("are taken from runners that have left once all are used, starting with the longest silent one", () => {
+    const cluster = setUp()
+    for (let host = 0; host < machineIdCount; host++) assert.strictEqual(register(cluster, host), host)
+
+    // The runners 7 and 9 leave, but 7 has renewed its registration more recently.
+    cluster.setTime(10)
+    cluster.state.runners.renew({ address: "7" }, cluster.nextMeta())
     cluster.state.runners.unregister({ address: "7" })
     cluster.state.runners.unregister({ address: "9" })
+
+    // Two new runners get their ids.
     assert.strictEqual(register(cluster, 2000), 9)
     assert.strictEqual(register(cluster, 2001), 7)
-    assert.lengthOf(cluster.state.runners.current(), 1024)
+    assert.lengthOf(cluster.state.runners.current(), machineIdCount)
   })
 
-  it("are different for two processes with one address, because both may send", () => {
-    const { meta, state } = make()
-    const registration = { address: "a", runner: "a", isHealthy: true, ttlMillis: 1000 }
-    const register = (process: string) => state.runners.register({ ...registration, process }, meta())
-    assert.deepStrictEqual(["a/1", "a/2", "a/1", "a/2"].map(register), [0, 1, 0, 1])
+  it("differ for two processes with the same address, and stay the same when those register again", () => {
+    const { nextMeta, state } = setUp()
+    const registration = { address: "a", runner: "a", isHealthy: true, ttlMillis }
+    const registerProcess = (process: string) =>
+      state.runners.register({ ...registration, process }, nextMeta())
+    assert.deepStrictEqual(["a/1", "a/2", "a/1", "a/2"].map(registerProcess), [0, 1, 0, 1])
   })
 })
 
-describe("an address", () => {
-  const setUp = () => {
-    const cluster = make()
-    const { meta, state } = cluster
+// Several processes can have one address, after a restart or because of a wrong configuration. Only one of
+// them is on the list of runners. Here the address is "a", and the process "1" has the full name "a/1".
+describe("a runner address that several processes use", () => {
+  const setUpAddress = () => {
+    const cluster = setUp()
+    const { nextMeta, state } = cluster
     const sender = (process: string) => ({ address: "a", process: `a/${process}` })
     return {
       ...cluster,
       sender,
+      /** `node` is the Raft node that runs in the process, and `previous` names its earlier processes. */
       register: (process: string, node?: string, previous: ReadonlyArray<string> = []) =>
         state.runners.register(
           {
@@ -98,170 +150,190 @@ describe("an address", () => {
             previous,
             runner: process,
             isHealthy: true,
-            ttlMillis: 1000
+            ttlMillis
           },
-          meta()
+          nextMeta()
         ),
-      runner: () => state.runners.current().map(({ runner }) => runner)
+      /** The processes on the list of runners. */
+      listed: () => state.runners.current().map(({ runner }) => runner)
     }
   }
 
-  it("belongs to the first process until that has left, and the locks of both stay theirs", () => {
-    const { meta, register, runner, sender, state } = setUp()
+  it("belongs to the first process until that unregisters, and the second does not inherit its locks", () => {
+    const { listed, nextMeta, register, sender, state } = setUpAddress()
     register("1")
-    state.locks.acquire("a/1", ["default:1"], 1000, meta())
+    state.locks.acquire("a/1", ["default:1"], ttlMillis, nextMeta())
     register("2")
-    assert.deepStrictEqual(runner(), ["1"])
-    assert.isTrue(state.runners.isTaken(sender("2"), meta()))
-    assert.isFalse(state.runners.isTaken(sender("1"), meta()))
+    assert.deepStrictEqual(listed(), ["1"])
+    assert.isTrue(state.runners.isTaken(sender("2"), nextMeta()))
+    assert.isFalse(state.runners.isTaken(sender("1"), nextMeta()))
+
+    // When the second process leaves, it does not take the first one off the list.
     state.runners.unregister(sender("2"))
-    assert.deepStrictEqual(runner(), ["1"])
+    assert.deepStrictEqual(listed(), ["1"])
+
+    // When the first one leaves, the address is free. It keeps its lock, because it may still be working.
     state.runners.unregister(sender("1"))
     register("2")
-    assert.deepStrictEqual(runner(), ["2"])
+    assert.deepStrictEqual(listed(), ["2"])
     assert.strictEqual(state.locks.holderOf("default:1"), "a/1")
   })
 
-  it("belongs to another process when the first one was silent for too long, and stays with that", () => {
-    const { at, meta, register, runner, sender, state } = setUp()
+  it("passes to the second process when the first one's registration expires, and does not pass back", () => {
+    const { listed, nextMeta, register, sender, setTime, state } = setUpAddress()
     register("1")
     register("2")
-    at(1000)
-    assert.isFalse(state.runners.isTaken(sender("2"), meta()))
+
+    setTime(ttlMillis)
+    assert.isFalse(state.runners.isTaken(sender("2"), nextMeta()))
     register("2")
     register("1")
-    assert.deepStrictEqual(runner(), ["2"])
+    assert.deepStrictEqual(listed(), ["2"])
   })
 
-  it("belongs at once to the next process of a node that has crashed, with its locks", () => {
-    const { meta, register, runner, state } = setUp()
+  it("passes at once to the next process of a crashed node, and the old process's locks are released", () => {
+    const { listed, nextMeta, register, state } = setUpAddress()
     register("1", "n1")
-    state.locks.acquire("a/1", ["default:1"], 1000, meta())
+    state.locks.acquire("a/1", ["default:1"], ttlMillis, nextMeta())
+
+    // The process of another node does not get the address.
     register("2", "n2")
-    assert.deepStrictEqual(runner(), ["1"])
+    assert.deepStrictEqual(listed(), ["1"])
+
+    // n1 restarts as the process "3", looks up its earlier processes, and names them when it registers.
     const previous = state.runners.processesOf("n1", "a")
     assert.deepStrictEqual(previous, ["a/1"])
     register("3", "n1", previous)
-    assert.deepStrictEqual(runner(), ["3"])
+    assert.deepStrictEqual(listed(), ["3"])
     assert.isUndefined(state.locks.holderOf("default:1"))
   })
 
-  it("stays with the current process of a node when the registration of a crashed one comes late", () => {
-    const { meta, register, runner, state } = setUp()
+  it("stays with a node's current process when the registration of its crashed predecessor arrives late", () => {
+    const { listed, nextMeta, register, state } = setUpAddress()
     register("2", "n1")
-    state.locks.acquire("a/2", ["default:1"], 1000, meta())
+    state.locks.acquire("a/2", ["default:1"], ttlMillis, nextMeta())
     register("1", "n1")
-    assert.deepStrictEqual(runner(), ["2"])
+    assert.deepStrictEqual(listed(), ["2"])
     assert.strictEqual(state.locks.holderOf("default:1"), "a/2")
   })
 })
 
-describe("a request", () => {
-  it("is refused if another one has its id, and is a repetition if it is the same", () => {
-    const { meta, save, state } = make()
-    const one = request()
-    assert.isUndefined(save(one))
-    assert.strictEqual((save(one) as { readonly id: string }).id, one.requestId)
-    const others = [
-      { ...one, payload: { by: 2 } },
-      { ...one, tag: "Subtract" },
-      { ...one, address: address("b") }
-    ]
-    for (const other of others) assert.instanceOf(save(other), IdTaken)
-    assert.instanceOf(save(one, "key"), IdTaken)
-    const fromOther = { ...EncodedMessage.toRequest(one, null, null), sender: "another process" }
-    assert.instanceOf(state.messages.save(fromOther, limits, meta()), IdTaken)
+describe("a request with the id of a stored one", () => {
+  it("is a duplicate if it is identical, and is refused with IdTaken if it differs", () => {
+    const { nextMeta, save, state } = setUp()
+    const original = request()
+    assert.isUndefined(save(original))
+    assert.strictEqual((save(original) as { readonly id: string }).id, original.requestId)
+
+    // Each of these differs in one respect: the payload, the tag, the entity, the primary key or the sender.
+    assert.instanceOf(save({ ...original, payload: { by: 2 } }), IdTaken)
+    assert.instanceOf(save({ ...original, tag: "Subtract" }), IdTaken)
+    assert.instanceOf(save({ ...original, address: address("b") }), IdTaken)
+    assert.instanceOf(save(original, "key"), IdTaken)
+    const fromOtherSender = { ...EncodedMessage.toRequest(original, null, null), sender: "another process" }
+    assert.instanceOf(state.messages.save(fromOtherSender, limits, nextMeta()), IdTaken)
     assert.lengthOf(Array.from(state.messages.records()), 1)
   })
 })
 
-describe("a runner", () => {
-  it("reads the messages of a shard although there are many of another one", () => {
-    const { read, save } = make()
-    const many = Array.from({ length: 100 }, () => request())
-    const last = request(address("b"))
-    for (const one of [...many, last]) save(one)
-    const found = read({ limit: 10 }).map(({ id }) => id)
-    assert.deepStrictEqual(
-      found.toSorted(),
-      [...many.slice(0, 9), last].map(({ requestId }) => requestId).toSorted()
-    )
+describe("a runner that reads messages", () => {
+  it("gets the message of a quiet shard although a busy shard has many older ones", () => {
+    const { read, save } = setUp()
+    const ofBusyShard = Array.from({ length: 100 }, () => request())
+    const ofQuietShard = request(address("b"))
+    for (const message of [...ofBusyShard, ofQuietShard]) save(message)
+
+    const readIds = read({ limit: 10 }).map(({ id }) => id)
+    const expectedIds = [...ofBusyShard.slice(0, 9), ofQuietShard].map(({ requestId }) => requestId)
+    assert.deepStrictEqual(readIds.toSorted(), expectedIds.toSorted())
   })
 
-  it("reads the oldest message of all shards if it has capacity for one", () => {
-    const { read, save } = make()
-    const [older, newer] = [request(address("b")), request()]
-    for (const one of [older, newer]) save(one)
+  it("gets the oldest message of all its shards if it has capacity for only one", () => {
+    const { read, save } = setUp()
+    // The older message is on the second shard, so taking the shards in order would miss it.
+    const older = request(address("b"))
+    const newer = request()
+    save(older)
+    save(newer)
     assert.deepStrictEqual(
       read({ limit: 1 }).map(({ id }) => id),
       [older.requestId]
     )
   })
 
-  it("reads delayed messages although there are many others of the shard", () => {
-    const { at, meta, read, save, state } = make()
+  it("gets a delayed message once it is due, although its shard has many other messages", () => {
+    const { nextMeta, read, save, setTime, state } = setUp()
     const delayed = request()
-    state.messages.save(EncodedMessage.toRequest(delayed, null, 50), limits, meta())
+    const dueMillis = 50
+    state.messages.save(EncodedMessage.toRequest(delayed, null, dueMillis), limits, nextMeta())
     for (let i = 0; i < 100; i++) save(request())
-    const isRead = () => read({ limit: 10 }).some(({ id }) => id === delayed.requestId)
-    assert.isFalse(isRead())
-    at(50)
-    assert.isTrue(isRead())
+
+    const getsDelayed = () => read({ limit: 10 }).some(({ id }) => id === delayed.requestId)
+    assert.isFalse(getsDelayed())
+    setTime(dueMillis)
+    assert.isTrue(getsDelayed())
   })
 
-  it("reads a request before its signals, also if it was reset after them", () => {
-    const { meta, read, reply, save, state } = make()
-    const [one, other] = [request(), request()]
-    save(one)
-    const answer = EncodedMessage.toReply(exit(one))
-    state.messages.reply([answer], null, meta())
-    const signal = interrupt(one)
-    if (signal._tag !== "Request") state.messages.signal(EncodedMessage.toSignal(signal), meta())
-    save(other)
-    state.messages.reset(one.requestId, answer.id, meta())
-    reply(other)
+  it("gets a request before its interrupt, even if the request was reset after the interrupt", () => {
+    const { nextMeta, read, reply, save, saveInterrupt, state } = setUp()
+    const interrupted = request()
+    const unrelated = request()
+    save(interrupted)
+    const finalReply = EncodedMessage.toReply(exit(interrupted))
+    state.messages.reply([finalReply], null, nextMeta())
+    saveInterrupt(interrupted)
+    save(unrelated)
+    // A reset that names the last reply keeps the interrupt, and gives the request a later position than it.
+    state.messages.reset(interrupted.requestId, finalReply.id, nextMeta())
+    reply(unrelated)
     assert.deepStrictEqual(
       read().map(({ _tag }) => _tag),
       ["Request", "Signal"]
     )
   })
 
-  it("reads nothing in a shard whose lock it has lost, also while no other runner has it", () => {
-    const { meta, read, save, state } = make()
+  it("gets nothing from a shard whose lock it has lost, even while no other runner holds it", () => {
+    const { nextMeta, read, save, state } = setUp()
     save()
-    state.locks.acquire("one", ["default:1"], 1000, meta())
+    state.locks.acquire("one", ["default:1"], ttlMillis, nextMeta())
     assert.lengthOf(read({ runner: "one" }), 1)
     state.locks.release("one", "default:1")
     assert.lengthOf(read({ runner: "one" }), 0)
   })
 
-  it("reads the interrupt of a request that it runs, although the client has not received a chunk", () => {
-    const { meta, read, reply, save, state } = make()
-    const one = request()
-    save(one)
+  // Without the interrupt, a request is withheld until its client has acknowledged all chunks.
+  it("gets the interrupt of a streaming request although a chunk is still unacknowledged", () => {
+    const { nextMeta, read, reply, save, saveInterrupt, state } = setUp()
+    const streaming = request()
+    save(streaming)
     const known = read().map(({ position }) => position)
-    state.messages.reply([EncodedMessage.toReply(chunk(one, 0))], null, meta())
-    const signal = interrupt(one)
-    if (signal._tag !== "Request") state.messages.signal(EncodedMessage.toSignal(signal), meta())
+    state.messages.reply([EncodedMessage.toReply(chunk(streaming, 0))], null, nextMeta())
+    saveInterrupt(streaming)
+
+    // The runner that already knows the request gets only the interrupt.
     assert.deepStrictEqual(
       read({ known }).map(({ _tag }) => _tag),
       ["Signal"]
     )
-    // After ten minutes it reads the request again, and another runner has to end it.
+
+    // A runner that takes over gets both, so that it can end the request. So does the same runner when it
+    // reads an unanswered request again after ten minutes.
     assert.deepStrictEqual(
       read().map(({ _tag }) => _tag),
       ["Request", "Signal"]
     )
-    const reread = () => state.messages.unprocessedWithIds([one.requestId], 0)
-    assert.lengthOf(reread(), 1)
-    reply(one)
-    assert.lengthOf(reread(), 0)
+
+    // The request can also be read by its id, until it has its final reply.
+    const readById = () => state.messages.unprocessedWithIds([streaming.requestId], 0)
+    assert.lengthOf(readById(), 1)
+    reply(streaming)
+    assert.lengthOf(readById(), 0)
   })
 
-  it("gets large requests by their ids in several answers, the oldest first", () => {
-    const { save, state } = make()
-    const requests = Array.from({ length: 3 }, () => request(address(), "Add", "x".repeat(3 * 1024 * 1024)))
-    for (const one of requests) save(one)
+  it("gets only the oldest of the requests that it asks for by id, if not all fit into one answer", () => {
+    const { save, state } = setUp()
+    const requests = Array.from({ length: 3 }, () => request(address(), "Add", "x".repeat(largeBodyBytes)))
+    for (const message of requests) save(message)
     const ids = requests.map(({ requestId }) => requestId)
     assert.deepStrictEqual(
       state.messages.unprocessedWithIds(ids.toReversed(), 0).map(({ id }) => id),
@@ -271,160 +343,208 @@ describe("a runner", () => {
 })
 
 describe("a reply", () => {
-  it("is refused if another runner holds the lock of the shard", () => {
-    const { meta, reply, save, state } = make()
-    const one = request()
-    save(one)
-    state.locks.acquire("one", ["default:1"], 1000, meta())
-    assert.strictEqual(reply(one, "two")?._tag, "ShardLost")
-    assert.isUndefined(reply(one, "one"))
-    assert.strictEqual(reply(one, "one")?._tag, "AlreadyAnswered")
+  it("is accepted only from the runner that holds the shard's lock, and only once", () => {
+    const { nextMeta, reply, save, state } = setUp()
+    const message = request()
+    save(message)
+    state.locks.acquire("one", ["default:1"], ttlMillis, nextMeta())
+    assert.strictEqual(reply(message, "two")?._tag, "ShardLost")
+    assert.isUndefined(reply(message, "one"))
+    assert.strictEqual(reply(message, "one")?._tag, "AlreadyAnswered")
   })
 
-  it("is not saved if another one of the same transaction is refused", () => {
-    const { meta, reply, save, state } = make()
-    const [one, two] = [request(), request()]
-    save(one)
-    save(two)
-    reply(two)
-    const replies = [exit(one), exit(two)].map(EncodedMessage.toReply)
-    assert.strictEqual(state.messages.reply(replies, null, meta())?._tag, "AlreadyAnswered")
-    assert.deepStrictEqual(state.messages.withIds([one.requestId])[0]!.replies, [])
+  it("is not saved if another reply in the same command is refused", () => {
+    const { nextMeta, reply, save, state } = setUp()
+    const unanswered = request()
+    const answered = request()
+    save(unanswered)
+    save(answered)
+    reply(answered)
+
+    const replies = [exit(unanswered), exit(answered)].map(EncodedMessage.toReply)
+    assert.strictEqual(state.messages.reply(replies, null, nextMeta())?._tag, "AlreadyAnswered")
+    assert.deepStrictEqual(state.messages.withIds([unanswered.requestId])[0]!.replies, [])
   })
 
-  it("is read with others in several answers if they are large", () => {
-    const { reply, save, state } = make()
+  it("is left for a second query if large replies have filled the answer to the first", () => {
+    const { reply, save, state } = setUp()
     const requests = [request(), request(), request()]
-    for (const one of requests) {
-      save(one)
-      reply(one, null, "y".repeat(3 * 1024 * 1024))
+    for (const message of requests) {
+      save(message)
+      reply(message, null, "y".repeat(largeBodyBytes))
     }
     const ids = requests.map(({ requestId }) => requestId)
+    // `checked` says how many of the ids the answer covers.
     assert.strictEqual(state.messages.repliesTo(ids, false).checked, 2)
     assert.strictEqual(state.messages.repliesTo(ids.slice(2), false).checked, 1)
   })
+})
 
-  it("is saved although the messages take too much memory, and new requests are refused", () => {
-    const { reply, save, state } = make()
-    const one = request()
-    const small = { ...limits, maxBytes: 500 }
-    assert.isUndefined(save(one, "key", small))
-    assert.instanceOf(save(request(), null, small), MessagesFull)
-    assert.notInstanceOf(save(request(), "key", small), MessagesFull)
-    assert.isUndefined(reply(one))
+// Each request here counts as about 560 bytes, and a little more with a primary key. New workflows are
+// refused once the stored messages have reached `maxBytes`, and other new requests at an eighth more.
+describe("at the memory limit of the messages", () => {
+  it("a new request is refused until space is freed, but a duplicate and a reply are accepted", () => {
+    const { reply, save, state } = setUp()
+    const first = request()
+    const roomForOne = { ...limits, maxBytes: 500 }
+    assert.isUndefined(save(first, "key", roomForOne))
+
+    assert.instanceOf(save(request(), null, roomForOne), MessagesFull)
+    // The same primary key makes this request a duplicate of the first.
+    assert.notInstanceOf(save(request(), "key", roomForOne), MessagesFull)
+    assert.isUndefined(reply(first))
+
     state.messages.deleteEntity("Counter", "a")
-    assert.isUndefined(save(request(), null, small))
+    assert.isUndefined(save(request(), null, roomForOne))
   })
-})
 
-describe("a running workflow", () => {
-  it("continues although the messages take too much memory, and new ones are refused", () => {
-    const { save } = make()
-    const full = { ...limits, maxBytes: 700 }
-    const workflow = (tag: string) => request(address("1", "Workflow/Trip"), tag)
-    assert.isUndefined(save(workflow("run"), "Workflow/Trip/1/run/", full))
-    for (let i = 0; i < 10; i++) assert.isUndefined(save(workflow("activity"), null, full))
+  it("the activities of a running workflow, timers and cron jobs are accepted, but new work is refused", () => {
+    const { save } = setUp()
+    const roomForTwo = { ...limits, maxBytes: 700 }
+    const toRunningWorkflow = (tag: string) => request(address("1", "Workflow/Trip"), tag)
+    assert.isUndefined(save(toRunningWorkflow("run"), "Workflow/Trip/1/run/", roomForTwo))
+
+    // Work that has already been accepted continues, far beyond the limit.
+    for (let i = 0; i < 10; i++) assert.isUndefined(save(toRunningWorkflow("activity"), null, roomForTwo))
     for (const entityType of ["Workflow/-/DurableClock", "ClusterCron/report"])
-      assert.isUndefined(save(request(address("1", entityType), "run"), null, full))
+      assert.isUndefined(save(request(address("1", entityType), "run"), null, roomForTwo))
+
+    // A new workflow, a result for a workflow that is not stored, and a request to an entity are new work.
     for (const tag of ["run", "deferred"])
-      assert.instanceOf(save(request(address("2", "Workflow/Trip"), tag), null, full), MessagesFull)
-    assert.instanceOf(save(request(), null, full), MessagesFull)
+      assert.instanceOf(save(request(address("2", "Workflow/Trip"), tag), null, roomForTwo), MessagesFull)
+    assert.instanceOf(save(request(), null, roomForTwo), MessagesFull)
   })
 
-  it("can still send requests to entities when new workflows are refused", () => {
-    const { save } = make()
-    const full = { ...limits, maxBytes: 5500 }
-    const workflow = () => request(address("1", "Workflow/Trip"), "run")
-    while (save(workflow(), null, full) === undefined);
-    assert.isUndefined(save(request(), null, full))
+  it("a request to an entity is still accepted when new workflows have just begun to be refused", () => {
+    const { save } = setUp()
+    // Ten requests exceed this limit, but by less than an eighth.
+    const roomForTen = { ...limits, maxBytes: 5500 }
+    const startWorkflow = () => save(request(address("1", "Workflow/Trip"), "run"), null, roomForTen)
+    let refusal = startWorkflow()
+    while (refusal === undefined) refusal = startWorkflow()
+    assert.instanceOf(refusal, MessagesFull)
+
+    assert.isUndefined(save(request(), null, roomForTen))
   })
 })
 
-describe("a finished workflow", () => {
+// No timer deletes finished workflows. Instead, each new request checks up to two of them, oldest first,
+// against the `keepFinishedMillis` that it carries.
+describe("with finished workflows kept for a week", () => {
   const day = 24 * 60 * 60 * 1000
-  const week = { ...limits, keepFinishedMillis: 7 * day }
+  const keepForWeek = { ...limits, keepFinishedMillis: 7 * day }
+
+  /** The primary key that Effect gives the run of the workflow "Trip" with this execution id. */
   const runKey = (id: string) => `Workflow/Trip/${id}/run/`
+  /** The field of the payload in which Effect names the parent of a child workflow. */
   const parentKey = "~effect/cluster/ClusterWorkflowEngine/payloadParentKey"
+  /** The request that runs the workflow "Trip" with this execution id, as a child if `parent` is given. */
   const run = (id: string, parent?: string) =>
     request(
       address(id, "Workflow/Trip"),
       "run",
       parent === undefined ? {} : { [parentKey]: { workflowName: "Trip", executionId: parent } }
     )
+  /** The value of the reply with which a workflow suspends, for example to sleep. */
   const suspended = { _tag: "Suspended" }
 
-  it("is deleted with its activities and clocks by new requests after a week", () => {
-    const { at, reply, save, state } = make()
+  it("a new request deletes a workflow that ended a week ago, together with its activities and timers", () => {
+    const { reply, save, setTime, state } = setUp()
     const trip = run("1")
     const activity = request(address("1", "Workflow/Trip"), "activity")
-    const clock = request(address("1", "Workflow/-/DurableClock"), "run")
-    const others = [request(address("2", "Workflow/-/DurableClock"), "run"), request(address("1"))]
+    const timer = request(address("1", "Workflow/-/DurableClock"), "run")
+    // These two must stay: the timer of another workflow, and a request to an entity that also has the id
+    // "1".
+    const unrelated = [request(address("2", "Workflow/-/DurableClock"), "run"), request(address("1"))]
     save(trip, runKey("1"))
     save(run("2"), runKey("2"))
-    for (const one of [activity, clock, ...others]) {
-      save(one)
-      reply(one)
+    for (const message of [activity, timer, ...unrelated]) {
+      save(message)
+      reply(message)
     }
-    at(day)
+    // The workflow ends a day after its steps, so its week is over on the eighth day.
+    setTime(day)
     reply(trip)
-    const all = [trip, activity, clock, ...others].map(({ requestId }) => requestId)
-    const left = () => state.messages.withIds(all).length
-    at(8 * day - 1)
-    save(request(), null, week)
-    assert.strictEqual(left(), 5)
-    at(8 * day)
-    save(request(), null, week)
-    assert.strictEqual(left(), 2)
+    const allIds = [trip, activity, timer, ...unrelated].map(({ requestId }) => requestId)
+    const storedCount = () => state.messages.withIds(allIds).length
+
+    setTime(8 * day - 1)
+    save(request(), null, keepForWeek)
+    assert.strictEqual(storedCount(), allIds.length)
+
+    setTime(8 * day)
+    save(request(), null, keepForWeek)
+    assert.strictEqual(storedCount(), unrelated.length)
   })
 
-  it("is not the answer to a new one after a week, although older ones are deleted first", () => {
-    const { at, reply, save, state } = make()
-    const trips = ["1", "2", "3", "4"].map((id) => run(id))
-    for (const [i, trip] of trips.entries()) {
-      save(trip, runKey(`${i + 1}`))
+  it("a workflow can be started again after a week, even if the deletion has not reached its old run yet", () => {
+    const { reply, save, setTime, state } = setUp()
+    for (const id of ["1", "2", "3", "4"]) {
+      const trip = run(id)
+      save(trip, runKey(id))
       reply(trip)
     }
-    at(7 * day - 1)
-    assert.notStrictEqual(save(run("4"), runKey("4"), week), undefined)
-    at(7 * day)
+
+    // Within the week, a second start is a duplicate, and is not saved.
+    setTime(7 * day - 1)
+    assert.notStrictEqual(save(run("4"), runKey("4"), keepForWeek), undefined)
+
+    // Now all four have expired, but the regular check reaches only "1" and "2".
+    setTime(7 * day)
     const again = run("4")
-    assert.isUndefined(save(again, runKey("4"), week))
+    assert.isUndefined(save(again, runKey("4"), keepForWeek))
     assert.strictEqual(state.messages.withKey(runKey("4"))?.id, again.requestId)
   })
 
-  it("leaves no result that came after it was deleted to the next one with its key", () => {
-    const { at, reply, save, state } = make()
+  it("of the results that arrived before a workflow starts, one that is a week old is deleted, and a recent one stays", () => {
+    const { reply, save, setTime, state } = setUp()
+    /** The result of a `DurableDeferred` for the workflow "1", which is not stored. */
     const result = () => request(address("1", "Workflow/Trip"), "deferred")
-    const [late, early] = [result(), result()]
-    save(late)
-    reply(late)
-    at(7 * day)
-    save(early)
-    reply(early)
-    save(run("1"), runKey("1"), week)
-    const left = state.messages.withIds([late, early].map(({ requestId }) => requestId))
+    // This one came late, after an earlier run with the same id had been deleted.
+    const forEarlierRun = result()
+    save(forEarlierRun)
+    reply(forEarlierRun)
+
+    // This one comes just before the run for which it is meant.
+    setTime(7 * day)
+    const forNewRun = result()
+    save(forNewRun)
+    reply(forNewRun)
+
+    save(run("1"), runKey("1"), keepForWeek)
+    const stored = state.messages.withIds([forEarlierRun.requestId, forNewRun.requestId])
     assert.deepStrictEqual(
-      left.map(({ id }) => id),
-      [early.requestId]
+      stored.map(({ id }) => id),
+      [forNewRun.requestId]
     )
   })
 
-  it("stays while it only sleeps, or while the workflow that started it is not finished", () => {
-    const { at, meta, reply, save, state } = make()
-    const [parent, child] = [run("parent"), run("child", "parent")]
+  // A parent that resumes is replayed from its beginning, and asks for the result of its child again.
+  it("a suspended workflow is kept longer, and so is its finished child until the parent has ended", () => {
+    const { nextMeta, reply, save, setTime, state } = setUp()
+    const parent = run("parent")
+    const child = run("child", "parent")
     save(parent, runKey("parent"))
     save(child, runKey("child"))
     reply(child)
     reply(parent, null, suspended)
-    const isKept = (one: typeof child) => state.messages.withIds([one.requestId]).length === 1
-    at(100 * day)
-    for (let i = 0; i < 5; i++) save(request(), null, week)
-    assert.isTrue(isKept(child) && isKept(parent))
-    state.messages.reset(parent.requestId, null, meta())
-    save(request(), null, week)
+    const isKept = ({ requestId }: TestRequest) => state.messages.withIds([requestId]).length === 1
+    const checkExpiry = () => save(request(), null, keepForWeek)
+
+    // The parent is still suspended, long after the week.
+    setTime(100 * day)
+    for (let i = 0; i < 5; i++) checkExpiry()
     assert.isTrue(isKept(child))
+    assert.isTrue(isKept(parent))
+
+    // The parent resumes.
+    state.messages.reset(parent.requestId, null, nextMeta())
+    checkExpiry()
+    assert.isTrue(isKept(child))
+
+    // The parent ends. The child is no longer needed, and the parent's own week begins.
     reply(parent)
-    save(request(), null, week)
+    checkExpiry()
     assert.isFalse(isKept(child))
     assert.isTrue(isKept(parent))
   })

@@ -1,12 +1,16 @@
 /**
- * Effect's persisted queues in processes that run a node, and in others that are clients, in virtual time.
+ * `RaftPersistedQueue` on a cluster of three nodes, while nodes restart and clients lose their connections.
+ * Each "process" is a separate instance of the queue's layers, which is either a remote client or sits on a
+ * node. Everything runs in memory and in virtual time, which passes only in the cluster's `advance`, `until`
+ * and `drive`. The last of these runs an Effect, and advances the time until it has ended.
+ *
+ * A process that takes an element holds a _claim_ on it, which expires after 30 seconds unless it is renewed.
  */
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import * as MemoryClientTransport from "@effect-raft/core/internal/service/ports/MemoryClientTransport"
 import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { assert, it } from "@effect/vitest"
-import type * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -18,29 +22,30 @@ import * as PersistedQueue from "effect/persistence/PersistedQueue"
 import { ClusterMachine } from "../../src/ClusterMachine.ts"
 import * as RaftPersistedQueue from "../../src/RaftPersistedQueue.ts"
 
-const stores = PersistedQueue.layer.pipe(Layer.provide(RaftPersistedQueue.layer))
+const queueLayer = PersistedQueue.layer.pipe(Layer.provide(RaftPersistedQueue.layer))
 
-type Services = Layer.Success<typeof stores>
-
-const start = Effect.fnUntraced(function* (seed: string) {
+/** Starts the cluster, and adds to it the means to start processes that use the queues. */
+const startCluster = Effect.fnUntraced(function* (seed: string) {
   const cluster = yield* TestCluster.make(ClusterMachine, { size: 3, seed })
-  // Closing a process takes time, which passes only if the test advances it.
+  // The Scope of all processes. Closing them takes virtual time, so the cluster has to drive that.
   const scope = yield* Effect.acquireRelease(Scope.make(), (opened) =>
     Effect.ignore(cluster.drive(Scope.close(opened, Exit.void), { within: "1 minute" }))
   )
+  /** Each client has a network of its own, so that it can be cut off alone. */
   const networks: Array<MemoryClientTransport.MemoryClientTransport> = []
+  /** Makes the current process of a node reachable in a client's network. */
   const connect = (network: MemoryClientTransport.MemoryClientTransport, nodeId: NodeId) =>
     network.listen(nodeId, cluster.node(nodeId)["~clientService"])
 
-  /** The stores in a process that reaches the state machine in this way. */
+  /** Builds the queue services of a new process, which reaches the state machine through `access`. */
   const servicesOf = (access: Layer.Layer<ClusterMachine, unknown>) =>
-    Layer.buildWithScope(Layer.fresh(Layer.provide(stores, access)), scope)
+    Layer.buildWithScope(Layer.fresh(Layer.provide(queueLayer, access)), scope)
 
-  /** The process that runs a node. */
-  const atNode = (nodeId: NodeId) => servicesOf(Layer.effect(ClusterMachine, cluster.connect(nodeId)))
+  /** Starts a process that calls the state machine directly on this node. */
+  const startAtNode = (nodeId: NodeId) => servicesOf(Layer.effect(ClusterMachine, cluster.connect(nodeId)))
 
-  /** Another process, with its own connections to the nodes. */
-  const addProcess = Effect.gen(function* () {
+  /** Starts a process that is a remote client of all nodes, and opens the queue "jobs" in it. */
+  const startClient = Effect.gen(function* () {
     const network = yield* MemoryClientTransport.make
     networks.push(network)
     const links = yield* Scope.fork(scope)
@@ -61,7 +66,7 @@ const start = Effect.fnUntraced(function* (seed: string) {
     }
   })
 
-  /** Crashes a node and starts it again. */
+  /** Crashes a node and starts it again. The clients lose their connections to it, and can open new ones. */
   const restart = (nodeId: NodeId) =>
     Effect.andThen(
       cluster.restart(nodeId),
@@ -75,23 +80,27 @@ const start = Effect.fnUntraced(function* (seed: string) {
         { discard: true }
       )
     )
-  return { ...cluster, addProcess, atNode, restart, scope }
+  return { ...cluster, startClient, startAtNode, restart, scope }
 })
 
-it.effect("elements of a queue are processed once while each node is restarted", () =>
+it.effect("each element is processed exactly once while the nodes are restarted one after the other", () =>
   Effect.gen(function* () {
-    const cluster = yield* start("1")
-    const [producer, ...workers] = yield* Effect.replicateEffect(cluster.addProcess, 3)
-    const done: Array<number> = []
+    const cluster = yield* startCluster("1")
+    const [producer, ...workers] = yield* Effect.replicateEffect(cluster.startClient, 3)
+
+    // Two workers take elements, and need 50 ms for each.
+    const processed: Array<number> = []
     for (const { queue } of workers)
       yield* queue
         .take((value) =>
           Effect.delay(
-            Effect.sync(() => done.push(value)),
+            Effect.sync(() => processed.push(value)),
             "50 millis"
           )
         )
         .pipe(Effect.forever, Effect.forkIn(cluster.scope))
+
+    // The offers take at least three seconds, so they overlap with the restarts, which are a second apart.
     const values = Array.from({ length: 60 }, (_, i) => i)
     const offering = yield* Effect.forkChild(
       Effect.forEach(values, (value) => Effect.delay(producer!.queue.offer(value), "50 millis"))
@@ -100,69 +109,78 @@ it.effect("elements of a queue are processed once while each node is restarted",
       yield* cluster.advance("1 second")
       yield* cluster.restart(nodeId)
     }
+
     yield* cluster.drive(Fiber.join(offering), { within: "1 minute" })
-    yield* cluster.until("all elements are processed", () => done.length >= values.length)
+    yield* cluster.until("all elements are processed", () => processed.length >= values.length)
+    // Wait until any lost claim would have expired, and its element would have been delivered again.
     yield* cluster.advance("1 minute")
     assert.deepStrictEqual(
-      done.toSorted((a, b) => a - b),
+      processed.toSorted((a, b) => a - b),
       values
     )
   })
 )
 
-it.effect("another process gets the element of one that is cut off, whose result is then ignored", () =>
-  Effect.gen(function* () {
-    const cluster = yield* start("2")
-    const [first, second] = yield* Effect.replicateEffect(cluster.addProcess, 2)
-    const seen: Array<string> = []
-    const end = yield* Deferred.make<void>()
-    yield* cluster.drive(first!.queue.offer(1))
-    const work =
-      (name: string) =>
-      (_: number, { attempts }: { readonly attempts: number }) =>
-        Effect.andThen(
-          Effect.sync(() => seen.push(`${name} ${attempts}`)),
-          Deferred.await(end)
-        )
-    yield* Effect.forkIn(first!.queue.take(work("first")), cluster.scope)
-    yield* cluster.advance("1 second")
-    yield* Effect.forkIn(second!.queue.take(work("second")), cluster.scope)
-    // The first process renews its claim.
-    yield* cluster.advance("2 minutes")
-    assert.deepStrictEqual(seen, ["first 1"])
-    yield* first!.cutOff
-    yield* cluster.advance("1 minute")
-    assert.deepStrictEqual(seen, ["first 1", "second 2"])
-    yield* first!.reconnect
-    yield* Deferred.succeed(end, undefined)
-    yield* cluster.advance("1 minute")
-    const left = yield* cluster.read((state) => Array.from(state.queues.records(), ({ _tag }) => _tag))
-    assert.notInclude(left, "QueueElement")
-    assert.deepStrictEqual(seen, ["first 1", "second 2"])
-  })
+it.effect(
+  "the element of a client that is cut off goes to another client, and the first one's late result is ignored",
+  () =>
+    Effect.gen(function* () {
+      const cluster = yield* startCluster("2")
+      const [first, second] = yield* Effect.replicateEffect(cluster.startClient, 2)
+      const deliveries: Array<string> = []
+      const firstMayEnd = yield* Deferred.make<void>()
+      const secondMayEnd = yield* Deferred.make<void>()
+      /** A handler that records the delivery, and then works until the test lets it end. */
+      const workUntil =
+        (mayEnd: Deferred.Deferred<void>, name: string) =>
+        (_: number, { attempts }: { readonly attempts: number }) =>
+          Effect.andThen(
+            Effect.sync(() => deliveries.push(`${name} client, attempt ${attempts}`)),
+            Deferred.await(mayEnd)
+          )
+      const readRecordTags = () =>
+        cluster.read((state) => Array.from(state.queues.records(), ({ _tag }) => _tag))
+
+      // The first client gets the only element, and keeps it for as long as it can renew its claim.
+      yield* cluster.drive(first!.queue.offer(1))
+      yield* Effect.forkIn(first!.queue.take(workUntil(firstMayEnd, "first")), cluster.scope)
+      yield* cluster.advance("1 second")
+      yield* Effect.forkIn(second!.queue.take(workUntil(secondMayEnd, "second")), cluster.scope)
+      yield* cluster.advance("2 minutes")
+      assert.deepStrictEqual(deliveries, ["first client, attempt 1"])
+
+      // It is cut off, and its claim expires.
+      yield* first!.cutOff
+      yield* cluster.advance("1 minute")
+      assert.deepStrictEqual(deliveries, ["first client, attempt 1", "second client, attempt 2"])
+
+      // It comes back and reports success. If that counted, the element would be deleted.
+      yield* first!.reconnect
+      yield* Deferred.succeed(firstMayEnd, undefined)
+      yield* cluster.advance("1 minute")
+      assert.include(yield* readRecordTags(), "QueueElement")
+
+      // The success of the second client counts.
+      yield* Deferred.succeed(secondMayEnd, undefined)
+      yield* cluster.advance("1 minute")
+      assert.notInclude(yield* readRecordTags(), "QueueElement")
+      assert.deepStrictEqual(deliveries, ["first client, attempt 1", "second client, attempt 2"])
+    })
 )
 
-it.effect("a process that runs a node and one that is a client have the same data", () =>
+it.effect("a fiber that waits on a node gets the element that a remote client offers", () =>
   Effect.gen(function* () {
-    const cluster = yield* start("3")
-    const node = yield* cluster.atNode(cluster.nodeIds[1]!)
-    const { services: client } = yield* cluster.addProcess
-    const at = <A, E>(services: Context.Context<Services>, program: Effect.Effect<A, E, Services>) =>
-      cluster.drive(Effect.provideContext(program, services), { within: "1 minute" })
+    const cluster = yield* startCluster("3")
+    const nodeServices = yield* cluster.startAtNode(cluster.nodeIds[1]!)
+    const { services: clientServices } = yield* cluster.startClient
+    const openQueue = PersistedQueue.make({ name: "a", schema: Schema.Int })
 
-    const queue = PersistedQueue.make({ name: "a", schema: Schema.Int })
-    const taking = yield* Effect.forkIn(
-      Effect.provideContext(
-        Effect.flatMap(queue, ({ take }) => take(Effect.succeed)),
-        node
-      ),
-      cluster.scope
-    )
+    const takeOne = Effect.flatMap(openQueue, ({ take }) => take(Effect.succeed))
+    const taking = yield* Effect.forkIn(Effect.provideContext(takeOne, nodeServices), cluster.scope)
     yield* cluster.advance("10 seconds")
-    yield* at(
-      client,
-      Effect.flatMap(queue, ({ offer }) => offer(7))
-    )
+
+    const offerSeven = Effect.flatMap(openQueue, ({ offer }) => offer(7))
+    yield* cluster.drive(Effect.provideContext(offerSeven, clientServices), { within: "1 minute" })
     assert.strictEqual(yield* cluster.drive(Fiber.join(taking)), 7)
   })
 )

@@ -1,4 +1,11 @@
-/** `PersistedQueueStore`: the same tests for our store and those of Effect. */
+/**
+ * `RaftPersistedQueue`, our store for Effect's `PersistedQueue`, on one node in memory and under `TestClock`.
+ *
+ * The first group of tests also runs against Effect's own stores, in memory and in SQLite, to show that ours
+ * behaves like them. The tests after it are about ours alone. There, a process _claims_ an element to work on
+ * it, and _settles_ the claim by reporting the outcome. A claim that is not renewed expires after 30
+ * seconds.
+ */
 import { assert, describe, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
 import * as Duration from "effect/Duration"
@@ -15,55 +22,66 @@ import { ClusterMachine } from "../../src/ClusterMachine.ts"
 import * as RaftPersistedQueue from "../../src/RaftPersistedQueue.ts"
 import { queueStores } from "../support/QueueStores.ts"
 
-const numbers = PersistedQueue.make({
+/**
+ * Opens the queue that most tests use. A failed element is retried after a minute, for three attempts in all.
+ */
+const openNumbers = PersistedQueue.make({
   name: "numbers",
   schema: Schema.Int,
   maxAttempts: 3,
   retrySchedule: Schedule.spaced("1 minute")
 })
 
-type Numbers = Effect.Success<typeof numbers>
+type Numbers = Effect.Success<typeof openNumbers>
 
+/** Waits for an element, completes it, and returns its value and the number of this attempt. */
 const takeOne = (queue: Numbers) => queue.take((value, { attempts }) => Effect.succeed({ value, attempts }))
 
-/** Lets other fibers run, and a store that asks in intervals ask again. */
-const pass = TestClock.adjust("1 second")
+/** Lets the other fibers run, and lets a store that polls for elements poll again. */
+const passSecond = TestClock.adjust("1 second")
 
-/** Takes an element that is there. */
+/**
+ * Like `takeOne`, for an element that is already in the queue. It advances the clock for a store that polls.
+ */
 const takeNow = Effect.fnUntraced(function* (queue: Numbers) {
   const taken = yield* Effect.forkChild(takeOne(queue))
-  yield* pass
+  yield* passSecond
   return yield* Fiber.join(taken)
 })
 
-/** Takes an element, and returns what happens with it when the test says so. */
-const hold = Effect.fnUntraced(function* (queue: Numbers) {
+/**
+ * Takes an element in a new fiber, whose handler keeps working until the test completes `end`, with a success
+ * or a failure. `attempts` is the number of this attempt.
+ */
+const takeAndHold = Effect.fnUntraced(function* (queue: Numbers) {
   const started = yield* Deferred.make<number>()
   const end = yield* Deferred.make<void, string>()
   const fiber = yield* queue
     .take((_, { attempts }) => Effect.andThen(Deferred.succeed(started, attempts), Deferred.await(end)))
     .pipe(Effect.forkChild)
-  yield* pass
+  yield* passSecond
   return { attempts: yield* Deferred.await(started), end, fiber }
 })
 
-describe.each(Object.entries(queueStores))("%s", (_name, { hasTestClock, layer: store }) => {
+describe.each(Object.entries(queueStores))("the queue store %s", (_name, { hasTestClock, layer: store }) => {
   type Services = PersistedQueue.PersistedQueueStore | PersistedQueue.PersistedQueueFactory
-  const run = <A, E>(program: (queue: Numbers) => Effect.Effect<A, E, Services>) =>
-    Effect.flatMap(numbers, program).pipe(
+  /** Runs a test with an empty queue in this store. */
+  const withQueue = <A, E>(program: (queue: Numbers) => Effect.Effect<A, E, Services>) =>
+    Effect.flatMap(openNumbers, program).pipe(
       Effect.provide(PersistedQueue.layer.pipe(Layer.provideMerge(store)))
     )
 
-  it.effect("delivers elements in order, and then lets fibers wait for the next ones", () =>
-    run((queue) =>
+  it.effect("delivers elements in order, and makes a taker wait while the queue is empty", () =>
+    withQueue((queue) =>
       Effect.gen(function* () {
         for (const value of [1, 2, 3]) yield* queue.offer(value)
+        // This fiber takes three elements, and then has to wait for the other two.
         const taken = yield* Effect.forkChild(Effect.replicateEffect(takeOne(queue), 5))
-        yield* pass
-        yield* pass
+        yield* passSecond
+        yield* passSecond
         yield* queue.offer(4)
         yield* queue.offer(5)
-        yield* pass
+        yield* passSecond
         assert.deepStrictEqual(
           yield* Fiber.join(taken),
           [1, 2, 3, 4, 5].map((value) => ({ value, attempts: 1 }))
@@ -72,17 +90,17 @@ describe.each(Object.entries(queueStores))("%s", (_name, { hasTestClock, layer: 
     )
   )
 
-  it.effect("gives each of many waiting fibers another element", () =>
-    run((queue) =>
+  it.effect("gives each of many waiting fibers a different element", () =>
+    withQueue((queue) =>
       Effect.gen(function* () {
         const values = Array.from({ length: 100 }, (_, i) => i)
         const taken = yield* Effect.forkChild(
           Effect.forEach(values, () => takeOne(queue), { concurrency: "unbounded" })
         )
-        yield* pass
+        yield* passSecond
         yield* Effect.forEach(values, (value) => queue.offer(value), { concurrency: "unbounded" })
-        yield* pass
-        yield* pass
+        yield* passSecond
+        yield* passSecond
         const found = yield* Fiber.join(taken)
         assert.deepStrictEqual(
           found.map(({ value }) => value).toSorted((a, b) => a - b),
@@ -93,11 +111,12 @@ describe.each(Object.entries(queueStores))("%s", (_name, { hasTestClock, layer: 
   )
 
   it.effect("does not count an attempt that was interrupted, and delivers the element again", () =>
-    run((queue) =>
+    withQueue((queue) =>
       Effect.gen(function* () {
         yield* queue.offer(1)
+        // Five interruptions are more than `maxAttempts`.
         for (let i = 0; i < 5; i++) {
-          const { attempts, fiber } = yield* hold(queue)
+          const { attempts, fiber } = yield* takeAndHold(queue)
           assert.strictEqual(attempts, 1)
           yield* Fiber.interrupt(fiber)
         }
@@ -106,36 +125,44 @@ describe.each(Object.entries(queueStores))("%s", (_name, { hasTestClock, layer: 
     )
   )
 
-  it.effect("ignores an element whose id is known, until the first one was removed", () =>
-    run((queue) =>
-      Effect.gen(function* () {
-        yield* queue.offer(1, { id: "a" })
-        yield* queue.offer(2, { id: "a" })
-        yield* takeNow(queue)
-        yield* queue.offer(3, { id: "a" })
-        const taken = yield* Effect.forkChild(takeOne(queue))
-        yield* pass
-        yield* PersistedQueue.PersistedQueueStore.use(({ cleanup }) =>
-          cleanup({ timeToLive: Duration.zero, failedTimeToLive: undefined })
-        )
-        yield* queue.offer(4, { id: "a" })
-        yield* pass
-        assert.deepStrictEqual(yield* Fiber.join(taken), { value: 4, attempts: 1 })
-      })
-    )
+  it.effect(
+    "ignores an offer with the id of an earlier element, until that element has been cleaned up",
+    () =>
+      withQueue((queue) =>
+        Effect.gen(function* () {
+          yield* queue.offer(1, { id: "a" })
+          // The offer of 2 comes while the first element is pending, and that of 3 after it has completed.
+          yield* queue.offer(2, { id: "a" })
+          yield* takeNow(queue)
+          yield* queue.offer(3, { id: "a" })
+          const taken = yield* Effect.forkChild(takeOne(queue))
+          yield* passSecond
+
+          // After the cleanup, the id is free again.
+          yield* PersistedQueue.PersistedQueueStore.use(({ cleanup }) =>
+            cleanup({ timeToLive: Duration.zero, failedTimeToLive: undefined })
+          )
+          yield* queue.offer(4, { id: "a" })
+          yield* passSecond
+          assert.deepStrictEqual(yield* Fiber.join(taken), { value: 4, attempts: 1 })
+        })
+      )
   )
 
   it.effect(
-    "ignores an element only until the one with its id is executed, if the application wants that",
+    "with deduplicate: untilExecuted, ignores an offer only while the element with its id is unfinished",
     () =>
-      run((queue) =>
+      withQueue((queue) =>
         Effect.gen(function* () {
           const options = { id: "a", deduplicate: "untilExecuted" } as const
           yield* queue.offer(1, options)
-          const first = yield* hold(queue)
+          const first = yield* takeAndHold(queue)
+          // This offer is ignored, because the first element is being processed.
           yield* queue.offer(2, options)
           yield* Deferred.succeed(first.end, undefined)
           yield* Fiber.join(first.fiber)
+
+          // Now the id is free. The offer of 3 takes it, so that of 4 is ignored.
           yield* queue.offer(3, options)
           yield* queue.offer(4, options)
           assert.deepStrictEqual(yield* takeNow(queue), { value: 3, attempts: 1 })
@@ -143,9 +170,10 @@ describe.each(Object.entries(queueStores))("%s", (_name, { hasTestClock, layer: 
       )
   )
 
-  it.effect("leaves out an element that does not match the schema", () =>
-    run((queue) =>
+  it.effect("skips an element that does not match the schema, and delivers the next one", () =>
+    withQueue((queue) =>
       Effect.gen(function* () {
+        // This is the same queue, opened with another schema.
         const texts = yield* PersistedQueue.make({ name: "numbers", schema: Schema.String })
         yield* texts.offer("no number")
         yield* queue.offer(1)
@@ -154,40 +182,46 @@ describe.each(Object.entries(queueStores))("%s", (_name, { hasTestClock, layer: 
     )
   )
 
+  // SQLite has its own clock, which `TestClock` can't advance, so the remaining tests leave it out.
   if (!hasTestClock) return
 
-  it.effect(
-    "delivers an element again after the pause of the retry schedule, up to the largest number of attempts",
-    () =>
-      run((queue) =>
-        Effect.gen(function* () {
-          yield* queue.offer(1)
-          const seen: Array<number> = []
-          const failing = queue.take((value, { attempts }) => {
-            seen.push(value * 10 + attempts)
-            return Effect.fail("broken")
-          })
-          yield* Effect.forkChild(Effect.forever(Effect.exit(failing)))
-          yield* pass
-          yield* TestClock.adjust("58 seconds")
-          assert.deepStrictEqual(seen, [11])
-          yield* TestClock.adjust("3 seconds")
-          yield* pass
-          assert.deepStrictEqual(seen, [11, 12])
-          yield* TestClock.adjust("10 minutes")
-          yield* pass
-          assert.deepStrictEqual(seen, [11, 12, 13])
+  it.effect("delivers a failed element again after the delay of the retry schedule, up to maxAttempts", () =>
+    withQueue((queue) =>
+      Effect.gen(function* () {
+        yield* queue.offer(1)
+        const deliveries: Array<{ value: number; attempts: number }> = []
+        const attempt = (attempts: number) => ({ value: 1, attempts })
+        const failing = queue.take((value, { attempts }) => {
+          deliveries.push({ value, attempts })
+          return Effect.fail("broken")
         })
-      )
+        yield* Effect.forkChild(Effect.forever(Effect.exit(failing)))
+        yield* passSecond
+        // After 59 seconds, the retry is not due yet.
+        yield* TestClock.adjust("58 seconds")
+        assert.deepStrictEqual(deliveries, [attempt(1)])
+
+        // After a minute, it is.
+        yield* TestClock.adjust("3 seconds")
+        yield* passSecond
+        assert.deepStrictEqual(deliveries, [attempt(1), attempt(2)])
+
+        // The third attempt is the last.
+        yield* TestClock.adjust("10 minutes")
+        yield* passSecond
+        assert.deepStrictEqual(deliveries, [attempt(1), attempt(2), attempt(3)])
+      })
+    )
   )
 
-  it.effect("delivers a delayed element when it is due, and others before it", () =>
-    run((queue) =>
+  it.effect("delivers a delayed element only when it is due, and lets a later element overtake it", () =>
+    withQueue((queue) =>
       Effect.gen(function* () {
         yield* queue.offer(1, { delay: "1 minute" })
         const taken = yield* Effect.forkChild(Effect.replicateEffect(takeOne(queue), 2))
         yield* queue.offer(2)
         yield* TestClock.adjust("59 seconds")
+        // The fiber is still waiting for its second element.
         assert.isUndefined(taken.pollUnsafe())
         yield* TestClock.adjust("2 seconds")
         assert.deepStrictEqual(
@@ -198,8 +232,8 @@ describe.each(Object.entries(queueStores))("%s", (_name, { hasTestClock, layer: 
     )
   )
 
-  it.effect("returns the error of the handler", () =>
-    run((queue) =>
+  it.effect("fails `take` with the error of its handler", () =>
+    withQueue((queue) =>
       Effect.gen(function* () {
         yield* queue.offer(1)
         assert.deepStrictEqual(
@@ -211,7 +245,14 @@ describe.each(Object.entries(queueStores))("%s", (_name, { hasTestClock, layer: 
   )
 })
 
-it.effect("a queue delivers elements although the number of their attempts has no limit", () =>
+/** Effect's queues on our store. It needs a `ClusterMachine`. */
+const raftQueues = PersistedQueue.layer.pipe(Layer.provide(RaftPersistedQueue.layer))
+
+/** The same on a node in memory, whose state machine the test can also call directly. */
+const raftQueuesAndMachine = Layer.provideMerge(raftQueues, ClusterMachine.layerMemory)
+
+// The limit is sent in a command, where numbers must be finite.
+it.effect("a queue whose maxAttempts is Infinity delivers elements", () =>
   Effect.gen(function* () {
     const queue = yield* PersistedQueue.make({ name: "endless", schema: Schema.Int, maxAttempts: Infinity })
     yield* queue.offer(1)
@@ -219,10 +260,13 @@ it.effect("a queue delivers elements although the number of their attempts has n
   }).pipe(Effect.provide(PersistedQueue.layer.pipe(Layer.provide(queueStores.RaftPersistedQueue.layer))))
 )
 
-it.effect("fibers that wait for an element of a RaftPersistedQueue send no commands", () =>
+it.effect("fibers that wait for an element send no commands until one is offered", () =>
   Effect.gen(function* () {
     const machine = yield* ClusterMachine
-    const indexNow = Effect.map(
+    /**
+     * Sends a command that claims nothing, to learn its log index. So each probe adds one entry to the log.
+     */
+    const probeLogIndex = Effect.map(
       machine.ClaimElements({
         queue: "other",
         consumer: "test",
@@ -233,142 +277,150 @@ it.effect("fibers that wait for an element of a RaftPersistedQueue send no comma
       }),
       ({ index }) => index
     )
-    const queue = yield* numbers
+    const queue = yield* openNumbers
     const taken = yield* Effect.forkChild(Effect.all([takeOne(queue), takeOne(queue)], { concurrency: 2 }))
-    yield* pass
-    yield* pass
-    yield* pass
-    const before = yield* indexNow
+    yield* passSecond
+    yield* passSecond
+    yield* passSecond
+
+    // In an hour of waiting, the log grows only by the probe.
+    const startIndex = yield* probeLogIndex
     yield* TestClock.adjust("1 hour")
-    assert.strictEqual(yield* indexNow, before + 1)
-    // It is offered, claimed and completed.
+    const idleIndex = yield* probeLogIndex
+    assert.strictEqual(idleIndex, startIndex + 1)
+
+    // One element costs three commands: its offer, its claim and its completion. The fourth is the probe.
     yield* queue.offer(1)
-    yield* pass
-    yield* pass
-    assert.strictEqual(yield* indexNow, before + 5)
+    yield* passSecond
+    yield* passSecond
+    assert.strictEqual(yield* probeLogIndex, idleIndex + 4)
+
+    // Let the other fiber end too.
     yield* queue.offer(2)
     yield* Fiber.join(taken)
-  }).pipe(
-    Effect.provide(
-      PersistedQueue.layer.pipe(
-        Layer.provide(RaftPersistedQueue.layer),
-        Layer.provideMerge(ClusterMachine.layerMemory)
-      )
-    )
-  )
-)
-
-it.effect("a waiting fiber gets the element that another process claimed at once before it died", () =>
-  Effect.gen(function* () {
-    const machine = yield* ClusterMachine
-    const queue = yield* numbers
-    const taken = yield* Effect.forkChild(takeOne(queue))
-    yield* pass
-    const claim = {
-      queue: "numbers",
-      consumer: "dead",
-      claim: 1,
-      count: 1,
-      maxAttempts: 3,
-      ttlMillis: 30_000
-    }
-    const offer = {
-      queue: "numbers",
-      id: "1",
-      element: "1",
-      isCustomId: false,
-      delayMillis: 0,
-      untilExecuted: false
-    }
-    // The two commands are applied together, so the waiting process never sees the element as pending.
-    const [, claimed] = yield* Effect.all([machine.OfferElement(offer), machine.ClaimElements(claim)], {
-      concurrency: 2
-    })
-    assert.lengthOf(claimed.elements, 1)
-    yield* TestClock.adjust("1 minute")
-    assert.deepStrictEqual(taken.pollUnsafe(), Exit.succeed({ value: 1, attempts: 2 }))
-  }).pipe(
-    Effect.provide(
-      PersistedQueue.layer.pipe(
-        Layer.provide(RaftPersistedQueue.layer),
-        Layer.provideMerge(ClusterMachine.layerMemory)
-      )
-    )
-  )
+  }).pipe(Effect.provide(raftQueuesAndMachine))
 )
 
 it.effect(
-  "an element whose end could not be saved for a minute is delivered again, although its process has others",
+  "a waiting fiber takes over the element of a dead process, even if it never saw the element as pending",
+  () =>
+    Effect.gen(function* () {
+      const machine = yield* ClusterMachine
+      const queue = yield* openNumbers
+      const taken = yield* Effect.forkChild(takeOne(queue))
+      yield* passSecond
+
+      // The test plays the other process, which claims the element and then never renews or settles the
+      // claim.
+      const claim = {
+        queue: "numbers",
+        consumer: "dead",
+        claim: 1,
+        count: 1,
+        maxAttempts: 3,
+        ttlMillis: 30_000
+      }
+      const offer = {
+        queue: "numbers",
+        id: "1",
+        element: "1",
+        isCustomId: false,
+        delayMillis: 0,
+        untilExecuted: false
+      }
+      // The two commands are applied together, so the waiting process never sees the element as pending.
+      const [, claimed] = yield* Effect.all([machine.OfferElement(offer), machine.ClaimElements(claim)], {
+        concurrency: 2
+      })
+      assert.lengthOf(claimed.elements, 1)
+
+      // The claim expires, and counts as the first attempt.
+      yield* TestClock.adjust("1 minute")
+      assert.deepStrictEqual(taken.pollUnsafe(), Exit.succeed({ value: 1, attempts: 2 }))
+    }).pipe(Effect.provide(raftQueuesAndMachine))
+)
+
+// A process renews all of its claims on a queue together. So while it works on a second element, its claim on
+// the first does not expire. If it gave up reporting the first one's failure, that element would be stuck.
+it.effect(
+  "an element whose failure could not be reported for a minute is retried, although its process still holds another",
   () => {
-    let isDown = false
+    let isSettlingLost = false
     const machine = Layer.effect(
       ClusterMachine,
       Effect.map(ClusterMachine, (service) => ({
         ...service,
         SettleElement: (...args: Parameters<typeof service.SettleElement>) =>
-          Effect.suspend(() => (isDown ? Effect.never : service.SettleElement(...args)))
+          Effect.suspend(() => (isSettlingLost ? Effect.never : service.SettleElement(...args)))
       }))
     ).pipe(Layer.provide(ClusterMachine.layerMemory))
     return Effect.gen(function* () {
-      const queue = yield* numbers
+      const queue = yield* openNumbers
       yield* queue.offer(1)
       yield* queue.offer(2)
-      const first = yield* hold(queue)
-      const second = yield* hold(queue)
-      isDown = true
+      const first = yield* takeAndHold(queue)
+      const second = yield* takeAndHold(queue)
+
+      // The first handler fails. Its `take` ends, although the report does not reach the state machine.
+      isSettlingLost = true
       yield* Deferred.fail(first.end, "broken")
       yield* TestClock.adjust("1 minute")
       assert.deepStrictEqual(yield* Fiber.await(first.fiber), Exit.fail("broken"))
-      isDown = false
+
+      // Reports get through again.
+      isSettlingLost = false
       const taken = yield* Effect.forkChild(takeOne(queue))
       yield* TestClock.adjust("5 minutes")
       assert.deepStrictEqual(taken.pollUnsafe(), Exit.succeed({ value: 1, attempts: 2 }))
       yield* Fiber.interrupt(second.fiber)
-    }).pipe(
-      Effect.provide(
-        PersistedQueue.layer.pipe(Layer.provide(RaftPersistedQueue.layer), Layer.provide(machine))
-      )
-    )
+    }).pipe(Effect.provide(Layer.provide(raftQueues, machine)))
   }
 )
 
 it.effect(
-  "an element that was claimed while its process stopped is delivered at once, and has lost no attempt",
+  "a process that stops while its claim is unanswered returns the element at once, without using up an attempt",
   () => {
-    let isCut = false
+    /** While this is set, a claim takes effect, but its answer never arrives. */
+    let isAnswerLost = false
     const machine = Layer.effect(
       ClusterMachine,
       Effect.map(ClusterMachine, (service) => ({
         ...service,
         ClaimElements: (...args: Parameters<typeof service.ClaimElements>) =>
-          Effect.tap(service.ClaimElements(...args), () => (isCut ? Effect.never : Effect.void))
+          Effect.tap(service.ClaimElements(...args), () => (isAnswerLost ? Effect.never : Effect.void))
       }))
     ).pipe(Layer.provide(ClusterMachine.layerMemory))
     return Effect.gen(function* () {
       const services = yield* Effect.context<ClusterMachine>()
-      const start = (scope: Scope.Scope) =>
-        Layer.buildWithScope(
-          Layer.fresh(PersistedQueue.layer.pipe(Layer.provide(RaftPersistedQueue.layer))),
-          scope
-        ).pipe(
+      /**
+       * Opens the queue in a new instance of the store, which stands for a process and stops with `scope`.
+       */
+      const startProcess = (scope: Scope.Scope) =>
+        Layer.buildWithScope(Layer.fresh(raftQueues), scope).pipe(
           Effect.provideContext(services),
-          Effect.flatMap((context) => Effect.provideContext(numbers, context))
+          Effect.flatMap((context) => Effect.provideContext(openNumbers, context))
         )
-      const stopped = yield* Scope.make()
-      const queue = yield* start(stopped)
-      const waiting = yield* Effect.forkChild(takeOne(queue))
-      yield* pass
-      isCut = true
-      yield* queue.offer(1)
-      yield* pass
-      isCut = false
-      yield* Scope.close(stopped, Exit.void)
+
+      // The first process claims the element, but does not learn that it has got it.
+      const firstScope = yield* Scope.make()
+      const firstQueue = yield* startProcess(firstScope)
+      const waiting = yield* Effect.forkChild(takeOne(firstQueue))
+      yield* passSecond
+      isAnswerLost = true
+      yield* firstQueue.offer(1)
+      yield* passSecond
+      isAnswerLost = false
+
+      // It stops, which ends its waiting fiber.
+      yield* Scope.close(firstScope, Exit.void)
       assert.isTrue(Exit.isFailure(yield* Fiber.await(waiting)))
-      const next = yield* Effect.flatMap(Effect.scope, start)
-      const taken = yield* Effect.forkChild(takeOne(next))
-      yield* pass
-      yield* pass
-      yield* pass
+
+      // The second process gets the element within three seconds, long before the claim would have expired.
+      const secondQueue = yield* Effect.flatMap(Effect.scope, startProcess)
+      const taken = yield* Effect.forkChild(takeOne(secondQueue))
+      yield* passSecond
+      yield* passSecond
+      yield* passSecond
       assert.deepStrictEqual(taken.pollUnsafe(), Exit.succeed({ value: 1, attempts: 1 }))
     }).pipe(Effect.scoped, Effect.provide(machine))
   }

@@ -1,4 +1,11 @@
-/** How soon work moves when a runner leaves, dies or was suspended. */
+/**
+ * How work moves when a runner leaves, dies or is paused. A _runner_ is a process of Effect's cluster, which
+ * executes the _shards_ whose locks it holds. A _singleton_ is a task that runs where its shard is.
+ *
+ * All tests use one Raft node in memory. The first two run a real runner under `TestClock`. The others test
+ * `DeadRunners`, which implements the option `fastFailover`, in real time: a plain TCP server stands in for
+ * the port of the runner that is watched.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Singleton from "effect/cluster/Singleton"
@@ -14,63 +21,91 @@ import * as DeadRunners from "../../src/internal/runner/DeadRunners.ts"
 import { makeDial } from "../../src/internal/runner/RunnerSockets.ts"
 import * as VirtualRunner from "../support/VirtualRunner.ts"
 
-const quiet = Effect.provideService(References.MinimumLogLevel, "None")
+const withoutLogs = Effect.provideService(References.MinimumLogLevel, "None")
 
+/** Advances the clock in steps of 50 ms, so that the runner's fibers get to run in between. */
 const pass = (millis: number) =>
   Effect.forEach(Array.from({ length: millis / 50 }), () => TestClock.adjust("50 millis"), { discard: true })
 
+/** All shards that a `VirtualRunner` knows. */
 const shards = ["default:1", "default:2", "default:3", "default:4"]
 
-/** A runner that exists only in the state machine, and holds all shards. */
-const addRunner = Effect.fnUntraced(function* (address: string, weight: number = 1) {
+/** Longer than any of these tests, so that a lock with this duration never expires. */
+const longTtlMillis = 600_000
+
+/**
+ * Registers a runner that exists only in the state machine, and gives it all shards that are free. Effect
+ * assigns shards in proportion to `weight`. Returns the fields that name this runner in commands.
+ */
+const addFakeRunner = Effect.fnUntraced(function* (address: string, weight: number = 1) {
   const cluster = yield* ClusterMachine
   const [host, port] = address.split(":")
   const runner = JSON.stringify({ address: { host, port: Number(port) }, groups: ["default"], weight })
   const sender = { address, process: `${address}/1` }
-  yield* cluster.RegisterRunner({ ...sender, runner, isHealthy: true, ttlMillis: 600_000 })
-  yield* cluster.AcquireShards({ ...sender, shards, ttlMillis: 600_000 })
+  yield* cluster.RegisterRunner({ ...sender, runner, isHealthy: true, ttlMillis: longTtlMillis })
+  yield* cluster.AcquireShards({ ...sender, shards, ttlMillis: longTtlMillis })
   return sender
 })
 
-it.effect("a runner takes over at once when another has left, and asks rarely while nothing changes", () =>
-  Effect.gen(function* () {
-    const cluster = yield* ClusterMachine
-    const other = yield* addRunner("other:1", 1000)
-    let reads = 0
-    const Runners = Object.assign(() => Effect.suspend(() => (reads++, cluster.Runners())), {
-      changes: cluster.Runners.changes
-    })
-    const machine = Layer.succeed(ClusterMachine, { ...cluster, Runners })
-    let isRunning = false
-    const singleton = Singleton.make(
-      "task",
-      Effect.sync(() => void (isRunning = true))
-    )
-    const config = { refreshAssignmentsInterval: 10, shardLockExpiration: 600_000 }
-    yield* Layer.build(Layer.provide(singleton, VirtualRunner.layer("one", machine, config)))
-    yield* pass(10_500)
-    assert.isFalse(isRunning)
-    assert.isAtMost(reads, 8)
+it.effect(
+  "a runner rarely reads the list of runners while it is unchanged, yet takes over at once when another leaves",
+  () =>
+    Effect.gen(function* () {
+      const cluster = yield* ClusterMachine
+      // With this weight, Effect assigns all shards to the other runner.
+      const other = yield* addFakeRunner("other:1", 1000)
 
-    yield* cluster.ReleaseAllShards(other)
-    yield* cluster.UnregisterRunner(other)
-    // Effect asks for the locks of its shards once a second.
-    yield* pass(700)
-    assert.isTrue(isRunning)
-  }).pipe(Effect.provide(ClusterMachine.layerMemory), quiet)
+      // The real runner gets a state machine that counts its reads of the list.
+      let reads = 0
+      const countedRead = () =>
+        Effect.suspend(() => {
+          reads += 1
+          return cluster.Runners()
+        })
+      const Runners = Object.assign(countedRead, { changes: cluster.Runners.changes })
+      const machine = Layer.succeed(ClusterMachine, { ...cluster, Runners })
+      let isRunning = false
+      const singleton = Singleton.make(
+        "task",
+        Effect.sync(() => {
+          isRunning = true
+        })
+      )
+      const config = { refreshAssignmentsInterval: 10, shardLockExpiration: longTtlMillis }
+      yield* Layer.build(Layer.provide(singleton, VirtualRunner.layer("one", machine, config)))
+
+      // Effect asks for the list every 10 ms, but our storage holds the call back until the list changes or
+      // two seconds have passed. That makes five reads in this time, and a few at the start.
+      yield* pass(10_500)
+      assert.isFalse(isRunning)
+      assert.isAtMost(reads, 8)
+
+      // The other runner leaves in an orderly way.
+      yield* cluster.ReleaseAllShards(other)
+      yield* cluster.UnregisterRunner(other)
+      // Effect asks for the locks of its shards once a second, so this includes its next attempt.
+      yield* pass(700)
+      assert.isTrue(isRunning)
+    }).pipe(Effect.provide(ClusterMachine.layerMemory), withoutLogs)
 )
 
 it.effect(
-  "no fiber of a singleton takes a step after a pause that outlasts its lock, until that is renewed",
+  "after a pause that outlasts its lock, a singleton stops before any of its fibers continues, and restarts once the lock is renewed",
   () =>
     Effect.gen(function* () {
+      // To a process that was paused, it looks as if its monotonic clock had jumped ahead.
       const clock = yield* Clock.Clock
       let pausedNanos = 0n
-      const pausable: Clock.Clock = Object.assign(Object.create(clock) as Clock.Clock, {
+      const pausableClock: Clock.Clock = Object.assign(Object.create(clock) as Clock.Clock, {
         monotonicTimeNanosUnsafe: () => clock.monotonicTimeNanosUnsafe() + pausedNanos
       })
+
+      // The singleton has two fibers, each of which records an event every 100 ms.
       const events: Array<string> = []
-      const note = (event: string) => Effect.sync(() => void events.push(event))
+      const note = (event: string) =>
+        Effect.sync(() => {
+          events.push(event)
+        })
       const tick = (name: string) => Effect.forever(Effect.andThen(Effect.sleep("100 millis"), note(name)))
       const singleton = Singleton.make(
         "task",
@@ -82,79 +117,98 @@ it.effect(
       )
       const machine = Layer.succeed(ClusterMachine, yield* ClusterMachine)
       yield* Layer.build(Layer.provide(singleton, VirtualRunner.layer("one", machine))).pipe(
-        Effect.provideService(Clock.Clock, pausable)
+        Effect.provideService(Clock.Clock, pausableClock)
       )
       yield* pass(2000)
       assert.includeMembers(events, ["start", "parent", "child"])
 
+      // The pause lasts 60 seconds, and the lock 35 by default. Neither fiber may record another event.
       events.length = 0
       pausedNanos = 60_000_000_000n
       yield* pass(1000)
       assert.deepStrictEqual(events, ["stop"])
 
-      // No other runner has taken the shard.
+      // Effect renews its locks every 10 seconds. That succeeds, because no other runner has taken the shard.
       yield* pass(10_000)
       assert.deepStrictEqual(events.slice(0, 2), ["stop", "start"])
       assert.includeMembers(events, ["parent", "child"])
-    }).pipe(Effect.provide(ClusterMachine.layerMemory), quiet)
+    }).pipe(Effect.provide(ClusterMachine.layerMemory), withoutLogs)
 )
 
-/** The port of a runner. */
-const listen = Effect.gen(function* () {
+/** Opens a port that stands in for a runner's. After `close`, it refuses new connections. */
+const openPort = Effect.gen(function* () {
   const connections = yield* Queue.unbounded<Net.Socket>()
   const server = Net.createServer((socket) => Queue.offerUnsafe(connections, socket))
   yield* Effect.acquireRelease(
-    Effect.callback<void>((resume) => void server.listen(0, "127.0.0.1", () => resume(Effect.void))),
+    Effect.callback<void>((resume) => {
+      server.listen(0, "127.0.0.1", () => resume(Effect.void))
+    }),
     () => Effect.sync(() => server.close())
   )
   const address = `127.0.0.1:${(server.address() as Net.AddressInfo).port}`
   return { address, nextConnection: Queue.take(connections), close: () => server.close() }
 })
 
+/** Starts to watch the registered runners, by keeping a TCP connection open to each. */
+const startFastFailover = Effect.gen(function* () {
+  const dial = yield* makeDial({})
+  yield* Layer.build(DeadRunners.layer(DeadRunners.holdConnection(dial)))
+})
+
+/** Asks for all shards in the name of a successor, and returns those that it gets. */
 const takeShards = ClusterMachine.use((cluster) =>
   cluster.AcquireShards({ address: "next:1", shards, ttlMillis: 1000 })
 )
 
 it.live(
-  "fastFailover releases the shards of a runner when its port refuses, but not when a connection breaks",
+  "fastFailover releases the shards of a runner when its port refuses connections, but not when a connection merely breaks",
   () =>
     Effect.gen(function* () {
       const cluster = yield* ClusterMachine
-      const port = yield* listen
-      yield* addRunner(port.address)
-      yield* Layer.build(DeadRunners.layer(DeadRunners.holdConnection(yield* makeDial({}))))
-      ;(yield* port.nextConnection).destroy()
+      const port = yield* openPort
+      yield* addFakeRunner(port.address)
+      yield* startFastFailover
+
+      // The connection breaks, but the port accepts the next one.
+      const first = yield* port.nextConnection
+      first.destroy()
       const second = yield* port.nextConnection
       assert.deepStrictEqual(yield* takeShards, [])
 
+      // Now the port closes too, as when the process exits. Wait until the runner is taken off the list.
       port.close()
       second.destroy()
       yield* Stream.runHead(Stream.filter(cluster.Runners.changes(), (runners) => runners.length === 0))
       assert.deepStrictEqual(yield* takeShards, shards)
-    }).pipe(Effect.provide(ClusterMachine.layerMemory), quiet)
+    }).pipe(Effect.provide(ClusterMachine.layerMemory), withoutLogs)
 )
 
+// Such an address may lead somewhere else from this host, as "localhost" does, while the runner is alive.
 it.live("fastFailover leaves the shards with a runner whose address has never answered", () =>
   Effect.gen(function* () {
     const cluster = yield* ClusterMachine
-    const [unreachable, dying] = [yield* listen, yield* listen]
+    // The unreachable runner is added first, so it holds all shards. The dying one only tells the test when
+    // `DeadRunners` has done its work.
+    const unreachable = yield* openPort
+    const dying = yield* openPort
     unreachable.close()
-    yield* addRunner(unreachable.address)
-    yield* addRunner(dying.address)
-    yield* Layer.build(DeadRunners.layer(DeadRunners.holdConnection(yield* makeDial({}))))
+    yield* addFakeRunner(unreachable.address)
+    yield* addFakeRunner(dying.address)
+    yield* startFastFailover
     const connection = yield* dying.nextConnection
     dying.close()
     connection.destroy()
-    // The first address was tried before the second.
-    const [left] = yield* cluster.Runners.changes().pipe(
+
+    // The unreachable address was tried first, so it has refused by the time the dying runner is removed.
+    const [remaining] = yield* cluster.Runners.changes().pipe(
       Stream.filter((runners) => runners.length < 2),
       Stream.take(1),
       Stream.runCollect
     )
     assert.deepStrictEqual(
-      left!.map(({ address }) => address),
+      remaining!.map(({ address }) => address),
       [unreachable.address]
     )
     assert.deepStrictEqual(yield* takeShards, [])
-  }).pipe(Effect.provide(ClusterMachine.layerMemory), quiet)
+  }).pipe(Effect.provide(ClusterMachine.layerMemory), withoutLogs)
 )

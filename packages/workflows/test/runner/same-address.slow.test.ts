@@ -1,4 +1,8 @@
-/** Two processes that were started with one `runnerAddress` by mistake. */
+/**
+ * Two runners, processes of Effect's cluster, are started with the same `runnerAddress` by mistake. They must
+ * not both do the work of that address. The test shows this with a _singleton_, a task that must run on only
+ * one runner at a time. Both runners use one Raft node in memory, under `TestClock`.
+ */
 import { assert, it } from "@effect/vitest"
 import { Sharding } from "effect/cluster/Sharding"
 import * as Singleton from "effect/cluster/Singleton"
@@ -9,26 +13,43 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
-import * as Logger from "effect/Logger"
 import * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
+import * as LogCapture from "../../../../tests/support/LogCapture.ts"
 import { ClusterMachine } from "../../src/ClusterMachine.ts"
 import * as VirtualRunner from "../support/VirtualRunner.ts"
 
-/** Only the machine's methods: on a node, a second process would count as the restart of the first. */
-const client = Layer.provide(Layer.effect(ClusterMachine, ClusterMachine), ClusterMachine.layerMemory)
+/**
+ * Provides the state machine without its `RaftNode`, so that the runners act as clients. On a node, the
+ * second runner would count as a restart of the first, and would take over at once.
+ */
+const machineWithoutNode = Layer.provide(
+  Layer.effect(ClusterMachine, ClusterMachine),
+  ClusterMachine.layerMemory
+)
 
+/** Advances the clock second by second, so that the runners' fibers get to run in between. */
+const passSeconds = (seconds: number) =>
+  Effect.forEach(Array.from({ length: seconds }), () => TestClock.adjust("1 second"), { discard: true })
+
+/** Stops a runner in an orderly way, and advances the clock meanwhile. */
+const stop = Effect.fnUntraced(function* ({ scope }: { readonly scope: Scope.Closeable }) {
+  const stopping = yield* Effect.forkChild(Scope.close(scope, Exit.void))
+  yield* passSeconds(30)
+  yield* Fiber.join(stopping)
+})
+
+// The first runner has the shard weight 1. So the second one's configuration is either identical or
+// different.
 it.effect.each([1, 2])(
-  "the first process keeps the work, and the other one says why it waits, and takes over (weight %s)",
-  (runnerShardWeight) => {
-    const logged: Array<string> = []
-    const logger = Logger.make(({ cause, message }) => {
-      const causes = Array.isArray(message) ? message.filter(Cause.isCause) : []
-      logged.push([cause, ...causes].map(Cause.pretty).join("\n"))
-    })
+  "a second runner with the same address logs why it gets no work, and takes over when the first stops (weight %s)",
+  (secondWeight) => {
+    const logs = LogCapture.make()
     return Effect.gen(function* () {
       const machine = Layer.succeed(ClusterMachine, yield* ClusterMachine)
+      /** The names of the runners on which the singleton is running now. */
       const running: Array<string> = []
+      /** Starts a runner with the address "same:1". */
       const start = Effect.fnUntraced(function* (name: string, weight: number) {
         const singleton = Singleton.make(
           "task",
@@ -42,32 +63,31 @@ it.effect.each([1, 2])(
         const context = yield* Layer.buildWithScope(Layer.fresh(Layer.provideMerge(singleton, runner)), scope)
         return { scope, sharding: Context.get(context, Sharding) }
       })
-      const pass = (seconds: number) =>
-        Effect.forEach(Array.from({ length: seconds }), () => TestClock.adjust("1 second"), { discard: true })
-      const stop = Effect.fnUntraced(function* ({ scope }: { readonly scope: Scope.Closeable }) {
-        const stopping = yield* Effect.forkChild(Scope.close(scope, Exit.void))
-        yield* pass(30)
-        yield* Fiber.join(stopping)
-      })
 
       const one = yield* start("one", 1)
-      yield* pass(10)
+      yield* passSeconds(10)
       assert.deepStrictEqual(running, ["one"])
-      const two = yield* start("two", runnerShardWeight)
-      for (let i = 0; i < 60; i++) {
-        yield* pass(1)
+
+      // The first runner keeps the singleton for a minute, which is longer than a lock lasts without renewal.
+      const two = yield* start("two", secondWeight)
+      for (let second = 0; second < 60; second++) {
+        yield* passSeconds(1)
         assert.deepStrictEqual(running, ["one"])
       }
       assert.match(
-        logged.join("\n"),
+        logs.entries.map(({ cause }) => Cause.pretty(cause)).join("\n"),
         /Another process is registered as runner same:1.*Give each process its own runner address/
       )
-      const [id, other] = yield* Effect.all([one.sharding.getSnowflake, two.sharding.getSnowflake])
-      assert.notStrictEqual(Snowflake.machineId(id), Snowflake.machineId(other))
+
+      // Both can send messages meanwhile. The ids of those (snowflakes) must not collide.
+      const [idOfOne, idOfTwo] = yield* Effect.all([one.sharding.getSnowflake, two.sharding.getSnowflake])
+      assert.notStrictEqual(Snowflake.machineId(idOfOne), Snowflake.machineId(idOfTwo))
+
+      // The second runner takes over when the first has left.
       yield* stop(one)
       assert.deepStrictEqual(running, ["two"])
       yield* stop(two)
       assert.deepStrictEqual(running, [])
-    }).pipe(Effect.provide(Layer.merge(client, Logger.layer([logger]))))
+    }).pipe(Effect.provide(Layer.merge(machineWithoutNode, logs.layer)))
   }
 )
