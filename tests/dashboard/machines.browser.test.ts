@@ -1,4 +1,10 @@
-/** What the dashboard shows of an application's state machines. */
+/**
+ * Tests what the dashboard shows of an application's state machines, each of which has a card on the page.
+ * The browser and the HTTP servers are real. The nodes run in this process, with an in-memory transport.
+ *
+ * Most checks are calls of `waitFor`, which fail if the element does not appear in time. `checkAccess` fails
+ * if the page scrolls sideways or breaks a rule of accessibility.
+ */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { Caller, RaftStorage, RaftTransport, StateMachine } from "@effect-raft/core"
 import { DatabaseFiles } from "@effect-raft/core/internal/machines/database/DatabaseFiles"
@@ -24,14 +30,20 @@ import { reserveBasePort } from "./Cluster.ts"
 
 const base = await reserveBasePort(2)
 
-/** The first call waits for the start of the node and for its migrations. */
+/**
+ * The timeout is long, because the first call has to wait until the node has started and run its migrations.
+ */
 const requestTimeout = "1 minute"
 const singleNode = { nodeId: "n1", members: { n1: "memory:1" }, config: { requestTimeout } } as const
 
-it("the page shows the release, the migrations, size, tables, commands and schedule of each machine, and why a job fails", async ({
+/** Returns the URL of a node's HTTP server, which serves the dashboard. */
+const dashboardUrl = NodeHttp.Server.use(({ url }) => Effect.succeed(url))
+
+it("the page shows a node's release and archive, and the version, size, tables, commands and schedule of its state machines", async ({
   onTestFinished,
   open
 }) => {
+  // Shop is a SQL machine. Orders and Visits are in-memory state machines, and every job of Orders fails.
   const node = ManagedRuntime.make(
     Layer.merge(Dashboard.layer, layerFailingJobs).pipe(
       Layer.provideMerge(NodeHttp.layer({ listen: "127.0.0.1:0" })),
@@ -40,6 +52,9 @@ it("the page shows the release, the migrations, size, tables, commands and sched
     )
   )
   onTestFinished(() => node.dispose())
+
+  // Give the page something to show. Of the three holds, the last fails because its seat is taken. Visits
+  // gets no call.
   const hold = (seat: string) =>
     node.runPromiseExit(
       Shop.use((shop) => shop.Hold({ seat })).pipe(Effect.provideService(Caller.Current, Caller.web("ann")))
@@ -49,13 +64,19 @@ it("the page shows the release, the migrations, size, tables, commands and sched
   for (const seat of ["a1", "a2"]) await hold(seat)
   await hold("a1")
 
-  const page = await open(await node.runPromise(NodeHttp.Server.use(({ url }) => Effect.succeed(url))))
-  const section = (name: string) => page.locator(".machine", { hasText: name })
-  const row = (name: RegExp) => section(Shop.key).getByRole("row", { name }).waitFor()
-  const table = (hasText: RegExp) => page.locator(".tables li", { hasText }).waitFor()
-  await row(/^Hold 0 [\d.]+ m?s [\d.]+ m?s 3 1$/)
-  await table(/^seats 2$/)
+  const page = await open(await node.runPromise(dashboardUrl))
+  const cardOf = (machineName: string) => page.locator(".machine", { hasText: machineName })
+  const waitForTable = (nameAndRowCount: RegExp) =>
+    page.locator(".tables li", { hasText: nameAndRowCount }).waitFor()
+
+  // The columns of a command are its name, calls per second, p50, p99, calls and failed calls.
+  await cardOf(Shop.key)
+    .getByRole("row", { name: /^Hold 0 [\d.]+ m?s [\d.]+ m?s 3 1$/ })
+    .waitFor()
+  await waitForTable(/^seats 2$/)
   await page.locator(".releases li", { hasText: /^n1 v42 \w+$/ }).waitFor()
+
+  // Attach a fake archiver, which only reports that the archive is behind, and why.
   const status = () => ({ lagMillis: 61_500, problem: "it cannot write a segment" })
   const archiver = { status, onApplied: () => {}, onConfirmed: () => {}, onOutvoted: () => {} }
   node.runFork(
@@ -65,30 +86,44 @@ it("the page shows the release, the migrations, size, tables, commands and sched
     )
   )
   await page.locator(".archive", { hasText: /is 61.5 s old.*n1: it cannot write a segment/ }).waitFor()
-  await section(Shop.key).getByText("1 migration applied").waitFor()
-  await section(Visits.key).getByText("version 0").waitFor()
-  await section(Shop.key)
+
+  // A SQL machine has migrations where an in-memory state machine has a version.
+  await cardOf(Shop.key).getByText("1 migration applied").waitFor()
+  await cardOf(Visits.key).getByText("version 0").waitFor()
+
+  // The latest commands include the failed hold, and the schedule has the timer that will release seat a2.
+  // The pattern runs that timer's cells together: its command "Release", its key "hold a2", and when it is
+  // due.
+  await cardOf(Shop.key)
     .locator(".last li", { hasText: /^Hold.*SeatTaken/ })
     .waitFor()
-  await section(Shop.key)
+  await cardOf(Shop.key)
     .locator(".schedule li", { hasText: /^Releasehold a2in \d+ min$/ })
     .waitFor()
+
+  // The open page follows a further write.
   await hold("a3")
-  await table(/^seats 3$/)
+  await waitForTable(/^seats 3$/)
+
+  // Visits has had no command, and its state is one byte. The order has scheduled two timers and the failing
+  // job.
   for (const text of ["n1 has counted none since it started", "1 B of state"])
-    await section(Visits.key).getByText(text).waitFor()
+    await cardOf(Visits.key).getByText(text).waitFor()
   for (const text of [/^3 items, \d+ B$/, "the card 4242 was declined"])
-    await section(Orders.key).getByText(text).waitFor()
+    await cardOf(Orders.key).getByText(text).waitFor()
+
   await checkAccess(page)
   await resize(page, phone)
   await checkAccess(page)
   await page.close()
 })
 
-it("a follower's page shows its own queries, and its most expensive statement opens to its plan", async ({
+it("a follower's page shows the queries that it has run, and the plan of its most expensive statement", async ({
   onTestFinished,
   open
 }) => {
+  // Start two nodes. Each announces its HTTP address, so that the follower can fetch the counts of commands
+  // from the leader.
   const Ledger = makeLedger()
   const members = { n1: "memory:1", n2: "memory:2" }
   const network = ManagedRuntime.make(RaftTransport.layerMemory)
@@ -107,32 +142,42 @@ it("a follower's page shows its own queries, and its most expensive statement op
     )
   )
   for (const runtime of [network, ...nodes]) onTestFinished(() => runtime.dispose())
+
+  // Run a command through each node, and three queries on the follower. `Report` scans the table of accounts,
+  // and `Changing` always fails.
   await Promise.all(nodes.map((node) => node.runPromise(Ledger.use((ledger) => ledger.Move()))))
   const { role } = await nodes[0]!.runPromise(RaftNode.use(({ status }) => status))
-  const follower = nodes[role === "Leader" ? 1 : 0]!
+  const leaderId = role === "Leader" ? "n1" : "n2"
+  const follower = nodes[leaderId === "n1" ? 1 : 0]!
   await follower.runPromise(
     Ledger.use((ledger) => Effect.all([ledger.Report(), ledger.Report(), Effect.flip(ledger.Changing())]))
   )
 
-  const page = await open(await follower.runPromise(NodeHttp.Server.use(({ url }) => Effect.succeed(url))))
-  await page.getByText(`answered by ${role === "Leader" ? "n1" : "n2"} as the leader`).waitFor()
+  const page = await open(await follower.runPromise(dashboardUrl))
+  await page.getByText(`answered by ${leaderId} as the leader`).waitFor()
+  // The columns are the name, calls per second, p50, p99, calls and failed calls, followed by how many of
+  // those threw.
   for (const name of [/^Report 0 [\d.]+ m?s [\d.]+ m?s 2 0$/, /^Changing .* 1 1 1 threw$/])
     await page.locator(".queries").getByRole("row", { name }).waitFor()
-  const first = page.locator(".statements details").first()
-  await first.locator("summary").click()
-  await first.getByText("SCAN accounts").waitFor()
+
+  // The statements are sorted by their total time. A click on one reveals its plan.
+  const mostExpensive = page.locator(".statements details").first()
+  await mostExpensive.locator("summary").click()
+  await mostExpensive.getByText("SCAN accounts").waitFor()
+
   await checkAccess(page)
   await resize(page, phone)
   await checkAccess(page)
   await page.close()
 })
 
-it("60 tables and commands with long names use the card's width, and fit on one screen below the charts", async ({
+it("the card of a state machine with 60 tables and commands is below the charts, has several columns, and fits on a screen", async ({
   onTestFinished,
   open
 }) => {
+  // Define a state machine whose names have realistic lengths, from short to very long.
   const count = 60
-  const kinds = [
+  const namePairs = [
     ["users", "AddUser"],
     ["invoice_line_items", "AddInvoiceLine"],
     ["teams", "CreateTeam"],
@@ -142,9 +187,9 @@ it("60 tables and commands with long names use the card's width, and fit on one 
     ["webhook_deliveries", "DeliverWebhook"],
     ["organization_membership_invitation_reminders", "RemindOfMembershipInvitation"]
   ] as const
-  const names = Array.from({ length: count }, (_, at) => {
-    const [table, command] = kinds[at % kinds.length]!
-    return { table: `${table}_${at}`, command: `${command}${at}` }
+  const names = Array.from({ length: count }, (_, index) => {
+    const [table, command] = namePairs[index % namePairs.length]!
+    return { table: `${table}_${index}`, command: `${command}${index}` }
   })
   class Large extends SqlMachine.Service<Large>()("app/Large", {
     migrations: [names.map(({ table }) => `CREATE TABLE ${table} (id INTEGER PRIMARY KEY)`).join(";")],
@@ -158,19 +203,26 @@ it("60 tables and commands with long names use the card's width, and fit on one 
     )
   )
   onTestFinished(() => node.dispose())
+  // The page lists only the commands that have run.
   for (const { command } of names) await node.runPromise(Large.use((large) => large[command]!()))
 
-  const page = await open(await node.runPromise(NodeHttp.Server.use(({ url }) => Effect.succeed(url))))
+  const page = await open(await node.runPromise(dashboardUrl))
   const measure = async (selector: string) => (await page.locator(selector).boundingBox())!
   await page.getByText(names.at(-1)!.table).waitFor()
+
+  // On a desktop, the card comes after the charts, and takes less than three quarters of the screen's height.
   const card = await measure(".machine")
-  expect((await measure(".past")).y).toBeLessThan(card.y)
+  const charts = await measure(".past")
+  expect(charts.y).toBeLessThan(card.y)
   expect(card.height).toBeLessThan(page.viewportSize()!.height * 0.75)
   expect(await page.locator(".tables li").count()).toBe(count)
+  // The tables form a grid that scrolls. The sixteenth is in the right half of the card, and not below its
+  // end, which shows that the grid has several columns.
   const sixteenth = await measure(".tables li:nth-child(16)")
   expect(sixteenth.x).toBeGreaterThan(card.x + card.width / 2)
   expect(sixteenth.y + sixteenth.height).toBeLessThan(card.y + card.height)
 
+  // On a phone, neither list takes half of the screen's height.
   await resize(page, phone)
   for (const part of [".tables", ".commands"])
     expect((await measure(part)).height).toBeLessThan(phone.height / 2)
@@ -178,13 +230,15 @@ it("60 tables and commands with long names use the card's width, and fit on one 
   await page.close()
 })
 
-it("an operator reads why a job has failed, retries it, cancels another, and pauses and resumes their name", async ({
+it("an operator can read why a job has failed, retry it, cancel another, and pause and resume all jobs of one name", async ({
   onTestFinished,
   open
 }) => {
-  const server = { isDown: true, delivered: [] }
+  // Each letter schedules a job named Deliver. The fake mail server is down, so the jobs for ann and bob
+  // fail.
+  const mailServer = { isDown: true, delivered: [] }
   const node = ManagedRuntime.make(
-    Layer.merge(Dashboard.layer, layerDelivery(server)).pipe(
+    Layer.merge(Dashboard.layer, layerDelivery(mailServer)).pipe(
       Layer.provideMerge(NodeHttp.layer({ listen: "127.0.0.1:0" })),
       Layer.provideMerge(Post.layer(singleNode)),
       Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory, Logger.layer([])])
@@ -194,10 +248,13 @@ it("an operator reads why a job has failed, retries it, cancels another, and pau
   const send = (to: string) => node.runPromise(Post.use((post) => post.Send({ to })))
   for (const to of ["ann", "bob"]) await send(to)
 
-  const page = await open(await node.runPromise(NodeHttp.Server.use(({ url }) => Effect.succeed(url))))
+  const page = await open(await node.runPromise(dashboardUrl))
   const dialog = page.getByRole("dialog")
   const click = (name: string) => page.getByRole("button", { name, exact: true }).click()
   const row = (text: string) => dialog.locator("summary", { hasText: text })
+
+  // The dialog lists the cron of Post, and the failed jobs. It shows a job's payload, except for the secret
+  // in it.
   await click("Manage the schedule")
   await dialog.getByLabel("State").selectOption("Cron")
   await row("30 2 29 2 * Europe/Berlin").waitFor()
@@ -207,10 +264,13 @@ it("an operator reads why a job has failed, retries it, cancels another, and pau
   expect(await page.content()).not.toContain(secret)
   await checkAccess(page)
 
+  // Repair the mail server, and retry ann's job, whose row is still open.
   await row("bob").waitFor()
-  server.isDown = false
+  mailServer.isDown = false
   await click("Retry")
   await row("ann").waitFor({ state: "detached" })
+
+  // Cancel bob's job, on a phone.
   await resize(page, phone)
   await row("bob").click()
   await click("Cancel item…")
@@ -218,26 +278,33 @@ it("an operator reads why a job has failed, retries it, cancels another, and pau
   await click("Cancel it")
   await dialog.getByText("No items match.").waitFor()
 
+  // While Deliver is paused, a new job waits. It runs when the operator resumes that name.
   await dialog.getByLabel("State").selectOption("Pending")
   await dialog.getByLabel("Name").selectOption("Deliver")
   await click("Pause Deliver")
   await dialog.getByText("Paused Deliver.").waitFor()
   await send("eve")
   await row("paused").waitFor()
-  expect(server.delivered).toEqual(["ann"])
+  expect(mailServer.delivered).toEqual(["ann"])
   await click("Resume Deliver")
   await dialog.getByText("No items match.").waitFor()
-  expect(server.delivered).toEqual(["ann", "eve"])
+  expect(mailServer.delivered).toEqual(["ann", "eve"])
   await page.close()
 })
 
-it("after a rollback, the page says which migration is running and for how long, until it has finished", async ({
+it("after a rollback to an older release, the page shows the newer release's running migration until it has finished", async ({
   onTestFinished,
   open
 }) => {
   const directory = mkdtempSync(join(tmpdir(), "migration-"))
   onTestFinished(() => rmSync(directory, { recursive: true, force: true }))
-  const start = (machine: typeof First) =>
+  const defineNotes = (...laterMigrations: ReadonlyArray<{ name: string; sql: string }>) =>
+    SqlMachine.Service<"Notes">()("app/Notes", {
+      migrations: ["CREATE TABLE notes (text TEXT)", ...laterMigrations],
+      commands: { Touch: { apply: () => {} } }
+    })
+  const OldNotes = defineNotes()
+  const startNode = (machine: typeof OldNotes) =>
     ManagedRuntime.make(
       Dashboard.layer.pipe(
         Layer.provideMerge(NodeHttp.layer({ listen: "127.0.0.1:0" })),
@@ -245,16 +312,13 @@ it("after a rollback, the page says which migration is running and for how long,
         Layer.provide([RaftTransport.layerMemory, FileStorage.layer({ directory }), Logger.layer([])])
       )
     )
-  const define = (...later: ReadonlyArray<{ name: string; sql: string }>) =>
-    SqlMachine.Service<"Notes">()("app/Notes", {
-      migrations: ["CREATE TABLE notes (text TEXT)", ...later],
-      commands: { Touch: { apply: () => {} } }
-    })
-  const First = define()
-  const first = start(First)
-  await first.runPromise(First.use((notes) => notes.Touch()))
-  await first.dispose()
 
+  // Run the old release, which applies the first migration.
+  const original = startNode(OldNotes)
+  await original.runPromise(OldNotes.use((notes) => notes.Touch()))
+  await original.dispose()
+
+  // From now on, a migration hangs until the test opens this latch.
   const mayFinish = Latch.makeUnsafe()
   // oxlint-disable-next-line typescript/unbound-method -- it is called with its `this`
   const { prepareMigration } = DatabaseFiles.prototype
@@ -265,20 +329,25 @@ it("after a rollback, the page says which migration is running and for how long,
     return mayFinish.whenOpen(prepareMigration.call(this, plan))
   })
   onTestFinished(() => spy.mockRestore())
-  const second = start(define({ name: "by_text", sql: "CREATE INDEX by_text ON notes (text)" }))
-  await second.context()
-  await vi.waitUntil(() => spy.mock.calls.length > 0, { timeout: 60_000 })
-  await second.dispose()
-  const node = start(First)
-  onTestFinished(() => node.dispose())
 
-  const page = await open(await node.runPromise(NodeHttp.Server.use(({ url }) => Effect.succeed(url))))
+  // Run the new release until its migration has begun.
+  const upgraded = startNode(defineNotes({ name: "by_text", sql: "CREATE INDEX by_text ON notes (text)" }))
+  await upgraded.context()
+  await vi.waitUntil(() => spy.mock.calls.length > 0, { timeout: 60_000 })
+  await upgraded.dispose()
+
+  // Roll back. The old release doesn't define the migration, but finds it in the log, and so runs it again.
+  const rolledBack = startNode(OldNotes)
+  onTestFinished(() => rolledBack.dispose())
+  const page = await open(await rolledBack.runPromise(dashboardUrl))
   await page.getByText("n1 leads, but writes wait for a migration.").waitFor()
   const notice = page.locator(".migration")
   await notice.getByText(/^n1 has been running migration 2 \(by_text\) of app\/Notes for [1-9]/).waitFor()
   await checkAccess(page)
   await resize(page, phone)
   await checkAccess(page)
+
+  // Let the migration finish.
   mayFinish.openUnsafe()
   await notice.waitFor({ state: "detached" })
   await page.getByText("2 migrations applied").waitFor()

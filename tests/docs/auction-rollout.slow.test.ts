@@ -1,4 +1,10 @@
-/** The simulator rolls out the auction house's second release, which inherits most of its handlers. */
+/**
+ * Simulates rolling upgrades of the auction example to its second release, under random faults. That release
+ * adds the command `Ban`, refuses the bids of banned users, and inherits all other handlers.
+ *
+ * The simulator itself checks that the nodes agree. This file adds the workload, and the check that bans are
+ * enforced.
+ */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import * as Array from "effect/Array"
@@ -8,18 +14,28 @@ import { scaled } from "../../tools/vitest/Scale.ts"
 import { Auctions } from "../../examples/auction/Auctions.ts"
 import { Bid, LotId } from "../../examples/auction/domain.ts"
 
-it("under crashes and snapshots, all nodes agree, and no ban is lost", () => {
+/** Each client moves on to the next lot after this many requests. */
+const requestsPerLot = 15
+/** This many of a client's first requests for a lot try to open it. */
+const opensPerLot = 2
+
+it("in a rolling upgrade of the auction house with crashes and snapshots, all nodes agree, and no ban is lost", () => {
+  // The kinds of answer that bids have got, in all runs together.
   const answers = new Set<string>()
   const workload = RaftTest.workload(Auctions, {
+    // `count` is the number of requests that this client has already sent.
     next: ({ count, rng }) => {
-      const id = LotId.make(`lot ${Math.floor(count / 15)}`)
+      const id = LotId.make(`lot ${Math.floor(count / requestsPerLot)}`)
       const user = `user ${rng.within([1, 8])}`
-      if (count % 15 < 2) return { _tag: "Open", id, title: "A vase", runsFor: Duration.seconds(1) }
+      if (count % requestsPerLot < opensPerLot)
+        return { _tag: "Open", id, title: "A vase", runsFor: Duration.seconds(1) }
       if (rng.happens(0.1)) return { _tag: "Ban", user }
       if (rng.happens(0.1)) return { _tag: "Announced", id }
       return { _tag: "Bid", id, bid: new Bid({ user, amount: rng.within([1, 100]) }) }
     },
+    // Once a ban has been applied, every later bid of that user must be refused. Returns the first violation.
     check: (history) => {
+      // Keep the commands that were answered, in the order of the log. Only a command's input has a `_tag`.
       const applied = history
         .flatMap(({ input, outcome }) =>
           outcome._tag === "Ok" && "_tag" in input ? [{ input, ...outcome.output }] : []
@@ -36,7 +52,12 @@ it("under crashes and snapshots, all nodes agree, and no ban is lost", () => {
       return undefined
     }
   })
-  const seen = RolloutRuns.run(Array.range(1, scaled(20, 5)), workload)
-  for (const [name, count] of Object.entries(seen)) assert.isAbove(count, 0, name)
+
+  const seeds = Array.range(1, scaled(20, 5))
+  const coverage = RolloutRuns.run(seeds, workload)
+
+  // The runs must have included recoveries, installed snapshots, restored backups and upgrades, and bids with
+  // each of these answers.
+  for (const [situation, count] of Object.entries(coverage)) assert.isAbove(count, 0, situation)
   assert.includeMembers([...answers], ["Accepted", "TooLow", "Banned"])
 })

@@ -1,3 +1,11 @@
+/**
+ * Checks that the library recognizes the _keys_ in the SQL that Drizzle generates. A key is a value that a
+ * query looks up in an index, such as the 1 in `user_id = 1`. A live query with keys is rerun only by writes
+ * to rows with those keys, and not by every write to the table.
+ *
+ * `SqlMachine.dependencies` reports "table.column" for a search by keys, and the bare name for a dependency
+ * on the whole table.
+ */
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import { expect, it } from "@effect/vitest"
 import { desc, eq, inArray } from "drizzle-orm"
@@ -8,10 +16,19 @@ import * as schema from "../../examples/drizzle/tables.ts"
 
 const { posts, users } = schema
 const orm = (sql: SqlMachine.ReadSql) => drizzle(SqlMachine.toDrizzleClient(sql), { schema })
+
+/**
+ * Defines a query of the state machine that runs `read` with Drizzle. Only its SQL matters, and not its
+ * result.
+ */
 const query = (read: (db: ReturnType<typeof orm>) => unknown) => ({
   success: Schema.String,
   read: (sql: SqlMachine.ReadSql) => JSON.stringify([read(orm(sql))])
 })
+
+/**
+ * The id by which this looks up the posts is no parameter. It comes from the user's row, so it is not a key.
+ */
 const byName = query((db) =>
   db.query.users.findFirst({ where: eq(users.name, "ann"), with: { posts: true } }).sync()
 )
@@ -20,7 +37,7 @@ const queries = {
   Page: query((db) =>
     db.select().from(posts).where(eq(posts.userId, 1)).orderBy(desc(posts.title)).limit(9).offset(9).all()
   ),
-  Some: query((db) =>
+  InList: query((db) =>
     db
       .select()
       .from(posts)
@@ -36,6 +53,7 @@ const queries = {
       .sync()
   ),
   ByName: byName,
+  // A statement that another query has already run must be reported for this query too.
   SameStatement: byName
 }
 
@@ -49,17 +67,20 @@ class Blog extends SqlMachine.Service<Blog>()("Blog", {
   queries
 }) {}
 
-it.effect("Drizzle's queries depend on a whole table only if its key comes from another row", () =>
-  Effect.gen(function* () {
-    const blog = yield* Blog
-    for (const name of Object.keys(queries)) yield* blog[name as keyof typeof queries]()
-    expect(SqlMachine.dependencies(Blog)).toEqual({
-      Page: ["posts.user_id"],
-      Some: ["posts.user_id"],
-      Joined: ["posts.user_id", "users.rowid"],
-      ById: ["posts.user_id", "users.rowid"],
-      ByName: ["posts", "users.name"],
-      SameStatement: ["posts", "users.name"]
-    })
-  }).pipe(Effect.provide(Blog.layerMemory))
+it.effect(
+  "a Drizzle query depends on a whole table only if it searches that table by a value from another row",
+  () =>
+    Effect.gen(function* () {
+      const blog = yield* Blog
+      // Only the statements that have run are reported.
+      for (const name of Object.keys(queries)) yield* blog[name as keyof typeof queries]()
+      expect(SqlMachine.dependencies(Blog)).toEqual({
+        Page: ["posts.user_id"],
+        InList: ["posts.user_id"],
+        Joined: ["posts.user_id", "users.rowid"],
+        ById: ["posts.user_id", "users.rowid"],
+        ByName: ["posts", "users.name"],
+        SameStatement: ["posts", "users.name"]
+      })
+    }).pipe(Effect.provide(Blog.layerMemory))
 )

@@ -1,4 +1,8 @@
-/** The programs of docs/guides/machines/embedding.md, each as a cluster of one node. */
+/**
+ * Tests the programs of docs/guides/machines/embedding.md, which run a node inside an application. Each runs
+ * in a real process, as a cluster of one node. `main.ts` only runs the node. `server.ts` is a plain HTTP
+ * server that holds its node in a `ManagedRuntime`, and counts its visits.
+ */
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as NodeFs from "node:fs"
@@ -7,8 +11,14 @@ import * as Ports from "@effect-raft/cli/cluster/Ports"
 import { scenario, start, temporaryDirectory } from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
 
+/**
+ * Starts a program of the folder `examples`, with its node's options in `RAFT_OPTIONS`. `env` adds or
+ * overrides variables. Returns the node's data directory, the process, and `visit`, which sends a request to
+ * the program's HTTP server.
+ */
 const startProgram = Effect.fnUntraced(function* (program: string, env: Record<string, string> = {}) {
   const directory = NodePath.join(yield* temporaryDirectory, "n1")
+  // The first port is for the HTTP server, and the second for the node's peers.
   const port = yield* Effect.orDie(Ports.reserve((from) => [from, from + 1]))
   const running = yield* start([], "", {
     program: NodePath.resolve(import.meta.dirname, "../../examples", program),
@@ -34,11 +44,12 @@ scenario("a node with options from the environment and a JSON logger logs only J
 
 for (const signal of ["SIGTERM", "SIGINT"] as const)
   scenario(
-    `a server with a ManagedRuntime starts its node before the first request, and ends at ${signal}`,
+    `a server with a ManagedRuntime starts its node before the first request, and exits with 0 on ${signal}`,
     () =>
       Effect.gen(function* () {
         const { directory, running, visit } = yield* startProgram("embedding/server.ts")
         yield* running.waitForOutput(/listening/)
+        // A running node keeps this file in its directory.
         expect(NodeFs.readdirSync(directory)).toContain("store.lock")
         expect(yield* visit).toMatchObject({ status: 200, text: "visit 1" })
         running.kill(signal)
@@ -51,7 +62,9 @@ scenario("a server with a ManagedRuntime exits with 1 when its node fails", () =
     const { directory, running, visit } = yield* startProgram("embedding/server.ts")
     yield* running.waitForOutput(/listening/)
     yield* visit
-    // The store refuses all further writes, and the process may exit before it answers.
+
+    // Without its lock file, the storage refuses all further writes, so the next visit makes the node fail.
+    // The process may exit before it answers that visit.
     NodeFs.rmSync(NodePath.join(directory, "store.lock"))
     yield* Effect.exit(visit)
     expect(yield* running.ended).toBe(1)
@@ -61,10 +74,13 @@ scenario("a server with a ManagedRuntime exits with 1 when its node fails", () =
 
 scenario("a server whose node cannot start exits with 1, although a process manager catches its errors", () =>
   Effect.gen(function* () {
-    const manager = 'process.on("uncaughtException", () => {})'
+    // A process manager such as pm2 installs a handler like this, which keeps an uncaught error from ending
+    // the process.
+    const swallowErrors = 'process.on("uncaughtException", () => {})'
     const { running } = yield* startProgram("embedding/server.ts", {
+      // The node cannot start without its required options.
       RAFT_OPTIONS: "{}",
-      NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(manager)}`
+      NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(swallowErrors)}`
     })
     expect(yield* running.ended).toBe(1)
     expect(running.stderr()).toContain("nodeId")

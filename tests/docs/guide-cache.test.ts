@@ -1,4 +1,7 @@
-/** The cache of docs/guides/workflows/queues-and-caches.md, which stands in this file word for word. */
+/**
+ * Tests the cache of docs/guides/workflows/queues-and-caches.md, on an in-memory key-value store and with
+ * virtual time. The guide shows the code between the `guide:` comments, word for word.
+ */
 import { assert, it } from "@effect/vitest"
 import { TestClock } from "effect/testing"
 import { readFileSync } from "node:fs"
@@ -22,22 +25,33 @@ const reports = PersistedCache.make(({ month }: Report) => computeReport(month),
 const persistence = Persistence.layerKvs.pipe(Layer.provide(KeyValueStore.layer({ prefix: "cache/" })))
 // guide: end
 
-let computed = 0
-const computeReport = (month: string) => Effect.sync(() => `${month}: ${++computed}`)
+let computations = 0
 
-it.effect("a report is computed once a day, also by a cache that was just opened", () =>
-  Effect.gen(function* () {
-    const get = Effect.scoped(Effect.flatMap(reports, (cache) => cache.get(new Report({ month: "May" }))))
-    assert.deepStrictEqual([yield* get, yield* get], ["May: 1", "May: 1"])
-    yield* TestClock.adjust("25 hours")
-    assert.strictEqual(yield* get, "May: 2")
-  }).pipe(Effect.provide(Layer.provide(persistence, Kv.layerMemory)))
+/**
+ * Stands in for the application's expensive work. Each result has a new number, which shows whether a report
+ * came from the cache.
+ */
+const computeReport = (month: string) =>
+  Effect.sync(() => {
+    computations += 1
+    return `${month}: ${computations}`
+  })
+
+it.effect(
+  "a newly opened cache returns the stored report, and computes it again once it is over a day old",
+  () =>
+    Effect.gen(function* () {
+      // Each call opens a new cache, so a cached report can only come from the key-value store.
+      const get = Effect.scoped(Effect.flatMap(reports, (cache) => cache.get(new Report({ month: "May" }))))
+      assert.deepStrictEqual([yield* get, yield* get], ["May: 1", "May: 1"])
+      yield* TestClock.adjust("25 hours")
+      assert.strictEqual(yield* get, "May: 2")
+    }).pipe(Effect.provide(Layer.provide(persistence, Kv.layerMemory)))
 )
 
-it("the guide shows this file", () => {
-  const [, code] = /^\/\/ guide: cache\n([^]*?)\/\/ guide: end/m.exec(
-    readFileSync(new URL(import.meta.url), "utf8")
-  )!
+it("the guide shows the same code that this file tests", () => {
+  const thisFile = readFileSync(new URL(import.meta.url), "utf8")
+  const [, code] = /^\/\/ guide: cache\n([^]*?)\/\/ guide: end/m.exec(thisFile)!
   const guide = readFileSync(
     new URL("../../docs/guides/workflows/queues-and-caches.md", import.meta.url),
     "utf8"

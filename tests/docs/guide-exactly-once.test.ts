@@ -1,10 +1,16 @@
 /**
- * The examples of docs/guides/machines/remote-clients.md. Its code blocks are copied from this file, and the
- * last test compares them.
+ * Runs the examples of docs/guides/machines/remote-clients.md on a simulated cluster without faults. The
+ * guide shows the code between the `guide:` comments word for word, which is why one import stands among the
+ * examples. The last test compares the two copies.
  */
 import * as StateMachine from "@effect-raft/core/StateMachine"
+import * as RaftTest from "@effect-raft/testing/RaftTest"
+import { assert, it } from "@effect/vitest"
+import * as References from "effect/References"
 import * as Schema from "effect/Schema"
+import { readFileSync } from "node:fs"
 
+/** The state machine that the examples call. */
 class Counter extends StateMachine.Service<Counter>()("app/Counter", {
   state: Schema.Int,
   initial: 0,
@@ -69,36 +75,41 @@ const waitForTen = Effect.gen(function* () {
 })
 // guide: end
 
-import * as RaftTest from "@effect-raft/testing/RaftTest"
-import { assert, it } from "@effect/vitest"
-import * as References from "effect/References"
-import { readFileSync } from "node:fs"
-
-it.effect("the examples do what the guide says", () =>
+it.effect("the guide's examples apply each increment once, and their queries see the total", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Counter, { size: 3, seed: "guide" })
     const run = Effect.provideService(Counter, cluster.client(Counter))
+
+    // The first example adds 2 twice, and the second adds 2 once. No session expires here, so its error
+    // handler does not run.
     assert.strictEqual(yield* run(countTwice), 4)
     assert.strictEqual(yield* run(countOnce), 6)
+
+    // A second call with the same idempotency key gets the first result, and adds nothing.
     const orderId = crypto.randomUUID()
     assert.strictEqual(yield* run(countOrder(orderId)), 7)
     assert.strictEqual(yield* run(countOrder(orderId)), 7)
+
+    // Only the stale read may lag behind.
     const { latest, maybeOld } = yield* run(readTwice)
     assert.strictEqual(latest, 7)
     assert.isAtMost(maybeOld, 7)
+
+    // Two more increments bring the total to 11. If the live query missed that, `waitForTen` would never end.
     yield* Effect.all([run(waitForTen), run(countTwice)], { concurrency: 2 }).pipe(
       Effect.provideService(References.MinimumLogLevel, "None")
     )
   })
 )
 
-it("the code blocks of the guide are those of this file", () => {
-  const file = readFileSync(new URL(import.meta.url), "utf8")
+it("the guide shows the same code that this file tests, in the same order", () => {
+  const thisFile = readFileSync(new URL(import.meta.url), "utf8")
   const regions = Array.from(
-    file.matchAll(/^\/\/ guide: (?!end).*\n([^]*?)\/\/ guide: end/gm),
+    thisFile.matchAll(/^\/\/ guide: (?!end).*\n([^]*?)\/\/ guide: end/gm),
     ([, code]) => code
   )
   const guide = readFileSync(new URL("../../docs/guides/machines/remote-clients.md", import.meta.url), "utf8")
+  // Skip the blocks that follow an HTML comment, which marks them as fragments or as copies of other files.
   const shown = Array.from(guide.matchAll(/(?<!-->\n)^```ts\n([^]*?)^```/gm), ([, code]) => code)
   assert.deepStrictEqual(shown, regions)
 })
