@@ -1,4 +1,9 @@
-/** The example of docs/guides/store/locks.md, which stands in this file word for word. */
+/**
+ * Runs the example of docs/guides/store/locks.md against a key-value store in memory. The example releases a
+ * version of some software while it holds a lock.
+ *
+ * The guide shows the code between the `guide:` comments word for word, so change both together.
+ */
 // guide: program
 import { Kv } from "@effect-raft/kv/Kv"
 import * as Lock from "@effect-raft/kv/Lock"
@@ -24,22 +29,29 @@ import * as Option from "effect/Option"
 import { readFileSync } from "node:fs"
 import { getText } from "@effect-raft/kv/Kv"
 
-const started: Array<readonly [string, number]> = []
-const startServers = (version: string, token: number) =>
-  Effect.sync(() => void started.push([version, token]))
+/** The calls of `startServers`, oldest first. */
+const starts: Array<{ readonly version: string; readonly fencingToken: number }> = []
 
-it.effect("a release has the lock, and a higher number than the one before", () =>
+/** Stands in for the reader's own function, which the example calls while it holds the lock. */
+const startServers = (version: string, fencingToken: number) =>
+  Effect.sync(() => {
+    starts.push({ version, fencingToken })
+  })
+
+it.effect("two releases in a row both get the lock, and the second has a higher fencing token", () =>
   Effect.gen(function* () {
     yield* release("1")
     yield* release("2")
     assert.deepStrictEqual(yield* getText("version"), Option.some("2"))
-    const [[first, lower], [second, higher]] = started as [[string, number], [string, number]]
-    assert.deepStrictEqual([first, second], ["1", "2"])
-    assert.isAbove(higher, lower)
+    assert.deepStrictEqual(
+      starts.map(({ version }) => version),
+      ["1", "2"]
+    )
+    assert.isAbove(starts[1]!.fencingToken, starts[0]!.fencingToken)
   }).pipe(Effect.provide(Kv.layerMemory))
 )
 
-it("the guide shows this file", () => {
+it("the guide shows the example exactly as it is in this file", () => {
   const file = readFileSync(new URL(import.meta.url), "utf8")
   const guide = readFileSync(new URL("../../docs/guides/store/locks.md", import.meta.url), "utf8")
   const [, code] = /^\/\/ guide: program\n([^]*?)\/\/ guide: end/m.exec(file)!

@@ -1,4 +1,9 @@
-/** The examples of docs/guides/workflows/queues-and-caches.md, which stand in this file word for word. */
+/**
+ * Runs the work queue of docs/guides/workflows/queues-and-caches.md, with its state machine in memory and a
+ * fake `sendMail`.
+ *
+ * The guide shows the code between each pair of `guide:` comments word for word, so change both together.
+ */
 // guide: layers
 import { ClusterMachine } from "@effect-raft/workflows/ClusterMachine"
 import * as RaftPersistedQueue from "@effect-raft/workflows/RaftPersistedQueue"
@@ -23,7 +28,9 @@ const worker = Effect.flatMap(mails, (queue) =>
 )
 // guide: end
 
+/** The guide leaves this layer to the reader. In production, it is a node or a client. */
 const cluster = ClusterMachine.layerMemory
+
 // guide: app
 const app = Layer.effectDiscard(Effect.forkScoped(worker)).pipe(
   Layer.provideMerge(queues),
@@ -33,29 +40,36 @@ const app = Layer.effectDiscard(Effect.forkScoped(worker)).pipe(
 
 import { assert, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
+import { TestClock } from "effect/testing"
 import { readFileSync } from "node:fs"
 
-const done: Array<string> = []
-const isSent = Deferred.makeUnsafe<void>()
+const sentMails: Array<{ readonly to: string; readonly attempts: number }> = []
+const firstMailSent = Deferred.makeUnsafe<void>()
+
+/** Stands in for the reader's own function. It fails for the recipient "unknown", and records other mails. */
 const sendMail = (to: string, attempts: number) =>
   to === "unknown"
     ? Effect.fail("no address")
     : Effect.andThen(
-        Effect.sync(() => done.push(`${to} ${attempts}`)),
-        Deferred.succeed(isSent, undefined)
+        Effect.sync(() => sentMails.push({ to, attempts })),
+        Deferred.succeed(firstMailSent, undefined)
       )
 
-it.effect("the examples of the guide do what it says", () =>
+it.effect("the worker continues after a mail has failed, and sends only one mail for a repeated order", () =>
   Effect.gen(function* () {
     yield* Effect.flatMap(mails, (queue) => queue.offer({ to: "unknown" }))
     yield* order
     yield* order
-    yield* Deferred.await(isSent)
-    assert.deepStrictEqual(done, ["ann@example.com 1"])
+    yield* Deferred.await(firstMailSent)
+    assert.deepStrictEqual(sentMails, [{ to: "ann@example.com", attempts: 1 }])
+
+    // Give the worker time to send a duplicate, if there were one in the queue.
+    yield* TestClock.adjust("1 second")
+    assert.lengthOf(sentMails, 1)
   }).pipe(Effect.provide(app))
 )
 
-it("the guide shows this file", () => {
+it("the guide shows the three examples exactly as they are in this file", () => {
   const file = readFileSync(new URL(import.meta.url), "utf8")
   const guide = readFileSync(
     new URL("../../docs/guides/workflows/queues-and-caches.md", import.meta.url),

@@ -1,9 +1,12 @@
 /**
- * The examples of docs/guides/machines/rolling-upgrade.md. Its code blocks are copied from this file, and the
- * last test compares them.
+ * Runs the examples of docs/guides/machines/rolling-upgrade.md in simulated clusters of three nodes.
+ * `cluster.deploy` restarts one node with another version of the state machine.
+ *
+ * The guide shows the code between each pair of `guide:` comments word for word, so change both together.
  */
 import { readFileSync } from "node:fs"
 
+// Version 1 fixes the handler of version 0, which lets the total become negative.
 // guide: versions
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as Schema from "effect/Schema"
@@ -27,6 +30,7 @@ class CounterV1 extends StateMachine.Service<CounterV1>()("app/Counter", {
 }) {}
 // guide: end
 
+// Version 2 changes the shape of the state, and adds a command.
 // guide: state
 class Counter extends StateMachine.Service<Counter>()("app/Counter", {
   previous: CounterV1,
@@ -61,6 +65,7 @@ it.effect("a rolling upgrade keeps the total", () =>
 )
 // guide: end
 
+// Version 1 once more, as it is written after version 0 has been deleted from the source.
 // guide: deleted
 class CounterAlone extends StateMachine.Service<CounterAlone>()("app/Counter", {
   version: 1,
@@ -75,40 +80,53 @@ class CounterAlone extends StateMachine.Service<CounterAlone>()("app/Counter", {
 }) {}
 // guide: end
 
-it.effect("the handler is fixed by a short version, and then the first one is deleted", () =>
-  Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(CounterV1, { startWith: CounterV0 })
-    yield* cluster.client(CounterV1).Add({ by: -5 })
-    for (const machine of [CounterV1, CounterAlone]) {
-      for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, machine)
-      yield* cluster.advance("2 seconds")
-      assert.deepStrictEqual(yield* cluster.client(CounterV1).state(), { total: -5 })
-    }
-    yield* cluster.client(CounterV1).Add({ by: -5 })
-    assert.deepStrictEqual(yield* cluster.client(CounterV1).state(), { total: 0 })
-  })
+it.effect(
+  "a fixed handler affects only new commands, also after the old version is deleted from the source",
+  () =>
+    Effect.gen(function* () {
+      // The handler of version 0 makes the total negative.
+      const cluster = yield* RaftTest.make(CounterV1, { startWith: CounterV0 })
+      yield* cluster.client(CounterV1).Add({ by: -5 })
+
+      // Neither upgrade may run that command again with the fixed handler, which would give 0. The pause lets
+      // the cluster switch to version 1 and take snapshots, after which it no longer needs version 0.
+      for (const machine of [CounterV1, CounterAlone]) {
+        for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, machine)
+        yield* cluster.advance("2 seconds")
+        assert.deepStrictEqual(yield* cluster.client(CounterV1).state(), { total: -5 })
+      }
+
+      // A new command gets the fixed handler.
+      yield* cluster.client(CounterV1).Add({ by: -5 })
+      assert.deepStrictEqual(yield* cluster.client(CounterV1).state(), { total: 0 })
+    })
 )
 
 const guide = readFileSync(new URL("../../docs/guides/machines/rolling-upgrade.md", import.meta.url), "utf8")
 
-it.effect("the guide has the message for a field that is added without a new version", () =>
-  Effect.gen(function* () {
-    class Changed extends StateMachine.Service<Changed>()("app/Counter", {
-      state: Schema.Struct({ total: Schema.Int, resets: Schema.Int }),
-      initial: { total: 0, resets: 0 },
-      commands: {}
-    }) {}
-    const cluster = yield* RaftTest.make(CounterV0)
-    yield* cluster.client(CounterV0).Add({ by: 1 })
-    const { message } = yield* Effect.flip(cluster.deploy("n1", Changed))
-    assert.include(guide.replaceAll("\n", " "), message)
-  })
+it.effect(
+  "a node refuses a state with a new field but no new version, with the message that the guide quotes",
+  () =>
+    Effect.gen(function* () {
+      class WithNewField extends StateMachine.Service<WithNewField>()("app/Counter", {
+        state: Schema.Struct({ total: Schema.Int, resets: Schema.Int }),
+        initial: { total: 0, resets: 0 },
+        commands: {}
+      }) {}
+      const cluster = yield* RaftTest.make(CounterV0)
+      yield* cluster.client(CounterV0).Add({ by: 1 })
+      const { message } = yield* Effect.flip(cluster.deploy("n1", WithNewField))
+      assert.include(guide.replaceAll("\n", " "), message)
+    })
 )
 
-it("the code blocks of the guide that name no example are those of this file", () => {
+it("the guide shows the examples exactly as they are in this file, and in the same order", () => {
   const file = readFileSync(new URL(import.meta.url), "utf8")
-  assert.deepStrictEqual(
-    Array.from(guide.matchAll(/(?<!-->\n)^```ts\n([^]*?)^```/gm), ([, code]) => code),
-    Array.from(file.matchAll(/^\/\/ guide: (?!end).*\n([^]*?)\/\/ guide: end/gm), ([, code]) => code)
+  const examples = Array.from(
+    file.matchAll(/^\/\/ guide: (?!end).*\n([^]*?)\/\/ guide: end/gm),
+    ([, code]) => code
   )
+  // A block that follows an HTML comment comes from another file or is a fragment; see code-blocks.test.ts.
+  const shown = Array.from(guide.matchAll(/(?<!-->\n)^```ts\n([^]*?)^```/gm), ([, code]) => code)
+  assert.deepStrictEqual(shown, examples)
 })

@@ -1,7 +1,13 @@
 /**
- * The example of docs/guides/machines/testing.md. The code blocks of the guide are copied from this file, and
- * the last test compares them.
+ * Runs the example tests of docs/guides/machines/testing.md, which teaches `RaftTest`: real nodes with a
+ * simulated network and simulated disks, on virtual time.
+ *
+ * The guide shows the code between each pair of `guide:` comments word for word, so change both together.
+ * Each example brings the imports that it is the first to need.
  */
+import { readFileSync } from "node:fs"
+import * as Faults from "@effect-raft/testing/Faults"
+
 // guide: machine
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as Schema from "effect/Schema"
@@ -51,6 +57,7 @@ it.effect("a deposit survives a crash of the leader", () =>
 )
 // guide: end
 
+// In two seconds, about 40 deposits are possible. The election may cost some of them, but not a quarter.
 // guide: callers in the background
 it.effect("deposits go on through a crash of the leader", () =>
   Effect.gen(function* () {
@@ -69,6 +76,7 @@ it.effect("deposits go on through a crash of the leader", () =>
 )
 // guide: end
 
+// `timeoutScale` lengthens Raft's timeouts, so that a simulated day takes few heartbeats.
 // guide: days
 it.effect("a deposit is still there after a day and a crash", () =>
   Effect.gen(function* () {
@@ -81,6 +89,7 @@ it.effect("a deposit is still there after a day and a crash", () =>
 )
 // guide: end
 
+// This example needs no `RaftTest`. It composes three nodes and a client from the in-memory layers.
 // guide: client
 import * as RaftClientTransport from "@effect-raft/core/RaftClientTransport"
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
@@ -140,25 +149,30 @@ it.effect("an acknowledged deposit is on two of three disks", () =>
 )
 // guide: end
 
-import * as Faults from "@effect-raft/testing/Faults"
+// The guide does not show the remaining tests.
 
 const seeds = Array.from({ length: 5 }, (_, i) => `transfers ${i}`)
 
-it.effect.each(seeds)("each transfer takes place once (%s)", (seed) =>
-  Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Bank, { size: 3, seed, network: Faults.unreliable })
-    yield* cluster.client(Bank).Deposit({ to: "ann", amount: 100 })
+it.effect.each(seeds)(
+  "each transfer takes place once despite an unreliable network and restarts (seed: %s)",
+  (seed) =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Bank, { size: 3, seed, network: Faults.unreliable })
+      yield* cluster.client(Bank).Deposit({ to: "ann", amount: 100 })
 
-    for (let i = 0; i < 20; i++) {
-      yield* cluster.client(Bank).Transfer({ from: "ann", to: "bob", amount: 1 })
-      if (i % 7 === 3) yield* cluster.restart(cluster.nodeIds[i % 3]!)
-    }
+      // Each node restarts once: n1 after transfer 3, n2 after transfer 10, and n3 after transfer 17.
+      const restartsAfter = [3, 10, 17]
+      for (let transfer = 0; transfer < 20; transfer++) {
+        yield* cluster.client(Bank).Transfer({ from: "ann", to: "bob", amount: 1 })
+        const nodeIndex = restartsAfter.indexOf(transfer)
+        if (nodeIndex !== -1) yield* cluster.restart(cluster.nodeIds[nodeIndex]!)
+      }
 
-    assert.deepStrictEqual(yield* cluster.client(Bank).state(), { ann: 80, bob: 20 })
-  })
+      assert.deepStrictEqual(yield* cluster.client(Bank).state(), { ann: 80, bob: 20 })
+    })
 )
 
-it.effect("a leader stays if there are no faults", () =>
+it.effect("without faults, the same node is still the leader after ten minutes", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "4", trace: false })
     const leader = yield* cluster.awaitLeader()
@@ -167,17 +181,16 @@ it.effect("a leader stays if there are no faults", () =>
   })
 )
 
-import { readFileSync } from "node:fs"
-
-it("the code blocks of the guide are those of this file", () => {
+it("the guide shows the examples exactly as they are in this file, and in the same order", () => {
   const root = new URL("../../", import.meta.url)
   const file = readFileSync(new URL(import.meta.url), "utf8")
   const guide = readFileSync(new URL("docs/guides/machines/testing.md", root), "utf8")
-  const regions = Array.from(
+  const examples = Array.from(
     file.matchAll(/^\/\/ guide: (?!end).*\n([^]*?)\/\/ guide: end/gm),
     ([, code]) => code
   )
+  // A block that follows an HTML comment comes from another file or is a fragment; see code-blocks.test.ts.
   const shown = Array.from(guide.matchAll(/(?<!-->\n)^```ts\n([^]*?)^```/gm), ([, code]) => code)
   assert.isNotEmpty(shown)
-  assert.deepStrictEqual(shown, regions)
+  assert.deepStrictEqual(shown, examples)
 })

@@ -1,4 +1,9 @@
-/** The example of docs/guides/machines/recipes.md, which stands in this file word for word. */
+/**
+ * Runs the recipe "Leases" of docs/guides/machines/recipes.md in simulated clusters, on virtual time. A
+ * client stays the owner for ten seconds after its last `Claim`.
+ *
+ * The guide shows the code between the `guide:` comments word for word, so change both together.
+ */
 // guide: machine
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as Schema from "effect/Schema"
@@ -33,24 +38,25 @@ import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { readFileSync } from "node:fs"
 
-it.effect("an owner that does not renew its lease is replaced after its duration", () =>
+it.effect("an owner that does not renew its lease is replaced after ten seconds, and not before", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Owner, { size: 3, seed: "guide" })
     yield* cluster.awaitLeader()
-    const owners = [
-      yield* cluster.client(Owner).Claim({ client: "a" }),
-      yield* cluster.client(Owner).Claim({ client: "b" })
-    ]
+    /** Returns the owner after the claim. */
+    const claim = (client: string) => cluster.client(Owner).Claim({ client })
+
+    assert.strictEqual(yield* claim("a"), "a")
+    assert.strictEqual(yield* claim("b"), "a")
     yield* cluster.advance("9 seconds")
-    owners.push(yield* cluster.client(Owner).Claim({ client: "b" }))
+    assert.strictEqual(yield* claim("b"), "a")
     yield* cluster.advance("1 second")
-    owners.push(yield* cluster.client(Owner).Claim({ client: "b" }))
-    assert.deepStrictEqual(owners, ["a", "a", "a", "b"])
+    assert.strictEqual(yield* claim("b"), "b")
   })
 )
 
 it.effect("an owner that renews its lease keeps it while the heap is over its quota", () =>
   Effect.gen(function* () {
+    // The node measures a fake heap. Its quota is at most 80 % of the limit, so 900 bytes exceed it.
     let usedBytes = 0
     const cluster = yield* Effect.provideService(RaftTest.make(Owner, { size: 1 }), Heap, {
       limitBytes: 1000,
@@ -60,6 +66,8 @@ it.effect("an owner that renews its lease keeps it while the heap is over its qu
     })
     const owner = cluster.client(Owner)
     usedBytes = 900
+
+    // These 16 seconds are longer than the lease, so "a" remains the owner only if its renewals get through.
     for (let renewal = 0; renewal < 4; renewal++) {
       yield* owner.Claim({ client: "a" })
       yield* cluster.advance("4 seconds")
@@ -69,7 +77,7 @@ it.effect("an owner that renews its lease keeps it while the heap is over its qu
   })
 )
 
-it("the guide shows this file", () => {
+it("the guide shows the example exactly as it is in this file", () => {
   const file = readFileSync(new URL(import.meta.url), "utf8")
   const guide = readFileSync(new URL("../../docs/guides/machines/recipes.md", import.meta.url), "utf8")
   const [, code] = /^\/\/ guide: machine\n([^]*?)\/\/ guide: end/m.exec(file)!

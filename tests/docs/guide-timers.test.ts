@@ -1,4 +1,11 @@
-/** The code of docs/guides/machines/timers-and-jobs.md. */
+/**
+ * Runs the example of docs/guides/machines/timers-and-jobs.md on virtual time, with a fake mailer. A signup
+ * has a timer that removes it after a day. Confirming it cancels the timer, and starts a job that sends a
+ * welcome mail. A cron mails a report to the team every night.
+ *
+ * The guide shows the code between each pair of `guide:` comments word for word, so change both together.
+ * code-blocks.test.ts compares them.
+ */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 
 // guide: machine
@@ -57,7 +64,7 @@ import { TestClock } from "effect/testing"
 
 it.effect("a signup expires after a day, unless it is confirmed", () => {
   const sent: Array<string> = []
-  const mailer = Layer.succeed(Mailer, { send: (to) => Effect.sync(() => void sent.push(to)) })
+  const mailer = Layer.succeed(Mailer, { send: (to) => Effect.sync(() => sent.push(to)) })
   return Effect.gen(function* () {
     const signups = yield* Signups
     yield* signups.Register({ email: "ann@example.com" })
@@ -70,21 +77,22 @@ it.effect("a signup expires after a day, unless it is confirmed", () => {
 })
 // guide: end
 
-it.effect("a signup whose mail keeps failing is removed", () => {
+it.effect("a confirmed signup is removed if its welcome mail fails in every attempt", () => {
   const mailer = Layer.succeed(Mailer, { send: () => Effect.fail(new Error("no such mailbox")) })
   return Effect.gen(function* () {
     const signups = yield* Signups
     yield* signups.Register({ email: "ann@example.com" })
     yield* signups.Confirm({ email: "ann@example.com" })
+    // This is long enough for all five attempts. The job's `onFailure` then runs `Expire`.
     yield* TestClock.adjust("1 minute")
     assert.deepEqual(yield* signups.state(), {})
   }).pipe(Effect.provide(Jobs.pipe(Layer.provide(mailer), Layer.provideMerge(Signups.layerMemory))))
 })
 
-it.effect("the same layer runs in the nodes of a test cluster", () =>
+it.effect("a test cluster that gets the jobs' layer as its `app` sends the welcome mail", () =>
   Effect.gen(function* () {
     const sent: Array<string> = []
-    const mailer = Layer.succeed(Mailer, { send: (to) => Effect.sync(() => void sent.push(to)) })
+    const mailer = Layer.succeed(Mailer, { send: (to) => Effect.sync(() => sent.push(to)) })
     const cluster = yield* RaftTest.make(Signups, { app: Layer.provide(Jobs, mailer) })
     yield* cluster.client(Signups).Register({ email: "ann@example.com" })
     yield* cluster.client(Signups).Confirm({ email: "ann@example.com" })

@@ -1,4 +1,11 @@
-/** The example kv-on-raft under random faults, and with the bugs that its tutorial plants. */
+/**
+ * Simulates examples/kv-on-raft, the key-value service of docs/tutorials/build-a-service-on-raft.md, under
+ * random faults. Each run of the simulation has its own seed.
+ *
+ * The example as it is must pass. The other tests _plant_ a bug: they edit a copy of the server's source, and
+ * expect the simulation to find the bug. The tutorial asks its reader to do the same with the first two
+ * bugs.
+ */
 import { readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { pathToFileURL } from "node:url"
@@ -12,8 +19,13 @@ import * as Examples from "../support/Examples.ts"
 
 const files = ["KvServer", "Clerk", "Simulation", "explain"].map((name) => `examples/kv-on-raft/${name}.ts`)
 
-/** Simulates a copy of the example, in which a piece of the server's text is replaced. */
-const plant = Effect.fnUntraced(function* (runs: number, text: string, replacement: string) {
+const timeoutMillis = 600_000
+
+/**
+ * Simulates a copy of the example, in whose server `text` is replaced, and asserts that one of the runs
+ * fails. Returns that run's message and seed, and a function that starts a program of the copy.
+ */
+const simulateWithBug = Effect.fnUntraced(function* (runs: number, text: string, replacement: string) {
   const { directory, start } = yield* Examples.install(files)
   const server = readFileSync(join(directory, "KvServer.ts"), "utf8")
   assert.include(server, text)
@@ -26,54 +38,89 @@ const plant = Effect.fnUntraced(function* (runs: number, text: string, replaceme
 })
 
 it.effect(
-  "the history is linearizable for 200 seeds, with lost messages, restarts and installed snapshots",
+  "the service stays linearizable for 200 seeds, with changes of leader, restarts and installed snapshots",
   () =>
     Effect.gen(function* () {
       const runs = scaled(200)
+      // The simulation dies if a run fails its checks.
       const { counters, operations } = yield* simulate({ runs })
+
+      // The runs must not pass just because little has happened in them.
       assert.isAbove(operations - counters.unknownOutcomes, 100 * runs)
-      for (const seen of [
-        "snapshotsInstalled",
-        "pagesRead",
-        "snapshotsCompared",
-        "recoveries",
-        "depositions"
-      ] as const)
-        assert.isAbove(counters[seen], runs / 2, seen)
+      const expectedEvents = [
+        "snapshotsInstalled", // A follower has installed a leader's snapshot.
+        "pagesRead", // A leader has read compacted entries from its disk for a follower.
+        "snapshotsCompared", // Two snapshots for the same index were compared.
+        "recoveries", // A node has started with data on its disk.
+        "depositions" // A leader has stepped down.
+      ] as const
+      for (const event of expectedEvents) assert.isAbove(counters[event], runs / 2, event)
     }),
-  600_000
+  timeoutMillis
 )
 
 Command.scenario(
   "without the detection of duplicates, the tutorial's steps lead to a write that is applied twice",
   () =>
     Effect.gen(function* () {
-      const { message, seed, start } = yield* plant(10, "if (isApplied(write)) return\n", "")
+      const { message, seed, start } = yield* simulateWithBug(10, "if (isApplied(write)) return\n", "")
       assert.match(
         message,
         /^History: Not linearizable[^]*to reproduce it, add the options { seed: \d+, runs: 1 }/
       )
-      const [, value] = /get → "[^"]*?(\[\d+\.\d+\])[^"]*\1/.exec(message) ?? assert.fail(message)
-      const explaining = yield* start("explain.ts", `${seed}`, value!)
-      assert.strictEqual(yield* explaining.ended, 0)
-      assert.include(explaining.stdout(), "the reply is lost")
-      assert.isAbove(new Set(explaining.stdout().match(/Applied index=\d+/g)).size, 1)
+
+      // Each written value is unique, and looks like "[3.4]". Find one that a Get has returned twice.
+      const getWithRepeatedValue = /get → "[^"]*?(\[\d+\.\d+\])[^"]*\1/
+      const [, value] = getWithRepeatedValue.exec(message) ?? assert.fail(message)
+
+      // explain.ts prints the trace of that write: a reply was lost, and it was applied at several indexes.
+      const explain = yield* start("explain.ts", `${seed}`, value!)
+      assert.strictEqual(yield* explain.ended, 0)
+      assert.include(explain.stdout(), "the reply is lost")
+      const appliedIndexes = new Set(explain.stdout().match(/Applied index=\d+/g))
+      assert.isAbove(appliedIndexes.size, 1)
     })
 )
 
-for (const [what, text, replacement, expected] of [
-  ["whose Get does not wait for its index", "yield* awaitApplied(readIndex)\n", "", /^History: /],
-  ["that does not notice a replaced write", "if (!isApplied(write)) return yield* ", "", /^History: /],
-  [
-    "that forgets the numbers of a snapshot",
-    "lastSequences = new Map(state.lastSequences)",
-    "",
-    /^Divergence: /
-  ],
-  ["whose apply loop throws", "values.set(", 'throw Error("a bug of ours"); (', /^App: .*a bug of ours/]
-] as const)
+/**
+ * The message of a failed run begins with the check that has failed: "History" for linearizability,
+ * "Divergence" for snapshots that differ, and "App" for a failure of the server itself.
+ */
+const plantedBugs = [
+  {
+    what: "whose Get does not wait until its read index is applied",
+    text: "yield* awaitApplied(readIndex)\n",
+    replacement: "",
+    expectedMessage: /^History: /
+  },
+  {
+    what: "that acknowledges a write which a new leader has replaced",
+    text: "if (!isApplied(write)) return yield* ",
+    replacement: "",
+    expectedMessage: /^History: /
+  },
+  {
+    what: "that does not load the clients' sequence numbers from a snapshot",
+    text: "lastSequences = new Map(state.lastSequences)",
+    replacement: "",
+    expectedMessage: /^Divergence: /
+  },
+  {
+    what: "whose apply loop throws",
+    text: "values.set(",
+    // The final parenthesis takes the arguments of the replaced call, so that the file still parses.
+    replacement: 'throw Error("a bug of ours"); (',
+    expectedMessage: /^App: .*a bug of ours/
+  }
+]
+
+for (const { expectedMessage, replacement, text, what } of plantedBugs)
   Command.scenario(
-    `the simulation refuses a server ${what}`,
-    () => Effect.map(plant(100, text, replacement), ({ message }) => assert.match(message, expected)),
-    600_000
+    `within 100 seeds, the simulation catches a server ${what}`,
+    () =>
+      Effect.gen(function* () {
+        const { message } = yield* simulateWithBug(100, text, replacement)
+        assert.match(message, expectedMessage)
+      }),
+    timeoutMillis
   )
