@@ -1,4 +1,7 @@
-/** The shell blocks of the guide to finding slow queries. */
+/**
+ * Runs the shell blocks of the guide "Finding slow queries" (see Shell.ts). They call the real CLI, and the
+ * node that it asks runs in the test's process.
+ */
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import { expect } from "@effect/vitest"
@@ -9,6 +12,11 @@ import { scenario } from "../support/Command.ts"
 import * as InProcess from "../support/InProcess.ts"
 import * as Shell from "../support/Shell.ts"
 
+/**
+ * The guide's example: `author` has no index, so `ByAuthor` scans the table. With 300,000 rows, the scan
+ * takes too long for the event loop, and moves to the SQL child process, as in the output that the guide
+ * shows.
+ */
 class Blog extends SqlMachine.Service<Blog>()("app/Blog", {
   migrations: [
     `CREATE TABLE articles (id INTEGER PRIMARY KEY, author INT);
@@ -24,11 +32,13 @@ class Blog extends SqlMachine.Service<Blog>()("app/Blog", {
 }) {}
 
 scenario(
-  "a reader finds the most expensive statement and its plan, counts a large table, and sees a queryTimeout",
+  "the CLI shows a slow statement and its plan, counts its table, and reports a statement that exceeds queryTimeout",
   () =>
     Effect.gen(function* () {
       const { address, directory, paste, url } = yield* Shell.open()
       const guide = yield* Shell.page("docs/guides/sql/finding-slow-queries.md")
+
+      // Run the slow query once, on a node at the CLI's default endpoint. `address(101)` is that of `url(1)`.
       const node = yield* Layer.build(
         NodeRaft.layerDev(Blog, { directory: `${directory}/dev`, http: address(101) })
       )
@@ -37,16 +47,20 @@ scenario(
         node
       )
 
+      // The first block lists the most expensive statements, with their figures, text and plan.
       expect((yield* paste(guide.next())).output).toMatch(
         /^1\. ByAuthor: .* calls 1, rows \d+\+, in child process 1\n.*author = \?\n +SCAN articles$/m
       )
+      // The second block asks for the plan, and counts the rows.
       expect((yield* paste(guide.next())).output).toMatch(/SCAN articles[^]*300000/)
 
+      // The guide says that the CLI waits until the node ends a statement at `queryTimeout`. So it must
+      // report that, although its own `--timeout` is shorter. This statement would visit 300,000² pairs of
+      // rows.
       const runaway = "SELECT sum(a.author + b.author) FROM articles a, articles b"
       const { code, errorLines } = yield* InProcess.run(["sql", runaway, "--timeout", "4000", "-e", url(1)])
-      expect([code, errorLines.join()]).toEqual([
-        2,
-        expect.stringContaining("The query exceeded queryTimeout")
-      ])
+      expect(errorLines.join()).toContain("The query exceeded queryTimeout")
+      // The exit code 2 means that a retry would not help.
+      expect(code).toBe(2)
     })
 )

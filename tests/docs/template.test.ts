@@ -1,18 +1,27 @@
+/**
+ * The _template_ is the project in examples/shop, which `effect-raft init` copies. The repository tests it
+ * with the workspace's dependencies, but a user installs the versions that the template names. These tests
+ * check that the two are the same.
+ */
 import { expect, it } from "@effect/vitest"
 import { readFileSync } from "node:fs"
 import workspace from "../../package.json" with { type: "json" }
 import template from "../../examples/shop/package.json" with { type: "json" }
 
-it("the template of `init` installs the versions with which the repository checks it", () => {
+it("each version that the template pins is in the repository's lock file", () => {
   const lock = readFileSync(`${import.meta.dirname}/../../pnpm-lock.yaml`, "utf8")
+  // The packages of effect-raft itself have the version "*".
   const pinned = Object.entries({ ...template.dependencies, ...template.devDependencies })
     .filter(([, version]) => version !== "*")
     .map(([name, version]) => `${name}@${version}`)
   expect(pinned).not.toEqual([])
-  expect(pinned.filter((each) => !new RegExp(`^  '?${each}'?:`, "m").test(lock))).toEqual([])
+
+  // The lock file has a key `name@version` for each package, which is quoted if the name has a scope.
+  const isLocked = (nameAndVersion: string) => new RegExp(`^  '?${nameAndVersion}'?:`, "m").test(lock)
+  expect(pinned.filter((nameAndVersion) => !isLocked(nameAndVersion))).toEqual([])
 })
 
-it("the template's image has the exact version of Node on which the repository runs its tests", () =>
+it("the template's Docker image has the exact version of Node on which the repository runs its tests", () =>
   expect(readFileSync(`${import.meta.dirname}/../../examples/shop/Dockerfile`, "utf8")).toContain(
     `FROM node:${workspace.optionalDependencies.node}-slim`
   ))

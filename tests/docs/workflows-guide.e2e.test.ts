@@ -1,4 +1,11 @@
-/** The program and the shell blocks in the guides to Effect's cluster, and a client of its nodes. */
+/**
+ * Follows the guides "Run workflows and entities" and "Operate workflows". Their program,
+ * examples/workflows/node.ts, runs as real processes with TLS. In it, a cron job starts a workflow every ten
+ * seconds, and the workflow sends a report to an entity, which prints it.
+ *
+ * `guide.next()` is a guide's next shell block, and `paste` runs it as a reader would (see Shell.ts). It is
+ * all one test, because `Shell.page` requires one test to run all blocks of a page.
+ */
 import { ClusterMachine } from "@effect-raft/workflows"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { expect } from "@effect/vitest"
@@ -12,34 +19,54 @@ import * as Orders from "../support/fixtures/Orders.ts"
 import * as Shell from "../support/Shell.ts"
 import { blocksOf } from "../support/ShellBlocks.ts"
 
-/** No workflow of the guide's program fails, so these blocks get a node of their own. */
+/**
+ * Runs the two blocks that find a failed workflow and retry it. No workflow of the guide's program fails, so
+ * they get a node of their own, in the test's process.
+ */
 const findAndRetry = Effect.fnUntraced(function* (nextBlock: () => string) {
   const { address, directory, paste } = yield* Shell.open()
   const members = { n1: address(1) }
   const node = NodeRaft.layer(ClusterMachine, {
     nodeId: "n1",
     members,
+    // This stands for 127.0.0.1:7201, the endpoint in the blocks.
     clients: address(201),
     directory: join(directory, "data")
   })
-  yield* Orders.save(Context.get(yield* Layer.build(node), ClusterMachine))
+  const cluster = Context.get(yield* Layer.build(node), ClusterMachine)
+  // Stores the execution `order1001`, which has failed with the error "no tea".
+  yield* Orders.save(cluster)
+
+  /** Runs the next block with that execution in place of the placeholder `ID`, and returns its output. */
   const pasteNext = () =>
     Effect.map(paste(nextBlock().replace(" ID ", " order1001 ")), ({ output }) => output)
+  // `workflows list` and `workflows show`.
   expect(yield* pasteNext()).toMatch(/^order1001 +Order +failed [^]*^error +Error: no tea$/m)
+  // `workflows retry`.
   expect(yield* pasteNext()).toContain("order1001")
 }, Effect.scoped)
 
 scenario(
-  "three processes with certificates run the entity, the workflow and the cron job, serve a client, and one is replaced; a failed workflow is retried",
+  "a reader runs workflows on three nodes with TLS, retries a failed workflow, and replaces a dead node",
   () =>
     Effect.gen(function* () {
       const { directory, localized, paste } = yield* Shell.open(["examples/workflows/node.ts"])
       const guide = yield* Shell.page("docs/guides/workflows/run-workflows.md")
-      yield* paste(`${blocksOf("docs/guides/operate/tls.md")[0]!.code}issue node n4 IP:10.0.0.4`)
-      const first = guide.next()
-      const { started } = yield* paste(["n1", "n2", "n3"].map((id) => first.replace("n1", id)).join(""))
-      yield* Effect.raceAll(started.map(({ waitForOutput }) => waitForOutput(/to ann: report \d+: 42 sold/)))
 
+      // The TLS guide's first block creates a CA, and certificates for n1 to n3 and for the operator "me".
+      // Use its function `issue` for one more, which the replacement node will need.
+      const createCertificates = blocksOf("docs/guides/operate/tls.md")[0]!.code
+      yield* paste(`${createCertificates}issue node n4 IP:10.0.0.4`)
+
+      // The guide shows only the command for n1. Start all three, and wait until any of them prints a report.
+      const startN1 = guide.next()
+      const { started: nodes } = yield* paste(
+        ["n1", "n2", "n3"].map((id) => startN1.replace("n1", id)).join("")
+      )
+      yield* Effect.raceAll(nodes.map(({ waitForOutput }) => waitForOutput(/to ann: report \d+: 42 sold/)))
+
+      // A remote client with the operator's certificate can list the runners. `localized` turns an address of
+      // the guide into the one that this test uses.
       const client = NodeRaft.layerClient(ClusterMachine, {
         endpoints: [1, 2, 3].map((n) => localized(`10.0.0.${n}:7201`)),
         tls: {
@@ -54,13 +81,14 @@ scenario(
       )
       expect(runners.length).toBeGreaterThan(0)
 
-      const operating = yield* Shell.page("docs/guides/workflows/operate-workflows.md")
-      yield* findAndRetry(operating.next)
+      const operatingGuide = yield* Shell.page("docs/guides/workflows/operate-workflows.md")
+      yield* findAndRetry(operatingGuide.next)
 
-      yield* Shell.kill(started.slice(0, 1))
+      // Kill n1, and edit the program as the guide says. The last block starts n4, and puts it in n1's place.
+      yield* Shell.kill([nodes[0]!])
       const file = join(directory, "node.ts")
-      const joining = localized('join: true, address: "10.0.0.4:7001",')
-      writeFileSync(file, readFileSync(file, "utf8").replace(/members: .*/, joining))
-      expect((yield* paste(operating.next())).output).toContain("n2, n3, n4 are the voters")
+      const joinOptions = localized('join: true, address: "10.0.0.4:7001",')
+      writeFileSync(file, readFileSync(file, "utf8").replace(/members: .*/, joinOptions))
+      expect((yield* paste(operatingGuide.next())).output).toContain("n2, n3, n4 are the voters")
     })
 )

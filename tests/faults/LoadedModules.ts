@@ -1,4 +1,7 @@
-/** Loaded before a program: writes the name of each module that the program loads to standard error. */
+/**
+ * Lets a test see which modules a program loads, and when. If Node.js loads this module before the program
+ * (`node --import`), it writes a line `loaded <url>` to standard error for each of them.
+ */
 import { registerHooks } from "node:module"
 
 registerHooks({
