@@ -1,4 +1,8 @@
-/** The storages for Effect's cluster, and Effect's own on SQLite with the same tests. */
+/**
+ * Runs the tests of `StorageSuite.ts` twice: on our message and runner storages, with an in-memory state
+ * machine, and on Effect's own SQL storages, with an in-memory SQLite database. The second run shows that the
+ * suite expects the same behavior as Effect does. Each test gets new, empty storages.
+ */
 import * as NodeCrypto from "@effect/platform-node/NodeCrypto"
 import * as SqliteClient from "@effect/sql-sqlite-node/SqliteClient"
 import { RunnerStorage } from "effect/cluster/RunnerStorage"
@@ -26,6 +30,7 @@ describeStorage(
     return {
       messages: yield* Effect.provideContext(Effect.orDie(RaftMessageStorage.makeEncoded({})), context),
       runners: Context.get(context, RunnerStorage),
+      // The in-memory state machine takes its time from the test clock.
       expire: TestClock.adjust("1 hour")
     }
   })
@@ -46,6 +51,7 @@ describeStorage(
     return {
       messages: yield* Effect.provideContext(SqlMessageStorage.makeEncoded(), context),
       runners: Context.get(context, RunnerStorage),
+      // SQLite does not follow the test clock, so the rows are backdated instead.
       expire: Effect.orDie(
         Effect.andThen(
           sql`UPDATE cluster_locks SET acquired_at = DATETIME('now', '-1 hour')`,

@@ -1,18 +1,20 @@
 /**
- * Simulates runners of Effect's cluster at the nodes of a Raft cluster, under faults of the nodes and the
- * network.
+ * The simulation behind `simulation.slow.test.ts`. It adds three runners of Effect's cluster to a simulated
+ * Raft cluster, whose nodes and network have faults. Everything runs in virtual time, and follows from a
+ * seed.
  *
- * The clocks of the runners run up to 1 % fast or slow. Runners leave, crash and come back. Some are
- * suspended: their timers stop, and continue later, although other runners have taken over by then. In every
- * second run the store is full after a few messages.
+ * Each runner is a series of _processes_. A process hosts singletons, calls an entity and starts workflows,
+ * until it leaves or crashes, and the next one starts. Its clock runs up to 1 % fast or slow. Some processes
+ * are _suspended_ for a while: their timers stop, and continue later, although other runners may have taken
+ * over their shards by then. With an even seed, the message storage is full after a few messages.
  *
- * These properties are checked:
+ * {@link run} throws if one of these properties does not hold:
  *
- * - A singleton runs on one runner at a time. Runners that were suspended do not count until their singletons
- *   have ended.
- * - The same question to an entity has one answer, also if several runners have worked on it. No request has
- *   two final replies.
- * - Every workflow that was accepted ends, when there are no more faults.
+ * - A singleton runs in one process at a time. But a process that has crashed or was suspended may still be
+ *   running its singletons when another one starts them.
+ * - The same question to an entity always gets the same answer, even if several runners have worked on it.
+ * - No request has two final replies.
+ * - Every workflow that was accepted ends, once there are no more faults.
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import type { ClusterOf } from "@effect-raft/testing/internal/cluster/TestCluster"
@@ -40,63 +42,134 @@ import { isSettled, isWorkflowRun, type Request } from "../../src/internal/machi
 import type { Options } from "../../src/RaftClusterStorage.ts"
 import * as VirtualRunner from "./VirtualRunner.ts"
 
-const runners = 3
-const singletons = 3
+const runnerCount = 3
+const singletonCount = 3
 
-const config = {
+/** How much faster or slower than the simulation a clock may run. Shard locks rely on this limit of 1 %. */
+const maxDriftPerMille = 10
+
+/**
+ * In milliseconds. The first three are far below Effect's defaults, so that shards move within a short run.
+ */
+const shardingConfig = {
   shardLockExpiration: 3000,
   refreshAssignmentsInterval: 500,
   entityMessagePollInterval: 1000,
   sendRetryInterval: 100
 }
 
-/** What happened in all runs. */
+/** Counts of what happened in all runs. The test uses them to see that the runs have exercised something. */
 export interface Seen {
+  /** Processes that have started. */
   started: number
+  /** Processes that have crashed, apart from those that were still running at the end. */
   crashed: number
+  /** Processes that were suspended. */
   suspended: number
+  /** Answers that callers have got from an `Oracle`. */
   answered: number
+  /** Those of the answers whose question had been answered before. */
   repeated: number
-  /** Workflows. */
+  /** Workflows that were accepted, and have thus ended unless the run has failed. */
   ended: number
+  /** Starts of workflows that were refused because the message storage was full. */
   refused: number
 }
 
-/** What all runners have seen of each other. */
-class Record {
+type RaftNodes = ClusterOf<typeof ClusterMachine>
+
+/** What all processes of one run share. */
+interface RunContext {
+  readonly cluster: RaftNodes
+  readonly storageOptions: Options
+  readonly seen: Seen
+  readonly checker: Checker
+  /** The clock of the simulation, which neither drifts nor stops. */
+  readonly worldClock: Clock.Clock
+  /** Closes at the end of the run. */
+  readonly runScope: Scope.Scope
+  /** Closes earlier, to end the faulty runners before the final check. */
+  readonly runnersScope: Scope.Closeable
+}
+
+/** One process of a runner, from its start to its end. */
+interface RunnerProcess {
+  /** Unique in its run. */
+  readonly name: string
+  readonly runnerIndex: number
+  readonly clock: NodeClock
+  /** The random numbers of its runner. The next process continues with them. */
+  readonly rng: Rng
+  /** Once this is set, its calls no longer reach the state machine. Its fibers may still run for a while. */
+  isCrashed: boolean
+  wasSuspended: boolean
+}
+
+/** Watches the singletons and the answers of all processes in one run. */
+class Checker {
+  /** Describes the first violation of a property. */
   problem: string | undefined
   /** The execution ids of the workflows whose start has succeeded. */
-  readonly accepted = new Set<string>()
-  private readonly running = new Map<string, Life>()
+  readonly acceptedWorkflows = new Set<string>()
+  /** For each running singleton, the process that started it last. */
+  private readonly singletonHosts = new Map<string, RunnerProcess>()
+  /** The last answer to each question. */
   private readonly answers = new Map<string, string>()
 
-  begin(singleton: string, life: Life): void {
-    const other = this.running.get(singleton)
-    if (other?.counts === true) this.problem ??= `${life.name} runs ${singleton}, and so does ${other.name}`
-    this.running.set(singleton, life)
+  singletonStarted(singleton: string, process: RunnerProcess): void {
+    const other = this.singletonHosts.get(singleton)
+    // A process that has crashed or was suspended can't be expected to stop its singletons in time.
+    if (other !== undefined && !other.isCrashed && !other.wasSuspended)
+      this.problem ??= `${process.name} runs ${singleton}, and so does ${other.name}`
+    this.singletonHosts.set(singleton, process)
   }
 
-  end(singleton: string, life: Life): void {
-    if (this.running.get(singleton) === life) this.running.delete(singleton)
+  singletonStopped(singleton: string, process: RunnerProcess): void {
+    if (this.singletonHosts.get(singleton) === process) this.singletonHosts.delete(singleton)
   }
 
-  /** Returns whether the question was answered before. */
-  answer(question: string, answer: string): boolean {
-    const known = this.answers.get(question)
-    if (known !== undefined && known !== answer)
-      this.problem ??= `question ${question} was answered with ${known} and with ${answer}`
+  /** Compares the answer with the previous one to that question. Returns whether there was one. */
+  recordAnswer(question: string, answer: string): boolean {
+    const previous = this.answers.get(question)
+    if (previous !== undefined && previous !== answer)
+      this.problem ??= `question ${question} was answered with ${previous} and with ${answer}`
     this.answers.set(question, answer)
-    return known !== undefined
+    return previous !== undefined
   }
 }
 
-/** A process with a runner, from its start to its end. */
-interface Life {
-  readonly name: string
-  /** Whether its singletons count: it has not crashed, and was not suspended. */
-  counts: boolean
+/** Runs one simulation for each seed, and throws if a property does not hold. */
+export const run = (seeds: { readonly first: number; readonly last: number }): Seen => {
+  const seen: Seen = { started: 0, crashed: 0, suspended: 0, answered: 0, repeated: 0, ended: 0, refused: 0 }
+  for (let seed = seeds.first; seed <= seeds.last; seed++) {
+    const drawn = DrawPlan.draw(String(seed), { durationMillis: 15_000, operationsPerSecond: 1, clients: 1 })
+    // Each node's clock that drifts at all does so by the most that the locks tolerate.
+    const driftPerMille = drawn.driftPerMille.map((drift) => Math.sign(drift) * maxDriftPerMille)
+    const plan = { ...drawn, driftPerMille }
+    const storageOptions: Options = seed % 2 === 0 ? { maxBytes: "8 KiB" } : {}
+    const { failure } = Simulation.run(
+      ClusterMachine,
+      // The simulation needs a workload for its own client. This command is harmless, because no runner has
+      // such an address.
+      {
+        next: ({ client, count }) => ({ _tag: "ReleaseAllShards", address: `client ${client} ${count}` })
+      },
+      plan,
+      {},
+      (cluster) => startRunners(cluster, plan.seed, storageOptions, seen)
+    )
+    if (failure !== undefined)
+      throw new Error(`seed ${seed}: ${failure.property}: ${failure.message}`, { cause: failure })
+  }
+  return seen
 }
 
+// --- the application ------------------------------------------------------------------------------------
+
+/**
+ * An entity whose handler makes up a different answer each time it runs. The question is the primary key of
+ * the request, so all who ask it must nevertheless get the one answer that was stored.
+ */
 const Oracle = Entity.make("Oracle", [
   Rpc.make("Ask", {
     payload: { question: Schema.String },
@@ -107,7 +180,7 @@ const Oracle = Entity.make("Oracle", [
 
 const Order = Workflow.make("Order", { payload: { id: Schema.String }, idempotencyKey: ({ id }) => id })
 
-/** Each of its steps needs space in the store. */
+/** A timer, an activity and a call of an entity. Each must be saved, even if the message storage is full. */
 const OrderLive = Order.toLayer(
   Effect.fnUntraced(function* ({ id }) {
     yield* DurableClock.sleep({ name: "nap", duration: "1 second", inMemoryThreshold: 0 })
@@ -117,200 +190,248 @@ const OrderLive = Order.toLayer(
   })
 )
 
-type RaftNodes = ClusterOf<typeof ClusterMachine>
+// --- the runners ----------------------------------------------------------------------------------------
 
-const alongside = (seen: Seen, seed: string, options: Options) => (cluster: RaftNodes) =>
+/**
+ * Starts the runners of one run, and returns the final check. The simulation runs that check after the faults
+ * of the nodes and the network have ended, and the Raft cluster has recovered.
+ */
+const startRunners = (cluster: RaftNodes, seed: string, storageOptions: Options, seen: Seen) =>
   Effect.gen(function* () {
-    const world = yield* Clock.Clock
-    const scope = yield* Effect.scope
-    const running = yield* Scope.fork(scope)
-    const record = new Record()
-    let lives = 0
+    const worldClock = yield* Clock.Clock
+    const runScope = yield* Effect.scope
+    const runnersScope = yield* Scope.fork(runScope)
+    const checker = new Checker()
+    const context = { cluster, storageOptions, seen, checker, worldClock, runScope, runnersScope }
+    let processCount = 0
 
-    const live = Effect.fnUntraced(function* (at: number, life: Life, rng: Rng, clock: NodeClock) {
-      const node = cluster.nodeIds[at % cluster.nodeIds.length]!
-      let answers = 0
-      let isCrashed = false
-      const client = Layer.effect(
-        ClusterMachine,
-        Effect.map(cluster.connect(node), (methods) => VirtualRunner.silentWhile(methods, () => isCrashed))
-      )
-      // After a crash, the next process of a node continues at once. That of a client waits until its locks
-      // end.
-      const machineLayer =
-        at % 2 === 0
-          ? Layer.mergeAll(
-              client,
-              Layer.sync(ClusterMachine.Node, () => cluster.machineNode(node)),
-              Layer.sync(RaftNode, () => cluster.raftNode(node))
-            )
-          : client
-      const tasks = Array.from({ length: singletons }, (_, i) =>
-        Singleton.make(
-          `singleton ${i}`,
-          Effect.acquireRelease(
-            Effect.sync(() => record.begin(`singleton ${i}`, life)),
-            () => Effect.sync(() => record.end(`singleton ${i}`, life))
-          )
-        )
-      )
-      const oracle = Oracle.toLayer({
-        Ask: () =>
-          Effect.delay(
-            Effect.sync(() => `${life.name}/${answers++}`),
-            rng.within([0, 1500])
-          )
-      })
-      // The processes that run at the end crash.
-      yield* Scope.addFinalizer(
-        running,
-        Effect.sync(() => {
-          isCrashed = true
-          life.counts = false
-        })
-      )
-      const processScope = yield* Scope.make()
-      const context = yield* Layer.buildWithScope(
-        Layer.fresh(
-          Layer.mergeAll(oracle, OrderLive, ...tasks).pipe(
-            Layer.provideMerge(VirtualRunner.layer(`runner${at}`, machineLayer, config, options))
-          )
-        ),
-        processScope
-      )
-      seen.started += 1
-
-      const oracles = yield* Effect.provideContext(Oracle.client, context)
-      const ask = Effect.suspend(() => {
-        const question = String(
-          Math.floor(Number(world.monotonicTimeNanosUnsafe()) / 1e9) + rng.within([0, 2])
-        )
-        return Effect.map(oracles(`oracle ${Number(question) % 5}`).Ask({ question }), (answer) => {
-          if (isCrashed) return
-          seen.answered += 1
-          if (record.answer(question, answer)) seen.repeated += 1
-        })
-      })
-      yield* Effect.exit(ask).pipe(
-        Effect.andThen(Effect.suspend(() => Effect.sleep(rng.within([1, 400])))),
-        Effect.forever,
-        Effect.forkIn(processScope)
-      )
-
-      let orders = 0
-      const startOrder = Effect.suspend(() =>
-        Order.execute({ id: `${life.name}/${orders++}` }, { discard: true })
-      )
-      yield* startOrder.pipe(
-        Effect.matchCause({
-          onSuccess: (id) => void record.accepted.add(id),
-          onFailure: (cause) => {
-            if (Cause.pretty(cause).includes("new requests are refused")) seen.refused += 1
-          }
-        }),
-        Effect.andThen(Effect.suspend(() => Effect.sleep(rng.within([500, 4000])))),
-        Effect.forever,
-        Effect.provideContext(context),
-        Effect.forkIn(processScope)
-      )
-
-      yield* Effect.sleep(rng.within([500, 8000]))
-      if (rng.happens(0.3)) {
-        seen.suspended += 1
-        life.counts = false
-        clock.pause()
-        yield* Effect.provideService(Effect.sleep(rng.within([500, 6000])), Clock.Clock, world)
-        clock.resume()
-        yield* Effect.sleep(rng.within([1, 5000]))
-      }
-      if (rng.happens(0.5)) {
-        seen.crashed += 1
-        isCrashed = true
-        life.counts = false
-      }
-      const end = Scope.close(processScope, Exit.void)
-      // What is left of a crashed process ends beside its next life. Otherwise two processes would have one
-      // address.
-      yield* isCrashed ? Effect.forkIn(end, scope) : end
-    })
-
-    const runProcess = Effect.fnUntraced(function* (at: number) {
+    /** Runs one process after another, with a pause of up to 2 seconds between them. */
+    const keepRestarting = Effect.fnUntraced(function* (runnerIndex: number) {
       const rng = new Rng()
-      rng.reset(hashText(`${seed}/runner ${at}`), 0)
+      rng.reset(hashText(`${seed}/runner ${runnerIndex}`), 0)
       while (true) {
-        const life = { name: `runner${at}/${lives++}`, counts: true }
-        const clock = new NodeClock(world, rng.within([-10, 10]))
-        yield* Effect.provideService(live(at, life, rng, clock), Clock.Clock, clock)
+        const name = `runner${runnerIndex}/${processCount}`
+        processCount += 1
+        const clock = new NodeClock(worldClock, rng.within([-maxDriftPerMille, maxDriftPerMille]))
+        const process = { name, runnerIndex, clock, rng, isCrashed: false, wasSuspended: false }
+        yield* Effect.provideService(runProcess(context, process), Clock.Clock, clock)
         yield* Effect.sleep(rng.within([1, 2000]))
       }
     })
 
-    for (let at = 0; at < runners; at++) yield* Effect.forkIn(runProcess(at), running)
+    for (let index = 0; index < runnerCount; index++)
+      yield* Effect.forkIn(keepRestarting(index), runnersScope)
+    return finalCheck(context)
+  })
 
-    /** One more runner, without faults, finishes what the others have left. */
-    const finish = Effect.gen(function* () {
-      const unfinished = () => {
-        const runs = requestsOf(cluster).filter(isWorkflowRun)
-        const ended = new Set(runs.filter(isSettled).map(({ entityId }) => entityId))
-        return [...record.accepted, ...runs.map(({ entityId }) => entityId)].find((id) => !ended.has(id))
-      }
-      for (let seconds = 0; seconds < 120 && unfinished() !== undefined; seconds++)
-        yield* Effect.sleep("1 second")
-      const id = unfinished()
-      if (id !== undefined) record.problem ??= `workflow ${id} was accepted, and has not ended`
-      seen.ended += record.accepted.size
+/**
+ * Starts a process, lets it work, perhaps suspends it, and ends it. The random durations are milliseconds.
+ */
+const runProcess = Effect.fnUntraced(function* (context: RunContext, process: RunnerProcess) {
+  const { runnersScope, runScope, seen, worldClock } = context
+  const { clock, rng } = process
+
+  // A process that is still running when the runners are ended crashes.
+  yield* Scope.addFinalizer(
+    runnersScope,
+    Effect.sync(() => {
+      process.isCrashed = true
     })
-    const client = Layer.effect(
-      ClusterMachine,
-      Effect.suspend(() => cluster.connect(leaderOf(cluster)))
-    )
-    const last = Layer.merge(OrderLive, Oracle.toLayer({ Ask: () => Effect.succeed("last") })).pipe(
-      Layer.provide(VirtualRunner.layer("last", client, config, options))
-    )
-    // Under the faults of the nodes little is answered, so those of the runners continue for a while.
-    return Effect.sleep("5 seconds").pipe(
-      Effect.andThen(Scope.close(running, Exit.void)),
-      Effect.andThen(Effect.provide(finish, Layer.fresh(last))),
-      Effect.provideService(Clock.Clock, new NodeClock(world, 0)),
-      Effect.map(() => record.problem ?? answeredTwice(cluster))
+  )
+  const processScope = yield* Scope.make()
+  const services = yield* Layer.buildWithScope(Layer.fresh(processLayer(context, process)), processScope)
+  seen.started += 1
+
+  // The process works for a while.
+  const oracles = yield* Effect.provideContext(Oracle.client, services)
+  yield* Effect.forkIn(keepAsking(context, process, oracles), processScope)
+  yield* Effect.forkIn(Effect.provideContext(keepStartingOrders(context, process), services), processScope)
+  yield* Effect.sleep(rng.within([500, 8000]))
+
+  // It may be suspended, for a shorter or a longer time than its locks last, and then work some more.
+  if (rng.happens(0.3)) {
+    seen.suspended += 1
+    process.wasSuspended = true
+    clock.pause()
+    yield* Effect.provideService(Effect.sleep(rng.within([500, 6000])), Clock.Clock, worldClock)
+    clock.resume()
+    yield* Effect.sleep(rng.within([1, 5000]))
+  }
+
+  // It crashes, or leaves in an orderly way.
+  if (rng.happens(0.5)) {
+    seen.crashed += 1
+    process.isCrashed = true
+  }
+  const shutDown = Scope.close(processScope, Exit.void)
+  // A crashed process can't reach the state machine, so its fibers may end while the next process starts. An
+  // orderly shutdown must finish first, or two live processes would have one address.
+  yield* process.isCrashed ? Effect.forkIn(shutDown, runScope) : shutDown
+})
+
+/** The runner of a process, with the singletons, the entity and the workflow. */
+const processLayer = (context: RunContext, process: RunnerProcess) => {
+  const { checker, cluster, storageOptions } = context
+  const singletons = Array.from({ length: singletonCount }, (_, i) => {
+    const name = `singleton ${i}`
+    return Singleton.make(
+      name,
+      Effect.acquireRelease(
+        Effect.sync(() => checker.singletonStarted(name, process)),
+        () => Effect.sync(() => checker.singletonStopped(name, process))
+      )
     )
   })
 
-/** Another node may have been removed from the cluster. */
+  let answerCount = 0
+  const makeUniqueAnswer = Effect.sync(() => {
+    const answer = `${process.name}/${answerCount}`
+    answerCount += 1
+    return answer
+  })
+  const oracle = Oracle.toLayer({ Ask: () => Effect.delay(makeUniqueAnswer, process.rng.within([0, 1500])) })
+
+  const machine = machineLayer(cluster, process)
+  const runner = VirtualRunner.layer(`runner${process.runnerIndex}`, machine, shardingConfig, storageOptions)
+  return Layer.mergeAll(oracle, OrderLive, ...singletons).pipe(Layer.provideMerge(runner))
+}
+
+/**
+ * Connects a process to the state machine. A runner with an even index runs in the process of a Raft node,
+ * and the others are clients. The difference shows after a crash: the next process of a node continues at
+ * once, whereas that of a client must wait until the old locks have expired.
+ */
+const machineLayer = (cluster: RaftNodes, process: RunnerProcess) => {
+  const nodeId = cluster.nodeIds[process.runnerIndex % cluster.nodeIds.length]!
+  const client = Layer.effect(
+    ClusterMachine,
+    Effect.map(cluster.connect(nodeId), (methods) =>
+      VirtualRunner.silentWhile(methods, () => process.isCrashed)
+    )
+  )
+  if (process.runnerIndex % 2 !== 0) return client
+  return Layer.mergeAll(
+    client,
+    Layer.sync(ClusterMachine.Node, () => cluster.machineNode(nodeId)),
+    Layer.sync(RaftNode, () => cluster.raftNode(nodeId))
+  )
+}
+
+/**
+ * Asks five `Oracle` entities one question after another, and has the answers checked. Errors are ignored.
+ */
+const keepAsking = (
+  { checker, seen, worldClock }: RunContext,
+  process: RunnerProcess,
+  oracles: Effect.Success<typeof Oracle.client>
+) => {
+  const ask = Effect.suspend(() => {
+    // The question is a number near the current second, so that the processes often ask the same ones.
+    const currentSecond = Math.floor(Number(worldClock.monotonicTimeNanosUnsafe()) / 1e9)
+    const number = currentSecond + process.rng.within([0, 2])
+    const question = String(number)
+    return Effect.map(oracles(`oracle ${number % 5}`).Ask({ question }), (answer) => {
+      if (process.isCrashed) return
+      seen.answered += 1
+      const isRepeated = checker.recordAnswer(question, answer)
+      if (isRepeated) seen.repeated += 1
+    })
+  })
+  return Effect.exit(ask).pipe(
+    Effect.andThen(Effect.suspend(() => Effect.sleep(process.rng.within([1, 400])))),
+    Effect.forever
+  )
+}
+
+/** Starts one workflow after another, without waiting for their results, and notes which are accepted. */
+const keepStartingOrders = ({ checker, seen }: RunContext, process: RunnerProcess) => {
+  let orderCount = 0
+  const startOrder = Effect.suspend(() => {
+    const id = `${process.name}/${orderCount}`
+    orderCount += 1
+    return Order.execute({ id }, { discard: true })
+  })
+  return startOrder.pipe(
+    Effect.matchCause({
+      onSuccess: (executionId) => {
+        checker.acceptedWorkflows.add(executionId)
+      },
+      onFailure: (cause) => {
+        if (Cause.pretty(cause).includes("new requests are refused")) seen.refused += 1
+      }
+    }),
+    Effect.andThen(Effect.suspend(() => Effect.sleep(process.rng.within([500, 4000])))),
+    Effect.forever
+  )
+}
+
+// --- the final check ------------------------------------------------------------------------------------
+
+/** How long the workflows may take to end once there are no more faults. */
+const maxSecondsToFinish = 120
+
+/**
+ * Ends the faulty runners, and lets one more runner, which has no faults, finish the workflows that they have
+ * left. Returns the first violation of a property in this run, or `undefined`.
+ */
+const finalCheck = (context: RunContext) => {
+  const { checker, cluster, runnersScope, seen, storageOptions, worldClock } = context
+  const awaitWorkflows = Effect.gen(function* () {
+    for (
+      let seconds = 0;
+      seconds < maxSecondsToFinish && findUnfinishedWorkflow(context) !== undefined;
+      seconds++
+    )
+      yield* Effect.sleep("1 second")
+    const id = findUnfinishedWorkflow(context)
+    if (id !== undefined) checker.problem ??= `workflow ${id} was accepted, and has not ended`
+    seen.ended += checker.acceptedWorkflows.size
+  })
+  const client = Layer.effect(
+    ClusterMachine,
+    Effect.suspend(() => cluster.connect(leaderOf(cluster)))
+  )
+  const lastRunner = Layer.merge(OrderLive, Oracle.toLayer({ Ask: () => Effect.succeed("last") })).pipe(
+    Layer.provide(VirtualRunner.layer("last", client, shardingConfig, storageOptions))
+  )
+  // While the nodes had faults, few calls were answered. So the faulty runners first get some more time with
+  // a healthy Raft cluster.
+  return Effect.sleep("5 seconds").pipe(
+    Effect.andThen(Scope.close(runnersScope, Exit.void)),
+    Effect.andThen(Effect.provide(awaitWorkflows, Layer.fresh(lastRunner))),
+    Effect.provideService(Clock.Clock, new NodeClock(worldClock, 0)),
+    Effect.map(() => checker.problem ?? checkFinalReplies(cluster))
+  )
+}
+
+/**
+ * The execution id of a workflow that has not ended, if there is one. A workflow counts if its caller saw the
+ * start succeed, or if it is stored: a start may have been saved although its caller saw no success.
+ */
+const findUnfinishedWorkflow = ({ checker, cluster }: RunContext): string | undefined => {
+  const stored = storedRequests(cluster).filter(isWorkflowRun)
+  const storedIds = stored.map(({ entityId }) => entityId)
+  const endedIds = new Set(stored.filter(isSettled).map(({ entityId }) => entityId))
+  return [...checker.acceptedWorkflows, ...storedIds].find((id) => !endedIds.has(id))
+}
+
+/** Describes a request that has more than one final reply, if there is one. */
+const checkFinalReplies = (cluster: RaftNodes): string | undefined => {
+  for (const { id, replies } of storedRequests(cluster)) {
+    // Only the chunks of a stream have a sequence number.
+    const finalReplies = replies.filter(({ sequence }) => sequence === null)
+    if (finalReplies.length > 1) return `request ${id} has two final replies`
+  }
+  return undefined
+}
+
+/** The final check prefers the leader, because any other node may have been removed from the cluster. */
 const leaderOf = ({ leaders, nodeIds }: RaftNodes) => leaders()[0] ?? nodeIds[0]!
 
-const requestsOf = (cluster: RaftNodes): ReadonlyArray<Request> => {
+/** All requests in the leader's state. */
+const storedRequests = (cluster: RaftNodes): ReadonlyArray<Request> => {
   const read = cluster.node(leaderOf(cluster)).read((state) => Array.from(state.messages.records()), {
     consistency: "stale"
   })
   return Effect.runSync(Effect.orDie(read))
-}
-
-const answeredTwice = (cluster: RaftNodes): string | undefined => {
-  const found = requestsOf(cluster).find(
-    ({ replies }) => replies.filter(({ sequence }) => sequence === null).length > 1
-  )
-  return found && `request ${found.id} has two final replies`
-}
-
-/** Runs one simulation for each seed, and throws if a property does not hold. */
-export const run = (seeds: { readonly first: number; readonly last: number }): Seen => {
-  const seen: Seen = { started: 0, crashed: 0, suspended: 0, answered: 0, repeated: 0, ended: 0, refused: 0 }
-  for (let seed = seeds.first; seed <= seeds.last; seed++) {
-    const drawn = DrawPlan.draw(String(seed), { durationMillis: 15_000, operationsPerSecond: 1, clients: 1 })
-    // Locks rely on clocks that run at most 1 % fast.
-    const plan = { ...drawn, driftPerMille: drawn.driftPerMille.map((drift) => Math.sign(drift) * 10) }
-    const { failure } = Simulation.run(
-      ClusterMachine,
-      {
-        next: ({ client, count }) => ({ _tag: "ReleaseAllShards", address: `client ${client} ${count}` })
-      },
-      plan,
-      {},
-      alongside(seen, plan.seed, seed % 2 === 0 ? { maxBytes: "8 KiB" } : {})
-    )
-    if (failure !== undefined)
-      throw new Error(`seed ${seed}: ${failure.property}: ${failure.message}`, { cause: failure })
-  }
-  return seen
 }

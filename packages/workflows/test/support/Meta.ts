@@ -1,9 +1,12 @@
-/** The context of commands in tests of the rules. */
+/** Arguments for tests that apply commands directly to the state of `ClusterMachine`, without a log. */
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
 import * as Term from "@effect-raft/core/internal/raft/model/Term"
 
-/** A command at a time of the log. One leader is in office. */
+/**
+ * The metadata of a log entry with this timestamp and index. All entries belong to the first term, whose
+ * leader has been in office since the time 0.
+ */
 export const metaAt = (timestampMillis: number, index: number): ApplyMeta => ({
   index: LogIndex.make(index),
   term: Term.next(Term.zero),
@@ -13,4 +16,5 @@ export const metaAt = (timestampMillis: number, index: number): ApplyMeta => ({
   machineVersion: 0
 })
 
+/** Limits for saving a request that are too high to matter: 1 GB of messages, kept for over 11 days. */
 export const limits = { maxBytes: 1e9, keepFinishedMillis: 1e9 }

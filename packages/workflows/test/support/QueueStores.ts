@@ -1,4 +1,7 @@
-/** The stores of Effect and ours, which the same tests compare. */
+/**
+ * Our `PersistedQueueStore` and two of Effect's. `queues/queue.test.ts` runs the same tests on all three, to
+ * show that they behave alike.
+ */
 import * as SqliteClient from "@effect/sql-sqlite-node/SqliteClient"
 import * as Layer from "effect/Layer"
 import * as PersistedQueue from "effect/persistence/PersistedQueue"
@@ -7,7 +10,10 @@ import * as RaftPersistedQueue from "../../src/RaftPersistedQueue.ts"
 
 const sqlite = Layer.orDie(SqliteClient.layer({ filename: ":memory:" }))
 
-/** `hasTestClock`: whether the time of the store is that of the test. SQLite has its own. */
+/**
+ * The stores, by the name that they have in test titles. `hasTestClock` says whether a store follows the
+ * `TestClock`. SQLite reads the real time, so a test can't make time pass for it.
+ */
 export const queueStores = {
   RaftPersistedQueue: {
     layer: RaftPersistedQueue.layer.pipe(Layer.provide(ClusterMachine.layerMemory)),

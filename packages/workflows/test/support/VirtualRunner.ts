@@ -1,6 +1,6 @@
 /**
- * Runners of Effect's cluster in a test: all in one process, with a replicated state machine as their only
- * connection.
+ * Real runners of Effect's cluster that need no network, so that a test can run several in one process, or on
+ * a test clock. They can't reach each other, and exchange messages only through the `ClusterMachine`.
  */
 import * as RunnerAddress from "effect/cluster/RunnerAddress"
 import * as RunnerHealth from "effect/cluster/RunnerHealth"
@@ -15,6 +15,11 @@ import type { ClusterMachine } from "../../src/ClusterMachine.ts"
 import * as RaftClusterStorage from "../../src/RaftClusterStorage.ts"
 import type * as RaftMessageStorage from "../../src/internal/storage/RaftMessageStorage.ts"
 
+/**
+ * A runner with its workflow engine, which stores its messages in `machine`. Its address is `<name>:1`, and
+ * there are four shards, "default:1" to "default:4". `config` overrides these and Effect's other settings,
+ * and `options` are those of the message storage.
+ */
 export const layer = (
   name: string,
   machine: Layer.Layer<ClusterMachine>,
@@ -38,18 +43,21 @@ export const layer = (
 
 type AnyMethod = (...args: ReadonlyArray<unknown>) => Effect.Effect<unknown, unknown>
 
-/** Calls that begin while `isSilent` never reach the state machine, as after a crash or without a quorum. */
+/**
+ * Wraps the methods of the state machine to imitate a crash or the loss of the quorum. Each call asks
+ * `isSilent` once, when it begins. If that returns `true`, the call never reaches the state machine, and
+ * never ends.
+ */
 export const silentWhile = (
   methods: ClusterMachine["Service"],
   isSilent: () => boolean
-): ClusterMachine["Service"] =>
-  Object.fromEntries(
-    Object.entries(methods).map(([name, method]) => [
-      name,
-      Object.assign(
-        (...args: ReadonlyArray<unknown>) =>
-          Effect.suspend(() => (isSilent() ? Effect.never : (method as AnyMethod)(...args))),
-        method
-      )
-    ])
-  ) as never
+): ClusterMachine["Service"] => {
+  const wrap = (method: AnyMethod) => {
+    const wrapper: AnyMethod = (...args) =>
+      Effect.suspend(() => (isSilent() ? Effect.never : method(...args)))
+    // The properties of a method, such as the `changes` of a query, are copied, and are not silenced.
+    return Object.assign(wrapper, method)
+  }
+  const wrapped = Object.entries(methods).map(([name, method]) => [name, wrap(method as AnyMethod)])
+  return Object.fromEntries(wrapped) as never
+}

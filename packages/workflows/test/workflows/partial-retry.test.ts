@@ -1,4 +1,12 @@
-/** A retry of a workflow takes one command for each failed child, and one for the workflow. */
+/**
+ * Tests which outcome `RaftWorkflows.retry` reports when it fails midway.
+ *
+ * A retry sends one command for each failed child, and then one for the workflow itself. If the first command
+ * is refused, nothing has changed, and the error has the outcome "none". If a later one is refused, a part of
+ * the retry has happened, so the outcome must be "unknown".
+ *
+ * The state machine is scripted: the workflow "parent" has two failed children, and one command is refused.
+ */
 import { fromReason, Overloaded } from "@effect-raft/core/RaftError"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -6,6 +14,7 @@ import * as Layer from "effect/Layer"
 import { ClusterMachine } from "../../src/ClusterMachine.ts"
 import { layer, RaftWorkflows } from "../../src/RaftWorkflows.ts"
 
+/** The refusal of a command. Its own outcome is "none". */
 const overloaded = fromReason(new Overloaded({ kind: "QueueTimeout", bound: "commandWaitMillis", limit: 1 }))
 
 it.effect.each([
@@ -17,6 +26,7 @@ it.effect.each([
     ClusterMachine,
     ClusterMachine.useSync((cluster): typeof cluster => ({
       ...cluster,
+      // The type of a query method demands `changes`, which the test does not use.
       ChildrenToRetry: Object.assign(() => Effect.succeed(["first child", "second child"]), {
         changes: cluster.ChildrenToRetry.changes
       }),
