@@ -1,6 +1,6 @@
 /**
- * `backup` of a cluster under load, and `restore` into another cluster: no write acknowledged before the
- * backup is missing.
+ * Tests `effect-raft backup` on a cluster under load, and `effect-raft restore` into a new cluster, which
+ * must have every write that was acknowledged before the backup. The nodes are real processes.
  */
 import { describe, expect } from "@effect/vitest"
 import * as Clock from "effect/Clock"
@@ -16,7 +16,8 @@ import * as Http from "../support/Http.ts"
 import * as InProcess from "../support/InProcess.ts"
 import * as Serving from "../support/Serving.ts"
 
-const endAll = (nodes: ReadonlyArray<Running>) =>
+/** Kills the nodes one after another, and waits until each has ended. */
+const killAll = (nodes: ReadonlyArray<Running>) =>
   Effect.forEach(nodes, (node) => {
     node.kill("SIGKILL")
     return node.ended
@@ -25,28 +26,33 @@ const endAll = (nodes: ReadonlyArray<Running>) =>
 describe("a backup", () => {
   scenario("of a cluster under load is restored as another cluster with every value and revision", () =>
     Effect.gen(function* () {
-      const places = yield* Serving.nodeSpecs(3)
-      const nodes = yield* Effect.forEach(places, Serving.serve, { concurrency: 3 })
-      const urls = places.map(({ url }) => url)
+      // Start a cluster and a writer.
+      const specs = yield* Serving.nodeSpecs(3)
+      const nodes = yield* Effect.forEach(specs, Serving.serve, { concurrency: 3 })
+      const urls = specs.map(({ url }) => url)
       const written: Acknowledged = new Map()
       const writer = yield* Effect.forkChild(writeForever(urls, written))
       yield* until(Effect.sync(() => written.size >= 50))
-      const before = new Map(written)
+
+      // Take the backup while the writes continue.
+      const writtenBeforeBackup = new Map(written)
       const file = NodePath.join(yield* temporaryDirectory, "all.backup")
       const backup = yield* InProcess.run(["backup", file, "-e", urls.join(",")])
       expect(backup.code, backup.errorLines.join()).toBe(0)
       expect(backup.outputLines.join("\n")).toMatch(/^as of: index \d+ of term \d+, taken by n\d on /m)
-      yield* until(Effect.sync(() => written.size > before.size))
+      yield* until(Effect.sync(() => written.size > writtenBeforeBackup.size))
       yield* Fiber.interrupt(writer)
 
       // All three nodes are lost.
-      yield* endAll(nodes)
-      for (const { directory } of places) NodeFs.rmSync(directory, { recursive: true })
+      yield* killAll(nodes)
+      for (const { directory } of specs) NodeFs.rmSync(directory, { recursive: true })
 
-      const others = yield* Serving.nodeSpecs(3)
-      const members = others.flatMap(({ id, peerPort }) => ["--member", `${id}=127.0.0.1:${peerPort}`])
-      const now = yield* Clock.currentTimeMillis
-      const restored = yield* Effect.forEach(others, ({ directory, id }) =>
+      // Restore the backup into three new directories. `--continue-after` is the current time in seconds,
+      // from which the new revisions are derived. It must be the same for all members.
+      const newSpecs = yield* Serving.nodeSpecs(3)
+      const members = newSpecs.flatMap(({ id, peerPort }) => ["--member", `${id}=127.0.0.1:${peerPort}`])
+      const nowSeconds = Math.ceil((yield* Clock.currentTimeMillis) / 1000)
+      const restored = yield* Effect.forEach(newSpecs, ({ directory, id }) =>
         InProcess.run([
           "restore",
           file,
@@ -56,21 +62,21 @@ describe("a backup", () => {
           id,
           ...members,
           "--continue-after",
-          `${Math.ceil(now / 1000)}`
+          `${nowSeconds}`
         ])
       )
       for (const { code, errorLines } of restored) expect(code, errorLines.join()).toBe(0)
       expect(restored[0]!.outputLines.join("\n")).toMatch(
         /^owner: node n1 of cluster effect-raft, group default$/m
       )
-      yield* Effect.forEach(others, Serving.serve, {
-        concurrency: 3
-      })
-      yield* Effect.forEach(others, ({ url }) => expectAll(url, before), { concurrency: 3 })
 
-      expect(yield* Http.put(others[0]!.url, "after", "all that")).toBeGreaterThan(
-        Math.max(...before.values())
-      )
+      // Each new node has the earlier values, with their revisions.
+      yield* Effect.forEach(newSpecs, Serving.serve, { concurrency: 3 })
+      yield* Effect.forEach(newSpecs, ({ url }) => expectAll(url, writtenBeforeBackup), { concurrency: 3 })
+
+      // A new write gets a higher revision than the restored ones.
+      const newRevision = yield* Http.put(newSpecs[0]!.url, "after", "all that")
+      expect(newRevision).toBeGreaterThan(Math.max(...writtenBeforeBackup.values()))
     })
   )
 })

@@ -1,6 +1,10 @@
 /**
- * A node in the directory of its first argument, with the others as further migrations. It exits when they
- * are applied.
+ * A program that runs a cluster of one node with the SQL machine `Club`, so that
+ * `migration-kills.faults.test.ts` can kill it during a migration. It exits when all migrations are applied,
+ * or when the node fails.
+ *
+ * Usage: `club-node.ts DIRECTORY [SCRIPT...]`. Each script is a migration, which follows those of `Club`
+ * itself.
  */
 import { RaftNode, RaftTransport, StateMachine } from "@effect-raft/core"
 import { FileStorage } from "@effect-raft/storage-file"
@@ -16,6 +20,7 @@ const node = StateMachine.layer(Club, {
   config: { requestTimeout: "1 minute" }
 }).pipe(Layer.provide([RaftTransport.layerMemory, FileStorage.layer({ directory: directory! })]))
 
+// The node answers a query only after it has applied the migrations.
 await Effect.raceFirst(
   Club.use(({ Look }) => Look()),
   RaftNode.RaftNode.use(({ failure }) => failure)

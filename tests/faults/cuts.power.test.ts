@@ -1,6 +1,10 @@
 /**
- * Three real nodes lose power during writes, and then any two of them have every acknowledged write. Other
- * tests check that an fsync is requested; these check that the data has reached the disk.
+ * Tests that acknowledged writes survive a power cut. Other tests check that an fsync is requested; these
+ * check that the data has reached the disk.
+ *
+ * Three real nodes each get a file system of their own (see `power/Disks.ts`). A test kills them during
+ * writes, and _cuts the power_: it drops everything that has not reached the disks. An acknowledged write was
+ * durable on a majority, so any two of the nodes must then have it.
  */
 import * as NodeFs from "node:fs"
 import { Kv } from "@effect-raft/kv/Kv"
@@ -21,37 +25,44 @@ import * as Shell from "../support/Shell.ts"
 import * as Disks from "./power/Disks.ts"
 import { Notes } from "./power/Notes.ts"
 
+/** Why this host cannot run these tests, or `undefined` if it can. */
 const blocker = await Effect.runPromise(Disks.findBlocker)
 if (blocker !== undefined) {
   if (process.env["GITHUB_ACTIONS"]) throw new Error(`The power cuts must run on GitHub, but ${blocker}`)
   process.stderr.write(`The power cuts are skipped, because ${blocker}\n`)
 }
 
-/** The second cut hits files that the nodes have recovered after the first. */
-const cuts = 2
-const writers = 4
+/** There are two cuts, so that the second hits files that the nodes have recovered after the first. */
+const cutCount = 2
+/** How many writes are in flight at a time. */
+const writerCount = 4
 
+/** What a test writes, and how its nodes are configured. */
 interface Workload {
+  /** The key-value store, or the SQL machine `Notes`. */
   readonly machine: "store" | "sql"
   readonly valueBytes: number
   /** The least number of acknowledged writes before each cut. */
   readonly writes: number
   readonly config?: NodeRaft.Options["config"]
-  /** The directory of an archive. */
+  /** The directory to which the cluster archives. Default: it has no archive. */
   readonly archive?: string | undefined
 }
 
+/** The same two operations for both state machines. */
 interface Client {
   readonly write: (key: string, value: string) => Effect.Effect<unknown, Error>
+  /** Returns all values of the key: none if it was lost, and in `Notes` two if it was written twice. */
   readonly read: (key: string) => Effect.Effect<ReadonlyArray<string>, Error>
 }
 
+/** Makes a remote client for these nodes. */
 const connect = Effect.fnUntraced(function* (
   { machine }: Workload,
-  places: ReadonlyArray<Serving.NodeSpec>
+  specs: ReadonlyArray<Serving.NodeSpec>
 ): Effect.gen.Return<Client, Error, Scope.Scope> {
   const options = {
-    endpoints: places.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`),
+    endpoints: specs.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`),
     ...LongTimeouts.client
   }
   if (machine === "sql") {
@@ -71,26 +82,30 @@ const connect = Effect.fnUntraced(function* (
   }
 })
 
-/** Fails as soon as one of the nodes exits, as it does if its files are damaged. */
+/** Runs `effect`, but dies as soon as one of the nodes exits, as a node does if its files are damaged. */
 const whileRunning = <A, E, R>(nodes: ReadonlyArray<Command.Running>, effect: Effect.Effect<A, E, R>) =>
   Effect.raceAll(nodes.map(({ ended }) => ended)).pipe(
     Effect.flatMap((code) => Effect.die(`A node exited with ${code}`)),
     Effect.raceFirst(effect)
   )
 
+/** Plans three nodes, each on a disk of its own. It starts none of them yet. */
 const makeCluster = Effect.fnUntraced(function* (workload: Workload) {
   const disks = yield* Effect.replicateEffect(Disks.make, 3)
-  const places = (yield* Serving.nodeSpecs(3)).map((place, at) => ({
-    ...place,
-    directory: `${disks[at]}/data`
+  const specs = (yield* Serving.nodeSpecs(3)).map((spec, index) => ({
+    ...spec,
+    directory: `${disks[index]}/data`
   }))
-  const members = Object.fromEntries(places.map(({ id, peerPort }) => [id, `127.0.0.1:${peerPort}`]))
+  const members = Object.fromEntries(specs.map(({ id, peerPort }) => [id, `127.0.0.1:${peerPort}`]))
+  /** The key, repeated up to the size of a value, so that each key has a different value. */
   const valueOf = (key: string) => "".padEnd(workload.valueBytes, `${key};`)
+  /** The keys of all acknowledged writes, including those before earlier cuts. */
   const acknowledged: Array<string> = []
-  let sent = 0
+  let sentCount = 0
 
-  const start = Effect.fnUntraced(function* (some: ReadonlyArray<Serving.NodeSpec>, archive = "") {
-    const nodes = yield* Effect.forEach(some, ({ clientsPort, directory, httpPort, id }) => {
+  /** Starts these nodes, waits until they are ready, and connects a client. The archive "" means none. */
+  const start = Effect.fnUntraced(function* (toStart: ReadonlyArray<Serving.NodeSpec>, archive = "") {
+    const nodes = yield* Effect.forEach(toStart, ({ clientsPort, directory, httpPort, id }) => {
       const addresses = { http: `127.0.0.1:${httpPort}`, clients: `127.0.0.1:${clientsPort}` }
       const options = { nodeId: id, directory, members, config: workload.config, ...addresses }
       return Command.start([workload.machine, JSON.stringify(options), archive], "", {
@@ -98,21 +113,25 @@ const makeCluster = Effect.fnUntraced(function* (workload: Workload) {
         env: { NODE_COMPILE_CACHE: Command.compileCache }
       })
     })
-    for (const { url } of some)
+    for (const { url } of toStart)
       yield* whileRunning(nodes, Effect.andThen(Http.awaitListening(`${url}/livez`), Http.awaitReady(url)))
-    return { nodes, client: yield* connect(workload, some) }
+    return { nodes, client: yield* connect(workload, toStart) }
   })
 
-  /** Starts all nodes, and kills them in the middle of writes, once `condition` holds too. */
+  /**
+   * Starts all nodes, and writes to them without a pause. Kills them in the middle of that, as soon as
+   * `workload.writes` more writes are acknowledged and `condition` holds.
+   */
   const writeAndKill = Effect.fnUntraced(function* (condition: Effect.Effect<boolean, Error>) {
-    const { client, nodes } = yield* start(places, workload.archive)
+    const { client, nodes } = yield* start(specs, workload.archive)
     const write = Effect.suspend(() => {
-      const key = `key-${sent++}`
+      const key = `key-${sentCount}`
+      sentCount += 1
       return Effect.map(client.write(key, valueOf(key)), () => acknowledged.push(key))
     })
     const goal = acknowledged.length + workload.writes
     const load = yield* Effect.forkScoped(
-      Effect.replicateEffect(Effect.forever(write), writers, { concurrency: writers })
+      Effect.replicateEffect(Effect.forever(write), writerCount, { concurrency: writerCount })
     )
     const hasWritten = Command.until(Effect.sync(() => acknowledged.length >= goal))
     yield* whileRunning(
@@ -122,13 +141,17 @@ const makeCluster = Effect.fnUntraced(function* (workload: Workload) {
     yield* Shell.kill(nodes)
   }, Effect.scoped)
 
-  /** The two nodes run on copies of their directories, so that they cannot repair them for the next pair. */
+  /**
+   * Starts the two nodes other than `absent`, and asserts that they return every acknowledged write. They run
+   * on copies of their directories. Otherwise one could give the other its missing entries, and so hide a
+   * loss from the check of the next pair.
+   */
   const expectAllWithout = Effect.fnUntraced(function* (absent: Serving.NodeSpec) {
     const copies = yield* Command.temporaryDirectory
-    const pair = places.filter((place) => place !== absent)
+    const pair = specs.filter((spec) => spec !== absent)
     for (const { directory, id } of pair) NodeFs.cpSync(directory, `${copies}/${id}`, { recursive: true })
     const { client, nodes } = yield* start(
-      pair.map((place) => ({ ...place, directory: `${copies}/${place.id}` }))
+      pair.map((spec) => ({ ...spec, directory: `${copies}/${spec.id}` }))
     )
     const isWrong = (key: string) => Effect.map(client.read(key), (values) => values.join() !== valueOf(key))
     const wrong = yield* whileRunning(nodes, Effect.filter(acknowledged, isWrong, { concurrency: 8 }))
@@ -137,19 +160,24 @@ const makeCluster = Effect.fnUntraced(function* (workload: Workload) {
 
   return {
     disks,
-    places,
+    specs,
     writeAndKill,
-    expectAllInEachPair: Effect.forEach(places, (place) => expectAllWithout(place))
+    expectAllInEachPair: Effect.forEach(specs, (spec) => expectAllWithout(spec))
   }
 })
 
-const survivesCuts = Effect.fnUntraced(function* (
+/**
+ * The body of most tests: it writes, cuts the power and checks each pair of nodes, `cutCount` times. Each cut
+ * waits until `isReadyForCut` holds for all nodes.
+ */
+const expectToSurviveCuts = Effect.fnUntraced(function* (
   workload: Workload,
-  isReadyForCut: (place: Serving.NodeSpec) => Effect.Effect<boolean, Error> = () => Effect.succeed(true)
+  isReadyForCut: (spec: Serving.NodeSpec) => Effect.Effect<boolean, Error> = () => Effect.succeed(true)
 ) {
-  const { disks, expectAllInEachPair, places, writeAndKill } = yield* makeCluster(workload)
-  for (let cut = 0; cut < cuts; cut++) {
-    yield* writeAndKill(Effect.map(Effect.forEach(places, isReadyForCut), (all) => all.every(Boolean)))
+  const { disks, expectAllInEachPair, specs, writeAndKill } = yield* makeCluster(workload)
+  const areAllReady = Effect.map(Effect.forEach(specs, isReadyForCut), (answers) => answers.every(Boolean))
+  for (let cut = 0; cut < cutCount; cut++) {
+    yield* writeAndKill(areAllReady)
     yield* Disks.cutPower(disks)
     yield* expectAllInEachPair
   }
@@ -161,11 +189,15 @@ const hasTakenSnapshot = ({ url }: Serving.NodeSpec) =>
     /^raft_snapshot_duration_seconds_count\S* [1-9]/m.test(text)
   )
 
-/** The pattern doesn't match the files in `.incomplete`. */
+/**
+ * The _published_ files of an archive: those that have their final names. Unfinished ones are in the
+ * directory `.incomplete`, which the pattern doesn't match.
+ */
 const listPublished = (archive: string) => NodeFs.globSync(`${archive}/**/*.{backup,marker,segment}`)
 
 describe.skipIf(blocker !== undefined)("a power cut", () => {
-  Command.scenario("keeps what was fsynced and loses the rest, or the other tests would show nothing", () =>
+  // This tests the simulated cut itself. If it lost nothing, the other tests would pass without any fsync.
+  Command.scenario("keeps what was fsynced, and loses what was not", () =>
     Effect.gen(function* () {
       const disk = yield* Disks.make
       const files = [`${disk}/overwritten`, `${disk}/appended`] as const
@@ -177,43 +209,49 @@ describe.skipIf(blocker !== undefined)("a power cut", () => {
     })
   )
 
-  Command.scenario("loses no small value of the store, in its snapshots or in its log", () =>
-    survivesCuts(
+  Command.scenario("loses no small value of the key-value store, in its snapshots or in its log", () =>
+    expectToSurviveCuts(
       { machine: "store", valueBytes: 100, writes: 500, config: { snapshotEveryEntries: 200 } },
       hasTakenSnapshot
     )
   )
 
-  // There are no small values among them, because the fsync of one would also cover the large ones before it.
+  // All values are large here, because the fsync for a small one would also cover the large ones before it.
   Command.scenario("loses no value that is so large that the thread pool writes it", () =>
-    survivesCuts({ machine: "store", valueBytes: 600_000, writes: 20 })
+    expectToSurviveCuts({ machine: "store", valueBytes: 600_000, writes: 20 })
   )
 
   Command.scenario("loses no row of a SQL machine that takes snapshots", () => {
     const config = { snapshotEveryBytes: "1 MiB", snapshotTrailingEntries: 10 } as const
-    return survivesCuts({ machine: "sql", valueBytes: 20_000, writes: 200, config }, hasTakenSnapshot)
+    return expectToSurviveCuts({ machine: "sql", valueBytes: 20_000, writes: 200, config }, hasTakenSnapshot)
   })
 
   Command.scenario("leaves every published file of an archive complete", () =>
     Effect.gen(function* () {
-      const share = yield* Disks.make
-      const archive = `${share}/archive`
+      const archiveDisk = yield* Disks.make
+      const archive = `${archiveDisk}/archive`
       const cluster = yield* makeCluster({ machine: "store", valueBytes: 1_000, writes: 100, archive })
       const countSegments = () => listPublished(archive).filter((file) => file.endsWith(".segment")).length
-      for (let cut = 0; cut < cuts; cut++) {
-        const before = countSegments()
-        yield* cluster.writeAndKill(Effect.sync(() => countSegments() >= before + 2))
-        const written = new Map(listPublished(archive).map((file) => [file, NodeFs.readFileSync(file)]))
-        const published = countSegments()
-        yield* Disks.cutPower([share, ...cluster.disks])
+      for (let cut = 0; cut < cutCount; cut++) {
+        // Write until two more segments of the log are published, and note the files before the cut.
+        const segmentsAtStart = countSegments()
+        yield* cluster.writeAndKill(Effect.sync(() => countSegments() >= segmentsAtStart + 2))
+        const contentsBeforeCut = new Map(
+          listPublished(archive).map((file) => [file, NodeFs.readFileSync(file)])
+        )
+        const segmentsBeforeCut = countSegments()
+        yield* Disks.cutPower([archiveDisk, ...cluster.disks])
 
+        // A file that has kept its name must have kept its contents.
         const changed = listPublished(archive).filter(
-          (file) => !written.get(file)?.equals(NodeFs.readFileSync(file))
+          (file) => !contentsBeforeCut.get(file)?.equals(NodeFs.readFileSync(file))
         )
         expect(changed, "incomplete files").toEqual([])
         // The name of the newest segment may not have been durable yet.
-        expect(countSegments()).toBeGreaterThanOrEqual(published - 1)
+        expect(countSegments()).toBeGreaterThanOrEqual(segmentsBeforeCut - 1)
       }
+
+      // What is left of the archive can still be exported.
       const backup = `${yield* Command.temporaryDirectory}/backup`
       const { code, stderr } = yield* Command.run([
         "archive",

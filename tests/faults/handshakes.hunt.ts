@@ -1,7 +1,10 @@
 /**
- * Restarts nodes behind TCP proxies that delay handshakes, which take no time in the simulator. Bytes are
- * never lost, reordered or forged. So once the delays end, every member must receive new entries, and none
- * may report a refusal.
+ * A _hunt_, or long random search, for bugs in the handshake between two nodes. A handshake takes no time in
+ * the simulator, so this runs nodes with the real TCP transport, and restarts them behind proxies that delay
+ * bytes. The nodes run in the test's process, and their disks are in memory.
+ *
+ * Bytes are never lost, reordered or forged. So once the delays end, every member must receive new entries,
+ * and none may report a _refusal_, which is a connection that was rejected in its handshake.
  *
  * A seed fixes the restarts, but not the timing, so a failure may take several runs to repeat.
  */
@@ -23,18 +26,35 @@ import * as Ports from "../../packages/cli/src/cluster/Ports.ts"
 import { scaled } from "../../tools/vitest/Scale.ts"
 import { drainApplyCh } from "../support/ClusterTest.ts"
 
+/** The longest time for which a proxy holds back a chunk. */
 const maxDelayMillis = 600
+
+/** A chunk below this size is taken for a ping or a pong. */
+const smallChunkBytes = 12
+
+/** The probabilities with which a proxy delays each kind of event. It delays no other chunks. */
+const delayProbabilities = {
+  /** The first and the second chunk from the node that has opened the connection. */
+  firstChunksOfDialer: [0.5, 0.1],
+  /** The first and the second chunk from the node that has accepted it. */
+  firstChunksOfListener: [0.15, 0.15],
+  smallChunk: 0.5,
+  close: 0.3
+}
 
 const addressOf = (port: number) => `127.0.0.1:${port}`
 
 type Delays = ReturnType<typeof makeDelays>
 
+/** The source of the random delays of one cluster. Both of its proxies share it. */
 const makeDelays = (seed: string) => {
   const rng = new Rng()
   rng.reset(hashText(seed), 0)
+  /** For each delay in progress, the function that ends it. */
   const held = new Set<() => void>()
   let hasEnded = false
   return {
+    /** With this probability, resolves after a random delay, and otherwise at once. */
     hold: (probability: number) =>
       new Promise<void>((resolve) => {
         if (hasEnded || rng.next() >= probability) return resolve()
@@ -45,29 +65,42 @@ const makeDelays = (seed: string) => {
         held.add(release)
         setTimeout(release, rng.next() * maxDelayMillis)
       }),
+    /** Ends the delays that are in progress. */
     releaseAll: () => held.forEach((release) => release()),
-    end: () => void (hasEnded = true)
+    /** From now on, nothing new is delayed. */
+    end: () => {
+      hasEnded = true
+    }
   }
 }
 
-/** Forwards connections from `port` to the next port. Delays their first chunks, pings, pongs and closes. */
+/** Forwards connections from `port` to `port + 1`. Delays their first chunks, pings, pongs and closes. */
 const openProxy = (port: number, delays: Delays) => {
-  const forward = (from: Net.Socket, to: Net.Socket, probabilities: Array<number>) => {
+  /**
+   * Forwards one direction of a connection. `ofFirstChunks` has the probability of a delay for each first
+   * chunk.
+   */
+  const forward = (from: Net.Socket, to: Net.Socket, ofFirstChunks: ReadonlyArray<number>) => {
+    let chunkCount = 0
+    /** The latest delivery. The next one waits for it, which keeps the order. */
     let previous: Promise<unknown> = Promise.resolve()
     const enqueue = (probability: number, deliver: () => unknown) => {
       previous = Promise.all([previous, delays.hold(probability)]).then(deliver)
     }
     from.setNoDelay()
-    from.on("data", (bytes: Buffer) =>
-      enqueue(probabilities.shift() ?? (bytes.length < 12 ? 0.5 : 0), () => to.writable && to.write(bytes))
-    )
+    from.on("data", (bytes: Buffer) => {
+      const bySize = bytes.length < smallChunkBytes ? delayProbabilities.smallChunk : 0
+      const probability = ofFirstChunks[chunkCount] ?? bySize
+      chunkCount += 1
+      enqueue(probability, () => to.writable && to.write(bytes))
+    })
     from.on("error", () => from.destroy())
-    from.on("close", () => enqueue(0.3, () => to.destroySoon()))
+    from.on("close", () => enqueue(delayProbabilities.close, () => to.destroySoon()))
   }
   const server = Net.createServer((dialer) => {
     const listener = Net.connect(port + 1, "127.0.0.1")
-    forward(dialer, listener, [0.5, 0.1])
-    forward(listener, dialer, [0.15, 0.15])
+    forward(dialer, listener, delayProbabilities.firstChunksOfDialer)
+    forward(listener, dialer, delayProbabilities.firstChunksOfListener)
   })
   return Effect.acquireRelease(
     Effect.sync(() => server.listen(port, "127.0.0.1")),
@@ -76,7 +109,8 @@ const openProxy = (port: number, delays: Delays) => {
 }
 
 /**
- * Delivers the delayed bytes while the node saves its cluster's id, because chance would rarely hit that
+ * Makes an empty storage in memory, whose writes take time. When the node saves the id of its cluster, the
+ * storage releases all delayed bytes, so that they arrive during that save. Chance would rarely hit that
  * moment.
  */
 const makeDisk = Effect.fnUntraced(function* (delays: Delays) {
@@ -94,6 +128,7 @@ const makeDisk = Effect.fnUntraced(function* (delays: Delays) {
   })
 })
 
+/** Starts a node that listens at `port + 1`, behind a proxy at `port`. Returns the steps of its restarts. */
 const startNode = Effect.fnUntraced(function* (
   nodeId: string,
   port: number,
@@ -115,38 +150,52 @@ const startNode = Effect.fnUntraced(function* (
   return {
     raft: () => running.raft,
     crash: Effect.suspend(() => Scope.close(running.scope, Exit.die("crash"))),
-    empty: Effect.map(makeDisk(delays), (next) => void (disk = next)),
-    start: Effect.map(start, (next) => void (running = next))
+    /** Gives the next start an empty disk. */
+    loseDisk: Effect.map(makeDisk(delays), (emptyDisk) => {
+      disk = emptyDisk
+    }),
+    start: Effect.map(start, (restarted) => {
+      running = restarted
+    })
   }
 })
 
-/** Counts attempts instead of time, so it waits longer on a busy host. */
+/** Retries for at least 15 seconds. It counts attempts instead of time, so it waits longer on a busy host. */
 const eventually = <A, E>(attempt: Effect.Effect<A, E>) =>
   Effect.retry(attempt, { schedule: Schedule.spaced(50), times: 300 })
 
+/** One run of the search. Fails if the cluster does not recover after its restarts. */
 const runCluster = Effect.fnUntraced(function* (seed: string) {
   const delays = makeDelays(seed)
+
+  // Start a sole voter and a learner. Each takes two ports, of which the first is that of its proxy.
   const port = yield* Ports.reserve((base) => [base, base + 1, base + 2, base + 3])
-  const [n1, n2] = [addressOf(port), addressOf(port + 2)]
+  const n1 = addressOf(port)
+  const n2 = addressOf(port + 2)
   const leader = yield* startNode("n1", port, { n1 }, delays)
   yield* eventually(leader.raft().changeMembership({ _tag: "AddLearner", nodeId: "n2", address: n2 }))
   const learner = yield* startNode("n2", port + 2, { n1, n2 }, delays)
 
+  // Perform four restarts, each of a random kind and after a random pause.
   const restarts = [
     [learner.crash, learner.start],
-    [learner.crash, learner.empty, learner.start],
+    [learner.crash, learner.loseDisk, learner.start],
     [leader.crash, leader.start],
     // As after a restore: the empty node is already waiting when the other one starts and wins its election.
-    [leader.crash, learner.crash, learner.empty, learner.start, leader.start]
+    [leader.crash, learner.crash, learner.loseDisk, learner.start, leader.start]
   ]
   yield* Effect.gen(function* () {
     yield* Effect.sleep(yield* Random.nextBetween(0, maxDelayMillis / 2))
-    for (const step of (yield* Random.shuffle(restarts))[0]!) yield* step
+    const [steps] = yield* Random.shuffle(restarts)
+    for (const step of steps!) yield* step
   }).pipe(Effect.repeat({ times: 3 }), Random.withSeed(seed))
+
+  // Let the delays go on for a while, end them, and wait until the last one is over.
   yield* Effect.sleep(maxDelayMillis)
   delays.end()
   yield* Effect.sleep(maxDelayMillis)
 
+  // Append an entry (`Raft.start`). Both nodes must commit it, and must neither report a refusal nor fail.
   const { index } = yield* eventually(leader.raft().start(new Uint8Array(1)))
   for (const node of [leader, learner])
     yield* node.raft().status.pipe(

@@ -1,4 +1,10 @@
-/** Heartbeats wait behind a large entry for longer than the default election timeout. */
+/**
+ * Tests that a large entry on a slow link causes no election. The leader's heartbeats wait behind the entry
+ * for longer than the default election timeout of 500 ms, and the followers must not take the leader for
+ * dead.
+ *
+ * The nodes are real processes, which reach each other through proxies that limit the bandwidth.
+ */
 import { randomBytes } from "node:crypto"
 import type { Status } from "@effect-raft/node/Admin"
 import { Authority } from "@effect-raft/test-certificates/Authority"
@@ -13,21 +19,28 @@ import { startProxy } from "../support/ThrottlingProxy.ts"
 const nodeIds = ["n1", "n2", "n3"] as const
 type NodeId = (typeof nodeIds)[number]
 
+// A value takes 1.5 seconds to pass a link, which is three election timeouts.
+const valueBytes = 900_000
+const bytesPerSecond = 600_000
+/** A write that is faster than this cannot have been throttled. */
+const minWriteMillis = 1000
+
 for (const hasTls of [false, true])
   Command.scenario(
     `real processes replicate 900 KB through a throttling proxy without an election, ${hasTls ? "with" : "without"} TLS`,
     () =>
       Effect.gen(function* () {
+        // Start the nodes. Each member's address is that of the proxy in front of it.
         const root = yield* Command.temporaryDirectory
         const [listen, proxies, http] = yield* Effect.all([
           Command.addresses,
           Command.addresses,
           Command.addresses
         ])
-        const authority = new Authority()
+        const testCa = new Authority()
         for (const id of nodeIds) {
-          yield* startProxy(proxies[id], listen[id], { bytesPerSecond: 600_000 })
-          const { caFile, certFile, keyFile } = authority.issue(root, { name: id })
+          yield* startProxy(proxies[id], listen[id], { bytesPerSecond })
+          const { caFile, certFile, keyFile } = testCa.issue(root, { name: id })
           const node = yield* Command.start([
             ...["serve", "--node-id", id, "--directory", `${root}/data-${id}`],
             ...["--listen", listen[id], "--http", http[id]],
@@ -37,8 +50,11 @@ for (const hasTls of [false, true])
           yield* node.waitForOutput(/ ready: /)
         }
 
-        const own = authority.issue(root, { name: "me" })
-        const [ca, cert, key] = [own.caFile, own.certFile, own.keyFile].map((file) => readFileSync(file))
+        // Make an HTTP client with a certificate from the same CA. It talks to the nodes without a proxy.
+        const clientFiles = testCa.issue(root, { name: "me" })
+        const [ca, cert, key] = [clientFiles.caFile, clientFiles.certFile, clientFiles.keyFile].map((file) =>
+          readFileSync(file)
+        )
         const client = yield* Effect.provideServiceEffect(
           NodeHttpClient.makeNodeHttp,
           NodeHttpClient.HttpAgent,
@@ -51,22 +67,24 @@ for (const hasTls of [false, true])
             Effect.map((text) => JSON.parse(text) as Status)
           )
         )
-        const settle = Effect.repeat(Effect.delay(statuses, "100 millis"), {
+        /** Waits until all nodes are healthy and have applied the whole log of n1. Returns their statuses. */
+        const awaitSettled = Effect.repeat(Effect.delay(statuses, "100 millis"), {
           until: (all) =>
             all.every(
               ({ appliedIndex, health }) => health.state === "Healthy" && appliedIndex === all[0].lastIndex
             )
         })
 
-        const { leader, term } = (yield* settle)[0]
+        // After each of three large writes, all nodes must still have the same leader and term.
+        const { leader, term } = (yield* awaitSettled)[0]
         for (let write = 0; write < 3; write++) {
-          const body = HttpBody.uint8Array(randomBytes(900_000))
+          const body = HttpBody.uint8Array(randomBytes(valueBytes))
           const [took, response] = yield* Effect.timed(
             client.put(`${urlOf(leader as NodeId)}/kv/large`, { body })
           )
           assert.equal(response.status, 200, yield* response.text)
-          assert.isAbove(Duration.toMillis(took), 1000, "the entry has bypassed the proxies")
-          for (const status of yield* settle) assert.include(status, { leader, term })
+          assert.isAbove(Duration.toMillis(took), minWriteMillis, "the entry has bypassed the proxies")
+          for (const status of yield* awaitSettled) assert.include(status, { leader, term })
         }
       })
   )

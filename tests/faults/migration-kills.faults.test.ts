@@ -1,4 +1,10 @@
-/** `kill -9` of a node or of its child, at random moments of a migration. */
+/**
+ * Tests that a SQL migration is atomic, by sending SIGKILL at random moments of it. A node runs a migration
+ * in a child process, and the rounds of the test take turns in killing the node and that child process.
+ *
+ * The cluster has one node, with real files. The node that is killed is a process of `club-node.ts`. Between
+ * the kills, the node runs in the test's process, on the same directory.
+ */
 import { expect, it } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -15,21 +21,36 @@ import * as Children from "../support/fixtures/SqlChildren.ts"
 import { books, makeClub } from "../../packages/sqlite/test/support/Club.ts"
 
 const rounds = scaled(6)
+
+/** What each book of the club costs before the first migration. */
+const initialPrice = 7
+/** A WAL above this size shows that the migration has begun to write. */
+const migratingWalBytes = 1e6
+
 const until = (isDone: () => boolean) => FileCluster.waitUntil(Effect.sync(isDone), Boolean)
 
-/** It writes more than SQLite's cache holds, so that uncommitted pages are in the WAL. */
+/**
+ * The migration with this number, counted from 1. It raises each price by 1, and replaces the previous
+ * migration's table with `covers<number>`. It writes more than SQLite's cache holds, so that uncommitted
+ * pages get into the WAL.
+ */
 const makeScript = (
   number: number
 ) => `UPDATE books SET price = price + 1; DROP TABLE IF EXISTS covers${number - 1};
   CREATE TABLE covers${number} AS SELECT id, zeroblob(1000) FROM books; CREATE INDEX by_id ON covers${number} (id)`
 
+/** What `describeFiles` must return after this many migrations. */
 const describeAfter = (migrations: number) => ({
+  // The schema names the table twice: once for itself, and once for its index.
   tables: `covers${migrations},covers${migrations}`,
-  prices: books * (7 + migrations),
+  prices: books * (initialPrice + migrations),
   integrity: "ok"
 })
 
-/** Reads a copy, so that the next start has to recover the WAL itself. */
+/**
+ * Returns the `covers` tables of the database in `directory`, the sum of its prices, and the result of
+ * SQLite's integrity check. It reads a copy, so that the node's next start has to recover the WAL itself.
+ */
 const describeFiles = Effect.fnUntraced(function* (directory: string) {
   const copy = yield* temporaryDirectory
   for (const name of fs.readdirSync(directory).filter((each) => /\.db(-wal)?$/.test(each)))
@@ -44,24 +65,30 @@ const describeFiles = Effect.fnUntraced(function* (directory: string) {
 }, Effect.scoped)
 
 /**
- * Starts a node's process, and waits until its child writes to the WAL. An earlier kill would change no file.
+ * Starts a node's process, and waits until its child process writes to the WAL, because an earlier kill would
+ * change no file. `awaitBothEnded` waits until neither process is left, and returns the node's output.
  */
 const startMigration = Effect.fnUntraced(function* (directory: string, scripts: ReadonlyArray<string>) {
   const program = fileURLToPath(new URL("./club-node.ts", import.meta.url))
   const node = yield* start([directory, ...scripts], "", { program })
   let hasEnded = false
-  yield* Effect.forkScoped(Effect.map(node.ended, () => (hasEnded = true)))
+  yield* Effect.forkScoped(
+    Effect.map(node.ended, () => {
+      hasEnded = true
+    })
+  )
   const [child] = yield* FileCluster.waitUntil(
     Effect.sync(() => Children.of(node.pid)),
     ({ length }) => length > 0 || hasEnded
   )
   expect(child, node.stderr()).toBeDefined()
   const wal = NodePath.join(directory, "state.0.db-wal")
-  yield* until(() => hasEnded || (fs.statSync(wal, { throwIfNoEntry: false })?.size ?? 0) > 1e6)
+  const walBytes = () => fs.statSync(wal, { throwIfNoEntry: false })?.size ?? 0
+  yield* until(() => hasEnded || walBytes() > migratingWalBytes)
   return {
     node,
     child: child!,
-    ended: Effect.map(
+    awaitBothEnded: Effect.map(
       until(() => hasEnded && !Children.isRunning(child!)),
       () => node.stdout() + node.stderr()
     )
@@ -69,46 +96,72 @@ const startMigration = Effect.fnUntraced(function* (directory: string, scripts: 
 })
 
 it.live(
-  "a kill leaves the old schema or the new one and no process, and the next start completes the migration",
+  "a kill during a migration leaves the old schema or the new one, no process remains, and the next start completes the migration",
   () =>
     Effect.gen(function* () {
       const cluster = yield* FileCluster.make(["n1"])
       const directory = cluster.directoryOf("n1")
+      /** The migrations so far. */
       const scripts: Array<string> = []
-      const open = Effect.suspend(() => {
+      /** Adds the next migration, and returns its number. */
+      const addMigration = () => {
+        scripts.push(makeScript(scripts.length + 1))
+        return scripts.length
+      }
+      /** Starts the node in the test's process, and returns its client. */
+      const startInProcess = Effect.suspend(() => {
         const Club = makeClub(...scripts)
         return Effect.map(cluster.start("n1", Club), Context.get(Club))
       })
-      yield* (yield* open).Buy({ count: books - 1 })
-      yield* cluster.stop("n1")
+      /** Runs the node until it answers a query, which it does only after it has applied all migrations. */
+      const completeMigrations = Effect.gen(function* () {
+        const club = yield* startInProcess
+        yield* club.Look()
+        yield* cluster.stop("n1")
+      })
 
-      scripts.push(makeScript(1))
-      yield* (yield* open).Look()
+      // Fill the table, which begins with one book. Apply the first migration, so that each later one has a
+      // table to drop.
+      const club = yield* startInProcess
+      yield* club.Buy({ count: books - 1 })
       yield* cluster.stop("n1")
-      scripts.push(makeScript(2))
+      addMigration()
+      yield* completeMigrations
+
+      // Measure how long a migration takes on this host.
+      addMigration()
       const undisturbed = yield* startMigration(directory, scripts)
       const beganMillis = performance.now()
       yield* until(() => !Children.isRunning(undisturbed.child))
       const tookMillis = performance.now() - beganMillis
-      yield* undisturbed.ended
+      yield* undisturbed.awaitBothEnded
 
       for (let round = 0; round < rounds; round++) {
-        const number = scripts.push(makeScript(scripts.length + 1))
-        const { child, ended, node } = yield* startMigration(directory, scripts)
-        yield* Effect.sleep((1.5 * tookMillis * (round + (yield* Random.next))) / rounds)
+        const number = addMigration()
+        const { awaitBothEnded, child, node } = yield* startMigration(directory, scripts)
+
+        // The kills are spread over 1.5 times the measured duration, so that some come after the commit. Each
+        // round picks a random moment in its own share of that time.
+        const fraction = (round + (yield* Random.next)) / rounds
+        yield* Effect.sleep(1.5 * tookMillis * fraction)
         const isNodeKilled = round % 2 === 0
-        if (isNodeKilled) node.kill("SIGKILL")
-        // Unlike `process.kill`, this does not throw if the child has just ended.
-        else if (Children.isRunning(child)) spawnSync("/bin/sh", ["-c", `kill -9 ${child}`])
-        const output = yield* ended
+        if (isNodeKilled) {
+          node.kill("SIGKILL")
+        } else if (Children.isRunning(child)) {
+          // Unlike `process.kill`, this does not throw if the child process has just ended.
+          spawnSync("/bin/sh", ["-c", `kill -9 ${child}`])
+        }
+
+        // The files have the whole migration, or nothing of it.
+        const output = yield* awaitBothEnded
         const code = yield* node.ended
         if (!isNodeKilled && code !== 0) expect(output).toContain("the child process was lost")
         const found = yield* describeFiles(directory)
         yield* Effect.log(`Migration ${number}: the node has ended with ${code}`, found["tables"])
         expect([describeAfter(number - 1), describeAfter(number)]).toContainEqual(found)
 
-        yield* (yield* open).Look()
-        yield* cluster.stop("n1")
+        // The next start completes it.
+        yield* completeMigrations
         expect(yield* describeFiles(directory)).toEqual(describeAfter(number))
       }
     }),

@@ -1,4 +1,7 @@
-/** A client of the native protocol while the leader is killed. */
+/**
+ * Tests that a remote client with sessions (`exactlyOnce`) hides the death of the leader from its callers. It
+ * is a _native_ client, which uses the library's own protocol over TCP. The nodes are real processes.
+ */
 import { expect } from "@effect/vitest"
 import { Kv } from "@effect-raft/kv/Kv"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
@@ -11,17 +14,31 @@ import { scenario } from "../support/Command.ts"
 import * as InProcess from "../support/InProcess.ts"
 import * as Serving from "../support/Serving.ts"
 
-const bytes = Uint8Array.from({ length: 256 }, (_, at) => at)
+/** The value of every key. It contains each possible byte. */
+const value = Uint8Array.from({ length: 256 }, (_, index) => index)
+
+const writeCount = 640
+/** The leader is killed when the write with this index is acknowledged, while others are in flight. */
+const killAfterWrite = writeCount / 4
 
 /** Starts a node that listens for native clients too. */
-const serve = Effect.fnUntraced(function* (place: Serving.NodeSpec) {
-  const address = `127.0.0.1:${place.clientsPort}`
-  const running = yield* Command.start(["serve", ...place.flags, "--clients", address])
-  yield* running.waitForOutput(new RegExp(`^node ${place.id} ready: .*, clients at ${address}$`, "m"))
-  return { ...running, place, address }
+const serve = Effect.fnUntraced(function* (spec: Serving.NodeSpec) {
+  const address = `127.0.0.1:${spec.clientsPort}`
+  const running = yield* Command.start(["serve", ...spec.flags, "--clients", address])
+  yield* running.waitForOutput(new RegExp(`^node ${spec.id} ready: .*, clients at ${address}$`, "m"))
+  return { ...running, spec, address }
 })
 
-scenario("with sessions every write is acknowledged and kept although the leader is killed", () =>
+/** Asks the first node who leads, and returns that node. */
+const leaderOf = Effect.fnUntraced(function* (
+  nodes: ReadonlyArray<Effect.Success<ReturnType<typeof serve>>>
+) {
+  const answer = yield* InProcess.run(["status", "--json", "-e", nodes[0]!.spec.url])
+  const [{ status }] = JSON.parse(answer.outputLines.join("\n")) as [{ status: { leader: string } }]
+  return nodes.find(({ spec }) => spec.id === status.leader)!
+})
+
+scenario("with sessions, every write is acknowledged and kept although the leader is killed", () =>
   Effect.gen(function* () {
     const nodes = yield* Effect.forEach(yield* Serving.nodeSpecsWithDefaults(3), serve, { concurrency: 3 })
     const endpoints = nodes.map(({ address }) => address)
@@ -31,24 +48,19 @@ scenario("with sessions every write is acknowledged and kept although the leader
       )
     )
     const kv = Context.get(client, Kv)
-    yield* kv.put("first", bytes)
+    // Once a write has succeeded, there is a leader.
+    yield* kv.put("first", value)
     const leader = yield* leaderOf(nodes)
-    const keys = Array.from({ length: 640 }, (_, at) => `key-${at}`)
-    const write = (key: string, at: number) =>
-      Effect.tap(kv.put(key, bytes), () =>
+
+    // The test fails if any of these writes does.
+    const keys = Array.from({ length: writeCount }, (_, index) => `key-${index}`)
+    const write = (key: string, index: number) =>
+      Effect.tap(kv.put(key, value), () =>
         Effect.sync(() => {
-          if (at === 160) leader.kill("SIGKILL")
+          if (index === killAfterWrite) leader.kill("SIGKILL")
         })
       )
     yield* Effect.forEach(keys, write, { concurrency: 16 })
     for (const key of keys) expect((yield* kv.get(key))._tag).toBe("Some")
   })
 )
-
-const leaderOf = Effect.fnUntraced(function* (
-  nodes: ReadonlyArray<Effect.Success<ReturnType<typeof serve>>>
-) {
-  const answer = yield* InProcess.run(["status", "--json", "-e", nodes[0]!.place.url])
-  const [{ status }] = JSON.parse(answer.outputLines.join("\n")) as [{ status: { leader: string } }]
-  return nodes.find(({ place }) => place.id === status.leader)!
-})

@@ -1,6 +1,10 @@
 /**
- * An old cluster works like a new one. The nodes run on virtual time, with the real formats of files and
- * messages, because that is where a large number would lose its high bits.
+ * Tests that a cluster still works when it is old: after years have passed, and when its log indexes and
+ * terms no longer fit into 32 bits.
+ *
+ * The nodes run on virtual time, with disks and a network in memory. But they use the real formats of files
+ * and messages, because that is where a large number would lose its high bits. Each test puts the cluster
+ * through the _routine events_ of its life, such as restarts and changes of members.
  */
 import * as Backup from "@effect-raft/core/Backup"
 import { ClusterName, GroupId, NodeId } from "@effect-raft/core/Identity"
@@ -32,13 +36,15 @@ import * as Random from "effect/Random"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 
-const [dayMillis, value] = [86_400_000, new Uint8Array(1)]
+const dayMillis = 86_400_000
+/** The value of every write. */
+const value = new Uint8Array(1)
 const voters = ["n1", "n2", "n3"]
 const members = Object.fromEntries(voters.map((id) => [id, id]))
 const group = { clusterName: ClusterName.make("old"), groupId: GroupId.make("default") }
 const storeOptions = { directory: "/store", segmentBytes: 16 * 1024 }
 
-/** The transport in memory, but each message is encoded and decoded on its way. */
+/** The in-memory transport, except that each message is encoded and decoded on its way. */
 const layerEncodingTransport = Layer.effect(
   RaftTransport.RaftTransport,
   RaftTransport.RaftTransport.useSync(({ open }) => ({
@@ -56,14 +62,19 @@ const layerEncodingTransport = Layer.effect(
 
 const network = Layer.merge(layerEncodingTransport, ClientTransport.layerMemory)
 
-/** Runs `body` on virtual time. `skip` moves all clocks ahead without running anything. */
+/**
+ * Runs `body` on virtual time, beginning at the date `startMillis`, and returns its Exit. `skip` moves all
+ * clocks ahead without running anything.
+ */
 const runFrom = <E>(
   startMillis: number,
   body: (
     skip: (millis: number) => void
   ) => Effect.Effect<void, E, Scope.Scope | Layer.Success<typeof network>>
 ) => {
-  const skip = (millis: number) => void (execution.nowMillis += millis)
+  const skip = (millis: number) => {
+    execution.nowMillis += millis
+  }
   const execution = VirtualRuntime.start(
     Effect.sleep(startMillis).pipe(
       Effect.andThen(() => body(skip)),
@@ -73,10 +84,12 @@ const runFrom = <E>(
     ),
     { seed: "old" }
   )
-  while (execution.exit === undefined && execution.step());
+  let canContinue = true
+  while (execution.exit === undefined && canContinue) canContinue = execution.step()
   return execution.exit ?? Exit.die(new VirtualRuntime.Stuck(execution.nowMillis))
 }
 
+/** Polls until the condition holds. Fails the test after 30 seconds of virtual time. */
 const until = Effect.fnUntraced(function* <E>(what: string, holds: Effect.Effect<boolean, E>) {
   for (let waitedMillis = 0; !(yield* holds); waitedMillis += 10) {
     assert.isBelow(waitedMillis, 30_000, `waiting until ${what}`)
@@ -84,18 +97,22 @@ const until = Effect.fnUntraced(function* <E>(what: string, holds: Effect.Effect
   }
 })
 
-/** Three nodes of the key-value store with an autopilot, and a remote client that watches what it writes. */
+/**
+ * Starts three nodes of the key-value store with an autopilot, and a remote client that writes one key and
+ * watches it. `disks` has the disk of each node. A node that is missing from it gets an empty one.
+ */
 const makeCluster = Effect.fnUntraced(function* (disks: Map<string, MemoryFiles.MemoryLogFileSystem>) {
   const testScope = yield* Effect.scope
   const services = yield* Effect.context<Layer.Success<typeof network>>()
   const running = new Map<string, { scope: Scope.Closeable; node: RaftNode["Service"] }>()
   const node = (id: string) => running.get(id)!.node
 
+  /** Starts one of the three first voters, or any other node as one that joins them. */
   const start = Effect.fnUntraced(function* (nodeId: string) {
     if (!disks.has(nodeId)) disks.set(nodeId, MemoryFiles.make())
-    const place = voters.includes(nodeId) ? { members } : { join: true, address: nodeId }
+    const membership = voters.includes(nodeId) ? { members } : { join: true, address: nodeId }
     const layer = Autopilot.layer(RaftNode, {}).pipe(
-      Layer.provideMerge(KvMachine.layer({ ...group, ...place, nodeId })),
+      Layer.provideMerge(KvMachine.layer({ ...group, ...membership, nodeId })),
       Layer.provide([FileStore.layer(storeOptions), ClientTransport.layerMemoryServer({ listen: nodeId })]),
       Layer.provide(disks.get(nodeId)!.layer),
       Layer.fresh
@@ -122,25 +139,34 @@ const makeCluster = Effect.fnUntraced(function* (disks: Map<string, MemoryFiles.
       Effect.map(node(id).status, ({ role }) => role === "Leader")
     )
   )
-  const leader = Effect.andThen(
+  /** Waits until a running node leads, and returns its id. */
+  const awaitLeader = Effect.andThen(
     until("a node leads", Effect.map(findLeader, Option.isSome)),
     Effect.map(findLeader, Option.getOrThrow)
   )
 
   yield* startVoters
-  yield* leader
+  yield* awaitLeader
   const client = Layer.provide(Kv.layer, StateMachine.layerClient(KvMachine, { ...group, endpoints: voters }))
   const kv = Context.get(yield* Layer.build(client), Kv)
-  const [written, watched]: [Array<number>, Array<number>] = [[], []]
-  yield* kv.watch("key", { after: yield* kv.put("start", value) }).pipe(
+  /** The revisions of the acknowledged writes. */
+  const written: Array<number> = []
+  /** The revision of each change that the watch has delivered. */
+  const watched: Array<number> = []
+  const startRevision = yield* kv.put("start", value)
+  yield* kv.watch("key", { after: startRevision }).pipe(
     Stream.runForEach(({ changes, revision }) =>
       Effect.sync(() => changes.forEach(() => watched.push(revision)))
     ),
     Effect.forkScoped
   )
-  const write = Effect.map(kv.put("key", value), (revision) => void written.push(revision))
+  const write = Effect.map(kv.put("key", value), (revision) => {
+    written.push(revision)
+  })
 
+  /** The routine events, in the order in which they run. Each gets the id of the current leader. */
   const events = {
+    // Nothing happens here, apart from the write that follows each event.
     "a write": () => Effect.void,
     "a transfer of the leadership": (leader: string) => Effect.asVoid(node(leader).transferLeadership()),
     "a restart of the leader": (leader: string) => Effect.all([stop(leader), write, start(leader)]),
@@ -161,26 +187,31 @@ const makeCluster = Effect.fnUntraced(function* (disks: Map<string, MemoryFiles.
       yield* untilHealthy("n4")
       yield* stop("n4")
     }),
-    "the return of that voter": () => Effect.andThen(start("n4"), () => untilHealthy("n4")),
-    "the loss of its disk": Effect.fnUntraced(function* () {
+    "the return of the new voter": () => Effect.andThen(start("n4"), () => untilHealthy("n4")),
+    "the loss of the new voter's disk": Effect.fnUntraced(function* () {
       yield* stop("n4")
       disks.delete("n4")
       yield* start("n4")
       yield* untilHealthy("n4")
     }),
-    "its removal": (leader: string) =>
+    "the removal of the new voter": (leader: string) =>
       Effect.andThen(node(leader).changeMembership({ _tag: "Remove", nodeId: "n4" }), stop("n4"))
   }
 
-  /** Runs each routine event after `before`. A write must follow promptly, and the watch must see it once. */
-  const checkRoutine = Effect.fnUntraced(function* (before: Effect.Effect<void>) {
+  /**
+   * Runs each routine event, with `beforeEach` before it and a write after it. The event and the write
+   * together must take less than five seconds, and the watch must see each write exactly once.
+   */
+  const checkRoutine = Effect.fnUntraced(function* (beforeEach: Effect.Effect<void>) {
     for (const [name, event] of Object.entries(events)) {
-      yield* before
+      yield* beforeEach
       const beganMillis = yield* Clock.currentTimeMillis
-      yield* event(yield* leader)
+      yield* event(yield* awaitLeader)
       yield* write
       assert.isBelow((yield* Clock.currentTimeMillis) - beganMillis, 5000, name)
-      assert.strictEqual((yield* node(yield* leader).status).health.logAheadSeconds, 0, name)
+      // The timestamps in the log must still agree with the voters' clocks.
+      const { health } = yield* node(yield* awaitLeader).status
+      assert.strictEqual(health.logAheadSeconds, 0, name)
       yield* until(
         `the watch has caught up after ${name}`,
         Effect.sync(() => watched.length >= written.length)
@@ -189,34 +220,44 @@ const makeCluster = Effect.fnUntraced(function* (disks: Map<string, MemoryFiles.
     }
   })
 
-  return { checkRoutine, kv, leader, node, write, written }
+  return { checkRoutine, kv, awaitLeader, node, write, written }
 })
 
+// In January 2038, the seconds since 1970 outgrow a signed 32-bit integer. The test begins in 2033, and its
+// nine events take almost ten years.
 it.effect("routine events and leases work after 400 idle days each, before and after January 2038", () =>
   runFrom(
     Date.UTC(2033, 0),
     Effect.fnUntraced(function* (skip) {
       const { checkRoutine, kv } = yield* makeCluster(new Map())
-      // The nodes run between the leaps, so that they don't just see one long pause.
-      const idle = Effect.replicateEffect(
-        Effect.suspend(() => (skip(20 * dayMillis), Effect.sleep(500))),
-        20,
-        { discard: true }
-      )
-      yield* checkRoutine(idle)
+      // 400 days pass in 20 leaps. The nodes run between the leaps, so that they don't just see one long
+      // pause.
+      const leap20Days = Effect.suspend(() => {
+        skip(20 * dayMillis)
+        return Effect.sleep(500)
+      })
+      const idle400Days = Effect.replicateEffect(leap20Days, 20, { discard: true })
+      yield* checkRoutine(idle400Days)
 
+      // A lease of 600 days still exists after 400 days, and has ended after 800.
       yield* kv.put("leased", value, { lease: yield* kv.leases.grant("600 days") })
-      yield* idle
+      yield* idle400Days
       assert.isTrue(Option.isSome(yield* kv.get("leased")), "the lease has ended early")
-      yield* idle
+      yield* idle400Days
       assert.isTrue(Option.isNone(yield* kv.get("leased")), "the lease has not ended")
     })
   )
 )
 
+/** An import continues this many indexes after the last one of its backup. */
+const importGap = 1e9
+
 it.effect.each([31, 32])("no write is lost or repeated when indexes and terms cross 2^%i", (bits) =>
   Effect.gen(function* () {
     const limit = 2 ** bits
+
+    // Take a backup of an empty key-value store, and forge its position. The imported log then begins 50
+    // indexes and a few terms below the limit.
     const { contents, header } = yield* RaftNode.use(({ backup }) => backup).pipe(
       Effect.flatMap(({ bytes }) => Stream.runCollect(bytes)),
       Effect.flatMap((chunks) => Backup.open(Stream.fromArray(chunks))),
@@ -225,29 +266,33 @@ it.effect.each([31, 32])("no write is lost or repeated when indexes and terms cr
     const chunks = yield* Stream.runCollect(contents)
     const meta = {
       ...header.snapshot,
-      // An import continues a billion indexes after its backup.
-      lastIndex: LogIndex.make(limit - 50 - 1e9),
+      lastIndex: LogIndex.make(limit - 50 - importGap),
       lastTerm: Term.make(limit - 4),
       membership: Membership.ofVoters(members)
     }
     yield* runFrom(
       Date.UTC(2027, 0),
       Effect.fnUntraced(function* () {
+        // Import the backup on each node's disk, and start the cluster.
         const disks = new Map(voters.map((id) => [id, MemoryFiles.make()]))
         for (const [id, disk] of disks) {
           const owner = { ...group, nodeId: NodeId.make(id) }
           const restore = { ...storeOptions, contents: Stream.fromArray(chunks), isImport: true, meta, owner }
           yield* Effect.provide(Restore.restore(restore), disk.layer)
         }
-        const { checkRoutine, kv, leader, node, write, written } = yield* makeCluster(disks)
-        const term = Effect.flatMap(leader, (id) => Effect.map(node(id).status, ({ term }) => term))
+        const { checkRoutine, kv, awaitLeader, node, write, written } = yield* makeCluster(disks)
+        const term = Effect.flatMap(awaitLeader, (id) => Effect.map(node(id).status, ({ term }) => term))
         assert.isBelow(yield* term, limit)
+
+        // These writes take the index past the limit. A write's revision is its log index.
         yield* Effect.replicateEffect(write, 100, { concurrency: 10 })
         assert.isBelow(written[0]!, limit)
         assert.isAbove(written.at(-1)!, limit)
 
+        // The elections of the routine events take the term past the limit.
         yield* checkRoutine(Effect.sleep(500))
         assert.isAbove(yield* term, limit)
+        // A key's version counts its writes.
         assert.strictEqual(Option.getOrThrow(yield* kv.get("key")).version, written.length)
       })
     )

@@ -1,4 +1,8 @@
-/** The whole matrix of planned operations. The gate runs a few of its cases, in `packages/node`. */
+/**
+ * Tests that a planned operation, such as a restart, an upgrade or a change of members, fails no call. This
+ * file runs all the cases that `Matrix.ts` defines. The CI gate runs only a few of them, in
+ * `packages/node/test/planned-operations.slow.test.ts`.
+ */
 import * as Matrix from "../support/planned/Matrix.ts"
 
-for (const each of Matrix.allCases) Matrix.test(each)
+for (const testCase of Matrix.allCases) Matrix.test(testCase)
