@@ -1,8 +1,17 @@
 /**
- * The ticket shop on three processes under load. Each is killed in turn, and then all at once;
- * `TEST_SCALE=10` does that ten times.
+ * Tests the ticket shop of the examples in real processes.
  *
- * How long the work of a killed process waits depends on the machine, so it is printed and not checked.
+ * A customer _holds_ a seat, and a timer releases it unless the customer checks out first. A checkout creates
+ * an order, which is then charged and confirmed by mail. The _providers_ for payment and mail are fakes that
+ * only log each call with its idempotency key. A crash may repeat a call, and that is harmless if the key is
+ * the same. So the tests count the different keys of an order, and not its calls.
+ *
+ * The first test runs `examples/shop-workflow`, in which each payment is a durable workflow. Every process is
+ * both a Raft node and a _runner_, which executes a share of the workflows. Under load, each process is
+ * killed in turn, and then all at once; `TEST_SCALE=10` does that ten times. How long the work of a killed
+ * process waits depends on the host, so that time is printed and not checked.
+ *
+ * The second test runs the plain shop of `examples/shop` with `effect-raft up --program`.
  */
 import { ClusterMachine, RaftRunner } from "@effect-raft/workflows"
 import * as Caller from "@effect-raft/core/Caller"
@@ -32,22 +41,27 @@ import {
 import * as Http from "../support/Http.ts"
 import * as InProcess from "../support/InProcess.ts"
 
+/** In one round, each process is killed in turn, and then all at once. */
 const rounds = scaled(1, 1)
+/** The number of backups in all rounds together. */
 const backupCount = Math.min(10, scaled(10, 2))
 
-const portOffsets = [0, 10, 20, 30].flatMap((kind) => [1, 2, 3, 4].map((n) => kind + n))
-/** The ports of the restored nodes and their runners follow those of the shop. */
-const restoredOffsets = Array.from({ length: 2 * backupCount }, (_, at) => 40 + at)
+/** As in `examples/shop-workflow/node.ts`, node n has the base port plus n plus each of these offsets. */
+const offsetOf = { raft: 0, clients: 10, runner: 20, http: 30 }
+const portOffsets = Object.values(offsetOf).flatMap((offset) => [1, 2, 3, 4].map((n) => offset + n))
+/** After those come two ports for each restored backup: one for its node, and one for its runner. */
+const restoredOffsets = Array.from({ length: 2 * backupCount }, (_, index) => 40 + index)
 const reservePorts = Ports.reserve((base) =>
   [...portOffsets, ...restoredOffsets].map((offset) => base + offset)
 )
 
-/** A call of a provider. */
+/** A call of a provider, with its idempotency key. */
 interface Call {
   readonly orderId: number
   readonly key: string
 }
 
+/** Returns the calls of one provider that these processes have logged. */
 const parseCalls = (processes: ReadonlyArray<Running>, verb: "charges" | "mails"): ReadonlyArray<Call> =>
   processes
     .flatMap(({ stdout }) =>
@@ -55,67 +69,78 @@ const parseCalls = (processes: ReadonlyArray<Running>, verb: "charges" | "mails"
     )
     .map(([, orderId, key]) => ({ orderId: Number(orderId), key: key! }))
 
+/** The number of different keys among the calls for this order. */
 const countKeys = (calls: ReadonlyArray<Call>, orderId: number | null) =>
   new Set(calls.filter((call) => call.orderId === orderId).map(({ key }) => key)).size
 
-const command = (...args: Array<string>) =>
+/** Runs the `effect-raft` CLI, asserts that it succeeds, and returns its output. */
+const runCli = (...args: Array<string>) =>
   Effect.map(InProcess.run(args), ({ code, errorLines, outputLines }) => {
     expect(code, errorLines.join("\n")).toBe(0)
     return outputLines.join("\n")
   })
 
+/** Makes calls as the guest "ann". All customers use this name, so her orders are all the orders. */
 const asAnn = Effect.provideService(Caller.Current, Caller.web("ann"))
 
-const readPaid = (shop: Shop["Service"]) =>
+const readPaidOrderIds = (shop: Shop["Service"]) =>
   Effect.map(asAnn(shop.Orders()), (orders) =>
     orders.filter(({ status }) => status === "paid").map(({ orderId }) => orderId)
   )
 
 /**
- * Waits until every hold is released or sold, and returns the seats. Those with a timer in `stillHeld` are
- * left out.
+ * Waits until every held seat has been released or sold, and returns the sold seats. It ignores a seat if the
+ * key of its timer, `hold <seat>`, is in `longTimerKeys`.
  */
-const awaitSettled = (shop: Shop["Service"], stillHeld: ReadonlyArray<string | null> = []) =>
+const awaitSettled = (shop: Shop["Service"], longTimerKeys: ReadonlyArray<string | null> = []) =>
   Effect.repeat(
-    Effect.map(shop.Seats(), (seats) => seats.filter(({ seat }) => !stillHeld.includes(`hold ${seat}`))),
+    Effect.map(shop.Seats(), (seats) => seats.filter(({ seat }) => !longTimerKeys.includes(`hold ${seat}`))),
     {
       until: (seats) => seats.every(({ status }) => status === "sold"),
       schedule: Schedule.spaced("250 millis")
     }
   )
 
+/** A backup file, and what had happened in the cluster when it was taken. */
 interface Backup {
   readonly file: string
-  /** The orders that were acknowledged before it began. */
+  /** The orders that were acknowledged before the backup began. */
   readonly orders: ReadonlyArray<number>
-  /** The charges until it was complete. */
+  /** The charges that had been made when the backup was complete. */
   readonly charges: ReadonlyArray<Call>
 }
 
 /**
- * Restores a backup into one node in this process, lets the shop finish its work, and returns how many orders
- * were unpaid.
+ * Restores a backup into one node in this process, lets the shop finish its work, and checks the orders.
+ * Returns how many payments were under way in the backup. The node listens at `port`, and its runner at the
+ * next one.
  */
 const checkBackup = Effect.fnUntraced(function* ({ charges, file, orders }: Backup, port: number) {
-  const [directory, address] = [`${file}.restored`, `127.0.0.1:${port}`]
-  yield* command("restore", file, "--directory", directory, "--node-id", "n1", "--member", `n1=${address}`)
+  // Start the node without the application, and read what the backup contains.
+  const directory = `${file}.restored`
+  const address = `127.0.0.1:${port}`
+  yield* runCli("restore", file, "--directory", directory, "--node-id", "n1", "--member", `n1=${address}`)
   const config = { requestTimeout: "1 minute" } as const
   const node = yield* Layer.build(
     NodeRaft.layer(machines, { nodeId: "n1", members: { n1: address }, directory, config })
   )
   const shop = yield* Effect.provide(Shop, node)
-  const restored = yield* asAnn(shop.Orders())
-  // A backup between a customer's Hold and Checkout has a hold that lasts for minutes. Its timer must be
-  // there.
+  const restoredOrders = yield* asAnn(shop.Orders())
+  // A hold lasts ten minutes by default, and nobody will check it out here, so we can't wait for its end.
+  // Such holds are recognized by their timers. If a hold had lost its timer, `awaitSettled` would never
+  // return.
   const timers = yield* Effect.provide(
     RaftNode.use(({ scheduled }) => scheduled({ limit: 10_000 })),
     node
   )
-  const stillHeld = timers.filter(({ dueMillis }) => dueMillis > Date.now() + 10_000).map(({ key }) => key)
+  const longTimerKeys = timers
+    .filter(({ dueMillis }) => dueMillis > Date.now() + 10_000)
+    .map(({ key }) => key)
 
+  // Start the application. Its charges are added to those that the original cluster had made.
   const allCharges = [...charges]
   const providers = Layer.succeed(Providers, {
-    // The lookup finds nothing, so that each repeated charge shows its key.
+    // The lookup never finds an earlier payment, so a repeated charge reaches `charge`, and shows its key.
     isCharged: () => Effect.succeed(false),
     charge: (orderId, key) => Effect.sync(() => allCharges.push({ orderId, key })).pipe(Effect.as("paid")),
     mail: () => Effect.void
@@ -125,23 +150,28 @@ const checkBackup = Effect.fnUntraced(function* ({ charges, file, orders }: Back
     sharding: { shardLockExpiration: "6 seconds" }
   })
   yield* Effect.provide(Layer.build(Layer.fresh(Layer.provide(App, [runner, providers]))), node)
-  yield* awaitSettled(shop, stillHeld)
-  const sold = yield* readPaid(shop)
-  expect(sold).toEqual(restored.map(({ orderId }) => orderId))
-  expect(sold).toEqual(expect.arrayContaining([...orders]))
-  expect(sold.filter((orderId) => countKeys(allCharges, orderId) !== 1)).toEqual([])
-  return restored.filter(({ status }) => status === "paying").length
+  yield* awaitSettled(shop, longTimerKeys)
+
+  // Every restored order is paid, no acknowledged one is missing, and none was charged with a second key.
+  const paid = yield* readPaidOrderIds(shop)
+  expect(paid).toEqual(restoredOrders.map(({ orderId }) => orderId))
+  expect(paid).toEqual(expect.arrayContaining([...orders]))
+  expect(paid.filter((orderId) => countKeys(allCharges, orderId) !== 1)).toEqual([])
+  return restoredOrders.filter(({ status }) => status === "paying").length
 }, Effect.scoped)
 
-const all = [1, 2, 3]
+/** The nodes with which the cluster starts. */
+const allNodes = [1, 2, 3]
 
 /** Starts the shop's three processes, and returns the means to control and observe them. */
 const startCluster = Effect.gen(function* () {
-  const [directory, base] = [yield* temporaryDirectory, yield* reservePorts]
+  const directory = yield* temporaryDirectory
+  const base = yield* reservePorts
   const address = (offset: number) => `127.0.0.1:${base + offset}`
-  const url = (n: number) => `http://${address(30 + n)}`
-  /** Every process that was started, with those that were killed. */
+  const url = (n: number) => `http://${address(offsetOf.http + n)}`
+  /** Every process that was started, including those that were killed. */
   const processes: Array<Running> = []
+  /** The latest process of each node. */
   const running = new Map<number, Running>()
   const startNode = Effect.fnUntraced(function* (n: number) {
     const process = yield* startExample(directory, "examples/shop-workflow/node.ts", [`n${n}`, String(base)])
@@ -152,40 +182,47 @@ const startCluster = Effect.gen(function* () {
     for (const n of numbers) running.get(n)!.kill("SIGKILL")
     for (const n of numbers) yield* running.get(n)!.ended
   })
-  /** Waits until the process charges a further order, and returns that. */
+  /** Waits until node n charges another order, and returns that order's id. */
   const awaitCharge = Effect.fnUntraced(function* (n: number) {
     const charges = () => parseCalls([running.get(n)!], "charges")
     const before = charges().length
     yield* until(Effect.sync(() => charges().length > before))
     return charges().at(-1)!.orderId
   })
+  /** Builds the services of both state machines, as a client that calls only these nodes. */
   const connect = (numbers: ReadonlyArray<number>) =>
     Layer.build(
       NodeRaft.layerClient(machines, {
-        endpoints: numbers.map((n) => address(10 + n)),
+        endpoints: numbers.map((n) => address(offsetOf.clients + n)),
         timeout: "2 minutes"
       })
     )
 
-  yield* Effect.forEach(all, startNode)
-  const shop = yield* Effect.provide(Shop, yield* connect(all))
+  yield* Effect.forEach(allNodes, startNode)
+  const shop = yield* Effect.provide(Shop, yield* connect(allNodes))
   return { directory, base, address, url, processes, startNode, kill, awaitCharge, connect, shop }
 })
 
 type Cluster = Effect.Success<typeof startCluster>
 
-/** Customers buy seats until `stop`. Every third one leaves, and that hold must expire. */
+/**
+ * Starts three customers, who buy seats until `stop`. Every third hold is abandoned, and must expire.
+ * `orders` collects the ids of the acknowledged orders.
+ */
 const startCustomers = Effect.fnUntraced(function* (shop: Shop["Service"]) {
   const orders: Array<number> = []
-  let [holds, isOpen] = [0, true]
+  let holds = 0
+  let isOpen = true
   const customer = Effect.gen(function* () {
-    const hold = { seat: `${++holds}` }
-    if (holds % 3 === 0) return yield* shop.Hold({ ...hold, seconds: 2 })
+    holds += 1
+    const hold = { seat: `${holds}` }
+    const isAbandoned = holds % 3 === 0
+    if (isAbandoned) return yield* shop.Hold({ ...hold, seconds: 2 })
     yield* shop.Hold(hold)
     orders.push(yield* shop.Checkout(hold))
   }).pipe(asAnn, Effect.repeat({ while: () => isOpen, schedule: Schedule.spaced("500 millis") }))
   yield* shop.StartSession({ guest: "ann" })
-  // So each backup has a long hold.
+  // This seat stays held until `stop`, so that each backup contains a long hold and its timer.
   yield* asAnn(shop.Hold({ seat: "undecided" }))
   const load = yield* Effect.forkChild(Effect.all([customer, customer, customer], { concurrency: 3 }))
   const stop = Effect.gen(function* () {
@@ -198,56 +235,63 @@ const startCustomers = Effect.fnUntraced(function* (shop: Shop["Service"]) {
 
 type Customers = Effect.Success<ReturnType<typeof startCustomers>>
 
-/** Kills processes during a payment, restarts them, and reports how long that order took to finish. */
+/**
+ * Kills one node or all of them during a payment, and prints how long it takes until that order's mail is
+ * sent. A single victim is restarted only afterwards, so another runner has to finish its workflow.
+ */
 const killDuringPayment = Effect.fnUntraced(function* (
   { awaitCharge, kill, processes, startNode }: Cluster,
   victims: ReadonlyArray<number>
 ) {
+  const killsAll = victims.length === allNodes.length
+  // After its charge, the workflow sleeps for a second, which leaves time for the kill.
   const orderId = yield* awaitCharge(victims[0]!)
   const killedMillis = performance.now()
   yield* kill(victims)
-  if (victims === all) yield* Effect.forEach(all, startNode)
+  if (killsAll) yield* Effect.forEach(allNodes, startNode)
   yield* until(Effect.sync(() => countKeys(parseCalls(processes, "mails"), orderId) > 0))
   const seconds = ((performance.now() - killedMillis) / 1000).toFixed(1)
   yield* Console.log(
     `n${victims.join(", n")} killed: a workflow from there, with its timer of 1 s, ended after ${seconds} s`
   )
-  if (victims !== all) yield* startNode(victims[0]!)
+  if (!killsAll) yield* startNode(victims[0]!)
 })
 
 /** Kills each process in turn and then all at once. Returns the backups that it takes between the kills. */
 const killAndBackUp = Effect.fnUntraced(function* (cluster: Cluster, { orders }: Customers) {
   const { awaitCharge, directory, processes, url } = cluster
   const backups: Array<Backup> = []
+  /** Backs up node n right after it has charged an order, to catch a payment that is under way. */
   const backUp = Effect.fnUntraced(function* (n: number) {
     yield* awaitCharge(n)
-    const [file, before] = [`${directory}/${backups.length}.backup`, [...orders]]
-    yield* command("backup", file, "--endpoint", url(n))
-    backups.push({ file, orders: before, charges: parseCalls(processes, "charges") })
+    const file = `${directory}/${backups.length}.backup`
+    const ordersBefore = [...orders]
+    yield* runCli("backup", file, "--endpoint", url(n))
+    backups.push({ file, orders: ordersBefore, charges: parseCalls(processes, "charges") })
   })
 
-  const faults = Array.from({ length: rounds }, () => [[1], [2], [3], all]).flat()
-  for (const [at, victims] of faults.entries()) {
-    // All are runners with work, so the others are a quorum.
-    yield* Effect.forEach(all, awaitCharge, { concurrency: 3 })
-    while (backups.length < (backupCount * (at + 1)) / faults.length) yield* backUp(1 + (backups.length % 3))
+  const kills = Array.from({ length: rounds }, () => [[1], [2], [3], allNodes]).flat()
+  for (const [index, victims] of kills.entries()) {
+    // Wait until each node charges an order. Then the last victim is back at work, so that killing a single
+    // node leaves a quorum.
+    yield* Effect.forEach(allNodes, awaitCharge, { concurrency: 3 })
+    // The backups are spread evenly over the kills, and are taken from the nodes in turn.
+    const backupsDue = (backupCount * (index + 1)) / kills.length
+    while (backups.length < backupsDue) yield* backUp(1 + (backups.length % 3))
     yield* killDuringPayment(cluster, victims)
   }
-  yield* Effect.forEach(all, awaitCharge, { concurrency: 3 })
+  yield* Effect.forEach(allNodes, awaitCharge, { concurrency: 3 })
   return backups
 })
 
-/** Checks that each order is paid, and was charged and mailed with one key. */
+/** Checks that each order is paid, and was charged with exactly one key and mailed with exactly one key. */
 const checkOrders = Effect.fnUntraced(function* (
   { processes, shop }: Cluster,
   { countHolds, orders }: Customers
 ) {
-  expect(new Set(yield* readPaid(shop))).toEqual(new Set(orders))
-  yield* until(
-    Effect.sync(
-      () => new Set(parseCalls(processes, "mails").map(({ orderId }) => orderId)).size === orders.length
-    )
-  )
+  expect(new Set(yield* readPaidOrderIds(shop))).toEqual(new Set(orders))
+  const mailedOrderIds = () => new Set(parseCalls(processes, "mails").map(({ orderId }) => orderId))
+  yield* until(Effect.sync(() => mailedOrderIds().size === orders.length))
   for (const verb of ["charges", "mails"] as const) {
     const calls = parseCalls(processes, verb)
     expect(orders.filter((orderId) => countKeys(calls, orderId) !== 1)).toEqual([])
@@ -255,22 +299,24 @@ const checkOrders = Effect.fnUntraced(function* (
   }
 })
 
+/** Kills n1 for good, and makes a new node n4 a voter in its place. */
 const replaceN1WithN4 = Effect.fnUntraced(function* ({ address, kill, startNode, url }: Cluster) {
   yield* startNode(4)
   yield* kill([1])
-  const voters = [2, 3, 4].map((n) => `n${n}=${address(n)}`)
-  yield* until(Effect.isSuccess(Http.request("GET", `${url(4)}/readyz`)))
-  yield* command("member", "replace", ...voters, "--remove", "n1", "--endpoint", `${url(2)},${url(3)}`)
+  const voters = [2, 3, 4].map((n) => `n${n}=${address(offsetOf.raft + n)}`)
+  yield* Http.awaitListening(`${url(4)}/readyz`)
+  yield* runCli("member", "replace", ...voters, "--remove", "n1", "--endpoint", `${url(2)},${url(3)}`)
   yield* Http.awaitReady(url(4))
 })
 
-/** Checks that n4 answers for both machines, to operators and from its own state. */
+/** Checks that the new node n4 has both state machines: the shop, and the one that stores the workflows. */
 const checkN4 = Effect.fnUntraced(function* (
   { address, connect, url }: Cluster,
   { orders }: Customers,
   seats: Effect.Success<ReturnType<typeof awaitSettled>>
 ) {
-  const status = yield* command("status", "--endpoint", url(4))
+  // The operators' tools show both.
+  const status = yield* runCli("status", "--endpoint", url(4))
   const metrics = (yield* Http.request("GET", `${url(4)}/metrics`)).text
   for (const { key } of machines) {
     expect(status).toContain(key)
@@ -278,32 +324,36 @@ const checkN4 = Effect.fnUntraced(function* (
   }
   expect(metrics).toContain("cluster_workflows{")
   expect((yield* Http.request("GET", `${url(4)}/workflows`)).text).toContain("Payment")
-  expect(yield* command("workflows", "list", "--endpoint", `raft://${address(14)}`)).toContain("Payment")
+  expect(
+    yield* runCli("workflows", "list", "--endpoint", `raft://${address(offsetOf.clients + 4)}`)
+  ).toContain("Payment")
+
+  // Stale reads are answered from n4's own state. It has the same seats, and one workflow for each order.
   const stale = { consistency: "stale" } as const
   yield* Effect.gen(function* () {
-    expect(yield* (yield* Shop).Seats(undefined, stale)).toEqual(seats)
-    const counts = yield* (yield* ClusterMachine).CountWorkflows(undefined, stale)
+    const shop = yield* Shop
+    const workflows = yield* ClusterMachine
+    expect(yield* shop.Seats(undefined, stale)).toEqual(seats)
+    const counts = yield* workflows.CountWorkflows(undefined, stale)
     expect(counts.reduce((sum, { count }) => sum + count, 0)).toBe(orders.length)
   }).pipe(Effect.provide(yield* connect([4])))
 })
 
 /** Checks every backup, and that at least one of them has caught a payment under way. */
 const checkBackups = Effect.fnUntraced(function* ({ base }: Cluster, backups: ReadonlyArray<Backup>) {
-  const unpaid = yield* Effect.forEach(
+  const paymentsUnderWay = yield* Effect.forEach(
     backups,
-    (backup, at) => checkBackup(backup, base + restoredOffsets[2 * at]!),
-    {
-      concurrency: "unbounded"
-    }
+    (backup, index) => checkBackup(backup, base + restoredOffsets[2 * index]!),
+    { concurrency: "unbounded" }
   )
   yield* Console.log(
-    `${backups.length} backups restored; payments that were under way in each: ${unpaid.join(" ")}`
+    `${backups.length} backups restored; payments that were under way in each: ${paymentsUnderWay.join(" ")}`
   )
-  expect(Math.max(...unpaid)).toBeGreaterThan(0)
+  expect(Math.max(...paymentsUnderWay)).toBeGreaterThan(0)
 })
 
 scenario(
-  "the shop: through kills, backups and a replaced member, each hold ends and each order is charged with one key",
+  "through kills, restores and a replaced member, each hold ends and each order is charged with one key",
   () =>
     Effect.gen(function* () {
       const cluster = yield* startCluster
@@ -323,34 +373,44 @@ scenario(
   rounds * 240_000
 )
 
-scenario("up --program: the shop gets a fourth node, and its processes end when `up` is killed", () =>
-  Effect.gen(function* () {
-    const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 4)))
-    const program = `${import.meta.dirname}/../../examples/shop/src/node.ts`
-    const place = ["--directory", yield* temporaryDirectory, "--base-port", `${base}`]
-    const up = yield* start(["up", "--program", program, ...place], "", {
-      env: { NODE_COMPILE_CACHE: compileCache }
-    })
-    const url = (offset: number) => `http://127.0.0.1:${base + offset}`
-    const post = (to: string, json: object) =>
-      Effect.promise(async () => {
-        const headers = { "content-type": "application/json" }
-        const response = await fetch(to, { method: "POST", headers, body: JSON.stringify(json) })
-        return `${response.status} ${await response.text()}`
+scenario(
+  "`up --program` adds a fourth node that serves the shop, and all nodes end when `up` is killed",
+  () =>
+    Effect.gen(function* () {
+      // Start three nodes, with ports for a fourth.
+      const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 4)))
+      const program = `${import.meta.dirname}/../../examples/shop/src/node.ts`
+      const flags = ["--directory", yield* temporaryDirectory, "--base-port", `${base}`]
+      const up = yield* start(["up", "--program", program, ...flags], "", {
+        env: { NODE_COMPILE_CACHE: compileCache }
       })
-    for (const n of [1, 2, 3]) yield* up.waitForOutput(new RegExp(`^n${n} .*(leader|follower)`, "im"))
+      // `ClusterPlan` defines the ports: `up` itself listens at the offset 100, and node n's web server at
+      // 300 + n.
+      const faultsUrl = `http://127.0.0.1:${base + 100}/faults`
+      const fourthShopUrl = `http://127.0.0.1:${base + 304}`
+      /** Returns the response as `<status> <body>`. */
+      const post = (to: string, json: object) =>
+        Effect.promise(async () => {
+          const headers = { "content-type": "application/json" }
+          const response = await fetch(to, { method: "POST", headers, body: JSON.stringify(json) })
+          return `${response.status} ${await response.text()}`
+        })
+      for (const n of [1, 2, 3]) yield* up.waitForOutput(new RegExp(`^n${n} .*(leader|follower)`, "im"))
 
-    expect(yield* post(`${url(100)}/faults`, { _tag: "Add" })).toBe("204 ")
-    expect(yield* post(`${url(100)}/faults`, { _tag: "Cut", links: [["n1", "n2"]] })).toMatch(
-      /^409 .*--program/
-    )
-    yield* Http.awaitListening(url(304))
-    const hold = yield* Http.logInToShop(url(304))
-    expect(yield* hold("A1")).toBe("204 ")
-    // On a real socket, the response arrives although the body is not read to its end.
-    expect(yield* hold("x".repeat(2_000_000))).toMatch(/^413 .*The body is too large/)
+      // `up` can add a node, but it refuses to cut links between the nodes of a user's program.
+      expect(yield* post(faultsUrl, { _tag: "Add" })).toBe("204 ")
+      expect(yield* post(faultsUrl, { _tag: "Cut", links: [["n1", "n2"]] })).toMatch(/^409 .*--program/)
 
-    up.kill("SIGKILL")
-    yield* until(Effect.map(Ports.taken(ClusterPlan.portsFrom(base, 4)), (taken) => taken.length === 0))
-  })
+      // The new node serves the shop.
+      yield* Http.awaitListening(fourthShopUrl)
+      const hold = yield* Http.logInToShop(fourthShopUrl)
+      expect(yield* hold("A1")).toBe("204 ")
+      // The server refuses an oversized body without reading it to its end. The response must still arrive,
+      // which only a real socket can show.
+      expect(yield* hold("x".repeat(2_000_000))).toMatch(/^413 .*The body is too large/)
+
+      // `up` gets no chance to stop its nodes. They must end by themselves, which frees their ports.
+      up.kill("SIGKILL")
+      yield* until(Effect.map(Ports.taken(ClusterPlan.portsFrom(base, 4)), (taken) => taken.length === 0))
+    })
 )

@@ -1,6 +1,10 @@
 /**
- * A follower behind a slow link, with default settings: while it receives a snapshot and later entries,
- * heartbeats arrive often enough that it does not become a candidate.
+ * Tests a follower that catches up over a slow link, in a simulated cluster on virtual time, with the default
+ * election timeout and heartbeat interval.
+ *
+ * The link delivers messages in order, as TCP does, so a heartbeat waits behind the data that was sent before
+ * it. The leader must send the snapshot and the later entries in pieces that are small enough for the
+ * follower to keep hearing from it. Otherwise the follower would try to start an election.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -13,13 +17,15 @@ import { clusterTest } from "../support/ClusterTest.ts"
 const defaults = ResolvedConfig.make({})
 const megabyte = 1024 * 1024
 
-/** For each node, the time of the leader's last message and the longest interval without one. */
-const lastMessageMillis = new Map<NodeId, number>()
-let longestSilenceMillis = 0
+/** The follower behind the slow link, from the moment when it restarts. */
 let watched: NodeId | undefined
+/** When that follower last received an AppendEntries or an InstallSnapshot. */
+let lastMessageMillis: number | undefined
+/** The longest time between two such messages. */
+let longestSilenceMillis = 0
 
 clusterTest(
-  "a snapshot and megabytes of entries over a slow link delay no heartbeat and cause no election",
+  "a follower that catches up over a slow link hears from its leader every 300 ms, and starts no election",
   {
     size: 3,
     trace: false,
@@ -30,34 +36,39 @@ clusterTest(
       snapshotAtLeastBytes: 4 * megabyte,
       snapshotEveryBytes: 4 * megabyte,
       snapshotTrailingBytes: megabyte,
-      // Forces the snapshot. A follower that has missed so little would otherwise get only entries.
+      // The leader would otherwise keep the entries for a follower that has missed so few, and send no
+      // snapshot.
       snapshotTrailingEntries: 20
     },
+    // `onTurn` sees each batch of events that a node handles.
     observe: (nodeId) => ({
       onTurn: ({ events, nowMillis }) => {
         const isFromLeader = events.some(
           (event) => event._tag === "Received" && /^(AppendEntries|InstallSnapshot)$/.test(event.message._tag)
         )
         if (nodeId !== watched || !isFromLeader) return
-        const silentMillis = nowMillis - (lastMessageMillis.get(nodeId) ?? nowMillis)
+        const silentMillis = nowMillis - (lastMessageMillis ?? nowMillis)
         longestSilenceMillis = Math.max(longestSilenceMillis, silentMillis)
-        lastMessageMillis.set(nodeId, nowMillis)
+        lastMessageMillis = nowMillis
       }
     })
   },
   (cluster) =>
     Effect.gen(function* () {
+      // While a follower is down, the leader writes 8 MB, and replaces the first part of its log with a
+      // snapshot.
       const leader = yield* cluster.awaitLeader()
-      const behind = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      yield* cluster.kill(behind, "Lost")
+      const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+      yield* cluster.kill(follower, "Lost")
       for (let i = 0; i < 80; i++) yield* cluster.at(leader).Append({ text: "x".repeat(100_000) })
       yield* cluster.until("the leader has compacted its log", () => cluster.state(leader).log.base.index > 0)
 
+      // The follower returns behind a slow link, while the leader writes another 3.6 MB.
       const { currentTerm } = cluster.state(leader)
-      cluster.network.configureLink({ from: leader, to: behind }, { bytesPerSecond: 2 * megabyte })
+      cluster.network.configureLink({ from: leader, to: follower }, { bytesPerSecond: 2 * megabyte })
       cluster.network.resetTraffic()
-      watched = behind
-      yield* cluster.start(behind)
+      watched = follower
+      yield* cluster.start(follower)
       const writing = yield* Effect.forkChild(
         Effect.forEach(Array.from({ length: 60 }), () =>
           Effect.andThen(
@@ -67,26 +78,31 @@ clusterTest(
         )
       )
       yield* cluster.until(
-        "it has caught up",
+        "the writes are done and the follower has caught up",
         () =>
           writing.pollUnsafe() !== undefined &&
-          cluster.appliedIndex(behind) === cluster.state(leader).log.lastIndex,
+          cluster.appliedIndex(follower) === cluster.state(leader).log.lastIndex,
         { within: "30 seconds" }
       )
       yield* Fiber.join(writing)
 
-      // One snapshot, though a newer one was taken before the first chunk had arrived; the rest are entries.
+      // Only one snapshot of 4 to 6 MB was sent, although the leader took a newer one before the first chunk
+      // had arrived. The follower got everything else as entries.
       const { bytes } = cluster.network.traffic({ tag: "InstallSnapshot" })
       assert.isAbove(bytes, 4 * megabyte)
       assert.isBelow(bytes, 6 * megabyte)
-      // The largest message, an append of half a megabyte, takes a quarter of a second.
+
+      // The largest message, an append of half a megabyte, takes 250 ms on this link. The lower bound shows
+      // that the link was slow enough to delay heartbeats at all.
       assert.isAtMost(longestSilenceMillis, 300)
       assert.isAbove(longestSilenceMillis, defaults.heartbeatIntervalMillis)
+
+      // There was no election, and the follower has not even asked for pre-votes.
       assert.deepStrictEqual(
-        [cluster.state(leader).currentTerm, cluster.state(behind).currentTerm],
+        [cluster.state(leader).currentTerm, cluster.state(follower).currentTerm],
         [currentTerm, currentTerm]
       )
-      assert.strictEqual(cluster.network.traffic({ from: behind, tag: "PreVote" }).messages, 0)
+      assert.strictEqual(cluster.network.traffic({ from: follower, tag: "PreVote" }).messages, 0)
       assert.deepStrictEqual(cluster.leaders(), [leader])
     })
 )

@@ -1,4 +1,7 @@
-/** A SQL machine whose keys are not unique, so that a command that is applied twice leaves two rows. */
+/**
+ * The SQL machine of `cuts.power.test.ts`. Its keys are not unique, so `Find` shows what has happened to an
+ * `Add` with a new key: it returns no value if the command was lost, and two values if it was applied twice.
+ */
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import * as Schema from "effect/Schema"
 
