@@ -1,4 +1,10 @@
-/** Real etcd, other binaries that use its API, and nodes of the store for them. */
+/**
+ * Finds and runs the third-party programs of the interoperability tests, such as etcd, kubectl and HAProxy.
+ * It also starts nodes of our key-value store that serve etcd's API, and connects clients to either.
+ *
+ * A process that is started here is killed when its Scope closes. If a program is not installed, the test
+ * fails.
+ */
 import * as EtcdClient from "@effect-raft/etcd/EtcdClient"
 import * as Effect from "effect/Effect"
 import * as Schedule from "effect/Schedule"
@@ -11,17 +17,21 @@ import * as Ports from "@effect-raft/cli/cluster/Ports"
 import * as Command from "../support/Command.ts"
 import * as Serving from "../support/Serving.ts"
 
+/** Whether the tests run as the user root. */
 export const isRoot = process.getuid?.() === 0
 
-/** A `TEST_SCALE` above 1 asks for more kills and changes. */
+/**
+ * Whether the tests run in their short form. With a `TEST_SCALE` above 1, they kill more nodes and write
+ * more.
+ */
 export const isShort = scale <= 1
 
 /** Where .ci/install-clients puts the binaries. */
-const installed = join(isRoot ? "/var/cache" : join(homedir(), ".cache"), "effect-raft-clients", "bin")
+const installDirectory = join(isRoot ? "/var/cache" : join(homedir(), ".cache"), "effect-raft-clients", "bin")
 
-/** Fails the test with what to install, if the binary is missing. */
+/** Returns the path of a binary. If it is missing, this throws an error that says what to install. */
 export const find = (name: string): string => {
-  const found = [installed, ...(process.env["PATH"] ?? "").split(delimiter)]
+  const found = [installDirectory, ...(process.env["PATH"] ?? "").split(delimiter)]
     .map((directory) => join(directory, name))
     .find(existsSync)
   if (found === undefined)
@@ -32,6 +42,7 @@ export const find = (name: string): string => {
   return found
 }
 
+/** Starts a binary without waiting for its end. `input` is its standard input. */
 export const start = (name: string, args: ReadonlyArray<string>, input = "") =>
   Command.startProgram(find(name), args, {}, input)
 
@@ -44,8 +55,8 @@ export const run = Effect.fnUntraced(function* (name: string, args: ReadonlyArra
 }, Effect.scoped)
 
 /**
- * Retries until the effect succeeds with a value that is accepted. After two minutes, it fails with the last
- * result.
+ * Repeats an effect until it succeeds with a value for which `accept` is true, and returns that value. After
+ * two minutes, it fails with the last error, or with a description of the last value.
  */
 export const eventually = <A, E, R>(
   effect: Effect.Effect<A, E, R>,
@@ -56,35 +67,33 @@ export const eventually = <A, E, R>(
     Effect.retry(Schedule.spaced("250 millis").pipe(Schedule.upTo({ duration: "2 minutes" })))
   )
 
-/** A client, once the endpoint serves linearizable reads. */
+/** Returns a client for etcd's API, as soon as the endpoint serves linearizable reads. */
 export const connect = Effect.fnUntraced(function* (endpoint: string) {
   const client = yield* EtcdClient.make({ endpoint })
   yield* Effect.retry(client.call("Range", { key: Uint8Array.of(0) }), Schedule.spaced("50 millis"))
   return client
 })
 
-/** One member of real etcd. Returns its URL. */
+/**
+ * Starts a cluster of real etcd with one member, and returns its URL. It does not wait until etcd is ready.
+ */
 export const startEtcd = Effect.gen(function* () {
   const directory = yield* Command.temporaryDirectory
-  const base = yield* Effect.orDie(Ports.reserve((port) => [port, port + 1]))
-  const [url, peer] = [`http://127.0.0.1:${base}`, `http://127.0.0.1:${base + 1}`]
+  const basePort = yield* Effect.orDie(Ports.reserve((port) => [port, port + 1]))
+  const clientUrl = `http://127.0.0.1:${basePort}`
+  const peerUrl = `http://127.0.0.1:${basePort + 1}`
   yield* Command.startProgram(find("etcd"), [
     ...["--data-dir", directory, "--log-level", "error", "--unsafe-no-fsync"],
-    ...["--listen-client-urls", url, "--advertise-client-urls", url],
-    ...[
-      "--listen-peer-urls",
-      peer,
-      "--initial-advertise-peer-urls",
-      peer,
-      "--initial-cluster",
-      `default=${peer}`
-    ]
+    ...["--listen-client-urls", clientUrl, "--advertise-client-urls", clientUrl],
+    ...["--listen-peer-urls", peerUrl, "--initial-advertise-peer-urls", peerUrl],
+    ...["--initial-cluster", `default=${peerUrl}`]
   ])
-  return url
+  return clientUrl
 })
 
+/** The URL at which one of our nodes serves etcd's API. */
 export const urlOf = ({ etcdPort }: Serving.NodeSpec): string => `http://127.0.0.1:${etcdPort}`
 
-/** Starts a node with the etcd API, also again after a kill. */
-export const serve = (place: Serving.NodeSpec) =>
-  Serving.serveWith(place, ["--etcd", `127.0.0.1:${place.etcdPort}`])
+/** Starts one of our nodes with etcd's API. Calling it again with the same spec restarts a killed node. */
+export const serve = (spec: Serving.NodeSpec) =>
+  Serving.serveWith(spec, ["--etcd", `127.0.0.1:${spec.etcdPort}`])

@@ -1,4 +1,10 @@
-/** Prometheus's own tool evaluates alerts on the metrics of real nodes. */
+/**
+ * Checks alerting rules with Prometheus's own tool, `promtool test rules`. That tool takes the values of
+ * metrics over time, evaluates the rules, and compares the alerts that fire with the expected ones.
+ *
+ * The first test gives it metrics from three real nodes, which run in this process. The second runs the tests
+ * that come with the alerts in `deploy/monitoring`.
+ */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { writeFileSync } from "node:fs"
@@ -7,6 +13,7 @@ import * as Nodes from "../../packages/etcd/test/support/Nodes.ts"
 import { temporaryDirectory } from "../support/Command.ts"
 import * as Programs from "./Programs.ts"
 
+/** Alerts such as an operator of etcd may already have. They use the names of etcd's metrics. */
 const rules = [
   { alert: "NoLeader", expr: "etcd_server_has_leader == 0" },
   { alert: "NearQuota", expr: "etcd_mvcc_db_total_size_in_bytes / etcd_server_quota_backend_bytes > 0.95" },
@@ -16,52 +23,74 @@ const rules = [
   }
 ]
 
-/** The value of each series. */
+/** Reads a node's metrics. Returns the value of each series, by its name and labels. */
 const scrape = (url: string) =>
   Effect.promise(async () => {
-    const text = await (await fetch(`${url}/metrics`)).text()
-    return new Map(Array.from(text.matchAll(/^(\w.*) (\S+)$/gm), ([, series, value]) => [series!, value!]))
+    const response = await fetch(`${url}/metrics`)
+    const text = await response.text()
+    // Each line that is not a comment has the form `name{labels} value`.
+    const samples = text.matchAll(/^(\w.*) (\S+)$/gm)
+    return new Map(Array.from(samples, ([, series, value]) => [series!, value!]))
   })
 
-it.live("alerts that use etcd's metrics are silent on a healthy cluster, and fire when it is not", () =>
-  Effect.gen(function* () {
-    const [survivor, ...others] = yield* Nodes.start({ size: 3 })
-    const { etcd, node, url } = survivor!
-    const failCall = Effect.flip(etcd.call("LeaseRevoke", { ID: 1n }))
-    yield* failCall
-    const before = yield* scrape(url)
-    yield* failCall
-    yield* Effect.forEach(others, ({ stop }) => stop, { concurrency: 2 })
-    yield* Programs.eventually(node.status, ({ leader }) => leader === null)
-    const after = yield* scrape(url)
+/**
+ * In promtool's format: at this time, the alert fires once for each of the sets of labels, and so not at all
+ * if there are none.
+ */
+const expectedAlerts = (time: string, alert: string, labelSets: ReadonlyArray<object>) => ({
+  eval_time: time,
+  alertname: alert,
+  exp_alerts: labelSets.map((labels) => ({ exp_labels: labels }))
+})
 
-    const expect = (eval_time: string, alertname: string, ...labels: ReadonlyArray<object>) => ({
-      eval_time,
-      alertname,
-      exp_alerts: labels.map((exp_labels) => ({ exp_labels }))
+it.live(
+  "alerts on etcd's metrics are silent on a healthy cluster, and report a lost leader and a failed call",
+  () =>
+    Effect.gen(function* () {
+      const [survivor, ...others] = yield* Nodes.start({ size: 3 })
+      const { etcd, node, url } = survivor!
+      // This call fails with NotFound, because there is no such lease.
+      const makeFailingCall = Effect.flip(etcd.call("LeaseRevoke", { ID: 1n }))
+
+      // Scrape the healthy cluster. One call fails first, so that its counter exists and can later increase.
+      yield* makeFailingCall
+      const healthy = yield* scrape(url)
+      // NearQuota never fires in this test, but that must not be because its metrics are missing.
+      assert.containsAllKeys(healthy, ["etcd_mvcc_db_total_size_in_bytes", "etcd_server_quota_backend_bytes"])
+
+      // Scrape again after another failed call, and after the node has lost its majority.
+      yield* makeFailingCall
+      yield* Effect.forEach(others, ({ stop }) => stop, { concurrency: 2 })
+      yield* Programs.eventually(node.status, ({ leader }) => leader === null)
+      const unhealthy = yield* scrape(url)
+
+      // Tell promtool that the cluster was healthy at minutes 0 and 1, and unhealthy at minute 2.
+      const test = {
+        interval: "1m",
+        input_series: Array.from(unhealthy, ([series, unhealthyValue]) => {
+          // An underscore stands for a missing sample.
+          const healthyValue = healthy.get(series) ?? "_"
+          return { series, values: `${healthyValue} ${healthyValue} ${unhealthyValue}` }
+        }),
+        alert_rule_test: [
+          ...rules.map(({ alert }) => expectedAlerts("1m", alert, [])),
+          expectedAlerts("2m", "NoLeader", [{}]),
+          expectedAlerts("2m", "NearQuota", []),
+          expectedAlerts("2m", "FailingCalls", [{ grpc_method: "LeaseRevoke" }])
+        ]
+      }
+      // promtool reads YAML, of which JSON is a subset.
+      const directory = yield* temporaryDirectory
+      writeFileSync(join(directory, "rules.json"), JSON.stringify({ groups: [{ name: "etcd", rules }] }))
+      writeFileSync(
+        join(directory, "test.json"),
+        JSON.stringify({ rule_files: ["rules.json"], tests: [test] })
+      )
+      assert.include(
+        yield* Programs.run("promtool", ["test", "rules", join(directory, "test.json")]),
+        "SUCCESS"
+      )
     })
-    const test = {
-      interval: "1m",
-      input_series: Array.from(after, ([series, value]) => ({
-        series,
-        values: `${before.get(series) ?? "_"} ${before.get(series) ?? "_"} ${value}`
-      })),
-      alert_rule_test: [
-        ...rules.map(({ alert }) => expect("1m", alert)),
-        expect("2m", "NoLeader", {}),
-        expect("2m", "NearQuota"),
-        expect("2m", "FailingCalls", { grpc_method: "LeaseRevoke" })
-      ]
-    }
-    // JSON is YAML too.
-    const directory = yield* temporaryDirectory
-    writeFileSync(join(directory, "rules.json"), JSON.stringify({ groups: [{ name: "etcd", rules }] }))
-    writeFileSync(join(directory, "test.json"), JSON.stringify({ rule_files: ["rules.json"], tests: [test] }))
-    assert.include(
-      yield* Programs.run("promtool", ["test", "rules", join(directory, "test.json")]),
-      "SUCCESS"
-    )
-  })
 )
 
 it.live("the alerts in deploy/monitoring pass their tests", () =>

@@ -1,4 +1,11 @@
-/** A node of the store with all four ports. Its argument is the options, with `etcd` and `web`, as JSON. */
+/**
+ * The program of one node in `rolling-restart.clients.test.ts`, which runs it as a process. The node runs the
+ * key-value store, and accepts writes on all four kinds of port that a client can use: the node's HTTP API,
+ * the library's native protocol, etcd's API, and an application's web server.
+ *
+ * The only argument is a JSON object with the node's options, which include the addresses of the first two,
+ * and with the fields `etcd` and `web` for the other two.
+ */
 import * as EtcdServer from "@effect-raft/etcd/EtcdServer"
 import { Kv } from "@effect-raft/kv/Kv"
 import * as KvHttp from "@effect-raft/kv/KvHttp"
@@ -12,19 +19,24 @@ import * as HttpRouter from "effect/http/HttpRouter"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 
 const { etcd, web, ...options } = JSON.parse(process.argv[2]!) as NodeRaft.Options & {
+  /** The address for etcd's API, as HOST:PORT. */
   readonly etcd: string
+  /** The port of the web server. */
   readonly web: number
 }
 
-const route = HttpRouter.add("PUT", "/kv/:key", () =>
+/** The web server's only route. It writes one byte to the key. */
+const putRoute = HttpRouter.add("PUT", "/kv/:key", () =>
   Effect.gen(function* () {
     const { key } = yield* HttpRouter.params
-    yield* (yield* Kv).put(key!, new Uint8Array(1))
+    const kv = yield* Kv
+    yield* kv.put(key!, new Uint8Array(1))
     return HttpServerResponse.text("ok")
   })
 )
 const webServer = Layer.provide(
-  HttpRouter.serve(route, { disableLogger: true }),
+  HttpRouter.serve(putRoute, { disableLogger: true }),
+  // When the node is stopped, `/readyz` fails for this long while the server still serves requests.
   WebServer.layer({ port: web, drainDelay: "1 second" })
 )
 

@@ -1,4 +1,10 @@
-/** The archive on a real S3 server, SeaweedFS. It is one test, because the server is slow to start. */
+/**
+ * Tests the _archive_, the bucket to which a cluster continuously uploads its backups and its log, on a real
+ * S3 server, SeaweedFS. The nodes are real processes. They run a small ticket shop, in which each order gets
+ * a unique receipt.
+ *
+ * All checks are in one test, because the server is slow to start.
+ */
 import * as NodeFs from "node:fs"
 import * as ObjectStore from "@effect-raft/archive/ObjectStore"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
@@ -16,33 +22,49 @@ import * as ArchivedShop from "../support/fixtures/archive/ArchivedShop.ts"
 import { Shop } from "../support/fixtures/rollout/Shop.ts"
 import * as S3 from "./S3.ts"
 
-/**
- * A bucket keeps the contract of a store, and with a wrong key `serve` will not create a cluster, and does
- * not print the key.
- */
-const checkStore = Effect.fnUntraced(function* (toUrl: (prefix: string) => string) {
-  for (const [at, [, check]] of StoreContract.cases.entries())
-    yield* check(yield* ObjectStore.open(toUrl(`case-${at}`)))
+/** Makes the URL for a prefix in the server's bucket. */
+type ToUrl = (prefix: string) => string
 
-  const [place] = yield* Serving.nodeSpecs(1)
-  const { stderr } = yield* Serving.serveWith(place!, ["--archive", toUrl("kv")], {
+/** Runs the cases that every `ObjectStore` must pass, each under an empty prefix. */
+const checkObjectStoreContract = Effect.fnUntraced(function* (toUrl: ToUrl) {
+  for (const [index, [, runCase]] of StoreContract.cases.entries())
+    yield* runCase(yield* ObjectStore.open(toUrl(`case-${index}`)))
+}, Effect.scoped)
+
+/** With a wrong secret key, a node does not create a cluster. It logs why, but not its credentials. */
+const checkWrongCredentials = Effect.fnUntraced(function* (toUrl: ToUrl) {
+  const [spec] = yield* Serving.nodeSpecs(1)
+  const { stderr } = yield* Serving.serveWith(spec!, ["--archive", toUrl("kv")], {
     env: { AWS_SECRET_ACCESS_KEY: "wrong-secret" }
   })
   yield* Command.until(Effect.sync(() => /is not creating a cluster.*SignatureDoesNotMatch/.test(stderr())))
+  // "test-id" is the access key id that `S3.start` has put into the environment.
   expect(stderr()).not.toMatch(/wrong-secret|test-id/)
 }, Effect.scoped)
 
+/** Runs the `effect-raft` CLI, and expects it to succeed. */
+const runCli = (...args: Array<string>) =>
+  Effect.map(Command.run(args), ({ code, stderr }) => expect(code, stderr).toBe(0))
+
+const nodeNumbers = [1, 2, 3]
+
+/** How many orders must be acknowledged between one fault and the next. */
+const ordersBetweenFaults = 300
+
 Command.scenario(
-  "after killed leaders, an outage of S3 and the loss of all disks, only the last writes are missing",
+  "after killed leaders, an outage of S3 and the loss of all disks, a restore has every write up to the outage's end",
   () =>
     Effect.gen(function* () {
       const { server, toUrl } = yield* S3.start
-      yield* checkStore(toUrl)
+      yield* checkObjectStoreContract(toUrl)
+      yield* checkWrongCredentials(toUrl)
+
+      // Start the cluster. `Examples.install([])` only provides a directory and a range of free ports, and
+      // `address` takes an offset into that range.
       const { address, directory, untilReady, url } = yield* Examples.install([])
-      const numbers = [1, 2, 3]
-      const urls = numbers.map(url)
-      const members = Object.fromEntries(numbers.map((n) => [`n${n}`, address(n)]))
-      const start = (n: number) =>
+      const urls = nodeNumbers.map(url)
+      const members = Object.fromEntries(nodeNumbers.map((n) => [`n${n}`, address(n)]))
+      const startNode = (n: number) =>
         ArchivedShop.start(toUrl("shop"), {
           nodeId: `n${n}`,
           members,
@@ -51,10 +73,10 @@ Command.scenario(
           clients: address(200 + n),
           config: { electionTimeout: 2000 }
         }).pipe(Effect.tap(untilReady(n)))
-      const startAll = Effect.forEach(numbers, start, { concurrency: "unbounded" })
+      const startAll = Effect.forEach(nodeNumbers, startNode, { concurrency: "unbounded" })
       const connect = Effect.suspend(() => {
         const client = NodeRaft.layerClient(Shop, {
-          endpoints: numbers.map((n) => address(200 + n)),
+          endpoints: nodeNumbers.map((n) => address(200 + n)),
           timeout: "1 minute"
         })
         return Effect.map(Layer.build(client), Context.get(Shop))
@@ -62,8 +84,9 @@ Command.scenario(
       const nodes = yield* startAll
       yield* ArchivedShop.awaitArchived(urls)
 
+      // Four customers keep ordering while the faults happen.
       const orders: Array<{ readonly receipt: string; readonly acknowledgedMillis: number }> = []
-      const load = Effect.gen(function* () {
+      const keepOrdering = Effect.gen(function* () {
         const { Buy } = yield* connect
         const buy = (seat: string) =>
           Effect.map(Buy({ seat }), ({ receipt }) => orders.push({ receipt, acknowledgedMillis: Date.now() }))
@@ -73,58 +96,74 @@ Command.scenario(
           { concurrency: "unbounded" }
         )
       })
-      const awaitOrders = Effect.suspend(() => {
-        const count = orders.length + 300
-        return Command.until(Effect.sync(() => orders.length >= count))
+      const awaitMoreOrders = Effect.suspend(() => {
+        const wanted = orders.length + ordersBetweenFaults
+        return Command.until(Effect.sync(() => orders.length >= wanted))
       })
-      const killLeader = Effect.gen(function* () {
-        const at = yield* ArchivedShop.awaitLeader(urls, () => true)
-        yield* Shell.kill([nodes[at]!])
-        nodes[at] = yield* start(at + 1)
-        yield* awaitOrders
+      const killAndRestartLeader = Effect.gen(function* () {
+        // `awaitLeader` waits for a leader whose _lag_ is accepted, which here is any. The lag is the age of
+        // the oldest write that is not in the archive yet.
+        const leaderIndex = yield* ArchivedShop.awaitLeader(urls, () => true)
+        yield* Shell.kill([nodes[leaderIndex]!])
+        nodes[leaderIndex] = yield* startNode(leaderIndex + 1)
+        yield* awaitMoreOrders
       })
-      const faults = Effect.gen(function* () {
-        yield* awaitOrders
-        yield* killLeader
-        server.kill("SIGSTOP")
-        yield* awaitOrders
-        yield* killLeader
-        server.kill("SIGCONT")
-        const resumedMillis = Date.now()
-        yield* awaitOrders
-        yield* ArchivedShop.awaitLeader(urls, (lagMillis) => lagMillis < (Date.now() - resumedMillis) / 2)
-        yield* awaitOrders
-        const lostMillis = Date.now()
-        yield* Shell.kill(nodes)
-        return { lostMillis, resumedMillis }
-      })
-      // The load ends only if a call fails.
-      const { lostMillis, resumedMillis } = yield* Effect.raceFirst(
-        faults,
-        Effect.andThen(Effect.scoped(load), Effect.never)
-      )
-      for (const nodeId of Object.keys(members)) NodeFs.rmSync(`${directory}/${nodeId}`, { recursive: true })
+      const injectFaults = Effect.gen(function* () {
+        yield* awaitMoreOrders
+        yield* killAndRestartLeader
 
-      const run = (...args: Array<string>) =>
-        Effect.map(Command.run(args), ({ code, stderr }) => expect(code, stderr).toBe(0))
-      const file = `${directory}/latest.backup`
-      yield* run("archive", "export", toUrl("shop"), file, "--at=latest")
-      const flags = [
+        // Pause S3, and kill another leader during that outage.
+        server.kill("SIGSTOP")
+        yield* awaitMoreOrders
+        yield* killAndRestartLeader
+        server.kill("SIGCONT")
+        const outageEndMillis = Date.now()
+
+        // Wait until the archive has caught up to a time well after the outage. Then kill all nodes.
+        yield* awaitMoreOrders
+        yield* ArchivedShop.awaitLeader(urls, (lagMillis) => lagMillis < (Date.now() - outageEndMillis) / 2)
+        yield* awaitMoreOrders
+        const lossMillis = Date.now()
+        yield* Shell.kill(nodes)
+        return { lossMillis, outageEndMillis }
+      })
+      // The customers can end this race only by failing, so a failed order fails the test.
+      const { lossMillis, outageEndMillis } = yield* Effect.raceFirst(
+        injectFaults,
+        Effect.andThen(Effect.scoped(keepOrdering), Effect.never)
+      )
+
+      // Lose all disks, and restore the cluster from the archive.
+      for (const nodeId of Object.keys(members)) NodeFs.rmSync(`${directory}/${nodeId}`, { recursive: true })
+      const backupFile = `${directory}/latest.backup`
+      yield* runCli("archive", "export", toUrl("shop"), backupFile, "--at=latest")
+      // These flags must be the same for all nodes. `--continue-after` is the current time in seconds.
+      const sharedFlags = [
         `--continue-after=${Math.floor(Date.now() / 1000)}`,
-        ...numbers.map((n) => `--member=n${n}=${address(n)}`)
+        ...nodeNumbers.map((n) => `--member=n${n}=${address(n)}`)
       ]
-      for (const n of numbers)
-        yield* run("restore", file, `--directory=${directory}/n${n}`, `--node-id=n${n}`, ...flags)
+      for (const n of nodeNumbers)
+        yield* runCli(
+          "restore",
+          backupFile,
+          `--directory=${directory}/n${n}`,
+          `--node-id=n${n}`,
+          ...sharedFlags
+        )
       yield* startAll
 
-      const rows = JSON.parse(yield* (yield* connect).Dump()) as Array<{ receipt: string }>
-      const restored = new Set(rows.map(({ receipt }) => receipt))
-      const missing = orders.filter(({ receipt }) => !restored.has(receipt))
-      const oldestMillis = missing[0]?.acknowledgedMillis ?? lostMillis
+      // Compare the restored orders with the acknowledged ones. The latest may be missing, because the leader
+      // acknowledges a write without waiting for its upload.
+      const shop = yield* connect
+      const rows = JSON.parse(yield* shop.Dump()) as Array<{ receipt: string }>
+      const restoredReceipts = new Set(rows.map(({ receipt }) => receipt))
+      const missing = orders.filter(({ receipt }) => !restoredReceipts.has(receipt))
+      const oldestMissingMillis = missing[0]?.acknowledgedMillis ?? lossMillis
       yield* Console.log(
-        `The restored cluster lacks ${missing.length} of ${orders.length} acknowledged writes; the oldest was ${lostMillis - oldestMillis} ms old`
+        `The restored cluster lacks ${missing.length} of ${orders.length} acknowledged writes; the oldest was ${lossMillis - oldestMissingMillis} ms old`
       )
-      expect(restored.size).toBe(rows.length)
-      expect(missing.filter(({ acknowledgedMillis }) => acknowledgedMillis <= resumedMillis)).toEqual([])
+      // No order has been restored twice.
+      expect(restoredReceipts.size).toBe(rows.length)
+      expect(missing.filter(({ acknowledgedMillis }) => acknowledgedMillis <= outageEndMillis)).toEqual([])
     })
 )

@@ -1,4 +1,11 @@
-/** The Helm chart, as far as it can be tested without a kubelet. tests/kubernetes has the rest. */
+/**
+ * Tests the Helm chart in `deploy/kubernetes`, as far as that is possible without running pods. Real Helm
+ * renders the chart, and the tests read the manifests. One test also applies them to a real API server.
+ * `tests/kubernetes` has the tests that need a whole Kubernetes cluster.
+ *
+ * The chart runs either our key-value store (`store=true`) or a user's application. Its `values.yaml`
+ * explains all values. "The guide" is docs/guides/operate/kubernetes.md.
+ */
 import { cpSync, readFileSync, writeFileSync } from "node:fs"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { expect } from "@effect/vitest"
@@ -9,15 +16,28 @@ import * as ApiServer from "./ApiServer.ts"
 import * as Programs from "./Programs.ts"
 
 const chart = `${Command.root}/deploy/kubernetes`
-const required = "image=registry.example/shop:1,archive=s3://backups/shop"
+/** The two values that have no default, in the syntax of Helm's `--set`. */
+const requiredValues = "image=registry.example/shop:1,archive=s3://backups/shop"
 
+/**
+ * A well-formed value for `restore`: the name of an archive history, which is all that one cluster has
+ * archived.
+ */
+const historyName = `a_b_${"0".repeat(32)}`
+
+/**
+ * Renders the chart with the required values and these further ones. Returns YAML, or fails with Helm's
+ * error.
+ */
 const render = (values: string, release = "shop") =>
-  Programs.run("helm", ["template", release, chart, "--set", required, "--set", values])
+  Programs.run("helm", ["template", release, chart, "--set", requiredValues, "--set", values])
 
-/** kubectl turns YAML into JSON, and needs no server for that. */
+/** Parses the documents of a YAML text. */
 const parse = Effect.fnUntraced(function* (manifests: string) {
   const file = `${yield* Command.temporaryDirectory}/manifests.yaml`
   writeFileSync(file, manifests)
+  // kubectl serves as the parser. It removes the annotation "none", which changes nothing, and prints each
+  // object as one line of JSON. With `--local`, it needs no server.
   const output = '--output=jsonpath={@}{"\\n"}'
   const lines = yield* Programs.run("kubectl", ["annotate", "--local", "--filename", file, "none-", output])
   return lines
@@ -26,7 +46,7 @@ const parse = Effect.fnUntraced(function* (manifests: string) {
     .map((line) => JSON.parse(line) as Manifest)
 })
 
-/** The fields that the tests read, of whichever kind has them. */
+/** The fields of Kubernetes objects that the tests read. A real object has only those of its own kind. */
 interface Manifest {
   readonly kind: string
   readonly metadata: { readonly name: string; readonly labels: Record<string, string> }
@@ -39,170 +59,239 @@ interface Manifest {
   }
 }
 
-const findPod = (objects: ReadonlyArray<Manifest>) =>
+const findPodTemplate = (objects: ReadonlyArray<Manifest>) =>
   objects.find(({ kind }) => kind === "StatefulSet")!.spec.template
 
+/**
+ * Renders the chart, and returns the environment variables that the node's container would have in the pod
+ * shop-0.
+ */
 const renderEnv = Effect.fnUntraced(function* (values: string) {
-  const env = findPod(yield* parse(yield* render(values))).spec.containers[0].env
+  const objects = yield* parse(yield* render(values))
+  const { env } = findPodTemplate(objects).spec.containers[0]
   return Object.fromEntries(env.map(({ name, value = "" }) => [name, value.replaceAll("$(POD)", "shop-0")]))
 })
 
-const findExample = (text: string) =>
+/** The first YAML block of the guide that contains this text. */
+const findGuideExample = (text: string) =>
   readFileSync(`${Command.root}/docs/guides/operate/kubernetes.md`, "utf8")
     .match(/(?<=```yaml\n)[^`]*/g)!
     .find((block) => block.includes(text))!
 
+/** Sets of values that together use most of the chart's features. */
 const variants = [
   "store=true,args={--quota=100},options.http.allowedHosts={db},listenHost=[::]",
   "webPort=3000,secret=shop,replicas=7,options.config.electionTimeout=3000,env.A=b,cpu=2",
-  `maintenance=true,restore=a_b_${"0".repeat(32)}@2026-03-01T14:30:00+01:00`,
+  `maintenance=true,restore=${historyName}@2026-03-01T14:30:00+01:00`,
   "storage.className=ssd,tlsSecret=mine,fullnameOverride=shop3,podTemplate.spec.nodeSelector.disk=ssd," +
     "podTemplate.spec.securityContext.runAsUser=,serviceAccountAnnotations.role=archiver,gracePeriodSeconds=3600000"
 ]
 
-Command.scenario("it passes helm lint and strict validation, and applying it again changes nothing", () =>
-  Effect.gen(function* () {
-    const { kubectl } = yield* ApiServer.start(yield* Programs.startEtcd)
-    yield* Programs.eventually(kubectl("label namespace default pod-security.kubernetes.io/warn=restricted"))
-    for (const [at, values] of variants.entries()) {
-      yield* Programs.run("helm", ["lint", "--strict", chart, "--set", required, "--set", values])
-      const manifests = yield* render(values, `shop${at}`)
-      expect(yield* render(values, `shop${at}`)).toBe(manifests)
-      const apply = "apply --server-side --validate=strict --warnings-as-errors --filename -"
-      expect(yield* kubectl(apply, manifests)).toContain(`statefulset.apps/shop${at}`)
-      expect(yield* kubectl("diff --server-side --filename -", manifests)).toBe("")
-    }
-  })
+Command.scenario(
+  "the chart passes helm lint and an API server's strict validation, and applying it again changes nothing",
+  () =>
+    Effect.gen(function* () {
+      const { kubectl } = yield* ApiServer.start(yield* Programs.startEtcd)
+      // With this label, the server warns about a pod that violates the strictest Pod Security Standard.
+      // `--warnings-as-errors` below turns that into a failure.
+      yield* Programs.eventually(
+        kubectl("label namespace default pod-security.kubernetes.io/warn=restricted")
+      )
+      for (const [index, values] of variants.entries()) {
+        const release = `shop${index}`
+        yield* Programs.run("helm", ["lint", "--strict", chart, "--set", requiredValues, "--set", values])
+        const manifests = yield* render(values, release)
+        // Rendering is deterministic.
+        expect(yield* render(values, release)).toBe(manifests)
+        const apply = "apply --server-side --validate=strict --warnings-as-errors --filename -"
+        expect(yield* kubectl(apply, manifests)).toContain(`statefulset.apps/${release}`)
+        expect(yield* kubectl("diff --server-side --filename -", manifests)).toBe("")
+      }
+    })
 )
 
-Command.scenario("scaling does not change the pods", () =>
-  Effect.gen(function* () {
-    const podsOf = (manifests: string) => /^ {2}template:[^]*volumeClaimTemplates/m.exec(manifests)![0]
-    const changed = yield* render("store=true,replicas=5")
-    expect(podsOf(changed)).toBe(podsOf(yield* render("store=true")))
-  })
+Command.scenario(
+  "changing the number of replicas leaves the pod template unchanged, so that no pod restarts",
+  () =>
+    Effect.gen(function* () {
+      const podTemplateTextOf = (manifests: string) =>
+        /^ {2}template:[^]*volumeClaimTemplates/m.exec(manifests)![0]
+      const withFive = yield* render("store=true,replicas=5")
+      const withDefault = yield* render("store=true")
+      expect(podTemplateTextOf(withFive)).toBe(podTemplateTextOf(withDefault))
+    })
 )
 
-Command.scenario("the store's quota follows from its memory, unless args has one", () =>
+Command.scenario("the key-value store's quota is computed from `memory`, unless `args` sets a quota", () =>
   Effect.gen(function* () {
     const quotasOf = (values: string) => Effect.map(render(values), (text) => text.match(/--quota=\d+/g))
+    // The quota is a third of what is left after 512 MiB, here (1112 - 512) / 3, but at most 2048 MiB.
     expect(yield* quotasOf("store=true,memory=1112Mi")).toEqual(["--quota=200"])
     expect(yield* quotasOf("store=true,memory=32Gi")).toEqual(["--quota=2048"])
     expect(yield* quotasOf("store=true,args={--quota=7}")).toEqual(["--quota=7"])
   })
 )
 
-Command.scenario("a node accepts RAFT_OPTIONS, in which only the store gets timeouts from the chart", () =>
-  Effect.gen(function* () {
-    for (const store of [true, false]) {
-      const env = yield* renderEnv(
-        `store=${store},options.config.requestTimeout=9000,options.http.allowedHosts={db},options.preferredLeader={shop-2,shop-0}`
-      )
-      const options = yield* NodeRaft.optionsFromEnv().parse(ConfigProvider.fromEnv({ env }))
-      expect(options).toMatchObject({
-        members: { "shop-2": "shop-2.shop:7001" },
-        preferredLeader: ["shop-2", "shop-0"],
-        autopilot: { maxStopDelay: 270_000 },
-        http: { allowedHosts: ["shop-http", "shop-http.default.svc", "db"] }
-      })
-      expect(options.config).toEqual({ requestTimeout: 9000, ...(store && { electionTimeout: "2 seconds" }) })
-    }
-  })
+Command.scenario(
+  "a node accepts the rendered RAFT_OPTIONS, in which the chart sets timeouts for the store but not for an application",
+  () =>
+    Effect.gen(function* () {
+      for (const store of [true, false]) {
+        const env = yield* renderEnv(
+          `store=${store},options.config.requestTimeout=9000,options.http.allowedHosts={db},options.preferredLeader={shop-2,shop-0}`
+        )
+        const options = yield* NodeRaft.optionsFromEnv().parse(ConfigProvider.fromEnv({ env }))
+        expect(options).toMatchObject({
+          members: { "shop-2": "shop-2.shop:7001" },
+          preferredLeader: ["shop-2", "shop-0"],
+          // This is the default grace period of 300 seconds, less 30.
+          autopilot: { maxStopDelay: 270_000 },
+          http: { allowedHosts: ["shop-http", "shop-http.default.svc", "db"] }
+        })
+        // The user's `requestTimeout` replaces the one that the chart has for the store.
+        expect(options.config).toEqual({
+          requestTimeout: 9000,
+          ...(store && { electionTimeout: "2 seconds" })
+        })
+      }
+    })
 )
 
-Command.scenario("the pods get restore only if it is set", () =>
+Command.scenario("the pods are told to restore from the archive only if the value `restore` is set", () =>
   Effect.gen(function* () {
-    const history = `a_b_${"0".repeat(32)}`
     expect(yield* render("store=true")).not.toMatch(/restore/i)
-    expect(yield* render(`store=true,restore=${history}`)).toContain("--restore=$(RESTORE)")
-    expect(yield* renderEnv(`restore=${history}`)).toMatchObject({ RESTORE: history })
+    expect(yield* render(`store=true,restore=${historyName}`)).toContain("--restore=$(RESTORE)")
+    expect(yield* renderEnv(`restore=${historyName}`)).toMatchObject({ RESTORE: historyName })
   })
 )
 
-Command.scenario("one value moves the node and its web server to IPv6", () =>
+Command.scenario("`listenHost` makes the node and its web server listen on IPv6", () =>
   Effect.gen(function* () {
     const env = yield* renderEnv("webPort=3000,listenHost=[::]")
     expect(env["LISTEN_HOST"]).toBe("::")
+    // The node listens for peers (7001), for HTTP (7101) and for native clients (7201).
     expect(env["RAFT_OPTIONS"]!.match(/"\[::\]:7\d01"/g)).toHaveLength(3)
   })
 )
 
-Command.scenario("the guide's podTemplate adds to the pod and removes its user, also in a dependency", () =>
-  Effect.gen(function* () {
-    const parent = yield* Command.temporaryDirectory
-    const values = `${findExample("podTemplate:")}      - { name: sidecar, image: "sidecar:1" }
+Command.scenario(
+  "the guide's podTemplate adds to the pod and removes its user id, also if the chart is a dependency of another",
+  () =>
+    Effect.gen(function* () {
+      const parent = yield* Command.temporaryDirectory
+      // The guide's example ends in the list of containers, to which this appends a sidecar.
+      const values = `${findGuideExample("podTemplate:")}      - { name: sidecar, image: "sidecar:1" }
 image: shop:1\narchive: s3://backups/shop\nwebPort: 3000\nenabled: true\nfullnameOverride: db`
-    const dependencies = [{ name: "effect-raft", version: "*", condition: "effect-raft.enabled" }]
-    cpSync(chart, `${parent}/charts/effect-raft`, { recursive: true })
-    writeFileSync(
-      `${parent}/Chart.yaml`,
-      JSON.stringify({ apiVersion: "v2", name: "parent", version: "1.0.0", dependencies })
-    )
-    writeFileSync(`${parent}/values.yaml`, `effect-raft:\n${values.replaceAll(/^/gm, "  ")}`)
-    writeFileSync(`${parent}/own.yaml`, values)
-    for (const source of [[chart, "--values", `${parent}/own.yaml`], [parent]]) {
-      const manifests = yield* Programs.run("helm", ["template", "platform", ...source])
-      expect(manifests).not.toMatch(/runAsUser|runAsGroup|fsGroup:|(?<!instance: "?)platform/)
-      const objects = yield* parse(manifests)
-      for (const { metadata } of [...objects, findPod(objects)])
-        expect(metadata.labels).toMatchObject({
-          raft: "db",
-          "app.kubernetes.io/name": "effect-raft",
-          "app.kubernetes.io/instance": "platform"
+
+      // Build a parent chart that depends on ours, and passes these values on to it.
+      const dependencies = [{ name: "effect-raft", version: "*", condition: "effect-raft.enabled" }]
+      cpSync(chart, `${parent}/charts/effect-raft`, { recursive: true })
+      writeFileSync(
+        `${parent}/Chart.yaml`,
+        JSON.stringify({ apiVersion: "v2", name: "parent", version: "1.0.0", dependencies })
+      )
+      writeFileSync(`${parent}/values.yaml`, `effect-raft:\n${values.replaceAll(/^/gm, "  ")}`)
+      writeFileSync(`${parent}/own.yaml`, values)
+
+      // Render our chart directly and through the parent, each time as the release "platform".
+      const directly = [chart, "--values", `${parent}/own.yaml`]
+      const asDependency = [parent]
+      for (const chartArgs of [directly, asDependency]) {
+        const manifests = yield* Programs.run("helm", ["template", "platform", ...chartArgs])
+        expect(manifests).not.toMatch(/runAsUser|runAsGroup|fsGroup:/)
+        // `fullnameOverride` replaces the release's name everywhere except in the label `instance`.
+        expect(manifests).not.toMatch(/(?<!instance: "?)platform/)
+        const objects = yield* parse(manifests)
+        for (const { metadata } of [...objects, findPodTemplate(objects)])
+          expect(metadata.labels).toMatchObject({
+            raft: "db",
+            "app.kubernetes.io/name": "effect-raft",
+            "app.kubernetes.io/instance": "platform"
+          })
+
+        // The pod has the guide's additions, and has kept the chart's own volumes and `runAsNonRoot`.
+        const volumes = [{ name: "tls" }, { name: "tmp" }, { name: "prices" }]
+        expect(findPodTemplate(objects)).toMatchObject({
+          metadata: { labels: { team: "sales" }, annotations: { "example.com/owner": "sales" } },
+          spec: {
+            priorityClassName: "databases",
+            securityContext: { runAsNonRoot: true },
+            volumes,
+            containers: [
+              { image: "shop:1", volumeMounts: [{ name: "data" }, ...volumes] },
+              { name: "sidecar" }
+            ]
+          }
         })
-      const volumes = [{ name: "tls" }, { name: "tmp" }, { name: "prices" }]
-      expect(findPod(objects)).toMatchObject({
-        metadata: { labels: { team: "sales" }, annotations: { "example.com/owner": "sales" } },
-        spec: {
-          priorityClassName: "databases",
-          securityContext: { runAsNonRoot: true },
-          volumes,
-          containers: [{ image: "shop:1", volumeMounts: [{ name: "data" }, ...volumes] }, { name: "sidecar" }]
-        }
-      })
-    }
+      }
+    })
+)
+
+// The next three tests use a `podTemplate` that changes the chart's volume `tmp` and its container `node`.
+const changedTmpVolume = { name: "tmp", emptyDir: { sizeLimit: "1Gi" } }
+const changedContainer = {
+  name: "node",
+  command: ["wrapper"],
+  startupProbe: { failureThreshold: 500 },
+  // YAML gives this value to a key that is left empty.
+  volumeMounts: null
+}
+const changedPodSpec = JSON.stringify({ volumes: [changedTmpVolume], containers: [changedContainer] })
+
+/**
+ * Renders the chart with that `podTemplate`, and with `maintenance`, which keeps the pods up without a node.
+ */
+const renderChangedPod = Effect.suspend(() => {
+  const flags = [`--set=${requiredValues},maintenance=true`, `--set-json=podTemplate.spec=${changedPodSpec}`]
+  return Programs.run("helm", ["template", "shop", chart, ...flags])
+})
+
+Command.scenario("a volume in podTemplate changes the chart's volume of the same name", () =>
+  Effect.gen(function* () {
+    const pod = findPodTemplate(yield* parse(yield* renderChangedPod))
+    expect(pod.spec).toMatchObject({ volumes: [{ name: "tls" }, changedTmpVolume] })
+  })
+)
+
+Command.scenario("an empty `volumeMounts` in podTemplate does not remove the mount of the data volume", () =>
+  Effect.gen(function* () {
+    expect(yield* renderChangedPod).toContain("mountPath: /data")
   })
 )
 
 Command.scenario(
-  "podTemplate changes a volume of the chart, but an empty key drops nothing, and maintenance wins",
+  "in maintenance, the container sleeps and has no probes, even if podTemplate sets a command and a probe",
   () =>
     Effect.gen(function* () {
-      const tmp = { name: "tmp", emptyDir: { sizeLimit: "1Gi" } }
-      const node = {
-        name: "node",
-        command: ["wrapper"],
-        startupProbe: { failureThreshold: 500 },
-        volumeMounts: null
-      }
-      const spec = JSON.stringify({ volumes: [tmp], containers: [node] })
-      const flags = [`--set=${required},maintenance=true`, `--set-json=podTemplate.spec=${spec}`]
-      const manifests = yield* Programs.run("helm", ["template", "shop", chart, ...flags])
+      const manifests = yield* renderChangedPod
       expect(manifests).not.toContain("Probe")
-      expect(manifests).toContain("mountPath: /data")
-      expect(findPod(yield* parse(manifests)).spec).toMatchObject({
-        volumes: [{ name: "tls" }, tmp],
-        containers: [{ command: ["sleep", "infinity"] }]
-      })
+      const pod = findPodTemplate(yield* parse(manifests))
+      expect(pod.spec).toMatchObject({ containers: [{ command: ["sleep", "infinity"] }] })
     })
 )
 
-Command.scenario("the guide's ServiceMonitor selects the admin port of one Service", () =>
-  Effect.gen(function* () {
-    const [monitor] = yield* parse(findExample("ServiceMonitor"))
-    const wanted = Object.entries(monitor!.spec.selector.matchLabels)
-    const services = (yield* parse(yield* render("store=true"))).filter(
-      ({ kind, metadata }) =>
-        kind === "Service" && wanted.every(([key, value]) => metadata.labels[key] === value)
-    )
-    expect(services).toMatchObject([{ spec: { publishNotReadyAddresses: true } }])
-    expect(services[0]!.spec.ports).toContainEqual({ name: monitor!.spec.endpoints[0].port, port: 7101 })
-  })
+Command.scenario(
+  "the guide's ServiceMonitor selects exactly one Service, and the port of the admin API in it",
+  () =>
+    Effect.gen(function* () {
+      const [monitor] = yield* parse(findGuideExample("ServiceMonitor"))
+      const wantedLabels = Object.entries(monitor!.spec.selector.matchLabels)
+      const objects = yield* parse(yield* render("store=true"))
+      const services = objects.filter(
+        ({ kind, metadata }) =>
+          kind === "Service" && wantedLabels.every(([key, value]) => metadata.labels[key] === value)
+      )
+      // It must be the Service that also lists the pods that are not ready, so that their metrics are scraped
+      // too.
+      expect(services).toMatchObject([{ spec: { publishNotReadyAddresses: true } }])
+      expect(services[0]!.spec.ports).toContainEqual({ name: monitor!.spec.endpoints[0].port, port: 7101 })
+    })
 )
 
-Command.scenario("a wrong value is refused, with its name and what is expected", () =>
+Command.scenario("an invalid value is refused, with a message that names it and says what is wrong", () =>
   Effect.gen(function* () {
-    const mistakes = {
+    // In each key, the last value is the invalid one.
+    const messagesByValues = {
       "replicas=2": /replicas.*got 2, want 3/,
       "replica=5": /'replica' not allowed/,
       "memory=2G": /memory.*Mi\|Gi/,
@@ -212,7 +301,7 @@ Command.scenario("a wrong value is refused, with its name and what is expected",
       "image=shop:latest": /a tag that never changes/,
       "archive=s3://BUCKET/shop": /the name of your bucket/,
       "restore=latest": /a name from `effect-raft archive list`/,
-      [`restore=a_b_${"0".repeat(32)}@2026-03-01T14:30`]: /a time with its zone/,
+      [`restore=${historyName}@2026-03-01T14:30`]: /a time with its zone/,
       "webPort=80": /from 1024 on/,
       "store=true,webPort=3000": /is for an application/,
       "store=true,memory=512Mi": /three times the size/,
@@ -229,10 +318,22 @@ Command.scenario("a wrong value is refused, with its name and what is expected",
       "fullnameOverride=my.shop": /lowercase letters, digits and dashes/,
       "env.RESTORE=x": /env.RESTORE is set by the chart/
     }
-    for (const [values, message] of Object.entries(mistakes))
-      expect(yield* Effect.flip(render(values)), values).toMatch(message)
-    expect(yield* Effect.flip(render("store=true", "my.shop"))).toContain(
-      "lowercase letters, digits and dashes"
-    )
+    for (const [values, expectedMessage] of Object.entries(messagesByValues)) {
+      const error = yield* Effect.flip(render(values))
+      expect(error, values).toMatch(expectedMessage)
+
+      // The error begins with the command line, which has the name anyway, so look only at Helm's output.
+      const helmOutput = error.slice(error.indexOf(" exited with "))
+      const invalidValue = values.split(",").at(-1)!
+      const topLevelName = /^\w+/.exec(invalidValue)![0]
+      expect(helmOutput, values).toContain(topLevelName)
+    }
+  })
+)
+
+Command.scenario("a release whose name has a dot is refused", () =>
+  Effect.gen(function* () {
+    const error = yield* Effect.flip(render("store=true", "my.shop"))
+    expect(error).toContain("lowercase letters, digits and dashes")
   })
 )

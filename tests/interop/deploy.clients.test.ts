@@ -1,7 +1,13 @@
 /**
- * Follows docs/guides/operate/deploy.md with the template, Caddy and S3. CI has no Docker, so a container is
- * a process with the files, the environment and the commands that the Dockerfile and the page give it.
- * Neither Caddy nor the client repeats a request.
+ * Follows the guide docs/guides/operate/deploy.md, which deploys the _template_ to three hosts. The template
+ * is the ticket shop in `examples/shop`, from which `effect-raft init` creates a project.
+ *
+ * The application, the proxy Caddy and the S3 server are real. Docker is not used: a _container_ is a process
+ * with the files, the environment and the commands that the Dockerfile and the guide give it, and a _host_ is
+ * a directory and a loopback address. All settings are read from the guide and the Dockerfile, so the test
+ * fails if they stop working.
+ *
+ * Neither Caddy nor the client repeats a request, so the test sees every request that fails.
  */
 import * as NodeFs from "node:fs"
 import * as NodeTls from "node:tls"
@@ -21,81 +27,131 @@ import { blocksOf } from "../support/ShellBlocks.ts"
 import * as Programs from "./Programs.ts"
 import * as S3 from "./S3.ts"
 
+/**
+ * A shell in the project's directory. Its `paste` runs commands, and its `localized` replaces the addresses
+ * 10.0.0.x in a text with loopback addresses, and the ports 7000 to 7999 with free ones.
+ */
 type Terminal = Effect.Success<ReturnType<typeof Shell.open>>
 
-const hosts = [1, 2, 3]
-const template = `${Command.root}/examples/shop`
+const hostNumbers = [1, 2, 3]
+const templateDirectory = `${Command.root}/examples/shop`
 
-/** `localized` moves the ports from 7000 on to free ones. */
-const readSettings = (file: string) =>
-  NodeFs.readFileSync(file, "utf8").replaceAll("3000", "7301").replaceAll("tickets.example", "localhost:7300")
-const guide = readSettings(`${Command.root}/docs/guides/operate/deploy.md`)
-const dockerfile = readSettings(`${template}/Dockerfile`)
-const blockOf = (language: string) => guide.split(`\`\`\`${language}\n`)[1]!.split("```")[0]!
-const instructionOf = (name: string) => new RegExp(`^ *${name} (.*)`, "m").exec(dockerfile)![1]!
-
-const { shop: service } = (Result.getOrThrow(Yaml.parse(blockOf("yaml"))) as Compose).services
-interface Compose {
-  services: { shop: { volumes: ReadonlyArray<string>; environment: { RAFT_OPTIONS: string } } }
-}
+/** How many customers write concurrently during the release. */
+const customerCount = 4
+/** The price that the migration of the second release gives to each seat. */
+const seatPrice = 25
 
 /**
- * A host with its certificates. Its containers' paths are in a directory away from the project's
- * `node_modules`.
+ * Reads a file, and moves the application (port 3000) and the public domain to ports that `localized`
+ * replaces with free ones.
+ */
+const readWithTestPorts = (file: string) =>
+  NodeFs.readFileSync(file, "utf8").replaceAll("3000", "7301").replaceAll("tickets.example", "localhost:7300")
+const guide = readWithTestPorts(`${Command.root}/docs/guides/operate/deploy.md`)
+const dockerfile = readWithTestPorts(`${templateDirectory}/Dockerfile`)
+
+/** The guide's first code block in this language. */
+const guideBlock = (language: string) => guide.split(`\`\`\`${language}\n`)[1]!.split("```")[0]!
+const guideEnvFile = guideBlock("ini")
+const guideComposeFile = guideBlock("yaml")
+const guideCaddyfile = guideBlock("text")
+
+/** The rest of the Dockerfile's first line that begins with `instruction`. */
+const dockerfileArgument = (instruction: string) =>
+  new RegExp(`^ *${instruction} (.*)`, "m").exec(dockerfile)![1]!
+
+/** The parts of the Compose file that the test uses. */
+interface ComposeFile {
+  services: { shop: { volumes: ReadonlyArray<string>; environment: { RAFT_OPTIONS: string } } }
+}
+const composeService = (Result.getOrThrow(Yaml.parse(guideComposeFile)) as ComposeFile).services.shop
+
+/**
+ * Prepares host number `n`, and installs its certificates. The returned `startContainer` does the work of
+ * Docker Compose.
+ *
+ * The container's file system is a directory outside the project, so that the application cannot import
+ * anything from the project's `node_modules`.
  */
 const makeHost = Effect.fnUntraced(function* (
   { directory, localized }: Terminal,
   n: number,
-  archive: string
+  archiveUrl: string
 ) {
-  const disk = yield* Command.temporaryDirectory
-  const app = instructionOf("COPY bundle")
-  const [data, tls] = service.volumes.map((volume) => volume.split(":")[1]!)
-  expect(data).toBe(instructionOf("VOLUME"))
-  NodeFs.mkdirSync(disk + data)
+  const root = yield* Command.temporaryDirectory
+  // These three paths are absolute within the container. A volume has the form SOURCE:PATH[:OPTIONS].
+  const appPath = dockerfileArgument("COPY bundle")
+  const [dataPath, tlsPath] = composeService.volumes.map((volume) => volume.split(":")[1]!)
+  expect(dataPath).toBe(dockerfileArgument("VOLUME"))
+  NodeFs.mkdirSync(root + dataPath)
   for (const file of [`n${n}.key`, `n${n}.crt`, "ca.crt"])
-    NodeFs.cpSync(`${directory}/${file}`, `${disk}${tls}/${file}`)
-  const mount = (json: string) => json.replaceAll(new RegExp(`"(${app}|${data}|${tls})/`, "g"), `"${disk}$1/`)
-  const envFile = blockOf("ini")
+    NodeFs.cpSync(`${directory}/${file}`, `${root}${tlsPath}/${file}`)
+
+  /** Puts `root` in front of each string in a JSON text that begins with one of the three paths. */
+  const movePathsIntoRoot = (json: string) =>
+    json.replaceAll(new RegExp(`"(${appPath}|${dataPath}|${tlsPath})/`, "g"), `"${root}$1/`)
+
+  // The guide shows the file of n1. The credentials of `S3.start` are test-id and test-secret.
+  const envFile = guideEnvFile
     .replace("n1", `n${n}`)
     .replace("10.0.0.1", `10.0.0.${n}`)
     .replaceAll("your-", "test-")
 
-  const up = Effect.fnUntraced(function* (release: string, options: string) {
-    NodeFs.cpSync(`${directory}/bundle`, disk + app, { recursive: true })
-    const env = {
-      ...parseEnv(localized(instructionOf("ENV")).replaceAll('" ', '"\n')),
-      ...parseEnv(localized(envFile).replace("v1", release).replace(/s3:.*/, archive))
-    }
-    const json = mount(localized(options)).replaceAll(/\$\{(\w+)\}/g, (_, name: string) => env[name]!)
-    // A busy machine must cause no election.
-    env["RAFT_OPTIONS"] = json.replace("{", '{ "config": { "electionTimeout": 2000 },')
-    const exec = (instruction: string) =>
+  /** The container's environment: the image's variables, those of the `.env` file, and RAFT_OPTIONS. */
+  const makeEnv = (release: string) => {
+    // The Dockerfile has all variables on one line, but `parseEnv` needs a line for each.
+    const imageEnv = parseEnv(localized(dockerfileArgument("ENV")).replaceAll('" ', '"\n'))
+    const hostEnv = parseEnv(localized(envFile).replace("v1", release).replace(/s3:.*/, archiveUrl))
+    const env = { ...imageEnv, ...hostEnv }
+    // Like Compose, replace each ${NAME} with the value of that variable.
+    const optionsTemplate = movePathsIntoRoot(localized(composeService.environment.RAFT_OPTIONS))
+    const options = optionsTemplate.replaceAll(/\$\{(\w+)\}/g, (_, name: string) => env[name]!)
+    // Add a long election timeout, so that a busy test host causes no election.
+    env["RAFT_OPTIONS"] = options.replace("{", '{ "config": { "electionTimeout": 2000 },')
+    return env
+  }
+
+  /** Starts a container with the project's current bundle. `release` is the image's tag, such as "v1". */
+  const startContainer = Effect.fnUntraced(function* (release: string) {
+    NodeFs.cpSync(`${directory}/bundle`, root + appPath, { recursive: true })
+    const env = makeEnv(release)
+    const nodeDirectory = process.execPath.replace(/node$/, "")
+    /**
+     * Starts the command of an instruction. `env -i` drops the test's own variables, and `-C` sets the
+     * working directory.
+     */
+    const startCommandOf = (instruction: "ENTRYPOINT" | "CMD") =>
       Command.startProgram("env", [
-        ...["-i", "-C", disk + instructionOf("WORKDIR"), `PATH=${process.execPath.replace(/node$/, "")}`],
+        ...["-i", "-C", root + dockerfileArgument("WORKDIR"), `PATH=${nodeDirectory}`],
         ...Object.entries(env).map(([name, value]) => `${name}=${value}`),
-        ...(JSON.parse(mount(instructionOf(instruction))) as ReadonlyArray<string>)
+        ...(JSON.parse(movePathsIntoRoot(dockerfileArgument(instruction))) as ReadonlyArray<string>)
       ])
-    const container = yield* exec("ENTRYPOINT")
-    const web = `http://${env["LISTEN_HOST"]}:${env["PORT"]}`
+    const container = yield* startCommandOf("ENTRYPOINT")
+    const webUrl = `http://${env["LISTEN_HOST"]}:${env["PORT"]}`
     return {
       ...container,
-      healthCheck: Effect.flatMap(exec("CMD"), ({ ended }) => ended),
-      awaitStatus: (expected: number) =>
+      /**
+       * Runs the Dockerfile's only CMD, which is that of its HEALTHCHECK. Returns the exit code, 0 if
+       * healthy.
+       */
+      healthCheck: Effect.flatMap(startCommandOf("CMD"), ({ ended }) => ended),
+      /** Waits until `/readyz` answers with this HTTP status. Fails if the container exits first. */
+      awaitReadyzStatus: (expected: number) =>
         Effect.raceFirst(
-          Programs.eventually(Http.request("GET", `${web}/readyz`), ({ status }) => status === expected),
+          Programs.eventually(Http.request("GET", `${webUrl}/readyz`), ({ status }) => status === expected),
           Effect.flatMap(container.ended, (code) => Effect.fail(`n${n} has exited with ${code}`))
         )
     }
   })
-  return { up }
+  return { startContainer }
 })
 
 /**
- * Caddy stays on loopback, and signs its certificate itself. This process trusts it until the scope closes.
+ * Starts Caddy with the guide's Caddyfile, and returns the shop's public URL. Caddy listens only on loopback,
+ * and signs its certificate with a CA of its own, which this process trusts until the Scope closes.
  */
 const startCaddy = Effect.fnUntraced(function* ({ directory, localized }: Terminal) {
-  const options = [
+  const globalOptions = [
     "admin off",
     "default_bind 127.0.0.1",
     "auto_https disable_redirects",
@@ -104,80 +160,109 @@ const startCaddy = Effect.fnUntraced(function* ({ directory, localized }: Termin
     "servers {\n protocols h1 h2\n}"
   ]
   const config = `${directory}/Caddyfile`
-  NodeFs.writeFileSync(config, ["{", ...options, "}", localized(blockOf("text"))].join("\n"))
+  NodeFs.writeFileSync(config, ["{", ...globalOptions, "}", localized(guideCaddyfile)].join("\n"))
   const env = { XDG_CONFIG_HOME: directory, XDG_DATA_HOME: directory }
   const caddy = yield* Command.startProgram(Programs.find("caddy"), ["run", "--config", config], env)
   yield* Programs.eventually(Effect.sync(caddy.stderr), (log) => log.includes("certificate obtained"))
-  const trusted = NodeTls.getCACertificates()
-  yield* Effect.addFinalizer(() => Effect.sync(() => NodeTls.setDefaultCACertificates(trusted)))
+
+  const previousCas = NodeTls.getCACertificates()
+  yield* Effect.addFinalizer(() => Effect.sync(() => NodeTls.setDefaultCACertificates(previousCas)))
   NodeTls.setDefaultCACertificates([NodeFs.readFileSync(`${directory}/caddy/pki/authorities/local/root.crt`)])
   const origin = localized("https://localhost:7300")
   yield* Http.awaitListening(origin)
   return origin
 })
 
-/** Does what the page does when it loads. */
-const checkPage = Effect.fnUntraced(function* (origin: string) {
-  expect(yield* Effect.promise(async () => (await fetch(origin)).text())).toContain("/assets/")
+/**
+ * Does what a browser does when it opens the shop: it loads the page, starts a session, and subscribes to the
+ * held seats over a WebSocket. No seat is held yet.
+ */
+const checkShopPage = Effect.fnUntraced(function* (origin: string) {
+  const html = yield* Effect.promise(async () => (await fetch(origin)).text())
+  expect(html).toContain("/assets/")
+
   const session = yield* Effect.promise(() =>
     fetch(`${origin}/session`, { method: "PUT", headers: { origin } })
   )
   const [cookie = "", ...attributes] = session.headers.get("set-cookie")!.split("; ")
   expect(attributes).toEqual(expect.arrayContaining(["Secure", "HttpOnly"]))
+
   const socket = yield* PageSocket.connect(`${origin}/shop`, { origin, cookie })
   expect(yield* socket.subscribe("Seats")).toMatchObject({ value: [] })
 }, Effect.scoped)
 
 Command.scenario(
-  "the template is deployed as the guide says, and a release under writes fails no request",
+  "the template can be deployed as the guide says, and no request fails while a new version is released",
   () =>
     Effect.gen(function* () {
-      const page = yield* Shell.page("docs/guides/operate/deploy.md")
+      const guideCommands = yield* Shell.page("docs/guides/operate/deploy.md")
       const terminal = yield* Shell.open([], [`${Command.root}/node_modules/.bin`])
       const { directory, paste } = terminal
+
+      // Build the first release and make the certificates, while S3 starts.
       const s3 = yield* Effect.forkChild(S3.start)
       Template.copyTo(directory)
       yield* paste(`export NODE_ENV=production\n${Template.buildScript}`)
       yield* paste(blocksOf("docs/guides/operate/tls.md")[0]!.code)
 
-      const archive = (yield* Fiber.join(s3)).toUrl("shop")
-      const machines = yield* Effect.forEach(hosts, (n) => makeHost(terminal, n, archive))
-      const options = service.environment.RAFT_OPTIONS
-      const containers = yield* Effect.forEach(machines, ({ up }) => up("v1", options))
-      // The next release has the same page, and is built while the first one starts.
-      const migrations = `${directory}/src/migrations.ts`
-      const addPrice = ', "ALTER TABLE seats ADD price INTEGER DEFAULT 25"]'
-      NodeFs.writeFileSync(migrations, NodeFs.readFileSync(migrations, "utf8").replace("\n]", addPrice))
-      yield* paste(Template.buildScript.replace("vite build && ", ""))
-      yield* Effect.forEach(containers, ({ awaitStatus }) => awaitStatus(200))
-      const origin = yield* startCaddy(terminal)
-      yield* checkPage(origin)
+      // Start the three containers.
+      const { toUrl } = yield* Fiber.join(s3)
+      const archiveUrl = toUrl("shop")
+      const hosts = yield* Effect.forEach(hostNumbers, (n) => makeHost(terminal, n, archiveUrl))
+      const containers = yield* Effect.forEach(hosts, ({ startContainer }) => startContainer("v1"))
 
-      const hold = yield* Http.logInToShop(origin)
-      let seats = 0
+      // While they start, build the second release, which adds a migration. It has the same web page, so Vite
+      // need not run again.
+      const migrationsFile = `${directory}/src/migrations.ts`
+      const addPrice = `, "ALTER TABLE seats ADD price INTEGER DEFAULT ${seatPrice}"]`
+      NodeFs.writeFileSync(
+        migrationsFile,
+        NodeFs.readFileSync(migrationsFile, "utf8").replace("\n]", addPrice)
+      )
+      yield* paste(Template.buildScript.replace("vite build && ", ""))
+
+      // Put the proxy in front, and open the shop.
+      yield* Effect.forEach(containers, ({ awaitReadyzStatus }) => awaitReadyzStatus(200))
+      const origin = yield* startCaddy(terminal)
+      yield* checkShopPage(origin)
+
+      // Release the second version on one host after another, while customers keep holding new seats.
+      const holdSeat = yield* Http.logInToShop(origin)
+      let seatCount = 0
       let isReleased = false
       const customer = Effect.gen(function* () {
-        expect(yield* hold(`seat ${seats++}`)).toBe("204 ")
+        const seat = `seat ${seatCount}`
+        seatCount += 1
+        // The answer is the HTTP status, a space, and the body, which is empty.
+        expect(yield* holdSeat(seat)).toBe("204 ")
       }).pipe(Effect.delay("40 millis"), Effect.repeat({ until: () => isReleased }))
       const release = Effect.gen(function* () {
-        for (const [at, previous] of containers.entries()) {
+        for (const [index, previous] of containers.entries()) {
+          // Before the old container exits, it reports that it is not ready, so that Caddy stops using it.
           previous.kill("SIGTERM")
-          yield* previous.awaitStatus(503)
+          yield* previous.awaitReadyzStatus(503)
           expect(yield* previous.healthCheck).toBe(1)
           expect(yield* previous.ended).toBe(0)
-          const next = yield* machines[at]!.up("v2", options)
-          yield* next.awaitStatus(200)
+
+          const next = yield* hosts[index]!.startContainer("v2")
+          yield* next.awaitReadyzStatus(200)
           expect(yield* next.healthCheck).toBe(0)
         }
         isReleased = true
       })
-      yield* Effect.all([release, ...Effect.replicate(customer, 4)], { concurrency: "unbounded" })
-      yield* Console.log(`none of ${seats} requests failed`)
+      yield* Effect.all([release, ...Effect.replicate(customer, customerCount)], { concurrency: "unbounded" })
+      yield* Console.log(`none of ${seatCount} requests failed`)
 
-      const { output } = yield* paste(`${page.next()}effect-raft sql "SELECT sum(price) FROM seats"`)
-      expect(output).toMatch(new RegExp(`\\bv2\\b[^]*\\b${seats}\\b[^]*\\b${25 * seats}\\b`))
+      // The guide's commands print the nodes' releases and the number of seats. The added query shows that
+      // the migration has given each seat its price.
+      const { output } = yield* paste(`${guideCommands.next()}effect-raft sql "SELECT sum(price) FROM seats"`)
+      expect(output).toMatch(new RegExp(`\\bv2\\b[^]*\\b${seatCount}\\b[^]*\\b${seatPrice * seatCount}\\b`))
       expect(output).not.toMatch(/\bv1\b/)
-      const exported = yield* paste(`ARCHIVE='${archive}'\n${page.next()}effect-raft inspect shop.backup`)
+
+      // The guide's next commands export a backup from the archive. It must have the shop's state machine.
+      const exported = yield* paste(
+        `ARCHIVE='${archiveUrl}'\n${guideCommands.next()}effect-raft inspect shop.backup`
+      )
       expect(exported.output).toContain("tickets/Shop")
     })
 )

@@ -1,6 +1,7 @@
 /**
- * Runs the HAProxy configuration of docs/guides/machines/remote-clients.md, with only addresses and paths
- * replaced.
+ * Tests the HAProxy configuration of docs/guides/machines/remote-clients.md, in which only the addresses and
+ * paths are replaced. Real HAProxy stands in front of three real nodes of the key-value store, which use
+ * mutual TLS. The clients use the library's native protocol, and can reach the nodes only through HAProxy.
  */
 import { readFileSync, writeFileSync } from "node:fs"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
@@ -15,42 +16,63 @@ import * as Command from "../support/Command.ts"
 import * as Serving from "../support/Serving.ts"
 import * as Programs from "./Programs.ts"
 
-const authority = new Authority()
+const killCount = 3
+/** HAProxy's round robin gives each of the three nodes two of the clients. */
+const writerCount = 6
+/** How many writes each client must complete before a kill, and again while the killed node is down. */
+const writesPerPhase = 10
 
-const issue = (name: string, role: string) =>
-  Effect.map(Command.temporaryDirectory, (directory) =>
-    authority.issue(directory, { name, role, ip: "127.0.0.1" })
-  )
+/** The certificate authority (CA) that the nodes, the clients and HAProxy trust. */
+const ca = new Authority()
 
-/** Starts a node that advertises an address reserved for documentation, which no client can reach. */
-const serve = Effect.fnUntraced(function* (place: Serving.NodeSpec) {
-  const { caFile, certFile, keyFile } = yield* issue(place.id, "node")
+/**
+ * Issues a certificate, and returns the paths of its files. The role decides what the nodes let its holder
+ * do.
+ */
+const issueCertificate = (name: string, role: string) =>
+  Effect.map(Command.temporaryDirectory, (directory) => ca.issue(directory, { name, role, ip: "127.0.0.1" }))
+
+/**
+ * Starts a node. It tells clients that it is at 192.0.2.1, an address that is reserved for documentation, so
+ * no client can bypass HAProxy.
+ */
+const serve = Effect.fnUntraced(function* (spec: Serving.NodeSpec) {
+  const { caFile, certFile, keyFile } = yield* issueCertificate(spec.id, "node")
   return yield* Command.start([
-    ...["serve", ...place.flags, ...Serving.clientsFlag(place)],
-    ...["--clients-at", `192.0.2.1:${place.clientsPort}`],
+    ...["serve", ...spec.flags, ...Serving.clientsFlag(spec)],
+    ...["--clients-at", `192.0.2.1:${spec.clientsPort}`],
     ...["--tls-cert", certFile, "--tls-key", keyFile, "--tls-ca", caFile]
   ])
 })
 
-const startHaproxy = Effect.fnUntraced(function* (places: ReadonlyArray<Serving.NodeSpec>, tls: Files) {
+/** Starts HAProxy with the guide's configuration. Returns the address for clients, and `awaitState`. */
+const startHaproxy = Effect.fnUntraced(function* (specs: ReadonlyArray<Serving.NodeSpec>, tls: Files) {
   const endpoint = `127.0.0.1:${yield* Effect.orDie(Ports.reserve((port) => [port]))}`
   const guide = readFileSync(`${Command.root}/docs/guides/machines/remote-clients.md`, "utf8")
   const config = /^listen raft\n[^`]*/m
     .exec(guide)![0]
     .replace(":7200", endpoint)
     .replace("/etc/haproxy/ca.crt", tls.caFile)
+    // Each server has a port for clients, and an HTTP port for the health check.
     .replace(/10\.0\.0\.(\d):7201 port 7101/g, (_, digit: string) => {
-      const { clientsPort, httpPort } = places[Number(digit) - 1]!
+      const { clientsPort, httpPort } = specs[Number(digit) - 1]!
       return `127.0.0.1:${clientsPort} port ${httpPort}`
     })
   const file = `${yield* Command.temporaryDirectory}/haproxy.cfg`
   writeFileSync(file, config)
+  // `-db` keeps HAProxy in the foreground, and `-n` limits its connections.
   const { stderr } = yield* Programs.start("haproxy", ["-db", "-n", "100", "-f", file])
+
+  /** Waits until the latest line of the form "raft/n1 is UP" in HAProxy's log gives the node this state. */
   const awaitState = ({ id }: Serving.NodeSpec, state: "UP" | "DOWN") =>
-    Programs.eventually(Effect.sync(stderr), (log) => log.split(`raft/${id} is `).at(-1)!.startsWith(state))
+    Programs.eventually(Effect.sync(stderr), (log) => {
+      const latestReport = log.split(`raft/${id} is `).at(-1)!
+      return latestReport.startsWith(state)
+    })
   return { awaitState, endpoint }
 })
 
+/** Asks a node directly whether it is the leader. */
 const isLeader = Effect.fnUntraced(function* ({ httpPort, id }: Serving.NodeSpec, tls: Files) {
   const status = yield* Programs.run("curl", [
     ...["-fsS", "--noproxy", "*", `https://127.0.0.1:${httpPort}/status`],
@@ -61,53 +83,68 @@ const isLeader = Effect.fnUntraced(function* ({ httpPort, id }: Serving.NodeSpec
 
 Command.scenario("clients that can reach only HAProxy lose no write when the leader is killed", () =>
   Effect.gen(function* () {
-    const places = yield* Serving.nodeSpecsWithDefaults(3)
-    const tls = yield* issue("app", "writer")
-    const operator = yield* issue("admin", "operator")
-    const { awaitState, endpoint } = yield* startHaproxy(places, tls)
-    // HAProxy assumes that a server is up, so only a change from down shows that the probe works.
-    for (const place of places) yield* awaitState(place, "DOWN")
-    const nodes = yield* Effect.forEach(places, serve)
-    for (const place of places) yield* awaitState(place, "UP")
+    const specs = yield* Serving.nodeSpecsWithDefaults(3)
+    const writerTls = yield* issueCertificate("app", "writer")
+    const operatorTls = yield* issueCertificate("admin", "operator")
+    const { awaitState, endpoint } = yield* startHaproxy(specs, writerTls)
 
-    // Round robin gives each node two clients.
-    const writers = Array.from({ length: 6 }, (_, at) => ({ key: `key${at}`, count: 0 }))
-    let isDone = false
-    const write = (writer: (typeof writers)[number]) =>
+    // HAProxy begins by assuming that each server is up. So the nodes start only after it has marked them as
+    // down: the change back to up then shows that the health check works.
+    for (const spec of specs) yield* awaitState(spec, "DOWN")
+    const nodes = yield* Effect.forEach(specs, serve)
+    for (const spec of specs) yield* awaitState(spec, "UP")
+
+    // Each writer has its own client and its own key, which it writes until the kills are over.
+    const writers = Array.from({ length: writerCount }, (_, index) => ({
+      key: `key${index}`,
+      acknowledged: 0
+    }))
+    let areKillsOver = false
+    const writeAndVerify = (writer: (typeof writers)[number]) =>
       Effect.gen(function* () {
         const put = Kv.putText(writer.key, "value").pipe(
-          Effect.map(() => (writer.count += 1)),
-          Effect.delay(10)
+          Effect.map(() => {
+            writer.acknowledged += 1
+          }),
+          Effect.delay("10 millis")
         )
-        yield* Effect.repeat(put, { until: () => isDone })
-        // A key's version counts its writes, so none was lost or applied twice.
+        yield* Effect.repeat(put, { until: () => areKillsOver })
+        // A key's version counts its writes, so it would differ if one had been lost or applied twice.
         expect(yield* Kv.Kv.use((kv) => kv.get(writer.key))).toMatchObject({
-          value: { version: writer.count }
+          value: { version: writer.acknowledged }
         })
       }).pipe(
         Effect.provide(
-          Layer.provide(Kv.Kv.layer, NodeRaft.layerClient(KvMachine, { endpoints: [endpoint], tls })),
+          Layer.provide(
+            Kv.Kv.layer,
+            NodeRaft.layerClient(KvMachine, { endpoints: [endpoint], tls: writerTls })
+          ),
           { local: true }
         )
       )
-    const awaitWrites = Effect.forEach(writers, (writer) => {
-      const wanted = writer.count + 10
-      return Command.until(Effect.sync(() => writer.count >= wanted))
+    const awaitMoreWrites = Effect.forEach(writers, (writer) => {
+      const wanted = writer.acknowledged + writesPerPhase
+      return Command.until(Effect.sync(() => writer.acknowledged >= wanted))
     })
 
+    // Meanwhile, kill the current leader several times, and restart it once all writers have gone on without
+    // it.
     const killLeaders = Effect.gen(function* () {
-      for (let kills = 0; kills < 3; kills++) {
-        yield* awaitWrites
-        const leads = Effect.forEach(places, (place) => isLeader(place, operator))
-        const at = (yield* Programs.eventually(leads, (all) => all.includes(true))).indexOf(true)
-        nodes[at]!.kill("SIGKILL")
-        yield* awaitState(places[at]!, "DOWN")
-        yield* awaitWrites
-        nodes[at] = yield* serve(places[at]!)
-        yield* awaitState(places[at]!, "UP")
+      for (let kills = 0; kills < killCount; kills++) {
+        yield* awaitMoreWrites
+        const askWhoLeads = Effect.forEach(specs, (spec) => isLeader(spec, operatorTls))
+        const answers = yield* Programs.eventually(askWhoLeads, (leads) => leads.includes(true))
+        const leaderIndex = answers.indexOf(true)
+        const leaderSpec = specs[leaderIndex]!
+
+        nodes[leaderIndex]!.kill("SIGKILL")
+        yield* awaitState(leaderSpec, "DOWN")
+        yield* awaitMoreWrites
+        nodes[leaderIndex] = yield* serve(leaderSpec)
+        yield* awaitState(leaderSpec, "UP")
       }
-      isDone = true
+      areKillsOver = true
     })
-    yield* Effect.all([killLeaders, ...writers.map(write)], { concurrency: "unbounded" })
+    yield* Effect.all([killLeaders, ...writers.map(writeAndVerify)], { concurrency: "unbounded" })
   })
 )
