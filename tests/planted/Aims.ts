@@ -1,44 +1,66 @@
 /**
- * Ways to aim a plan at bugs that are rare: more of the trouble in which they show. What an aim adds is drawn
- * from the plan's own seed, so that seeds stay different from each other.
+ * The _aims_ of planted bugs (see README.md). The simulator draws a _plan_ from each seed: the cluster, the
+ * network, the clients and the faults of one run. A rare bug shows in few of those plans. An aim changes a
+ * drawn plan so that the situation in which such a bug shows becomes common. The simulator's Plan.ts explains
+ * the fields of a plan and each fault.
+ *
+ * An aim takes its random numbers from the plan's seed, so each seed still gives a different run that can be
+ * repeated. If you change an aim's numbers, its draws or the name that it passes to `makeAimRng`, the `seed`s
+ * in the lists of bugs may no longer detect their bugs.
+ *
+ * A run of the hunt lasts 5 virtual seconds, and the default election timeout is 500 ms. A value that is
+ * listed twice in `rng.oneOf` is twice as likely.
  */
 import type { MembershipChange } from "@effect-raft/core/internal/raft/model/Membership"
 import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
-import { Rng, hashText } from "@effect-raft/testing/internal/Rng"
+import { type Rng, makeRng } from "@effect-raft/testing/internal/Rng"
 import * as DrawPlan from "@effect-raft/testing/internal/simulation/DrawPlan"
 import type { Fault, Plan, ScheduledFault, Victim } from "@effect-raft/testing/internal/simulation/Plan"
 import * as MildPlans from "../support/MildPlans.ts"
 
 export type Aim = (drawn: Plan) => Plan
 
-/** One aim after the other. */
+/** Applies the aims from left to right. An aim that replaces the faults drops those of the aims before it. */
 export const all =
   (...aims: ReadonlyArray<Aim>): Aim =>
   (drawn) =>
     aims.reduce((plan, aim) => aim(plan), drawn)
 
-const diceOf = (plan: Plan, aim: string): Rng => {
-  const rng = new Rng()
-  rng.reset(hashText(`${plan.seed}/${aim}`), 0)
-  return rng
-}
+/**
+ * Each aim has a generator of its own, so that its draws don't depend on the aims that it is combined with.
+ */
+const makeAimRng = (plan: Plan, aimName: string): Rng => makeRng(`${plan.seed}/${aimName}`)
 
-const faultsOf = (
+/** One of the nodes n1 to n`size`. */
+const drawNode = (rng: Rng, size: number): NodeId => NodeId.make(`n${rng.within([1, size])}`)
+
+const firstFaultMillis = 500
+
+/**
+ * Draws a series of faults that continues until the run ends. On average one begins every `everyMillis`, and
+ * each lasts for up to `longestMillis`, so they may overlap.
+ */
+const drawFaults = (
   plan: Plan,
   rng: Rng,
   options: { readonly everyMillis: number; readonly longestMillis: number },
-  draw: () => Fault
+  drawFault: () => Fault
 ): ReadonlyArray<ScheduledFault> => {
   const faults: Array<ScheduledFault> = []
-  for (let at = 500; at < plan.durationMillis; at += rng.within([1, 2 * options.everyMillis])) {
-    faults.push({ atMillis: at, forMillis: rng.within([1, options.longestMillis]), fault: draw() })
+  let atMillis = firstFaultMillis
+  while (atMillis < plan.durationMillis) {
+    faults.push({ atMillis, forMillis: rng.within([1, options.longestMillis]), fault: drawFault() })
+    atMillis += rng.within([1, 2 * options.everyMillis])
   }
   return faults
 }
 
-/** Three nodes or five, and one leader after the other is cut off, killed or stopped, and comes back. */
+/**
+ * Frequent changes of leader. In a cluster of three or five nodes, one leader after another is isolated,
+ * paused or crashed, or loses its messages to n1, and then comes back.
+ */
 export const usurped: Aim = (plan) => {
-  const rng = diceOf(plan, "usurped")
+  const rng = makeAimRng(plan, "usurped")
   const node: Victim = "leader"
   const kinds: ReadonlyArray<Fault> = [
     { _tag: "Isolate", node },
@@ -50,21 +72,24 @@ export const usurped: Aim = (plan) => {
   return {
     ...plan,
     size: rng.oneOf([3, 3, 5]),
-    faults: faultsOf(plan, rng, { everyMillis: 300, longestMillis: 1_500 }, () => rng.oneOf(kinds))
+    faults: drawFaults(plan, rng, { everyMillis: 300, longestMillis: 1_500 }, () => rng.oneOf(kinds))
   }
 }
 
-/** Isolated leaders do not notice it themselves, while others replace them. */
+/**
+ * Replaced leaders that still believe that they lead. One leader after another is isolated, and because
+ * CheckQuorum is off, it does not step down while the others elect a successor.
+ */
 export const unnoticed: Aim = (plan) => {
-  const rng = diceOf(plan, "unnoticed")
+  const rng = makeAimRng(plan, "unnoticed")
   const node: Victim = "leader"
   return {
     ...plan,
     size: rng.oneOf([3, 5]),
-    // A lease requires CheckQuorum.
+    // Lease reads require CheckQuorum, so they must be off too.
     config: { ...plan.config, checkQuorum: false, leaseReads: false },
     network: { ...plan.network, delayMillis: [0, 10], loss: 0 },
-    faults: faultsOf(plan, rng, { everyMillis: 700, longestMillis: 3_000 }, () => ({
+    faults: drawFaults(plan, rng, { everyMillis: 700, longestMillis: 3_000 }, () => ({
       _tag: "Isolate",
       node
     }))
@@ -72,42 +97,45 @@ export const unnoticed: Aim = (plan) => {
 }
 
 /**
- * Leaders take reads but hear nothing for longer than an election takes, and then process the messages that
- * have arrived.
+ * Stalled leaders. A leader keeps accepting reads while its messages and timers wait, often for longer than
+ * an election takes. It then processes the outdated messages that have piled up.
  */
 export const frozen: Aim = (plan) => {
-  const rng = diceOf(plan, "frozen")
+  const rng = makeAimRng(plan, "frozen")
   const node: Victim = "leader"
   return {
     ...plan,
     size: 3,
     config: { ...plan.config, leaseReads: false },
     network: { ...plan.network, delayMillis: [0, 10], loss: 0 },
-    faults: faultsOf(plan, rng, { everyMillis: 500, longestMillis: 2_000 }, () => ({ _tag: "Stall", node }))
+    faults: drawFaults(plan, rng, { everyMillis: 500, longestMillis: 2_000 }, () => ({ _tag: "Stall", node }))
   }
 }
 
-/** A process that is not a member continuously sends messages to the leader and to a follower. */
+/** A process that is not a member sends invalid messages to the leader and to n1 until the run ends. */
 export const visited: Aim = (plan) => {
-  const speech = { atMillis: 500, forMillis: plan.durationMillis } as const
+  const untilTheEnd = { atMillis: firstFaultMillis, forMillis: plan.durationMillis } as const
   const faultyPeer = (to: string, seed: number): ScheduledFault => ({
-    ...speech,
+    ...untilTheEnd,
     fault: { _tag: "Outsider", to, seed }
   })
   return { ...plan, faults: [faultyPeer("leader", 1), faultyPeer(NodeId.make("n1"), 2), ...plan.faults] }
 }
 
 /**
- * Voters and learners come and go by the dozen, leaders are asked to transfer leadership, and one after the
- * other is cut off or killed in the middle of it.
+ * Constant membership changes. About 50 times a second, an operator requests a change of the members or a
+ * transfer of leadership. Meanwhile nodes are isolated and leaders crash, so that many changes are
+ * interrupted.
  */
 export const reconfigured: Aim = (plan) => {
-  const rng = diceOf(plan, "reconfigured")
+  const rng = makeAimRng(plan, "reconfigured")
   const size = rng.oneOf([2, 3, 3, 4])
   const spares = 3
-  const nodes = Array.from({ length: size + spares }, (_, position) => NodeId.make(`n${position + 1}`))
-  const orders = faultsOf(plan, rng, { everyMillis: 20, longestMillis: 1 }, () => drawOrder(rng, nodes))
-  const breaks = faultsOf(plan, rng, { everyMillis: 250, longestMillis: 500 }, () =>
+  const nodes = Array.from({ length: size + spares }, (_, index) => NodeId.make(`n${index + 1}`))
+  const requests = drawFaults(plan, rng, { everyMillis: 20, longestMillis: 1 }, () =>
+    drawOperatorRequest(rng, nodes)
+  )
+  const failures = drawFaults(plan, rng, { everyMillis: 250, longestMillis: 500 }, () =>
     rng.oneOf<Fault>([
       { _tag: "Isolate", node: "leader" },
       { _tag: "Crash", node: "leader", keepsUnsynced: true },
@@ -122,32 +150,51 @@ export const reconfigured: Aim = (plan) => {
     operationsPerSecond: 20,
     config: {
       ...plan.config,
+      // Learners may be promoted although they lag, and elections are quick, so that many changes fit into a
+      // run.
       maxPromotionLagBytes: 1_000_000,
       heartbeatIntervalMillis: 20,
       electionTimeoutMillis: 100
     },
     network: { ...plan.network, delayMillis: [0, 10], loss: 0 },
     diskMillis: [],
-    faults: [...breaks, ...orders].sort((one, other) => one.atMillis - other.atMillis)
+    faults: [...failures, ...requests].sort((one, other) => one.atMillis - other.atMillis)
   }
 }
 
-/** The plan of `reconfigured`, in which members also lose their data. */
+/** A random request of an operator. It ignores the current members, so the leader may well reject it. */
+const drawOperatorRequest = (rng: Rng, nodes: ReadonlyArray<NodeId>): Fault => {
+  const nodeId = rng.oneOf(nodes)
+  return rng.oneOf<Fault>([
+    { _tag: "Transfer", to: nodeId },
+    toChangeFault({ _tag: "AddLearner", nodeId, address: `memory:${nodeId}` }),
+    toChangeFault({ _tag: "AddLearner", nodeId, address: `memory:${nodeId}` }),
+    toChangeFault({ _tag: "Promote", nodeId }),
+    toChangeFault({ _tag: "Promote", nodeId }),
+    toChangeFault({ _tag: "Demote", nodeId }),
+    toChangeFault({ _tag: "Remove", nodeId }),
+    toChangeFault({ _tag: "ReplaceVoters", voters: nodes.filter(() => rng.happens(0.5)), mayRemove: nodes })
+  ])
+}
+
+const toChangeFault = (change: MembershipChange): Fault => ({ _tag: "ChangeMembership", change })
+
+/** The plan of `reconfigured`, in which the initial members also restart with an empty or an earlier disk. */
 export const emptied: Aim = (drawn) => {
   const plan = reconfigured(drawn)
-  const rng = diceOf(plan, "emptied")
-  const wipes = faultsOf(plan, rng, { everyMillis: 300, longestMillis: 50 }, () => {
-    const node = NodeId.make(`n${rng.within([1, plan.size])}`)
+  const rng = makeAimRng(plan, "emptied")
+  const wipes = drawFaults(plan, rng, { everyMillis: 300, longestMillis: 50 }, () => {
+    const node = drawNode(rng, plan.size)
     return rng.happens(0.5) ? { _tag: "Wipe", nodes: [node] } : { _tag: "OldDisk", node }
   })
   return { ...plan, faults: [...wipes, ...plan.faults] }
 }
 
-/** One node after the other starts with different members in its options than in its log. */
+/** One node after another restarts with options that name different members than its log does. */
 export const mistold: Aim = (plan) => {
-  const rng = diceOf(plan, "mistold")
-  const node = () => NodeId.make(`n${rng.within([1, plan.size])}`)
-  const faults = faultsOf(plan, rng, { everyMillis: 500, longestMillis: 100 }, () => ({
+  const rng = makeAimRng(plan, "mistold")
+  const node = () => drawNode(rng, plan.size)
+  const faults = drawFaults(plan, rng, { everyMillis: 500, longestMillis: 100 }, () => ({
     _tag: "OtherMembers",
     node: node(),
     members: [node()]
@@ -155,29 +202,15 @@ export const mistold: Aim = (plan) => {
   return { ...plan, faults: [...plan.faults, ...faults] }
 }
 
-const drawOrder = (rng: Rng, nodes: ReadonlyArray<NodeId>): Fault => {
-  const nodeId = rng.oneOf(nodes)
-  return rng.oneOf<Fault>([
-    { _tag: "Transfer", to: nodeId },
-    changing({ _tag: "AddLearner", nodeId, address: `memory:${nodeId}` }),
-    changing({ _tag: "AddLearner", nodeId, address: `memory:${nodeId}` }),
-    changing({ _tag: "Promote", nodeId }),
-    changing({ _tag: "Promote", nodeId }),
-    changing({ _tag: "Demote", nodeId }),
-    changing({ _tag: "Remove", nodeId }),
-    changing({ _tag: "ReplaceVoters", voters: nodes.filter(() => rng.happens(0.5)), mayRemove: nodes })
-  ])
-}
-
-const changing = (change: MembershipChange): Fault => ({ _tag: "ChangeMembership", change })
-
 /**
- * Clients read by lease while clocks run at very different rates, within the bound that is told. The slowest
- * is asked to lead again and again, and cut off each time: it is the last to notice.
+ * Lease reads with clocks that run at very different rates, though within what `maxClockDriftPercent` allows
+ * for. The clock of n1 is 40 % slow, and the others are 40 % fast. Three times, n1 is made the leader and
+ * then isolated. With its slow clock, it still trusts its lease when the others are close to electing a
+ * successor.
  */
 export const drifting: Aim = (plan) => {
   const node = NodeId.make("n1")
-  const rounds = [1_000, 2_500, 4_000]
+  const transferTimesMillis = [1_000, 2_500, 4_000]
   return {
     ...plan,
     size: 5,
@@ -191,17 +224,19 @@ export const drifting: Aim = (plan) => {
     network: { ...plan.network, delayMillis: [0, 10], loss: 0, heldRequests: 0 },
     diskMillis: [],
     driftPerMille: [-400, 400, 400, 400, 400],
-    faults: rounds.flatMap((atMillis): ReadonlyArray<ScheduledFault> => [
+    faults: transferTimesMillis.flatMap((atMillis): ReadonlyArray<ScheduledFault> => [
       { atMillis, forMillis: 0, fault: { _tag: "Transfer", to: node } },
       { atMillis: atMillis + 300, forMillis: 1_000, fault: { _tag: "Isolate", node } }
     ])
   }
 }
 
-/** Clients wait until they are answered, so that a call that never ends is detected. */
+/**
+ * Clients wait for an answer for much longer than a run lasts, so that a call that never ends is detected.
+ */
 export const patient: Aim = (plan) => ({ ...plan, requestTimeoutMillis: 60_000 })
 
-/** Messages arrive late and twice, when they are outdated. */
+/** Many messages are delayed, reordered or duplicated, so that they arrive when they are outdated. */
 export const lateWords: Aim = (plan) => ({
   ...plan,
   network: {
@@ -214,7 +249,11 @@ export const lateWords: Aim = (plan) => ({
   }
 })
 
-/** More commands than an applier takes at a time, and then all nodes start anew, without a snapshot. */
+/**
+ * A long replay of the log. Clients write as fast as they can, and then all nodes lose their power. There is
+ * no snapshot, so each node must apply more entries than fit into one batch (`maxBatchEntries` in the core's
+ * Applier.ts).
+ */
 export const backlog: Aim = (plan) => ({
   ...plan,
   size: 3,
@@ -234,19 +273,19 @@ export const backlog: Aim = (plan) => ({
   ]
 })
 
-/** Wall clocks jump back and forth. */
+/** Wall clocks jump back and forth, by up to 100 seconds. */
 export const jumpyClocks: Aim = (plan) => {
-  const rng = diceOf(plan, "jumpyClocks")
-  const draw = (): Fault => ({
+  const rng = makeAimRng(plan, "jumpyClocks")
+  const drawFault = (): Fault => ({
     _tag: "ClockJump",
-    node: NodeId.make(`n${rng.within([1, plan.size])}`),
+    node: drawNode(rng, plan.size),
     byMillis: rng.within([-100_000, 100_000])
   })
-  const jumps = faultsOf(plan, rng, { everyMillis: 200, longestMillis: 1 }, draw)
+  const jumps = drawFaults(plan, rng, { everyMillis: 200, longestMillis: 1 }, drawFault)
   return { ...plan, faults: [...plan.faults, ...jumps] }
 }
 
-/** Many clients that ask often. */
+/** Many clients that make frequent calls. */
 export const busy: Aim = (plan) => ({
   ...plan,
   clients: 6,
@@ -254,47 +293,64 @@ export const busy: Aim = (plan) => ({
   requestTimeoutMillis: 1_000
 })
 
-/** Writes take so long that others overtake them. */
+/** Disks are slow, and differ between the nodes, so that much can happen while a write is under way. */
 export const slowDisks: Aim = (plan) => ({ ...plan, diskMillis: [10, 150, 50, 150, 10, 50, 150] })
 
-/** Backups all the time. Unlike a copy for a peer they hold up no snapshot, so commits compete with them. */
+/**
+ * An operator keeps taking backups from the leader, and there are no other faults. Unlike a copy of the
+ * database for a peer, a backup does not hold up the next snapshot, so commits of the database compete with
+ * it.
+ */
 export const backingUp: Aim = (plan) => {
-  const draw = (): Fault => ({ _tag: "Backup", node: "leader" })
-  const faults = faultsOf(plan, diceOf(plan, "backingUp"), { everyMillis: 200, longestMillis: 1_000 }, draw)
+  const drawFault = (): Fault => ({ _tag: "Backup", node: "leader" })
+  const faults = drawFaults(
+    plan,
+    makeAimRng(plan, "backingUp"),
+    { everyMillis: 200, longestMillis: 1_000 },
+    drawFault
+  )
   return { ...plan, size: 3, faults }
 }
 
-/** Snapshots after a few entries, and nothing kept in front of them. */
+/** Nodes take a snapshot every four entries, and keep no trailing entries that the snapshot covers. */
 export const compacting: Aim = (plan) => ({
   ...plan,
   config: { ...plan.config, snapshotEveryEntries: 4, snapshotTrailingEntries: 0 }
 })
 
-/** While n5 is away, n1 leads, has entries truncated, and leads again. Then n5 catches up from n1's disk. */
+/**
+ * A follower catches up from the disk of a leader whose log was once truncated. The leader must not send it
+ * the truncated entries. This aim keeps only the seed of the drawn plan.
+ */
 export const paging: Aim = ({ seed }) => {
   const plan = DrawPlan.faultFreePlan(seed, { size: 5, durationMillis: 5_000, clients: 6 })
   const [n1, n5] = [NodeId.make("n1"), NodeId.make("n5")]
   return {
     ...plan,
     requestTimeoutMillis: 100,
+    // Entries that a snapshot covers don't stay in memory, so the leader must read them from its disk.
     config: { ...plan.config, snapshotEveryEntries: 20, snapshotTrailingBytes: 0 },
     faults: [
+      // n1 becomes the leader, and n5 begins to miss entries.
       { atMillis: 1_200, forMillis: 200, fault: { _tag: "Transfer", to: n1 } },
       { atMillis: 1_400, forMillis: 3_000, fault: { _tag: "Isolate", node: n5 } },
+      // n1 appends entries that it cannot commit. They are truncated when it returns.
       { atMillis: 1_600, forMillis: 1_500, fault: { _tag: "Isolate", node: n1 } },
+      // n1 leads again by the time that n5 returns, at 4,400 ms.
       { atMillis: 3_800, forMillis: 500, fault: { _tag: "Transfer", to: n1 } }
     ]
   }
 }
 
 /**
- * Followers fall behind, or seem to because they are isolated, one after the other, and receive snapshots in
- * many small chunks.
+ * Frequent transfers of snapshots. One node after another is cut off or crashes, so that it falls behind, or
+ * seems to because its replies are lost. It then receives a snapshot in many small chunks.
  */
 export const laggards: Aim = (plan) => {
-  const rng = diceOf(plan, "laggards")
-  const node = () => NodeId.make(`n${rng.within([1, 3])}`)
-  const draw = (): Fault =>
+  const rng = makeAimRng(plan, "laggards")
+  const size = 3
+  const node = () => drawNode(rng, size)
+  const drawFault = (): Fault =>
     rng.oneOf<Fault>([
       { _tag: "Isolate", node: node() },
       { _tag: "OneWay", from: node(), to: node() },
@@ -303,17 +359,21 @@ export const laggards: Aim = (plan) => {
     ])
   return {
     ...compacting(plan),
-    size: 3,
+    size,
     config: { ...compacting(plan).config, snapshotChunkBytes: 25 },
-    faults: faultsOf(plan, rng, { everyMillis: 200, longestMillis: 1_000 }, draw)
+    faults: drawFaults(plan, rng, { everyMillis: 200, longestMillis: 1_000 }, drawFault)
   }
 }
 
-/** Segments come and go by the dozen, are written over, and the power fails now and then. */
+/**
+ * Reuse of the write-ahead log's files. With many writes and constant compaction, dozens of segment files are
+ * freed and overwritten. Meanwhile nodes crash or have a write fail, and lose what they have not fsynced.
+ */
 export const reusing: Aim = (plan) => {
-  const rng = diceOf(plan, "reusing")
-  const draw = (): Fault => {
-    const node = NodeId.make(`n${rng.within([1, 3])}`)
+  const rng = makeAimRng(plan, "reusing")
+  const size = 3
+  const drawFault = (): Fault => {
+    const node = drawNode(rng, size)
     return rng.oneOf<Fault>([
       { _tag: "FailingWrite", node, keepsUnsynced: false },
       { _tag: "Crash", node, keepsUnsynced: false }
@@ -321,20 +381,23 @@ export const reusing: Aim = (plan) => {
   }
   return {
     ...compacting(plan),
-    size: 3,
+    size,
     clients: 6,
     operationsPerSecond: 300,
     network: { delayMillis: [0, 1], loss: 0, duplication: 0, heldRequests: 0, heldReplies: 0, inOrder: true },
     diskMillis: [],
-    faults: faultsOf(plan, rng, { everyMillis: 300, longestMillis: 50 }, draw)
+    faults: drawFaults(plan, rng, { everyMillis: 300, longestMillis: 50 }, drawFault)
   }
 }
 
-/** The power fails, at once or in the middle of a write, of one node or of all. */
+/**
+ * Frequent losses of the writes that were not fsynced: one node or all of them lose their power, or a write
+ * fails and stops its node.
+ */
 export const powerCuts: Aim = (plan) => {
-  const rng = diceOf(plan, "powerCuts")
-  const draw = (): Fault => {
-    const node = NodeId.make(`n${rng.within([1, plan.size])}`)
+  const rng = makeAimRng(plan, "powerCuts")
+  const drawFault = (): Fault => {
+    const node = drawNode(rng, plan.size)
     return rng.oneOf<Fault>([
       { _tag: "FailingWrite", node, keepsUnsynced: false },
       { _tag: "Crash", node, keepsUnsynced: false },
@@ -342,10 +405,13 @@ export const powerCuts: Aim = (plan) => {
       { _tag: "Blackout" }
     ])
   }
-  return { ...plan, faults: faultsOf(plan, rng, { everyMillis: 150, longestMillis: 200 }, draw) }
+  return { ...plan, faults: drawFaults(plan, rng, { everyMillis: 150, longestMillis: 200 }, drawFault) }
 }
 
-/** A healthy cluster goes through one kind of overload, and must serve well during it and afterwards. */
+/**
+ * A healthy cluster goes through the overload that `name` selects in MildPlans.ts, and must serve its callers
+ * well during it and afterwards. This aim keeps only the seed of the drawn plan.
+ */
 export const overloaded =
   (name: MildPlans.Name): Aim =>
   ({ seed }) =>

@@ -1,17 +1,26 @@
-/** Bugs of a database beside machines in memory, and of the schedule. */
+/**
+ * Planted bugs in a group that has both a database and in-memory state machines, and in the schedule of
+ * timers. `Bug.ts` explains the fields.
+ *
+ * One state machine keeps its state in the files of a database. A _commit_ stores its changes there, together
+ * with the log index that they reach. A _copy_ is a snapshot that includes these files, and is made for a
+ * backup or for a peer (see the core's DatabaseSnapshots.ts).
+ */
 import * as Aims from "./Aims.ts"
 import type { Bug } from "./Bug.ts"
 
 const common = { machine: "Alarms", withDatabase: true } as const
-const oneCut = "a snapshot has all machines as of its last index (docs/ARCHITECTURE.md)"
+const consistentSnapshot =
+  "a snapshot has the state of every state machine as of its last index (docs/ARCHITECTURE.md)"
 const exactlyOnce = "a scheduled command runs exactly once, and never early (the module StateMachine)"
 
 export const applicationBugs: ReadonlyArray<Bug> = [
   {
     ...common,
-    name: "the files are committed beyond the durable log",
+    name: "the database is committed beyond the durable part of the log",
     seed: 43,
-    claim: "the machines in memory reach the position of the files through the log (docs/ARCHITECTURE.md)",
+    claim:
+      "after a restart, the log has the entries that the in-memory state machines need to catch up with the database (docs/ARCHITECTURE.md)",
     file: "machines/database/DatabaseSnapshots.ts",
     find: "node.state().durability.durableIndex >= index()",
     replace: "index() >= 0",
@@ -19,7 +28,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
   },
   {
     ...common,
-    name: "the files do not skip the entries that are replayed for the other machines",
+    name: "after a restart, the database applies entries again that only the in-memory state machines need",
     seed: 8,
     claim: "each entry is applied once (paper, figure 2)",
     file: "machines/replica/Replicas.ts",
@@ -29,9 +38,9 @@ export const applicationBugs: ReadonlyArray<Bug> = [
   },
   {
     ...common,
-    name: "a copy has the files of a later commit than its other machines",
+    name: "a copy has the database at a later index than the in-memory state machines",
     seed: 1,
-    claim: oneCut,
+    claim: consistentSnapshot,
     file: "machines/database/DatabaseFiles.ts",
     find: "this.files.export(onPinned)),\n      ({ position }) => DatabasePosition.codec.decode(position).meta.lastIndex === index,",
     replace: "Effect.andThen(onPinned, this.files.export(Effect.void))),\n      () => true,",
@@ -39,9 +48,9 @@ export const applicationBugs: ReadonlyArray<Bug> = [
   },
   {
     ...common,
-    name: "a copy has the machines in memory of a later entry than its files",
+    name: "a copy has the in-memory state machines at a later index than the database",
     seed: 2,
-    claim: oneCut,
+    claim: consistentSnapshot,
     file: "machines/database/DatabaseSnapshots.ts",
     find: "return { snapshot, files }",
     replace:
@@ -51,7 +60,7 @@ export const applicationBugs: ReadonlyArray<Bug> = [
   },
   {
     ...common,
-    name: "the entry of a due command leaves its item in the schedule",
+    name: "a timer stays in the schedule after its command has run",
     claim: exactlyOnce,
     file: "machines/schedule/ScheduleRules.ts",
     find: "table.get(id)!\n  table.remove(item)",

@@ -1,8 +1,20 @@
-/** Bugs of the archive. */
+/**
+ * Planted bugs in the archive, to which a cluster uploads its backups and its log. `Bug.ts` explains the
+ * fields.
+ *
+ * - A _history_ is everything that one cluster has uploaded, and a _segment_ is one uploaded part of its log.
+ * - The _retention_ is how far back the archive can restore. Older objects are deleted.
+ * - An _export_ builds a backup of the state at a _target_, which is a time or a log index.
+ * - The setting `restore` makes empty nodes restore a history. They record that with a _marker_ in the archive,
+ *   so that the history cannot be restored again. The setting is then _spent_.
+ */
 import type { Bug } from "./Bug.ts"
 
-const claim = "an export has exactly the state at its target, or fails (Archive.exportBackup)"
-const unseen = "the clusters of this hunt have no archive"
+const exactExport = "an export has exactly the state at its target, or fails (Archive.exportBackup)"
+const createsOnlyWithoutHistory =
+  "a node creates a cluster only if it has seen that the archive has no history (the module Guard)"
+const unseen =
+  "only the simulation of the autopilot has an archive, and it only checks that an intact one prevents a second cluster"
 
 export const archiveBugs: ReadonlyArray<Bug> = [
   {
@@ -18,7 +30,7 @@ export const archiveBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "an export applies its last segment beyond the target",
-    claim,
+    claim: exactExport,
     package: "archive",
     file: "reading/Export.ts",
     find: "Catalog.compare(index, timestampMillis, target) <= 0",
@@ -29,7 +41,7 @@ export const archiveBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "an export applies the overlap of two segments twice",
-    claim,
+    claim: exactExport,
     package: "archive",
     file: "reading/Export.ts",
     find: "index > previous.lastIndex &&",
@@ -39,8 +51,8 @@ export const archiveBugs: ReadonlyArray<Bug> = [
     title: "an overlapping segment"
   },
   {
-    name: "empty nodes take an archive that they cannot read for an empty one",
-    claim: "a node creates a cluster only if it has seen that the archive has no history (the module Guard)",
+    name: "empty nodes treat an unreadable archive as empty",
+    claim: createsOnlyWithoutHistory,
     package: "archive",
     file: "creation/Guard.ts",
     find: "if (blocker === undefined) return",
@@ -50,8 +62,8 @@ export const archiveBugs: ReadonlyArray<Bug> = [
     title: "wait while the archive fails"
   },
   {
-    name: "empty nodes create a cluster beside a history that has no backup yet",
-    claim: "a node creates a cluster only if it has seen that the archive has no history (the module Guard)",
+    name: "empty nodes create a cluster if the archive has a history without a backup",
+    claim: createsOnlyWithoutHistory,
     package: "archive",
     file: "creation/Guard.ts",
     find: "objects.length === 0 && restore === undefined",
@@ -61,7 +73,7 @@ export const archiveBugs: ReadonlyArray<Bug> = [
     title: "has only a marker"
   },
   {
-    name: "a spent restore is used again",
+    name: "a history that has already been restored is restored again",
     claim: "a history is restored only once (docs/guides/operate/restore.md)",
     package: "archive",
     file: "creation/Guard.ts",
@@ -83,7 +95,7 @@ export const archiveBugs: ReadonlyArray<Bug> = [
     title: "waits while production writes"
   },
   {
-    name: "a running cluster looks only at its start for a restore of its history",
+    name: "a node checks only once, at its start, whether another cluster has restored its history",
     claim: "a cluster reports that another one has restored its history (docs/guides/operate/restore.md)",
     package: "archive",
     file: "archiver/MarkerChecks.ts",
@@ -95,7 +107,8 @@ export const archiveBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a restored node starts before the archive has recorded the restore",
-    claim: "the setting is spent before the first write is acknowledged (the module Restorer)",
+    claim:
+      "the archive has the marker of a restore before the first write is acknowledged (the module Restorer)",
     package: "archive",
     file: "creation/Restorer.ts",
     find: 'yield* Problems.make().retry("record the restore", writeMarker, maxMarkerBackoffMillis)',
@@ -106,7 +119,7 @@ export const archiveBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a restored node is ready while it is the only voter",
-    claim: "it is not ready until the other members are voters (the module Restorer)",
+    claim: "a restored node is not ready until the other members are voters (the module Restorer)",
     package: "archive",
     file: "creation/Start.ts",
     find: "lacksVoters || bootstrapBlockedReason !== null",

@@ -1,23 +1,50 @@
-/** A planted bug: a change at one place in one source file, to test which checks detect it. */
+/**
+ * A _planted bug_ is a deliberate change at one place in one source file, which checks that our tests detect
+ * such a bug (see README.md). This file defines how a bug is described, and applies the change to the file's
+ * text. The files named `…Bugs.ts` list the bugs by topic.
+ *
+ * The _hunt_ (`pnpm hunt planted`) runs the simulator on the changed code, seed after seed, until a check
+ * fails. For a bug that the simulator cannot detect, it runs an ordinary test instead, which must fail.
+ */
 import { readFileSync } from "node:fs"
 import { fileURLToPath } from "node:url"
 import type * as Plan from "@effect-raft/testing/internal/simulation/Plan"
 
 export interface Bug {
-  /** What the broken code does. */
+  /** What the broken code does. The name also identifies the bug, for example in `PLANTED_BUG`. */
   readonly name: string
-  /** The rule that it breaks, and its source: sections of the Raft paper, of the thesis, or of docs/. */
+  /**
+   * The rule that the bug breaks. Its source follows in parentheses: a section of the Raft paper or of
+   * Ongaro's thesis, a page in docs/, or a module's documentation.
+   */
   readonly claim: string
-  /** The package that it is in. The core unless told; the write-ahead log is hunted on itself. */
+  /**
+   * The package that contains `file`. Default: "core". For "storage-file", the simulated nodes use the real
+   * write-ahead log, on simulated files.
+   */
   readonly package?: "archive" | "core" | "kv" | "node" | "sqlite" | "storage-file" | "web"
   /** The source file, below the package's `src/internal`. */
   readonly file: string
-  /** Stands in the file exactly once. */
+  /** The text to replace. It must occur in the file exactly once. */
   readonly find: string
+  /**
+   * The text with the bug. It must still pass the type check (see TypeCheck.ts), so some replacements use a
+   * condition such as `index < 0` where `false` would be plainer.
+   */
   readonly replace: string
   /**
-   * The state machine that is simulated, if it is not `Shelf`. Only `Shelf`, `Alarms` and `Chain` take an
-   * `aim`.
+   * What the hunt simulates (see Hunt.ts). Default: `Shelf`, a small key-value state machine. Only `Shelf`,
+   * "Alarms" and "Chain" use `aim` and `withDatabase`.
+   *
+   * - "Leases": a state machine whose clients acquire and renew leases.
+   * - "Alarms": two state machines in one group that both schedule timers.
+   * - "Chain": a SQL machine whose handler gives another result each time it runs.
+   * - "Agenda": a state machine with timers, jobs and a cron.
+   * - "Journals", "SqlJournals": web callers who retry with idempotency keys while their access is revoked and
+   *   granted. The state is in memory or in SQL.
+   * - "Autopilot": a cluster whose members the autopilot manages.
+   * - "OverloadedStore": the real key-value store under overload.
+   * - "SlowLinks": `Shelf` with large commands on slow links.
    */
   readonly machine?:
     | "Leases"
@@ -29,35 +56,41 @@ export interface Bug {
     | "Autopilot"
     | "OverloadedStore"
     | "SlowLinks"
-  /** Whether the nodes keep their state in simulated files. */
+  /** Whether the nodes keep their state in the simulated files of a database, instead of in memory. */
   readonly withDatabase?: true
   /**
-   * The seed at which the hunt begins; default 1. Only a hint: after a change of the code a later one may
-   * detect it.
+   * The seed at which the hunt begins. Default: 1. This only saves time: if the seed no longer detects the
+   * bug after a change of the code, the hunt goes on with the following ones.
    */
   readonly seed?: number
-  /** For a rare bug: turns a drawn plan into one that triggers it more often. */
+  /** For a rare bug: changes the plan of each run so that the bug shows more often (see Aims.ts). */
   readonly aim?: (drawn: Plan.Plan) => Plan.Plan
-  /** Why the simulator cannot detect the bug. Then `test` must. */
+  /**
+   * Why the simulator cannot detect the bug. If this is set, the hunt runs `test` instead of the simulator.
+   */
   readonly unseen?: string
-  /** The beginning of the path, below `packages`, of the tests that must fail with an `unseen` bug. */
+  /** For an `unseen` bug: the test file that must fail, as the beginning of its path below `packages`. */
   readonly test?: string
   /** A part of the title of the test that must fail, so that the others in its file need not run. */
   readonly title?: string
 }
 
-/** The address of the file that a bug is in. */
+/** The `file:` URL of the source file that a bug changes. */
 export const addressOf = (bug: Bug): string =>
   new URL(`../../packages/${bug.package ?? "core"}/src/internal/${bug.file}`, import.meta.url).href
 
-/** The file's text with the bug in it. The code moves on: a bug that no longer fits says so. */
+/**
+ * Returns the text of the source file with the bug in it, and leaves the file as it is. Throws unless `find`
+ * occurs exactly once, so that we notice when an edit of the source has outdated a bug.
+ */
 export const plant = (bug: Bug): string => {
   const text = readFileSync(fileURLToPath(addressOf(bug)), "utf8")
-  const found = text.split(bug.find).length - 1
-  if (found !== 1) {
+  const occurrences = text.split(bug.find).length - 1
+  if (occurrences !== 1) {
     throw new Error(
-      `The bug "${bug.name}" cannot be planted: what it replaces occurs ${found} times in ${bug.file}, not once`
+      `The bug "${bug.name}" cannot be planted: what it replaces occurs ${occurrences} times in ${bug.file}, not once`
     )
   }
+  // With a string instead of a function, `replace` would interpret patterns such as `$&`.
   return text.replace(bug.find, () => bug.replace)
 }

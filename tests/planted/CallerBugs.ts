@@ -1,4 +1,14 @@
-/** Bugs of idempotency keys and of `allow`. */
+/**
+ * Planted bugs in idempotency keys, and in the `allow` rules that decide who may make a call. `Bug.ts`
+ * explains the fields.
+ *
+ * A _caller_ is the web user or client on whose behalf a call is made. A _denial_ is the refusal of a call by
+ * an `allow` rule. An _operator_ is a client that the rule `allow.operate` accepts, and that may make any
+ * call.
+ *
+ * The simulations "Journals" and "SqlJournals" detect these bugs. Their callers retry commands with the same
+ * key, while other commands revoke and grant their access.
+ */
 import type { Bug } from "./Bug.ts"
 
 const firstReply =
@@ -41,7 +51,7 @@ export const callerBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "an idempotency key with a different payload gets the first reply",
-    claim: "a key stands for one call (the error IdempotencyKeyReused)",
+    claim: "a key identifies one call, and cannot be used for another (the error IdempotencyKeyReused)",
     file: "machines/sessions/KeyTable.ts",
     find: "if (kept.fingerprint !== call.fingerprint) return undefined",
     replace: "",
@@ -56,7 +66,7 @@ export const callerBugs: ReadonlyArray<Bug> = [
     machine: "Journals"
   },
   {
-    name: "the key of a caller is looked up among those of the node's process",
+    name: "a caller's idempotency key is looked up among the keys of commands without a caller",
     claim: firstReply,
     file: "machines/sessions/RunDecision.ts",
     find: "toCall(key, caller)",
@@ -74,7 +84,7 @@ export const callerBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a node that is behind denies a command without a linearizable read",
-    claim: "a call sees the access that was granted before it (paper, 8)",
+    claim: "a call is allowed if its caller was granted access before the call began (paper, 8)",
     file: "service/layers/AuthorizedChannel.ts",
     find: "send() : confirmDenial()",
     replace: "send() : Effect.fail(fromReason(denial))",
@@ -89,8 +99,8 @@ export const callerBugs: ReadonlyArray<Bug> = [
     machine: "Journals"
   },
   {
-    name: "a web user with the id of an operator operates",
-    claim: "a web user never operates (the module Caller)",
+    name: "a web user with the id of an operator gets that operator's rights",
+    claim: "a web user is never an operator (the module Caller)",
     file: "machines/definition/Authorization.ts",
     find: 'const operateVerdict = kind !== "web" && (',
     replace: "const operateVerdict = (",

@@ -1,4 +1,11 @@
-/** Bugs around a database: when the log may rely on it, and which position belongs to which bytes. */
+/**
+ * Planted bugs in how a node keeps the files of a database consistent with its log and its snapshots.
+ * `Bug.ts` explains the fields.
+ *
+ * A _commit_ stores the changes of the state in the files, without an fsync, and a _flush_ makes them
+ * durable. A _mark_ is the snapshot of such a state. It does not contain the database, but promises that the
+ * files are durable up to its index, so that the log can be compacted (see the core's DatabaseFiles.ts).
+ */
 import * as Aims from "./Aims.ts"
 import type { Bug } from "./Bug.ts"
 
@@ -25,9 +32,9 @@ export const databaseBugs: ReadonlyArray<Bug> = [
   },
   {
     ...common,
-    name: "a start does not install a snapshot that was received before a crash",
+    name: "a restarted node does not install a snapshot that it received before its crash",
     seed: 504,
-    claim: "a log begins after its snapshot or before it (paper, 7)",
+    claim: "there is no gap between a node's state and the first entry of its log (paper, 7)",
     file: "machines/database/DatabaseReplicas.ts",
     find: "meta.lastIndex <= findInFiles(replicas)!.openedIndex",
     replace:

@@ -1,58 +1,80 @@
 /**
- * Processes that look for planted bugs with the simulator, as many as there are CPU cores. Each takes one
- * order after the other; a bug that kills its process fails its own order only.
+ * A pool of _hunters_: child processes that run the simulator to detect planted bugs (see README.md).
+ * `planted.hunt.ts` uses the pool, and `hunter.ts` is the program of each process.
+ *
+ * A hunter carries out one _order_ at a time. If a bug kills the process, only that order fails, and a new
+ * process takes its place.
  */
 import { fork } from "node:child_process"
 import type { ChildProcess } from "node:child_process"
 import { availableParallelism } from "node:os"
 import { fileURLToPath } from "node:url"
 import type { Bug } from "./Bug.ts"
-import type { Catch, Options } from "./Hunt.ts"
+import type { Detection, Options } from "./Hunt.ts"
 
-/** What a hunter is sent. */
+/** The message that tells a hunter what to simulate. */
 export interface Order {
-  /** The name of the bug to plant, if any. */
+  /** The name of the bug to plant, or `undefined` to run the unchanged code. */
   readonly planted: string | undefined
-  /** The name of the bug for which the plans are made. */
+  /** The name of the bug that selects what is simulated: the state machine, the workload and the faults. */
   readonly aimedAt: string
   readonly options: Options
 }
 
+/** A hunter's answer to an order. It has `found` if the hunt has finished, and `error` if it has thrown. */
+interface Answer {
+  readonly found?: Detection | null
+  readonly error?: string
+}
+
 export interface Hunters {
-  /** Looks for a bug that is planted. */
-  readonly hunt: (bug: Bug, options: Options) => Promise<Catch | null>
-  /** Runs the plans for `bug` on code without the bug. */
-  readonly tryWithout: (bug: Bug, options: Options) => Promise<Catch | null>
+  /** Plants the bug, and returns the first run that fails, or `null` if all pass. */
+  readonly hunt: (bug: Bug, options: Options) => Promise<Detection | null>
+  /** Simulates the same runs as `hunt`, but without planting the bug. */
+  readonly tryWithout: (bug: Bug, options: Options) => Promise<Detection | null>
+  /** Kills the idle hunters at once, and each busy one when it has finished its order. */
   readonly close: () => void
 }
 
-export const make = (width: number = availableParallelism()): Hunters => {
+/** Makes a pool that starts its processes on demand. */
+export const make = (maxHunters: number = availableParallelism()): Hunters => {
   const idle: Array<ChildProcess> = []
+  /** The orders that wait for a free hunter, oldest first. */
   const waiting: Array<(hunter: ChildProcess) => void> = []
-  let started = 0
+  /** The number of hunters, idle or busy. */
+  let hunterCount = 0
   let isClosed = false
 
   const take = (): Promise<ChildProcess> => {
-    const hunter = idle.pop() ?? (started < width ? start() : undefined)
-    if (hunter !== undefined) return Promise.resolve(hunter)
+    const idleHunter = idle.pop()
+    if (idleHunter !== undefined) return Promise.resolve(idleHunter)
+    if (hunterCount < maxHunters) return Promise.resolve(start())
     return new Promise((resolve) => waiting.push(resolve))
   }
 
   const start = (): ChildProcess => {
-    started++
+    hunterCount++
+    // By default, the child process would inherit the Node.js flags of Vitest's worker.
     return fork(fileURLToPath(new URL("hunter.ts", import.meta.url)), { execArgv: [] })
   }
 
+  /**
+   * Passes a hunter to the next waiting order, or keeps it as idle. A hunter that has died is dropped, and a
+   * waiting order gets a new one.
+   */
   const giveBack = (hunter: ChildProcess): void => {
-    if (isClosed) return void hunter.kill()
+    if (isClosed) {
+      hunter.kill()
+      return
+    }
     const isDead = hunter.exitCode !== null || hunter.signalCode !== null
-    if (isDead) started--
-    const next = waiting.shift()
-    if (next !== undefined) next(isDead ? start() : hunter)
+    if (isDead) hunterCount--
+    const resumeOrder = waiting.shift()
+    if (resumeOrder !== undefined) resumeOrder(isDead ? start() : hunter)
     else if (!isDead) idle.push(hunter)
   }
 
-  const send = async (order: Order): Promise<Catch | null> => {
+  const send = async (order: Order): Promise<Detection | null> => {
     const hunter = await take()
     try {
       return await ask(hunter, order)
@@ -71,7 +93,8 @@ export const make = (width: number = availableParallelism()): Hunters => {
   }
 }
 
-const ask = (hunter: ChildProcess, order: Order): Promise<Catch | null> =>
+/** Sends an order and waits for the answer. Rejects if the hunter reports an error, or exits first. */
+const ask = (hunter: ChildProcess, order: Order): Promise<Detection | null> =>
   new Promise((resolve, reject) => {
     const onExit = (code: number | null): void => {
       reject(new Error(`the hunter of "${order.aimedAt}" ended with code ${code}`))
@@ -79,7 +102,7 @@ const ask = (hunter: ChildProcess, order: Order): Promise<Catch | null> =>
     hunter.once("exit", onExit)
     hunter.once("message", (answer) => {
       hunter.off("exit", onExit)
-      const { error, found } = answer as Partial<{ found: Catch | null; error: string }>
+      const { error, found } = answer as Answer
       if (found === undefined) reject(new Error(error))
       else resolve(found)
     })

@@ -1,4 +1,12 @@
-/** Bugs by which leases of state machines end early or never. */
+/**
+ * Planted bugs that make a state machine's leases expire too early, never, or at different entries on
+ * different nodes. `Bug.ts` explains the fields.
+ *
+ * These are the leases that clients hold and renew, not the leader's lease for reads. They depend on two
+ * clocks. The _log's time_ gives entries their timestamps. It follows the leader's wall clock, at a rate
+ * between `slowest` and `fastest`. The _uptime_ is the log's time without the gaps between terms, and a
+ * lease's duration is measured in it.
+ */
 import type { Bug } from "./Bug.ts"
 
 export const leaseBugs: ReadonlyArray<Bug> = [
@@ -12,9 +20,10 @@ export const leaseBugs: ReadonlyArray<Bug> = [
     machine: "Leases"
   },
   {
-    name: "a new leader's clock expires leases",
+    name: "the time between two terms counts as uptime, and expires leases",
     seed: 11,
-    claim: "the gap between two terms does not count for a lease (docs/decisions/entry-timestamps.md)",
+    claim:
+      "the time between two terms does not count towards the duration of a lease (docs/decisions/entry-timestamps.md)",
     file: "machines/replica/Replicas.ts",
     find: "(isSameTerm ? timestampMillis - before.timestampMillis : 0)",
     replace: "(timestampMillis - before.timestampMillis)",
@@ -30,7 +39,7 @@ export const leaseBugs: ReadonlyArray<Bug> = [
     machine: "Leases"
   },
   {
-    name: "a restored node does not know the uptime",
+    name: "a node that restores a snapshot resets the uptime to 0",
     claim: "a lease expires at the same entry on every node (docs/decisions/entry-timestamps.md)",
     file: "machines/replica/Replicas.ts",
     find: "uptimeMillis: meta.uptimeMillis ?? 0",
