@@ -1,13 +1,25 @@
-/** Each command and query of the state machine behind Effect's cluster and persistence. */
+/**
+ * Samples of each command and query of `ClusterMachine`, the state machine behind Effect's cluster, workflows
+ * and persisted queues. `Machines.ts` applies the commands in this order, one per second of the log's time,
+ * then asks the queries, and records all bytes for later releases.
+ *
+ * Clients send requests to _entities_, which are grouped into _shards_. A _runner_ is a process that runs the
+ * entities of the shards whose locks it holds. The samples number requests from 101, signals from 201,
+ * replies from 301, workflows from 401, and their replies from 1401.
+ */
 import type * as StateMachine from "@effect-raft/core/StateMachine"
 import type { ClusterMachine } from "@effect-raft/workflows/ClusterMachine"
 
-const first = "10.0.0.1:7301"
-const second = "10.0.0.2:7301"
+const firstRunner = "10.0.0.1:7301"
+const secondRunner = "10.0.0.2:7301"
+
+/** Far longer than all commands take, so that no runner, lock or claim expires. */
 const ttlMillis = 1_000_000
 
 const entity = { shard: "default:1", entityType: "Order", entityId: "7" }
-const sent = {
+
+/** A request to `entity`, apart from its id. */
+const payRequest = {
   ...entity,
   tag: "Pay",
   primaryKey: null,
@@ -15,14 +27,22 @@ const sent = {
   body: '{"payload":{"amount":5},"headers":{}}',
   parent: null
 }
-const limits = { maxBytes: 1_000_000_000, keepFinishedMillis: 1_000_000_000 }
-const final = { sequence: null, body: '{"_tag":"Success","value":5}', isSuspended: false }
 
-/** The run of a workflow, whose execution id is also the id of the request. */
-const run = (id: string) => ({
+/** So high that no message is refused, and no finished one is dropped. */
+const limits = { maxBytes: 1_000_000_000, keepFinishedMillis: 1_000_000_000 }
+
+/** A final reply, apart from its ids. Only the chunks of a streamed reply have a `sequence`. */
+const successReply = { sequence: null, body: '{"_tag":"Success","value":5}', isSuspended: false }
+const failureReply = {
+  ...successReply,
+  body: '{"_tag":"Failure","cause":[{"_tag":"Die","defect":"no seat"}]}'
+}
+
+/** Saves the request that runs the workflow `Trip`. The execution and the request have the same id. */
+const startWorkflow = (id: string) => ({
   _tag: "SaveRequest" as const,
   request: {
-    ...sent,
+    ...payRequest,
     id,
     entityType: "Workflow/Trip",
     entityId: id,
@@ -31,44 +51,52 @@ const run = (id: string) => ({
   },
   ...limits
 })
-const failure = { ...final, body: '{"_tag":"Failure","cause":[{"_tag":"Die","defect":"no seat"}]}' }
 
 export const commands: ReadonlyArray<StateMachine.CommandOf<typeof ClusterMachine>> = [
-  { _tag: "RegisterRunner", address: first, runner: '{"weight":1}', isHealthy: true, ttlMillis },
+  // Two runners register, and both ask for shard 3. The first one gets it, and the second one leaves.
+  { _tag: "RegisterRunner", address: firstRunner, runner: '{"weight":1}', isHealthy: true, ttlMillis },
   {
     _tag: "RegisterRunner",
-    ...{ address: second, runner: '{"weight":1}', isHealthy: true, ttlMillis },
-    ...{ node: "n2", previous: [`${second}/crashed`] }
+    address: secondRunner,
+    runner: '{"weight":1}',
+    isHealthy: true,
+    ttlMillis,
+    node: "n2",
+    previous: [`${secondRunner}/crashed`]
   },
-  { _tag: "SetRunnerHealth", address: second, isHealthy: false },
-  { _tag: "AcquireShards", address: first, shards: ["default:1", "default:2", "default:3"], ttlMillis },
-  { _tag: "AcquireShards", address: second, shards: ["default:3", "default:4"], ttlMillis },
-  { _tag: "RefreshRunner", address: first, shards: ["default:1", "default:2"] },
-  { _tag: "ReleaseShard", address: first, shard: "default:2" },
-  { _tag: "ReleaseAllShards", address: second },
-  { _tag: "UnregisterRunner", address: second },
-  { _tag: "SaveRequest", request: { ...sent, id: "101", primaryKey: "Order/7/1" }, ...limits },
-  { _tag: "SaveRequest", request: { ...sent, id: "102", deliverAtMillis: 5_000_000 }, ...limits },
-  { _tag: "SaveRequest", request: { ...sent, id: "103", caller: "Workflow/Order/7/run/" }, ...limits },
-  { _tag: "SaveRequest", request: { ...sent, id: "104", entityId: "8" }, ...limits },
-  { _tag: "SaveRequest", request: { ...sent, id: "105", primaryKey: "Order/7/1" }, ...limits },
+  { _tag: "SetRunnerHealth", address: secondRunner, isHealthy: false },
+  { _tag: "AcquireShards", address: firstRunner, shards: ["default:1", "default:2", "default:3"], ttlMillis },
+  { _tag: "AcquireShards", address: secondRunner, shards: ["default:3", "default:4"], ttlMillis },
+  { _tag: "RefreshRunner", address: firstRunner, shards: ["default:1", "default:2"] },
+  { _tag: "ReleaseShard", address: firstRunner, shard: "default:2" },
+  { _tag: "ReleaseAllShards", address: secondRunner },
+  { _tag: "UnregisterRunner", address: secondRunner },
+
+  // Requests and replies. 102 is delayed, 104 is for another entity, and 105 is a duplicate of 101.
+  { _tag: "SaveRequest", request: { ...payRequest, id: "101", primaryKey: "Order/7/1" }, ...limits },
+  { _tag: "SaveRequest", request: { ...payRequest, id: "102", deliverAtMillis: 5_000_000 }, ...limits },
+  { _tag: "SaveRequest", request: { ...payRequest, id: "103", caller: "Workflow/Order/7/run/" }, ...limits },
+  { _tag: "SaveRequest", request: { ...payRequest, id: "104", entityId: "8" }, ...limits },
+  { _tag: "SaveRequest", request: { ...payRequest, id: "105", primaryKey: "Order/7/1" }, ...limits },
   { _tag: "SaveSignal", signal: { ...entity, id: "201", requestId: "102", replyId: null } },
   {
     _tag: "SaveReplies",
     replies: [{ requestId: "101", id: "301", sequence: 0, body: "[1]", isSuspended: false }],
-    runner: first
+    runner: firstRunner
   },
   {
     _tag: "SaveReplies",
     replies: [
-      { requestId: "101", id: "302", ...final },
-      { requestId: "103", id: "303", ...final }
+      { requestId: "101", id: "302", ...successReply },
+      { requestId: "103", id: "303", ...successReply }
     ],
-    runner: first
+    runner: firstRunner
   },
   { _tag: "ResetRequest", id: "103", expectedReplyId: "303" },
   { _tag: "DeleteEntity", entityType: "Order", entityId: "8" },
   { _tag: "DeleteFinished", entityType: "Order", beforeMillis: 1, limit: 10 },
+
+  // A queue gets three elements. A consumer claims two, of which one fails and one is completed.
   ...["1", "2", "3"].map((id) => ({
     _tag: "OfferElement" as const,
     queue: "mail",
@@ -98,26 +126,29 @@ export const commands: ReadonlyArray<StateMachine.CommandOf<typeof ClusterMachin
   },
   { _tag: "RenewConsumers", consumers: ["c1"] },
   { _tag: "CleanUpQueues", completedTtlMillis: ttlMillis, failedTtlMillis: null },
-  ...["401", "402", "403"].map(run),
+
+  // Three workflows start, and two of them fail. Then come the commands of operators.
+  ...["401", "402", "403"].map(startWorkflow),
   {
     _tag: "SaveReplies",
-    replies: ["401", "402"].map((requestId) => ({ requestId, id: `1${requestId}`, ...failure })),
-    runner: first
+    replies: ["401", "402"].map((requestId) => ({ requestId, id: `1${requestId}`, ...failureReply })),
+    runner: firstRunner
   },
   { _tag: "RetryWorkflow", id: "401", fromStart: false },
   { _tag: "InterruptWorkflow", id: "401" },
   { _tag: "DeleteWorkflow", id: "403", force: true }
 ]
 
+/** They are asked of the state after the last command. */
 export const queries = [
   { _tag: "Runners" },
-  { _tag: "ProcessesOf", node: "n2", address: second },
+  { _tag: "ProcessesOf", node: "n2", address: secondRunner },
   { _tag: "RequestWithKey", primaryKey: "Order/7/1" },
   { _tag: "RepliesTo", ids: ["101", "103"], all: true },
   { _tag: "RequestsOfEntity", entityType: "Order", entityId: "7", tag: "Pay" },
   {
     _tag: "Unprocessed",
-    runner: first,
+    runner: firstRunner,
     shards: ["default:1"],
     entities: null,
     nowMillis: 10_000_000,
@@ -126,8 +157,8 @@ export const queries = [
     maxDelayed: 5
   },
   { _tag: "UnprocessedWithIds", ids: ["102", "103"], nowMillis: 10_000_000 },
-  { _tag: "LastPosition", runner: first },
-  { _tag: "NextDelivery", runner: first, afterMillis: 0 },
+  { _tag: "LastPosition", runner: firstRunner },
+  { _tag: "NextDelivery", runner: firstRunner, afterMillis: 0 },
   { _tag: "QueueRevision", queue: "mail" },
   { _tag: "FailedElements", queue: "mail" },
   {

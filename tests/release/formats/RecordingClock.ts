@@ -1,9 +1,14 @@
+/**
+ * Lets recordings be made and read at a fixed date. They contain timers, idempotency keys and failed jobs,
+ * which all expire. With today's date, a node that starts on an old recording would drop or run them at
+ * once.
+ */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 
 /**
- * Runs with a real clock that is set to `time`. Timers, keys and failed jobs expire, so today's date must not
- * count.
+ * Runs an effect with a clock that shows `time` (in ISO format) at first, and then advances at real speed.
+ * Sleeps and the monotonic time are those of the real clock.
  */
 export const startingAt =
   (time: string) =>

@@ -1,6 +1,10 @@
 /**
- * A node of the key-value store and of a second machine, with its data in a directory, and its HTTP API. It
- * has no peers.
+ * A real node without peers, which runs the key-value store, its HTTP API, and a second state machine with a
+ * schedule. `record.ts` fills its data directory for each release, and `formats.test.ts` starts it on those
+ * directories and on restored backups.
+ *
+ * The node is assembled from internal parts, because the tests must send a command again in a session that an
+ * earlier release has opened. The public API offers no way to choose a session.
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as LocalNode from "@effect-raft/core/internal/service/layers/LocalNode"
@@ -15,108 +19,125 @@ import * as KvHttp from "@effect-raft/kv/KvHttp"
 import { type KvCommand, KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
+import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as Fixture from "../../support/fixtures/KvFixture.ts"
-import * as Context from "effect/Context"
 
 const nodeId = "n1"
+
+/** The only member of the cluster. Its transport is in memory, so nothing listens at this address. */
 export const member = { id: nodeId, address: "127.0.0.1:7001" }
 
-/** The node below the methods, whose channel sends a command with a given session and sequence number. */
-const Raw = Context.Service<LocalNode.LocalNode>("test/Raw")
+/** The running node, below the typed methods of its state machines. */
+const RawNode = Context.Service<LocalNode.LocalNode>("test/Raw")
 
-const storeChannel = Raw.useSync((node) => node.channels.get(KvMachine.key)!)
+/** Carries encoded requests to the key-value store, with any session and sequence number. */
+const storeChannel = RawNode.useSync((node) => node.channels.get(KvMachine.key)!)
 
-const text = { text: Schema.String }
+const textPayload = { text: Schema.String }
 
-/** Its state is the texts of the reminders that were due. No node runs its job. */
+/**
+ * Puts both a timer and a job into the recording. `Plan` schedules the timer `Remind`, which runs at once and
+ * adds its text to the state. It also schedules the job `Mail` for a century later, so that stays pending.
+ */
 export class Reminders extends StateMachine.Service<Reminders>()("test/Reminders", {
   state: Schema.Array(Schema.String),
   initial: [],
-  jobs: { Mail: { payload: text } },
+  jobs: { Mail: { payload: textPayload } },
   commands: {
     Plan: {
-      payload: text,
+      payload: textPayload,
       apply: (state, payload, meta) => {
         meta.schedule("Remind", payload)
         meta.schedule("Mail", payload, { after: "36500 days", key: payload.text })
         return { state }
       }
     },
-    Remind: { payload: text, apply: (state, payload) => ({ state: [...state, payload.text] }) }
+    Remind: { payload: textPayload, apply: (state, payload) => ({ state: [...state, payload.text] }) }
   }
 }) {}
 
 const machines = [KvMachine, Reminders] as const
 
+/** Builds the services that `StateMachine.layer` would provide, on top of `RawNode`. */
 const services = Effect.gen(function* () {
-  const context = yield* toContext(yield* toList(machines), yield* Raw, { exactlyOnce: false })
+  const context = yield* toContext(yield* toList(machines), yield* RawNode, { exactlyOnce: false })
   return context as Context.Context<StateMachine.Services<typeof machines>>
 })
 
-/** The state and the schedule of the second machine. */
+/** Reads the state and the schedule of `Reminders`. */
 export const reminders = Effect.all({
   state: Reminders.use(({ state }) => state()),
   scheduled: RaftNode.use(({ scheduled }) => scheduled({ machine: Reminders.key }))
 })
 
-/** The node, with small files. It takes a snapshot after every 20 entries, and keeps 5 of them in its log. */
+/** Snapshots are frequent, so that a short recording has both a snapshot and a compacted log. */
+const startNode = () =>
+  LocalNode.start(
+    machines.map(({ internals }) => internals.machine),
+    {
+      nodeId,
+      members: { [nodeId]: member.address },
+      config: ResolvedConfig.make({ snapshotEveryEntries: 20, snapshotTrailingEntries: 5 })
+    }
+  )
+
+/** The node and its HTTP API, on a free port. Its segments are small, so that the log has several. */
 export const layer = (directory: string) =>
   KvHttp.layer.pipe(
     Layer.provideMerge(Kv.layer),
     Layer.provideMerge(NodeHttp.layer({ listen: "127.0.0.1:0" })),
     Layer.provideMerge(Layer.effectContext(services)),
-    Layer.provideMerge(
-      Layer.effect(
-        Raw,
-        LocalNode.start(
-          machines.map(({ internals }) => internals.machine),
-          {
-            nodeId,
-            members: { [nodeId]: member.address },
-            config: ResolvedConfig.make({ snapshotEveryEntries: 20, snapshotTrailingEntries: 5 })
-          }
-        )
-      )
-    ),
+    Layer.provideMerge(Layer.effect(RawNode, startNode())),
     Layer.provide(FileStorage.layer({ directory, segmentBytes: 4096 })),
     Layer.provide(RaftTransport.layerMemory)
   )
 
+/** An HTTP response, as `http.json` records it. */
 export interface Answer {
   readonly status: number
+  /** The `ETag` header. */
   readonly revision: string | null
+  /** Parsed if it is JSON, and otherwise text. */
   readonly body: unknown
 }
 
 const url = Effect.map(NodeHttp.Server, (server) => server.url)
 
+/** Sends a GET request to the node's HTTP API. */
 export const get = (path: string) =>
   Effect.flatMap(url, (base) => Effect.promise(() => fetch(base + path, { headers: { accept: "*/*" } })))
 
-/** The answers to these requests, with the JSON or text of their bodies. */
-export const answersTo = (paths: ReadonlyArray<string>) =>
-  Effect.forEach(paths, (path) =>
-    Effect.flatMap(get(path), (response) =>
-      Effect.promise(async (): Promise<readonly [string, Answer]> => {
-        const isJson = response.headers.get("content-type")?.startsWith("application/json") === true
-        const body: unknown = isJson ? await response.json() : await response.text()
-        return [path, { status: response.status, revision: response.headers.get("etag"), body }]
-      })
-    )
-  ).pipe(Effect.map((answers): Readonly<Record<string, Answer>> => Object.fromEntries(answers)))
+const readAnswer = async (response: Response): Promise<Answer> => {
+  const isJson = response.headers.get("content-type")?.startsWith("application/json") === true
+  const body: unknown = isJson ? await response.json() : await response.text()
+  return { status: response.status, revision: response.headers.get("etag"), body }
+}
 
-/** A command that a client has sent in a session, and sends again. */
-const repeatable: KvCommand = {
+/** Requests one path after another, and returns the answers by path. */
+export const answersTo = Effect.fnUntraced(function* (paths: ReadonlyArray<string>) {
+  const answers: Record<string, Answer> = {}
+  for (const path of paths) {
+    const response = yield* get(path)
+    answers[path] = yield* Effect.promise(() => readAnswer(response))
+  }
+  return answers
+})
+
+/**
+ * The command that the recording sends in a session, and that a test sends again. If the node had lost the
+ * session's reply and ran the command a second time, its condition would fail.
+ */
+const putIfAbsent: KvCommand = {
   _tag: "Put",
   key: "once",
   value: new TextEncoder().encode("only"),
   condition: { _tag: "IfAbsent" }
 }
 
-/** The command of a session, and its reply. */
+/** The contents of `session.json`: the id of the session, and what `sendOnce` has returned in it. */
 export interface Once {
   readonly session: { readonly index: number; readonly term: number }
   readonly applied: { readonly index: number; readonly term: number; readonly reply: Fixture.Reply }
@@ -124,13 +145,19 @@ export interface Once {
 
 export const openSession = Effect.flatMap(storeChannel, (channel) => Session.send(channel, { _tag: "Open" }))
 
-/** Sends `repeatable` as the first command of a session. */
-export const sendOnce = (session: SessionId) => {
-  const command = Fixture.machine.command.encode(repeatable)
-  return Effect.map(
-    Effect.flatMap(storeChannel, (channel) =>
-      Session.send(channel, { _tag: "Command", session, sequence: 0, acknowledgedBelow: 0, command })
-    ),
-    ({ index, reply, term }) => ({ index, term, reply: Fixture.replyOf(repeatable, reply) })
-  )
-}
+/**
+ * Sends `putIfAbsent` as the first command of a session. Returns the reply, and the index and term of the
+ * entry that has produced it. A second call with the same session is a retry, and must return the same.
+ */
+export const sendOnce = Effect.fnUntraced(function* (session: SessionId) {
+  const command = Fixture.machine.command.encode(putIfAbsent)
+  const channel = yield* storeChannel
+  const { index, reply, term } = yield* Session.send(channel, {
+    _tag: "Command",
+    session,
+    sequence: 0,
+    acknowledgedBelow: 0,
+    command
+  })
+  return { index, term, reply: Fixture.replyOf(putIfAbsent, reply) }
+})

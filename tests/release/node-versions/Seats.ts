@@ -1,13 +1,18 @@
 /**
- * An application whose SQL depends on the version of SQLite in `Draw` and in an index. This file is also its
- * `--module`.
+ * The application of `node-versions.e2e.test.ts`. Each version of Node.js brings its own SQLite, and this SQL
+ * machine deliberately depends on two differences between them:
+ *
+ * - `json_object` writes a floating-point number with different digits in Node.js 24.16 and 26.10. The index
+ *   `by_json` contains such texts.
+ * - A `UNION` with a `LIMIT` but no `ORDER BY` picks a different row in SQLite 3.53 and 3.54. `Draw` uses one.
  */
 import { SqlMachine } from "@effect-raft/sqlite"
 import * as Schema from "effect/Schema"
 
 export class Seats extends SqlMachine.Service<Seats>()("test/Seats", {
   migrations: [
-    // More seats than a digest reads.
+    // A digest hashes 2,000 rows at a time, so it does not cover all 30,000 seats at once. `wanted` and
+    // `spare` each name one of the two seats between which `Draw` chooses.
     `CREATE TABLE seats (id INTEGER PRIMARY KEY, holder TEXT UNIQUE, visits INT DEFAULT 0);
      WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 30000) INSERT INTO seats (id) SELECT i FROM n;
      CREATE TABLE wanted (seat INT); INSERT INTO wanted VALUES (29000);
@@ -15,14 +20,20 @@ export class Seats extends SqlMachine.Service<Seats>()("test/Seats", {
      CREATE TABLE payments (amount REAL); CREATE INDEX by_json ON payments (json_object('amount', amount))`
   ],
   commands: {
-    /** Also changes the previous row, which fails if its entry in the index has other digits. */
+    /**
+     * Adds a payment, and also changes the previous one. That update would fail if the index still had the
+     * digits that another version of SQLite has written for the row.
+     */
     Pay: {
       apply: (sql) => {
         sql.run`UPDATE payments SET amount = amount / 7 WHERE rowid = (SELECT max(rowid) FROM payments)`
         sql.run`INSERT INTO payments VALUES (1 / 3.0)`
       }
     },
-    /** SQLite 3.53 and 3.54 choose different rows. */
+    /**
+     * Gives `holder` the wanted seat or the spare one, depending on the version of SQLite, and returns its
+     * id.
+     */
     Draw: {
       payload: { holder: Schema.String },
       success: Schema.Int,
@@ -32,6 +43,10 @@ export class Seats extends SqlMachine.Service<Seats>()("test/Seats", {
           WHERE id = (SELECT seat FROM wanted UNION SELECT seat FROM spare LIMIT 1) RETURNING id`!.id
       })
     },
+    /**
+     * Finds its row through the index on `holder`, so it writes nothing on a node where that entry is
+     * damaged.
+     */
     Visit: {
       payload: { holder: Schema.String },
       apply: (sql, { holder }) => {
@@ -44,6 +59,7 @@ export class Seats extends SqlMachine.Service<Seats>()("test/Seats", {
       success: Schema.Int,
       read: (sql) => sql.get<{ n: number }>`SELECT count(*) AS n FROM payments`!.n
     },
+    /** The seats that have a holder, each as `holder,id,visits`, separated by spaces. */
     Held: {
       success: Schema.String,
       read: (sql) =>

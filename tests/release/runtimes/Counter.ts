@@ -1,3 +1,7 @@
+/**
+ * The state machine of `bun-and-deno.runtimes.test.ts`. `Add` returns the new total, so the replies show
+ * whether each write was applied exactly once.
+ */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as Schema from "effect/Schema"
 

@@ -1,4 +1,10 @@
-/** A node of the application. Arguments: a label for its output, and the options as JSON. */
+/**
+ * The program that `MixedCluster.ts` starts for each node, from the checkout of either release. It runs the
+ * state machines of `Machines.ts` and their jobs.
+ *
+ * The first argument only labels the process in the test's transcript. The second is the node's options as
+ * JSON.
+ */
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import * as Effect from "effect/Effect"
@@ -6,8 +12,9 @@ import * as Layer from "effect/Layer"
 import { machines, Memory, Sql } from "./Machines.ts"
 
 const handlers = { Fail: () => Effect.fail("The mail server is down"), Hang: () => Effect.never }
-const options = { gracePeriod: 1 }
-const jobs = Layer.merge(Memory.layerJobs(handlers, options), Sql.layerJobs(handlers, options))
+/** `Hang` never ends, so a node that stops waits only 1 ms for its jobs. */
+const jobOptions = { gracePeriod: 1 }
+const jobs = Layer.merge(Memory.layerJobs(handlers, jobOptions), Sql.layerJobs(handlers, jobOptions))
 const node = NodeRaft.layer(machines, JSON.parse(process.argv[3]!) as NodeRaft.Options)
 
 NodeRuntime.runMain(NodeRaft.launch(Layer.provideMerge(jobs, node)))
