@@ -1,9 +1,16 @@
-/** The integrity check of the copy for a backup or a peer, on real files. */
+/**
+ * Tests when a node runs SQLite's integrity check, and what it does with the result. For a backup, or for a
+ * peer that needs a snapshot, a node copies its database into a temporary file. It checks the copy for a
+ * backup in the background. It checks the copy for a peer before sending it, but only if its own state
+ * differs from another voter's.
+ *
+ * The nodes run in this process, with real files. The tests edit a database file while its node is stopped.
+ * Before that they take a backup, which makes the node commit its changes to the database.
+ */
 import { RaftNode } from "@effect-raft/core"
 import { expect, it } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
-import * as Logger from "effect/Logger"
 import * as Metric from "effect/Metric"
 import * as References from "effect/References"
 import * as Stream from "effect/Stream"
@@ -13,49 +20,71 @@ import * as FileCluster from "../../packages/sqlite/test/support/FileCluster.ts"
 import { filesOf, namesIn } from "../../packages/sqlite/test/support/Files.ts"
 import { define } from "../../packages/sqlite/test/support/Notes.ts"
 import * as Scripts from "../../packages/sqlite/test/support/Scripts.ts"
+import * as LogCapture from "../support/LogCapture.ts"
 
-const scripts = [
+/**
+ * Migrations for the machine `Notes`. The first creates the index and the row that `flipBitInIndex` needs.
+ */
+const migrations = [
   "CREATE INDEX by_text ON notes (text); INSERT INTO notes VALUES ('needle')",
-  // These are sound, although the CHECK is true only at the time of its migration.
+  // The check must not mistake any of these for damage: a CHECK constraint that is true only at the time of
+  // the migration, an index on a generated column, and a full-text index.
   `CREATE TABLE times (at CHECK (at = unixepoch('subsec')), day AS (date(at, 'unixepoch')));
    CREATE INDEX by_day ON times (day); INSERT INTO times VALUES (unixepoch('subsec'));
    CREATE VIRTUAL TABLE words USING fts5(text); INSERT INTO words VALUES ('red fox')`
 ]
 
-const listFiles = (directory: string) => namesIn(directory).filter((name) => name.startsWith("state"))
+/** The names of the database's files and of its temporary copies, which are called `state.export-N`. */
+const listDatabaseFiles = (directory: string) => namesIn(directory).filter((name) => name.startsWith("state"))
 
+/** The files that a running node has when there is no copy. */
+const openDatabaseFiles = filesOf(0)
+
+/** Reads a backup to its end, and discards it. */
 const takeBackup = RaftNode.RaftNode.use(({ backup }) =>
   Effect.scoped(Effect.flatMap(backup, ({ bytes }) => Stream.runDrain(bytes)))
 )
 
+const pageBytes = 4096
+
+/**
+ * Changes the text "needle" in the index `by_text`, but not in the table, so that the index misses its row.
+ */
 const flipBitInIndex = (path: string) => {
   const db = new DatabaseSync(path)
-  const page = Number(
+  const indexPage = Number(
     db.prepare("SELECT rootpage FROM sqlite_schema WHERE name = 'by_text'").get()!["rootpage"]
   )
   db.close()
   const bytes = NodeFs.readFileSync(path)
-  bytes[bytes.indexOf("needle", (page - 1) * 4096)]! ^= 1
+  // SQLite numbers its pages from 1.
+  const offset = bytes.indexOf("needle", (indexPage - 1) * pageBytes)
+  bytes[offset]! ^= 1
   NodeFs.writeFileSync(path, bytes)
 }
 
 it.live(
-  "a flipped bit in an index is a warning and a metric, the node serves on, and REINDEX repairs it",
+  "a backup reports a damaged index in a warning and a metric, the node keeps serving, and REINDEX repairs it",
   () => {
-    const lines: Array<string> = []
+    const logs = LogCapture.make()
     return Effect.gen(function* () {
       const cluster = yield* FileCluster.make(["n1"])
       const directory = cluster.directoryOf("n1")
+      /**
+       * Runs the node until it has checked a backup, and returns the gauge that says whether that was
+       * damaged.
+       */
       const startAndCheck = Effect.fnUntraced(function* (Notes: ReturnType<typeof define>) {
         const services = yield* cluster.start("n1", Notes)
         const { Add } = Context.get(services, Notes)
         yield* Add()
         yield* Effect.provide(takeBackup, services)
-        // The copy is removed after its check.
+        // The copy is removed after its check, so this waits for the check.
         yield* FileCluster.waitUntil(
-          Effect.sync(() => listFiles(directory)),
-          ({ length }) => length === filesOf(0).length
+          Effect.sync(() => listDatabaseFiles(directory)),
+          ({ length }) => length === openDatabaseFiles.length
         )
+        // Whatever the check has found, the node still accepts commands.
         yield* Add()
         const metrics = yield* Effect.provide(Metric.snapshot, services)
         yield* cluster.stop("n1")
@@ -63,46 +92,64 @@ it.live(
       })
       const gauge = (value: number) => ({ attributes: { node: "n1" }, state: { value } })
 
-      expect(yield* startAndCheck(define(...scripts))).toMatchObject(gauge(0))
+      // The database is sound.
+      expect(yield* startAndCheck(define(...migrations))).toMatchObject(gauge(0))
+
+      // The index is damaged.
       flipBitInIndex(`${directory}/state.0.db`)
-      expect(yield* startAndCheck(define(...scripts))).toMatchObject(gauge(1))
-      expect(yield* startAndCheck(define(...scripts, "REINDEX"))).toMatchObject(gauge(0))
-      expect(lines.filter((line) => line.includes("backup"))).toEqual([
+      expect(yield* startAndCheck(define(...migrations))).toMatchObject(gauge(1))
+
+      // A release with one more migration repairs it.
+      expect(yield* startAndCheck(define(...migrations, "REINDEX"))).toMatchObject(gauge(0))
+
+      // Only one of the three backups has caused a warning.
+      expect(logs.lines.filter((line) => line.includes("backup"))).toEqual([
         expect.stringMatching(/damaged: .*index by_text/)
       ])
-    }).pipe(Effect.provide(Logger.layer([Logger.make(({ message }) => lines.push(String(message)))])))
+    }).pipe(Effect.provide(logs.layer))
   }
 )
 
 it.live(
-  "neither backups nor a stop wait for a check that would take minutes, and only one copy is kept",
+  "a check that would take minutes delays neither backups nor a stop, and only the copy being checked is kept",
   () =>
     Effect.gen(function* () {
       const cluster = yield* FileCluster.make(["n1"])
       const directory = cluster.directoryOf("n1")
+
+      // Create 20,000 notes. Each is its own number, padded to about 1 kB.
       const Notes = define(
         `WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 20000) INSERT INTO notes SELECT printf('%999d', i) FROM n`
       )
       const first = yield* cluster.start("n1", Notes)
-      yield* Effect.andThen(Context.get(first, Notes).Add(), Effect.provide(takeBackup, first))
+      yield* Context.get(first, Notes).Add()
+      yield* Effect.provide(takeBackup, first)
       yield* cluster.stop("n1")
-      // The index is built with a fast stand-in for a function that is slow in the check, except for the
-      // first rows, which may be in SQLite's cache.
+
+      // Add an index that is very slow to check: for each note after the 5,000th, its condition turns 20 MB
+      // into hex. To build the index quickly, this connection replaces `zeroblob` with a function that does
+      // nothing.
+      //
+      // The first notes are cheap because they may be in SQLite's cache. A node ends a check by emptying the
+      // copy, and SQLite notices that only when it next reads from the file.
       const db = new DatabaseSync(`${directory}/state.0.db`)
       db.function("zeroblob", { deterministic: true }, (_) => null)
       db.exec("CREATE INDEX slow ON notes (text) WHERE hex(zeroblob((text + 0 > 5000) * 20000000)) = 'x'")
       db.close()
 
+      // The first backup starts the check. If a backup or the stop waited for it, the test would time out.
       const services = yield* cluster.start("n1", Notes)
       yield* Effect.provide(Effect.replicateEffect(takeBackup, 3), services)
-      expect(listFiles(directory)).toEqual([...filesOf(0), "state.export-1"])
+      expect(listDatabaseFiles(directory)).toEqual([...openDatabaseFiles, "state.export-1"])
       yield* cluster.stop("n1")
-      expect(listFiles(directory)).toEqual(["state.0.db"])
+      expect(listDatabaseFiles(directory)).toEqual(["state.0.db"])
     })
 )
 
+// If two of three nodes have different states, the third decides which is right. A third node that got its
+// state from the damaged one would side with it, and together they would outvote the healthy node.
 it.live(
-  "a disputed leader with a damaged index stops, instead of copying the damage to the node that decides",
+  "a leader whose damaged index makes its state differ from a follower's stops, instead of sending its snapshot to the third node",
   () =>
     Effect.gen(function* () {
       const App = Scripts.define(
@@ -119,27 +166,38 @@ it.live(
         }))
       const awaitHealth = ({ status }: RaftNode.RaftNode["Service"], state: string) =>
         FileCluster.waitUntil(status, ({ health }) => health.state === state)
-      const [first, healthy] = yield* Effect.all([start("n1"), start("n2"), start("n3")])
-      yield* awaitHealth(first.node, "Healthy")
-      yield* Effect.andThen(Effect.scoped(first.node.backup), cluster.stop("n1"))
+
+      // Damage the index of n1, and make n1 the leader.
+      const [n1BeforeDamage, healthy] = yield* Effect.all([start("n1"), start("n2"), start("n3")])
+      yield* awaitHealth(n1BeforeDamage.node, "Healthy")
+      yield* Effect.scoped(n1BeforeDamage.node.backup)
+      yield* cluster.stop("n1")
       flipBitInIndex(`${cluster.directoryOf("n1")}/state.0.db`)
       const damaged = yield* start("n1")
       yield* awaitHealth(damaged.node, "Healthy")
-      yield* (yield* cluster.leader).transferLeadership({ to: "n1" })
-      yield* cluster.stop("n3")
+      const leader = yield* cluster.leader
+      yield* leader.transferLeadership({ to: "n1" })
 
+      // Stop n3, and write until the leader has compacted the entries that n3 lacks. It then needs a
+      // snapshot.
+      yield* cluster.stop("n3")
       const { lastIndex } = yield* damaged.node.status
       const write = damaged.Run({ text: "UPDATE notes SET n = 0" })
       yield* FileCluster.waitUntil(
         Effect.andThen(write, damaged.node.log),
         ({ baseIndex }) => baseIndex > lastIndex
       )
+
+      // This statement uses the index, so it finds the row on n2, but not on n1.
       yield* damaged.Run({ text: "UPDATE notes SET n = 1 WHERE text = 'needle'" })
       yield* awaitHealth(damaged.node, "Diverged")
-      const late = yield* start("n3")
 
+      // When n3 returns, n1 checks the copy for it and stops. n2 must not be the node that fails.
+      const late = yield* start("n3")
       const { message } = yield* Effect.flip(Effect.raceFirst(damaged.node.failure, healthy.node.failure))
       expect(message).toMatch(/n1 is damaged.*index by_text/)
+
+      // Both remaining nodes have the right state, in which the row was updated.
       for (const { Ask, node } of [late, healthy]) {
         yield* awaitHealth(node, "Healthy")
         expect(yield* Ask({ text: "SELECT n FROM notes WHERE text = 'needle'" })).toBe("1")

@@ -1,4 +1,10 @@
-/** The calls of `OptionCalls.ts` for the store and for etcd's API. A range of keys counts as options. */
+/**
+ * The part of the table in `OptionCalls.ts` that covers the key-value store and etcd's API. As there, each
+ * call passes `more`, an object with an unknown name in it, as the options.
+ *
+ * An object that describes a range of keys or a transaction counts as options too. If a function takes such
+ * an object as well as ordinary options, it has a second entry, whose key ends in ", first argument".
+ */
 import { EtcdClient, EtcdImport, EtcdServer } from "@effect-raft/etcd"
 import { Election, KeyValueStore, KvSchema, Lock, Txn } from "@effect-raft/kv"
 import { Auth } from "@effect-raft/kv/Auth"
@@ -10,12 +16,14 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 
 const store = Auth.layer.pipe(Layer.provideMerge(Kv.layer), Layer.provideMerge(KvMachine.layerMemory))
+/** Runs an Effect with a new in-memory key-value store. */
 const inStore = Effect.provide(store, { local: true })
 const withKv = <A, E>(call: (kv: Kv["Service"]) => Effect.Effect<A, E>) => inStore(Kv.use(call))
 const withAuth = <A, E>(call: (auth: Auth["Service"]) => Effect.Effect<A, E>) => inStore(Auth.use(call))
 
 const value = new Uint8Array()
-const texts = { prefix: "texts/", key: Schema.String, value: Schema.String }
+/** Valid options for `KvSchema.make`. */
+const schemaOptions = { prefix: "texts/", key: Schema.String, value: Schema.String }
 
 export const storeCalls: Readonly<Record<string, (more: object) => unknown>> = {
   "etcd/EtcdClient.make": (more) => EtcdClient.make({ endpoint: "127.0.0.1:1", ...more }),
@@ -46,12 +54,12 @@ export const storeCalls: Readonly<Record<string, (more: object) => unknown>> = {
   "kv/Kv.layerWith": (more) => layerWith(more),
   "kv/Kv.getText": (more) => inStore(getText("a", more)),
   "kv/Kv.putText": (more) => inStore(putText("a", "", more)),
-  "kv/KvSchema.KvSchema.put": (more) => inStore(KvSchema.make(texts).put("a", "", more)),
-  "kv/KvSchema.KvSchema.delete": (more) => inStore(KvSchema.make(texts).delete("a", more)),
+  "kv/KvSchema.KvSchema.put": (more) => inStore(KvSchema.make(schemaOptions).put("a", "", more)),
+  "kv/KvSchema.KvSchema.delete": (more) => inStore(KvSchema.make(schemaOptions).delete("a", more)),
   "kv/Lock.withLock": (more) => inStore(Lock.withLock("a", more)(() => Effect.void)),
   "kv/Election.runWhileLeader": (more) => inStore(Election.runWhileLeader("a", more)(() => Effect.void)),
   "kv/KeyValueStore.layer": (more) => Layer.provide(KeyValueStore.layer({ prefix: "", ...more }), store),
-  "kv/KvSchema.make": (more) => KvSchema.make({ ...texts, ...more }),
+  "kv/KvSchema.make": (more) => KvSchema.make({ ...schemaOptions, ...more }),
   "kv/Txn.compare": (more) => Txn.compare(more, "version", "=", 0),
   "kv/Txn.compareValue": (more) => Txn.compareValue(more, "=", value),
   "kv/Txn.compareLease": (more) => Txn.compareLease(more, "=", 0n),

@@ -1,6 +1,10 @@
 /**
- * Adds an unknown name at each level of every public options object, and expects an error that names it with
- * its path.
+ * Tests that every public function refuses an option whose name it does not know, instead of ignoring a typo
+ * (docs/decisions/options.md).
+ *
+ * `PublicOptions.ts` finds the functions and the _levels_ of their options: the options object itself, and
+ * each object directly in it. `OptionCalls.ts` says how to call them. There is one test for each function and
+ * level, which puts the name `misspelled` there.
  */
 import { assert, it } from "@effect/vitest"
 import * as Cause from "effect/Cause"
@@ -10,61 +14,76 @@ import * as Stream from "effect/Stream"
 import { calls, services } from "./OptionCalls.ts"
 import { findPublicOptions } from "./PublicOptions.ts"
 
-/** The functions whose objects only look like options, and one that must not refuse any. */
-const notOptions = [
-  // Sent or stored formats, and values that the library has made.
+/** The functions that need no call in `OptionCalls.ts`. Most take an object that only looks like options. */
+const exemptFunctions = [
+  // These take sent or stored formats, or values that the library has made.
   /^core\/(Backup|LogEntry|RaftError|RaftMessage)\./,
   /\.(toDenial|render)$/,
-  // Ports and callbacks, which the library calls.
+  // These are ports and callbacks, so it is the library that calls them.
   /^core\/(RaftStorage|RaftTransport|RaftClientTransport\.[A-Z])/,
   /\.(Allow|MachineAllow\.\w+|\w*Options\.\w+|MakeDisk)$|SimulatedFiles/,
-  // A refusal would fail the command, so adding a log line to a handler could change a replicated state.
+  // This must not refuse an option. That would fail the command, so adding a log line to a handler could
+  // change a replicated state.
   /^core\/StateMachine\.CommandMeta\.log$/,
-  // A contract.
+  // This takes a contract, which lists a machine's methods.
   /^web\/MachineHttp\.group$/,
-  // All machines share their methods' options, which `core/StateMachine` covers.
+  // The methods of all state machines have the same options, which the calls for `core/StateMachine` cover.
   /^workflows\/ClusterMachine\./,
   /^kv\/KvMachine\./,
-  // A caller, or what a client has presented.
+  // These take a caller, or the credentials that a client has presented.
   /^kv\/Auth\.Auth\.(identify|kvFor|requireRoot|requireUser|checkRead)$/
 ]
 
 /**
- * Options whose value is passed on as it is: a service, a class, a stored format, or a result of the library.
+ * Options that are not tested as levels, because their value is passed on as it is: a service, a class, a
+ * stored format, or a result of the library.
  */
-const opaque = new Set(["at", "disk", "meta", "model", "owner", "startWith", "state", "workload"])
+const opaqueOptions = new Set(["at", "disk", "meta", "model", "owner", "startWith", "state", "workload"])
 
-const found = findPublicOptions()
+const levelsByFunction = findPublicOptions()
+
+// If the search found nothing, the next test would pass too.
+it("the search for options finds the known levels of NodeRaft.layerClient", () => {
+  assert.sameMembers([...levelsByFunction.get("node/NodeRaft.layerClient")!], ["", "tls", "user"])
+})
 
 it("every public function that takes options has a call in OptionCalls.ts", () => {
-  assert.sameMembers([...found.get("node/NodeRaft.layerClient")!], ["", "tls", "user"])
-  const missing = [...found.keys()].filter(
-    (name) => !(name in calls) && !notOptions.some((pattern) => pattern.test(name))
+  const missing = [...levelsByFunction.keys()].filter(
+    (name) => !(name in calls) && !exemptFunctions.some((pattern) => pattern.test(name))
   )
   assert.deepStrictEqual(missing, [])
 })
 
+/** Runs what a call has returned, because a Layer, an Effect or a Stream reports an error only then. */
 const run = (result: unknown): Effect.Effect<unknown, Error> => {
   if (Layer.isLayer(result)) return Effect.scoped(Layer.build(result as Layer.Layer<unknown, Error>))
   if (Effect.isEffect(result)) return result as Effect.Effect<unknown, Error>
   return Stream.isStream(result) ? Stream.runHead(result as Stream.Stream<unknown, Error>) : Effect.void
 }
 
-const cases = Object.keys(calls).flatMap((name) =>
-  (found.get(name) ?? [""])
-    .map((level) => (level === "" ? [] : level.split(".")))
-    .filter((keys) => !keys.some((key) => opaque.has(key)))
-    .map((keys) => ({ name, path: [...keys, "misspelled"].join(".") }))
-)
+/** The value of the unknown option. No error may show it, because a misspelled option may hold a secret. */
+const secret = "classified"
 
-it.effect.each(cases)("$name refuses $path", ({ name, path }) =>
+/** Turns "tls.misspelled" into `{ tls: { misspelled: secret } }`. */
+const optionsWithSecretAt = (path: string) =>
+  path.split(".").reduceRight<unknown>((value, key) => ({ [key]: value }), secret) as object
+
+const cases = Object.keys(calls).flatMap((name) => {
+  // A call that the search does not list, such as "kv/Kv.Kv.range, first argument", has only the top level.
+  const levels = levelsByFunction.get(name) ?? [""]
+  return levels
+    .map((level) => (level === "" ? [] : level.split(".")))
+    .filter((keys) => !keys.some((key) => opaqueOptions.has(key)))
+    .map((keys) => ({ name, path: [...keys, "misspelled"].join(".") }))
+})
+
+it.effect.each(cases)("$name refuses the unknown option $path, without showing its value", ({ name, path }) =>
   Effect.gen(function* () {
-    const more = path
-      .split(".")
-      .reduceRight<unknown>((value, key) => ({ [key]: value }), "classified") as object
-    const exit = yield* Effect.exit(Effect.suspend(() => run(calls[name]!(more))))
+    const options = optionsWithSecretAt(path)
+    // `suspend` also catches the error of a call that throws at once.
+    const exit = yield* Effect.exit(Effect.suspend(() => run(calls[name]!(options))))
     const message = exit._tag === "Failure" ? (Cause.squash(exit.cause) as Error).message : "accepted"
     assert.include(message, `${path}: unknown option; expected one of: `)
-    assert.notInclude(message, "classified")
+    assert.notInclude(message, secret)
   }).pipe(Effect.provide(services))
 )

@@ -1,6 +1,9 @@
 /**
- * A local npm registry, and the shell of a user who knows only that registry. Other people's packages come
- * from the registry that npm is configured with, which is never asked for ours.
+ * A local npm registry (Verdaccio), and the shell of a user who knows only that registry.
+ * `packed.e2e.test.ts` publishes our packages there, and installs them as a user would.
+ *
+ * The local registry fetches other people's packages from the registry that npm is configured with. It never
+ * asks that one for our packages, so a test cannot get a published release by accident.
  */
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -10,15 +13,20 @@ import * as Ports from "@effect-raft/cli/cluster/Ports"
 import * as Command from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
 
-/** Not a dependency of the workspace, because everybody who tries the demo would wait for it. */
+/**
+ * It is downloaded on demand. As a dependency of the workspace, it would slow down the installation for
+ * everybody who only tries the demo.
+ */
 const verdaccio = "verdaccio@6.10.4"
 
 /**
- * The latest version of Effect's packages in this registry. It is a later minor release without any module.
+ * The latest version of Effect's packages in the local registry. It stands for a future minor release that
+ * our packages don't work with, and contains no modules. An installation that picks it has used too wide a
+ * range of versions.
  */
 export const brokenEffect = "4.999.0"
 
-/** This Node, and none of the tools of the workspace. */
+/** A value for `PATH` that has the running Node first, and none of the workspace's tools. */
 export const path = [
   NodePath.dirname(process.execPath),
   ...process.env["PATH"]!.split(NodePath.delimiter).filter((directory) => !directory.includes("node_modules"))
@@ -27,11 +35,11 @@ export const path = [
 /** Runs a line of shell, which must succeed, and returns what it has printed. */
 export type Shell = (directory: string, line: string) => Effect.Effect<string>
 
-/** `environment` has the arguments of `env`. */
-const makeShell = (environment: ReadonlyArray<string>): Shell =>
+/** Makes a shell that runs each line through the program `env`, with these arguments before the command. */
+const makeShell = (envArguments: ReadonlyArray<string>): Shell =>
   Effect.fnUntraced(function* (directory, line) {
-    const { code, stderr, stdout } = yield* Command.run([...environment, "sh", "-c", line], "", {
-      // The shell gets Node and the command's module first.
+    const { code, stderr, stdout } = yield* Command.run([...envArguments, "sh", "-c", line], "", {
+      // `Command.run` begins the command line with Node and the CLI's path, which `shift 2` drops.
       shell: 'shift 2 && cd "$DIRECTORY" && exec env "$@"',
       env: { DIRECTORY: directory, PATH: path }
     })
@@ -39,26 +47,35 @@ const makeShell = (environment: ReadonlyArray<string>): Shell =>
     return stdout
   })
 
-/** With the home directory and the registry of whoever runs the tests. */
+/** A shell with the home directory and the registry of whoever runs the tests. */
 export const shell = makeShell(["--"])
 
+/** Starts the server, waits until it listens, and returns its address. `pnpm` is the path of that program. */
 const startVerdaccio = Effect.fnUntraced(function* (directory: string, pnpm: string) {
   const uplink = (yield* shell(directory, "npm config get registry")).trim()
-  const address = `127.0.0.1:${yield* Effect.orDie(Ports.reserve((port) => [port]))}`
-  const open = { access: "$all", publish: "$all" }
+  const port = yield* Effect.orDie(Ports.reserve((base) => [base]))
+  const address = `127.0.0.1:${port}`
+  const openToAll = { access: "$all", publish: "$all" }
   const config = {
     listen: address,
     storage: "storage",
     max_body_size: "100mb",
     uplinks: { configured: { url: uplink, maxage: "1h", timeout: "120s" } },
-    packages: { "effect-raft": open, "@effect-raft/*": open, "**": { ...open, proxy: "configured" } },
+    // Only the packages with a `proxy` are looked up in the configured registry.
+    packages: {
+      "effect-raft": openToAll,
+      "@effect-raft/*": openToAll,
+      "**": { ...openToAll, proxy: "configured" }
+    },
     web: { enable: false },
     log: { type: "stdout", level: "error" }
   }
+  // JSON is valid YAML.
   NodeFs.writeFileSync(NodePath.join(directory, "config.yaml"), JSON.stringify(config))
   const server = yield* Command.start([pnpm, "dlx", verdaccio, "--config", "./config.yaml"], "", {
     shell: 'shift 2 && cd "$DIRECTORY" && exec "$@"',
     env: { DIRECTORY: directory, PATH: path },
+    // In a process group of its own, the server is killed together with pnpm.
     detached: true
   })
   yield* Effect.raceFirst(
@@ -68,26 +85,32 @@ const startVerdaccio = Effect.fnUntraced(function* (directory: string, pnpm: str
   return address
 })
 
-/** Starts the registry. Its `shell` has npm, pnpm, and a home directory that starts empty. */
+/**
+ * Starts the registry, which runs until the Scope closes. The result's `publish` takes a package's folder or
+ * archive. Its `shell` has npm, pnpm, and a home directory that starts empty.
+ */
 export const start = Effect.gen(function* () {
   const directory = yield* Command.temporaryDirectory
   const pnpm = (yield* shell(directory, "npx -y --package pnpm@12 --call 'command -v pnpm'")).trim()
   const address = yield* startVerdaccio(directory, pnpm)
-  const makeUser = Effect.map(Command.temporaryDirectory, (home) =>
+
+  // Each user has a home directory, and so a cache, of their own. `env -i` drops all inherited variables.
+  const makeUserShell = Effect.map(Command.temporaryDirectory, (home) =>
     makeShell([
       "-i",
       `HOME=${home}`,
       `PATH=${NodePath.dirname(pnpm)}${NodePath.delimiter}${path}`,
       `npm_config_registry=http://${address}`,
       `pnpm_config_registry=http://${address}`,
-      // Verdaccio parses and compresses megabytes each time it is asked for the versions of a package.
+      // Use the cache, because Verdaccio parses and compresses megabytes each time it is asked for the
+      // versions of a package.
       "npm_config_prefer_offline=true",
       "pnpm_config_prefer_offline=true",
       "npm_config_update_notifier=false",
       "NO_COLOR=1"
     ])
   )
-  const publisher = yield* makeUser
+  const publisher = yield* makeUserShell
   // npm wants a token, although this registry does not.
   const publish = (source: string) =>
     publisher(
@@ -95,6 +118,7 @@ export const start = Effect.gen(function* () {
       `npm publish "${source}" --tag latest --provenance=false --//${address}/:_authToken=none`
     )
 
+  // Publish `brokenEffect`, and check that a user gets it as the latest version.
   const source = yield* Command.temporaryDirectory
   const companions = ["platform-node", "platform-node-shared", "vitest", "atom-react"]
   for (const name of ["effect", ...companions.map((companion) => `@effect/${companion}`)]) {
@@ -103,7 +127,7 @@ export const start = Effect.gen(function* () {
     NodeFs.writeFileSync(NodePath.join(source, "package.json"), JSON.stringify(manifest))
     yield* publish(source)
   }
-  const user = yield* makeUser
+  const user = yield* makeUserShell
   expect(yield* user(directory, "npm view effect version")).toBe(`${brokenEffect}\n`)
   return { publish, shell: user }
 })

@@ -1,34 +1,47 @@
-/** The page of `effect-raft init` in a browser, and what its build may contain. */
+/**
+ * Helpers that use and observe the page of the shop, the application that `effect-raft init` creates, in a
+ * real browser. `packed.e2e.test.ts` and `shop-page.e2e.test.ts` use them.
+ *
+ * The page shows a hall of seats with names such as "A1". A customer first _holds_ a free seat, and then
+ * checks out, which turns the hold into an order. The page updates optimistically, and most of these helpers
+ * look for what could go wrong with that.
+ */
 import { expect } from "@effect/vitest"
 import * as NodeFs from "node:fs"
 import { gzipSync } from "node:zlib"
 import type { Page } from "playwright-core"
 
-/** A seat as a customer sees it, for example "A1, your hold". */
+/** Finds the button of a seat by its label, which has its name and its status, such as "A1, your hold". */
 export const seat = (page: Page, label: string) => page.locator(`button[aria-label="${label}"]`)
 
-/** Waits for the server's reply. A command that was applied twice would reply "Sorry". */
-const expectReply = async (page: Page, name: string, text: string) =>
-  expect(await page.getByText(new RegExp(`${text}|Sorry, ${name}`)).innerText()).toBe(text)
+/**
+ * Waits until the page shows the server's reply about a seat, which must be `text`. It also looks for the
+ * refusal "Sorry", which a command would get if it were applied twice.
+ */
+const expectReply = async (page: Page, seatName: string, text: string) =>
+  expect(await page.getByText(new RegExp(`${text}|Sorry, ${seatName}`)).innerText()).toBe(text)
 
-export const checkOut = async (page: Page, name: string) => {
+/** Orders the seat that the customer holds, and waits for the confirmation. */
+export const checkOut = async (page: Page, seatName: string) => {
   await page.locator("#buy").click()
-  await expectReply(page, name, `You have ordered ${name}.`)
+  await expectReply(page, seatName, `You have ordered ${seatName}.`)
 }
 
-export const hold = async (page: Page, name: string) => {
-  await seat(page, `${name}, free`).click()
-  await expectReply(page, name, `${name} is yours for ten minutes.`)
+/** Clicks a free seat, and waits until the server has confirmed the hold. */
+export const hold = async (page: Page, seatName: string) => {
+  await seat(page, `${seatName}, free`).click()
+  await expectReply(page, seatName, `${seatName} is yours for ten minutes.`)
 }
 
-export const buy = async (page: Page, name: string) => {
-  await hold(page, name)
-  await checkOut(page, name)
+export const buy = async (page: Page, seatName: string) => {
+  await hold(page, seatName)
+  await checkOut(page, seatName)
 }
 
 /**
- * Records every change of a seat. The returned function lists those that went backwards, as from "held" to
- * "free".
+ * Starts to record every change of a seat's look. The returned function lists the changes that did not go
+ * forward, such as one from "held" to "free", which a customer would see as a flicker. It fails if no seat
+ * has changed at all.
  */
 export const watchFlicker = async (page: Page) => {
   const changes = await page.locator("#hall").evaluateHandle((hall) => {
@@ -39,6 +52,8 @@ export const watchFlicker = async (page: Page) => {
     }).observe(hall, { subtree: true, attributeFilter: ["class"], attributeOldValue: true })
     return seen
   })
+  // The CSS classes of a seat, in the order in which it may go through them. "mine" and "bought" are this
+  // customer's hold and ticket, and "held" and "sold" are somebody else's.
   const looks = ["free", "mine", "held", "bought", "sold"]
   return async () => {
     const seen = await changes.jsonValue()
@@ -48,13 +63,17 @@ export const watchFlicker = async (page: Page) => {
 }
 
 /**
- * Compares the seats with the orders in every frame and after every change of the page. The returned function
- * lists what has disagreed: the seat of an order must be a ticket, and an order that the page has confirmed
- * must be listed.
+ * Starts to check that the page never contradicts itself, in every frame and after every change of the DOM:
+ *
+ * - The seat of each listed order must be shown as the customer's ticket.
+ * - An order that the page has confirmed must be listed.
+ *
+ * The returned function waits until a frame has shown an order, and then lists the violations.
  */
 export const watchOrders = async (page: Page) => {
   const watched = await page.evaluateHandle(() => {
     const seen = { framesWithOrders: 0, conflicts: [] as Array<string> }
+    /** Records the current violations, and returns whether the page lists any order. */
     const check = () => {
       const ordered = Array.from(
         document.querySelectorAll(".ticket"),
@@ -69,7 +88,8 @@ export const watchOrders = async (page: Page) => {
       return ordered.length > 0
     }
     const onFrame = () => {
-      if (check()) seen.framesWithOrders++
+      const hasOrders = check()
+      if (hasOrders) seen.framesWithOrders++
       requestAnimationFrame(onFrame)
     }
     onFrame()
@@ -88,50 +108,70 @@ export const watchOrders = async (page: Page) => {
 }
 
 /**
- * Closes the page's socket in place of the first reply to each command. Returns the idempotency keys of those
- * commands.
+ * Makes the page lose the first reply to each command, by closing its WebSocket instead of delivering that
+ * reply. The page then has to reconnect and send the command again. Returns a growing set with the
+ * idempotency keys of those commands.
  */
 export const loseReplies = async (page: Page) => {
-  const lost = new Set<string>()
+  const lostKeys = new Set<string>()
+  /** What we need of Effect's RPC messages. A reply's `requestId` is the `id` of its request. */
   type Message = { id?: unknown; requestId?: unknown; payload?: { key?: string } }
   const parse = (frame: string | Buffer) => [JSON.parse(String(frame)) as Message | Array<Message>].flat()
   await page.routeWebSocket(/\/shop$/, (client) => {
     const server = client.connectToServer()
-    const keys = new Map<unknown, string>()
+    const keysByRequestId = new Map<unknown, string>()
     client.onMessage((frame) => {
-      for (const { id, payload } of parse(frame)) if (payload?.key !== undefined) keys.set(id, payload.key)
+      for (const { id, payload } of parse(frame))
+        if (payload?.key !== undefined) keysByRequestId.set(id, payload.key)
       server.send(frame)
     })
     server.onMessage((frame) => {
-      const key = keys.get(parse(frame)[0]?.requestId)
-      if (key === undefined || lost.has(key)) return client.send(frame)
-      lost.add(key)
+      const key = keysByRequestId.get(parse(frame)[0]?.requestId)
+      if (key === undefined || lostKeys.has(key)) return client.send(frame)
+      lostKeys.add(key)
+      // 4000 is the first of the close codes that are left to applications.
       return Promise.all([client.close({ code: 4000 }), server.close()])
     })
   })
+  // The route applies only to new sockets.
   await page.reload()
-  return lost
+  return lostKeys
 }
 
-/** Checks that the page's scripts have no SQL and no module of the node, and describes their size. */
+/** The modules that may be in the page's bundle. In particular, no code of a node may be there. */
+const allowedModules = [
+  // The modules of the core that check the options of the atoms.
+  /core\/dist\/(RaftConfig|internal\/util\/Option(Errors|Schema))\.js$/,
+  // Effect and React.
+  /node_modules\/(effect|@effect\/atom-react|react|react-dom|scheduler)\//,
+  // What the shop's contract needs of the core.
+  /@effect-raft\/core\/\w+\/(Contract|internal\/machines\/model\/CronsKey)\./,
+  // The browser's side of the web package.
+  /@effect-raft\/web\/\w+\/(ApiError|MachineAtoms|internal\/(Fragments|Patches|Rpcs|Tokens|page\/\w+))\./,
+  // The shop's own page and contract.
+  /\.\.\/(page\/|src\/contract\.ts)/
+]
+
+/**
+ * Checks that the built scripts in the folder `assets` have no SQL, and only allowed modules. Returns a
+ * description of their size.
+ */
 export const checkBundle = (assets: string) => {
   const read = (name: string) => NodeFs.readFileSync(`${assets}/${name}`, "utf8")
   const scripts = NodeFs.globSync("*.js", { cwd: assets })
   expect(scripts.filter((name) => /SELECT |INSERT INTO|CREATE TABLE/.test(read(name)))).toEqual([])
+
   const modules = NodeFs.globSync("*.js.map", { cwd: assets }).flatMap(
     (name) => (JSON.parse(read(name)) as { sources: Array<string> }).sources
   )
-  const allowed = [
-    // They check the options of the atoms.
-    /core\/dist\/(RaftConfig|internal\/util\/Option(Errors|Schema))\.js$/,
-    /node_modules\/(effect|@effect\/atom-react|react|react-dom|scheduler)\//,
-    /@effect-raft\/core\/\w+\/(Contract|internal\/machines\/model\/CronsKey)\./,
-    /@effect-raft\/web\/\w+\/(ApiError|MachineAtoms|internal\/(Fragments|Patches|Rpcs|Tokens|page\/\w+))\./,
-    /\.\.\/(page\/|src\/contract\.ts)/
-  ]
+  // Without source maps, the list would be empty, and the check after this one would prove nothing.
   expect(modules.join()).toContain("MachineAtoms")
-  expect(modules.filter((module) => !allowed.some((pattern) => pattern.test(module)))).toEqual([])
-  const size = (names: Array<string>) =>
-    `${(names.reduce((sum, name) => sum + gzipSync(read(name)).length, 0) / 1000).toFixed(1)} kB`
-  return `${size(scripts)} with gzip; ${size(scripts.filter((name) => !name.startsWith("react-")))} without React`
+  expect(modules.filter((module) => !allowedModules.some((pattern) => pattern.test(module)))).toEqual([])
+
+  const describeSize = (names: Array<string>) => {
+    const gzippedBytes = names.reduce((sum, name) => sum + gzipSync(read(name)).length, 0)
+    return `${(gzippedBytes / 1000).toFixed(1)} kB`
+  }
+  const withoutReact = scripts.filter((name) => !name.startsWith("react-"))
+  return `${describeSize(scripts)} with gzip; ${describeSize(withoutReact)} without React`
 }

@@ -1,4 +1,8 @@
-/** The packed declarations break no code that was written for the last release. */
+/**
+ * Tests that this commit's type declarations break no code that was written for the last release. It builds
+ * and packs the libraries of both, and lets the compiler compare them (`api/Declarations.ts`). Breaking
+ * changes that we intend are listed in `api/Accepted.ts`.
+ */
 import * as NodeFs from "node:fs"
 import * as NodeOs from "node:os"
 import { afterAll, beforeAll, expect, it } from "vitest"
@@ -6,8 +10,9 @@ import { accepted } from "./api/Accepted.ts"
 import * as Declarations from "./api/Declarations.ts"
 import * as EarlierRelease from "./EarlierRelease.ts"
 
-/** The API was frozen at this commit, before the first release. */
-const baseline = EarlierRelease.findLastRelease() ?? "1a9dd4a4f"
+/** The commit at which the API was frozen. It is the baseline until there is a release. */
+const frozenCommit = "1a9dd4a4f"
+const baseline = EarlierRelease.findLastRelease() ?? frozenCommit
 const directory = NodeFs.mkdtempSync(`${NodeOs.tmpdir()}/effect-raft-api-`)
 
 beforeAll(() => {
@@ -18,18 +23,19 @@ beforeAll(() => {
 
 afterAll(() => NodeFs.rmSync(directory, { recursive: true }))
 
-it(`the API differs from that of ${baseline} only as intended`, () => {
+it(`the API has exactly the accepted breaking changes since ${baseline}`, () => {
   const advice = `Undo these changes, or list exactly them under "${baseline}" in tests/release/api/Accepted.ts`
   expect(Declarations.findChanges(directory), advice).toEqual((accepted[baseline] ?? []).toSorted())
 })
 
-it("a renamed method and a required option are found in the real packages", () => {
-  const edit = (file: string, from: string, to: string) => {
+// This shows that the test above can fail. It edits the unpacked declarations, so it must run last.
+it("the comparison reports a renamed method, and an option that has become required", () => {
+  const editDeclarations = (file: string, from: string, to: string) => {
     const path = `${Declarations.packagesOf(directory, "after")}/${file}`
     NodeFs.writeFileSync(path, NodeFs.readFileSync(path, "utf8").replace(from, to))
   }
-  edit("kv/dist/internal/Store.d.ts", "readonly compareAndSet:", "readonly compareAndSwap:")
-  edit("kv/dist/Kv.d.ts", "readonly quotaBytes?:", "readonly quotaBytes:")
+  editDeclarations("kv/dist/internal/Store.d.ts", "readonly compareAndSet:", "readonly compareAndSwap:")
+  editDeclarations("kv/dist/Kv.d.ts", "readonly quotaBytes?:", "readonly quotaBytes:")
   const changes = Declarations.findChanges(directory).join("\n")
   expect(changes).toContain(".compareAndSet was removed")
   expect(changes).toContain(".quotaBytes is now required")

@@ -1,17 +1,21 @@
 /**
- * A node of either version of `Files.ts`. Arguments: the version, and the options as JSON. `CACHE_MEBIBYTES`
- * is how much of the heap the application holds for itself.
+ * The program that `large-upgrade.faults.test.ts` starts for each node. Its arguments are the version of the
+ * state machine in `Files.ts` (0 or 1), and the node's options as JSON.
+ *
+ * The environment variable `CACHE_MEBIBYTES` makes it fill that much of the heap, as an application's own
+ * cache would. That leaves less memory for the upgrade.
  */
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as NodeRuntime from "@effect/platform-node/NodeRuntime"
 import { Files, FilesV0 } from "./Files.ts"
 
-const [version, json] = process.argv.slice(2)
-const options = JSON.parse(json!) as NodeRaft.Options
+const [version, optionsJson] = process.argv.slice(2)
+const options = JSON.parse(optionsJson!) as NodeRaft.Options
 
-// An array of doubles lies in the heap, and takes eight bytes for each.
-const makeMebibyte = () => Array.from({ length: 131_072 }, () => 0.5)
+// Unlike a Buffer, an array of doubles is stored in the heap. Each element takes eight bytes.
+const makeMebibyte = () => Array.from({ length: (1024 * 1024) / 8 }, () => 0.5)
 const cache = Array.from({ length: Number(process.env["CACHE_MEBIBYTES"] ?? 0) }, makeMebibyte)
+// The global reference keeps the cache from being garbage collected.
 Object.assign(globalThis, { cache })
 
 NodeRuntime.runMain(
