@@ -1,6 +1,10 @@
 /**
- * Real processes behind HAProxy go through a rolling restart, under callers on all four ports. No caller has
- * a session or repeats a call that a node has seen, so each would see a write whose outcome is unknown.
+ * Restarts three nodes one after the other behind HAProxy, while writers use all four of their client ports:
+ * the native one, HTTP, etcd's API (with gRPC and with its JSON gateway), and a web server. The nodes
+ * (`all-ports-node.ts`) and HAProxy are real processes.
+ *
+ * No writer has a session, or repeats a call that a node has seen. So nothing hides a fault of the shutdown:
+ * if a node left the outcome of a write unknown, its writer would see an error.
  */
 import { writeFileSync } from "node:fs"
 import * as NodeHttp from "node:http"
@@ -17,171 +21,213 @@ import * as Command from "../support/Command.ts"
 import * as Serving from "../support/Serving.ts"
 import * as Programs from "./Programs.ts"
 
+/** Writes a key once, without a retry. */
 type Write = (key: string) => Effect.Effect<unknown, { readonly message: string }>
 
-const at = (port: number) => `127.0.0.1:${port}`
-const reserve = (count: number) =>
-  Effect.map(
-    Effect.orDie(Ports.reserve((from) => Array.from({ length: count }, (_, more) => from + more))),
-    (from) => Array.from({ length: count }, (_, more) => from + more)
-  )
+/** A client that writes one key again and again. */
+interface Writer {
+  readonly key: string
+  readonly write: Write
+  /** How many of its writes have succeeded. */
+  successes: number
+}
 
-/** A caller that keeps its connection. */
-const overHttp = (port: number, method: string, toPath: (key: string) => string) =>
-  Effect.map(
-    Effect.acquireRelease(
-      Effect.sync(() => new NodeHttp.Agent({ keepAlive: true })),
-      (agent) => Effect.sync(() => agent.destroy())
-    ),
-    (agent): Write =>
-      (key) =>
-        Effect.callback((resume) => {
-          const fail = (error: Error) => resume(Effect.fail(error))
-          NodeHttp.request(`http://${at(port)}${toPath(key)}`, { agent, method }, (response) => {
-            const { statusCode } = response
-            const end = () =>
-              statusCode === 200 ? resume(Effect.void) : fail(new Error(`status ${statusCode}`))
-            response.on("error", fail).on("end", end).resume()
-          })
-            .on("error", fail)
-            .end(JSON.stringify({ key: btoa(key) }))
-        })
-  )
+type NodeSpec = Serving.NodeSpec & { readonly webPort: number }
+type PortName = "clientsPort" | "etcdPort" | "httpPort" | "webPort"
 
-const connect = (endpoint: string) =>
-  Effect.map(
-    Layer.build(
-      Layer.fresh(
-        Layer.provide(
-          Kv.layer,
-          NodeRaft.layerClient(KvMachine, { endpoints: [endpoint], exactlyOnce: false })
-        )
-      )
-    ),
-    Context.get(Kv)
+/** One port of HAProxy, which balances its connections over the nodes. */
+interface ProxyListener {
+  readonly name: string
+  readonly port: number
+  readonly mode: "http" | "tcp"
+  /** The port of each node to which HAProxy forwards. */
+  readonly target: PortName
+  /** The port of each node at which HAProxy asks for `/readyz`. */
+  readonly probe: PortName
+}
+
+const addressOf = (port: number) => `127.0.0.1:${port}`
+
+/** Reserves `count` consecutive free ports until the test ends. */
+const reservePorts = (count: number) => {
+  const portsFrom = (first: number) => Array.from({ length: count }, (_, offset) => first + offset)
+  return Effect.map(Effect.orDie(Ports.reserve(portsFrom)), portsFrom)
+}
+
+/** The section of HAProxy's configuration for one listener. One failed probe takes a node out of service. */
+const toConfigSection = (
+  { mode, name, port, probe, target }: ProxyListener,
+  nodeSpecs: ReadonlyArray<NodeSpec>
+) =>
+  [
+    `listen ${name}`,
+    `bind ${addressOf(port)}`,
+    `mode ${mode}`,
+    "balance roundrobin",
+    "timeout connect 1s",
+    "timeout client 1m",
+    "timeout server 1m",
+    "option redispatch 1",
+    "option httpchk",
+    "http-check send meth GET uri /readyz ver HTTP/1.1 hdr Host localhost",
+    "timeout check 10s",
+    "default-server check inter 200ms fall 1",
+    ...nodeSpecs.map((spec) => `server ${spec.id} ${addressOf(spec[target])} port ${spec[probe]}`)
+  ].join("\n  ")
+
+/** Starts HAProxy. The returned `awaitState` waits until all listeners see a node as up, or as down. */
+const startHaproxy = Effect.fnUntraced(function* (
+  listeners: ReadonlyArray<ProxyListener>,
+  nodeSpecs: ReadonlyArray<NodeSpec>
+) {
+  const file = `${yield* Command.temporaryDirectory}/haproxy.cfg`
+  const sections = listeners.map((listener) => toConfigSection(listener, nodeSpecs))
+  writeFileSync(file, `${sections.join("\n")}\n`)
+  // `-db` keeps HAProxy in the foreground, and `-n` limits its connections.
+  const { stderr } = yield* Programs.start("haproxy", ["-db", "-n", "200", "-f", file])
+
+  // HAProxy logs each change with a line such as "Server http/n1 is DOWN". The last one counts.
+  const awaitState = ({ id }: NodeSpec, state: "UP" | "DOWN") =>
+    Programs.eventually(Effect.sync(stderr), (log) =>
+      listeners.every(({ name }) => log.split(`${name}/${id} is `).at(-1)!.startsWith(state))
+    )
+  return { awaitState }
+})
+
+/**
+ * Makes an HTTP client that keeps its connection between writes. Each request has the body that etcd's
+ * gateway expects. The other ports take the key from the path.
+ */
+const makeHttpWrite = Effect.fnUntraced(function* (
+  port: number,
+  method: string,
+  toPath: (key: string) => string
+) {
+  const agent = yield* Effect.acquireRelease(
+    Effect.sync(() => new NodeHttp.Agent({ keepAlive: true })),
+    (agent) => Effect.sync(() => agent.destroy())
   )
+  const write: Write = (key) =>
+    Effect.callback((resume) => {
+      const fail = (error: Error) => resume(Effect.fail(error))
+      NodeHttp.request(`http://${addressOf(port)}${toPath(key)}`, { agent, method }, (response) => {
+        const { statusCode } = response
+        const end = () => (statusCode === 200 ? resume(Effect.void) : fail(new Error(`status ${statusCode}`)))
+        response.on("error", fail).on("end", end).resume()
+      })
+        .on("error", fail)
+        .end(JSON.stringify({ key: btoa(key) }))
+    })
+  return write
+})
+
+/** Makes a native client of the key-value store, with a connection of its own and without a session. */
+const makeNativeClient = (port: number) => {
+  const client = NodeRaft.layerClient(KvMachine, { endpoints: [addressOf(port)], exactlyOnce: false })
+  return Effect.map(Layer.build(Layer.fresh(Layer.provide(Kv.layer, client))), Context.get(Kv))
+}
+
+const makeNativeWrite = Effect.fnUntraced(function* (port: number) {
+  const kv = yield* makeNativeClient(port)
+  const write: Write = (key) => kv.put(key, new Uint8Array(1))
+  return write
+})
+
+const makeGrpcWrite = Effect.fnUntraced(function* (port: number) {
+  const { call } = yield* EtcdClient.make({ endpoint: addressOf(port) })
+  const write: Write = (key) => call("Put", { key: Buffer.from(key) })
+  return write
+})
 
 Command.scenario("a rolling restart behind HAProxy fails no write on any port", () =>
   Effect.gen(function* () {
-    const webPorts = yield* reserve(3)
-    const places = (yield* Serving.nodeSpecs(3)).map((place, index) => ({
-      ...place,
+    // Start HAProxy, with one listener for each kind of port. Nothing listens at `unreachablePort`.
+    const webPorts = yield* reservePorts(3)
+    const nodeSpecs = (yield* Serving.nodeSpecs(3)).map((spec, index) => ({
+      ...spec,
       webPort: webPorts[index]!
     }))
-    const [native, http, etcd, web, unreachable] = (yield* reserve(5)) as [
-      number,
-      number,
-      number,
-      number,
-      number
-    ]
-    type Place = (typeof places)[number]
-
-    const section = (
-      name: string,
-      port: number,
-      mode: string,
-      target: Exclude<keyof Place, "flags">,
-      probe: typeof target
-    ) =>
+    const [native, http, etcd, web, unreachablePort] = yield* reservePorts(5)
+    const proxyPorts = { native: native!, http: http!, etcd: etcd!, web: web! }
+    const { awaitState } = yield* startHaproxy(
       [
-        `listen ${name}`,
-        `bind ${at(port)}`,
-        `mode ${mode}`,
-        "balance roundrobin",
-        "timeout connect 1s",
-        "timeout client 1m",
-        "timeout server 1m",
-        "option redispatch 1",
-        "option httpchk",
-        "http-check send meth GET uri /readyz ver HTTP/1.1 hdr Host localhost",
-        "timeout check 10s",
-        "default-server check inter 200ms fall 1",
-        ...places.map((place) => `server ${place.id} 127.0.0.1:${place[target]} port ${place[probe]}`)
-      ].join("\n  ")
-    const sections = {
-      native: section("native", native, "tcp", "clientsPort", "httpPort"),
-      http: section("http", http, "http", "httpPort", "httpPort"),
-      etcd: section("etcd", etcd, "tcp", "etcdPort", "httpPort"),
-      web: section("web", web, "http", "webPort", "webPort")
-    }
-    const file = `${yield* Command.temporaryDirectory}/haproxy.cfg`
-    writeFileSync(file, `${Object.values(sections).join("\n")}\n`)
-    const { stderr } = yield* Programs.start("haproxy", ["-db", "-n", "200", "-f", file])
-    const awaitState = ({ id }: Place, state: "UP" | "DOWN") =>
-      Programs.eventually(Effect.sync(stderr), (log) =>
-        Object.keys(sections).every((name) => log.split(`${name}/${id} is `).at(-1)!.startsWith(state))
-      )
+        { name: "native", port: proxyPorts.native, mode: "tcp", target: "clientsPort", probe: "httpPort" },
+        { name: "http", port: proxyPorts.http, mode: "http", target: "httpPort", probe: "httpPort" },
+        { name: "etcd", port: proxyPorts.etcd, mode: "tcp", target: "etcdPort", probe: "httpPort" },
+        { name: "web", port: proxyPorts.web, mode: "http", target: "webPort", probe: "webPort" }
+      ],
+      nodeSpecs
+    )
 
-    const members = Object.fromEntries(places.map(({ id, peerPort }) => [id, at(peerPort)]))
-    const start = ({ clientsPort, directory, etcdPort, httpPort, id, webPort }: Place) => {
-      // Clients can't follow a redirect, so their commands are forwarded.
-      const clients = { listen: at(clientsPort), address: at(unreachable) }
+    // Start the nodes.
+    const members = Object.fromEntries(nodeSpecs.map(({ id, peerPort }) => [id, addressOf(peerPort)]))
+    const startNode = ({ clientsPort, directory, etcdPort, httpPort, id, webPort }: NodeSpec) => {
+      // Each node advertises an unreachable address. So a native client cannot follow a redirect to the
+      // leader and bypass HAProxy, and a follower has to forward its commands.
+      const clients = { listen: addressOf(clientsPort), address: addressOf(unreachablePort!) }
       const config = { electionTimeout: "2 seconds", requestTimeout: "6 seconds" }
-      const ports = { clients, http: at(httpPort), etcd: at(etcdPort), web: webPort }
+      const ports = { clients, http: addressOf(httpPort), etcd: addressOf(etcdPort), web: webPort }
       const options = JSON.stringify({ nodeId: id, directory, members, config, ...ports })
       const env = { NODE_COMPILE_CACHE: Command.compileCache }
       return Command.start([options], "", { program: `${import.meta.dirname}/all-ports-node.ts`, env })
     }
-    // HAProxy assumes that a server is up, so only a change from down shows that it is.
-    for (const place of places) yield* awaitState(place, "DOWN")
-    const nodes = yield* Effect.forEach(places, start)
-    for (const place of places) yield* awaitState(place, "UP")
+    // HAProxy assumes at first that a server is up, and logs "UP" only after it has seen the server down.
+    for (const spec of nodeSpecs) yield* awaitState(spec, "DOWN")
+    const nodes = yield* Effect.forEach(nodeSpecs, startNode)
+    for (const spec of nodeSpecs) yield* awaitState(spec, "UP")
 
-    const kinds = {
-      native: Effect.map(
-        connect(at(native)),
-        (kv): Write =>
-          (key) =>
-            kv.put(key, new Uint8Array(1))
-      ),
-      http: overHttp(http, "PUT", (key) => `/kv/${key}`),
-      web: overHttp(web, "PUT", (key) => `/kv/${key}`),
-      gateway: overHttp(etcd, "POST", () => "/v3/kv/put"),
-      grpc: Effect.map(
-        EtcdClient.make({ endpoint: at(etcd) }),
-        ({ call }): Write =>
-          (key) =>
-            call("Put", { key: Buffer.from(key) })
-      )
+    // Make three writers of each kind, so that HAProxy's round robin can spread them over the three nodes.
+    const makeWriteByKind = {
+      native: makeNativeWrite(proxyPorts.native),
+      http: makeHttpWrite(proxyPorts.http, "PUT", (key) => `/kv/${key}`),
+      web: makeHttpWrite(proxyPorts.web, "PUT", (key) => `/kv/${key}`),
+      gateway: makeHttpWrite(proxyPorts.etcd, "POST", () => "/v3/kv/put"),
+      grpc: makeGrpcWrite(proxyPorts.etcd)
     }
-    // Round robin gives each node one caller of each kind.
-    const writers: Array<{ readonly key: string; readonly write: Write; count: number }> = []
-    for (const [kind, make] of Object.entries(kinds))
-      for (const { id } of places) writers.push({ key: `${kind}-${id}`, write: yield* make, count: 0 })
+    const writers: Array<Writer> = []
+    for (const [kind, makeWrite] of Object.entries(makeWriteByKind))
+      for (const { id } of nodeSpecs)
+        writers.push({ key: `${kind}-${id}`, write: yield* makeWrite, successes: 0 })
 
+    // Restart each node twice, while all writers write without a pause.
     const failures: Array<string> = []
     let isDone = false
-    const keepWriting = (writer: (typeof writers)[number]) =>
+    const keepWriting = (writer: Writer) =>
       Effect.suspend(() => writer.write(writer.key)).pipe(
         Effect.match({
-          onSuccess: () => (writer.count += 1),
-          onFailure: ({ message }) => failures.push(`${writer.key}: ${message}`)
+          onSuccess: () => {
+            writer.successes += 1
+          },
+          onFailure: ({ message }) => {
+            failures.push(`${writer.key}: ${message}`)
+          }
         }),
         Effect.repeat({ until: () => isDone })
       )
-    const awaitWrites = Effect.suspend(() => {
-      const wanted = writers.map(({ count }) => count + 20)
-      return Command.until(Effect.sync(() => writers.every(({ count }, index) => count >= wanted[index]!)))
+    const awaitMoreWritesOfEach = Effect.suspend(() => {
+      const goals = writers.map(({ successes }) => successes + 20)
+      return Command.until(
+        Effect.sync(() => writers.every(({ successes }, index) => successes >= goals[index]!))
+      )
     })
     const restartAll = Effect.gen(function* () {
       for (let round = 0; round < 2; round++)
-        for (const [index, place] of places.entries()) {
-          yield* awaitWrites
+        for (const [index, spec] of nodeSpecs.entries()) {
+          yield* awaitMoreWritesOfEach
           nodes[index]!.kill("SIGTERM")
           expect(yield* nodes[index]!.ended).toBe(0)
-          yield* awaitState(place, "DOWN")
-          nodes[index] = yield* start(place)
-          yield* awaitState(place, "UP")
+          yield* awaitState(spec, "DOWN")
+          nodes[index] = yield* startNode(spec)
+          yield* awaitState(spec, "UP")
         }
       isDone = true
     })
     yield* Effect.all([restartAll, ...writers.map(keepWriting)], { concurrency: "unbounded" })
 
     expect(failures).toEqual([])
-    // A key's version counts its writes, so none was lost or applied twice.
-    const kv = yield* connect(at(native))
-    for (const { count, key } of writers)
-      expect(yield* kv.get(key), key).toMatchObject({ value: { version: count } })
+    // A key's version counts its writes, so this shows that none was lost or applied twice.
+    const kv = yield* makeNativeClient(proxyPorts.native)
+    for (const { key, successes } of writers)
+      expect(yield* kv.get(key), key).toMatchObject({ value: { version: successes } })
   })
 )

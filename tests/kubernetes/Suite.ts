@@ -1,4 +1,8 @@
-/** What the test files share: a namespace, and in it a release of the template and one of the store. */
+/**
+ * The frame of both test files. `forEachApplication` creates a namespace, and defines a file's tests twice in
+ * it: for the shop, which is the project template, and for the key-value store. Each application gets one
+ * Helm release, which all its tests share. README.md lists the environment variables.
+ */
 import { writeFileSync } from "node:fs"
 import { afterAll, beforeAll, describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -8,47 +12,78 @@ import { blocksOf } from "../support/ShellBlocks.ts"
 import * as Namespace from "./Namespace.ts"
 import * as Release from "./Release.ts"
 
-const { sh, variable } = Namespace
+const { sh, requireVariable } = Namespace
 
+/**
+ * `name` is that of the Helm release, and `values` are the chart's values that select the application.
+ * `imagesVariable` is the environment variable that lists its two images.
+ */
 const applications = [
-  { name: "shop", kind: "shop", images: "KUBE_SHOP_IMAGES", values: { webPort: 3000 } },
-  { name: "db", kind: "store", images: "KUBE_STORE_IMAGES", values: { store: true } }
+  { name: "shop", kind: "shop", imagesVariable: "KUBE_SHOP_IMAGES", values: { webPort: 3000 } },
+  { name: "db", kind: "store", imagesVariable: "KUBE_STORE_IMAGES", values: { store: true } }
 ] as const
 
-const make = ({ images, kind, name, values }: (typeof applications)[number]) => {
+/** Returns what the tests of one application need. */
+const make = ({ imagesVariable, kind, name, values }: (typeof applications)[number]) => {
   const release = Release.make(name, kind)
-  const prefix = `${Namespace.name}-${Date.now()}-${name}`
-  const imageOf = (at: number) => variable(images).split(",")[at]!
-  const archiveOf = (owner: string) => variable("KUBE_ARCHIVE").replace(/(?=\?|$)/, `/${prefix}/${owner}`)
 
-  /** The one block of a page that has this text, with the names of this release and of its bucket. */
+  /** The image with which the release is installed, or the one to which a test upgrades it. */
+  const imageOf = (which: "first" | "second") =>
+    requireVariable(imagesVariable).split(",")[which === "first" ? 0 : 1]!
+
+  // The tests never clean up the bucket, so each run needs a prefix of its own.
+  const runPrefix = `${Namespace.name}-${Date.now()}-${name}`
+  /** The URL of a release's archive. The added path goes before the query, if KUBE_ARCHIVE has one. */
+  const archiveOf = (releaseName: string) =>
+    requireVariable("KUBE_ARCHIVE").replace(/(?=\?|$)/, `/${runPrefix}/${releaseName}`)
+
+  /**
+   * Returns the one shell block of a guide that contains `text`. The guides are written for the release
+   * `shop` and the bucket `backups`, so the result has this release's name and archive in their place.
+   */
   const findBlock = (page: "kubernetes" | "runbook", text: string) => {
     const blocks = blocksOf(`docs/guides/operate/${page}.md`).filter(({ code }) => code.includes(text))
     expect(blocks, text).toHaveLength(1)
     return blocks[0]!.code
       .replaceAll("shop", name)
-      .replaceAll(/s3:\/\/backups\/(\w+)/g, (_, owner: string) => archiveOf(owner))
+      .replaceAll(/s3:\/\/backups\/(\w+)/g, (_, releaseName: string) => archiveOf(releaseName))
   }
 
+  /**
+   * Installs the release with the guide's commands, waits until it is healthy, and creates the writer's pod.
+   */
   const install = Effect.gen(function* () {
-    const small = { cpu: "50m", memory: "1Gi", storage: { size: "2Gi" } }
-    const all = { ...values, ...small, image: imageOf(0), archive: archiveOf(name), secret: name }
-    writeFileSync(Namespace.pathOf("values.yaml"), JSON.stringify(all))
+    const smallResources = { cpu: "50m", memory: "1Gi", storage: { size: "2Gi" } }
+    const allValues = {
+      ...values,
+      ...smallResources,
+      image: imageOf("first"),
+      archive: archiveOf(name),
+      secret: name
+    }
+    writeFileSync(Namespace.pathOf("values.yaml"), JSON.stringify(allValues))
+    // The guide's commands expect the bucket's credentials in this file.
     yield* sh(`(env | grep ^AWS_ || true) >${name}.env\n${findBlock("kubernetes", "helm install")}`)
     yield* release.awaitHealthy()
-    yield* release.startWriter(imageOf(0))
+    yield* release.startWriter(imageOf("first"))
   })
 
+  /** Declares a test that may take 15 minutes. If it fails, it prints the state and the logs of the pods. */
   const test = <E>(title: string, body: () => Effect.gen.Return<void, E, Scope.Scope>) =>
-    Command.scenario(title, () => Effect.onError(Effect.gen(body), () => release.describe), 900_000)
+    Command.scenario(title, () => Effect.onError(Effect.gen(body), () => release.recordDiagnostics), 900_000)
 
   return { findBlock, imageOf, install, kind, name, release, test }
 }
 
+/** Calls `define` for each application, to declare its tests. They are skipped unless KUBE_CONTEXT is set. */
 export const forEachApplication = (define: (application: ReturnType<typeof make>) => void) =>
   describe.skipIf(Namespace.context === undefined)("on the cluster that KUBE_CONTEXT names", () => {
+    // If the creation fails, the namespace may be somebody else's, and must not be removed.
     let isCreated = false
-    beforeAll(() => Effect.runPromise(Effect.map(Namespace.create, () => void (isCreated = true))))
+    beforeAll(async () => {
+      await Effect.runPromise(Namespace.create)
+      isCreated = true
+    })
     afterAll(() => (isCreated ? Effect.runPromise(Namespace.remove) : undefined))
     describe.each(applications)("the $kind", (application) => {
       define(make(application))

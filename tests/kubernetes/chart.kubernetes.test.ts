@@ -1,6 +1,11 @@
 /**
- * The chart on a real Kubernetes, with the template and with the store. README.md says what it needs. The
- * cases of one release build on each other, and each leaves three healthy pods.
+ * Takes the Helm chart through routine operations on a real Kubernetes cluster, once with the shop of the
+ * project template and once with the key-value store. README.md says what the tests need.
+ *
+ * The tests of one application share a release, and must run in order. The first installs it with three pods,
+ * and the last uninstalls it. Most checks are in `underWrites(event, count)`: it runs the event while a
+ * client writes, waits until `count` pods (by default three) are healthy, and fails if an acknowledged write
+ * was lost, or if fewer than two pods ran at any time.
  */
 import { describe, expect } from "@effect/vitest"
 import * as Console from "effect/Console"
@@ -14,36 +19,39 @@ const { sh } = Namespace
 const { until } = Release
 
 Suite.forEachApplication(({ imageOf, install, kind, name, release, test }) => {
-  const { pods, read, underWrites, upgrade } = release
+  const { pods, readPod, underWrites, upgrade } = release
 
+  /** Begins a rolling restart. Like any rollout, it replaces pod 2 first and pod 0 last. */
   const restart = sh(`kubectl rollout restart statefulset/${name}`)
 
-  test("is created with three commands, and the command in a pod needs no flags", function* () {
+  test("is installed with the guide's commands, and the CLI in its pods needs no flags", function* () {
+    // `install` waits for the voters by running `effect-raft member list` in a pod.
     yield* install
     if (kind === "store") return
+    // The shop also serves its web page.
     const page = yield* sh(
       `kubectl get --raw /api/v1/namespaces/${Namespace.name}/services/${name}-http:web/proxy/`
     )
     expect(page).toContain("/assets/")
   })
 
-  test("takes a new image", function* () {
-    yield* underWrites(upgrade(`image=${imageOf(1)}`))
-    expect(yield* read(0, ".spec.containers[0].image")).toBe(imageOf(1))
+  test("is upgraded to a new image", function* () {
+    yield* underWrites(upgrade(`image=${imageOf("second")}`))
+    expect(yield* readPod(0, ".spec.containers[0].image")).toBe(imageOf("second"))
   })
 
-  test("stops a rollout at a bad image, which is rolled back", function* () {
-    const failing = `kubectl get pod ${name}-2 --output 'jsonpath={.status.containerStatuses[0].state.waiting.reason}'`
+  test("keeps running during a rollout of an image that does not exist, and is rolled back", function* () {
+    const readWaitingReason = `kubectl get pod ${name}-2 --output 'jsonpath={.status.containerStatuses[0].state.waiting.reason}'`
     yield* underWrites(
-      upgrade(`image=${imageOf(1)}-missing`).pipe(
-        Effect.andThen(until(failing, (reason) => /Image/.test(reason))),
+      upgrade(`image=${imageOf("second")}-missing`).pipe(
+        Effect.andThen(until(readWaitingReason, (reason) => /Image/.test(reason))),
         Effect.andThen(sh(`helm rollback ${name}`))
       )
     )
-    expect(yield* read(2, ".spec.containers[0].image")).toBe(imageOf(1))
+    expect(yield* readPod(2, ".spec.containers[0].image")).toBe(imageOf("second"))
   })
 
-  test("takes a further volume, and listens on IPv6 too", function* () {
+  test("is upgraded to values that add a volume and listen on the IPv6 wildcard address", function* () {
     const spec = {
       volumes: [{ name: "prices", emptyDir: {} }],
       containers: [{ name: "node", volumeMounts: [{ name: "prices", mountPath: "/prices" }] }]
@@ -53,70 +61,76 @@ Suite.forEachApplication(({ imageOf, install, kind, name, release, test }) => {
     yield* sh(`kubectl exec ${name}-0 -- touch /prices/list`)
   })
 
-  test("is restarted", function* () {
+  test("survives a rolling restart", function* () {
     yield* underWrites(restart)
   })
 
   describe.runIf(process.env["KUBE_DNS_IS_CACHED"])(
     "if KUBE_DNS_IS_CACHED says that DNS keeps answers for 30 s",
     () => {
-      test("is restarted with the leader last, whose followers have each other's old addresses", function* () {
+      test("survives a rolling restart that reaches the leader last, when DNS has the followers' old addresses", function* () {
+        // When pod 0 stops, the two restarted followers must reach each other to form a majority.
         yield* until(`kubectl exec ${name}-0 -- effect-raft transfer --to ${name}-0`)
         yield* underWrites(restart)
       })
     }
   )
 
-  test("is restarted while one pod is down for a minute, and the next pod waits for it", function* () {
+  test("delays the stop of a pod in a rolling restart while another pod is down", function* () {
     const whileDown = Effect.gen(function* () {
+      // Pod 0 cannot come back while the hosts are cordoned, so the majority needs pod 2.
       yield* release.deletePods([0])
       yield* Effect.andThen(restart, Effect.sleep("1 minute"))
-      expect(yield* read(2, ".metadata.deletionTimestamp")).not.toBe("")
+
+      // A minute after Kubernetes has told pod 2 to stop, it still runs, but reports that it is not ready.
+      expect(yield* readPod(2, ".metadata.deletionTimestamp")).not.toBe("")
       expect(yield* sh(`kubectl logs ${name}-2`)).toContain("is delaying its shutdown")
-      expect(yield* read(2, ".status.containerStatuses[0].ready")).toBe("false")
+      expect(yield* readPod(2, ".status.containerStatuses[0].ready")).toBe("false")
     })
     yield* underWrites(Release.whileCordoned(whileDown))
   })
 
-  test("lets a machine be drained", function* () {
-    const machine = yield* read(0, ".spec.nodeName")
-    const drain = sh(
-      `kubectl drain ${machine} --pod-selector raft=${name} --delete-emptydir-data --timeout 2m`
-    )
-    yield* underWrites(Effect.ensuring(drain, Effect.orDie(sh(`kubectl uncordon ${machine}`))))
+  test("survives the drain of a host", function* () {
+    const host = yield* readPod(0, ".spec.nodeName")
+    const drain = sh(`kubectl drain ${host} --pod-selector raft=${name} --delete-emptydir-data --timeout 2m`)
+    yield* underWrites(Effect.ensuring(drain, Effect.orDie(sh(`kubectl uncordon ${host}`))))
   })
 
-  test("restarts no pod for the same manifests again", function* () {
-    const readPods = sh(`kubectl get ${pods} --output 'jsonpath={.items[*].metadata.uid}'`)
-    const before = yield* readPods
+  test("restarts no pod in an upgrade that changes no value, and renders the same manifests again", function* () {
+    const readPodUids = sh(`kubectl get ${pods} --output 'jsonpath={.items[*].metadata.uid}'`)
+    const before = yield* readPodUids
     yield* underWrites(Effect.andThen(upgrade("replicas=3"), Effect.sleep("5 seconds")))
-    expect(yield* readPods).toBe(before)
+    expect(yield* readPodUids).toBe(before)
+    // `kubectl diff` fails if the rendered manifests differ from the objects in the cluster.
     yield* sh(
       `helm get values ${name} --output yaml | helm template ${name} ./chart --values - | kubectl diff --server-side --filename -`
     )
   })
 
-  test("grows from 3 to 5", function* () {
+  test("grows from 3 to 5 pods", function* () {
     yield* underWrites(upgrade("replicas=5"), 5)
   })
 
-  test("shrinks from 5 to 3, and can then do without a further pod", function* () {
+  test("shrinks from 5 to 3 pods and members, and then survives the deletion of a pod", function* () {
     const shrink = Effect.gen(function* () {
       yield* upgrade("replicas=3")
       yield* sh(`kubectl wait --for delete pod/${name}-3 pod/${name}-4 --timeout 2m`)
       expect(yield* release.listMembers).toHaveLength(3)
+      // If the two removed pods were still voters, this would cost the majority.
       yield* release.deletePods([1])
     })
     yield* underWrites(shrink)
   })
 
-  test("grows to 5 on the old volumes, and shrinks again", function* () {
+  test("grows to 5 pods on the volumes of the removed members, and shrinks again", function* () {
+    // This fails unless the previous test has left both volumes.
     yield* sh(`kubectl get pvc data-${name}-3 data-${name}-4`)
     yield* underWrites(upgrade("replicas=5"), 5)
     yield* underWrites(upgrade("replicas=3"))
   })
 
-  test("is uninstalled, and no pod waits for another", function* () {
+  test("is uninstalled within a minute, and keeps its volumes", function* () {
+    // The limit of a minute shows that no pod delays its stop for the sake of the majority.
     yield* sh(`kubectl delete pod ${name}-writer`)
     const [duration] = yield* Effect.timed(
       sh(`helm uninstall ${name}\nkubectl wait --for delete ${pods} --timeout 1m`)

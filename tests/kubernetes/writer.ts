@@ -1,12 +1,13 @@
 /**
- * Runs in a pod beside the release, because the test's machine may have no route to the cluster's Services.
- * It needs only Node.
+ * The client that writes to a release while a test disturbs it, and that later finds the acknowledged writes
+ * that were lost. `Release.ts` runs it in a pod, because the test's host may have no route to the cluster's
+ * Services. It needs only Node.
  *
- * node writer.ts store|shop URL
+ *     node writer.ts store|shop URL
  *
- * It makes ten writes a second, without retries. The test talks to it through the API server's proxy:
- * `/start` and `/stop` begin and end the writes, `/acknowledged` lists their keys, and `/report` reads the
- * data back.
+ * It makes ten writes a second, without retries, to the keys w1, w2 and so on. In the shop, a write holds the
+ * seat of that name. The test controls it over HTTP, through the API server's proxy: `/start` and `/stop`
+ * begin and end the writes, `/acknowledged` lists their keys, and `/report` reads the data back.
  */
 import { readFileSync } from "node:fs"
 import * as Http from "node:http"
@@ -16,6 +17,7 @@ import * as Https from "node:https"
 export interface Report {
   readonly acknowledged: number
   readonly failed: number
+  /** The longest time in which no write was acknowledged. */
   readonly longestPauseMillis: number
   /** The acknowledged writes that the cluster does not have, also those from before `/start`. */
   readonly lost: ReadonlyArray<string>
@@ -23,16 +25,31 @@ export interface Report {
 
 const [kind, url] = process.argv.slice(2)
 const isStore = kind === "store"
-const read = (name: string) => readFileSync(`/tls/${name}`)
-/** A connection stays at its pod, so it is replaced often enough to follow the Service. */
-const pool = { keepAlive: true, timeout: 1000 }
+
+const readTlsFile = (name: string) => readFileSync(`/tls/${name}`)
+const agentOptions = { keepAlive: true, timeout: 1000 }
 const makeAgent = () =>
   isStore
-    ? new Https.Agent({ ...pool, cert: read("tls.crt"), key: read("tls.key"), ca: read("ca.crt") })
-    : new Http.Agent(pool)
+    ? new Https.Agent({
+        ...agentOptions,
+        cert: readTlsFile("tls.crt"),
+        key: readTlsFile("tls.key"),
+        ca: readTlsFile("ca.crt")
+      })
+    : new Http.Agent(agentOptions)
+
+/**
+ * A connection stays with the pod that accepted it. To follow changes of the Service's pods, the writer
+ * replaces its agent, and so its connections, after this many writes. A new agent also reads the current
+ * certificates.
+ */
+const writesPerAgent = 50
 let agent = makeAgent()
+
+/** The shop's session cookie, once a response has set it. */
 let cookie: string | undefined
 
+/** Sends a request to the release, and returns the body. Rejects unless the status is a success. */
 const request = (method: string, path: string, body?: string) =>
   new Promise<string>((resolve, reject) => {
     const headers = isStore ? {} : { "content-type": "application/json", ...(cookie && { cookie }) }
@@ -54,11 +71,13 @@ const write = (key: string) =>
     ? request("PUT", `/kv/${key}`, "value")
     : request("POST", "/shop/Hold", JSON.stringify({ seat: key }))
 
-const listKeys = async (): Promise<ReadonlyArray<string>> => {
-  if (!isStore)
-    return (JSON.parse(await request("GET", "/shop/Seats")) as Array<{ seat: string }>).map(
-      ({ seat }) => seat
-    )
+const listSeats = async (): Promise<ReadonlyArray<string>> => {
+  const seats = JSON.parse(await request("GET", "/shop/Seats")) as Array<{ seat: string }>
+  return seats.map(({ seat }) => seat)
+}
+
+/** Reads the store's keys page by page. Each page but the last has the parameters for the next one. */
+const listStoreKeys = async (): Promise<ReadonlyArray<string>> => {
   const keys: Array<string> = []
   let next: Record<string, string> | undefined = { prefix: "w" }
   while (next) {
@@ -73,26 +92,42 @@ const listKeys = async (): Promise<ReadonlyArray<string>> => {
   return keys
 }
 
-/** The shop frees a seat after ten minutes. */
+/**
+ * How long after a write its key must still exist. The shop frees a seat after ten minutes, so it is checked
+ * only for nine.
+ */
 const keptMillis = isStore ? Infinity : 540_000
-const sentMillis = new Map<string, number>()
-const isKept = (key: string) => Date.now() - sentMillis.get(key)! < keptMillis
+
+/** When each acknowledged write was sent, by its key. */
+const sentMillisByKey = new Map<string, number>()
+
+/** The keys of the acknowledged writes that must still exist. */
+const listExpectedKeys = () =>
+  [...sentMillisByKey.keys()].filter((key) => Date.now() - sentMillisByKey.get(key)! < keptMillis)
+
+/** The numbers of the `Report`. Each `/start` resets them. */
 let counts = { acknowledged: 0, failed: 0, longestPauseMillis: 0 }
-let lastMillis = 0
+/** When the current pause began: at the latest acknowledgement, or at `/start`. */
+let pauseBeganMillis = 0
+/** How many writes have been sent. It is never reset, so each write has a key of its own. */
 let writes = 0
+/** Sends the writes. It is set between `/start` and `/stop`. */
 let timer: NodeJS.Timeout | undefined
 
 const endPause = () => {
-  counts.longestPauseMillis = Math.max(counts.longestPauseMillis, Date.now() - lastMillis)
-  lastMillis = Date.now()
+  counts.longestPauseMillis = Math.max(counts.longestPauseMillis, Date.now() - pauseBeganMillis)
+  pauseBeganMillis = Date.now()
 }
 
+/** Writes the next key, and records the result. It never rejects. */
 const writeNext = async () => {
-  if (++writes % 50 === 0) agent = makeAgent()
-  const [key, nowMillis] = [`w${writes}`, Date.now()]
+  writes += 1
+  if (writes % writesPerAgent === 0) agent = makeAgent()
+  const key = `w${writes}`
+  const sentMillis = Date.now()
   try {
     await write(key)
-    sentMillis.set(key, nowMillis)
+    sentMillisByKey.set(key, sentMillis)
     counts.acknowledged += 1
     endPause()
   } catch (error) {
@@ -101,12 +136,14 @@ const writeNext = async () => {
   }
 }
 
+/** The requests with which the test controls the writer. Each answer is sent as JSON. */
 const routes: Record<string, () => Promise<Report | ReadonlyArray<string> | null>> = {
-  "/acknowledged": () => Promise.resolve([...sentMillis.keys()].filter(isKept)),
+  "/acknowledged": () => Promise.resolve(listExpectedKeys()),
   "/start": async () => {
     if (!isStore && cookie === undefined) await request("PUT", "/session")
     counts = { acknowledged: 0, failed: 0, longestPauseMillis: 0 }
-    lastMillis = Date.now()
+    pauseBeganMillis = Date.now()
+    // A write does not wait for the previous one, so the rate stays the same while the cluster is slow.
     timer ??= setInterval(() => void writeNext(), 100)
     return null
   },
@@ -117,8 +154,8 @@ const routes: Record<string, () => Promise<Report | ReadonlyArray<string> | null
     return Promise.resolve(null)
   },
   "/report": async () => {
-    const expected = [...sentMillis.keys()].filter(isKept)
-    const found = new Set(await listKeys())
+    const expected = listExpectedKeys()
+    const found = new Set(isStore ? await listStoreKeys() : await listSeats())
     return { ...counts, lost: expected.filter((key) => !found.has(key)) }
   }
 }

@@ -1,4 +1,17 @@
-/** Queries with slow statements: with files they continue in a child process, and without files in place. */
+/**
+ * Tests SQL queries with _slow statements_: those that visit more than 5,000 rows, or that read a full-text
+ * index (see docs/decisions/slow-sql.md). The nodes run in this process, on the real clock. Their state
+ * machine is `support/fixtures/Ledger.ts`, which describes each method. It has 30,000 accounts, and its
+ * `maxQueryRows` lets a query visit 12,000 rows on the event loop.
+ *
+ * If the database is in files, a real child process computes the slow statements, for one query at a time. A
+ * query that finds the child process busy waits in a queue. Meanwhile it may get a _trial_: an attempt to
+ * answer it on the event loop after all, under `maxQueryRows` and a short time limit. Trials run one at a
+ * time, in order.
+ *
+ * A database without files has no child process. It computes slow statements on the event loop, but must
+ * accept and refuse the same queries.
+ */
 import { Caller, RaftNode } from "@effect-raft/core"
 import { describe, expect, it, onTestFinished, vi } from "@effect/vitest"
 import * as Context from "effect/Context"
@@ -14,22 +27,36 @@ import * as Children from "../support/fixtures/SqlChildren.ts"
 import { accounts, makeLedger, runaway } from "../support/fixtures/Ledger.ts"
 import { specificOf } from "@effect-raft/core/RaftError"
 
+/** The sum of all balances, which no command changes. Each account begins with 100. */
 const money = 100 * accounts
+
+/** A slow statement, which adds up all balances. The column with the balance is called `sum`. */
 const scan = "SELECT sum(sum) AS n FROM accounts"
 
-const withFiles = Effect.fnUntraced(function* (Ledger: ReturnType<typeof makeLedger> = makeLedger()) {
+/**
+ * A statement that is slow, but stays within `maxQueryRows`, so a trial can answer it. Its result is 900000.
+ */
+const mediumScan = `${scan} WHERE id <= 9000`
+
+/** Starts a cluster of one node, n1, whose database is in files, and waits until it answers queries. */
+const startWithFiles = Effect.fnUntraced(function* (Ledger: ReturnType<typeof makeLedger> = makeLedger()) {
   const cluster = yield* FileCluster.make(["n1"], { snapshotEveryEntries: 50, snapshotTrailingEntries: 0 })
   const ledger = Context.get(yield* cluster.start("n1", Ledger), Ledger)
   yield* ledger.Read({ texts: [] })
   return { cluster, ledger }
 })
 
-const withoutFiles = (Ledger = makeLedger()) =>
+/** Starts a single node whose database is in memory. */
+const startWithoutFiles = (Ledger = makeLedger()) =>
   Effect.map(Layer.build(Ledger.layerMemory), (context) => ({ ledger: Context.get(context, Ledger) }))
 
-const messageOf = <A, E extends Error>(call: Effect.Effect<A, E>) =>
+/** Runs a call that must fail, and returns the message of its error. */
+const errorMessageOf = <A, E extends Error>(call: Effect.Effect<A, E>) =>
   Effect.map(Effect.flip(call), ({ message }) => message)
 
+type LedgerClient = Effect.Success<ReturnType<typeof startWithFiles>>["ledger"]
+
+/** Waits until this process has a child process for SQL, other than the given one, and returns its pid. */
 const awaitChild = (otherThan?: number) =>
   Effect.map(
     FileCluster.waitUntil(
@@ -39,30 +66,62 @@ const awaitChild = (otherThan?: number) =>
     (pid) => pid!
   )
 
+/** Starts a query that would take hours. It keeps the child process busy until its fiber is interrupted. */
+const occupyChild = (ledger: LedgerClient) => Effect.forkChild(ledger.Read({ texts: [runaway] }))
+
+/**
+ * While the child process is busy, waits until the trials of all earlier queries are over. It runs a query
+ * that only a trial can answer, and that trial comes after theirs.
+ */
+const awaitEarlierTrials = (ledger: LedgerClient) => ledger.Read({ texts: [`${scan} WHERE id <= 6000`] })
+
+/**
+ * Runs the slow query `Report` for the user Ann. Its `allow` rule denies her once she is in the table
+ * `banned`.
+ */
+const reportForAnn = (ledger: LedgerClient) =>
+  Effect.provideService(ledger.Report(), Caller.Current, { kind: "web", id: "ann" })
+
+/** The size of SQLite's write-ahead log (WAL) in a node's directory. */
+const walBytesIn = (directory: string) => fs.statSync(NodePath.join(directory, "state.0.db-wal")).size
+
 describe.each([
   {
     where: "with files",
     start: (Ledger = makeLedger()) =>
-      Effect.orDie(Effect.map(withFiles(Ledger), ({ ledger }) => ({ ledger })))
+      Effect.orDie(Effect.map(startWithFiles(Ledger), ({ ledger }) => ({ ledger })))
   },
-  { where: "without files", start: withoutFiles }
+  { where: "without files", start: startWithoutFiles }
 ])("$where", ({ start }) => {
-  it.live(
-    "slow statements are answered beyond maxQueryRows, with the values and the time of their query",
-    () =>
-      Effect.gen(function* () {
-        const { ledger } = yield* start()
-        expect(yield* ledger.Report()).toEqual({ money, counted: 0, recorded: 0 })
-        expect(yield* ledger.Catching()).toBe(money)
-        expect(yield* ledger.FirstOfMany()).toBe(20_001)
-        expect(yield* ledger.Values()).toBe(`${money},blob,integer,${2n ** 62n},8 ${money}`)
-        const texts = [
-          "SELECT unixepoch('subsec') AS now",
-          "SELECT unixepoch('subsec') + 0 * sum(sum) AS now FROM accounts"
-        ]
-        const [cheap, slow] = JSON.parse(yield* ledger.Read({ texts })) as Array<unknown>
-        expect(slow).toEqual(cheap)
-      })
+  it.live("a query with slow statements is answered, although it visits more than maxQueryRows", () =>
+    Effect.gen(function* () {
+      const { ledger } = yield* start()
+      expect(yield* ledger.Report()).toEqual({ money, counted: 0, recorded: 0 })
+      // This handler catches the exception with which the library interrupts it at a slow statement.
+      expect(yield* ledger.Catching()).toBe(money)
+      // This one needs only the first row of a huge result: the first id above 20,000.
+      expect(yield* ledger.FirstOfMany()).toBe(20_001)
+    })
+  )
+
+  it.live("blobs and integers keep their types and values on their way through a slow statement", () =>
+    Effect.gen(function* () {
+      const { ledger } = yield* start()
+      // The 8 is a blob of 7 that the handler has incremented. It would be 9 if the handler's runs shared it.
+      expect(yield* ledger.Values()).toBe(`${money},blob,integer,${2n ** 62n},8 ${money}`)
+    })
+  )
+
+  it.live("a slow statement sees the same current time as a cheap one in the same query", () =>
+    Effect.gen(function* () {
+      const { ledger } = yield* start()
+      const texts = [
+        "SELECT unixepoch('subsec') AS now",
+        "SELECT unixepoch('subsec') + 0 * sum(sum) AS now FROM accounts"
+      ]
+      const [cheap, slow] = JSON.parse(yield* ledger.Read({ texts })) as Array<unknown>
+      expect(slow).toEqual(cheap)
+    })
   )
 
   it.live("two slow statements that differ only in a Buffer each get their own rows", () =>
@@ -72,155 +131,205 @@ describe.each([
     })
   )
 
-  it.live("what cannot leave the event loop fails at maxQueryRows, and the error says why", () =>
-    Effect.gen(function* () {
-      const { ledger } = yield* start()
-      const read = (...texts: Array<string>) => messageOf(ledger.Read({ texts }))
-      const scans = Array.from({ length: 9 }, (_, at) => `${scan} WHERE sum > ${at}`)
-      expect(yield* ledger.Read({ texts: scans.slice(1) })).toContain(`${money}`)
-      expect(yield* read(...scans)).toMatch(/query Read exceeded maxQueryRows.*more than 8 slow/)
-      expect(yield* read("SELECT sum(twice(sum)) FROM accounts")).toContain("the machine's functions")
-      expect(yield* read(scan, ...Array<string>(2000).fill(`${scan} WHERE id < 4000`))).toContain(
-        "at most 5000 rows"
-      )
-      expect(yield* messageOf(ledger.Changing())).toContain("'now' instead of Date.now()")
-      expect(yield* messageOf(Stream.runHead(ledger.Report.changes()))).toContain("a live query")
-    })
+  it.live(
+    "a query whose statements must stay on the event loop fails at maxQueryRows, and the error says why",
+    () =>
+      Effect.gen(function* () {
+        const { ledger } = yield* start()
+        const errorOfRead = (...texts: Array<string>) => errorMessageOf(ledger.Read({ texts }))
+
+        // A query may have eight slow statements, but not nine.
+        const nineScans = Array.from({ length: 9 }, (_, threshold) => `${scan} WHERE sum > ${threshold}`)
+        expect(yield* ledger.Read({ texts: nineScans.slice(1) })).toContain(`${money}`)
+        expect(yield* errorOfRead(...nineScans)).toMatch(/query Read exceeded maxQueryRows.*more than 8 slow/)
+
+        // `twice` is a function of the state machine, which a child process does not have.
+        expect(yield* errorOfRead("SELECT sum(twice(sum)) FROM accounts")).toContain(
+          "the machine's functions"
+        )
+
+        // None of these is slow by itself, but together they visit too many rows.
+        const cheapScans = Array<string>(2000).fill(`${scan} WHERE id < 4000`)
+        expect(yield* errorOfRead(scan, ...cheapScans)).toContain("at most 5000 rows")
+
+        // This handler binds another value each time it runs, so rows that were computed for it never fit.
+        expect(yield* errorMessageOf(ledger.Changing())).toContain("'now' instead of Date.now()")
+
+        // A live query always runs on the event loop.
+        expect(yield* errorMessageOf(Stream.runHead(ledger.Report.changes()))).toContain("a live query")
+      })
   )
 
   it.live("a slow statement has the same rules and limits as a cheap one", () =>
     Effect.gen(function* () {
       const { ledger } = yield* start()
-      const read = (text: string) => messageOf(ledger.Read({ texts: [scan, text] }))
+      // The scan at the beginning makes the whole query a slow one.
+      const errorAfterScan = (text: string) => errorMessageOf(ledger.Read({ texts: [scan, text] }))
+
+      // It may not write or open files.
       const file = NodePath.join(yield* temporaryDirectory, "copy.db")
-      expect(yield* read(`VACUUM INTO '${file}'`)).toContain("VACUUM")
-      expect(yield* read(`ATTACH '${file}' AS other`)).toContain("ATTACH")
+      expect(yield* errorAfterScan(`VACUUM INTO '${file}'`)).toContain("VACUUM")
+      expect(yield* errorAfterScan(`ATTACH '${file}' AS other`)).toContain("ATTACH")
       expect(fs.existsSync(file)).toBe(false)
-      expect(yield* read("SELECT a.id FROM accounts a, accounts b")).toContain("add a LIMIT")
-      expect(yield* read("SELECT sum(sum) + random() FROM accounts")).toContain("only a command")
-      expect(
-        yield* read("WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n")
-      ).toContain("a recursion has more than")
+
+      // It may not return a huge result, use random numbers, or recurse without an end.
+      expect(yield* errorAfterScan("SELECT a.id FROM accounts a, accounts b")).toContain("add a LIMIT")
+      expect(yield* errorAfterScan("SELECT sum(sum) + random() FROM accounts")).toContain("only a command")
+      const endlessRecursion =
+        "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n"
+      expect(yield* errorAfterScan(endlessRecursion)).toContain("a recursion has more than")
     })
   )
 
-  it.live("a query that would take hours ends at queryTimeout, and leaves no process", () =>
+  it.live("a query that would take hours ends at queryTimeout, and leaves no child process", () =>
     Effect.gen(function* () {
       const { ledger } = yield* start(makeLedger("500 millis"))
-      // Which of the two depends on the load of the host. The package's own tests cover that rule.
-      expect(yield* messageOf(ledger.Read({ texts: [runaway] }))).toMatch(
+      // On a busy host the query gets the second error, which does not blame it. The tests of the package
+      // `sqlite` cover the choice between the two.
+      expect(yield* errorMessageOf(ledger.Read({ texts: [runaway] }))).toMatch(
         /The query Read exceeded queryTimeout, which is 500 ms|too little CPU time to finish within 500 ms/
       )
       expect(Children.of()).toEqual([])
+      // The node still accepts commands.
       yield* ledger.Move()
     })
   )
 })
 
-it.live(
-  "point reads and a bare count start no child, a full-text search does, and it ends with its node",
-  () =>
-    Effect.gen(function* () {
-      const { cluster, ledger } = yield* withFiles()
-      const texts = ["SELECT count(*) AS n FROM accounts", `${scan} WHERE id = 5`]
-      expect(yield* ledger.Read({ texts })).toBe(`[[{"n":${accounts}}],[{"n":100}]]`)
-      expect(Children.of()).toEqual([])
-      expect(yield* ledger.Read({ texts: ["SELECT text FROM search('hello') ORDER BY rank"] })).toContain(
-        "hello world"
-      )
-      expect(Children.of()).toHaveLength(1)
-      const running = yield* Effect.forkChild(Effect.flip(ledger.Read({ texts: [runaway] })))
-      yield* Effect.replicateEffect(ledger.Move(), 5)
-      yield* cluster.stop("n1")
-      expect(specificOf((yield* Fiber.join(running)).reason)._tag).toBe("ShuttingDown")
-      expect(Children.of()).toEqual([])
-    })
+it.live("the child process starts only for the first slow statement, and ends when its node stops", () =>
+  Effect.gen(function* () {
+    const { cluster, ledger } = yield* startWithFiles()
+
+    // Neither a count of a whole table nor a read by the primary key is slow.
+    const texts = ["SELECT count(*) AS n FROM accounts", `${scan} WHERE id = 5`]
+    expect(yield* ledger.Read({ texts })).toBe(`[[{"n":${accounts}}],[{"n":100}]]`)
+    expect(Children.of()).toEqual([])
+
+    // A full-text search always is.
+    expect(yield* ledger.Read({ texts: ["SELECT text FROM search('hello') ORDER BY rank"] })).toContain(
+      "hello world"
+    )
+    expect(Children.of()).toHaveLength(1)
+
+    // Stop the node during an endless query. The commands give that query time to begin.
+    const endlessQuery = yield* Effect.forkChild(Effect.flip(ledger.Read({ texts: [runaway] })))
+    yield* Effect.replicateEffect(ledger.Move(), 5)
+    yield* cluster.stop("n1")
+    expect(specificOf((yield* Fiber.join(endlessQuery)).reason)._tag).toBe("ShuttingDown")
+    expect(Children.of()).toEqual([])
+  })
 )
 
 it.live(
-  "under writes, reports without a gap are each from one current state, and the WAL stays bounded",
+  "overlapping slow queries under writes each read one current state, and do not keep the WAL from being reset",
   () =>
     Effect.gen(function* () {
-      const { cluster, ledger } = yield* withFiles()
-      let [acknowledged, walBytes] = [0, 0]
+      const { cluster, ledger } = yield* startWithFiles()
+      let acknowledgedMoves = 0
+      let peakWalBytes = 0
+      // Each write adds 900 kB to the WAL. It reuses 20 rows, so the database itself stays small.
       const write = Effect.gen(function* () {
-        yield* ledger.Write({ text: `REPLACE INTO filler VALUES (${acknowledged % 20}, zeroblob(900000))` })
+        yield* ledger.Write({
+          text: `REPLACE INTO filler VALUES (${acknowledgedMoves % 20}, zeroblob(900000))`
+        })
         yield* ledger.Move()
-        acknowledged += 1
+        acknowledgedMoves += 1
       })
-      const report = Effect.gen(function* () {
-        const least = acknowledged
-        const [answer] = yield* Effect.all([ledger.Report(), write], { concurrency: 2 })
-        expect(answer).toEqual({ money, counted: answer.recorded, recorded: answer.counted })
-        expect(answer.counted).toBeGreaterThanOrEqual(least)
-        walBytes = Math.max(
-          walBytes,
-          fs.statSync(NodePath.join(cluster.directoryOf("n1"), "state.0.db-wal")).size
-        )
+      const reportDuringWrite = Effect.gen(function* () {
+        const movesBefore = acknowledgedMoves
+        const [report] = yield* Effect.all([ledger.Report(), write], { concurrency: 2 })
+        // Two different statements count the moves. They agree only if they have read the same state.
+        expect(report.money).toBe(money)
+        expect(report.counted).toBe(report.recorded)
+        expect(report.counted).toBeGreaterThanOrEqual(movesBefore)
+        peakWalBytes = Math.max(peakWalBytes, walBytesIn(cluster.directoryOf("n1")))
       })
-      yield* Effect.replicateEffect(report, 120, { concurrency: 3 })
-      expect(walBytes).toBeLessThan(40e6)
+
+      // SQLite cannot reset the WAL while a query reads, and with three callers the next query is always
+      // waiting. Without a reset, 120 writes would make the WAL larger than 100 MB.
+      yield* Effect.replicateEffect(reportDuringWrite, 120, { concurrency: 3 })
+      expect(peakWalBytes).toBeLessThan(40e6)
     })
-)
-
-it.live("a WAL that has grown behind a query is reset before the next one, although the node is idle", () =>
-  Effect.gen(function* () {
-    const { cluster, ledger } = yield* withFiles()
-    const walBytes = Effect.sync(
-      () => fs.statSync(NodePath.join(cluster.directoryOf("n1"), "state.0.db-wal")).size
-    )
-    yield* ledger.Report()
-    const running = yield* Effect.forkChild(ledger.Read({ texts: [runaway] }))
-    const write = ledger.Write({ text: "INSERT INTO filler (bytes) VALUES (zeroblob(900000))" })
-    yield* FileCluster.waitUntil(Effect.andThen(write, walBytes), (bytes) => bytes > 80e6)
-    yield* Fiber.interrupt(running)
-    yield* FileCluster.waitUntil(Effect.andThen(ledger.Report(), walBytes), (bytes) => bytes < 70e6)
-  })
-)
-
-it.live("while the child is busy, a medium query does not wait, and allow runs again", () =>
-  Effect.gen(function* () {
-    const { ledger } = yield* withFiles()
-    const running = yield* Effect.forkChild(ledger.Read({ texts: [runaway] }))
-    const child = yield* awaitChild()
-    const ofAnn = yield* Effect.forkChild(
-      Effect.provideService(ledger.Report(), Caller.Current, { kind: "web", id: "ann" })
-    )
-    expect(yield* ledger.Read({ texts: [`${scan} WHERE id <= 9000`] })).toContain("900000")
-    yield* ledger.Write({ text: "INSERT INTO banned VALUES ('ann')" })
-    yield* Fiber.interrupt(running)
-    expect(specificOf((yield* Effect.flip(Fiber.join(ofAnn))).reason)._tag).toBe("AccessDenied")
-    yield* FileCluster.waitUntil(
-      Effect.sync(() => Children.isRunning(child)),
-      (isRunning) => !isRunning
-    )
-  })
-)
-
-it.live("a child that was killed is replaced, and without one a query runs under maxQueryRows", () =>
-  Effect.gen(function* () {
-    const { ledger } = yield* withFiles()
-    yield* ledger.Report()
-    const first = yield* awaitChild()
-    process.kill(first, "SIGKILL")
-    expect((yield* ledger.Report()).money).toBe(money)
-
-    const spawn = vi.spyOn(process.getBuiltinModule("node:child_process"), "spawn").mockImplementation(() => {
-      throw new Error("too many processes")
-    })
-    onTestFinished(() => spawn.mockRestore())
-    process.kill(yield* awaitChild(first), "SIGKILL")
-    expect(yield* messageOf(ledger.Report())).toContain("cannot start its child process")
-    expect(yield* ledger.Read({ texts: [`${scan} WHERE id <= 9000`] })).toContain("900000")
-  })
 )
 
 it.live(
-  "a running child reads the file that a snapshot has installed, and the columns after a migration",
+  "a WAL that has grown during a long query is reset before the next slow query, although the node is idle",
   () =>
     Effect.gen(function* () {
-      const { cluster, ledger } = yield* withFiles()
+      const { cluster, ledger } = yield* startWithFiles()
+      const walBytes = Effect.sync(() => walBytesIn(cluster.directoryOf("n1")))
+      // This starts the child process.
+      yield* ledger.Report()
+
+      // The WAL cannot be reset while the endless query reads, so writes make it grow.
+      const endlessQuery = yield* occupyChild(ledger)
+      const write = ledger.Write({ text: "INSERT INTO filler (bytes) VALUES (zeroblob(900000))" })
+      yield* FileCluster.waitUntil(Effect.andThen(write, walBytes), (bytes) => bytes > 80e6)
+      yield* Fiber.interrupt(endlessQuery)
+
+      // No write follows, so only the slow queries can make the file shrink.
+      yield* FileCluster.waitUntil(Effect.andThen(ledger.Report(), walBytes), (bytes) => bytes < 70e6)
+    })
+)
+
+it.live(
+  "while the child process is busy, a medium query is answered, and a caller who is banned while waiting is denied",
+  () =>
+    Effect.gen(function* () {
+      const { ledger } = yield* startWithFiles()
+      const endlessQuery = yield* occupyChild(ledger)
+      const child = yield* awaitChild()
+
+      // Ann's report is too large for a trial, and has to wait. The medium query overtakes it.
+      const annsReport = yield* Effect.forkChild(reportForAnn(ledger))
+      expect(yield* ledger.Read({ texts: [mediumScan] })).toContain("900000")
+
+      // Ann was allowed when her query began. She is banned before the child process becomes free.
+      yield* ledger.Write({ text: "INSERT INTO banned VALUES ('ann')" })
+      yield* Fiber.interrupt(endlessQuery)
+      expect(specificOf((yield* Effect.flip(Fiber.join(annsReport))).reason)._tag).toBe("AccessDenied")
+
+      // Interrupting the endless query has killed its child process.
+      yield* FileCluster.waitUntil(
+        Effect.sync(() => Children.isRunning(child)),
+        (isRunning) => !isRunning
+      )
+    })
+)
+
+it.live(
+  "a killed child process is replaced, and if none can be started, queries run under maxQueryRows",
+  () =>
+    Effect.gen(function* () {
+      const { ledger } = yield* startWithFiles()
+
+      // After a kill, the next slow query gets a new child process.
+      yield* ledger.Report()
+      const first = yield* awaitChild()
+      process.kill(first, "SIGKILL")
+      expect((yield* ledger.Report()).money).toBe(money)
+
+      // Kill that one too, and let no other start. A full scan now fails, but a medium one is still answered.
+      const spawn = vi
+        .spyOn(process.getBuiltinModule("node:child_process"), "spawn")
+        .mockImplementation(() => {
+          throw new Error("too many processes")
+        })
+      onTestFinished(() => spawn.mockRestore())
+      process.kill(yield* awaitChild(first), "SIGKILL")
+      expect(yield* errorMessageOf(ledger.Report())).toContain("cannot start its child process")
+      expect(yield* ledger.Read({ texts: [mediumScan] })).toContain("900000")
+    })
+)
+
+it.live(
+  "the same child process reads the new database after a snapshot is installed, and the new columns after a migration",
+  () =>
+    Effect.gen(function* () {
+      const { cluster, ledger } = yield* startWithFiles()
       const leader = yield* cluster.leader
+
+      // Add the learner n2. Only n2 runs slow queries here, so the one child process is its own.
       const Ledger = makeLedger()
       const services = yield* cluster.start("n2", Ledger)
       const learner = Context.get(services, Ledger)
@@ -229,10 +338,14 @@ it.live(
         Context.get(services, RaftNode.RaftNode).status,
         ({ health }) => health.state === "Healthy"
       )
+      // A slow statement that finds the poorest account. That is account 1, from which each `Move` takes
+      // money.
       const texts = ["SELECT * FROM accounts ORDER BY sum, id LIMIT 1"]
       expect(yield* learner.Read({ texts })).toBe('[[{"id":1,"town":"town 1","sum":100,"moves":0}]]')
       const child = yield* awaitChild()
 
+      // n2 loses all messages until the leader has compacted entries that it lacks. It then installs a
+      // snapshot, which replaces its first database file, state.0.db.
       cluster.deaf.add("n2")
       const listFiles = Effect.sync(() => fs.readdirSync(cluster.directoryOf("n2")))
       const { commitIndex } = yield* leader.status
@@ -242,70 +355,87 @@ it.live(
       )
       cluster.deaf.delete("n2")
       yield* FileCluster.waitUntil(listFiles, (names) => !names.includes("state.0.db"))
+
+      // The child process reads the new file: it counts as many moves as the leader has.
       const { counted } = yield* learner.Report()
       expect(yield* ledger.Read({ texts: ["SELECT moves FROM total"] })).toBe(`[[{"moves":${counted}}]]`)
 
-      const Next = makeLedger("1 minute", ["ALTER TABLE accounts DROP COLUMN town"])
-      yield* Context.get(yield* cluster.start("n1", Next), Next).Move()
-      expect(yield* learner.Read({ texts })).toBe(`[[{"id":1,"sum":${99 - counted},"moves":${counted + 1}}]]`)
+      // The leader restarts with a migration that drops a column, and makes one more move.
+      const NextLedger = makeLedger("1 minute", ["ALTER TABLE accounts DROP COLUMN town"])
+      const upgraded = Context.get(yield* cluster.start("n1", NextLedger), NextLedger)
+      yield* upgraded.Move()
+      const moves = counted + 1
+      expect(yield* learner.Read({ texts })).toBe(`[[{"id":1,"sum":${100 - moves},"moves":${moves}}]]`)
       expect(Children.isRunning(child)).toBe(true)
     })
 )
 
-it.live("even without maxQueryRows, endless queries that find the child busy leave the event loop", () =>
-  Effect.gen(function* () {
-    const { ledger } = yield* withFiles(makeLedger("2 seconds", [], Infinity))
-    const calls = [1, 2, 3].map((digit) => messageOf(ledger.Read({ texts: [`${runaway}${digit}`] })))
-    const [first, ...waiting] = yield* Effect.all(calls, { concurrency: 3 })
-    expect(first).toMatch(/exceeded queryTimeout|slowQueryCpuShare/)
-    // Their waits end at about the time when the child is free again.
-    for (const message of waiting)
-      expect(message).toMatch(/slowQueryWaitMillis|slowQueryCpuShare|exceeded queryTimeout/)
-  })
+it.live(
+  "even without maxQueryRows, endless queries that find the child process busy fail, and do not block the node",
+  () =>
+    Effect.gen(function* () {
+      // The second and third query get trials on the event loop, which only their time limit can end.
+      const maxQueryRows = Infinity
+      const { ledger } = yield* startWithFiles(makeLedger("2 seconds", [], maxQueryRows))
+      // The appended digit makes the statements differ, because one whose trial has failed gets no other.
+      const calls = [1, 2, 3].map((digit) => errorMessageOf(ledger.Read({ texts: [`${runaway}${digit}`] })))
+      const [first, ...waiting] = yield* Effect.all(calls, { concurrency: 3 })
+      expect(first).toMatch(/exceeded queryTimeout|slowQueryCpuShare/)
+      // The others may wait only until about the time when the child process is free again. So each of them
+      // fails either in the queue or in its turn.
+      for (const message of waiting)
+        expect(message).toMatch(/slowQueryWaitMillis|slowQueryCpuShare|exceeded queryTimeout/)
+    })
 )
 
-it.live("a burst of cheap searches is answered", () =>
+it.live("300 concurrent full-text searches are all answered", () =>
   Effect.gen(function* () {
-    const { ledger } = yield* withFiles()
+    const { ledger } = yield* startWithFiles()
     const search = ledger.Read({ texts: ["SELECT text FROM search('hello')"] })
     const answers = yield* Effect.replicateEffect(search, 300, { concurrency: "unbounded" })
     expect(new Set(answers)).toEqual(new Set(['[[{"text":"hello world"}]]']))
   })
 )
 
-it.live("a search that has blocked the event loop does not block it again with a different word", () =>
+it.live("a search whose trial has blocked the event loop gets no further trial with a different word", () =>
   Effect.gen(function* () {
-    const { ledger } = yield* withFiles()
-    const running = yield* Effect.forkChild(ledger.Read({ texts: [runaway] }))
+    const { ledger } = yield* startWithFiles()
+    const endlessQuery = yield* occupyChild(ledger)
     yield* awaitChild()
+
+    // The first search is answered by a trial, which cannot be interrupted and far exceeds its time limit.
     yield* ledger.Search({ word: "hello" })
+
+    // A trial would have answered the second search by now. Instead it waits for the child process.
     const second = yield* Effect.forkChild(ledger.Search({ word: "world" }))
     yield* ledger.Move()
-    // Trials take turns, so this one ends after any trial of the second search.
-    yield* ledger.Read({ texts: [`${scan} WHERE id <= 6000`] })
+    yield* awaitEarlierTrials(ledger)
     expect(second.pollUnsafe()).toBeUndefined()
-    yield* Fiber.interrupt(running)
+
+    yield* Fiber.interrupt(endlessQuery)
     expect(yield* Fiber.join(second)).toBe(0)
   })
 )
 
 it.live("a caller who is banned just before the turn of its slow query is denied", () =>
   Effect.gen(function* () {
-    const { ledger } = yield* withFiles()
+    const { ledger } = yield* startWithFiles()
     yield* ledger.Report()
     const child = yield* awaitChild()
+
+    // Freeze the child process, and give it a short search, which therefore cannot finish yet.
     process.kill(child, "SIGSTOP")
     yield* Effect.forkChild(ledger.Read({ texts: ["SELECT text FROM search('hello')"] }), {
       startImmediately: true
     })
-    const ofAnn = yield* Effect.forkChild(
-      Effect.provideService(ledger.Report(), Caller.Current, { kind: "web", id: "ann" }),
-      { startImmediately: true }
-    )
-    // Trials take turns, so after this one the report is in the queue.
-    yield* ledger.Read({ texts: [`${scan} WHERE id <= 6000`] })
+
+    // Ann's report fails its trial, and is next in the queue.
+    const annsReport = yield* Effect.forkChild(reportForAnn(ledger), { startImmediately: true })
+    yield* awaitEarlierTrials(ledger)
+
+    // Her turn comes right after the ban.
     yield* ledger.Write({ text: "INSERT INTO banned VALUES ('ann')" })
     process.kill(child, "SIGCONT")
-    expect(specificOf((yield* Effect.flip(Fiber.join(ofAnn))).reason)._tag).toBe("AccessDenied")
+    expect(specificOf((yield* Effect.flip(Fiber.join(annsReport))).reason)._tag).toBe("AccessDenied")
   })
 )
