@@ -1,4 +1,16 @@
-/** Bugs in membership changes, leadership transfer and lease reads. */
+/**
+ * Planted bugs in membership changes, leadership transfer and lease reads. `Bug.ts` explains the fields of a
+ * planted bug. In a claim, "paper, 6" means section 6 of the Raft paper, and "thesis" is Ongaro's
+ * dissertation.
+ *
+ * Most of them need particular faults, which an _aim_ puts into the simulator's random plans.
+ * `Aims.reconfigured` keeps changing the members while leaders fail, and `Aims.emptied` also makes members
+ * lose their data.
+ *
+ * The bugs whose names begin with "stores:" are about such members. A node's _store_ is one data directory,
+ * which has a random id. A voter is a node id together with a store id, so a node that restarts with an empty
+ * directory must not count as the voter that it was.
+ */
 import * as Aims from "./Aims.ts"
 import type { Bug } from "./Bug.ts"
 
@@ -12,18 +24,17 @@ export const membershipBugs: ReadonlyArray<Bug> = [
     aim: Aims.reconfigured
   },
   {
-    name: "a change is begun before the leader's first commit",
-    claim:
-      "a leader begins no change before an entry of its own term is committed (thesis, 4.1, note of 2015)",
+    name: "a leader begins a membership change before its first commit",
+    claim: "a leader first commits an entry of its own term (thesis, 4.1, and the fix of 2015)",
     file: "raft/consensus/Reconfiguration.ts",
     find: "if (state.commitIndex < state.role.termStartIndex)",
     replace: "if (state.commitIndex < 0)",
     aim: Aims.reconfigured
   },
   {
-    name: "two changes are in flight",
+    name: "two membership changes are in flight",
     seed: 2,
-    claim: "a change begins when the one before it is committed (thesis, 4.1)",
+    claim: "a change begins only when the one before it is committed (thesis, 4.1)",
     file: "raft/consensus/Reconfiguration.ts",
     find: 'index > state.commitIndex || membership._tag === "Joint"',
     replace: 'membership._tag === "Joint"',
@@ -32,7 +43,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
   {
     name: "a joint membership is left before it is committed",
     seed: 2,
-    claim: "C-new may be appended once C-old,new is committed (paper, 6)",
+    claim: "the new configuration is appended only when the joint one is committed (paper, 6)",
     file: "raft/consensus/Reconfiguration.ts",
     find: '  context.emit({ _tag: "MembershipAppended", requestId, index, term: state.currentTerm })\n  return append(state, next, context)',
     replace:
@@ -60,17 +71,18 @@ export const membershipBugs: ReadonlyArray<Bug> = [
       "  const configuration = Configurations.attachedFor("
   },
   {
-    name: "a leader confirms reads without a round if there is one voter, even another node",
+    name: "a leader confirms reads by itself although the only voter is another node",
     seed: 102,
     claim: "a leader that is removing itself does not count itself in majorities (thesis, 4.2.2 and 6.4)",
     file: "raft/consensus/ReadIndex.ts",
     find: "  Quorum.reachedByMajority(state, (voter) =>",
+    // `Infinity` means that a majority has confirmed every round of heartbeats, including future ones.
     replace: "  state.membership.voters.length === 1 ? Infinity : Quorum.reachedByMajority(state, (voter) =>"
   },
   {
-    name: "a configuration that is cut away stays in force",
+    name: "a configuration stays in effect after its entry is truncated",
     seed: 26,
-    claim: "a server falls back to the configuration before, where an entry is removed (thesis, 4.1)",
+    claim: "if a configuration's entry is removed, a server falls back to the previous one (thesis, 4.1)",
     file: "raft/consensus/StableStorage.ts",
     find: "truncateFrom === undefined ? configurations : Configurations.truncateFrom(configurations, truncateFrom)",
     replace: "configurations",
@@ -95,27 +107,32 @@ export const membershipBugs: ReadonlyArray<Bug> = [
     aim: Aims.reconfigured
   },
   {
-    name: "a transfer never gives up",
+    name: "a leadership transfer never times out",
     seed: 8,
     claim: "a transfer that is not done within an election timeout is abandoned (thesis, 3.10)",
     file: "raft/consensus/LeadershipTransfer.ts",
     find: "return isLastHeartbeat ? abort(state, role, role.transfer, context.emit) : state",
+    // A leader never transfers to itself, so the added condition is always false.
     replace:
       "return isLastHeartbeat && role.transfer.to === state.self ? abort(state, role, role.transfer, context.emit) : state",
     aim: Aims.reconfigured
   },
   {
-    name: "a node takes its members from its options",
-    claim:
-      "the members come from the log, their addresses from the options (docs/decisions/cluster-identity.md)",
+    name: "a restarted node takes its members from its options instead of its log",
+    claim: "the options give only the addresses of the log's members (docs/decisions/cluster-identity.md)",
     file: "raft/node/Recovery.ts",
     find: "withCluster(initial, identity.cluster)",
+    // `membership` comes from the options. It replaces the stored members in both arguments.
     replace:
-      "withCluster({ ...initial, configurations: { ...initial.configurations, first: { ...initial.configurations.first, membership } } }, { ...identity.cluster, membership })",
+      "withCluster(" +
+      "{ ...initial, configurations: " +
+      "{ ...initial.configurations, first: { ...initial.configurations.first, membership } } }, " +
+      "{ ...identity.cluster, membership })",
+    // Nodes restart with options that name other members than their logs do.
     aim: Aims.mistold
   },
   {
-    name: "stores: the acknowledgements of any store count",
+    name: "stores: a voter's acknowledgements count although it has a different store",
     claim: "a voter is a node id together with a store (docs/decisions/cluster-identity.md)",
     file: "raft/consensus/Quorum.ts",
     find: ".filter((id) => countsAsVoter(state, id)),",
@@ -123,9 +140,8 @@ export const membershipBugs: ReadonlyArray<Bug> = [
     aim: Aims.emptied
   },
   {
-    name: "stores: the vote of any store counts",
-    claim:
-      "a different store has forgotten the voter's votes and entries (docs/decisions/cluster-identity.md)",
+    name: "stores: a voter's vote counts although it has a different store",
+    claim: "a different store lacks the voter's votes and entries (docs/decisions/cluster-identity.md)",
     file: "raft/consensus/Election.ts",
     find: "withVote(role.votes, id, granted && isVoter)",
     replace: "withVote(role.votes, id, granted)",
@@ -134,34 +150,35 @@ export const membershipBugs: ReadonlyArray<Bug> = [
   {
     name: "stores: a leader keeps the progress of a store that was replaced",
     seed: 23,
-    claim: "progress belongs to a store (docs/decisions/cluster-identity.md)",
+    claim:
+      "what a leader knows about a peer's log holds for one store only (docs/decisions/cluster-identity.md)",
     file: "raft/consensus/Reconfiguration.ts",
     find: "return resetProgress(next, [peer], context)",
     replace: "return next",
     aim: Aims.emptied
   },
   {
-    name: "stores: a vote is repeated for another store of the candidate",
+    name: "stores: a node votes again for a candidate that now has a different store",
     claim: "a server votes for at most one candidate in a term (paper, 5.2)",
     file: "raft/consensus/Election.ts",
     find: " && state.votedForStoreId === candidateStoreId",
     replace: "",
-    unseen: "both stores of one node would have to stand for election in the same term",
+    unseen: "one node would have to stand for election twice in one term, with two different stores",
     test: "core/test/raft/consensus/stores",
     title: "only for the same store"
   },
   {
-    name: "stores: emptied members create a cluster although they have met one",
-    claim: "once a node has met a created cluster, it only joins (docs/decisions/cluster-identity.md)",
+    name: "stores: emptied members create a new cluster although they have met the existing one",
+    claim: "a node that has met an existing cluster never creates one (docs/decisions/cluster-identity.md)",
     file: "raft/consensus/ClusterCreation.ts",
     find: "if (creation.hasMetCluster) return undefined",
     replace: "",
-    unseen: "one bootstrap member always keeps its data",
+    unseen: "the simulator always lets one bootstrap member keep its data",
     test: "core/test/raft/peers/identity",
     title: "once they have met a member"
   },
   {
-    name: "a lease makes no allowance for clocks",
+    name: "a leader's lease makes no allowance for clock drift",
     seed: 6,
     claim: "a lease relies on a bound on clock drift across servers (thesis, 6.4.1)",
     file: "raft/consensus/Lease.ts",

@@ -1,60 +1,70 @@
-/** Bugs in which messages a node takes. */
+/**
+ * Planted bugs in the checks by which a node decides whether to accept a Raft message (see
+ * docs/decisions/message-checks.md). `Bug.ts` explains the fields of a planted bug. In a claim, "paper, 6"
+ * means section 6 of the Raft paper, and "thesis" is Ongaro's dissertation.
+ */
 import * as Aims from "./Aims.ts"
 import type { Bug } from "./Bug.ts"
 
-const onlyMembers = "the simulator's faulty peers are not members, and its members follow the rules"
+/** Why the simulator misses a bug in a check that protects a node from a faulty member. */
+const noFaultyMembers =
+  "in the simulator, only non-members send invalid messages, and an earlier check drops those"
 
 export const messageBugs: ReadonlyArray<Bug> = [
   {
-    name: "a process that is not a member is heard",
-    claim: "terms, votes and entries are taken from members only (docs/decisions/message-checks.md)",
+    name: "a node accepts messages from a process that is not a member",
+    claim: "terms, votes and entries are accepted only from members (docs/decisions/message-checks.md)",
     file: "raft/consensus/MessageCheck.ts",
     find: "if (id === state.self) return false",
     replace: "if (id !== state.self) return true",
+    // A non-member keeps sending invalid messages.
     aim: Aims.visited
   },
   {
-    name: "a node that was away refuses nodes that joined meanwhile",
+    name: "a node that was away refuses messages from members that have joined meanwhile",
     claim: "a server accepts requests of a leader that is not in its configuration (thesis, 4.1)",
     file: "raft/consensus/MessageCheck.ts",
     find: "  attached !== undefined &&\n",
+    // No index is negative, so the configuration that a sender attaches never proves that it is a member.
     replace: "  attached !== undefined &&\n  attached.index < 0 &&\n",
+    // The members keep changing while nodes are cut off or killed.
     aim: Aims.reconfigured
   },
   {
-    name: "any term is taken over",
-    test: "core/test/raft/consensus/message-check",
-    claim: "a term that no cluster reaches is refused (docs/decisions/message-checks.md)",
+    name: "a node adopts any term, however far ahead it is",
+    claim: "a message with an implausibly high term is refused (docs/decisions/message-checks.md)",
     file: "raft/consensus/MessageCheck.ts",
     find: "currentTerm + maxTermsAhead",
     replace: "Number.MAX_SAFE_INTEGER",
-    unseen: onlyMembers
+    unseen: noFaultyMembers,
+    test: "core/test/raft/consensus/message-check"
   },
   {
     name: "a committed entry can be replaced by a message",
-    test: "core/test/raft/consensus/message-check",
     claim: "a leader has all committed entries (paper, 5.4)",
     file: "raft/consensus/LogMatching.ts",
     find: "if (firstNew !== undefined && firstNew <= commitIndex) return true",
     replace: "",
-    unseen: onlyMembers
+    unseen: noFaultyMembers,
+    test: "core/test/raft/consensus/message-check"
   },
   {
-    name: "a leader believes answers to what it has not asked",
-    test: "core/test/raft/consensus/message-check",
-    claim: "a read is confirmed by answers to a round that began after it (paper, 8)",
+    name: "a leader accepts a reply to a round of heartbeats that it has not begun",
+    claim: "a read is confirmed only by replies to heartbeats that were sent after it (paper, 8)",
     file: "raft/consensus/MessageCheck.ts",
     find: "return message.round <= round && message.matchIndex <= log.lastIndex",
     replace: "return message.matchIndex <= log.lastIndex",
-    unseen: onlyMembers
+    unseen: noFaultyMembers,
+    test: "core/test/raft/consensus/message-check"
   },
   {
-    name: "a reply from a previous membership counts in the current one",
-    test: "core/test/raft/consensus/",
-    claim: "of a peer that comes again the leader knows nothing (docs/decisions/membership.md)",
+    name: "a leader counts a reply that a peer sent before it was removed and added again",
+    claim:
+      "a leader assumes nothing about the log of a peer that is added again (docs/decisions/membership.md)",
     file: "raft/consensus/Replication.ts",
     find: " || round < before.firstRound",
     replace: "",
-    unseen: "1,000 runs in which emptied nodes are added again did not meet an answer that was so late"
+    unseen: "no reply was late enough in 1,000 runs in which emptied nodes are added again",
+    test: "core/test/raft/consensus/"
   }
 ]

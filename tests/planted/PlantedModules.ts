@@ -1,49 +1,57 @@
 /**
- * Copies of the source with a bug in them, in one process and side by side: a module that is imported with
- * `?planted=…` is a copy of its own, and so is all of the workspace that it imports. The source files stay as
- * they are, and what is imported without a bug's name is without a bug.
+ * Loads copies of the source with a planted bug, without changing any file. `hunter.ts` uses this to try many
+ * bugs in one process, and `preload.ts` to plant a bug in a whole program.
+ *
+ * Node.js treats URLs with different query strings as different modules. So importing a module with
+ * `?planted=<name of a bug>` loads a separate copy of it. The hooks below add the same parameter to every
+ * module of this repository that the copy imports, and change the text of the one file that has the bug.
+ * Dependencies in `node_modules` are shared, and a module that is imported without the parameter has no bug.
+ *
+ * The import fails if no bug has that name, or if the text that the bug replaces does not occur exactly once.
  */
 import { registerHooks } from "node:module"
 import { addressOf, plant } from "./Bug.ts"
 import { bugNamed } from "./bugs.ts"
 
-const parameter = "planted"
+/** The query parameter of a module's URL that names the bug. */
+const bugParameter = "planted"
 
-/** The address of the repository. */
+/** The file URL of the repository's root, with a trailing slash. */
 export const workspace = new URL("../../", import.meta.url).href
 
-const isOfWorkspace = (address: string): boolean =>
-  address.startsWith(workspace) && !address.includes("/node_modules/")
+const isOwnModule = (moduleUrl: string): boolean =>
+  moduleUrl.startsWith(workspace) && !moduleUrl.includes("/node_modules/")
 
-/** What a module's address says of the bug in its copy. */
-const markOf = (address: string | undefined): string | undefined =>
-  address === undefined || !address.startsWith("file:")
-    ? undefined
-    : (new URL(address).searchParams.get(parameter) ?? undefined)
+/** The name of the bug in a module's URL, or `undefined` if the module is not such a copy. */
+const bugNameIn = (moduleUrl: string | undefined): string | undefined => {
+  if (moduleUrl === undefined || !moduleUrl.startsWith("file:")) return undefined
+  return new URL(moduleUrl).searchParams.get(bugParameter) ?? undefined
+}
 
-/** The address of the copy of a module with this bug in it. */
-export const withBug = (address: string, name: string): string => {
-  const url = new URL(address)
-  url.searchParams.set(parameter, name)
+/** The URL that imports a copy of this module, and of what it imports, with the named bug planted. */
+export const withBug = (moduleUrl: string, bugName: string): string => {
+  const url = new URL(moduleUrl)
+  url.searchParams.set(bugParameter, bugName)
   return url.href
 }
 
-/** From here on copies can be imported. */
+/** Registers the module hooks for this process. Call it before importing a URL from `withBug`. */
 export const install = (): void => {
   registerHooks({
+    // Pass the importer's bug on to the module that it imports.
     resolve: (specifier, context, nextResolve) => {
       const resolved = nextResolve(specifier, context)
-      const mark = markOf(context.parentURL)
-      return mark === undefined || !isOfWorkspace(resolved.url)
-        ? resolved
-        : { ...resolved, url: withBug(resolved.url, mark) }
+      const bugName = bugNameIn(context.parentURL)
+      if (bugName === undefined || !isOwnModule(resolved.url)) return resolved
+      return { ...resolved, url: withBug(resolved.url, bugName) }
     },
-    load: (address, context, nextLoad) => {
-      const loaded = nextLoad(address, context)
-      const bug = bugNamed(markOf(address))
+    // Replace the source of the file that the bug is in. All other copies keep their text.
+    load: (moduleUrl, context, nextLoad) => {
+      const loaded = nextLoad(moduleUrl, context)
+      const bug = bugNamed(bugNameIn(moduleUrl))
       if (bug === undefined) return loaded
-      const [plain] = address.split("?")
-      return plain === addressOf(bug) ? { ...loaded, source: plant(bug) } : loaded
+      const [fileUrl] = moduleUrl.split("?")
+      return fileUrl === addressOf(bug) ? { ...loaded, source: plant(bug) } : loaded
     }
   })
 }

@@ -1,20 +1,28 @@
 /**
- * Bugs that leave the cluster correct, but make something many times slower. The hunt must find them in the
- * plans that `effect-raft sim --faults overload` draws, without an aim, or else a test of one rate must
- * fail.
+ * Planted bugs that leave the cluster correct, but make something many times slower. `Bug.ts` explains the
+ * fields of a planted bug. Each is detected in one of two ways:
+ *
+ * - With `machine: "OverloadedStore"`, the simulator runs the key-value store under the random plans of
+ *   `effect-raft sim --faults overload`. These bugs have no `aim`, because the ordinary plans must suffice.
+ * - With `failsRateTest`, a test that measures one particular rate must fail.
+ *
+ * A queue of commands is divided into _lanes_, such as one for small and one for large commands. Each lane is
+ * _charged_ for the time or the bytes that its commands take, and the lane with the lowest total goes next.
+ * An _import_ is a group of callers that keep writing large values.
  */
 import type { Bug } from "./Bug.ts"
 
+/** The fields of a bug that only a test of one rate detects. Its `title` selects that test. */
 const failsRateTest = {
-  unseen: "the bounds that hold for every plan are too loose for it",
+  unseen: "the simulator's checks of progress must hold for every plan, so they tolerate this slowdown",
   test: "core/test/raft/node/rates.slow"
 }
 
 export const progressBugs: ReadonlyArray<Bug> = [
   {
-    name: "an import and small commands take turns on a follower's link",
+    name: "a follower divides its link to the leader by commands' running time instead of their bytes",
     seed: 23,
-    claim: "small commands pass the large ones (docs/concepts/timeouts.md)",
+    claim: "small commands overtake large ones (docs/concepts/timeouts.md)",
     file: "raft/calls/ForwardAdmission.ts",
     find: "workOf: ({ payload }) => headerBytes + payload.byteLength",
     replace: "",
@@ -30,8 +38,8 @@ export const progressBugs: ReadonlyArray<Bug> = [
     title: "large commands between regions"
   },
   {
-    name: "the limit on entries never learns of answers",
-    claim: "the limit on entries grows with the rate at which they are applied (docs/decisions/overload.md)",
+    name: "a leader's limit on unapplied entries never grows",
+    claim: "the limit grows with the rate at which entries are applied (docs/decisions/overload.md)",
     file: "raft/node/LogAdmission.ts",
     find: "entryLimit.onAnswered(applied - reportedIndex)",
     replace: "entryLimit.onAnswered(0)",
@@ -39,7 +47,7 @@ export const progressBugs: ReadonlyArray<Bug> = [
     title: "many callers with small commands"
   },
   {
-    name: "a leader does not report which forwarded bytes have arrived",
+    name: "a leader does not tell a follower which of its forwarded bytes have arrived",
     claim: "a slow disk does not look like a full link (docs/decisions/overload.md)",
     file: "raft/calls/ForwardReceiver.ts",
     find: "bytes >= reportEveryBytes",
@@ -48,7 +56,7 @@ export const progressBugs: ReadonlyArray<Bug> = [
     title: "an import through a follower"
   },
   {
-    name: "an idle lane builds up credit",
+    name: "a lane that was idle goes first until it is charged as much as the others",
     claim: "a small write does not wait for a whole import (docs/decisions/overload.md)",
     file: "raft/calls/ProposalQueue.ts",
     find: "Math.max(lane.work, this.baselineWork)",
@@ -57,18 +65,20 @@ export const progressBugs: ReadonlyArray<Bug> = [
     title: "small commands keep their share"
   },
   {
-    name: "after a lost append, each rejection has the window sent again",
+    name: "after a lost append, a leader resends its entries for each rejection",
     seed: 72,
     claim: "a node gets only the entries that it has missed (docs/concepts/catching-up.md)",
     file: "raft/consensus/Progress.ts",
     find: " && round >= progress.probeRound",
+    // An old acknowledgement now passes for the reply to the leader's probe, so the leader resends its
+    // entries. Then the next old rejection starts another probe.
     replace: " && round >= 0",
     machine: "OverloadedStore"
   },
   {
-    name: "a slow renewal is interrupted by the next one",
+    name: "a slow renewal of a lease times out when the next one starts",
     seed: 78,
-    claim: "a renewal counts if its answer comes in time (docs/guides/store/locks.md)",
+    claim: "a renewal counts if it is answered while the lease is still trusted (docs/guides/store/locks.md)",
     package: "kv",
     file: "LeaseHolder.ts",
     find: "Math.max(attemptTimeoutMillis, marginMillis)",
