@@ -374,6 +374,8 @@ const requirements: ReadonlyArray<Requirement> = [
 
       // By the time that a later answer has reached a new client, the late one would have arrived too.
       const newConnection = yield* connect(site, node.address)
+      newConnection.send(propose(3))
+      yield* node.nextRequest
       node.answer(done(3))
       yield* newConnection.nextAnswer
       yield* expect(connection.unreadAnswers() === 0, "a closed connection received an answer")

@@ -90,7 +90,7 @@ export const intercept = <Tag extends SessionRecord.Request["_tag"]>(
 
 /**
  * Opens one session, and adds the method `append`. That sends the command `Append` of a `Journal` exactly
- * once, and returns the new number of texts.
+ * once, and returns the number of texts before it.
  */
 export const openSession = (...args: Parameters<typeof Session.open>) =>
   Effect.map(Session.open(...args), (session) => ({
