@@ -1,4 +1,7 @@
-/** The commands, queries and streams of a state machine, derived from its definition. */
+/**
+ * Encoded calls of the commands, queries and streams of a state machine, for the fuzzers. They are derived
+ * from the Schemas in its definition, so a new method is fuzzed without a change here.
+ */
 import { payloadOf } from "@effect-raft/core/internal/machines/definition/Codecs"
 import type { AnySchemas, Machine } from "@effect-raft/core/internal/machines/definition/Machine"
 import * as Predicate from "effect/Predicate"
@@ -6,7 +9,9 @@ import * as Result from "effect/Result"
 import type { Values } from "./Values.ts"
 import * as RemoteStreams from "@effect-raft/core/internal/machines/live/RemoteStreams"
 
-/** At most `count` encoded calls of each method, and damaged copies of some. */
+type Encode = Machine["command"]["encode"]
+
+/** For each method, returns at most `count` intact calls, followed by about as many damaged ones. */
 export const encoded = (machine: Machine, values: Values, count: number) => {
   const { commands, queries = {}, streams = {} } = machine.definition
   const encodeAll = (methods: Readonly<Record<string, AnySchemas>>, encode: Encode) =>
@@ -14,10 +19,11 @@ export const encoded = (machine: Machine, values: Values, count: number) => {
       const intact = values
         .derive(payloadOf(method))
         .filter(Predicate.isObject)
-        // Most invalid payloads have no encoding.
+        // Encoding throws for most invalid payloads, and those are left out.
         .map((payload) => Result.try(() => Uint8Array.from(encode({ ...payload, _tag }))))
         .filter(Result.isSuccess)
         .map(({ success }) => success)
+      // `damage` makes four copies of each call.
       const damaged = values.sample(intact, count / 4).flatMap((bytes) => values.damage(bytes))
       return [...values.sample(intact, count), ...damaged]
     })
@@ -27,5 +33,3 @@ export const encoded = (machine: Machine, values: Values, count: number) => {
     streams: encodeAll(streams, (stream) => RemoteStreams.encodeStreamRequest(machine, stream))
   }
 }
-
-type Encode = Machine["command"]["encode"]

@@ -1,18 +1,32 @@
-/** A valid request for every method of the etcd API, about the key `k`, a lease, or other users. */
+/**
+ * A sample request for every method of the etcd API, which `Entries.ts` sends to see who is refused. Each is
+ * well-formed, so that it gets as far as the check of permissions. It need not succeed after that.
+ *
+ * Wherever a method allows it, the request asks for something that the user Ann may not do (see `Users.ts`):
+ * it reads the key `k`, writes below `public/`, uses somebody else's lease, or manages users and roles.
+ */
 import type * as Methods from "@effect-raft/etcd/internal/protocol/Methods"
 import { bytes } from "./Users.ts"
 
 const key = bytes("k")
-const all = { key: bytes("\0"), range_end: bytes("\0") }
+/** This is how etcd writes the range of all keys. */
+const allKeys = { key: bytes("\0"), range_end: bytes("\0") }
+/** A claim to be the leader of the election `k`. */
 const leader = { name: key, key, rev: 1 }
 
+// Values of etcd's enumerations `AlarmAction` and `PermissionType`.
+const deactivate = 2
+const readWrite = 2
+
+/** The requests by method. Those that need a lease use the one with this id. */
 export const requests = (lease: bigint): { readonly [Name in Methods.Name]: Methods.RequestInit<Name> } => ({
-  Range: all,
+  Range: allKeys,
   Put: { key: bytes("public/a") },
   DeleteRange: { key: bytes("public/a") },
+  // It only reads `k`, and hides that in a comparison of a nested transaction.
   Txn: { failure: [{ request: { _tag: "request_txn", value: { compare: [{ key }] } } }] },
   Compact: { revision: 1 },
-  Watch: { request_union: { _tag: "create_request", value: { ...all, start_revision: 1 } } },
+  Watch: { request_union: { _tag: "create_request", value: { ...allKeys, start_revision: 1 } } },
   LeaseGrant: { TTL: 60 },
   LeaseRevoke: { ID: lease },
   LeaseKeepAlive: { ID: lease },
@@ -26,12 +40,13 @@ export const requests = (lease: bigint): { readonly [Name in Methods.Name]: Meth
   Leader: { name: key },
   Observe: { name: key },
   MemberList: {},
+  // Nothing listens at port 1. The new member is a learner, so the node keeps its quorum.
   MemberAdd: { peerURLs: ["https://n3@127.0.0.1:1"], isLearner: true },
   MemberPromote: { ID: 1n },
   MemberRemove: { ID: 1n },
   MemberUpdate: { ID: 1n, peerURLs: ["https://127.0.0.1:1"] },
   Status: {},
-  Alarm: { action: 2 },
+  Alarm: { action: deactivate },
   MoveLeader: { targetID: 1n },
   Defragment: {},
   Hash: {},
@@ -52,8 +67,9 @@ export const requests = (lease: bigint): { readonly [Name in Methods.Name]: Meth
   RoleGet: { role: "root" },
   RoleList: {},
   RoleDelete: { role: "public" },
-  RoleGrantPermission: { name: "public", perm: { permType: 2, ...all } },
+  RoleGrantPermission: { name: "public", perm: { permType: readWrite, ...allKeys } },
   RoleRevokePermission: { role: "public", key: bytes("public/"), range_end: bytes("public0") },
+  // The two methods of gRPC's health service.
   Check: {},
   "Watch/health": {}
 })
