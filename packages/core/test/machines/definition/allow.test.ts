@@ -216,7 +216,7 @@ class Switch extends StateMachine.Service<Switch>()("test/Switch", {
 
 accessTest(
   Switch,
-  "without allow, roles are checked, and a client with neither name nor role is not in the log",
+  "a machine without allow rules still checks roles, and a client without id and role is not named in its entry",
   (cluster, clientService) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()

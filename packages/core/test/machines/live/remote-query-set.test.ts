@@ -50,7 +50,9 @@ const receive = (keys: ReadonlyArray<string>, items: ReadonlyArray<Uint8Array>) 
   return QuerySetReceiver.follow({ subscribe } as Channel, { after: 0, onOpen }).pipe(
     Stream.catchDefect(() => Stream.empty),
     Stream.map(({ includedKeys, results }) => ({
-      answers: Array.from(results.values() as Iterable<Uint8Array>).flatMap((bytes) => Array.from(bytes)),
+      answers: Array.from(results.values()).flatMap<unknown>((result) =>
+        result instanceof Uint8Array ? Array.from(result) : [result]
+      ),
       includedKeys
     })),
     Stream.runCollect

@@ -15,19 +15,22 @@ import { clusterTest } from "../../../../../tests/support/ClusterTest.ts"
 import { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
 import { sample } from "../../../../../tools/vitest/Scale.ts"
 
-clusterTest("a member's message that the machines cannot decode is dropped", { size: 3 }, (cluster) =>
-  Effect.gen(function* () {
-    const leader = yield* cluster.awaitLeader()
-    const follower = cluster.nodeIds.find((id) => id !== leader)!
-    const { currentTerm: term } = cluster.state(leader)
-    const empty = new Uint8Array(0)
-    const truncated = PeerMessage.encode({ _tag: "RequestCheck" }).subarray(0, -1)
-    const garbage = new Uint8Array(100).fill(255)
-    for (const payload of [empty, truncated, garbage])
-      cluster.network.inject(follower, leader, { _tag: "ApplicationMessage", term, payload })
-    yield* cluster.advance("100 millis")
-    assert.isUndefined(cluster.local(leader).running.stopped())
-  })
+clusterTest(
+  "the leader keeps running if a peer's message for the state machines cannot be decoded",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const follower = cluster.nodeIds.find((id) => id !== leader)!
+      const { currentTerm: term } = cluster.state(leader)
+      const empty = new Uint8Array(0)
+      const truncated = PeerMessage.encode({ _tag: "RequestCheck" }).subarray(0, -1)
+      const garbage = new Uint8Array(100).fill(255)
+      for (const payload of [empty, truncated, garbage])
+        cluster.network.inject(follower, leader, { _tag: "ApplicationMessage", term, payload })
+      yield* cluster.advance("100 millis")
+      assert.isUndefined(cluster.local(leader).running.stopped())
+    })
 )
 
 it("a snapshot whose metadata has an infinite number, which JSON cannot store, is a malformed message", () => {
@@ -66,34 +69,37 @@ const section = { name: "test/Journal", version: 0, sessionBytes: 0, scheduleByt
 
 /** Fields that make the metadata of the forged snapshot invalid. Its data is a single byte. */
 const invalidFields = {
-  "sections that are no list": { machines: "none" },
+  "a string in place of its list of sections": { machines: "none" },
   "a section without a version": { machines: [{ name: "test/Journal" }] },
   "tables that are larger than the snapshot": { machines: [{ ...section, sessionBytes: 1000 }] },
   "an upgrade after its last entry": { machines: [{ ...section, upgradeIndex: snapshotIndex + 1 }] },
   "a removal after its last entry": { removed: [{ name: "test/Old", index: snapshotIndex + 1 }] },
-  "obsolete entries after its last one": { obsoleteIndex: LogIndex.make(snapshotIndex + 1) }
+  "an obsoleteIndex after its last entry": { obsoleteIndex: LogIndex.make(snapshotIndex + 1) }
 }
 
 // `sample` leaves out some cases in a quick run.
 for (const [what, fields] of sample(Object.entries(invalidFields)))
-  clusterTest(`a leader's snapshot with ${what} is not installed`, { size: 3 }, (cluster) =>
-    Effect.gen(function* () {
-      const leader = yield* cluster.awaitLeader()
-      yield* cluster.at().Append({ text: "a" })
-      const follower = cluster.nodeIds.find((id) => id !== leader)!
-      const { currentTerm: term, membership } = cluster.state(leader)
-      const snapshot = { ...Build.snapshot({ index: snapshotIndex, term }, { membership }), ...fields }
-      const data = new Uint8Array(1)
-      cluster.network.inject(leader, follower, {
-        _tag: "InstallSnapshot",
-        term,
-        snapshot,
-        sizeBytes: 1,
-        offset: 0,
-        data
+  clusterTest(
+    `a follower keeps running, and does not install a snapshot that has ${what}`,
+    { size: 3 },
+    (cluster) =>
+      Effect.gen(function* () {
+        const leader = yield* cluster.awaitLeader()
+        yield* cluster.at().Append({ text: "a" })
+        const follower = cluster.nodeIds.find((id) => id !== leader)!
+        const { currentTerm: term, membership } = cluster.state(leader)
+        const snapshot = { ...Build.snapshot({ index: snapshotIndex, term }, { membership }), ...fields }
+        const data = new Uint8Array(1)
+        cluster.network.inject(leader, follower, {
+          _tag: "InstallSnapshot",
+          term,
+          snapshot,
+          sizeBytes: 1,
+          offset: 0,
+          data
+        })
+        yield* cluster.advance("100 millis")
+        assert.isBelow(cluster.state(follower).commitIndex, snapshotIndex)
+        assert.isUndefined(cluster.local(follower).running.stopped())
       })
-      yield* cluster.advance("100 millis")
-      assert.isBelow(cluster.state(follower).commitIndex, snapshotIndex)
-      assert.isUndefined(cluster.local(follower).running.stopped())
-    })
   )

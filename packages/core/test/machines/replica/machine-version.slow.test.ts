@@ -156,7 +156,7 @@ rollingTest(
 )
 
 rollingTest(
-  "the group switches once to the highest version that all members support",
+  "the group switches from version 0 to 3 with all three migrations, and a restart does not repeat them",
   { size: 3, program: V3 },
   ({ cluster, install }) =>
     Effect.gen(function* () {
@@ -206,7 +206,7 @@ for (const { from, snapshotEveryEntries } of [
   { from: "a snapshot", snapshotEveryEntries: 3 }
 ]) {
   rollingTest(
-    `a node that is restarted with an older program stops with BinaryTooOld, from ${from}`,
+    `a node that is restarted with an older program stops with BinaryTooOld when it finds the switch in ${from}`,
     { size: 3, program: V1, config: { snapshotEveryEntries, snapshotTrailingEntries: 0 } },
     ({ cluster, install }) =>
       Effect.gen(function* () {
@@ -328,7 +328,7 @@ for (const [what, faulty] of [
   ["returns a state that does not match the schema", Unencodable]
 ] as const) {
   rollingTest(
-    `an upgrade that ${what} is not made, so the previous binary and a correct one still run`,
+    `if migrate ${what}, the group stays at version 0, and can be rolled back or get a correct version 1`,
     { size: 3, program: V0 },
     ({ cluster, install }) =>
       Effect.gen(function* () {
