@@ -1,6 +1,17 @@
 /**
- * Three processes change their version of Node as docs/guides/operate/change-the-node-version.md says, and
- * follow the messages of nodes that stop.
+ * Three real processes change their version of Node as docs/guides/operate/change-the-node-version.md says.
+ * When a node stops by itself, the test follows the steps in its message, as an operator would.
+ *
+ * The version matters because SQLite is part of Node. `oldest`, `previous` and `current` are three versions
+ * of Node, each with a different SQLite, and the first two are downloaded from npm. The nodes run the SQL
+ * machine in `node-versions/Seats.ts`, and archive their log to a directory. These are its methods:
+ *
+ * - `Pay` adds a row to a table that has an index whose entries depend on the version. `Payments` counts the
+ *   rows.
+ * - `Draw` gives a seat to a holder, and returns the seat's id. `previous` and `current` choose different
+ *   seats.
+ * - `Visit` looks up a holder's seat through an index, and counts a visit.
+ * - `Held` returns "holder,id,visits" for each seat that has a holder, separated by spaces.
  */
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
@@ -16,44 +27,66 @@ import * as Serving from "../support/Serving.ts"
 import * as Shell from "../support/Shell.ts"
 
 const program = NodePath.resolve(import.meta.dirname, "node-versions/node.ts")
-const all = [0, 1, 2]
 
-const startCluster = Effect.fnUntraced(function* (first: string) {
-  const places = yield* Serving.nodeSpecs(3)
+/** The helpers take a node's index in the cluster. */
+const n1 = 0
+const n2 = 1
+const n3 = 2
+const allNodes = [n1, n2, n3]
+
+/** The exit code of a node whose state differs from that of its peers. */
+const divergedExitCode = 5
+/** The exit code of a node that cannot apply an entry with its version of SQLite, as for most failures. */
+const failureExitCode = 1
+
+/** Starts three nodes with one version of Node, and returns the helpers that operate them. */
+const startCluster = Effect.fnUntraced(function* (firstVersion: string) {
+  const specs = yield* Serving.nodeSpecs(3)
   const root = yield* Command.temporaryDirectory
   const archive = `file:${root}/archive`
-  const members = Object.fromEntries(places.map(({ id, peerPort }) => [id, `127.0.0.1:${peerPort}`]))
-  const nodes: Array<Command.Running> = []
+  const members = Object.fromEntries(specs.map(({ id, peerPort }) => [id, `127.0.0.1:${peerPort}`]))
+  /** The latest process of each node. */
+  const processes: Array<Command.Running> = []
+  /** The path of the Node binary of each version. */
   const binaries = new Map<string, string>()
   for (const version of [oldest, previous, current]) binaries.set(version, yield* install(version))
 
-  const launch = Effect.fnUntraced(function* (at: number, version: string, place: object = { members }) {
-    const { directory, httpPort, id } = places[at]!
+  /** Starts a node's process, without waiting until it is ready. */
+  const launch = Effect.fnUntraced(function* (at: number, version: string) {
+    const { directory, httpPort, id } = specs[at]!
     const config = { electionTimeout: "2 seconds", requestTimeout: "30 seconds" }
-    const options = JSON.stringify({ nodeId: id, directory, config, http: `127.0.0.1:${httpPort}`, ...place })
+    const options = JSON.stringify({ nodeId: id, directory, config, http: `127.0.0.1:${httpPort}`, members })
     const env = { NODE_COMPILE_CACHE: Command.compileCache }
-    nodes[at] = yield* Command.start([archive, options], "", { program, env, node: binaries.get(version)! })
+    processes[at] = yield* Command.start([archive, options], "", {
+      program,
+      env,
+      node: binaries.get(version)!
+    })
   })
+
+  /** Waits until a node is ready, and fails the test if its process ends first. */
   const awaitReady = (at: number) =>
     Effect.raceFirst(
-      Effect.andThen(Http.awaitListening(places[at]!.url), Http.awaitReady(places[at]!.url)),
-      Effect.andThen(nodes[at]!.ended, Effect.die(`${places[at]!.id} has stopped`))
+      Effect.andThen(Http.awaitListening(specs[at]!.url), Http.awaitReady(specs[at]!.url)),
+      Effect.andThen(processes[at]!.ended, Effect.die(`${specs[at]!.id} has stopped`))
     )
-  const start = (some: ReadonlyArray<number>, version: string) =>
-    Effect.forEach(some, (at) => Effect.flatMap(launch(at, version), () => awaitReady(at)), {
+
+  /** Starts these nodes concurrently, and waits until all of them are ready. */
+  const start = (nodes: ReadonlyArray<number>, version: string) =>
+    Effect.forEach(nodes, (at) => Effect.flatMap(launch(at, version), () => awaitReady(at)), {
       concurrency: "unbounded"
     })
-  const stop = (some: ReadonlyArray<number>) =>
+  const stop = (nodes: ReadonlyArray<number>) =>
     Effect.suspend(() =>
       Shell.kill(
-        some.map((at) => nodes[at]!),
+        nodes.map((at) => processes[at]!),
         "SIGTERM"
       )
     )
-  const restart = (some: ReadonlyArray<number>, version: string) =>
-    Effect.andThen(stop(some), start(some, version))
+  const restart = (nodes: ReadonlyArray<number>, version: string) =>
+    Effect.andThen(stop(nodes), start(nodes, version))
 
-  /** One attempt, which must succeed. */
+  /** Calls a command or query through a node's HTTP port. It must succeed at the first attempt. */
   const call = (at: number, name: string, payload: object = {}) =>
     Effect.promise(async () => {
       const request = {
@@ -61,50 +94,63 @@ const startCluster = Effect.fnUntraced(function* (first: string) {
         headers: { "content-type": "application/json" },
         body: JSON.stringify({ name, payload })
       }
-      const reply = (await (await fetch(`${places[at]!.url}/call`, request)).json()) as {
+      const reply = (await (await fetch(`${specs[at]!.url}/call`, request)).json()) as {
         value: string | number
       }
       expect(reply).toMatchObject({ isError: false })
       return reply.value
     })
-  const run = Effect.fnUntraced(function* (args: ReadonlyArray<string>, version: string = current) {
+
+  /** Runs the CLI, which must succeed, with a version of Node. Returns its output. */
+  const runCli = Effect.fnUntraced(function* (args: ReadonlyArray<string>, version: string = current) {
     const { code, stderr, stdout } = yield* Command.run(args, "", { node: binaries.get(version)! })
     expect(code, stderr).toBe(0)
     return stdout
   })
-  const operate = (...args: ReadonlyArray<string>) =>
-    run([...args, "--endpoint", places.map(({ url }) => url).join()])
 
-  let exports = 0
-  /** Exports `latest` with that version of Node, and returns the first value of a query on the result. */
-  const queryArchive = Effect.fnUntraced(function* (version: string, text: string) {
+  /** Runs a subcommand of the CLI against the cluster. */
+  const operate = (...args: ReadonlyArray<string>) =>
+    runCli([...args, "--endpoint", specs.map(({ url }) => url).join()])
+
+  /** Gives each export a file of its own. */
+  let exportCount = 0
+  /**
+   * Waits until all writes are archived, and exports the latest state with this version of Node. Then runs
+   * `sql` on the exported database, and returns the first value of its first row.
+   */
+  const queryArchive = Effect.fnUntraced(function* (version: string, sql: string) {
     yield* Command.until(
       Effect.map(operate("status"), (status) => status.includes("all writes are archived"))
     )
-    const backup = `${root}/${++exports}.backup`
-    yield* run(["archive", "export", archive, backup, "--at", "latest"], version)
-    yield* run(["inspect", backup, "--sqlite", `${backup}.db`])
+    exportCount++
+    const backup = `${root}/${exportCount}.backup`
+    yield* runCli(["archive", "export", archive, backup, "--at", "latest"], version)
+    yield* runCli(["inspect", backup, "--sqlite", `${backup}.db`])
     const db = new DatabaseSync(`${backup}.db`)
-    const [value] = Object.values(db.prepare(text).get()!)
+    const [value] = Object.values(db.prepare(sql).get()!)
     db.close()
     return value
   })
 
-  /** Waits until a node has stopped by itself, and returns its message. */
+  /**
+   * Waits until a node has exited with `code` and without a stack trace. Returns the reason that it logged.
+   */
   const awaitFailure = Effect.fnUntraced(function* (at: number, code: number) {
-    const { ended, stderr, stdout } = nodes[at]!
+    const { ended, stderr, stdout } = processes[at]!
     expect(yield* ended).toBe(code)
     expect(stdout() + stderr()).not.toMatch(/^\s+at /m)
     return /stops: (.*)/.exec(stdout())![1]!
   })
-  const expectHeld = (held: string) =>
-    Effect.forEach(all, (at) => Effect.map(call(at, "Held"), (found) => expect(found).toBe(held)))
 
-  yield* start(all, first)
+  /** Asserts that the query `Held` has this answer at every node. */
+  const expectHeld = (expected: string) =>
+    Effect.forEach(allNodes, (at) => Effect.map(call(at, "Held"), (held) => expect(held).toBe(expected)))
+
+  yield* start(allNodes, firstVersion)
   return {
-    places,
+    specs,
     members,
-    nodes,
+    processes,
     launch,
     awaitReady,
     start,
@@ -118,96 +164,125 @@ const startCluster = Effect.fnUntraced(function* (first: string) {
   }
 })
 
-/** `TEST_SCALE=2` is the long form. */
-const route = scale > 1 ? [previous, current, previous, oldest] : [current, oldest]
+/** Set `TEST_SCALE=2` for the long form of the next test, with more versions and more exports. */
+const isLongForm = scale > 1
+
+/** The versions to which the cluster changes, one after the other. It starts with `oldest`. */
+const route = isLongForm ? [previous, current, previous, oldest] : [current, oldest]
 
 Command.scenario(
-  `under writes, one node at a time goes from ${oldest} to ${route.join(" to ")}, and no call fails`,
+  `while clients write, one node at a time goes from Node ${oldest} to ${route.join(" to ")}, and no call fails`,
   () =>
     Effect.gen(function* () {
       const { call, operate, queryArchive, restart } = yield* startCluster(oldest)
       let acknowledged = 0
       for (const version of route)
-        for (const at of all) {
+        for (const restarted of allNodes) {
+          // Restart one node, while each of the other two gets one payment after another.
           let isWriting = true
-          const write = (other: number) =>
+          const keepPaying = (at: number) =>
             Effect.repeat(
-              Effect.map(Effect.delay(call(other, "Pay"), 20), () => acknowledged++),
+              Effect.map(Effect.delay(call(at, "Pay"), 20), () => {
+                acknowledged++
+              }),
               { while: () => isWriting }
             )
-          const writers = yield* Effect.forkChild(
-            Effect.forEach(all.toSpliced(at, 1), write, { concurrency: 2 })
-          )
-          yield* restart([at], version)
+          const otherNodes = allNodes.toSpliced(restarted, 1)
+          const writers = yield* Effect.forkChild(Effect.forEach(otherNodes, keepPaying, { concurrency: 2 }))
+          yield* restart([restarted], version)
           const status = yield* operate("status")
           isWriting = false
           yield* Fiber.join(writers)
 
-          // The versions are shown only while they differ.
-          expect(status.includes(`(Node.js ${version})`)).toBe(at < 2)
-          for (const each of all) expect(yield* call(each, "Payments")).toBe(acknowledged)
-          if (scale > 1 || at !== 1)
+          // The status shows the versions only while they differ, which ends with the restart of n3.
+          expect(status.includes(`(Node.js ${version})`)).toBe(restarted !== n3)
+
+          // Every node has every payment, and so has the archive. The short form skips one export of three.
+          for (const at of allNodes) expect(yield* call(at, "Payments")).toBe(acknowledged)
+          if (isLongForm || restarted !== n2)
             expect(yield* queryArchive(version, "SELECT count(*) FROM payments")).toBe(acknowledged)
         }
     })
 )
 
 Command.scenario(
-  "SQL that differs halts a rollout, and the steps in the message finish it with nothing lost",
+  "SQL whose result depends on the version stops the upgraded nodes, and following their message finishes the rollout with nothing lost",
   () =>
     Effect.gen(function* () {
       const { awaitFailure, call, expectHeld, operate, queryArchive, restart, start } =
         yield* startCluster(previous)
-      for (const at of [0, 1]) yield* restart([at], current)
-      yield* operate("transfer", "--to", "n3")
-      const ann = yield* call(2, "Draw", { holder: "ann" })
 
-      for (const at of [0, 1]) {
-        const message = yield* awaitFailure(at, 1)
+      // n1 and n2 are upgraded. Then n3, which still has the previous version, leads and draws a seat.
+      for (const at of [n1, n2]) yield* restart([at], current)
+      yield* operate("transfer", "--to", "n3")
+      const annsSeat = yield* call(n3, "Draw", { holder: "ann" })
+
+      // Both upgraded nodes get another seat when they replay the statement, so they stop. Each starts again
+      // with the version that its message names.
+      for (const at of [n1, n2]) {
+        const message = yield* awaitFailure(at, failureExitCode)
         expect(message).toMatch(
           /the command Draw at index \d+, the statement "UPDATE seats SET holder = \? WHERE/
         )
-        yield* start([at], /\(2\) Start this node on its directory with Node\.js (.*?),/.exec(message)![1]!)
+        const advisedVersion = /\(2\) Start this node on its directory with Node\.js (.*?),/.exec(
+          message
+        )![1]!
+        yield* start([at], advisedVersion)
       }
-      yield* expectHeld(`ann,${ann},0`)
+      yield* expectHeld(`ann,${annsSeat},0`)
 
-      yield* restart(all, current)
-      const bob = yield* call(0, "Draw", { holder: "bob" })
-      yield* expectHeld(`ann,${ann},0 bob,${bob},0`)
-      expect(yield* queryArchive(current, "SELECT id FROM seats WHERE holder = 'ann'")).toBe(ann)
+      // All nodes change their version together. The same statement then works, and Ann keeps her seat.
+      yield* restart(allNodes, current)
+      const bobsSeat = yield* call(n1, "Draw", { holder: "bob" })
+      yield* expectHeld(`ann,${annsSeat},0 bob,${bobsSeat},0`)
+      expect(yield* queryArchive(current, "SELECT id FROM seats WHERE holder = 'ann'")).toBe(annsSeat)
     })
 )
 
+/**
+ * Flips a bit in the last letter of `holder`, in the index on that column but not in the table. A lookup by
+ * the holder then misses the row.
+ */
+const damageIndexEntry = (databaseFile: string, holder: string, seatId: number) => {
+  // In the index, the holder is followed by the id of its row, which here takes two bytes, big-endian.
+  const indexEntry = Buffer.from([...Buffer.from(holder), seatId >> 8, seatId & 255])
+  const bytes = NodeFs.readFileSync(databaseFile)
+  const lastLetterOffset = bytes.indexOf(indexEntry) + holder.length - 1
+  bytes[lastLetterOffset]! ^= 1
+  NodeFs.writeFileSync(databaseFile, bytes)
+}
+
 Command.scenario(
-  "a leader with a flipped bit in an index stops alone, and the steps in its message replace it",
+  "if a bit flips in a SQL index of the leader, only that node stops, and following its message replaces it",
   () =>
     Effect.gen(function* () {
       const cluster = yield* startCluster(current)
-      const { call, members, operate, places } = cluster
-      const seat = yield* call(0, "Draw", { holder: "bernard" })
+      const { call, members, operate, specs } = cluster
+      const seat = yield* call(n1, "Draw", { holder: "bernard" })
       yield* cluster.expectHeld(`bernard,${seat},0`)
-      yield* cluster.stop([0])
-      const { directory, id } = places[0]!
-      const path = NodePath.join(directory, "state.0.db")
-      const bytes = NodeFs.readFileSync(path)
-      // In the index, the holder is followed by the id.
-      bytes[
-        bytes.indexOf(Buffer.from([...Buffer.from("bernard"), Number(seat) >> 8, Number(seat) & 255])) + 6
-      ]! ^= 1
-      NodeFs.writeFileSync(path, bytes)
-      yield* cluster.start([0], current)
-      yield* operate("transfer", "--to", id)
-      yield* call(1, "Visit", { holder: "bernard" })
 
-      expect(yield* cluster.awaitFailure(0, 5)).toMatch(
+      // Damage the database of n1, and make that node the leader.
+      yield* cluster.stop([n1])
+      const { directory, id } = specs[n1]!
+      damageIndexEntry(NodePath.join(directory, "state.0.db"), "bernard", Number(seat))
+      yield* cluster.start([n1], current)
+      yield* operate("transfer", "--to", id)
+
+      // The leader finds no row to update, but the two followers do. So the leader is outvoted, and stops.
+      yield* call(n2, "Visit", { holder: "bernard" })
+      expect(yield* cluster.awaitFailure(n1, divergedExitCode)).toMatch(
         /a majority.*\(3\).*directory aside.*\(4\).*member add.*\(5\).*"check its rows"/
       )
-      NodeFs.renameSync(directory, `${directory}.damaged`)
-      yield* cluster.launch(0, current)
-      yield* operate("member", "add", `${id}=${members[id]}`)
-      yield* cluster.awaitReady(0)
-      expect(cluster.nodes[1]!.stdout()).toMatch(/the command Visit .* check its rows/)
 
+      // Follow steps 3 to 5 of the message: move the directory aside, add the node again, and search the log
+      // of another node for the affected command.
+      NodeFs.renameSync(directory, `${directory}.damaged`)
+      yield* cluster.launch(n1, current)
+      yield* operate("member", "add", `${id}=${members[id]}`)
+      yield* cluster.awaitReady(n1)
+      expect(cluster.processes[n2]!.stdout()).toMatch(/the command Visit .* check its rows/)
+
+      // All nodes and the archive have the result of the majority, in which the visit counts.
       yield* cluster.expectHeld(`bernard,${seat},1`)
       expect(yield* cluster.queryArchive(current, "SELECT sum(visits) FROM seats")).toBe(1)
     })

@@ -1,6 +1,11 @@
 /**
- * The page of the template in a browser, on three nodes. `packed.e2e.test.ts` takes the same page through
- * faults.
+ * Tests the web page of the _template_, the ticket shop in `examples/shop` that `effect-raft init` creates.
+ * The template is built with the workspace's packages, runs as three real processes, and is opened in
+ * Chromium. `packed.e2e.test.ts` takes the same page through further faults.
+ *
+ * A guest first _holds_ a seat, and then buys it. The page shows "A1, your hold" optimistically, as soon as
+ * the seat is clicked, and "A1 is yours" when the server has replied. `seat` finds a seat by such a label,
+ * and `buy` does both steps and waits for their replies.
  */
 import * as ClusterPlan from "@effect-raft/cli/cluster/ClusterPlan"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
@@ -14,56 +19,79 @@ import * as Http from "../support/Http.ts"
 import * as Shell from "../support/Shell.ts"
 import { buy, seat, watchOrders } from "./ShopPage.ts"
 
-/** While `pause` lasts, the tab's commands do not reach the server, as on a slow link. */
+/** The small window of a phone, without animations, which are slow to draw in software. */
+const phone = { viewport: { width: 360, height: 720 }, reducedMotion: "reduce" } as const
+
+/**
+ * Opens the shop in a new tab. Besides the page, it returns two functions:
+ *
+ * - `delayHolds` keeps the tab's `Hold` commands from reaching the server, as a slow link would, until the
+ *   function that it returns is called.
+ * - `listConflicts` lists the cases in which the page's seats and its orders have contradicted each other.
+ */
 const openTab = async (context: BrowserContext, url: string) => {
   const page = await context.newPage()
   page.setDefaultTimeout(Chromium.timeoutMillis)
-  let paused = Promise.resolve()
+  /** Pending while the holds are delayed. */
+  let holdsReleased = Promise.resolve()
   await page.routeWebSocket(/\/shop$/, (client) => {
     const server = client.connectToServer()
     client.onMessage((frame) => {
-      if (String(frame).includes('"tag":"Hold"')) void paused.then(() => server.send(frame))
+      if (String(frame).includes('"tag":"Hold"')) void holdsReleased.then(() => server.send(frame))
       else server.send(frame)
     })
   })
   await page.goto(url)
-  const pause = () => {
+  const delayHolds = () => {
     const { promise, resolve } = Promise.withResolvers<void>()
-    paused = promise
+    holdsReleased = promise
     return resolve
   }
-  return { page, pause, listConflicts: await watchOrders(page) }
+  return { page, delayHolds, listConflicts: await watchOrders(page) }
+}
+
+type Tab = Awaited<ReturnType<typeof openTab>>
+
+/**
+ * `buyer` buys seat 1 of a row, while `delayed` waits for the reply to its hold on seat 8. So `delayed`
+ * learns of an order while it shows an optimistic update. Afterwards it buys its own seat.
+ */
+const buyDuringPendingHold = async (row: string, buyer: Tab, delayed: Tab) => {
+  const releaseHolds = delayed.delayHolds()
+  await seat(delayed.page, `${row}8, free`).click()
+  await seat(delayed.page, `${row}8, your hold`).waitFor()
+
+  await buy(buyer.page, `${row}1`)
+  await delayed.page.getByText(`seat ${row}1, paid`).waitFor()
+
+  releaseHolds()
+  await delayed.page.getByText(`${row}8 is yours`).waitFor()
+  await delayed.page.locator("#buy").click()
+  await buyer.page.getByText(`seat ${row}8, paid`).waitFor()
 }
 
 /**
  * One guest has a tab at each URL. Each tab buys a seat while a hold of the other is pending, and then they
- * take turns.
+ * take turns to buy row C. Returns the conflicts that each tab has shown.
  */
-const buyInTwoTabs = async (context: BrowserContext, leader: string, follower: string) => {
-  const tabs = [await openTab(context, leader), await openTab(context, follower)] as const
-  for (const [row, [buyer, other]] of [
-    ["A", tabs],
-    ["B", [tabs[1], tabs[0]]]
-  ] as const) {
-    const resume = other.pause()
-    await seat(other.page, `${row}8, free`).click()
-    await seat(other.page, `${row}8, your hold`).waitFor()
-    await buy(buyer.page, `${row}1`)
-    await other.page.getByText(`seat ${row}1, paid`).waitFor()
-    resume()
-    await other.page.getByText(`${row}8 is yours`).waitFor()
-    await other.page.locator("#buy").click()
-    await buyer.page.getByText(`seat ${row}8, paid`).waitFor()
-  }
+const buyInTwoTabs = async (context: BrowserContext, leaderUrl: string, followerUrl: string) => {
+  const leaderTab = await openTab(context, leaderUrl)
+  const followerTab = await openTab(context, followerUrl)
+  await buyDuringPendingHold("A", leaderTab, followerTab)
+  await buyDuringPendingHold("B", followerTab, leaderTab)
+  const tabs = [leaderTab, followerTab]
   for (let number = 1; number <= 8; number++) await buy(tabs[number % 2]!.page, `C${number}`)
   return Promise.all(tabs.map(({ listConflicts }) => listConflicts()))
 }
 
-/** Builds the template, and starts three nodes and a browser. */
+/**
+ * Builds the template, and starts three nodes and a browser. All tabs of the returned `context` share their
+ * cookies, so they belong to one guest.
+ */
 const startShop = Effect.gen(function* () {
-  const { directory, paste } = yield* Shell.open([], [`${Command.root}/node_modules/.bin`])
+  const { directory, paste: runInShell } = yield* Shell.open([], [`${Command.root}/node_modules/.bin`])
   Template.copyTo(directory)
-  yield* paste("NODE_ENV=production npm run build")
+  yield* runInShell("NODE_ENV=production npm run build")
 
   const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 3)))
   const timing = ["--election-timeout", "2000", "--heartbeat", "200"]
@@ -77,7 +105,9 @@ const startShop = Effect.gen(function* () {
   )
   yield* cluster.waitForOutput(/leader n\d /)
   const leader = Number(/leader n(\d) /.exec(cluster.stdout())![1])
-  const toUrl = (n: number) => `http://127.0.0.1:${base + 300 + n}`
+  const follower = 1 + (leader % 3)
+  // `up` gives the web server of each node this port (see ClusterPlan.ts).
+  const toUrl = (nodeNumber: number) => `http://127.0.0.1:${base + 300 + nodeNumber}`
   for (const url of [1, 2, 3].map(toUrl))
     yield* Effect.andThen(Http.awaitListening(url), Http.awaitReady(url))
 
@@ -85,14 +115,12 @@ const startShop = Effect.gen(function* () {
     Effect.promise(() => chromium.launch(Chromium.find())),
     (launched) => Effect.promise(() => launched.close())
   )
-  const context = yield* Effect.promise(() =>
-    browser.newContext({ viewport: { width: 360, height: 720 }, reducedMotion: "reduce" })
-  )
+  const context = yield* Effect.promise(() => browser.newContext(phone))
   const leaderPid = Number(new RegExp(`^n${leader} .*pid (\\d+)`, "m").exec(cluster.stdout())![1])
   return {
     context,
-    leader: toUrl(leader),
-    follower: toUrl(1 + (leader % 3)),
+    leaderUrl: toUrl(leader),
+    followerUrl: toUrl(follower),
     killLeader: () => process.kill(leaderPid, "SIGKILL"),
     stop: Effect.andThen(
       Effect.sync(() => cluster.kill("SIGINT")),
@@ -102,76 +130,89 @@ const startShop = Effect.gen(function* () {
 })
 
 Command.scenario(
-  "the template never paints a seat as free beside its own order, at the leader or at a follower",
+  "while a guest buys in two tabs, at the leader and at a follower, neither tab's seats ever contradict its orders",
   () =>
     Effect.gen(function* () {
-      const { context, follower, leader, stop } = yield* startShop
-      const conflicts = yield* Effect.promise(() => buyInTwoTabs(context, leader, follower))
+      const { context, followerUrl, leaderUrl, stop } = yield* startShop
+      const conflicts = yield* Effect.promise(() => buyInTwoTabs(context, leaderUrl, followerUrl))
       expect(conflicts).toEqual([[], []])
       yield* stop
     })
 )
 
 Command.scenario(
-  "a page that was reloaded at a nested path logs out and in while the node that served it is down",
+  "a page that was reloaded at a nested path can log out and in through another node, while the node that served it is down",
   () =>
     Effect.gen(function* () {
-      const { context, follower, killLeader, leader, stop } = yield* startShop
+      const { context, followerUrl, killLeader, leaderUrl, stop } = yield* startShop
       yield* Effect.promise(async () => {
-        const { page } = await openTab(context, `${leader}/concerts/2`)
+        // The guest buys a seat, and still has it after a reload. The cookie is valid at another node too.
+        const { page } = await openTab(context, `${leaderUrl}/concerts/2`)
         await buy(page, "A1")
         await page.reload()
         await seat(page, "A1, your ticket").waitFor()
         const [{ name, value }] = (await context.cookies()) as [Cookie]
-        const readOrders = () => fetch(`${follower}/shop/Orders`, { headers: { cookie: `${name}=${value}` } })
+        const readOrders = () =>
+          fetch(`${followerUrl}/shop/Orders`, { headers: { cookie: `${name}=${value}` } })
         expect(await readOrders()).toHaveProperty("status", 200)
 
+        // The node that served the page dies. The guest logs out, and buys again as a new guest.
         killLeader()
         await page.getByRole("button", { name: "Log out" }).click()
         await page.getByText("You are now a new guest.").waitFor()
         await seat(page, "A1, sold").waitFor()
         await buy(page, "A2")
-        // A copy of the old cookie is worthless too.
+        // The logout has ended the session in the cluster, so a copy of the old cookie is refused.
         expect(await readOrders()).toHaveProperty("status", 401)
 
-        // The new session ends without the page's doing, as when it expires.
-        await context.request.delete(`${follower}/session`)
+        // The new session is ended from outside the page, as when it expires. The page offers a new start.
+        await context.request.delete(`${followerUrl}/session`)
         await page.getByRole("button", { name: "Start again" }).click()
         await seat(page, "A2, sold").waitFor()
         await buy(page, "A3")
 
+        // These logins were cross-origin requests. A node allows them from another node, but not from any
+        // site.
         const findAllowedOrigin = async (origin: string) => {
-          const preflight = await fetch(`${follower}/session`, { method: "OPTIONS", headers: { origin } })
+          const preflight = await fetch(`${followerUrl}/session`, { method: "OPTIONS", headers: { origin } })
           return preflight.headers.get("access-control-allow-origin")
         }
-        expect(await findAllowedOrigin(leader)).toBe(leader)
+        expect(await findAllowedOrigin(leaderUrl)).toBe(leaderUrl)
         expect(await findAllowedOrigin("http://127.0.0.1:1")).toBeNull()
       })
       yield* stop
     })
 )
 
-Command.scenario("the browser asks before it closes a tab with a pending command, and not afterwards", () =>
-  Effect.gen(function* () {
-    const { context, leader, stop } = yield* startShop
-    yield* Effect.promise(async () => {
-      const { page, pause } = await openTab(context, leader)
-      const resume = pause()
-      await seat(page, "A1, free").click()
-      await seat(page, "A1, your hold").waitFor()
-      const [dialog] = await Promise.all([page.waitForEvent("dialog"), page.close({ runBeforeUnload: true })])
-      expect(dialog.type()).toBe("beforeunload")
-      await dialog.dismiss()
+Command.scenario(
+  "the browser asks before it closes a tab with a pending command, but not after the reply",
+  () =>
+    Effect.gen(function* () {
+      const { context, leaderUrl, stop } = yield* startShop
+      yield* Effect.promise(async () => {
+        const { page, delayHolds } = await openTab(context, leaderUrl)
 
-      resume()
-      await page.getByText("A1 is yours").waitFor()
-      const outcome = Promise.race([
-        page.waitForEvent("dialog").then(() => "asked"),
-        page.waitForEvent("close").then(() => "closed")
-      ])
-      await page.close({ runBeforeUnload: true })
-      expect(await outcome).toBe("closed")
+        // While the hold is pending, closing the tab opens a dialog. Dismissing it keeps the tab open.
+        const releaseHolds = delayHolds()
+        await seat(page, "A1, free").click()
+        await seat(page, "A1, your hold").waitFor()
+        const [dialog] = await Promise.all([
+          page.waitForEvent("dialog"),
+          page.close({ runBeforeUnload: true })
+        ])
+        expect(dialog.type()).toBe("beforeunload")
+        await dialog.dismiss()
+
+        // After the reply, the tab closes without a dialog.
+        releaseHolds()
+        await page.getByText("A1 is yours").waitFor()
+        const outcome = Promise.race([
+          page.waitForEvent("dialog").then(() => "asked"),
+          page.waitForEvent("close").then(() => "closed")
+        ])
+        await page.close({ runBeforeUnload: true })
+        expect(await outcome).toBe("closed")
+      })
+      yield* stop
     })
-    yield* stop
-  })
 )

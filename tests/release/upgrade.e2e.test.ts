@@ -1,6 +1,7 @@
 /**
- * This commit beside the last release (see EarlierRelease.ts): a rolling upgrade as docs/compatibility.md
- * describes it, and back.
+ * Runs this commit in one cluster with the last release: a rolling upgrade as docs/compatibility.md describes
+ * it, and rollbacks. The nodes are real processes. Those of the last release run from a checkout of it, and
+ * EarlierRelease.ts says what stands in for that before the first release.
  */
 import { afterAll, beforeAll, describe, expect } from "@effect/vitest"
 import { Kv } from "@effect-raft/kv/Kv"
@@ -22,39 +23,67 @@ import * as Http from "../support/Http.ts"
 import * as Serving from "../support/Serving.ts"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 
+/** How many writes must be acknowledged after each restart, before the next node is restarted. */
+const writesBetweenRestarts = 50
+
 /**
- * Writes new keys one after the other. A write whose outcome is unknown is sent again, which changes nothing.
+ * The number of different outcomes in Outcomes.ts: 26 ordinary ones, 2 over the memory quota, and 1 of a
+ * crash during a job.
  */
-const writeForever = Effect.fnUntraced(function* (kv: Kv["Service"], name: string, into: Acknowledged) {
+const outcomeCount = 29
+
+const valueOf = (key: string) => `value of ${key}`
+
+/**
+ * Writes one new key after another, and records each in `acknowledged`. A write whose outcome is unknown is
+ * sent again, which is harmless because it has the same value.
+ */
+const writeForever = Effect.fnUntraced(function* (
+  kv: Kv["Service"],
+  prefix: string,
+  acknowledged: Acknowledged
+) {
   for (let count = 0; ; count++) {
-    const key = `${name}-${count}`
-    const put = kv.put(key, new TextEncoder().encode(`value of ${key}`))
-    into.set(key, yield* Effect.retry(put, { while: ({ reason }) => reason._tag === "OutcomeUnknown" }))
+    const key = `${prefix}-${count}`
+    const put = kv.put(key, new TextEncoder().encode(valueOf(key)))
+    const revision = yield* Effect.retry(put, { while: ({ reason }) => reason._tag === "OutcomeUnknown" })
+    acknowledged.set(key, revision)
   }
 })
 
-const connect = (places: ReadonlyArray<Serving.NodeSpec>, exactlyOnce: boolean) => {
-  const endpoints = places.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`)
+/**
+ * Connects a native client of this commit to these nodes. With `exactlyOnce`, it writes in a session. It may
+ * read at a follower.
+ */
+const connect = (
+  specs: ReadonlyArray<Serving.NodeSpec>,
+  { exactlyOnce }: { readonly exactlyOnce: boolean }
+) => {
+  const endpoints = specs.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`)
   const client = NodeRaft.layerClient(KvMachine, { endpoints, exactlyOnce, queryAt: "any" })
   return Effect.map(Layer.build(Layer.provide(Kv.layer, client)), Context.get(Kv))
 }
 
-/** The acknowledged keys that a node does not have, with their value and their revision or a later one. */
-const lostAt = Effect.fnUntraced(function* (place: Serving.NodeSpec, written: Acknowledged) {
-  const kv = yield* connect([place], false)
+/**
+ * Returns the acknowledged writes that a node lacks. A key may have a later revision than the acknowledged
+ * one, because a write that was sent again may have been applied twice.
+ */
+const findLostWrites = Effect.fnUntraced(function* (spec: Serving.NodeSpec, written: Acknowledged) {
+  const kv = yield* connect([spec], { exactlyOnce: false })
   const entries = yield* Stream.runCollect(kv.entries({ prefix: "" }))
-  const found = new Map(entries.map((entry) => [entry.key, entry]))
+  const entriesByKey = new Map(entries.map((entry) => [entry.key, entry]))
   return Array.from(written).filter(([key, revision]) => {
-    const entry = found.get(key)
+    const entry = entriesByKey.get(key)
     return (
       entry === undefined ||
       entry.revision < revision ||
-      new TextDecoder().decode(entry.value) !== `value of ${key}`
+      new TextDecoder().decode(entry.value) !== valueOf(key)
     )
   })
 })
 
 describe("a rolling upgrade", () => {
+  /** The directory with the checkout of the last release. */
   let lastRelease: string
   beforeAll(() => {
     lastRelease = NodeFs.mkdtempSync(NodePath.join(NodeOs.tmpdir(), "effect-raft-release-"))
@@ -62,84 +91,109 @@ describe("a rolling upgrade", () => {
   })
   afterAll(() => NodeFs.rmSync(lastRelease, { recursive: true }))
 
-  scenario("from the last release and back keeps every write, while clients continue writing", () =>
-    Effect.gen(function* () {
-      const earlier = {
-        program: NodePath.join(lastRelease, "packages/cli/src/main.ts"),
-        env: { NODE_COMPILE_CACHE: NodePath.join(lastRelease, "node_modules/.cache/compiled") }
-      }
-      const places = yield* Serving.nodeSpecs(3)
-      const serve = Effect.fnUntraced(function* (place: Serving.NodeSpec, options?: Command.StartOptions) {
-        const address = `127.0.0.1:${place.clientsPort}`
-        const running = yield* Command.start(["serve", ...place.flags, "--clients", address], "", options)
-        yield* running.waitForOutput(new RegExp(address))
-        return running
-      })
-      const nodes = yield* Effect.forEach(places, (place) => serve(place, earlier), { concurrency: 3 })
+  scenario(
+    "from the last release, and a rollback of one node, lose no write of the clients that keep writing",
+    () =>
+      Effect.gen(function* () {
+        /**
+         * The options that start the CLI of the last release. Without options, that of this commit starts.
+         */
+        const earlier = {
+          program: NodePath.join(lastRelease, "packages/cli/src/main.ts"),
+          env: { NODE_COMPILE_CACHE: NodePath.join(lastRelease, "node_modules/.cache/compiled") }
+        }
+        const specs = yield* Serving.nodeSpecs(3)
+        const serve = Effect.fnUntraced(function* (spec: Serving.NodeSpec, options?: Command.StartOptions) {
+          const address = `127.0.0.1:${spec.clientsPort}`
+          const running = yield* Command.start(["serve", ...spec.flags, "--clients", address], "", options)
+          yield* running.waitForOutput(new RegExp(address))
+          return running
+        })
 
-      const urls = places.map(({ url }) => url)
-      yield* Effect.forEach(urls, Http.awaitReady)
-      const clients = [
-        ["session", yield* connect(places, true)],
-        ["plain", yield* connect(places, false)]
-      ] as const
-      const written: Acknowledged = new Map()
-      const writing = Effect.forEach(clients, ([name, kv]) => writeForever(kv, name, written), {
-        concurrency: 2
-      })
+        // All three nodes start with the last release.
+        const nodes = yield* Effect.forEach(specs, (spec) => serve(spec, earlier), { concurrency: 3 })
+        const urls = specs.map(({ url }) => url)
+        yield* Effect.forEach(urls, Http.awaitReady)
 
-      /** Replaces the binary of a node, and continues when the clients have written with it. */
-      const replace = Effect.fnUntraced(function* (at: number, options?: Command.StartOptions) {
-        nodes[at]!.kill("SIGTERM")
-        expect(yield* nodes[at]!.ended).toBe(0)
-        const place = places[at]!
-        nodes[at] = yield* serve(place, options)
-        yield* Http.awaitReady(place.url)
-        const before = written.size
-        yield* until(Effect.sync(() => written.size >= before + 50))
-      })
-      const upgrade = Effect.gen(function* () {
-        for (const at of places.keys()) yield* replace(at)
-        const put = yield* Command.run(["put", "by", "an earlier client", "-e", urls.join(",")], "", earlier)
-        expect(put.code, put.stderr).toBe(0)
-        yield* replace(0, earlier)
-      })
-      yield* Effect.raceFirst(upgrade, writing)
+        // Two clients will write throughout, one in a session and one without.
+        const clients = [
+          ["session", yield* connect(specs, { exactlyOnce: true })],
+          ["plain", yield* connect(specs, { exactlyOnce: false })]
+        ] as const
+        const written: Acknowledged = new Map()
+        const writing = Effect.forEach(clients, ([prefix, kv]) => writeForever(kv, prefix, written), {
+          concurrency: 2
+        })
 
-      const withoutSession = [...written.keys()].filter((key) => key.startsWith("plain"))
-      expect(withoutSession.length).toBeGreaterThan(0)
-      for (const place of places) expect(yield* lostAt(place, written), place.id).toEqual([])
-      expect((yield* Http.request("GET", `${urls[0]}/kv/by`)).text).toBe("an earlier client")
-    })
+        /** Restarts a node with the release that `options` selects, and waits for further writes. */
+        const restart = Effect.fnUntraced(function* (at: number, options?: Command.StartOptions) {
+          nodes[at]!.kill("SIGTERM")
+          expect(yield* nodes[at]!.ended).toBe(0)
+          const spec = specs[at]!
+          nodes[at] = yield* serve(spec, options)
+          yield* Http.awaitReady(spec.url)
+          const before = written.size
+          yield* until(Effect.sync(() => written.size >= before + writesBetweenRestarts))
+        })
+
+        // Upgrade each node, write the key "by" with the last release's CLI, and roll n1 back.
+        const upgrade = Effect.gen(function* () {
+          for (const at of specs.keys()) yield* restart(at)
+          const put = yield* Command.run(
+            ["put", "by", "an earlier client", "-e", urls.join(",")],
+            "",
+            earlier
+          )
+          expect(put.code, put.stderr).toBe(0)
+          yield* restart(0, earlier)
+        })
+        // `writing` ends only if a write fails, which then fails the test.
+        yield* Effect.raceFirst(upgrade, writing)
+
+        // Every node has every acknowledged write.
+        const withoutSession = [...written.keys()].filter((key) => key.startsWith("plain"))
+        expect(withoutSession.length).toBeGreaterThan(0)
+        for (const spec of specs) expect(yield* findLostWrites(spec, written), spec.id).toEqual([])
+        expect((yield* Http.request("GET", `${urls[0]}/kv/by`)).text).toBe("an earlier client")
+      })
   )
 
+  // An _outcome_ is a way in which a command, timer or job can end, and which leaves a trace in the
+  // replicated state. After each outcome, the workload in Outcomes.ts waits until both releases have the same
+  // digests. A node whose state differed would stop.
   scenario("stops no node of an application, however its commands, timers and jobs end", () =>
     Effect.gen(function* () {
-      const [earlier, current] = [lastRelease, Command.root]
+      const earlier = lastRelease
+      const current = Command.root
       const cluster = yield* MixedCluster.make({ n1: earlier, n2: earlier, n3: current })
       const outcomes = Outcomes.make(cluster)
-      const lead = (to: string) => cluster.admin.transferLeadership({ to })
+      const makeLeader = (to: string) => cluster.admin.transferLeadership({ to })
 
       // Both releases are in the cluster at every step.
       const steps = Effect.gen(function* () {
-        // Some texts get into the log, so each release leads once.
-        for (const leader of ["n1", "n3"]) yield* Effect.andThen(lead(leader), outcomes.ordinary)
-        yield* outcomes.crashedJobs(lead("n1"), cluster.crash("n1", earlier))
+        // A leader writes some of its own texts into the log, so each release leads once.
+        for (const leader of ["n1", "n3"]) yield* Effect.andThen(makeLeader(leader), outcomes.ordinary)
 
-        // An upgrade, after which the node takes snapshots often, and a rollback.
+        // n1 takes over, and is killed while it runs jobs.
+        yield* outcomes.crashedJobs(makeLeader("n1"), cluster.crash("n1", earlier))
+
+        // n2 is upgraded. It now takes snapshots often, and has a memory quota that it always exceeds. Then
+        // n3 is rolled back.
         yield* cluster.deploy("n2", current, { memoryQuotaBytes: 1, snapshotEveryEntries: 10 })
-        yield* Effect.andThen(lead("n2"), outcomes.overMemoryQuota)
+        yield* Effect.andThen(makeLeader("n2"), outcomes.overMemoryQuota)
         yield* cluster.deploy("n3", earlier)
         yield* cluster.compareDigests
 
-        // The same with all outcomes in the directory, and from a snapshot.
+        // n1 is upgraded with all outcomes in its directory. Then n2 is rolled back, so that the last release
+        // starts from a snapshot that this commit has written.
         yield* cluster.deploy("n1", current)
         yield* cluster.deploy("n2", earlier)
         yield* cluster.compareDigests
       })
+      // `cluster.stopped` fails as soon as a node stops by itself.
       yield* Effect.raceFirst(steps, cluster.stopped)
 
-      expect([...outcomes.reached]).toHaveLength(29)
+      expect([...outcomes.reached]).toHaveLength(outcomeCount)
     })
   )
 })

@@ -1,9 +1,14 @@
 /**
- * Walks the types of two releases in step, and reports where they differ. An addition is reported only if it
- * demands something of users, such as a required option or a new case of a union.
+ * Finds the changes between the public types of two releases that can break a user's code. Declarations.ts
+ * loads the releases, and `type-changes.process.test.ts` has an example of each kind of change.
  *
- * The compiler's own test, whether one type is assignable to the other, does not do: it passes an optional
- * member that was removed, and refuses two identical copies of a class with a private member.
+ * `find` walks the types of both releases in step, beginning at each public module, and reports where they
+ * differ. An addition is reported only if it demands something of users, such as a required option or a new
+ * case of a union. Throughout, `before` is from the old release, and `after` is its counterpart in the new
+ * one.
+ *
+ * We cannot simply ask the compiler whether one type is assignable to the other. It would accept the removal
+ * of an optional member, and refuse two identical copies of a class with a private member.
  */
 import type {
   InterfaceDeclaration,
@@ -25,31 +30,46 @@ import {
   TypeFlags
 } from "typescript/unstable/sync"
 
-/** Where a type is, and whether users supply its values, as they do for an argument. */
-interface Place {
+/** Where in the API the walk has found a type. */
+interface Location {
+  /**
+   * The way from the module to the type, with which a report begins. `.a` is a member or an export, `(a)` a
+   * parameter, `()` a result, `[]` an index signature, and `<>` or `<T>` a type parameter.
+   */
   readonly path: string
+  /** Whether users supply the values of the type, as for a function's argument, instead of receiving them. */
   readonly isInput: boolean
   /** The type is not the one at `path`, but one of its type arguments. */
-  readonly isArgument?: boolean
+  readonly isTypeArgument?: boolean
 }
 
+/** Types that are compared by position. `undefined` stands for an absent part, such as a constraint. */
 type Types = ReadonlyArray<Type | undefined>
 
-const within = ({ isInput, path }: Place, suffix: string): Place => ({ isInput, path: path + suffix })
+/** A type that expands forever, such as `Omit<A<T[]>, "a">` within `A<T>`, makes ever longer paths. */
+const maxPathLength = 500
 
-const isDeclaredIn = (symbol: Symbol | undefined, pattern: RegExp): boolean =>
-  symbol?.declarations.some(({ path }) => pattern.test(path)) === true
+const within = ({ isInput, path }: Location, suffix: string): Location => ({ isInput, path: path + suffix })
 
+const isDeclaredIn = (symbol: Symbol | undefined, filePattern: RegExp): boolean =>
+  symbol?.declarations.some(({ path }) => filePattern.test(path)) === true
+
+/** Whether one of our packages declares the symbol, and not Effect or the standard library, for example. */
 const isOurs = (symbol: Symbol | undefined) => isDeclaredIn(symbol, /\/@effect-raft\//)
 
-/**
- * Whether users must supply this member. Its place says so, with two exceptions. Users implement the ports,
- * which they pass as layers. And they receive a handler's `meta`, although it is a type argument of an
- * input.
- */
-const isSuppliedByUsers = (member: Symbol, { isInput }: Place): boolean =>
-  isDeclaredIn(member, /\/(ports\/\w+|stores\/Service)\.d\.ts$/i) ||
-  (isInput && !isDeclaredIn(member, /\/ApplyMeta\.d\.ts$/i))
+/** Whether this is a tuple, or someone else's class or interface. We compare those only by their text. */
+const isForeign = (type: Type) =>
+  (type.isClassOrInterface() || type.isTupleType()) && !isOurs(type.getSymbol())
+
+/** Whether users must supply this member. Usually its location says so, but there are two exceptions. */
+const isSuppliedByUsers = (member: Symbol, { isInput }: Location): boolean => {
+  // Users implement the _ports_, the interfaces of storage and transport for example, and pass them as
+  // layers.
+  if (isDeclaredIn(member, /\/(ports\/\w+|stores\/Service)\.d\.ts$/i)) return true
+  // Users receive a handler's `meta`, although it is a type argument of an input.
+  if (isDeclaredIn(member, /\/ApplyMeta\.d\.ts$/i)) return false
+  return isInput
+}
 
 const isOptional = ({ flags }: Symbol) => (flags & SymbolFlags.Optional) !== 0
 
@@ -57,9 +77,16 @@ const isMapped = (type: Type) => type.isObjectType() && (type.objectFlags & Obje
 
 const declarationOf = (symbol: Symbol | undefined) => symbol?.declarations[0]?.resolve()
 
-/** A tilde marks a member that only our packages use, except for those that carry types for inference. */
+/**
+ * The names of members that are not for users: `internals`, private fields, and names that begin with a
+ * tilde. `~types` and `~effect…` do count, because they carry the types that the compiler infers in users'
+ * code.
+ */
+const hiddenName = /^(internals$|~(?!types|effect)|#|__#)/
+
+/** Whether a member is no part of the public API, so that it may change freely. */
 const isHidden = (member: Symbol, checker: Checker): boolean => {
-  if (/^(internals$|~(?!types|effect)|#|__#)/.test(member.name)) return true
+  if (hiddenName.test(member.name)) return true
   if (!isOurs(member)) return false
   const { modifierFlags } = declarationOf(member) as PropertyDeclaration
   return (
@@ -73,13 +100,16 @@ const isRequiredParameter = (parameter: Symbol): boolean => {
   return node?.questionToken === undefined && node?.dotDotDotToken === undefined
 }
 
-const isRest = (parameter: Symbol): boolean =>
+const isRestParameter = (parameter: Symbol): boolean =>
   (declarationOf(parameter) as ParameterDeclaration | undefined)?.dotDotDotToken !== undefined
 
-const isConst = (parameter: Type): boolean =>
-  ((declarationOf(parameter.getSymbol()) as TypeParameterDeclaration).modifierFlags & ModifierFlags.Const) !==
-  0
+/** Whether a type parameter is declared as `<const T>`. */
+const isConst = (typeParameter: Type): boolean => {
+  const { modifierFlags } = declarationOf(typeParameter.getSymbol()) as TypeParameterDeclaration
+  return (modifierFlags & ModifierFlags.Const) !== 0
+}
 
+/** The type parameters of an exported type, from the first of its declarations that has any. */
 const typeParametersOf = ({ declarations }: Symbol): ReadonlyArray<TypeParameterDeclaration> =>
   Array.from(
     declarations.map((each) => (each.resolve() as InterfaceDeclaration).typeParameters).find(Boolean) ?? []
@@ -96,70 +126,83 @@ const namesOf = (parameters: Iterable<TypeParameterDeclaration>): ReadonlyArray<
 const isRenamedAt = (at: number, before: ReadonlyArray<string>, after: ReadonlyArray<string>): boolean =>
   at < before.length && at < after.length && !after.includes(before[at]!) && !before.includes(after[at]!)
 
-/** Whether both types are type parameters, and `after` is `before` under a new name. */
-const isRenamedParameter = (before: Type, after: Type): boolean => {
-  if (!before.isTypeParameter() || !after.isTypeParameter()) return false
-  const listOf = (parameter: Type) => {
-    const owner = declarationOf(parameter.getSymbol())?.parent as InterfaceDeclaration | undefined
-    return namesOf(owner?.typeParameters ?? [])
-  }
-  const [names, successors] = [listOf(before), listOf(after)]
-  const at = names.indexOf(before.getSymbol()!.name)
-  return at !== -1 && successors[at] === after.getSymbol()!.name && isRenamedAt(at, names, successors)
+/** The names of all type parameters in the list that declares this one. */
+const namesInListOf = (typeParameter: Type) => {
+  const owner = declarationOf(typeParameter.getSymbol())?.parent as InterfaceDeclaration | undefined
+  return namesOf(owner?.typeParameters ?? [])
 }
 
-/** A type that expands forever, such as `Omit<A<T[]>, "a">` within `A<T>`, makes ever longer paths. */
-const maxPathLength = 500
+/** Whether both types are type parameters, and `after` is `before` under a new name. */
+const isRenamedTypeParameter = (before: Type, after: Type): boolean => {
+  if (!before.isTypeParameter() || !after.isTypeParameter()) return false
+  const namesBefore = namesInListOf(before)
+  const namesAfter = namesInListOf(after)
+  const at = namesBefore.indexOf(before.getSymbol()!.name)
+  return at !== -1 && namesAfter[at] === after.getSymbol()!.name && isRenamedAt(at, namesBefore, namesAfter)
+}
 
-/** The name of a member whose key is a symbol ends with a number that differs between the releases. */
+/**
+ * Indexes members or exports by name. If a member's key is a JavaScript symbol, the compiler ends its name
+ * with a number. That number differs between the releases, so it is dropped.
+ */
 const byName = (symbols: ReadonlyArray<Symbol>) =>
   new Map(symbols.map((symbol) => [symbol.name.replace(/@\d+$/, ""), symbol]))
 
-/** The maps have the symbol of each public module. */
+/**
+ * Returns a sorted list with one line for each breaking change, such as "kv/Kv.layer was removed". The maps
+ * have the symbol of each public module, under the name with which its lines begin. Throws if a type expands
+ * forever.
+ */
 export const find = (
   checker: Checker,
   modulesBefore: ReadonlyMap<string, Symbol>,
   modulesAfter: ReadonlyMap<string, Symbol>
 ): ReadonlyArray<string> => {
+  /** The lines to return, each under a key that identifies the change (see `report`). */
   const changes = new Map<string, string>()
-  const undefinedType = checker.getUndefinedType()
-  const seen = new Set<string>()
-  /** A queue, so that a change is reported by its shortest path. */
+  /** The pairs of types that have been queued. Without it, a recursive type would be walked forever. */
+  const seenPairs = new Set<string>()
+  /**
+   * The queue of comparisons. It makes the walk breadth-first, so a change is reported by its shortest path.
+   */
   const pending: Array<() => void> = []
+  const undefinedType = checker.getUndefinedType()
+  const publicModules = new Set(modulesBefore.values())
 
-  /** A subject that is reached by several paths is reported once. */
-  const report = ({ isArgument, path }: Place, text: string, subject?: Symbol) => {
-    const node = subject?.declarations[0]
-    const key = `${node === undefined ? path : `${node.path} ${node.index}`} ${text}`
-    if (!changes.has(key)) changes.set(key, `${path} ${isArgument ? "has a type argument that " : ""}${text}`)
+  // Reporting
+
+  /**
+   * Records a change. `subject` is the member, parameter or export that has changed. If it is given, the
+   * change is reported only once, however many paths lead to its declaration.
+   */
+  const report = ({ isTypeArgument, path }: Location, text: string, subject?: Symbol) => {
+    const declaration = subject?.declarations[0]
+    const origin = declaration === undefined ? path : `${declaration.path} ${declaration.index}`
+    const key = `${origin} ${text}`
+    if (!changes.has(key))
+      changes.set(key, `${path} ${isTypeArgument ? "has a type argument that " : ""}${text}`)
   }
   const show = (type: Type | undefined) => (type === undefined ? "nothing" : checker.typeToString(type))
-  const reportType = (place: Place, before: Type | undefined, after: Type | undefined) =>
-    report(place, `has changed from ${show(before)} to ${show(after)}`)
+  const reportChangedType = (location: Location, before: Type | undefined, after: Type | undefined) =>
+    report(location, `has changed from ${show(before)} to ${show(after)}`)
+
+  // Taking a type apart
+
   const typeOf = (symbol: Symbol | undefined) => symbol && checker.getTypeOfSymbol(symbol)
   const typeAt = (node: TypeNode | undefined) => node && checker.getTypeFromTypeNode(node)
   const isCallable = (type: Type) => checker.getSignaturesOfType(type, SignatureKind.Call).length > 0
+  const hasMembers = (type: Type) => checker.getPropertiesOfType(type).length > 0
+  const publicMembersOf = (type: Type) =>
+    byName(checker.getPropertiesOfType(type).filter((member) => !isHidden(member, checker)))
 
-  const compare = (place: Place, before: Type | undefined, after: Type | undefined): void => {
-    if (before === after) return
-    if (before === undefined || after === undefined) return reportType(place, before, after)
-    // Types such as `string` are shared, so accepting their change in one place must not hide it in another.
-    if (before.flags !== after.flags || before.isLiteralType()) return reportType(place, before, after)
-    // The `undefined` of `a?: 1` is another type than that of `a?: 1 | undefined`, but has the same text.
-    if (before === undefinedType && place.isInput) return report(place, "can no longer be undefined")
-    if (place.path.length > maxPathLength) throw new Error(`This type never ends: ${place.path}`)
-    const key = `${before.id} ${after.id} ${place.isInput}`
-    if (seen.has(key) && (!before.isUnionType() || before.getAliasSymbol() !== undefined)) return
-    seen.add(key)
-    pending.push(() => compareTypes(place, before, after))
-  }
-
-  const compareAll = (place: Place, before: Types, after: Types) => {
-    for (let at = 0; at < Math.max(before.length, after.length); at++) compare(place, before[at], after[at])
-  }
+  /** Follows a re-export to the symbol that it names. */
+  const resolveAlias = (symbol: Symbol) =>
+    symbol.flags & SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol
 
   /**
-   * The generic type of which this is an instance, and the arguments. Expanding it instead might never end.
+   * Splits an instance of a generic type, such as `Set<string>`, into the generic type followed by its type
+   * arguments. We compare those, because expanding the instance might never end. Returns `undefined` for any
+   * other type.
    */
   const splitInstance = (type: Type): Types | undefined => {
     if (type.isTypeReference() && type.getTarget() !== type) {
@@ -168,14 +211,16 @@ export const find = (
     }
     const alias = type.getAliasSymbol()
     if (alias === undefined) return undefined
-    // Only the members of an `Omit` or a `Pick` count, and not the rest of its argument.
-    if (!isOurs(alias) && type.isObjectType() && checker.getPropertiesOfType(type).length > 0)
-      return undefined
+    // An `Omit` or a `Pick` is not split. Only its resulting members count, and not the rest of its argument.
+    if (!isOurs(alias) && type.isObjectType() && hasMembers(type)) return undefined
     const declared = checker.getDeclaredTypeOfSymbol(alias)
     return declared === type ? undefined : [declared, ...type.getAliasTypeArguments()]
   }
 
-  /** The operands of a type that depends on a type parameter. */
+  /**
+   * Returns the operands of an intersection, or of a type that the compiler cannot evaluate because it
+   * depends on a type parameter, such as `T[K]`. Returns `undefined` for any other type.
+   */
   const splitOperator = (type: Type): Types | undefined => {
     if (type.isConditionalType())
       return [type.getCheckType(), type.getExtendsType(), type.getTrueType(), type.getFalseType()]
@@ -183,169 +228,276 @@ export const find = (
     if (type.isIndexType()) return [type.getTarget()]
     if (type.isSubstitutionType()) return [type.getBaseType()]
     if (type.isIntersectionType()) return type.getTypes()
-    if (!isMapped(type) || !isOurs(type.getSymbol()) || checker.getPropertiesOfType(type).length > 0)
-      return undefined
+    if (!isMapped(type) || !isOurs(type.getSymbol()) || hasMembers(type)) return undefined
+    // This is one of our mapped types, and it has no members to compare. So take the three parts of its
+    // declaration, `{ [K in Constraint as Name]: Value }`.
     const node = declarationOf(type.getSymbol()) as MappedTypeNode
     return [node.typeParameter.constraint, node.nameType, node.type].map(typeAt)
   }
 
-  const boundsOf = (parameter: Type): Types => {
-    const node = declarationOf(parameter.getSymbol()) as TypeParameterDeclaration | undefined
+  const constraintAndDefaultOf = (typeParameter: Type): Types => {
+    const node = declarationOf(typeParameter.getSymbol()) as TypeParameterDeclaration | undefined
     return [node?.constraint, node?.defaultType].map(typeAt)
   }
 
-  /** A mapped type has no members if it maps over a type parameter, or over `{}`. */
-  const hasKnownKeys = (type: Type) =>
-    checker.getPropertiesOfType(type).length > 0 ||
-    (show(type.getAliasTypeArguments()[0]) === "{}" &&
-      !type.getAliasTypeArguments().some((each) => each.isTypeParameter()))
+  const indexSignatureTypesOf = (type: Type): Types =>
+    checker.getIndexInfosOfType(type).flatMap((index) => [index.keyType, index.valueType])
+
+  /** The return type, and the `T` of a type guard's `value is T`. */
+  const resultTypesOf = (signature: Signature): Types => [
+    checker.getReturnTypeOfSignature(signature),
+    checker.getTypePredicateOfSignature(signature)?.type
+  ]
 
   /**
-   * A machine's methods are an intersection of mapped types, and a new version moves them to another operand.
+   * Whether the keys of a mapped type are known. One without members either maps over `{}`, and so is known
+   * to have no keys, or it maps over a type parameter, and could have any.
+   */
+  const hasKnownKeys = (mapped: Type) => {
+    if (hasMembers(mapped)) return true
+    const typeArguments = mapped.getAliasTypeArguments()
+    return show(typeArguments[0]) === "{}" && !typeArguments.some((argument) => argument.isTypeParameter())
+  }
+
+  /**
+   * Whether this looks like the methods of a state machine: an intersection of mapped types whose members are
+   * all functions. A new version of the state machine moves its methods to another operand, which users don't
+   * notice. So such types are compared member by member, and not operand by operand.
    */
   const isMethodTable = (type: Type) =>
     type.isIntersectionType() &&
-    type.getTypes().every((each) => isMapped(each) && hasKnownKeys(each)) &&
-    checker.getPropertiesOfType(type).every((each) => isCallable(typeOf(each)!))
+    type.getTypes().every((operand) => isMapped(operand) && hasKnownKeys(operand)) &&
+    checker.getPropertiesOfType(type).every((member) => isCallable(typeOf(member)!))
 
-  const compareTypes = (place: Place, before: Type, after: Type): void => {
-    if (isMethodTable(before) && isMethodTable(after)) return compareObjects(place, before, after)
-    const [one, other] = [splitInstance(before), splitInstance(after)]
-    if (one !== undefined && other !== undefined) {
-      compare(place, one[0], other[0])
-      return compareAll({ ...place, isArgument: true }, one.slice(1), other.slice(1))
+  /**
+   * Whether this is a method that someone else has declared, such as the `of` that a service gets from
+   * Effect.
+   */
+  const isForeignMethod = (member: Symbol) =>
+    !isOurs(member) && member.declarations.length > 0 && isCallable(typeOf(member)!)
+
+  // Comparing
+
+  /**
+   * Compares two types. It reports an obvious difference at once, and otherwise queues `compareStructures`.
+   */
+  const compare = (location: Location, before: Type | undefined, after: Type | undefined): void => {
+    if (before === after) return
+    if (before === undefined || after === undefined) return reportChangedType(location, before, after)
+    // Types such as `string` are shared by the whole API. They are reported before `seenPairs` is consulted,
+    // because accepting their change at one location must not hide the same change at another.
+    if (before.flags !== after.flags || before.isLiteralType())
+      return reportChangedType(location, before, after)
+    // The `undefined` of `a?: 1` is another type than that of `a?: 1 | undefined`, but has the same text.
+    if (before === undefinedType && location.isInput) return report(location, "can no longer be undefined")
+    if (location.path.length > maxPathLength) throw new Error(`This type never ends: ${location.path}`)
+
+    const pair = `${before.id} ${after.id} ${location.isInput}`
+    if (seenPairs.has(pair)) {
+      // A union without a name, such as `string | undefined`, is shared too, so it is compared again.
+      const isUnnamedUnion = before.isUnionType() && before.getAliasSymbol() === undefined
+      if (!isUnnamedUnion) return
     }
-    const [operands, successors] = [splitOperator(before), splitOperator(after)]
-    if (operands !== undefined && successors !== undefined) return compareAll(place, operands, successors)
+    seenPairs.add(pair)
+    pending.push(() => compareStructures(location, before, after))
+  }
+
+  const compareByPosition = (location: Location, before: Types, after: Types) => {
+    for (let at = 0; at < Math.max(before.length, after.length); at++)
+      compare(location, before[at], after[at])
+  }
+
+  /** Compares the parts of two types that have the same flags, in the first way that fits both. */
+  const compareStructures = (location: Location, before: Type, after: Type): void => {
+    if (isMethodTable(before) && isMethodTable(after)) return compareObjects(location, before, after)
+
+    const instanceBefore = splitInstance(before)
+    const instanceAfter = splitInstance(after)
+    if (instanceBefore !== undefined && instanceAfter !== undefined) {
+      const [genericBefore, ...argumentsBefore] = instanceBefore
+      const [genericAfter, ...argumentsAfter] = instanceAfter
+      compare(location, genericBefore, genericAfter)
+      return compareByPosition({ ...location, isTypeArgument: true }, argumentsBefore, argumentsAfter)
+    }
+
+    const operandsBefore = splitOperator(before)
+    const operandsAfter = splitOperator(after)
+    if (operandsBefore !== undefined && operandsAfter !== undefined)
+      return compareByPosition(location, operandsBefore, operandsAfter)
+
     if (before.isUnionType() && after.isUnionType())
-      return compareUnions(place, before.getTypes(), after.getTypes())
-    const isForeign = (type: Type) =>
-      (type.isClassOrInterface() || type.isTupleType()) && !isOurs(type.getSymbol())
+      return compareUnions(location, before.getTypes(), after.getTypes())
     if (before.isObjectType() && !isForeign(before) && !isForeign(after))
-      return compareObjects(place, before, after)
+      return compareObjects(location, before, after)
+    // Each release declares its own unique symbols, and they have no parts to compare.
     if (before.flags & TypeFlags.UniqueESSymbol) return
-    if (show(before) !== show(after) && !isRenamedParameter(before, after)) reportType(place, before, after)
-    else if (before.isTypeParameter()) {
-      if (isConst(before) && !isConst(after)) report(place, "is no longer const", before.getSymbol())
-      compareAll(place, boundsOf(before), boundsOf(after))
+
+    // All remaining types are compared by their text.
+    if (show(before) !== show(after) && !isRenamedTypeParameter(before, after))
+      return reportChangedType(location, before, after)
+    if (before.isTypeParameter()) {
+      if (isConst(before) && !isConst(after)) report(location, "is no longer const", before.getSymbol())
+      compareByPosition(location, constraintAndDefaultOf(before), constraintAndDefaultOf(after))
     }
   }
 
-  /** The order of a union's members means nothing, so they are matched by their tags or their texts first. */
-  const compareUnions = (place: Place, before: ReadonlyArray<Type>, after: ReadonlyArray<Type>) => {
+  /**
+   * Compares the cases of two unions. Their order means nothing, so cases are paired by their _label_, which
+   * is their `_tag` if they have one, and otherwise their text.
+   */
+  const compareUnions = (location: Location, before: ReadonlyArray<Type>, after: ReadonlyArray<Type>) => {
     const labelOf = (type: Type) => show(typeOf(checker.getPropertyOfType(type, "_tag")) ?? type)
+    // After the loop, these two have the cases that have found no partner.
     const added = after.filter((type) => !before.includes(type))
-    const labels = new Map(added.map((type) => [type, labelOf(type)]))
     const removed: Array<Type> = []
-    for (const type of before.filter((each) => !after.includes(each))) {
+    const labelsAfter = new Map(added.map((type) => [type, labelOf(type)]))
+    for (const type of before) {
+      if (after.includes(type)) continue
       const label = labelOf(type)
-      const at = added.findIndex((each) => labels.get(each) === label)
-      if (at === -1) removed.push(type)
-      else compare(place, type, added.splice(at, 1)[0])
+      const at = added.findIndex((candidate) => labelsAfter.get(candidate) === label)
+      if (at === -1) {
+        removed.push(type)
+      } else {
+        const [partner] = added.splice(at, 1)
+        compare(location, type, partner)
+      }
     }
-    if (removed.length === added.length) return compareAll(place, removed, added)
-    for (const type of removed) report(place, `can no longer be ${labelOf(type)}`)
-    for (const type of added) report(place, `can now also be ${labelOf(type)}`)
+    // If equally many are left on both sides, assume that these cases have changed, and pair them in order.
+    if (removed.length === added.length) return compareByPosition(location, removed, added)
+    for (const type of removed) report(location, `can no longer be ${labelOf(type)}`)
+    for (const type of added) report(location, `can now also be ${labelOf(type)}`)
   }
 
-  const compareObjects = (place: Place, before: Type, after: Type) => {
-    const membersOf = (type: Type) =>
-      byName(checker.getPropertiesOfType(type).filter((each) => !isHidden(each, checker)))
-    const [members, successors] = [membersOf(before), membersOf(after)]
-    for (const [name, member] of members) {
-      const [here, successor] = [within(place, `.${name}`), successors.get(name)]
-      if (member === successor) continue
-      if (successor === undefined) report(here, "was removed", member)
-      else if (isOptional(member) !== isOptional(successor))
-        report(here, `is now ${isOptional(successor) ? "optional" : "required"}`, member)
-      // Methods that are inherited from Effect, such as a service's `of`, would make every type an input.
-      else if (isOurs(member) || member.declarations.length === 0 || !isCallable(typeOf(member)!))
-        compare(here, typeOf(member), typeOf(successor))
+  /** Compares the members, index signatures and overloads of two object types, which includes functions. */
+  const compareObjects = (location: Location, before: Type, after: Type) => {
+    const membersBefore = publicMembersOf(before)
+    const membersAfter = publicMembersOf(after)
+
+    // The members that the old release has.
+    for (const [name, memberBefore] of membersBefore) {
+      const memberLocation = within(location, `.${name}`)
+      const memberAfter = membersAfter.get(name)
+      if (memberBefore === memberAfter) continue
+      if (memberAfter === undefined) {
+        report(memberLocation, "was removed", memberBefore)
+      } else if (isOptional(memberBefore) !== isOptional(memberAfter)) {
+        report(memberLocation, `is now ${isOptional(memberAfter) ? "optional" : "required"}`, memberBefore)
+      } else if (!isForeignMethod(memberBefore)) {
+        // Foreign methods are skipped because a service's `of` takes the whole service as its argument, which
+        // would make every type an input.
+        compare(memberLocation, typeOf(memberBefore), typeOf(memberAfter))
+      }
     }
-    // The place of a type argument doesn't say how the generic type uses it, so options are known by name.
+
+    // The new members. The location of a type argument doesn't say whether the generic type uses it as an
+    // input, so a type whose name ends in "Options" always counts as one.
     const isOptions = (after.getAliasSymbol() ?? after.getSymbol())?.name.endsWith("Options") === true
-    for (const [name, member] of successors)
-      if (!members.has(name) && !isOptional(member) && (isOptions || isSuppliedByUsers(member, place)))
-        report(within(place, `.${name}`), "is new and required", member)
+    for (const [name, member] of membersAfter) {
+      if (membersBefore.has(name) || isOptional(member)) continue
+      if (isOptions || isSuppliedByUsers(member, location))
+        report(within(location, `.${name}`), "is new and required", member)
+    }
 
-    const indexesOf = (type: Type) =>
-      checker.getIndexInfosOfType(type).flatMap((each) => [each.keyType, each.valueType])
-    compareAll(within(place, "[]"), indexesOf(before), indexesOf(after))
+    compareByPosition(within(location, "[]"), indexSignatureTypesOf(before), indexSignatureTypesOf(after))
+
+    // Overloads are paired by position, so a new one is harmless if it comes last.
     for (const kind of [SignatureKind.Call, SignatureKind.Construct]) {
-      const overloads = checker.getSignaturesOfType(after, kind)
-      for (const [at, signature] of checker.getSignaturesOfType(before, kind).entries())
-        compareSignatures(place, signature, overloads[at])
+      const overloadsAfter = checker.getSignaturesOfType(after, kind)
+      for (const [at, overloadBefore] of checker.getSignaturesOfType(before, kind).entries())
+        compareSignatures(location, overloadBefore, overloadsAfter[at])
     }
   }
 
-  const compareSignatures = (place: Place, before: Signature, after: Signature | undefined) => {
-    if (after === undefined) return report(place, "has lost a signature")
-    const [parameters, successors] = [before.getParameters(), after.getParameters()]
-    const placeOf = ({ name }: Symbol): Place => ({ path: `${place.path}(${name})`, isInput: !place.isInput })
-    for (const parameter of parameters.slice(successors.length))
-      report(placeOf(parameter), "was removed", parameter)
-    for (const [at, successor] of successors.entries()) {
-      const parameter = parameters[at]
-      const wasRequired = parameter !== undefined && isRequiredParameter(parameter)
+  const compareSignatures = (location: Location, before: Signature, after: Signature | undefined) => {
+    if (after === undefined) return report(location, "has lost a signature")
+    const parametersBefore = before.getParameters()
+    const parametersAfter = after.getParameters()
+    // A parameter reverses the direction: users supply the arguments of our functions, but they receive those
+    // of their own callbacks.
+    const locationOf = ({ name }: Symbol): Location => ({
+      path: `${location.path}(${name})`,
+      isInput: !location.isInput
+    })
+    const isUsersCallback = location.isInput
+
+    for (const removed of parametersBefore.slice(parametersAfter.length))
+      report(locationOf(removed), "was removed", removed)
+    for (const [at, parameterAfter] of parametersAfter.entries()) {
+      const parameterBefore = parametersBefore[at]
+      const wasRequired = parameterBefore !== undefined && isRequiredParameter(parameterBefore)
       // A user's callback may ignore a new parameter.
-      if (!wasRequired && isRequiredParameter(successor) && !place.isInput)
-        report(placeOf(successor), "is now required", successor)
-      else if (parameter !== undefined && isRest(parameter) !== isRest(successor))
-        report(
-          placeOf(successor),
-          `is ${isRest(successor) ? "now" : "no longer"} a rest parameter`,
-          successor
-        )
-      else if (parameter !== undefined) compare(placeOf(parameter), typeOf(parameter), typeOf(successor))
-    }
-    const resultOf = (signature: Signature) => [
-      checker.getReturnTypeOfSignature(signature),
-      checker.getTypePredicateOfSignature(signature)?.type
-    ]
-    compareAll(within(place, "<>"), before.getTypeParameters(), after.getTypeParameters())
-    compareAll(within(place, "()"), resultOf(before), resultOf(after))
-  }
-
-  const resolve = (symbol: Symbol) =>
-    symbol.flags & SymbolFlags.Alias ? checker.getAliasedSymbol(symbol) : symbol
-  const publicModules = new Set(modulesBefore.values())
-
-  const compareTypeParameters = (place: Place, before: Symbol, after: Symbol) => {
-    const [parameters, successors] = [typeParametersOf(before), typeParametersOf(after)]
-    const [names, newNames] = [namesOf(parameters), namesOf(successors)]
-    for (const [at, name] of names.entries())
-      if (newNames[at] !== name && !isRenamedAt(at, names, newNames))
-        report(within(place, `<${name}>`), "was moved or removed")
-    for (const { defaultType, name } of successors.slice(parameters.length))
-      if (defaultType === undefined) report(within(place, `<${name.text}>`), "is new and required")
-  }
-
-  /** The type of a module has its values, and this adds its types. */
-  const compareExports = (place: Place, before: Symbol, after: Symbol) => {
-    const successors = byName(checker.getExportsOfModule(after))
-    for (const [name, exported] of byName(checker.getExportsOfModule(before))) {
-      const [here, successor] = [within(place, `.${name}`), successors.get(name)]
-      if (successor === undefined) {
-        report(here, "was removed", exported)
+      if (!wasRequired && isRequiredParameter(parameterAfter) && !isUsersCallback) {
+        report(locationOf(parameterAfter), "is now required", parameterAfter)
         continue
       }
-      const [one, other] = [resolve(exported), resolve(successor)]
-      if (one.flags & SymbolFlags.Module && !publicModules.has(one)) compareExports(here, one, other)
-      if (one.flags & SymbolFlags.Type) {
-        compareTypeParameters(here, one, other)
-        compare(here, checker.getDeclaredTypeOfSymbol(one), checker.getDeclaredTypeOfSymbol(other))
+      if (parameterBefore === undefined) continue
+      const isRest = isRestParameter(parameterAfter)
+      if (isRest === isRestParameter(parameterBefore))
+        compare(locationOf(parameterBefore), typeOf(parameterBefore), typeOf(parameterAfter))
+      else
+        report(
+          locationOf(parameterAfter),
+          `is ${isRest ? "now" : "no longer"} a rest parameter`,
+          parameterAfter
+        )
+    }
+    compareByPosition(within(location, "<>"), before.getTypeParameters(), after.getTypeParameters())
+    compareByPosition(within(location, "()"), resultTypesOf(before), resultTypesOf(after))
+  }
+
+  /** Checks that users can still write the same type arguments after the name of an exported type. */
+  const compareTypeParameters = (location: Location, before: Symbol, after: Symbol) => {
+    const parametersBefore = typeParametersOf(before)
+    const parametersAfter = typeParametersOf(after)
+    const namesBefore = namesOf(parametersBefore)
+    const namesAfter = namesOf(parametersAfter)
+    for (const [at, name] of namesBefore.entries())
+      if (namesAfter[at] !== name && !isRenamedAt(at, namesBefore, namesAfter))
+        report(within(location, `<${name}>`), "was moved or removed")
+    for (const { defaultType, name } of parametersAfter.slice(parametersBefore.length))
+      if (defaultType === undefined) report(within(location, `<${name.text}>`), "is new and required")
+  }
+
+  /** Compares the types that a module or a namespace exports, and reports its removed exports. */
+  const compareExportedTypes = (location: Location, before: Symbol, after: Symbol) => {
+    const exportsAfter = byName(checker.getExportsOfModule(after))
+    for (const [name, exportBefore] of byName(checker.getExportsOfModule(before))) {
+      const exportLocation = within(location, `.${name}`)
+      const exportAfter = exportsAfter.get(name)
+      if (exportAfter === undefined) {
+        report(exportLocation, "was removed", exportBefore)
+        continue
+      }
+      const symbolBefore = resolveAlias(exportBefore)
+      const symbolAfter = resolveAlias(exportAfter)
+      // A public module that is re-exported here is compared under its own name instead.
+      if (symbolBefore.flags & SymbolFlags.Module && !publicModules.has(symbolBefore))
+        compareExportedTypes(exportLocation, symbolBefore, symbolAfter)
+      if (symbolBefore.flags & SymbolFlags.Type) {
+        compareTypeParameters(exportLocation, symbolBefore, symbolAfter)
+        compare(
+          exportLocation,
+          checker.getDeclaredTypeOfSymbol(symbolBefore),
+          checker.getDeclaredTypeOfSymbol(symbolAfter)
+        )
       }
     }
   }
 
-  for (const [path, module] of modulesBefore) {
-    const [place, successor] = [{ path, isInput: false }, modulesAfter.get(path)]
-    if (successor === undefined) report(place, "was removed")
-    else {
-      compare(place, typeOf(module), typeOf(successor))
-      compareExports(place, module, successor)
+  // The walk
+
+  for (const [path, moduleBefore] of modulesBefore) {
+    const location = { path, isInput: false }
+    const moduleAfter = modulesAfter.get(path)
+    if (moduleAfter === undefined) {
+      report(location, "was removed")
+      continue
     }
+    // The type of a module has only its exported values as members, so its exported types need a second step.
+    compare(location, typeOf(moduleBefore), typeOf(moduleAfter))
+    compareExportedTypes(location, moduleBefore, moduleAfter)
   }
-  for (const step of pending) step()
+  // A comparison may append further ones to `pending`, and this loop runs those too.
+  for (const comparison of pending) comparison()
   return [...new Set(changes.values())].toSorted()
 }

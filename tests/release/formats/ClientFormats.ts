@@ -1,4 +1,12 @@
-/** The frames between native clients and nodes, and the records of sessions. */
+/**
+ * An example of each message between a native client and a node, together with its codec. That includes the
+ * messages that travel inside others: those of sessions, and those of _query sets_, which are groups of live
+ * queries whose answers change together.
+ *
+ * `record.ts` encodes the examples into a release's `clients.json`. `formats.test.ts` then decodes the
+ * recorded bytes with today's codecs, and encodes them again. It finds each codec by its name in `formats`,
+ * so don't rename or remove an example that a release has recorded.
+ */
 import * as RemoteQuerySet from "@effect-raft/core/internal/machines/live/RemoteQuerySet"
 import * as RemoteStreams from "@effect-raft/core/internal/machines/live/RemoteStreams"
 import type { SetChange } from "@effect-raft/core/internal/machines/model/QuerySet"
@@ -16,6 +24,7 @@ import { clientProtocol } from "@effect-raft/transport-tcp/internal/frames/Pream
 import { empty, frame, preamble, refuse, written } from "./PeerFormats.ts"
 import { type Format, format } from "./Recorded.ts"
 
+// The values in the examples are arbitrary. `bytes` stands for any encoded command, query or reply.
 const bytes = Uint8Array.of(0, 1, 2, 254, 255)
 const session = { index: LogIndex.make(5), term: Term.make(3) }
 const limits = { timeoutMillis: 60_000, maxReplies: 1024, maxReplyBytes: 1_048_576 }
@@ -27,35 +36,45 @@ const cluster = {
   machineName: "effect-raft/kv/KvMachine"
 }
 
-/** A frame with one request or answer. */
-const item = <A>(
+/** Far more than any example needs. */
+const maxFrameBytes = 1024 * 1024
+
+/**
+ * The format of a frame that carries one request or answer. Within a frame, each of those is an _item_, which
+ * consists of the request's id, a kind and bytes. `toItem` and `fromItem` convert between the two forms.
+ */
+const singleItemFrame = <A>(
   example: A,
-  type: number,
+  frameType: number,
   toItem: (value: A) => ClientFrame.FrameItem,
-  ofItem: (id: number, kind: number, bytes: Uint8Array) => A
+  fromItem: (id: number, kind: number, bytes: Uint8Array) => A
 ): Format =>
   format(example, {
-    encode: (value) => written((writer) => ClientFrame.encode(writer, type, [toItem(value)])),
+    encode: (value) => written((writer) => ClientFrame.encode(writer, frameType, [toItem(value)])),
     decode: (encoded) => {
-      const reader = new FrameReader(1024 * 1024)
+      const reader = new FrameReader(maxFrameBytes)
       reader.feed(encoded)
       const found: Array<A> = []
-      if (reader.next()) ClientFrame.decode(reader, (...parts) => found.push(ofItem(...parts)))
+      if (reader.next()) ClientFrame.decode(reader, (...parts) => found.push(fromItem(...parts)))
       if (found.length !== 1) throw new Error(`the frame has ${found.length} items`)
       return found[0]!
     }
   })
 
-const request = (example: ClientRequest): Format =>
-  item(example, ClientFrame.frameTypes.Requests, ClientFrame.requestToItem, ClientFrame.toRequest)
+const requestFormat = (example: ClientRequest): Format =>
+  singleItemFrame(example, ClientFrame.frameTypes.Requests, ClientFrame.requestToItem, ClientFrame.toRequest)
 
-const answer = (example: ClientAnswer): Format =>
-  item(example, ClientFrame.frameTypes.Answers, ClientFrame.answerToItem, ClientFrame.toAnswer)
+const answerFormat = (example: ClientAnswer): Format =>
+  singleItemFrame(example, ClientFrame.frameTypes.Answers, ClientFrame.answerToItem, ClientFrame.toAnswer)
 
-/** An example with each tag, and further ones. */
-type Each<A extends { readonly _tag: string }> = Readonly<Record<A["_tag"], A>> & Readonly<Record<string, A>>
+/**
+ * Examples of a union, by name. The compiler demands one under each tag, so a new kind of message cannot be
+ * forgotten. Variants of a message may be added under any other name.
+ */
+type Examples<A extends { readonly _tag: string }> = Readonly<Record<A["_tag"], A>> &
+  Readonly<Record<string, A>>
 
-const requests: Each<ClientRequest> = {
+const requests: Examples<ClientRequest> = {
   Propose: { _tag: "Propose", id: 1, command: bytes },
   "Propose with a span": { _tag: "Propose", id: 1, command: bytes, traceParent },
   "Propose that fails fast": { _tag: "Propose", id: 1, command: bytes, failFast: true },
@@ -78,7 +97,7 @@ const requests: Each<ClientRequest> = {
   Abandon: { _tag: "Abandon", id: 7 }
 }
 
-const answers: Each<ClientAnswer> = {
+const answers: Examples<ClientAnswer> = {
   Done: { _tag: "Done", id: 1, bytes },
   Failed: {
     _tag: "Failed",
@@ -96,7 +115,8 @@ const answers: Each<ClientAnswer> = {
   End: { _tag: "End", id: 7, reason: new NoLeader({ waitedMillis: 2000 }) }
 }
 
-const records: Each<SessionRecord.SessionRecord> = {
+/** What a client sends in a session. */
+const sessionRecords: Examples<SessionRecord.SessionRecord> = {
   Open: { _tag: "Open", limits, maxSessions: 10_000 },
   Command: { _tag: "Command", session, sequence: 7, acknowledgedBelow: 5, command: bytes },
   "Command with a token": {
@@ -111,7 +131,7 @@ const records: Each<SessionRecord.SessionRecord> = {
   Close: { _tag: "Close", session }
 }
 
-const sessionAnswers: Each<SessionRecord.SessionAnswer> = {
+const sessionAnswers: Examples<SessionRecord.SessionAnswer> = {
   Opened: { _tag: "Opened", session, limits },
   Applied: { _tag: "Applied", ...session, reply: bytes, isRepeated: true },
   Failed: {
@@ -126,13 +146,15 @@ const sessionAnswers: Each<SessionRecord.SessionAnswer> = {
   Full: { _tag: "Full", bound: "maxSessions", limit: 10_000 }
 }
 
-const setChanges: Each<SetChange> = {
+/** What a client sends to change its query set. */
+const querySetUpdates: Examples<SetChange> = {
   Add: { _tag: "Add", id: 1, query: bytes },
   Remove: { _tag: "Remove", id: 1 },
   WatchKey: { _tag: "WatchKey", key: "order-1" }
 }
 
-const setItems: Each<ReturnType<typeof RemoteQuerySet.item.decode>> = {
+/** What a node sends about a query set. */
+const querySetItems: Examples<ReturnType<typeof RemoteQuerySet.item.decode>> = {
   Part: {
     _tag: "Part",
     answers: [{ id: 1, answer: bytes }],
@@ -146,15 +168,19 @@ const setItems: Each<ReturnType<typeof RemoteQuerySet.item.decode>> = {
   KeyUnused: { _tag: "KeyUnused", key: "order-1" }
 }
 
-/** The formats of examples, with a word before each name. */
-const all = <A>(
-  word: string,
+/** Makes a format of each example, under a name such as "request Propose", where "request" is the prefix. */
+const formatsOf = <A>(
+  prefix: string,
   examples: Readonly<Record<string, A>>,
-  of: (example: A) => Format
+  toFormat: (example: A) => Format
 ): Readonly<Record<string, Format>> =>
-  Object.fromEntries(Object.entries(examples).map(([name, example]) => [`${word} ${name}`, of(example)]))
+  Object.fromEntries(
+    Object.entries(examples).map(([name, example]) => [`${prefix} ${name}`, toFormat(example)])
+  )
 
+/** All formats, under the names that they have in `clients.json`. */
 export const formats: Readonly<Record<string, Format>> = {
+  // The handshake, which the node ends with `Welcome` or `Refuse`.
   preamble: preamble(clientProtocol),
   Hello: frame(cluster, ClientHandshake.Hello),
   Welcome: frame(
@@ -170,14 +196,17 @@ export const formats: Readonly<Record<string, Format>> = {
     ClientHandshake.Welcome
   ),
   Refuse: refuse("another cluster", clientProtocol),
+  // The frames without a body.
   Ping: empty(ClientFrame.ping),
   Pong: empty(ClientFrame.pong),
   Evicted: empty(ClientFrame.evicted),
-  ...all("request", requests, request),
-  ...all("answer", answers, answer),
-  ...all("session record", records, (record) => format(record, SessionRecord)),
-  ...all("session answer", sessionAnswers, (example) => format(example, SessionRecord.answerCodec)),
+  // The frames with requests and answers.
+  ...formatsOf("request", requests, requestFormat),
+  ...formatsOf("answer", answers, answerFormat),
+  // The messages that travel as the bytes of a request or an answer.
+  ...formatsOf("session record", sessionRecords, (record) => format(record, SessionRecord)),
+  ...formatsOf("session answer", sessionAnswers, (example) => format(example, SessionRecord.answerCodec)),
   "query set request": format({ _tag: "QuerySet", after: 11 }, RemoteStreams.request),
-  ...all("query set update", setChanges, (example) => format(example, RemoteQuerySet.update)),
-  ...all("query set item", setItems, (example) => format(example, RemoteQuerySet.item))
+  ...formatsOf("query set update", querySetUpdates, (example) => format(example, RemoteQuerySet.update)),
+  ...formatsOf("query set item", querySetItems, (example) => format(example, RemoteQuerySet.item))
 }
