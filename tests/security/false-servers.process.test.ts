@@ -1,4 +1,11 @@
-/** Each of our clients connects to servers that are not nodes, which must receive nothing from it. */
+/**
+ * Tests which servers our clients trust. A client's first message may contain a password, so it must check
+ * the server's certificate before it sends anything. It is not enough that the cluster's CA has signed that
+ * certificate, because the CA also signs those of clients.
+ *
+ * Each kind of client connects to a fake server, once with each certificate of `serverCertificates`. The
+ * clients and TLS are real. The fake server only records what it receives, and never answers.
+ */
 import { EtcdClient } from "@effect-raft/etcd"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import { Admin, NodeHttp, NodeRaft } from "@effect-raft/node"
@@ -18,14 +25,19 @@ import { openVault } from "./ports/Runner.ts"
 
 const authority = new Authority()
 
-const certificates = mkdtempSync(`${tmpdir()}/effect-raft-test-`)
-afterAll(() => rmSync(certificates, { recursive: true }))
+const certificateDirectory = mkdtempSync(`${tmpdir()}/effect-raft-test-`)
+afterAll(() => rmSync(certificateDirectory, { recursive: true }))
 
-/** Signing is slow, so the tests share their certificates. */
-const issue = (wanted: Wanted, by = authority) => by.issue(mkdtempSync(`${certificates}/`), wanted)
+/** Issues a certificate for the whole file. Signing is slow, so the tests share their certificates. */
+const issue = (wanted: Wanted, issuer = authority) =>
+  issuer.issue(mkdtempSync(`${certificateDirectory}/`), wanted)
 
-/** `received` is what the first connection has sent when it closes, or as soon as it matches `secret`. */
-const listen = Effect.fnUntraced(function* (files: Files | undefined, secret: RegExp) {
+/**
+ * Starts a server that records what it receives, with TLS if it is given a certificate. `received` waits
+ * until the first connection has ended, and returns what it has sent. The server ends a connection itself as
+ * soon as that text matches `secret`.
+ */
+const startFakeServer = Effect.fnUntraced(function* (files: Files | undefined, secret: RegExp) {
   const received = yield* Deferred.make<string>()
   let text = ""
   const finish = () => Deferred.doneUnsafe(received, Effect.succeed(text))
@@ -43,18 +55,23 @@ const listen = Effect.fnUntraced(function* (files: Files | undefined, secret: Re
       ? Net.createServer(record)
       : Tls.createServer({ ...pem, ALPNProtocols: ["h2", "http/1.1"] }, record).on("tlsClientError", finish)
   yield* Effect.acquireRelease(
-    Effect.callback<void>((resume) => void server.listen(0, "127.0.0.1", () => resume(Effect.void))),
+    Effect.callback<void>((resume) => {
+      server.listen(0, "127.0.0.1", () => resume(Effect.void))
+    }),
     () => Effect.sync(() => server.close())
   )
   const { port } = server.address() as Net.AddressInfo
-  return { port, address: `127.0.0.1:${port}`, received: Deferred.await(received), soFar: () => text }
+  return { port, address: `127.0.0.1:${port}`, received: Deferred.await(received), receivedSoFar: () => text }
 })
 
-/** Unless it says otherwise, each certificate has the host and the node id that the client expects. */
-const servers = {
+/**
+ * The certificates that the fake server presents. Unless its name says otherwise, each is valid, is signed by
+ * the cluster's CA, and has the host (127.0.0.1) and the node id (n2) that the client expects.
+ */
+const serverCertificates = {
   node: issue({ name: "n2", role: "node" }),
   "node of another host": issue({ name: "n2", role: "node", ip: "192.0.2.1" }),
-  "node of another authority": issue({ name: "n2", role: "node" }, new Authority("another")),
+  "node of another CA": issue({ name: "n2", role: "node" }, new Authority("another")),
   "expired node": issue({ name: "n2", role: "node", toMillis: -1000 }),
   operator: issue({ name: "n2", role: "operator" }),
   writer: issue({ name: "n2", role: "writer" }),
@@ -63,12 +80,16 @@ const servers = {
   "no role, of another host": issue({ name: "wiki", ip: "192.0.2.1" })
 }
 
+/** A kind of client, and what is expected of it. */
 interface Client {
   readonly name: string
+  /** The role in its own certificate. Default: "operator". "none" is not a role, so it stands for no role. */
   readonly role?: string
-  readonly trusts: ReadonlyArray<keyof typeof servers>
-  /** What the other servers must not receive. Default: any byte. */
+  /** The certificates that it must accept from a server. It must refuse all others. */
+  readonly trusts: ReadonlyArray<keyof typeof serverCertificates>
+  /** What a trusted server must receive, and any other server must not. Default: any byte. */
   readonly secret?: RegExp
+  /** Makes the client call the server. `tls` is the client's own certificate. */
   readonly run: (
     server: { address: string; port: number },
     tls: Files
@@ -76,16 +97,21 @@ interface Client {
 }
 
 const anyByte = /./s
-const overHttps = ["node", "no role"] as const
-const nodes = ["node", "node of another host"] as const
 
-const command = (args: ReadonlyArray<string>, tls?: Files) => {
+/** Over HTTPS, the certificate must name the host, and have either the role `node` or no role. */
+const trustedOverHttps = ["node", "no role"] as const
+
+/** Our own protocols accept a certificate with the role `node`, whichever host it names. */
+const anyNode = ["node", "node of another host"] as const
+
+/** Runs the CLI in this process, with a password that a false server must not get. */
+const runCli = (args: ReadonlyArray<string>, tls?: Files) => {
   const flags =
     tls === undefined ? [] : ["--tls-cert", tls.certFile, "--tls-key", tls.keyFile, "--tls-ca", tls.caFile]
   return Effect.map(InProcess.run([...args, "--user", "root:secret", ...flags]), ({ code }) => code)
 }
 
-const native: Client["run"] = ({ address }, tls) => {
+const runNativeClient: Client["run"] = ({ address }, tls) => {
   const options = {
     endpoints: [address],
     tls,
@@ -98,7 +124,8 @@ const native: Client["run"] = ({ address }, tls) => {
   )
 }
 
-const trustInSystem = Effect.acquireRelease(
+/** Makes the test's CA the default CA of this process, until the scope closes. */
+const trustCaByDefault = Effect.acquireRelease(
   Effect.sync(() => {
     const before = Tls.getCACertificates()
     Tls.setDefaultCACertificates([authority.pem])
@@ -108,11 +135,16 @@ const trustInSystem = Effect.acquireRelease(
 )
 
 const clients: ReadonlyArray<Client> = [
-  { name: "the native client", trusts: [...nodes, "no role"], run: native },
-  { name: "the native client without a role", role: "none", trusts: [...nodes, "no role"], run: native },
+  { name: "the native client", trusts: [...anyNode, "no role"], run: runNativeClient },
+  {
+    name: "the native client without a role",
+    role: "none",
+    trusts: [...anyNode, "no role"],
+    run: runNativeClient
+  },
   {
     name: "Admin",
-    trusts: overHttps,
+    trusts: trustedOverHttps,
     run: ({ address }, tls) =>
       Effect.provide(
         Effect.flatMap(Admin.make({ endpoints: [`https://${address}`] }), ({ status }) => status),
@@ -122,7 +154,7 @@ const clients: ReadonlyArray<Client> = [
   {
     name: "a node's HTTP client",
     role: "node",
-    trusts: overHttps,
+    trusts: trustedOverHttps,
     run: ({ address }, tls) =>
       NodeHttp.Server.use(({ client }) => Effect.provide(HttpClient.get(`https://${address}`), client)).pipe(
         Effect.provide(NodeHttp.layerServer({ listen: "127.0.0.1:0", tls }))
@@ -131,35 +163,36 @@ const clients: ReadonlyArray<Client> = [
   {
     name: "a node's etcd client",
     role: "node",
-    trusts: overHttps,
+    trusts: trustedOverHttps,
     run: ({ address }, tls) =>
       Effect.flatMap(EtcdClient.make({ endpoint: address, tls }), (etcd) => etcd.call("Status", {}))
   },
   {
     name: "effect-raft put",
-    trusts: overHttps,
+    trusts: trustedOverHttps,
     run: ({ address }, tls) =>
-      command(["put", "k", "v", "-e", `https://${address}`, ...LongTimeouts.clientFlags], tls)
+      runCli(["put", "k", "v", "-e", `https://${address}`, ...LongTimeouts.clientFlags], tls)
   },
   {
-    name: "the command without a certificate",
-    trusts: overHttps,
+    name: "the CLI without a certificate",
+    trusts: trustedOverHttps,
     run: ({ address }) =>
       Effect.andThen(
-        trustInSystem,
-        command(["member", "remove", "n3", "-e", `https://${address}`, ...LongTimeouts.clientFlags])
+        trustCaByDefault,
+        runCli(["member", "remove", "n3", "-e", `https://${address}`, ...LongTimeouts.clientFlags])
       )
   },
   {
     name: "effect-raft import",
-    trusts: overHttps,
-    run: ({ address }, tls) => command(["import", "--from-etcd", `https://${address}`], tls)
+    trusts: trustedOverHttps,
+    run: ({ address }, tls) => runCli(["import", "--from-etcd", `https://${address}`], tls)
   },
   {
     name: "a peer",
     role: "node",
-    trusts: nodes,
-    // It tells the other end why it refuses. Its hello, which precedes all messages, has the cluster's name.
+    trusts: anyNode,
+    // A node tells a refused peer why, so some bytes do arrive. It must not send its hello, which precedes
+    // all Raft messages, and contains the cluster's name. That name is "secret" here.
     secret: /secret/,
     run: Effect.fnUntraced(function* ({ address }, tls) {
       const members = { n1: `127.0.0.1:${yield* Ports.reserve((base) => [base])}`, n2: address }
@@ -169,28 +202,31 @@ const clients: ReadonlyArray<Client> = [
       )
     })
   },
+  // These two call an entity of Effect's cluster, and take the server for a workflow runner. A runner needs
+  // at least the role `writer`, or may have no role if its caller has none either.
   {
     name: "a caller of entities",
-    trusts: [...nodes, "operator", "writer"],
+    trusts: [...anyNode, "operator", "writer"],
     run: ({ port }, tls) => openVault(port, tls)
   },
   {
     name: "a caller of entities without a role",
     role: "none",
-    trusts: [...nodes, "operator", "writer", "no role"],
+    trusts: [...anyNode, "operator", "writer", "no role"],
     run: ({ port }, tls) => openVault(port, tls)
   }
 ]
 
 describe.each(clients)("$name", ({ role = "operator", run, secret = anyByte, trusts }) => {
-  const own = issue({ name: "n1", role })
-  for (const [name, certificate] of Object.entries(servers)) {
+  const clientCertificate = issue({ name: "n1", role })
+  for (const [name, certificate] of Object.entries(serverCertificates)) {
     const isTrusted = trusts.some((trusted) => trusted === name)
-    it.live(`${isTrusted ? "talks" : "sends nothing"} to a server with the certificate: ${name}`, () =>
+    const expected = isTrusted ? "sends its first message to" : "withholds its first message from"
+    it.live(`${expected} a server with the certificate "${name}"`, () =>
       Effect.gen(function* () {
-        const server = yield* listen(certificate, secret)
+        const server = yield* startFakeServer(certificate, secret)
         // The server never answers, so the client's result does not matter.
-        yield* Effect.forkScoped(run(server, own))
+        yield* Effect.forkScoped(run(server, clientCertificate))
         expect(secret.test(yield* server.received)).toBe(isTrusted)
       }).pipe(Effect.provide(Logger.layer([])))
     )
@@ -200,18 +236,25 @@ describe.each(clients)("$name", ({ role = "operator", run, secret = anyByte, tru
 it.live.each([
   ["http", "use https: instead of http:"],
   ["https", "has the role reader"]
-] as const)("a request to a false server over %s fails as not sent, and says why", ([scheme, reason]) =>
-  Effect.gen(function* () {
-    const server = yield* listen(scheme === "http" ? undefined : servers.reader, anyByte)
-    const error = yield* Admin.makeNode(`${scheme}://${server.address}`).pipe(
-      Effect.flatMap((node) =>
-        node.request((api) => api.node.status({}), LongTimeouts.client.timeout, { preflight: false })
-      ),
-      Effect.provide(NodeHttp.layerClient(servers.operator)),
-      Effect.flip
-    )
-    expect(error).toMatchObject({ kind: "NotSent" })
-    expect(error.message).toContain(reason)
-    expect(server.soFar()).toBe("")
-  })
+] as const)(
+  "an admin request to an untrusted server over %s fails as not sent, and says why",
+  ([scheme, reason]) =>
+    Effect.gen(function* () {
+      // The client has a certificate, so it must not use plain HTTP either.
+      const server = yield* startFakeServer(
+        scheme === "http" ? undefined : serverCertificates.reader,
+        anyByte
+      )
+      const error = yield* Admin.makeNode(`${scheme}://${server.address}`).pipe(
+        // The preflight is a harmless request that would go first. Without it, this request meets the server.
+        Effect.flatMap((node) =>
+          node.request((api) => api.node.status({}), LongTimeouts.client.timeout, { preflight: false })
+        ),
+        Effect.provide(NodeHttp.layerClient(serverCertificates.operator)),
+        Effect.flip
+      )
+      expect(error).toMatchObject({ kind: "NotSent" })
+      expect(error.message).toContain(reason)
+      expect(server.receivedSoFar()).toBe("")
+    })
 )

@@ -1,4 +1,10 @@
-/** The same attacks against each port that speaks HTTP/1. The sockets are real, and time is virtual. */
+/**
+ * Runs the same attacks against each port that speaks HTTP/1: too many pipelined requests, huge headers, and
+ * bodies that arrive too slowly. The servers and sockets are real, and time is virtual. The requests are raw
+ * text, because an HTTP client would not send them.
+ *
+ * The ports get their limits from `HttpRequests.ts` and `HttpUploads.ts` in `transport-tcp`.
+ */
 import * as RaftStorage from "@effect-raft/core/RaftStorage"
 import * as RaftTransport from "@effect-raft/core/RaftTransport"
 import { EtcdServer } from "@effect-raft/etcd"
@@ -7,7 +13,7 @@ import { KvMachine } from "@effect-raft/kv/KvMachine"
 import { Authority, type Files } from "@effect-raft/test-certificates/Authority"
 import { WebServer } from "@effect-raft/web"
 import { describe, expect, it } from "@effect/vitest"
-import { Context, Deferred, Effect, Layer, Logger } from "effect"
+import { Context, Deferred, Effect, Layer } from "effect"
 import { HttpServer, HttpServerRequest, HttpServerResponse } from "effect/http"
 import * as TestClock from "effect/testing/TestClock"
 import { readFileSync } from "node:fs"
@@ -15,11 +21,20 @@ import * as Net from "node:net"
 import * as Tls from "node:tls"
 import * as Listener from "../../packages/node/test/support/Listener.ts"
 import { temporaryDirectory } from "../support/Command.ts"
+import * as LogCapture from "../support/LogCapture.ts"
 
-/** Reads the body and answers 200, as the etcd port does for the requests below. */
+/** How many requests may wait behind the one that a connection is answering. */
+const maxPipelinedRequests = 16
+
+/**
+ * The handler of the web port and the admin port. It reads the body and answers 200, as the etcd port does
+ * for the requests below.
+ */
 const app = Effect.flatMap(HttpServerRequest.HttpServerRequest, ({ text }) =>
   Effect.interruptible(Effect.as(text, HttpServerResponse.text("{}")))
 )
+
+// Each of these three starts a server, and returns its port.
 
 const startWeb = Effect.fnUntraced(function* () {
   const context = yield* Layer.build(WebServer.layer({ port: 0, drainDelay: 0 }))
@@ -51,105 +66,139 @@ const ports = [
   { name: "etcd port", listen: startEtcd, hasTls: false }
 ]
 
-const host = "Host: localhost\r\n"
-const closing = `${host}Connection: close\r\n`
+const hostHeader = "Host: localhost\r\n"
+
+/** The headers of a request after which the server closes the connection. */
+const closingHeaders = `${hostHeader}Connection: close\r\n`
+
+/** The text of a GET. Its path, like that of `unfinishedPost`, is one that the etcd port serves. */
 const get = (headers: string) => `GET /version HTTP/1.1\r\n${headers}\r\n`
 
-/** A request that lacks only the end of its body: this many spaces. */
-const post = (spaces: number, headers = closing) => {
+/**
+ * The text of a POST whose body still lacks `missingBytes`. The JSON in it is complete, so a test finishes
+ * the body by sending spaces.
+ */
+const unfinishedPost = (missingBytes: number, headers = closingHeaders) => {
   const body = '{"key":"YQ==","serializable":true}'
-  return `POST /v3/kv/range HTTP/1.1\r\n${headers}Content-Length: ${body.length + spaces}\r\n\r\n${body}`
+  return `POST /v3/kv/range HTTP/1.1\r\n${headers}Content-Length: ${body.length + missingBytes}\r\n\r\n${body}`
 }
 
+/** Starts the server of one port, and returns functions that talk to it and read its log. */
 const start = Effect.fnUntraced(function* ({ hasTls, listen }: (typeof ports)[number]) {
-  const warnings: Array<string> = []
-  const logger = Logger.make(({ logLevel, message }) => logLevel !== "Info" && warnings.push(String(message)))
-  // Certificates are valid from today.
+  const logs = LogCapture.make()
+  // The virtual clock starts in 1970, when the certificate would not be valid yet.
   yield* TestClock.setTime(Date.now())
   const tls = hasTls
     ? new Authority().issue(yield* temporaryDirectory, { name: "n1", role: "node" })
     : undefined
-  const port = yield* Effect.provide(listen(tls), Logger.layer([logger]))
+  const port = yield* Effect.provide(listen(tls), logs.layer)
 
   const open = (): Net.Socket => {
     if (tls === undefined) return Net.connect(port, "127.0.0.1")
-    const [cert, key] = [readFileSync(tls.certFile), readFileSync(tls.keyFile)]
+    const cert = readFileSync(tls.certFile)
+    const key = readFileSync(tls.keyFile)
     return Tls.connect(port, "127.0.0.1", { cert, key, rejectUnauthorized: false })
   }
 
   /**
-   * Opens a connection and sends `text`. `statuses` waits until the server has closed it, and lists the
-   * answers.
+   * Opens a connection and sends `text`. `statuses` waits until the server has closed it, and returns the
+   * status of each answer.
    */
   const connect = Effect.fnUntraced(function* (text: string) {
     const socket = open().setNoDelay().setEncoding("latin1")
     yield* Effect.addFinalizer(() => Effect.sync(() => socket.destroy()))
     const closed = yield* Deferred.make<void>()
     let received = ""
-    socket.on("data", (data: string) => (received += data)).on("error", () => undefined)
+    socket.on("data", (data: string) => {
+      received += data
+    })
+    socket.on("error", () => undefined)
     socket.on("close", () => Deferred.doneUnsafe(closed, Effect.void))
     const write = (text: string) =>
-      Effect.callback<void>((resume) => void socket.write(text, () => resume(Effect.void)))
+      Effect.callback<void>((resume) => {
+        socket.write(text, () => resume(Effect.void))
+      })
     yield* write(text)
     const statuses = Effect.map(Deferred.await(closed), () =>
       Array.from(received.matchAll(/HTTP\/1\.1 (\d+)/g), ([, status]) => Number(status))
     )
     return { write, statuses }
   })
+
+  /** Sends `text` on a new connection, and returns the statuses once the server has closed it. */
   const ask = (text: string) => Effect.flatMap(connect(text), ({ statuses }) => statuses)
+  const warnings = () => logs.linesAt("Warn", "Error", "Fatal")
   return { ask, connect, warnings }
 })
 
 describe.each(ports)("the $name", (port) => {
   it.effect.each([
-    ["an ordinary request", host, 200],
+    ["an ordinary request", hostHeader, 200],
     ["a request without a host", "", 400],
-    ["a request with an unknown expectation", `${host}Expect: more\r\n`, 417]
+    ["a request with an unknown expectation", `${hostHeader}Expect: more\r\n`, 417]
   ] as const)("answers %s, and closes a connection that pipelines too many of them", ([, headers, status]) =>
     Effect.gen(function* () {
       const { ask, warnings } = yield* start(port)
       expect(yield* ask(get(`${headers}Connection: close\r\n`))).toEqual([status])
-      expect((yield* ask(get(headers).repeat(17) + get(closing))).length).toBeLessThanOrEqual(1)
-      expect(warnings).toEqual([expect.stringContaining("too many pipelined requests")])
+
+      // One request too many waits behind the first, which may or may not be answered before the close.
+      const statuses = yield* ask(get(headers).repeat(maxPipelinedRequests + 1) + get(closingHeaders))
+      expect(statuses.length).toBeLessThanOrEqual(1)
+      expect(warnings()).toEqual([expect.stringContaining("too many pipelined requests")])
     })
   )
 
-  it.effect("answers 16 requests that wait behind another one", () =>
+  it.effect(`answers ${maxPipelinedRequests} pipelined requests that wait behind another one`, () =>
     Effect.gen(function* () {
       const { ask } = yield* start(port)
-      expect(yield* ask(get(host).repeat(16) + get(closing))).toEqual(Array(17).fill(200))
+      const statuses = yield* ask(get(hostHeader).repeat(maxPipelinedRequests) + get(closingHeaders))
+      expect(statuses).toEqual(Array(maxPipelinedRequests + 1).fill(200))
     })
   )
 
   it.effect("refuses headers of more than 16 KiB", () =>
     Effect.gen(function* () {
       const { ask } = yield* start(port)
-      const withPadding = (bytes: number) => get(`${closing}Padding: ${"x".repeat(bytes)}\r\n`)
+      const withPadding = (bytes: number) => get(`${closingHeaders}Padding: ${"x".repeat(bytes)}\r\n`)
       expect(yield* ask(withPadding(15 * 1024))).toEqual([200])
       // Node closes the connection at once, so its answer may be lost.
       expect([[431], []]).toContainEqual(yield* ask(withPadding(16 * 1024)))
     })
   )
 
-  it.effect("closes a body that stalls or trickles, and receives a slow one that keeps moving", () =>
-    Effect.gen(function* () {
-      const { ask, connect, warnings } = yield* start(port)
-      const stalled = yield* connect(post(100_001) + " ".repeat(100_000))
-      const upgrading = yield* connect(post(1, `${host}Connection: upgrade, close\r\nUpgrade: h2c\r\n`))
-      const trickling = yield* connect(post(5))
-      const slow = yield* connect(post(4 * 6000 + 1))
-      for (let step = 0; step < 4; step++) {
-        yield* Effect.andThen(trickling.write(" "), slow.write(" ".repeat(6000)))
-        // The server has read those bytes by the time it has answered a later connection.
-        expect(yield* ask(get(closing))).toEqual([200])
-        yield* TestClock.adjust("10 seconds")
-      }
-      // Each body lacks one more byte, so a connection that is still open gets its answer.
-      const statuses = yield* Effect.forEach([stalled, upgrading, trickling, slow], ({ statuses, write }) =>
-        Effect.andThen(write(" "), statuses)
-      )
-      expect(statuses).toEqual([[], [], [], [200]])
-      expect(warnings).toEqual([expect.stringContaining("body was arriving too slowly")])
-    })
+  it.effect(
+    "closes a connection whose body stalls or trickles, but receives a slow body at a steady rate",
+    () =>
+      Effect.gen(function* () {
+        const { ask, connect, warnings } = yield* start(port)
+
+        // A body may pause for 20 seconds, and must average 500 bytes a second. The test takes four steps of
+        // 10 seconds, so only `slow`, with 600 bytes a second, is fast enough.
+        const steps = 4
+        const slowBytesPerStep = 6000
+        // A fast beginning must not earn a longer pause.
+        const stalled = yield* connect(unfinishedPost(100_001) + " ".repeat(100_000))
+        // Asking for an upgrade must not exempt a request from the limit.
+        const upgrading = yield* connect(
+          unfinishedPost(1, `${hostHeader}Connection: upgrade, close\r\nUpgrade: h2c\r\n`)
+        )
+        const trickling = yield* connect(unfinishedPost(steps + 1))
+        const slow = yield* connect(unfinishedPost(steps * slowBytesPerStep + 1))
+
+        for (let step = 0; step < steps; step++) {
+          yield* trickling.write(" ")
+          yield* slow.write(" ".repeat(slowBytesPerStep))
+          // The server has read those bytes by the time it has answered a later connection.
+          expect(yield* ask(get(closingHeaders))).toEqual([200])
+          yield* TestClock.adjust("10 seconds")
+        }
+
+        // Each body lacks one more byte, so a connection that is still open gets its answer.
+        const statuses = yield* Effect.forEach([stalled, upgrading, trickling, slow], ({ statuses, write }) =>
+          Effect.andThen(write(" "), statuses)
+        )
+        expect(statuses).toEqual([[], [], [], [200]])
+        expect(warnings()).toEqual([expect.stringContaining("body was arriving too slowly")])
+      })
   )
 })

@@ -1,7 +1,13 @@
 /**
  * Fuzzes what an application and an operator pass to the library: the arguments of methods, options, and the
- * headers of backups. All inputs are derived from Schemas. `SEED=7 TEST_SCALE=20 pnpm hunt requests` runs
- * longer.
+ * headers of backups. Everything runs in this process, on clusters of one node.
+ *
+ * `Values` derives all inputs from Schemas: valid ones, ones just beyond a limit, and ones of the wrong type.
+ * A call may succeed, or fail with a typed error. It is a _fault_ if it dies, never ends, or has a message
+ * that shows a stack trace or a broken invariant. `Library.judge` runs one call and returns its fault, if
+ * any. `Library.fuzz` does so for every method of a service.
+ *
+ * `SEED=7 TEST_SCALE=20 pnpm hunt requests` runs longer, with another seed.
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { expect } from "@effect/vitest"
@@ -41,13 +47,22 @@ import * as InProcess from "../support/InProcess.ts"
 import * as Serving from "../support/Serving.ts"
 
 const seed = Number(process.env["SEED"] ?? 1)
+
+/** The size of a run. The number of inputs in each test is a multiple of it. */
 const rounds = scaled(24)
 
-/** No id of a member, because a valid change of the membership could leave the node without a quorum. */
+/**
+ * Plausible values, which `Values` uses wherever a Schema accepts them. None is the id of a member, because a
+ * valid change of the membership could leave the node without a quorum.
+ */
 const hints = ["n9", "127.0.0.1:1", 1, 5000]
+
 const quiet = Effect.provide(Logger.layer([]))
 
-/** Unlike the store, it has a Schema for its state, and so the method `state`. It cannot overflow. */
+/**
+ * A second state machine to fuzz. Unlike the key-value store, it has a Schema for its state, and so the
+ * method `state`. Its commands add only small numbers, so that the total cannot overflow.
+ */
 class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   state: Schema.Int,
   initial: 0,
@@ -60,44 +75,51 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   }
 }) {}
 
+/** Any state machine. Its types are erased, so that one test can run on several. */
 type Machine = StateMachine.Class<object, string, unknown, unknown, object>
 
 /** The options of a node that is the only member of its cluster. */
-const single = Effect.map(Serving.nodeSpecs(1), ([place]) => ({
+const soleNodeOptions = Effect.map(Serving.nodeSpecs(1), ([spec]) => ({
   nodeId: "n1",
-  members: { n1: `127.0.0.1:${place!.peerPort}` },
-  directory: place!.directory,
-  clients: `127.0.0.1:${place!.clientsPort}`,
+  members: { n1: `127.0.0.1:${spec!.peerPort}` },
+  directory: spec!.directory,
+  clients: `127.0.0.1:${spec!.clientsPort}`,
   config: { electionTimeout: 100, heartbeatInterval: 20 }
 }))
 
-const start = (machine: Machine, options: NodeRaft.Options<never>) =>
+/**
+ * Starts a node with real files and ports, and returns the three services that it offers to an application.
+ */
+const startNode = (machine: Machine, options: NodeRaft.Options<never>) =>
   Effect.map(Layer.build(NodeRaft.layer(machine, options)), (context) => ({
     raft: Context.get(context, RaftNode),
     node: Context.get(context, machine.Node),
     methods: Context.get(context, machine)
   }))
 
+/** The state machines to fuzz, each with a function that reads its whole state. */
 const machines = [
   {
     machine: Counter as unknown as Machine,
-    read: (methods: object) => (methods as Counter["Service"]).state()
+    readState: (methods: object) => (methods as Counter["Service"]).state()
   },
   {
     machine: KvMachine as unknown as Machine,
-    read: Effect.fnUntraced(function* (methods: object) {
+    readState: Effect.fnUntraced(function* (methods: object) {
       const kv = methods as KvMachine["Service"]
-      // A lease that expires would change the entries later.
+      // Revoke the leases, because one that expired later would change the entries.
       for (const lease of yield* kv.Leases()) yield* Effect.result(kv.LeaseRevoke({ lease }))
       return yield* kv.Range({ range: { from: "", to: null } })
     })
   }
 ]
 
-for (const { machine, read } of machines)
+for (const { machine, readState } of machines)
   Command.scenario(
-    `no argument of a method of ${machine.key} causes a defect or stops the node, and the log is replayed (seed ${seed})`,
+    `no argument of a method of ${machine.key} causes a defect or stops the node, and a restart recovers the same state (seed ${seed})`,
     Effect.fnUntraced(function* () {
+      // Some methods take an encoded or a decoded call, or a callback. Add hints of those kinds, so that
+      // these methods get valid arguments too.
       const compiled = machine.internals.machine
       const { commands, queries, streams } = Payloads.encoded(compiled, new Values(seed, hints), 1)
       const values = new Values(seed, [
@@ -109,10 +131,12 @@ for (const { machine, read } of machines)
           (result) => () => result
         )
       ])
-      const options = yield* single
-      const before = yield* Effect.scoped(
+      const options = yield* soleNodeOptions
+
+      // Fuzz the node's own services, a remote client, and the state machine without a cluster.
+      const stateBeforeRestart = yield* Effect.scoped(
         Effect.gen(function* () {
-          const { methods, node, raft } = yield* start(machine, options)
+          const { methods, node, raft } = yield* startNode(machine, options)
           const build = <E>(layer: Layer.Layer<object, E>) =>
             Effect.map(Layer.build(layer), Context.get(machine))
           const services = {
@@ -122,36 +146,48 @@ for (const { machine, read } of machines)
             client: yield* build(NodeRaft.layerClient(machine, { endpoints: [options.clients] })),
             memory: yield* build(machine.layerMemory)
           }
+          // A read waits until the node has elected itself.
           yield* node.read(() => undefined)
           for (const [name, service] of Object.entries(services)) {
             const count = service === raft || service === node ? 20 * rounds : 3 * rounds
             expect(yield* Library.fuzz(service, compiled, values, count), name).toEqual([])
           }
-          return yield* read(methods)
+          return yield* readState(methods)
         })
       )
-      expect(yield* read((yield* start(machine, options)).methods)).toEqual(before)
+
+      // The node has stopped with its scope. Start it again on the same directory.
+      const restarted = yield* startNode(machine, options)
+      expect(yield* readState(restarted.methods)).toEqual(stateBeforeRestart)
     }, quiet)
   )
 
-const ports = Layer.merge(MemoryStorage.layer, MemoryTransport.layer)
+/** A storage and a transport in memory. */
+const memoryPorts = Layer.merge(MemoryStorage.layer, MemoryTransport.layer)
 
+/** The low-level `Raft` service, which has no state machine. `given` overrides its options. */
 const raftLayer = (given: object) =>
-  Layer.provide(Raft.layer({ nodeId: "n1", members: { n1: "n1" }, ...given }), ports)
+  Layer.provide(Raft.layer({ nodeId: "n1", members: { n1: "n1" }, ...given }), memoryPorts)
 
 Command.scenario(
   `no argument of a method of the Raft service causes a defect or stops the node (seed ${seed})`,
   Effect.fnUntraced(function* () {
     const raft = Context.get(yield* Layer.build(raftLayer({})), Raft.Raft)
+    // Consume the committed entries, as an application would, and wait for the election.
     yield* Effect.forkChild(Effect.forever(Queue.take(raft.applyCh)))
     yield* raft.readIndex
     expect(yield* Library.fuzz(raft, undefined, new Values(seed, hints), 20 * rounds)).toEqual([])
+
+    // The node still commits an entry.
     const { index } = yield* raft.start(Uint8Array.of(1))
     while ((yield* raft.readIndex) < index) yield* Effect.sleep(10)
   }, quiet)
 )
 
-/** Options that differ from the default in one place. */
+/**
+ * Returns objects that each set one option to a value that is derived from its Schema. A field of the Schema
+ * such as `timeoutMillis` belongs to the option `timeout`.
+ */
 const varyOptions = (values: Values, schemas: Readonly<Record<string, Schema.Top>>) =>
   Object.entries(schemas).flatMap(([name, schema]) =>
     // The decoded side has the ranges of numbers, and the encoded side the fields of objects.
@@ -160,101 +196,97 @@ const varyOptions = (values: Values, schemas: Readonly<Record<string, Schema.Top
     }))
   )
 
+/** The same for a layer's own options, and then for those in its option `config`. */
+const varyOptionsAndConfig = (
+  values: Values,
+  { config, schema }: Record<"config" | "schema", { readonly fields: Readonly<Record<string, Schema.Top>> }>
+) => [
+  ...varyOptions(values, schema.fields),
+  ...varyOptions(values, config.fields).map((setting) => ({ config: setting }))
+]
+
+/** Runs `use` with each set of options, `concurrency` at a time, and returns the faults. */
+const findFaults = Effect.fnUntraced(function* <E>(
+  optionSets: ReadonlyArray<object>,
+  concurrency: number,
+  use: (given: object) => Effect.Effect<unknown, E>
+) {
+  const faults: Array<string> = []
+  const attempt = Effect.fnUntraced(function* (given: object) {
+    // Suspend it, so that a layer's constructor that throws counts as a fault too.
+    const fault = yield* Library.judge(Effect.suspend(() => use(given)))
+    if (fault !== undefined) faults.push(`${show(given)}: ${fault}`)
+  })
+  yield* Effect.forEach(optionSets, attempt, { concurrency, discard: true })
+  return faults
+})
+
+/** With a valid but extreme option, a call may wait for a long time. That is no fault, so give up early. */
+const tryBriefly = Effect.timeoutOption("30 millis")
+
+/**
+ * Whether it is safe to start a real node with these options. A node would create any directory, look up any
+ * host, and trust what `mapTransport` returns. So the only string that an option may contain is a loopback
+ * address. In JSON, a string value begins with a quote after a colon or a bracket.
+ */
+const isHarmless = ({ directory, mapTransport, ...others }: Record<string, unknown>) =>
+  typeof directory !== "string" &&
+  typeof mapTransport !== "function" &&
+  !/[:[]"(?!127\.0\.0\.1:0")/.test(Routes.toJson(others))
+
 Command.scenario(
-  `options are accepted or rejected with a typed error, and a node with accepted ones runs (seed ${seed})`,
+  `no option of a node or a client causes a defect, neither at the start nor in a first call (seed ${seed})`,
   Effect.fnUntraced(function* () {
     const values = new Values(seed, hints)
-    const options = yield* single
-    const faults: Array<string> = []
-    const attempt = Effect.fnUntraced(function* <E>(given: object, use: Effect.Effect<unknown, E>) {
-      const fault = yield* Library.judge(use)
-      if (fault !== undefined) faults.push(`${show(given)}: ${fault}`)
-    })
-    // With a valid but extreme timeout or limit, a call may wait for long or fail.
-    const use = <E>(layer: () => Layer.Layer<Counter, E>) =>
-      Effect.provide(
-        Effect.timeoutOption(
-          Counter.use((counter) => counter.Increment({ by: 1 })),
-          "30 millis"
-        ),
-        Layer.suspend(layer)
-      )
-    const concurrently = { concurrency: 16, discard: true } as const
-
-    const ofCore = [
-      ...varyOptions(values, RaftOptions.schema.fields),
-      ...varyOptions(values, RaftOptions.config.fields).map((config) => ({
-        config
-      }))
-    ]
+    const options = yield* soleNodeOptions
     const { members, nodeId } = options
-    yield* Effect.forEach(
-      values.sample(ofCore, 30 * rounds),
-      (given) =>
-        attempt(
-          given,
-          use(() => Layer.provide(Counter.layer({ nodeId, members, ...given }), ports))
-        ),
-      concurrently
+    const incrementOnce = tryBriefly(Counter.use((counter) => counter.Increment({ by: 1 })))
+
+    // The options of a state machine's own layer.
+    const machineOptions = values.sample(varyOptionsAndConfig(values, RaftOptions), 30 * rounds)
+    const machineFaults = yield* findFaults(machineOptions, 16, (given) =>
+      Effect.provide(incrementOnce, Layer.provide(Counter.layer({ nodeId, members, ...given }), memoryPorts))
     )
 
-    const ofService = [
-      ...varyOptions(values, ServiceOptions.schema.fields),
-      ...varyOptions(values, ServiceOptions.config.fields).map((config) => ({
-        config
-      }))
-    ]
-    const startOne = Raft.Raft.use((raft) =>
-      Effect.timeoutOption(Effect.andThen(raft.readIndex, raft.start(Uint8Array.of(1))), "30 millis")
+    // The options of the `Raft` service.
+    const proposeOnce = Raft.Raft.use((raft) =>
+      tryBriefly(Effect.andThen(raft.readIndex, raft.start(Uint8Array.of(1))))
     )
-    yield* Effect.forEach(
-      values.sample(ofService, 15 * rounds),
-      (given) =>
-        attempt(
-          given,
-          Effect.provide(
-            startOne,
-            Layer.suspend(() => raftLayer(given))
-          )
-        ),
-      concurrently
+    const serviceOptions = values.sample(varyOptionsAndConfig(values, ServiceOptions), 15 * rounds)
+    const serviceFaults = yield* findFaults(serviceOptions, 16, (given) =>
+      Effect.provide(proposeOnce, raftLayer(given))
     )
 
-    // A node would create any directory, look up any host, and trust what `mapTransport` returns.
-    const isHarmless = ({ directory, mapTransport, ...others }: Record<string, unknown>) =>
-      typeof directory !== "string" &&
-      typeof mapTransport !== "function" &&
-      !/[:[]"(?!127\.0\.0\.1:0")/.test(Routes.toJson(others))
-    const ofNode = varyOptions(new Values(seed, ["127.0.0.1:0"]), NodeOptions.node.fields).filter(isHarmless)
-    for (const given of values.sample(ofNode, 15 * rounds))
-      yield* attempt(
-        given,
-        use(() => NodeRaft.layer(Counter, { ...options, ...given }))
-      )
-
-    yield* start(Counter as unknown as Machine, options)
-    const ofClient = varyOptions(values, NodeOptions.client.fields)
-    yield* Effect.forEach(
-      values.sample(ofClient, 20 * rounds),
-      (given) =>
-        attempt(
-          given,
-          use(() => NodeRaft.layerClient(Counter, { endpoints: [options.clients], ...given }))
-        ),
-      concurrently
+    // The options of a real node. These nodes share a directory and ports, so they run one at a time.
+    const harmless = varyOptions(new Values(seed, ["127.0.0.1:0"]), NodeOptions.node.fields).filter(
+      isHarmless
     )
-    expect(faults).toEqual([])
+    const nodeFaults = yield* findFaults(values.sample(harmless, 15 * rounds), 1, (given) =>
+      Effect.provide(incrementOnce, NodeRaft.layer(Counter, { ...options, ...given }))
+    )
+
+    // The options of a remote client, which calls a node with valid options.
+    yield* startNode(Counter as unknown as Machine, options)
+    const clientOptions = values.sample(varyOptions(values, NodeOptions.client.fields), 20 * rounds)
+    const clientFaults = yield* findFaults(clientOptions, 16, (given) =>
+      Effect.provide(incrementOnce, NodeRaft.layerClient(Counter, { endpoints: [options.clients], ...given }))
+    )
+
+    expect([...machineFaults, ...serviceFaults, ...nodeFaults, ...clientFaults]).toEqual([])
   }, quiet)
 )
 
 Command.scenario(
   `no argument or option of OnDiskRaft causes a defect or stops the node (seed ${seed})`,
   Effect.fnUntraced(function* () {
+    // `ListEngine` is a fake storage engine, which keeps a list of the texts that it has applied.
     const layer = (given: object, engine = new ListEngine()) =>
       Layer.provide(OnDiskRaft.layer({ nodeId: "n1", members: { n1: "n1" }, ...given }), [
-        Layer.fresh(ports),
+        Layer.fresh(memoryPorts),
         Layer.succeed(OnDiskRaft.OnDiskStateMachine, engine.machine)
       ])
+
+    // Fuzz the methods. Afterwards, the node must still apply a command.
     const engine = new ListEngine()
     const raft = Context.get(yield* Layer.build(layer({}, engine)), OnDiskRaft.OnDiskRaft)
     yield* raft.read(Effect.void)
@@ -263,112 +295,117 @@ Command.scenario(
     yield* raft.propose(toBytes("last"))
     expect(yield* raft.read(Effect.sync(() => engine.current.texts.at(-1)))).toBe("last")
 
-    const options = [
-      ...varyOptions(values, OnDiskService.schema.fields),
-      ...varyOptions(values, OnDiskService.config.fields).map((config) => ({ config }))
-    ]
-    const use = OnDiskRaft.OnDiskRaft.use((node) =>
-      Effect.timeoutOption(
-        Effect.andThen(node.propose(toBytes("a")), Stream.runDrain(node.export)),
-        "30 millis"
-      )
+    // Fuzz the options, each with a node of its own.
+    const proposeAndExport = OnDiskRaft.OnDiskRaft.use((node) =>
+      tryBriefly(Effect.andThen(node.propose(toBytes("a")), Stream.runDrain(node.export)))
     )
-    const faults = yield* Effect.forEach(
-      values.sample(options, 15 * rounds),
-      (given) =>
-        Effect.map(
-          Library.judge(
-            Effect.provide(
-              use,
-              Layer.suspend(() => layer(given))
-            )
-          ),
-          (fault) => (fault === undefined ? [] : [`${show(given)}: ${fault}`])
-        ),
-      { concurrency: 16 }
+    const optionSets = values.sample(varyOptionsAndConfig(values, OnDiskService), 15 * rounds)
+    const faults = yield* findFaults(optionSets, 16, (given) =>
+      Effect.provide(proposeAndExport, layer(given))
     )
-    expect(faults.flat()).toEqual([])
+    expect(faults).toEqual([])
   }, quiet)
 )
 
-/** A backup with any JSON as its header, and with correct digests. */
+/**
+ * Builds a backup that has any JSON as its header, but correct digests, so that `restore` gets as far as that
+ * header. `BackupFormat.ts` describes the layout.
+ */
 const forgeBackup = (valid: Backup.BackupHeader, header: unknown, contents: Uint8Array): Buffer => {
   const json = Buffer.from(Routes.toJson(header))
+  // The magic bytes (8), the format version (4), and the length of the header (4).
   const prefix = Buffer.from(BackupFormat.encodeHeader(valid).subarray(0, 16))
   prefix.writeUInt32LE(json.length, 12)
-  const [length, end] = [Buffer.alloc(4), Buffer.alloc(12)]
-  length.writeUInt32LE(contents.length)
-  end.writeDoubleLE(contents.length, 4)
+  const chunkLength = Buffer.alloc(4)
+  chunkLength.writeUInt32LE(contents.length)
+  // A chunk length of 0, and then the length of all contents.
+  const endMarker = Buffer.alloc(12)
+  endMarker.writeDoubleLE(contents.length, 4)
+
+  // Each section is followed by a digest of the previous digest and that section.
+  const sections = [[prefix, json], [chunkLength, contents], [endMarker]]
+  const file: Array<Uint8Array> = []
   let digest = Buffer.alloc(0)
-  return Buffer.concat(
-    [[prefix, json], [length, contents], [end]].flatMap((parts) => {
-      digest = NodeCrypto.hash("sha256", Buffer.concat([digest, ...parts]), "buffer")
-      return [...parts, digest]
-    })
-  )
+  for (const section of sections) {
+    digest = NodeCrypto.hash("sha256", Buffer.concat([digest, ...section]), "buffer")
+    file.push(...section, digest)
+  }
+  return Buffer.concat(file)
 }
 
-/** Copies of `valid` in which one field, at any depth, has one of the values of its Schema. */
+/** Copies of `valid` in which one field, at any depth, has a value that is derived from its Schema. */
 const varyFields = (
   values: Values,
   { fields }: { readonly fields: Schema.Struct.Fields },
   valid: object
 ): Array<object> =>
-  Object.entries(fields).flatMap(([name, schema]) =>
-    ("fields" in schema
-      ? varyFields(values, schema as Schema.Struct<Schema.Struct.Fields>, Reflect.get(valid, name) as object)
-      : values.sample(values.derive(schema), 2 * rounds)
-    ).map((value) => ({ ...valid, [name]: value }))
-  )
+  Object.entries(fields).flatMap(([name, schema]) => {
+    const variants: ReadonlyArray<unknown> =
+      "fields" in schema
+        ? varyFields(
+            values,
+            schema as Schema.Struct<Schema.Struct.Fields>,
+            Reflect.get(valid, name) as object
+          )
+        : values.sample(values.derive(schema), 2 * rounds)
+    return variants.map((value) => ({ ...valid, [name]: value }))
+  })
 
-/** The fields that differ, for a message. */
-const changes = (valid: object, forged: object): ReadonlyArray<unknown> =>
+/** The fields in which a forged header differs from the valid one, for the report of a fault. */
+const changedFields = (valid: object, forged: object): ReadonlyArray<unknown> =>
   Object.entries(forged).flatMap(([name, value]: [string, unknown]) => {
     if (value === Reflect.get(valid, name)) return []
     return name === "snapshot"
-      ? changes(Reflect.get(valid, name) as object, value as object)
+      ? changedFields(Reflect.get(valid, name) as object, value as object)
       : [{ [name]: value }]
   })
 
 Command.scenario(
-  `restore rejects the header of a backup in a sentence, or a node runs on what it has restored (seed ${seed})`,
+  `restore either rejects a forged backup header with a clear message, or creates a directory on which a node runs (seed ${seed})`,
   Effect.fnUntraced(function* () {
-    const options = yield* single
+    const options = yield* soleNodeOptions
     const kv = KvMachine as unknown as Machine
     const put = (methods: object) =>
       (methods as KvMachine["Service"]).Put({ key: "a", value: Uint8Array.of(1) })
+
+    // Take a real backup of a store with one key.
     const { contents, header } = yield* Effect.gen(function* () {
-      const { methods, raft } = yield* start(kv, options)
+      const { methods, raft } = yield* startNode(kv, options)
       yield* put(methods)
       const backup = yield* Backup.open((yield* raft.backup).bytes)
       return { header: backup.header, contents: Buffer.concat(yield* Stream.runCollect(backup.contents)) }
     }).pipe(Effect.scoped, Effect.provide(Digest.layerWebCrypto))
 
+    /** How many of the restored directories a node has been started on. */
+    let restored = 0
+
+    /** Restores a backup and writes to the result. Dies, which is a fault, if the title's claim is broken. */
+    const restoreAndWrite = Effect.fnUntraced(function* (file: string, directory: string, forged: object) {
+      const flags = ["--directory", directory, "--node-id", "n1", "--member", `n1=${options.members.n1}`]
+      const { code, errorLines } = yield* InProcess.run(["restore", file, ...flags])
+      if (code !== 0) {
+        const message = errorLines.join("\n")
+        const isCleanRejection =
+          message !== "" && !Library.hasStackTrace(message) && !NodeFs.existsSync(directory)
+        return isCleanRejection ? undefined : yield* Effect.die(`rejected with ${code}: ${message}`)
+      }
+      const { clusterName, groupId, snapshot } = forged as Backup.BackupHeader
+      // The header may name another state machine. Only an application that has it could check its contents.
+      if (snapshot.machines?.some(({ name }) => name !== kv.key) === true) return undefined
+      restored += 1
+      const { methods } = yield* Effect.orDie(startNode(kv, { ...options, clusterName, groupId, directory }))
+      return yield* Effect.orDie(put(methods))
+    }, Effect.scoped)
+
+    // Try the valid header, and then variants of it.
     const values = new Values(seed, hints)
     const headers = [header, ...values.sample(varyFields(values, Backup.BackupHeader, header), 8 * rounds)]
     const faults: Array<string> = []
-    let restored = 0
-    for (const [at, forged] of headers.entries()) {
-      const [file, directory] = [`${options.directory}.backup`, `${options.directory}-${at}`]
+    for (const [index, forged] of headers.entries()) {
+      const file = `${options.directory}.backup`
       NodeFs.writeFileSync(file, forgeBackup(header, forged, contents))
-      const flags = ["--directory", directory, "--node-id", "n1", "--member", `n1=${options.members.n1}`]
-      const fault = yield* Library.judge(
-        Effect.gen(function* () {
-          const { code, errorLines } = yield* InProcess.run(["restore", file, ...flags])
-          const said = errorLines.join("\n")
-          if (code !== 0) {
-            const isClear = said !== "" && !Library.hasStackTrace(said) && !NodeFs.existsSync(directory)
-            return isClear ? undefined : yield* Effect.die(`rejected with ${code}: ${said}`)
-          }
-          const { clusterName, groupId, snapshot } = forged as Backup.BackupHeader
-          // Only the application that has this machine could check its contents.
-          if (snapshot.machines?.some(({ name }) => name !== kv.key) === true) return undefined
-          restored += 1
-          const { methods } = yield* Effect.orDie(start(kv, { ...options, clusterName, groupId, directory }))
-          return yield* Effect.orDie(put(methods))
-        }).pipe(Effect.scoped)
-      )
-      if (fault !== undefined) faults.push(`${show(changes(header, forged))}: ${fault}`)
+      const fault = yield* Library.judge(restoreAndWrite(file, `${options.directory}-${index}`, forged))
+      if (fault !== undefined) faults.push(`${show(changedFields(header, forged))}: ${fault}`)
     }
     yield* Console.log(`${headers.length} headers, ${restored} restored`)
     expect(faults).toEqual([])

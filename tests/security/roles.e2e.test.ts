@@ -1,4 +1,10 @@
-/** What clients of `serve` get to see with their role. `roles/Table.ts` says who may use which entry. */
+/**
+ * Tests what a user experiences with the role in a certificate (`reader`, `writer` or `operator`): what the
+ * dashboard shows, and which errors the CLI and the native client report. Two real nodes with TLS run
+ * `effect-raft serve` in this process.
+ *
+ * `roles.process.test.ts` is the exhaustive test of which role may use which route or method.
+ */
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { Authority, type Files } from "@effect-raft/test-certificates/Authority"
@@ -11,52 +17,54 @@ import * as Serving from "../support/Serving.ts"
 
 const authority = new Authority()
 
-const flagsOf = ({ caFile, certFile, keyFile }: Files) => [
+const tlsFlagsOf = ({ caFile, certFile, keyFile }: Files) => [
   ...["--tls-cert", certFile],
   ...["--tls-key", keyFile],
   ...["--tls-ca", caFile]
 ]
 
-/** Two nodes with certificates, and the clients of an operator. */
+/**
+ * Starts two nodes with TLS, and waits until both are ready. `issue` makes further certificates, and
+ * `askAsOperator` sends an HTTPS request to the first node with the certificate `operator`.
+ */
 const start = Effect.gen(function* () {
   const directory = yield* temporaryDirectory
   const issue = (name: string, role?: string) =>
     authority.issue(directory, { name, ...(role === undefined ? {} : { role }) })
-  const places = yield* Serving.nodeSpecs(2)
+  const specs = yield* Serving.nodeSpecs(2)
   yield* Effect.forEach(
-    places,
-    (place) =>
-      InProcess.serve(place, [
-        ...["--clients", `127.0.0.1:${place.clientsPort}`],
-        ...flagsOf(issue(place.id, "node"))
+    specs,
+    (spec) =>
+      InProcess.serve(spec, [
+        ...["--clients", `127.0.0.1:${spec.clientsPort}`],
+        ...tlsFlagsOf(issue(spec.id, "node"))
       ]),
     { concurrency: "unbounded" }
   )
   const operator = issue("ann", "operator")
-  const asOperator = yield* Effect.forEach(places, ({ httpPort }) => {
-    const ask = Requests.makeHttp(httpPort, operator)
-    return Effect.as(
-      until(Effect.map(ask({ method: "GET", path: "/readyz" }), ({ status }) => status === 200)),
-      (question: Requests.HttpQuestion) =>
-        Effect.map(ask(question), ({ text }) => JSON.parse(text) as unknown)
-    )
-  })
-  return { ask: asOperator[0]!, issue, operator, places }
+  const clients = specs.map(({ httpPort }) => Requests.makeHttp(httpPort, operator))
+  for (const ask of clients)
+    yield* until(Effect.map(ask({ method: "GET", path: "/readyz" }), ({ status }) => status === 200))
+  const askAsOperator = (question: Requests.HttpQuestion) =>
+    Effect.map(clients[0]!(question), ({ text }) => JSON.parse(text) as unknown)
+  return { askAsOperator, issue, operator, specs }
 })
 
 describe("a client", () => {
   scenario("that is a reader sees no payloads on the dashboard, not even through a follower", () =>
     Effect.gen(function* () {
-      const { ask, issue, operator, places } = yield* start
-      yield* ask({ method: "PUT", path: "/kv/k", body: "v" })
+      const { askAsOperator, issue, operator, specs } = yield* start
+      yield* askAsOperator({ method: "PUT", path: "/kv/k", body: "v" })
       const reader = issue("rita", "reader")
-      // A follower asks the leader with its own certificate, which may see everything.
+      // This route lists the commands that the leader has recently applied.
       const readActivity = (tls: Files, port: number) =>
         Effect.map(
           Requests.makeHttp(port, tls)({ method: "GET", path: "/leader/activity" }),
           ({ text }) => text
         )
-      for (const { httpPort } of places) {
+      // One of the two nodes is a follower. It asks the leader with its own certificate, which may see
+      // everything, so it must remove the payloads itself. An operator sees the size of the value.
+      for (const { httpPort } of specs) {
         expect(yield* readActivity(operator, httpPort)).toContain("<1 bytes>")
         expect(yield* readActivity(reader, httpPort)).toContain('"name":"Put","error":null,"payload":null')
       }
@@ -65,25 +73,30 @@ describe("a client", () => {
 
   scenario("may do what its role includes, and gets an error that names the role that it needs", () =>
     Effect.gen(function* () {
-      const { issue, places } = yield* start
-      const { clientsPort, httpPort } = places[0]!
-      const transfer = ["transfer"]
-      const at = (role: string | undefined, args: ReadonlyArray<string>) =>
+      const { issue, specs } = yield* start
+      const { clientsPort, httpPort } = specs[0]!
+      /** Runs the CLI with a certificate that has this role, and returns its exit code and error output. */
+      const runAs = (role: string | undefined, args: ReadonlyArray<string>) =>
         Effect.map(
           InProcess.run([
             ...args,
             ...["--endpoint", `https://127.0.0.1:${httpPort}`],
-            ...flagsOf(issue(role ?? "blank", role))
+            ...tlsFlagsOf(issue(role ?? "blank", role))
           ]),
           ({ code, errorLines }) => [code, errorLines.join("\n")] as const
         )
+      const succeeded = [0, ""]
       const refused = (role: string, needed: string): ReadonlyArray<unknown> => [
         2,
         expect.stringContaining(`has the role ${role}, but the request needs the role ${needed}`)
       ]
-      expect(yield* at("writer", ["put", "k", "v"])).toEqual([0, ""])
-      expect(yield* at("reader", ["get", "k"])).toEqual([0, ""])
-      expect(yield* at("reader", ["put", "k", "v"])).toEqual(refused("reader", "writer"))
+
+      // A writer may write keys, and a reader may only read them.
+      expect(yield* runAs("writer", ["put", "k", "v"])).toEqual(succeeded)
+      expect(yield* runAs("reader", ["get", "k"])).toEqual(succeeded)
+      expect(yield* runAs("reader", ["put", "k", "v"])).toEqual(refused("reader", "writer"))
+
+      // `SetQuota` needs an operator. A native client is refused both with a session and without one.
       const tls = issue("writer", "writer")
       const clients = [true, false].map((exactlyOnce) =>
         NodeRaft.layerClient(KvMachine, { endpoints: [`127.0.0.1:${clientsPort}`], tls, exactlyOnce })
@@ -93,12 +106,16 @@ describe("a client", () => {
         const { reason } = yield* Effect.provide(setQuota, client)
         expect(reason.cause).toMatchObject({ _tag: "Forbidden", needed: "operator" })
       }
-      expect(yield* at("writer", ["call", "Revision"])).toEqual(refused("writer", "operator"))
-      expect(yield* at("writer", ["sql", "SELECT 1"])).toEqual(refused("writer", "operator"))
-      expect(yield* at("operator", ["call", "Revision"])).toEqual([0, ""])
-      expect(yield* at("writer", transfer)).toEqual(refused("writer", "operator"))
-      expect((yield* at("operator", transfer))[0]).toBe(0)
-      expect(yield* at(undefined, ["get", "k"])).toEqual([2, expect.stringContaining("has no role")])
+
+      // Calling a method by name, running SQL and transferring the leadership all need an operator.
+      expect(yield* runAs("writer", ["call", "Revision"])).toEqual(refused("writer", "operator"))
+      expect(yield* runAs("writer", ["sql", "SELECT 1"])).toEqual(refused("writer", "operator"))
+      expect(yield* runAs("operator", ["call", "Revision"])).toEqual(succeeded)
+      expect(yield* runAs("writer", ["transfer"])).toEqual(refused("writer", "operator"))
+      expect((yield* runAs("operator", ["transfer"]))[0]).toBe(0)
+
+      // A certificate without a role may not even read.
+      expect(yield* runAs(undefined, ["get", "k"])).toEqual([2, expect.stringContaining("has no role")])
     })
   )
 })

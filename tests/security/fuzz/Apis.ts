@@ -1,4 +1,7 @@
-/** The APIs of a node, as the fuzzer uses them. */
+/**
+ * The clients with which the fuzzers reach real nodes: `send` for any HTTP request, and native clients of the
+ * key-value store for the transactions that `Extremes.ts` draws.
+ */
 import { Kv } from "@effect-raft/kv/Kv"
 import * as Txn from "@effect-raft/kv/Txn"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
@@ -10,14 +13,18 @@ import type { NodeSpec } from "../../support/Serving.ts"
 import type { Operation } from "./Extremes.ts"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 
-/** What the answer to a write says. */
+/**
+ * What the answer to a write claims: that it was applied, that it had no effect, or that either may be so.
+ */
 export type Outcome = "applied" | "none" | "unknown"
 
+/** One way to send a transaction. `txn` never fails, but returns what the answer claims. */
 export interface Api {
   readonly name: string
   readonly txn: (operations: ReadonlyArray<Operation>) => Effect.Effect<Outcome>
 }
 
+/** An HTTP request. `query` is the query string, without the question mark. */
 export interface Request {
   readonly method: string
   readonly path: string
@@ -29,8 +36,12 @@ export interface Request {
 }
 
 /**
- * Sends a request. The status is 0 without an answer. Of a successful answer it reads everything, only the
- * head, or nothing: that plays a client which hangs.
+ * Sends a request on a new connection. It never fails: if no answer arrives, the status is 0. `text` is only
+ * the beginning of the body. `reads` says how much of the answer this client reads:
+ *
+ * - "all": the whole body.
+ * - "head": only the status if that is 200, because the body may be an endless stream. Otherwise, as "all".
+ * - "nothing": it plays a client that hangs. It waits until it is interrupted or the connection breaks.
  */
 export const send = (
   url: string,
@@ -49,11 +60,14 @@ export const send = (
       if (reads === "nothing") return
       if (reads === "head" && response.statusCode === 200) {
         resume(Effect.succeed({ status: 200, text: "" }))
-        return void request.destroy()
+        request.destroy()
+        return
       }
       let text = ""
-      // Only errors are read as text, and they are short.
-      response.on("data", (chunk: Buffer) => (text ||= chunk.toString("utf8", 0, 4096)))
+      // Keep only the beginning of the first chunk. Only the texts of errors matter, and they are short.
+      response.on("data", (chunk: Buffer) => {
+        text ||= chunk.toString("utf8", 0, 4096)
+      })
       response.on("end", () => resume(Effect.succeed({ status: response.statusCode!, text })))
     })
     request.end(body)
@@ -73,7 +87,7 @@ const toTxn = (operation: Operation): Txn.Operation => {
   }
 }
 
-const overClient = (name: string, kv: Kv["Service"]): Api => ({
+const toApi = (name: string, kv: Kv["Service"]): Api => ({
   name,
   txn: (operations) =>
     Effect.match(kv.txn({ then: operations.map(toTxn) }), {
@@ -82,30 +96,26 @@ const overClient = (name: string, kv: Kv["Service"]): Api => ({
     })
 })
 
-const build = <E>(layer: Layer.Layer<Kv, E>) =>
-  Effect.map(Layer.build(layer), (context) => Context.get(context, Kv))
-
+/** Connects a native client of the key-value store to these nodes. With `exactlyOnce`, it uses a session. */
 export const nativeClient = (
-  places: ReadonlyArray<NodeSpec>,
-  exactlyOnce: boolean,
-  queryAt: "leader" | "any" = "leader"
-) =>
-  build(
-    Layer.provide(
-      Kv.layer,
-      KvMachine.layerClient({
-        endpoints: places.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`),
-        exactlyOnce,
-        queryAt
-      })
-    ).pipe(Layer.provide(TcpClientTransport.layer()))
+  specs: ReadonlyArray<NodeSpec>,
+  options: { readonly exactlyOnce: boolean; readonly queryAt?: "leader" | "any" }
+) => {
+  const { exactlyOnce, queryAt = "leader" } = options
+  const endpoints = specs.map(({ clientsPort }) => `127.0.0.1:${clientsPort}`)
+  const layer = Kv.layer.pipe(
+    Layer.provide(KvMachine.layerClient({ endpoints, exactlyOnce, queryAt })),
+    Layer.provide(TcpClientTransport.layer())
   )
+  return Effect.map(Layer.build(layer), (context) => Context.get(context, Kv))
+}
 
-export const connect = Effect.fnUntraced(function* (places: ReadonlyArray<NodeSpec>) {
+/** Connects one client without a session and one with. Returns them both as `Api`s and as they are. */
+export const connect = Effect.fnUntraced(function* (specs: ReadonlyArray<NodeSpec>) {
   const clients = {
-    native: yield* nativeClient(places, false),
-    "native with a session": yield* nativeClient(places, true)
+    native: yield* nativeClient(specs, { exactlyOnce: false }),
+    "native with a session": yield* nativeClient(specs, { exactlyOnce: true })
   }
-  const apis = Object.entries(clients).map(([name, kv]) => overClient(name, kv))
+  const apis = Object.entries(clients).map(([name, kv]) => toApi(name, kv))
   return { apis, clients: Object.values(clients) }
 })
