@@ -1,5 +1,13 @@
 /**
- * Bugs in the rules: what a reader of the paper may get wrong, each in one line of `consensus/`.
+ * Planted bugs in the rules of Raft: elections, replication, commitment and reads. Each is a small change in
+ * `raft/consensus`, of a kind that someone who implements the Raft paper could make. `Bug.ts` explains the
+ * fields.
+ *
+ * - A node's _durable index_ is the last index of its log that is known to be on its disk.
+ * - A follower has _verified_ an entry when it knows that the entry matches the current leader's log.
+ * - A _commit notice_ is a message in which a leader sends its commit index without any entries.
+ * - A _round_ is a numbered set of heartbeats. The replies to it show that their leader was still in office,
+ *   and so confirm the reads that arrived before the round began.
  */
 import * as Aims from "./Aims.ts"
 import type { Bug } from "./Bug.ts"
@@ -7,7 +15,7 @@ import type { Bug } from "./Bug.ts"
 export const ruleBugs: ReadonlyArray<Bug> = [
   // --- terms and votes ----------------------------------------------------------------------------
   {
-    name: "two votes in a term",
+    name: "a node votes twice in one term",
     seed: 3,
     claim: "each server votes for at most one candidate in a term (paper, 5.2)",
     file: "raft/consensus/Election.ts",
@@ -22,7 +30,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     replace: "votedFor: null,"
   },
   {
-    name: "a write says that all before it is committed",
+    name: "a write to the log records all earlier entries as committed",
     seed: 29,
     claim: "an entry is committed once a majority has it (paper, 5.3)",
     file: "raft/consensus/StableStorage.ts",
@@ -30,7 +38,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     replace: "committed: kept.lastIndex,"
   },
   {
-    name: "a restarted node takes its whole log for committed",
+    name: "a restarted node treats its whole log as committed",
     seed: 62,
     claim: "an entry is committed once a majority has it (paper, 5.3)",
     file: "raft/consensus/NodeState.ts",
@@ -52,7 +60,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     replace: "hardState: { currentTerm: votedFor === null ? currentTerm : state.currentTerm, votedFor },"
   },
   {
-    name: "a vote is told before it is on disk",
+    name: "a vote is sent before it is on disk",
     claim: "servers update stable storage before they respond (paper, figure 2)",
     file: "raft/consensus/Election.ts",
     find: "StableStorage.sendWhenTermAndVoteAreDurable(decided, from, reply, context.emit)",
@@ -66,21 +74,21 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     replace: 'role._tag === "Candidate" && !role.votes.has(peer)'
   },
   {
-    name: "a vote for a shorter log",
+    name: "a node votes for a candidate with a shorter log",
     seed: 4,
-    claim: "of two logs that end in the same term the longer is more up-to-date (paper, 5.4.1)",
+    claim: "if two logs end in the same term, the longer one is more up-to-date (paper, 5.4.1)",
     file: "raft/consensus/RaftLog.ts",
     find: "(other.lastLogTerm === log.lastTerm && other.lastLogIndex >= log.lastIndex)",
     replace: "other.lastLogTerm === log.lastTerm"
   },
   {
-    name: "a vote for a longer log of an older term",
+    name: "a node votes for a candidate whose log is longer but ends in an earlier term",
     seed: 1196,
     claim: "the log with the later last term is more up-to-date (paper, 5.4.1)",
     file: "raft/consensus/RaftLog.ts",
     find: "other.lastLogTerm > log.lastTerm ||",
     replace: "other.lastLogTerm > log.lastTerm || other.lastLogIndex > log.lastIndex ||",
-    // An isolated leader gathers entries that are never committed, and its log is then the longest.
+    // An isolated leader keeps appending entries that are never committed, so its log becomes the longest.
     aim: Aims.all(Aims.unnoticed, Aims.busy)
   },
   {
@@ -104,7 +112,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   {
     name: "a stale reply is believed after a term change",
     seed: 39,
-    claim: "a reply is compared with the term in which it was asked for (paper, 5.1)",
+    claim: "a reply from an earlier term is ignored (paper, 5.1)",
     file: "raft/consensus/Transition.ts",
     find: "    rejectStale(state, from, message, context.emit)\n    return undefined",
     replace:
@@ -157,7 +165,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
       "  if (firstNew === undefined) return state"
   },
   {
-    name: "the term of the previous entry is not looked at",
+    name: "a follower does not compare the term of the previous entry",
     seed: 24,
     claim: "the consistency check compares index and term (paper, 5.3)",
     file: "raft/consensus/LogMatching.ts",
@@ -173,7 +181,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     replace: "undefined"
   },
   {
-    name: "what a truncation took away still counts as durable",
+    name: "the durable index is not lowered when the log is truncated",
     seed: 18,
     claim: "an entry is committed once it is stored on a majority (paper, 5.3)",
     file: "raft/consensus/StableStorage.ts",
@@ -181,7 +189,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     replace: "state.durability.durableIndex"
   },
   {
-    name: "a write that was overtaken by a truncation counts",
+    name: "a finished write raises the durable index although the log was truncated since",
     claim: "an entry is committed once it is stored on a majority (paper, 5.3)",
     file: "raft/consensus/StableStorage.ts",
     find: "event.writeSeq >= durability.truncationSeq",
@@ -194,13 +202,14 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   {
     name: "an entry of an old term is committed by counting",
     seed: 4,
-    claim: "only entries of the leader's own term are committed by counting (paper, 5.4.2 and figure 8)",
+    claim:
+      "only entries of the leader's own term are committed by counting replicas (paper, 5.4.2 and figure 8)",
     file: "raft/consensus/Quorum.ts",
     find: "if (RaftLog.termAt(state.log, quorumIndex) !== state.currentTerm) return state",
     replace: ""
   },
   {
-    name: "a commit index is believed beyond what was verified",
+    name: "a follower commits entries that it has not verified",
     seed: 52,
     claim: "commitIndex = min(leaderCommit, index of last new entry) (paper, figure 2)",
     file: "raft/consensus/Quorum.ts",
@@ -208,13 +217,14 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     replace: "LogIndex.min(leaderCommit, state.log.lastIndex)"
   },
   {
-    name: "a notice of the commit index is believed beyond what was verified",
+    name: "a commit notice makes a follower commit entries that it has not verified",
     test: "core/test/raft/consensus/log-matching",
     claim: "commitIndex = min(leaderCommit, index of last new entry) (paper, figure 2)",
     file: "raft/consensus/LogMatching.ts",
     find: "Quorum.followLeaderCommit(following, message.leaderCommit, following.role.verifiedIndex)",
     replace: "Quorum.followLeaderCommit(following, message.leaderCommit, following.log.lastIndex)",
-    unseen: "notices are sent to peers that have acknowledged everything"
+    unseen:
+      "a leader sends commit notices to peers that have acknowledged all its entries, so their logs are already verified"
   },
   {
     name: "a new leader assumes that all peers have its log",
@@ -225,7 +235,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     replace: "matchIndex: LogIndex.plus(options.nextIndex, -1),\n  nextIndex: options.nextIndex,"
   },
   {
-    name: "a leader that is refused does not back off",
+    name: "a leader does not lower nextIndex after a rejection",
     seed: 2,
     claim: "after a rejection the leader decrements nextIndex and retries (paper, 5.3)",
     file: "raft/consensus/Progress.ts",
@@ -241,7 +251,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     replace: "return leading"
   },
   {
-    name: "time in the log goes back with the leader's clock",
+    name: "the timestamps of entries go back with the leader's clock",
     seed: 23,
     claim: "the timestamps of entries never decrease (docs/ARCHITECTURE.md)",
     file: "raft/consensus/Timestamps.ts",
@@ -262,7 +272,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   {
     name: "a read is confirmed by an older round",
     seed: 24,
-    claim: "the round of heartbeats begins after the read has come (thesis, 6.4)",
+    claim: "a read is confirmed by a round of heartbeats that began after the read arrived (thesis, 6.4)",
     file: "raft/consensus/ReadIndex.ts",
     find: "read.round <= roundConfirmedByQuorum(state, role, askerOf(read))",
     replace: "read.round - 1 <= roundConfirmedByQuorum(state, role, askerOf(read))",
@@ -272,7 +282,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a follower's read request confirms the reads of others",
     seed: 24,
     claim:
-      "a question was sent after its own reads had come, but maybe before others (docs/decisions/linearizable-reads.md)",
+      "a follower's request confirms only its own reads, because it may have been sent before the others arrived (docs/decisions/linearizable-reads.md)",
     file: "raft/consensus/ReadIndex.ts",
     find: "read.round <= roundConfirmedByQuorum(state, role, askerOf(read))",
     replace:
@@ -282,13 +292,14 @@ export const ruleBugs: ReadonlyArray<Bug> = [
   {
     name: "a new leader reads before its first commit",
     seed: 234,
-    claim: "a leader must know which entries are committed, at the start of its term it may not (paper, 8)",
+    claim:
+      "a new leader does not know which entries are committed until it has committed one of its own term (paper, 8)",
     file: "raft/consensus/ReadIndex.ts",
     find: "state.commitIndex < role.termStartIndex || ",
     replace: ""
   },
   {
-    name: "the refusal of an old term's append answers a round of that term",
+    name: "an append from an old term gets a rejection that can confirm a round of the new term",
     test: "core/test/raft/consensus/read-index",
     claim: "a leader must check whether it has been deposed before it answers a read (paper, 8)",
     file: "raft/consensus/Transition.ts",
@@ -297,7 +308,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
       '_tag === "AppendEntries"\n' +
       '    ? { _tag: "AppendEntriesRejected" as const, term: state.currentTerm, prevLogIndex: message.prevLogIndex, round: message.round, conflictTerm: message.prevLogTerm, conflictIndex: message.prevLogIndex }\n' +
       '    : { _tag: "StaleTerm" as const, term: state.currentTerm }',
-    unseen: "a leader drops answers to rounds that it has not asked"
+    unseen: "the leader drops a reply to a round that it has not begun yet, which hides the bug"
   },
   {
     name: "a follower reads its own state without asking the leader",
@@ -316,6 +327,6 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     file: "raft/consensus/ReadIndex.ts",
     find: 'if (readIds.length > 0) emit({ _tag: "ReadsRefused", readIds })',
     replace: "",
-    unseen: "a read that is forgotten ends with its timeout, as others do"
+    unseen: "a forgotten read still ends with its timeout, as other reads do under faults"
   }
 ]

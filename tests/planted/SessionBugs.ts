@@ -1,4 +1,11 @@
-/** Bugs in client sessions: commands applied again, lost sessions, and the wrong clock. */
+/**
+ * Planted bugs in client sessions, which ensure that a retried command is applied at most once. `Bug.ts`
+ * explains the fields.
+ *
+ * A client gives each command of its session a _sequence number_, and every node stores the reply under that
+ * number. With later commands, the client _acknowledges_ the numbers that it has finished or given up, so
+ * that the nodes can discard those replies.
+ */
 import * as Aims from "./Aims.ts"
 import type { Bug } from "./Bug.ts"
 
@@ -6,13 +13,14 @@ export const sessionBugs: ReadonlyArray<Bug> = [
   {
     name: "a retry is applied twice",
     seed: 42,
-    claim: "a command whose number was executed already is answered without executing it again (thesis, 6.3)",
+    claim:
+      "a command whose sequence number was already applied gets the stored reply, and is not applied again (thesis, 6.3)",
     file: "machines/sessions/SessionTable.ts",
     find: "const known = replies.get(sequence)",
     replace: "const known = replies.get(-1)"
   },
   {
-    name: "a session expires by local time",
+    name: "a session expires by each node's own clock",
     seed: 4,
     claim: "all servers agree on when a session expires (thesis, 6.3)",
     file: "machines/host/MachineApplier.ts",
@@ -28,16 +36,16 @@ export const sessionBugs: ReadonlyArray<Bug> = [
     replace: "return undefined"
   },
   {
-    name: "a late copy of a command that was given up is applied",
+    name: "a late duplicate of a command that the client has given up is applied",
     seed: 537,
-    claim: "the client will not send a number below what it has acknowledged (thesis, 6.3)",
+    claim: "a command whose sequence number the client has acknowledged is no longer applied (thesis, 6.3)",
     file: "machines/sessions/SessionTable.ts",
     find: "if (sequence < session.acknowledgedBelow) {",
     replace: "if (sequence < 0) {",
     aim: Aims.all(Aims.laggards, Aims.lateWords, Aims.busy)
   },
   {
-    name: "an expired session lives until it is looked for",
+    name: "an expired session can be used until it is removed",
     seed: 4,
     claim: "all servers agree on when a session expires (thesis, 6.3)",
     file: "machines/sessions/SessionTable.ts",
@@ -45,24 +53,25 @@ export const sessionBugs: ReadonlyArray<Bug> = [
     replace: "if (this.sessions.size > 0) return session"
   },
   {
-    name: "answers are kept for ever",
+    name: "a session keeps the replies that the client has acknowledged",
     seed: 7,
-    claim: "what the client has acknowledged is discarded (thesis, 6.3)",
+    claim: "a reply is discarded once the client has acknowledged it (thesis, 6.3)",
     file: "machines/sessions/SessionTable.ts",
     find: "    replies.delete(candidate)\n",
     replace: ""
   },
   {
-    name: "the last try speaks for all",
+    name: "a call reports the outcome of its last attempt although an earlier one may have taken effect",
     seed: 161,
-    claim: "a command that may have happened did not surely not happen (RaftError.outcome)",
+    claim:
+      "if a command may have taken effect, its error says that the outcome is unknown (RaftError.outcome)",
     file: "machines/sessions/SessionRetry.ts",
     find: "mayHaveTakenEffect && !coversEarlierAttempts(error) ? unknownOutcome(error) : error",
     replace: "mayHaveTakenEffect ? error : error"
   },
   {
-    name: "a command that is tried again gets a new number",
-    claim: "a retry has the number of the first try (thesis, 6.3)",
+    name: "a retry gets a new sequence number",
+    claim: "a retry has the same sequence number as the first attempt (thesis, 6.3)",
     file: "machines/sessions/Session.ts",
     find: "            sequence,\n            acknowledgedBelow,",
     replace: '            sequence: sequences["next"]++,\n            acknowledgedBelow,',

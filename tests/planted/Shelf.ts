@@ -1,14 +1,19 @@
 /**
- * The machine under which the bugs are planted: texts under keys. Every command answers with what stood there
- * before, so that two nodes whose states differ soon answer differently.
+ * `Shelf` is the small key-value state machine that the simulator runs by default when it hunts a planted bug
+ * (see README.md). `ShelfWorkload.ts` has its clients.
+ *
+ * Every command replies with the key's previous text. So if a bug makes the states of two nodes differ, their
+ * replies soon differ too.
  */
 import * as Schema from "effect/Schema"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 
-const Text = Schema.NullOr(Schema.String)
+/** The reply to every command: the key's previous text, or `null` if it had none. */
+const PreviousText = Schema.NullOr(Schema.String)
 
-const written = { key: Schema.String, value: Schema.String }
+const keyAndValue = { key: Schema.String, value: Schema.String }
 
+/** The state: the text of each key. */
 export type Texts = Readonly<Record<string, string>>
 
 const write = (texts: Texts, key: string, value: string) => ({
@@ -20,17 +25,21 @@ export class Shelf extends StateMachine.Service<Shelf>()("test/Shelf", {
   state: Schema.Record(Schema.String, Schema.String),
   initial: {},
   commands: {
-    Put: { payload: written, success: Text, apply: (texts, { key, value }) => write(texts, key, value) },
-    /** Adds to the end; an absent key counts as empty. */
+    Put: {
+      payload: keyAndValue,
+      success: PreviousText,
+      apply: (texts, { key, value }) => write(texts, key, value)
+    },
+    /** Appends `value` to the key's text. A missing key counts as empty. */
     Append: {
-      payload: written,
-      success: Text,
+      payload: keyAndValue,
+      success: PreviousText,
       apply: (texts, { key, value }) => write(texts, key, (texts[key] ?? "") + value)
     },
-    /** Writes `value` where `expected` stands; `null` expects that there is nothing. */
+    /** Compare-and-set: writes `value` if the key's text is `expected`. `null` expects a missing key. */
     Cas: {
-      payload: { ...written, expected: Text },
-      success: Text,
+      payload: { ...keyAndValue, expected: Schema.NullOr(Schema.String) },
+      success: PreviousText,
       apply: (texts, { expected, key, value }) =>
         (texts[key] ?? null) === expected
           ? write(texts, key, value)

@@ -1,4 +1,12 @@
-/** Bugs by which the bytes of an incomplete message count for more than contact. */
+/**
+ * Planted bugs in the handling of a long message that is still crossing a slow link. `Bug.ts` explains the
+ * fields, and `SlowLinkRuns.ts` has the simulated runs.
+ *
+ * The bytes that arrive show that their sender is alive, which keeps a leader in office. But they may have
+ * been sent before another leader was elected, so they must not count as the reply to a _round_, one of the
+ * numbered sets of heartbeats with which a leader confirms reads and extends its lease. With these bugs, they
+ * do.
+ */
 import type { Bug } from "./Bug.ts"
 
 const file = "raft/consensus/SlowLink.ts"
@@ -24,11 +32,12 @@ export const slowLinkBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "arriving bytes make a follower confirm the next round",
-    claim: "the round of heartbeats begins after the read has come (thesis, 6.4)",
+    claim: "a read is confirmed by a round of heartbeats that began after the read arrived (thesis, 6.4)",
     file,
     find: "round: role.round,",
     replace: "round: role.round + 1,",
-    unseen: "behind a long message, the leader's round is already many heartbeats ahead of its follower's",
+    unseen:
+      "while heartbeats wait behind a long message, the leader gets many rounds ahead of the follower, so one round more confirms nothing new",
     test: "core/test/raft/consensus/slow-link",
     title: "repeats the newest round"
   }

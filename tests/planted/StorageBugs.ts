@@ -1,14 +1,28 @@
 /**
- * Bugs in the write-ahead log and its snapshots: what is fsynced, when and in which order, and what is
- * believed of it when it is read back. They are hunted on the log itself, in files that forget and tear.
+ * Planted bugs in the write-ahead log and its snapshot files: what is fsynced and in which order, and what
+ * recovery makes of the files after a crash. `Bug.ts` explains the fields. The hunt runs the real log on
+ * simulated files, which lose or tear the writes that were not fsynced.
+ *
+ * These terms come from the package `storage-file` (see docs/decisions/log-on-disk.md):
+ *
+ * - A _segment_ is one file of the log. Segments and snapshots are written under a temporary name, and _get
+ *   their name_ by a rename. A segment that is no longer needed may be _retired_, to reuse its file.
+ * - A _record_ holds one batch of writes. The _seal_ is the last record of a finished segment.
+ * - A _torn write_ is a record that a crash has left incomplete. It was never acknowledged, so it is removed.
+ *   _Damage_ is a change in a record that was fsynced, and must be reported.
+ * - _Marks_ in each record and a _stamp_ in each sector show what has been written, and so tell a torn write
+ *   from damage. They differ from segment to segment.
  */
 import * as Aims from "./Aims.ts"
 import type { Bug } from "./Bug.ts"
 
-const inFiles = (bugs: ReadonlyArray<Omit<Bug, "package">>): ReadonlyArray<Bug> =>
+/** Sets `package`, which also makes the hunt use the real write-ahead log. */
+const inStoragePackage = (bugs: ReadonlyArray<Omit<Bug, "package">>): ReadonlyArray<Bug> =>
   bugs.map((bug) => ({ ...bug, package: "storage-file" }))
 
-export const storageBugs: ReadonlyArray<Bug> = inFiles([
+const filesAreNeverDamaged = "the simulator loses and tears writes, but never flips a bit in a file"
+
+export const storageBugs: ReadonlyArray<Bug> = inStoragePackage([
   {
     name: "a write is acknowledged without an fsync",
     claim: "a write is durable after the fsync of its file (docs/decisions/log-on-disk.md)",
@@ -20,32 +34,34 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
     name: "a failed fsync is tried again",
     seed: 2,
     claim:
-      "after an fsync that failed the kernel takes pages for clean that the disk does not have (docs/decisions/log-on-disk.md)",
+      "nothing is written after a failed fsync, because the kernel may treat pages as clean that are not on disk (docs/decisions/log-on-disk.md)",
     file: "log/OpenLog.ts",
     find: "Effect.map(log.file.sync, () => {",
     replace: "Effect.map(Effect.retry(log.file.sync, { times: 1 }), () => {"
   },
   {
-    name: "what was read back is relied on without being written once more",
+    name: "a starting node does not rewrite and fsync its last record",
     seed: 2,
-    claim: "what a start reads may be in the page cache only (docs/decisions/log-on-disk.md)",
+    claim:
+      "the last record that a starting node reads may be only in the page cache (docs/decisions/log-on-disk.md)",
     file: "log/WriteAheadLog.ts",
     find: "  if (lastWrite !== undefined) yield* OpenLog.writeAt(log, [lastWrite], position - lastWrite.byteLength)\n  yield* log.file.sync\n",
     replace: ""
   },
   {
-    name: "what a write that was cut short has left is not cleared away",
+    name: "a starting node does not overwrite a torn write with zeros",
     test: "storage-file/test/log/torn-tail",
-    claim: "behind the last record a log is empty (docs/decisions/log-on-disk.md)",
+    claim: "nothing of a torn write remains after the last record (docs/decisions/log-on-disk.md)",
     file: "log/WriteAheadLog.ts",
     find: "  if (tornBytes > 0) yield* log.file.write([new Uint8Array(tornBytes)], offset)\n",
     replace: "",
-    unseen: "a longer write has to be cut short, a shorter one to come, and the power to go before the next"
+    unseen:
+      "it takes a rare sequence: a long write is torn, a shorter one takes its place, and the power fails before the next write"
   },
   {
     name: "a segment gets its name and the directory is not fsynced",
     seed: 30,
-    claim: "a name is durable after the fsync of its directory (docs/decisions/log-on-disk.md)",
+    claim: "a file's name is durable only after the fsync of its directory (docs/decisions/log-on-disk.md)",
     file: "log/SegmentFiles.ts",
     find: "SegmentHeader.nameOf(number))\n  yield* directory.sync\n",
     replace: "SegmentHeader.nameOf(number))\n",
@@ -53,26 +69,26 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   },
   {
     name: "a segment gets its name before its beginning is fsynced",
-    claim: "a segment that has its name is whole (docs/decisions/log-on-disk.md)",
+    claim: "a segment that has its final name has a complete header (docs/decisions/log-on-disk.md)",
     file: "log/SegmentFiles.ts",
     find: "  yield* file.write(start, 0)\n  yield* file.sync\n",
     replace: "  yield* file.write(start, 0)\n"
   },
   {
-    name: "a segment is written over before its old name is gone for good",
+    name: "a segment's file is reused before the rename that retires it is durable",
     test: "storage-file/test/log/retired-segments",
     claim:
-      "under its old name a file is never read with what it holds in its next life (docs/decisions/log-on-disk.md)",
+      "a reused file never reappears under its old name with its new contents (docs/decisions/log-on-disk.md)",
     file: "log/RetainedSegments.ts",
     find: "  yield* directory.sync\n",
     replace: "",
     unseen:
-      "between the first byte of a next life and its name there are two fsyncs; retired-segments.test.ts looks at the order"
+      "the power would have to fail during the two fsyncs between the first write to the reused file and its new name; the test checks the order of the operations instead"
   },
   {
-    name: "a recycled segment keeps its previous marks",
+    name: "a segment in a reused file has the same marks as the previous one",
     claim:
-      "what a previous segment has left is not taken for what was written since (docs/decisions/log-on-disk.md)",
+      "the old contents of a reused file are never mistaken for new records (docs/decisions/log-on-disk.md)",
     file: "log/Record.ts",
     find: "return previous !== undefined && isNearMark(salt, previous) ? ~salt >>> 0 : salt",
     replace: "return previous ?? salt",
@@ -81,7 +97,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   {
     name: "the stamp of a previous segment is taken for the current one's",
     seed: 2,
-    claim: "a write that was cut short is told from damage (docs/decisions/log-on-disk.md)",
+    claim: "recovery can tell a torn write from damage (docs/decisions/log-on-disk.md)",
     file: "log/TornWrite.ts",
     find: "stamps[sector] === stamp",
     replace: "stamps[sector] !== 0",
@@ -90,16 +106,16 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   {
     name: "a damaged record is cut off",
     test: "storage-file/test/log/damage",
-    claim: "what was acknowledged is never thrown away (docs/decisions/log-on-disk.md)",
+    claim: "an acknowledged write is never discarded (docs/decisions/log-on-disk.md)",
     file: "log/TornWrite.ts",
     find: "    if (sectorOf(endPosition - 1) > sectorOf(end - 1)) return false\n",
     replace: "    return true\n",
-    unseen: "no bit changes in its files; the tests of damage.test.ts change every one"
+    unseen: filesAreNeverDamaged
   },
   {
     name: "a segment is removed though an entry in it is needed",
     seed: 53,
-    claim: "only what a snapshot covers may go (paper, 7)",
+    claim: "only entries that a snapshot covers may be removed (paper, 7)",
     file: "log/SegmentRotation.ts",
     find: "maxIndex > extent.base.index)",
     replace: "maxIndex > extent.base.index + 3)",
@@ -114,35 +130,35 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
     replace: "const opening = { hardState: { ...log.hardState, votedFor: null }, log: log.extent }"
   },
   {
-    name: "a segment is sealed before the next one is begun",
+    name: "a segment is sealed before the first record of the next one is durable",
     test: "storage-file/test/log/next-segment",
-    claim: "after a seal nothing may be missing (docs/decisions/log-on-disk.md)",
+    claim: "a seal proves that the next segment has its first record (docs/decisions/log-on-disk.md)",
     file: "log/WriteAheadLog.ts",
     find: "Effect.andThen(SegmentRotation.rotate(log, recordBytes), append)",
     replace:
       "Effect.andThen(Effect.andThen(SegmentRotation.rotate(log, recordBytes), SegmentRotation.sealPrevious(log)), append)",
     unseen:
-      "a seal and a batch take equally long there, and end together; crash-points.slow.test.ts cuts the power between them"
+      "in the simulator, the writes of the seal and of the record take equally long and end together, so the power never fails between them"
   },
   {
-    name: "a first record that was damaged is taken for a segment that was not begun",
+    name: "a segment whose first record is damaged is treated as unused",
     test: "storage-file/test/log/next-segment",
-    claim: "what was acknowledged is never thrown away (docs/decisions/log-on-disk.md)",
+    claim: "an acknowledged write is never discarded (docs/decisions/log-on-disk.md)",
     file: "log/Recovery.ts",
     find: '  if (tail._tag === "Damaged") return yield* openingIncomplete(segment)\n',
     replace: '  if (tail._tag === "Damaged") return { number: header.number, tornBytes: 0 }\n',
-    unseen: "no bit changes in its files; next-segment.test.ts changes every one"
+    unseen: filesAreNeverDamaged
   },
   {
-    name: "a torn tail is taken for a record",
+    name: "a torn write is accepted as a record",
     seed: 93,
-    claim: "a record counts when its checksum does (docs/decisions/log-on-disk.md)",
+    claim: "a record is valid only if its checksum matches (docs/decisions/log-on-disk.md)",
     file: "log/SegmentReader.ts",
     find: "!Record.isBodyIntact(view, at, header, segmentMarks)",
     replace: "false"
   },
   {
-    name: "entries that were cut off come back when the log is read",
+    name: "truncated entries come back when the log is recovered",
     seed: 57,
     claim: "an existing entry that conflicts is deleted with all that follow it (paper, 5.3)",
     file: "log/Recovery.ts",
@@ -165,21 +181,22 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
     file: "log/Slices.ts",
     find: "  truncateBlocks(blocks, LogIndex.LogIndex.make(lastIndex + 1))\n",
     replace: "",
-    unseen: "its truncations are short, and rarely cross the end of a segment"
+    unseen: "the simulator's truncations are short, and rarely cross the end of a segment"
   },
   {
     name: "an old segment is sent up to its damage, which may hide a truncation",
     test: "storage-file/test/log/retained-segments",
-    claim: "a damaged old segment means a snapshot, never a wrong entry (docs/decisions/catching-up.md)",
+    claim:
+      "if an old segment is damaged, the peer gets a snapshot, and never a wrong entry (docs/decisions/catching-up.md)",
     file: "log/Slices.ts",
     find: "if (found.end !== end)",
     replace: "if (found.end === start)",
-    unseen: "no bit changes in its files"
+    unseen: filesAreNeverDamaged
   },
   {
-    name: "entries below the snapshot come back when the log is read",
+    name: "compacted entries come back when the log is recovered",
     seed: 23,
-    claim: "a log begins after what its snapshot covers (paper, 7)",
+    claim: "compacted entries are no longer part of the log (paper, 7)",
     file: "log/Recovery.ts",
     find: "  replay.base = RaftStorage.extentAfter(log, batch).base\n",
     replace: ""
@@ -195,7 +212,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   {
     name: "a snapshot gets its name before it is fsynced",
     seed: 18,
-    claim: "a snapshot that has its name is whole (docs/decisions/log-on-disk.md)",
+    claim: "a snapshot that has its final name is complete (docs/decisions/log-on-disk.md)",
     file: "snapshots/SnapshotPart.ts",
     find: "  yield* part.file.sync\n  return size\n",
     replace: "  return size\n"
@@ -203,7 +220,7 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   {
     name: "a snapshot gets its name and the directory is not fsynced",
     seed: 4,
-    claim: "a name is durable after the fsync of its directory (docs/decisions/log-on-disk.md)",
+    claim: "a file's name is durable only after the fsync of its directory (docs/decisions/log-on-disk.md)",
     file: "snapshots/Snapshots.ts",
     find: "  yield* directory.sync\n  store.newest = newest\n",
     replace: "  store.newest = newest\n",
@@ -212,19 +229,20 @@ export const storageBugs: ReadonlyArray<Bug> = inFiles([
   {
     name: "an older snapshot takes the place of a newer one",
     test: "storage-file/test/file-storage.slow",
-    claim: "an old snapshot never removes what is newer (paper, 7)",
+    claim: "a snapshot never replaces a newer one (paper, 7)",
     file: "snapshots/Snapshots.ts",
     find: "if (newest !== undefined && header.meta.lastIndex < newest.snapshot.header.meta.lastIndex) {",
     replace: "if (newest !== undefined && header.meta.lastIndex < 0) {",
-    unseen: "the rules never ask for it"
+    unseen: "a simulated node never asks its storage to commit an older snapshot"
   },
   {
-    name: "a snapshot is looked up while it gets its name",
+    name: "a reader opens the newest snapshot while it is being replaced",
     test: "storage-file/test/snapshots/snapshot-readers.slow",
-    claim: "a reader has the previous snapshot or the new one, whole (docs/decisions/log-on-disk.md)",
+    claim:
+      "a reader gets a complete snapshot, either the previous one or the new one (docs/decisions/log-on-disk.md)",
     file: "snapshots/Snapshots.ts",
     find: "store.namesLock.withPermit(openNewest)",
     replace: "openNewest",
-    unseen: "files in memory are opened and renamed at once; the tests of readers on real files see it"
+    unseen: "simulated files are opened and renamed instantly, so the race needs real files"
   }
 ])

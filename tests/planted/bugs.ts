@@ -1,4 +1,4 @@
-/** All planted bugs. */
+/** The list of all planted bugs (see README.md). Add each new `…Bugs.ts` file here. */
 import { applicationBugs } from "./ApplicationBugs.ts"
 import { archiveBugs } from "./ArchiveBugs.ts"
 import { autopilotBugs } from "./AutopilotBugs.ts"
@@ -52,10 +52,13 @@ export const bugs: ReadonlyArray<Bug> = [
   ...archiveBugs
 ]
 
-/** `undefined` for no name; throws where there is no bug of this name. */
+/**
+ * Looks up a bug by its name, and throws if there is no such bug. Returns `undefined` if the name is missing
+ * or empty, as when `PLANTED_BUG` is not set.
+ */
 export const bugNamed = (name: string | undefined): Bug | undefined => {
   if (name === undefined || name === "") return undefined
-  const bug = bugs.find((bug) => bug.name === name)
+  const bug = bugs.find((listed) => listed.name === name)
   if (bug === undefined) throw new Error(`There is no bug "${name}" in bugs.ts`)
   return bug
 }

@@ -1,5 +1,7 @@
 /**
- * A process that hunts: it is sent orders, plants the bug, looks for it, and sends back what it found.
+ * The program of a _hunter_, one of the child processes that `Hunters.ts` starts. For each order from its
+ * parent, it loads the simulator with or without a planted bug, and runs it (`Hunt.ts`). It answers with the
+ * first run that failed, with `null` if none did, or with the message of an exception.
  */
 import { bugNamed } from "./bugs.ts"
 import type * as Hunt from "./Hunt.ts"
@@ -9,9 +11,10 @@ import * as PlantedModules from "./PlantedModules.ts"
 PlantedModules.install()
 
 const carryOut = async ({ aimedAt, options, planted }: Order) => {
-  const address = new URL("Hunt.ts", import.meta.url).href
-  const copy = planted === undefined ? address : PlantedModules.withBug(address, planted)
-  const { hunt } = (await import(copy)) as typeof Hunt
+  const huntAddress = new URL("Hunt.ts", import.meta.url).href
+  // With a bug's name in its address, `Hunt.ts` is loaded anew, together with sources that have the bug.
+  const address = planted === undefined ? huntAddress : PlantedModules.withBug(huntAddress, planted)
+  const { hunt } = (await import(address)) as typeof Hunt
   return hunt(bugNamed(aimedAt), options)
 }
 

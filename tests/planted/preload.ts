@@ -1,19 +1,26 @@
 /**
- * Plants a bug into a process and the processes that it starts: with PLANTED_BUG="…", and the path of this
- * file in NODE_OPTIONS=--import=…
+ * Plants a bug (see README.md) into a real program of this workspace, such as `effect-raft chaos`, and into
+ * the Node.js processes that it starts, which inherit its environment:
+ *
+ * ```sh
+ * PLANTED_BUG="the bug's name" NODE_OPTIONS=--import=$PWD/tests/planted/preload.ts …
+ * ```
  */
 import { registerHooks } from "node:module"
 import * as PlantedModules from "./PlantedModules.ts"
 
-const { PLANTED_BUG: bug } = process.env
+const { PLANTED_BUG: bugName } = process.env
 
 PlantedModules.install()
+
+// Only the entry point needs the bug's name in its address. `PlantedModules` passes it on to the imports.
 registerHooks({
   resolve: (specifier, context, nextResolve) => {
     const resolved = nextResolve(specifier, context)
-    const isProgram = context.parentURL === undefined && resolved.url.startsWith(PlantedModules.workspace)
-    return isProgram && bug !== undefined
-      ? { ...resolved, url: PlantedModules.withBug(resolved.url, bug) }
+    const isEntryPoint = context.parentURL === undefined
+    const isInWorkspace = resolved.url.startsWith(PlantedModules.workspace)
+    return isEntryPoint && isInWorkspace && bugName !== undefined
+      ? { ...resolved, url: PlantedModules.withBug(resolved.url, bugName) }
       : resolved
   }
 })

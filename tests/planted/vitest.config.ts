@@ -1,4 +1,7 @@
-/** Runs ordinary tests on code with the bug that PLANTED_BUG names. */
+/**
+ * Runs ordinary tests on code that has the planted bug whose name is in `PLANTED_BUG` (see README.md).
+ * `planted.hunt.ts` uses this for the bugs that the simulator cannot detect. `setup.ts` plants the bug.
+ */
 import { fileURLToPath } from "node:url"
 import { defineConfig } from "vitest/config"
 import { addressOf, plant } from "./Bug.ts"
@@ -11,14 +14,16 @@ export default defineConfig({
   test: {
     include: ["{archive,core,node,sqlite,storage-file,web}/test/**/*.test.ts"],
     exclude: ["**/*.{process,smoke,e2e,faults}.test.ts"],
+    // One failed test is enough to show that the bug is detected.
     bail: 1,
-    // With some bugs a test never ends.
+    // Some bugs make a test hang, so that only this timeout fails it.
     testTimeout: 20_000,
-    // One thread that loads everything once: a bug at a time is all that is asked. It ends with its process.
+    // A run has only one bug, so a single worker can load all modules once. The worker is a thread, so that
+    // it cannot outlive Vitest's process.
     pool: "threads",
     isolate: false,
     maxWorkers: 1,
-    // Node loads the sources, as in all other tests.
+    // Node.js loads the sources itself, as in all other tests. The hook in `setup.ts` depends on that.
     experimental: { viteModuleRunner: false, nodeLoader: false },
     env: bug === undefined ? {} : { PLANTED_ADDRESS: addressOf(bug), PLANTED_SOURCE: plant(bug) },
     setupFiles: [fileURLToPath(new URL("setup.ts", import.meta.url))]
