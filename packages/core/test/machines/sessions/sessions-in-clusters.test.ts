@@ -287,7 +287,7 @@ clusterTest(
 )
 
 clusterTest(
-  "a node that installs a snapshot has the sessions of the snapshot",
+  "after a follower has caught up from a snapshot, a duplicate sent through it gets the first answer",
   // The chunks are so small that the session table is spread over several of them.
   { size: 3, config: { snapshotEveryEntries: 4, snapshotTrailingEntries: 0, snapshotChunkBytes: 7 } },
   (cluster) =>
@@ -348,7 +348,7 @@ clusterTest(
 
 // `node.committed` is the stream of the commands that the state machine has applied, read from the log.
 clusterTest(
-  "committed emits a command of a session once, however often it was sent",
+  "the stream of committed commands emits a session's command once, however often it was sent",
   { size: 3 },
   (cluster) =>
     Effect.gen(function* () {
@@ -380,7 +380,7 @@ clusterTest(
 // A snapshot does not say which of the entries that it covers were duplicates. So a node that has restored
 // one cannot tell whether to emit a session's command from before it, even if the log still has the entry.
 clusterTest(
-  "after a restart committed fails with Compacted at a session's command from before the snapshot",
+  "after a restart, the committed stream fails with Compacted at a session's command that the snapshot covers",
   { size: 3, config: { snapshotEveryEntries: 5, snapshotTrailingEntries: 5 } },
   (cluster) =>
     Effect.gen(function* () {

@@ -76,7 +76,7 @@ const isolatedLeader = (cluster: JournalCluster) =>
     return leader
   })
 
-clusterTest("shutdown answers every call, without time passing", { size: 3 }, (cluster) =>
+clusterTest("when a node shuts down, all its waiting calls end at once", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
     const leader = yield* isolatedLeader(cluster)
     const calls = yield* startCallsAt(cluster, leader)
@@ -98,7 +98,7 @@ clusterTest("shutdown answers every call, without time passing", { size: 3 }, (c
 // Two commands are appended in the same turn, and their callers are answered one after the other. The first
 // caller reacts by stopping the node at once, before the second has been answered.
 serviceClusterTest(
-  "a caller that stops the node when its command is in the log does not make the others of its turn fail",
+  "start succeeds once its command is in the log, even if another caller of the same turn stops the node",
   { size: 1 },
   (cluster) =>
     Effect.gen(function* () {
@@ -125,7 +125,7 @@ serviceClusterTest("after a disk has failed, start fails with StorageFailure", {
   })
 )
 
-clusterTest("a crash answers every call, without time passing", { size: 3 }, (cluster) =>
+clusterTest("when a node crashes, all its waiting calls end at once", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
     const leader = yield* isolatedLeader(cluster)
     const calls = yield* startCallsAt(cluster, leader)
@@ -141,33 +141,36 @@ clusterTest("a crash answers every call, without time passing", { size: 3 }, (cl
   })
 )
 
-clusterTest("a failed disk ends every call with StorageFailure", { size: 3 }, (cluster) =>
-  Effect.gen(function* () {
-    const leader = yield* isolatedLeader(cluster)
-    yield* cluster.disk.failNextWrite(cluster.ownerOf(leader))
-    // The command among these calls causes the write that fails.
-    const calls = yield* startCallsAt(cluster, leader)
-    yield* cluster.advance("1 millis")
-    assert.deepStrictEqual(endingsSoFar(calls), {
-      // The command is the exception. It was in the log, and may even be on the disk.
-      propose: "OutcomeUnknown",
-      read: "StorageFailure",
-      committed: "StorageFailure",
-      changes: "StorageFailure"
-    })
-    const node = cluster.node(leader)
-    assert.strictEqual(yield* endingOf(node.failure), "StorageFailure")
+clusterTest(
+  "when a disk fails, a command in the log ends with OutcomeUnknown, and all other calls with StorageFailure",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* isolatedLeader(cluster)
+      yield* cluster.disk.failNextWrite(cluster.ownerOf(leader))
+      // The command among these calls causes the write that fails.
+      const calls = yield* startCallsAt(cluster, leader)
+      yield* cluster.advance("1 millis")
+      assert.deepStrictEqual(endingsSoFar(calls), {
+        // The command is the exception. It was in the log, and may even be on the disk.
+        propose: "OutcomeUnknown",
+        read: "StorageFailure",
+        committed: "StorageFailure",
+        changes: "StorageFailure"
+      })
+      const node = cluster.node(leader)
+      assert.strictEqual(yield* endingOf(node.failure), "StorageFailure")
 
-    // Calls that are made afterwards fail with the same reason.
-    const lateCommand = cluster.methods(leader).Append({ text: "late" })
-    const lateRead = node.read((journal) => journal.length)
-    assert.strictEqual(yield* endingOf(lateCommand), "StorageFailure")
-    assert.strictEqual(yield* endingOf(lateRead), "StorageFailure")
-  })
+      // Calls that are made afterwards fail with the same reason.
+      const lateCommand = cluster.methods(leader).Append({ text: "late" })
+      const lateRead = node.read((journal) => journal.length)
+      assert.strictEqual(yield* endingOf(lateCommand), "StorageFailure")
+      assert.strictEqual(yield* endingOf(lateRead), "StorageFailure")
+    })
 )
 
 clusterTest(
-  "a membership change that other nodes may have ends with OutcomeUnknown if the leader's disk fails",
+  "a membership change ends with OutcomeUnknown if the leader's disk fails while writing it",
   { size: 3 },
   (cluster) =>
     Effect.gen(function* () {
@@ -295,27 +298,30 @@ class Fuse extends StateMachine.Service<Fuse>()("test/Fuse", {
   }
 }) {}
 
-clusterTestOf(Fuse)("a state machine that fails ends every call", { size: 3 }, (cluster) =>
-  Effect.gen(function* () {
-    const leader = yield* cluster.awaitLeader()
-    yield* cluster.expectFailure("MachineFailure")
-    const node = cluster.node(leader)
-    const calls = yield* Effect.forEach([1, 1, 1, 1], (by) =>
-      Effect.forkChild(endingOf(cluster.methods(leader).Add({ by })), { startImmediately: true })
-    )
-    yield* cluster.until("all calls end", () => calls.every((call) => call.pollUnsafe() !== undefined), {
-      within: "50 millis"
+clusterTestOf(Fuse)(
+  "when a handler's exception stops the node, all waiting commands end, and later ones are refused",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      yield* cluster.expectFailure("MachineFailure")
+      const node = cluster.node(leader)
+      const calls = yield* Effect.forEach([1, 1, 1, 1], (by) =>
+        Effect.forkChild(endingOf(cluster.methods(leader).Add({ by })), { startImmediately: true })
+      )
+      yield* cluster.until("all calls end", () => calls.every((call) => call.pollUnsafe() !== undefined), {
+        within: "50 millis"
+      })
+      // The first two commands were applied. The third has thrown, and the fourth was in the log behind it.
+      assert.deepStrictEqual(yield* Fiber.joinAll(calls), [
+        "value",
+        "value",
+        "OutcomeUnknown",
+        "OutcomeUnknown"
+      ])
+      assert.strictEqual(yield* endingOf(node.failure), "MachineFailure")
+      assert.strictEqual(yield* endingOf(cluster.methods(node.nodeId).Add({ by: 1 })), "MachineFailure")
     })
-    // The first two commands were applied. The third has thrown, and the fourth was in the log behind it.
-    assert.deepStrictEqual(yield* Fiber.joinAll(calls), [
-      "value",
-      "value",
-      "OutcomeUnknown",
-      "OutcomeUnknown"
-    ])
-    assert.strictEqual(yield* endingOf(node.failure), "MachineFailure")
-    assert.strictEqual(yield* endingOf(cluster.methods(node.nodeId).Add({ by: 1 })), "MachineFailure")
-  })
 )
 
 /**
@@ -325,7 +331,7 @@ clusterTestOf(Fuse)("a state machine that fails ends every call", { size: 3 }, (
 let hasBrokenRules = false
 
 clusterTest(
-  "a failed assertion ends every call, including those of the same turn",
+  "when an assertion in Raft's rules fails, all calls end, including those that arrived in the same turn",
   {
     size: 3,
     rules: (state, event, context) => {
@@ -355,83 +361,99 @@ clusterTest(
     })
 )
 
-clusterTest("a forwarded proposal ends with the node that waits for it", { size: 3 }, (cluster) =>
-  Effect.gen(function* () {
-    const leader = yield* cluster.awaitLeader()
-    const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-    // The command reaches the leader, but no answer comes back.
-    cluster.network.cut({ from: leader, to: follower })
-    const call = yield* Effect.forkChild(endingOf(cluster.methods(follower).Append({ text: "x" })), {
-      startImmediately: true
+clusterTest(
+  "a forwarded proposal ends with OutcomeUnknown when the follower that forwarded it stops",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+      // The command reaches the leader, but no answer comes back.
+      cluster.network.cut({ from: leader, to: follower })
+      const call = yield* Effect.forkChild(endingOf(cluster.methods(follower).Append({ text: "x" })), {
+        startImmediately: true
+      })
+      yield* cluster.advance("10 millis")
+      assert.isUndefined(call.pollUnsafe())
+      yield* cluster.stop(follower)
+      assert.strictEqual(yield* Fiber.join(call), "OutcomeUnknown")
     })
-    yield* cluster.advance("10 millis")
-    assert.isUndefined(call.pollUnsafe())
-    yield* cluster.stop(follower)
-    assert.strictEqual(yield* Fiber.join(call), "OutcomeUnknown")
-  })
 )
 
 if (includesSlow)
-  clusterTest("a proposal that is about to be forwarded ends with its node", { size: 3 }, (cluster) =>
-    Effect.gen(function* () {
-      // This looks for a race: a call that is on its way to being forwarded when its node stops must not be
-      // forgotten. The fibers are made to yield every few operations, so that they interleave in many ways.
-      for (let maxOps = 3; maxOps <= 8; maxOps++) {
-        const leader = yield* cluster.awaitLeader()
-        const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-        yield* cluster.at(follower).Append({ text: "before" })
-        const preempted = Effect.provideService(Scheduler.MaxOpsBeforeYield, maxOps)
+  clusterTest(
+    "a proposal still ends if its follower stops just as it is about to forward it",
+    { size: 3 },
+    (cluster) =>
+      Effect.gen(function* () {
+        // This looks for a race: a call that is on its way to being forwarded when its node stops must not be
+        // forgotten. The fibers are made to yield every few operations, so that they interleave in many ways.
+        for (let maxOps = 3; maxOps <= 8; maxOps++) {
+          const leader = yield* cluster.awaitLeader()
+          const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+          yield* cluster.at(follower).Append({ text: "before" })
+          const preempted = Effect.provideService(Scheduler.MaxOpsBeforeYield, maxOps)
 
-        // Each of 30 calls starts one yield later than the one before, and the node begins to stop after half
-        // of them. So the stop finds each call at a different point.
-        const calls = yield* Effect.forEach(
-          Array.from({ length: 30 }, (_, times) => Effect.repeat(Effect.yieldNow, { times })),
-          (delay) =>
-            Effect.forkChild(
-              Effect.andThen(delay, preempted(endingOf(cluster.methods(follower).Append({ text: "x" }))))
-            )
-        )
-        yield* Effect.repeat(Effect.yieldNow, { times: 15 })
-        yield* preempted(cluster.stop(follower))
+          // Each of 30 calls starts one yield later than the one before, and the node begins to stop after
+          // half of them. So the stop finds each call at a different point.
+          const calls = yield* Effect.forEach(
+            Array.from({ length: 30 }, (_, times) => Effect.repeat(Effect.yieldNow, { times })),
+            (delay) =>
+              Effect.forkChild(
+                Effect.andThen(delay, preempted(endingOf(cluster.methods(follower).Append({ text: "x" }))))
+              )
+          )
+          yield* Effect.repeat(Effect.yieldNow, { times: 15 })
+          yield* preempted(cluster.stop(follower))
 
-        // A forgotten call would make this wait fail.
-        yield* cluster.until("all calls end", () => calls.every((call) => call.pollUnsafe() !== undefined), {
-          within: "100 millis"
-        })
-        yield* cluster.start(follower)
-      }
-    })
+          // A forgotten call would make this wait fail.
+          yield* cluster.until(
+            "all calls end",
+            () => calls.every((call) => call.pollUnsafe() !== undefined),
+            {
+              within: "100 millis"
+            }
+          )
+          yield* cluster.start(follower)
+        }
+      })
   )
 
-clusterTest("a call that waits for a leader ends with its node", { size: 3 }, (cluster) =>
-  Effect.gen(function* () {
-    // No time has passed, so no leader has been elected yet.
-    const nodeId = cluster.nodeIds[0]!
-    const node = cluster.node(nodeId)
-    const calls = yield* Effect.forEach(
-      [cluster.methods(node.nodeId).Append({ text: "x" }), node.read((journal) => journal.length)],
-      (call) => Effect.forkChild(endingOf(call), { startImmediately: true })
-    )
-    yield* cluster.stop(nodeId)
-    assert.deepStrictEqual(yield* Fiber.joinAll(calls), ["ShuttingDown", "ShuttingDown"])
-  })
-)
-
-clusterTest("interrupting a caller before its turn cancels the command", { size: 1 }, (cluster) =>
-  Effect.gen(function* () {
-    const leader = yield* cluster.awaitLeader()
-    const call = yield* Effect.forkChild(cluster.methods(leader).Append({ text: "never" }), {
-      startImmediately: true
+clusterTest(
+  "a call that waits for a leader fails with ShuttingDown when its node stops",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      // No time has passed, so no leader has been elected yet.
+      const nodeId = cluster.nodeIds[0]!
+      const node = cluster.node(nodeId)
+      const calls = yield* Effect.forEach(
+        [cluster.methods(node.nodeId).Append({ text: "x" }), node.read((journal) => journal.length)],
+        (call) => Effect.forkChild(endingOf(call), { startImmediately: true })
+      )
+      yield* cluster.stop(nodeId)
+      assert.deepStrictEqual(yield* Fiber.joinAll(calls), ["ShuttingDown", "ShuttingDown"])
     })
-    // The node has had no turn since the call began, so the command is not in the log yet.
-    yield* Fiber.interrupt(call)
-    yield* cluster.at(leader).Append({ text: "x" })
-    assert.deepStrictEqual(yield* cluster.read((journal) => journal), ["x"])
-  })
 )
 
 clusterTest(
-  "interrupting a caller later does not cancel the command or change other answers",
+  "interrupting a caller before its command is in the log cancels the command",
+  { size: 1 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const call = yield* Effect.forkChild(cluster.methods(leader).Append({ text: "never" }), {
+        startImmediately: true
+      })
+      // The node has had no turn since the call began, so the command is not in the log yet.
+      yield* Fiber.interrupt(call)
+      yield* cluster.at(leader).Append({ text: "x" })
+      assert.deepStrictEqual(yield* cluster.read((journal) => journal), ["x"])
+    })
+)
+
+clusterTest(
+  "interrupting a caller whose command is in the log neither cancels it nor changes other replies",
   { size: 3 },
   (cluster) =>
     Effect.gen(function* () {

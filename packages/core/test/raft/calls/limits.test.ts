@@ -79,7 +79,7 @@ const maxUncommittedBytes = 1000
 const smallCommand = new Uint8Array(100)
 
 serviceClusterTest(
-  "start fails with Overloaded while the service is behind",
+  "start fails with Overloaded while entries of maxUncommittedBytes wait in applyCh",
   { size: 1, config: { maxUncommittedBytes } },
   (cluster) =>
     Effect.gen(function* () {
@@ -101,7 +101,7 @@ serviceClusterTest(
 )
 
 serviceClusterTest(
-  "a follower whose service is behind still says that it does not lead",
+  "start at a follower fails with NotLeader, not Overloaded, even if too many entries wait in applyCh",
   { size: 3, config: { maxUncommittedBytes } },
   (cluster) =>
     Effect.gen(function* () {
