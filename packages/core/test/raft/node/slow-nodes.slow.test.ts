@@ -192,7 +192,7 @@ describe("slow disks", () => {
     )
 
   /** Waits until all running nodes have committed the whole log of a leader, so that it has no rival. */
-  const untilAllFollowLeader = (nodes: Nodes) =>
+  const untilAllFollowLeader = (nodes: Nodes, withinMillis: number) =>
     nodes.until(
       "all running nodes have committed the leader's log",
       () => {
@@ -201,7 +201,7 @@ describe("slow disks", () => {
         const { lastIndex } = nodes.state(leader).log
         return nodes.nodeIds.filter(nodes.isRunning).every((id) => nodes.state(id).commitIndex >= lastIndex)
       },
-      { within: "1 minute" }
+      { within: withinMillis }
     )
 
   // Both times exceed the election timeout. The second is about the most at which commands still succeed.
@@ -227,10 +227,12 @@ describe("slow disks", () => {
             const term = nodes.highestTerm()
             yield* nodes.kill(nodes.leader)
             yield* nodes.until("a new leader", () => nodes.leaders().length > 0, { within: 12 * millis })
-            // In these elections, a rival may get its pre-votes just as the winner gets its votes. It then
-            // deposes that leader one fsync later, and commands that were sent in between have an unknown
-            // outcome.
-            if (!hasSeenSlowWrites) yield* untilAllFollowLeader(nodes)
+            // While five nodes are still learning, a rival may get its pre-votes just as the winner gets its
+            // votes. It then deposes that leader one fsync later, and commands that were sent in between have
+            // an unknown outcome. Such a cluster settles after about six more fsyncs, and we allow twice
+            // that.
+            const mayHaveRival = size === 5 && !hasSeenSlowWrites
+            if (mayHaveRival) yield* untilAllFollowLeader(nodes, 12 * millis)
             yield* write(nodes, 1)
             if (hasSeenSlowWrites) assert.strictEqual(nodes.highestTerm(), term + 1)
           },

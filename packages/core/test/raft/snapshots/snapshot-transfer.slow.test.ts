@@ -3,10 +3,8 @@
  * without delaying the other nodes, and despite crashes and full disks.
  *
  * The nodes are real, but their network, disks and clock are simulated. Their state machine is `Journal`, a
- * list of texts, unless a test says otherwise. The leader's no-op has index 1, so the nth command has index
- * n
- *
- * - 1. `baseOf` is the index up to which a node has compacted its log.
+ * list of texts, unless a test says otherwise. The leader's no-op has index 1, so the first command has index 2.
+ * `baseOf` is the index up to which a node has compacted its log.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
