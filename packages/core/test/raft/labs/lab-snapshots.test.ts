@@ -144,26 +144,29 @@ for (const [networkKind, network] of [
   }
 }
 
-lab("no index decreases when all servers crash", snapshotting, (lab) =>
-  Effect.gen(function* () {
-    yield* lab.one(lab.newCommand(), onAllServers)
-    for (let round = 0; round < 5; round++) {
-      yield* startSomeCommands(lab, yield* lab.checkOneLeader)
-      const indexBeforeCrash = yield* lab.one(lab.newCommand(), onAllServers)
-      yield* Effect.forEach(lab.servers, lab.crash)
-      yield* Effect.forEach(lab.servers, lab.restart)
-      for (const server of lab.servers) {
-        const { log, commitIndex, snapshot } = lab.cluster.state(server)
-        assert.isAtLeast(log.lastIndex, indexBeforeCrash)
-        // The log on disk also says how far it was committed, which may be after the snapshot.
-        assert.isAtLeast(commitIndex, snapshot?.lastIndex ?? 0)
-        assert.isAtMost(commitIndex, log.lastIndex)
+lab(
+  "after all servers crash, their logs still reach the last committed index, and the next command gets a higher one",
+  snapshotting,
+  (lab) =>
+    Effect.gen(function* () {
+      yield* lab.one(lab.newCommand(), onAllServers)
+      for (let round = 0; round < 5; round++) {
+        yield* startSomeCommands(lab, yield* lab.checkOneLeader)
+        const indexBeforeCrash = yield* lab.one(lab.newCommand(), onAllServers)
+        yield* Effect.forEach(lab.servers, lab.crash)
+        yield* Effect.forEach(lab.servers, lab.restart)
+        for (const server of lab.servers) {
+          const { log, commitIndex, snapshot } = lab.cluster.state(server)
+          assert.isAtLeast(log.lastIndex, indexBeforeCrash)
+          // The log on disk also says how far it was committed, which may be after the snapshot.
+          assert.isAtLeast(commitIndex, snapshot?.lastIndex ?? 0)
+          assert.isAtMost(commitIndex, log.lastIndex)
+        }
+        const indexAfterCrash = yield* lab.one(lab.newCommand(), onAllServers)
+        assert.isAtLeast(indexAfterCrash, next(indexBeforeCrash))
       }
-      const indexAfterCrash = yield* lab.one(lab.newCommand(), onAllServers)
-      assert.isAtLeast(indexAfterCrash, next(indexBeforeCrash))
-    }
-    yield* assertEqualStates(lab)
-  })
+      yield* assertEqualStates(lab)
+    })
 )
 
 lab("a snapshot survives two restarts of all servers with a small write in between", snapshotting, (lab) =>

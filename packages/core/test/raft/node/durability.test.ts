@@ -141,7 +141,7 @@ clusterTest("a single node reports no success before the entry is durable", { si
 
 for (const leaderHangs of [true, false]) {
   const disks = leaderHangs ? "the leader's disk and a follower's" : "both followers' disks"
-  clusterTest(`three nodes report no success while ${disks} hang`, { size: 3 }, (cluster) =>
+  clusterTest(`a command on three nodes does not succeed while ${disks} hang`, { size: 3 }, (cluster) =>
     Effect.gen(function* () {
       const { leader, followers } = yield* awaitRoles(cluster)
       yield* cluster.at(leader).Append({ text: "before" })

@@ -75,7 +75,7 @@ for (const [run, { titleSuffix, config }] of runs.entries()) {
   let observed: JournalCluster | undefined
 
   clusterTest(
-    `no message promises what is not on disk (${run + 1}${titleSuffix})`,
+    `under random faults, no message promises a vote, an entry or a term that is not on disk (run ${run + 1}${titleSuffix})`,
     {
       size: 3,
       config,

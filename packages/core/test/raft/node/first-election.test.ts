@@ -87,26 +87,32 @@ clusterTest("a single node leads immediately after a restart", { size: 1, config
   })
 )
 
-clusterTest("a majority does not wait for stopped nodes", { size: 5, config }, (cluster) =>
-  Effect.gen(function* () {
-    yield* cluster.at().Append({ text: "a" })
-    for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId, "Lost")
-    // Three of the five nodes return.
-    for (const nodeId of cluster.nodeIds.slice(2)) yield* cluster.start(nodeId)
-    yield* cluster.awaitLeader({ within })
-  })
+clusterTest(
+  "three of five nodes that restart elect a leader within 150 ms, without waiting for the other two",
+  { size: 5, config },
+  (cluster) =>
+    Effect.gen(function* () {
+      yield* cluster.at().Append({ text: "a" })
+      for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId, "Lost")
+      // Three of the five nodes return.
+      for (const nodeId of cluster.nodeIds.slice(2)) yield* cluster.start(nodeId)
+      yield* cluster.awaitLeader({ within })
+    })
 )
 
-clusterTest("fewer nodes than a majority send no vote requests", { size: 5, config }, (cluster) =>
-  Effect.gen(function* () {
-    yield* cluster.at().Append({ text: "a" })
-    for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId, "Lost")
-    cluster.network.resetTraffic()
-    // Two of the five nodes return.
-    for (const nodeId of cluster.nodeIds.slice(3)) yield* cluster.start(nodeId)
-    yield* cluster.advance("1 second")
-    assertNoVoteRequests(cluster)
-  })
+clusterTest(
+  "two of five nodes that restart request no votes early, because they are not a majority",
+  { size: 5, config },
+  (cluster) =>
+    Effect.gen(function* () {
+      yield* cluster.at().Append({ text: "a" })
+      for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId, "Lost")
+      cluster.network.resetTraffic()
+      // Two of the five nodes return.
+      for (const nodeId of cluster.nodeIds.slice(3)) yield* cluster.start(nodeId)
+      yield* cluster.advance("1 second")
+      assertNoVoteRequests(cluster)
+    })
 )
 
 clusterTest(

@@ -33,7 +33,7 @@ const makeTurnRecorder = () => {
 const fullMailboxRecorder = makeTurnRecorder()
 
 clusterTest(
-  "an event behind a full mailbox is handled first, in the next turn",
+  "a leader whose mailbox is full of requests handles a lost connection before them, in its next turn",
   {
     size: 3,
     observe: fullMailboxRecorder.observe,

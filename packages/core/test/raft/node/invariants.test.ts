@@ -27,7 +27,7 @@ const rulesWithBug: NonNullable<ClusterOptions["rules"]> = (state, event, contex
 }
 
 clusterTest(
-  "a follower that takes a missing entry for durable stops, and neither writes nor acknowledges the append",
+  "a follower stops if a bug puts its durable index beyond its log, and neither writes nor acknowledges the append",
   { size: 3, rules: rulesWithBug },
   (cluster) =>
     Effect.gen(function* () {

@@ -20,7 +20,7 @@ const othersOf = (cluster: Pick<JournalCluster, "nodeIds">, leader: string) =>
   cluster.nodeIds.filter((nodeId) => nodeId !== leader)
 
 clusterTest(
-  "the requested node becomes leader in much less than an election timeout",
+  "the target of a transfer becomes the leader in much less than an election timeout",
   { size: 5 },
   (cluster) =>
     Effect.gen(function* () {
@@ -41,7 +41,7 @@ clusterTest(
 
 if (includesSlow)
   clusterTest(
-    "without a requested node a follower becomes leader, and no command is lost or refused",
+    "a transfer that names no target makes a follower the leader, and no command is lost or refused",
     { size: 3 },
     (cluster) =>
       Effect.gen(function* () {
@@ -102,7 +102,7 @@ clusterTest(
 if (includesSlow)
   for (const startMillis of [1000, 1111, 1222, 1333])
     clusterTest(
-      `a transfer after ${startMillis} ms of writes to disks that take 200 ms fails no command without a session`,
+      `on disks that take 200 ms, commands without a session all succeed during a transfer that begins at ${startMillis} ms`,
       {
         size: 3,
         network: LinkFaults.resolve({ requestDelay: [35, 35], replyDelay: [35, 35], inOrder: true })
@@ -132,20 +132,23 @@ if (includesSlow)
 
 // These nodes run the low-level `Raft` service. Its `start` appends a command, and does not wait for a
 // transfer to end. Its error `NotLeader` names the target as the leader.
-serviceClusterTest("start during a transfer fails with the target of the transfer", { size: 3 }, (cluster) =>
-  Effect.gen(function* () {
-    const leader = yield* cluster.awaitLeader()
-    const [dead] = othersOf(cluster, leader)
-    // The target is down, so that the transfer is still under way when `start` is called.
-    yield* cluster.kill(dead!)
-    yield* Effect.forkChild(Effect.exit(cluster.local(leader).transferLeadership({ to: dead! })), {
-      startImmediately: true
+serviceClusterTest(
+  "during a transfer, Raft.start fails with NotLeader, which names the target",
+  { size: 3 },
+  (cluster) =>
+    Effect.gen(function* () {
+      const leader = yield* cluster.awaitLeader()
+      const [dead] = othersOf(cluster, leader)
+      // The target is down, so that the transfer is still under way when `start` is called.
+      yield* cluster.kill(dead!)
+      yield* Effect.forkChild(Effect.exit(cluster.local(leader).transferLeadership({ to: dead! })), {
+        startImmediately: true
+      })
+      yield* cluster.advance("20 millis")
+      const error = yield* Effect.flip(cluster.local(leader).start(Uint8Array.of(1)))
+      assert.deepInclude(error.reason, { _tag: "NotLeader", leader: dead! })
+      assert.strictEqual(error.message, `This node is transferring its leadership to ${dead}`)
     })
-    yield* cluster.advance("20 millis")
-    const error = yield* Effect.flip(cluster.local(leader).start(Uint8Array.of(1)))
-    assert.deepInclude(error.reason, { _tag: "NotLeader", leader: dead! })
-    assert.strictEqual(error.message, `This node is transferring its leadership to ${dead}`)
-  })
 )
 
 clusterTest("a transfer to a node that lags too far is abandoned", { size: 3 }, (cluster) =>
