@@ -75,8 +75,9 @@ const describeMessage = (flight: Flight): string => {
     case "ForwardProposal":
       return "A client wants this written down."
     case "ForwardAbandoned":
-    case "ForwardQueued":
       return "My client has given up."
+    case "ForwardQueued":
+      return "I have your client's command."
     case "ForwardReply":
       return "Here is the answer for your client."
   }
