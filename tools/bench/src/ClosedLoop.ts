@@ -95,10 +95,7 @@ export const run = <A, E, R>(load: Load<A, E, R>): Effect.Effect<LoadResult, nev
        * made of callbacks that are created once, because its own CPU time is part of what is measured.
        */
       const runClient = (client: number, mode: "once" | "loop"): Effect.Effect<void, never, R> => {
-        /**
-         * When this client sent its latest operation. All extra operations share one client, so if they
-         * overlap, their latencies are measured from the latest of them, and come out too short.
-         */
+        /** When this client sent its latest operation. */
         let sentMillis = 0
         const sendNow: Effect.Effect<void, never, R> = Effect.suspend(() => send(performance.now()))
         const send = (nowMillis: number): Effect.Effect<void, never, R> => {
@@ -125,16 +122,13 @@ export const run = <A, E, R>(load: Load<A, E, R>): Effect.Effect<LoadResult, nev
       }
 
       const clients = Array.from({ length: load.clients }, (_, client) => runClient(client, "loop"))
+      // Extra operations can overlap, so each needs a client of its own, with its own `sentMillis`.
+      const extraOperation = Effect.suspend(() => runClient(load.clients, "once"))
       // This never ends by itself, so the race below ends when the clients are done.
       const startExtraOperations =
         load.paceMillis === undefined
           ? Effect.never
-          : Effect.forever(
-              Effect.andThen(
-                Effect.forkScoped(runClient(load.clients, "once")),
-                Effect.sleep(load.paceMillis)
-              )
-            )
+          : Effect.forever(Effect.andThen(Effect.forkScoped(extraOperation), Effect.sleep(load.paceMillis)))
       yield* Effect.raceFirst(
         Effect.all(clients, { concurrency: "unbounded", discard: true }),
         startExtraOperations
