@@ -10,7 +10,8 @@ import { assert, describe, it } from "@effect/vitest"
 import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as LockRuns from "./support/LockRuns.ts"
 
-const seeds = scaled(4)
+/** With fewer than four seeds, no run has a refused write. */
+const seeds = scaled(4, 4)
 
 describe("under faults", () => {
   it(`a lock has one holder at a time, and all leases end eventually, with seeds 1 to ${seeds}`, () => {

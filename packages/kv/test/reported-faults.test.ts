@@ -3,7 +3,7 @@
  * above each test names the reports, by project and issue number.
  *
  * Most tests use the bare state machine, without a node, and choose the revision of each command themselves.
- * A _revision_ is the log index of a write. The lastRevision group uses the service `Kv` in memory.
+ * A _revision_ is the log index of a write. The last group uses the service `Kv` in memory.
  *
  * A watch yields items of three kinds: `Changes` for a write, `Entries` for the whole state at a revision,
  * and `Compacted` if the node cannot supply all changes that the watch has asked for.
