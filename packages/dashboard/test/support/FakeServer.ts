@@ -60,7 +60,9 @@ export interface Story {
   readonly hello: Hello
   readonly notes: ReadonlyArray<Note>
   readonly frames: ReadonlyArray<Frame>
-  /** The earlier writes to the store, in the order of their revisions. */
+  /**
+   * The earlier writes to the store. Those of each key must be in order, and the newest of all comes last.
+   */
   readonly writes: ReadonlyArray<Write>
   /** A prefix for the paths of the page and of all routes, such as `/raft`. Default: none. */
   readonly below?: string
@@ -83,7 +85,7 @@ const sendFile = (response: http.ServerResponse, pathname: string): void => {
 
 /** Starts the server on a free port. */
 export const start = async ({ below = "", frames, hello, notes, writes }: Story): Promise<FakeServer> => {
-  /** All writes so far, oldest first. */
+  /** All writes so far. The last one is the newest. */
   const store = [...writes]
   const changes: Array<readonly [string, unknown]> = []
   /** The responses to `GET /events`, one for each page that has connected. */
