@@ -18,7 +18,7 @@ import { start, temporaryDirectory } from "../support/Command.ts"
 import { scaled } from "../../tools/vitest/Scale.ts"
 import * as FileCluster from "../../packages/sqlite/test/support/FileCluster.ts"
 import * as Children from "../support/fixtures/SqlChildren.ts"
-import { books, makeClub } from "../../packages/sqlite/test/support/Club.ts"
+import { bookCount, makeClub } from "../../packages/sqlite/test/support/Club.ts"
 
 const rounds = scaled(6)
 
@@ -43,7 +43,7 @@ const makeScript = (
 const describeAfter = (migrations: number) => ({
   // The schema names the table twice: once for itself, and once for its index.
   tables: `covers${migrations},covers${migrations}`,
-  prices: books * (initialPrice + migrations),
+  prices: bookCount * (initialPrice + migrations),
   integrity: "ok"
 })
 
@@ -123,7 +123,7 @@ it.live(
       // Fill the table, which begins with one book. Apply the first migration, so that each later one has a
       // table to drop.
       const club = yield* startInProcess
-      yield* club.Buy({ count: books - 1 })
+      yield* club.Buy({ count: bookCount - 1 })
       yield* cluster.stop("n1")
       addMigration()
       yield* completeMigrations

@@ -92,7 +92,7 @@ export const startEtcd = Effect.gen(function* () {
 })
 
 /** The URL at which one of our nodes serves etcd's API. */
-export const urlOf = ({ etcdPort }: Serving.NodeSpec): string => `http://127.0.0.1:${etcdPort}`
+export const etcdUrlOf = ({ etcdPort }: Serving.NodeSpec): string => `http://127.0.0.1:${etcdPort}`
 
 /** Starts one of our nodes with etcd's API. Calling it again with the same spec restarts a killed node. */
 export const serve = (spec: Serving.NodeSpec) =>

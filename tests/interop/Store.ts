@@ -29,12 +29,12 @@ export const serve = (spec: Serving.NodeSpec) =>
 const startNode = Effect.fnUntraced(function* (spec: Serving.NodeSpec) {
   // The node's current process. `restart` replaces it.
   let running = yield* serve(spec)
-  const url = Programs.urlOf(spec)
+  const url = Programs.etcdUrlOf(spec)
   const client = yield* Programs.connect(url)
   return {
     /** The node's id, directory and ports. */
-    place: spec,
-    /** The URL of its etcd API. `place.url` is that of its HTTP API. */
+    spec,
+    /** The URL of its etcd API. `spec.url` is that of its HTTP API. */
     url,
     client,
     /** Kills the process, and waits until it has ended. */

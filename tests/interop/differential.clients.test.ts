@@ -285,7 +285,7 @@ scenario(
       const [spec] = yield* Serving.nodeSpecs(1)
       yield* Programs.serve(spec!)
       const etcd = yield* Programs.connect(yield* Programs.startEtcd)
-      const ours = yield* Programs.connect(Programs.urlOf(spec!))
+      const ours = yield* Programs.connect(Programs.etcdUrlOf(spec!))
       const random = new RandomRequests(seed)
       const findings = new Findings()
 

@@ -167,12 +167,12 @@ scenario("etcdctl inspects the cluster, moves its leader and changes its members
     // Two commands are not implemented. Their errors say what to use instead.
     yield* fails("endpoint hashkv", "effect-raft backup")
     yield* etcdctlAt(oldLeader.url).fails(
-      `snapshot save ${oldLeader.place.directory}.db`,
+      `snapshot save ${oldLeader.spec.directory}.db`,
       "effect-raft backup"
     )
 
     // Move the leadership.
-    yield* prints(`move-leader ${yield* memberIdOf(newLeader.place.id)}`, /^Leadership transferred/)
+    yield* prints(`move-leader ${yield* memberIdOf(newLeader.spec.id)}`, /^Leadership transferred/)
     expect((yield* store.leader).url).toBe(newLeader.url)
 
     // The changes of members go to the old leader, which is now a follower and has to forward them.
@@ -203,7 +203,7 @@ scenario("etcdctl inspects the cluster, moves its leader and changes its members
     const n4 = yield* startN4At(firstSpec!)
     yield* Http.awaitReplicating(firstSpec!.url)
     yield* follower.run(`member promote ${id}`)
-    yield* prints("member list", new RegExp(`n4, \\S+, ${Programs.urlOf(firstSpec!)}, false`))
+    yield* prints("member list", new RegExp(`n4, \\S+, ${Programs.etcdUrlOf(firstSpec!)}, false`))
 
     // Move it to the other ports, where it must get new writes.
     n4.kill("SIGTERM")
@@ -215,7 +215,7 @@ scenario("etcdctl inspects the cluster, moves its leader and changes its members
     yield* startN4At(movedSpec!)
     yield* run("put moved yes")
     yield* eventually(
-      etcdctlAt(Programs.urlOf(movedSpec!)).run("get moved"),
+      etcdctlAt(Programs.etcdUrlOf(movedSpec!)).run("get moved"),
       (text) => text === "moved\nyes\n"
     )
 
@@ -281,7 +281,7 @@ scenario("`etcdctl lock` and `effect-raft lock` wait for each other when they as
   Effect.gen(function* () {
     const { endpoints, nodes } = yield* Store.start
     const { awaitKeyCount, start } = etcdctlAt(endpoints)
-    const ourLockCommand = ["lock", "--endpoint", nodes[0]!.place.url, "--ttl", "60"]
+    const ourLockCommand = ["lock", "--endpoint", nodes[0]!.spec.url, "--ttl", "60"]
 
     // While etcdctl holds the lock "m", our CLI does not get it. etcdctl prints its key once it has the lock.
     const first = yield* start("lock --ttl 60 m")
@@ -352,7 +352,7 @@ scenario(
       // Each client reconnects after its own backoff, so wait until the follower has both watches again. The
       // lock must not be released earlier: without the change history, the waiter can resume only while the
       // key that it watches is unchanged.
-      yield* eventually(Http.request("GET", `${follower.place.url}/metrics`), ({ text }) =>
+      yield* eventually(Http.request("GET", `${follower.spec.url}/metrics`), ({ text }) =>
         /^kv_watches\{.*\} 2$/m.test(text)
       )
       expect(waiter.stdout()).toBe("")
@@ -371,7 +371,7 @@ scenario("`etcdctl check datascale` passes with the default timeouts, and remove
   Effect.gen(function* () {
     const specs = yield* Serving.nodeSpecsWithDefaults(3)
     yield* Effect.forEach(specs, Store.serve, { concurrency: "unbounded" })
-    const url = Programs.urlOf(specs[0]!)
+    const url = Programs.etcdUrlOf(specs[0]!)
     const client = yield* Programs.connect(url)
     yield* eventually(client.call("Range", { key: Uint8Array.of(0) }))
 

@@ -62,7 +62,7 @@ Command.scenario(
         `n1=127.0.0.1:${nodeSpec.peerPort}`
       ])
       yield* Programs.serve(nodeSpec)
-      const store = yield* Programs.connect(Programs.urlOf(nodeSpec))
+      const store = yield* Programs.connect(Programs.etcdUrlOf(nodeSpec))
 
       // The store has the same keys, with the same values, revisions, versions and leases.
       const after = yield* store.call("Range", allKeys)

@@ -17,7 +17,7 @@ import * as Stream from "effect/Stream"
 import * as NodeFs from "node:fs"
 import { DatabaseSync } from "node:sqlite"
 import * as FileCluster from "../../packages/sqlite/test/support/FileCluster.ts"
-import { filesOf, namesIn } from "../../packages/sqlite/test/support/Files.ts"
+import { fileNamesOf, namesIn } from "../../packages/sqlite/test/support/Files.ts"
 import { define } from "../../packages/sqlite/test/support/Notes.ts"
 import * as Scripts from "../../packages/sqlite/test/support/Scripts.ts"
 import * as LogCapture from "../support/LogCapture.ts"
@@ -38,7 +38,7 @@ const migrations = [
 const listDatabaseFiles = (directory: string) => namesIn(directory).filter((name) => name.startsWith("state"))
 
 /** The files that a running node has when there is no copy. */
-const openDatabaseFiles = filesOf(0)
+const openDatabaseFiles = fileNamesOf(0)
 
 /** Reads a backup to its end, and discards it. */
 const takeBackup = RaftNode.RaftNode.use(({ backup }) =>

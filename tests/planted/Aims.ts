@@ -59,7 +59,7 @@ const drawFaults = (
  * Frequent changes of leader. In a cluster of three or five nodes, one leader after another is isolated,
  * paused or crashed, or loses its messages to n1, and then comes back.
  */
-export const usurped: Aim = (plan) => {
+export const failingLeaders: Aim = (plan) => {
   const rng = makeAimRng(plan, "usurped")
   const node: Victim = "leader"
   const kinds: ReadonlyArray<Fault> = [
@@ -80,7 +80,7 @@ export const usurped: Aim = (plan) => {
  * Replaced leaders that still believe that they lead. One leader after another is isolated, and because
  * CheckQuorum is off, it does not step down while the others elect a successor.
  */
-export const unnoticed: Aim = (plan) => {
+export const staleLeaders: Aim = (plan) => {
   const rng = makeAimRng(plan, "unnoticed")
   const node: Victim = "leader"
   return {
@@ -100,7 +100,7 @@ export const unnoticed: Aim = (plan) => {
  * Stalled leaders. A leader keeps accepting reads while its messages and timers wait, often for longer than
  * an election takes. It then processes the outdated messages that have piled up.
  */
-export const frozen: Aim = (plan) => {
+export const stalledLeaders: Aim = (plan) => {
   const rng = makeAimRng(plan, "frozen")
   const node: Victim = "leader"
   return {
@@ -113,7 +113,7 @@ export const frozen: Aim = (plan) => {
 }
 
 /** A process that is not a member sends invalid messages to the leader and to n1 until the run ends. */
-export const visited: Aim = (plan) => {
+export const faultyNonMember: Aim = (plan) => {
   const untilTheEnd = { atMillis: firstFaultMillis, forMillis: plan.durationMillis } as const
   const faultyPeer = (to: string, seed: number): ScheduledFault => ({
     ...untilTheEnd,
@@ -180,7 +180,7 @@ const drawOperatorRequest = (rng: Rng, nodes: ReadonlyArray<NodeId>): Fault => {
 const toChangeFault = (change: MembershipChange): Fault => ({ _tag: "ChangeMembership", change })
 
 /** The plan of `reconfigured`, in which the initial members also restart with an empty or an earlier disk. */
-export const emptied: Aim = (drawn) => {
+export const lostDisks: Aim = (drawn) => {
   const plan = reconfigured(drawn)
   const rng = makeAimRng(plan, "emptied")
   const wipes = drawFaults(plan, rng, { everyMillis: 300, longestMillis: 50 }, () => {
@@ -191,7 +191,7 @@ export const emptied: Aim = (drawn) => {
 }
 
 /** One node after another restarts with options that name different members than its log does. */
-export const mistold: Aim = (plan) => {
+export const wrongMemberOptions: Aim = (plan) => {
   const rng = makeAimRng(plan, "mistold")
   const node = () => drawNode(rng, plan.size)
   const faults = drawFaults(plan, rng, { everyMillis: 500, longestMillis: 100 }, () => ({
@@ -234,10 +234,10 @@ export const drifting: Aim = (plan) => {
 /**
  * Clients wait for an answer for much longer than a run lasts, so that a call that never ends is detected.
  */
-export const patient: Aim = (plan) => ({ ...plan, requestTimeoutMillis: 60_000 })
+export const longTimeouts: Aim = (plan) => ({ ...plan, requestTimeoutMillis: 60_000 })
 
 /** Many messages are delayed, reordered or duplicated, so that they arrive when they are outdated. */
-export const lateWords: Aim = (plan) => ({
+export const lateMessages: Aim = (plan) => ({
   ...plan,
   network: {
     delayMillis: [0, 60],
@@ -322,7 +322,7 @@ export const compacting: Aim = (plan) => ({
  * A follower catches up from the disk of a leader whose log was once truncated. The leader must not send it
  * the truncated entries. This aim keeps only the seed of the drawn plan.
  */
-export const paging: Aim = ({ seed }) => {
+export const catchUpFromDisk: Aim = ({ seed }) => {
   const plan = DrawPlan.faultFreePlan(seed, { size: 5, durationMillis: 5_000, clients: 6 })
   const [n1, n5] = [NodeId.make("n1"), NodeId.make("n5")]
   return {
@@ -369,7 +369,7 @@ export const laggards: Aim = (plan) => {
  * Reuse of the write-ahead log's files. With many writes and constant compaction, dozens of segment files are
  * freed and overwritten. Meanwhile nodes crash or have a write fail, and lose what they have not fsynced.
  */
-export const reusing: Aim = (plan) => {
+export const segmentReuse: Aim = (plan) => {
   const rng = makeAimRng(plan, "reusing")
   const size = 3
   const drawFault = (): Fault => {

@@ -76,7 +76,7 @@ export interface Bug {
 }
 
 /** The `file:` URL of the source file that a bug changes. */
-export const addressOf = (bug: Bug): string =>
+export const sourceUrlOf = (bug: Bug): string =>
   new URL(`../../packages/${bug.package ?? "core"}/src/internal/${bug.file}`, import.meta.url).href
 
 /**
@@ -84,7 +84,7 @@ export const addressOf = (bug: Bug): string =>
  * occurs exactly once, so that we notice when an edit of the source has outdated a bug.
  */
 export const plant = (bug: Bug): string => {
-  const text = readFileSync(fileURLToPath(addressOf(bug)), "utf8")
+  const text = readFileSync(fileURLToPath(sourceUrlOf(bug)), "utf8")
   const occurrences = text.split(bug.find).length - 1
   if (occurrences !== 1) {
     throw new Error(

@@ -28,7 +28,7 @@ export const databaseBugs: ReadonlyArray<Bug> = [
     claim: "a node whose disk failed stops (docs/ARCHITECTURE.md)",
     find: "Effect.tapError(this.files.flush, this.stopNode)",
     replace: "Effect.retry(this.files.flush, { times: 1 })",
-    aim: Aims.reusing
+    aim: Aims.segmentReuse
   },
   {
     ...common,

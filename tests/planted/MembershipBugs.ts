@@ -4,7 +4,7 @@
  * dissertation.
  *
  * Most of them need particular faults, which an _aim_ puts into the simulator's random plans.
- * `Aims.reconfigured` keeps changing the members while leaders fail, and `Aims.emptied` also makes members
+ * `Aims.reconfigured` keeps changing the members while leaders fail, and `Aims.lostDisks` also makes members
  * lose their data.
  *
  * The bugs whose names begin with "stores:" are about such members. A node's _store_ is one data directory,
@@ -129,7 +129,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
       "{ ...initial.configurations, first: { ...initial.configurations.first, membership } } }, " +
       "{ ...identity.cluster, membership })",
     // Nodes restart with options that name other members than their logs do.
-    aim: Aims.mistold
+    aim: Aims.wrongMemberOptions
   },
   {
     name: "stores: a voter's acknowledgements count although it has a different store",
@@ -137,7 +137,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
     file: "raft/consensus/Quorum.ts",
     find: ".filter((id) => countsAsVoter(state, id)),",
     replace: ",",
-    aim: Aims.emptied
+    aim: Aims.lostDisks
   },
   {
     name: "stores: a voter's vote counts although it has a different store",
@@ -145,7 +145,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
     file: "raft/consensus/Election.ts",
     find: "withVote(role.votes, id, granted && isVoter)",
     replace: "withVote(role.votes, id, granted)",
-    aim: Aims.emptied
+    aim: Aims.lostDisks
   },
   {
     name: "stores: a leader keeps the progress of a store that was replaced",
@@ -155,7 +155,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
     file: "raft/consensus/Reconfiguration.ts",
     find: "return resetProgress(next, [peer], context)",
     replace: "return next",
-    aim: Aims.emptied
+    aim: Aims.lostDisks
   },
   {
     name: "stores: a node votes again for a candidate that now has a different store",

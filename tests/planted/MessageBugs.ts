@@ -18,7 +18,7 @@ export const messageBugs: ReadonlyArray<Bug> = [
     find: "if (id === state.self) return false",
     replace: "if (id !== state.self) return true",
     // A non-member keeps sending invalid messages.
-    aim: Aims.visited
+    aim: Aims.faultyNonMember
   },
   {
     name: "a node that was away refuses messages from members that have joined meanwhile",

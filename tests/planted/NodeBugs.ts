@@ -128,7 +128,7 @@ export const nodeBugs: ReadonlyArray<Bug> = [
     replace:
       "sentMillis <= sinceMillis).forEach(({ outcome }) => Deferred.doneUnsafe(outcome, Effect.fail(notAccepted)))",
     // Leaders keep failing while many clients call, with a timeout that is long enough for a retry.
-    aim: Aims.all(Aims.usurped, Aims.busy, Aims.patient)
+    aim: Aims.all(Aims.failingLeaders, Aims.busy, Aims.longTimeouts)
   },
   {
     name: "a leader that steps down leaves the callers of its uncommitted commands waiting",

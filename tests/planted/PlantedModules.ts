@@ -10,17 +10,17 @@
  * The import fails if no bug has that name, or if the text that the bug replaces does not occur exactly once.
  */
 import { registerHooks } from "node:module"
-import { addressOf, plant } from "./Bug.ts"
+import { sourceUrlOf, plant } from "./Bug.ts"
 import { bugNamed } from "./bugs.ts"
 
 /** The query parameter of a module's URL that names the bug. */
 const bugParameter = "planted"
 
 /** The file URL of the repository's root, with a trailing slash. */
-export const workspace = new URL("../../", import.meta.url).href
+export const repositoryUrl = new URL("../../", import.meta.url).href
 
 const isOwnModule = (moduleUrl: string): boolean =>
-  moduleUrl.startsWith(workspace) && !moduleUrl.includes("/node_modules/")
+  moduleUrl.startsWith(repositoryUrl) && !moduleUrl.includes("/node_modules/")
 
 /** The name of the bug in a module's URL, or `undefined` if the module is not such a copy. */
 const bugNameIn = (moduleUrl: string | undefined): string | undefined => {
@@ -51,7 +51,7 @@ export const install = (): void => {
       const bug = bugNamed(bugNameIn(moduleUrl))
       if (bug === undefined) return loaded
       const [fileUrl] = moduleUrl.split("?")
-      return fileUrl === addressOf(bug) ? { ...loaded, source: plant(bug) } : loaded
+      return fileUrl === sourceUrlOf(bug) ? { ...loaded, source: plant(bug) } : loaded
     }
   })
 }

@@ -89,7 +89,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     find: "other.lastLogTerm > log.lastTerm ||",
     replace: "other.lastLogTerm > log.lastTerm || other.lastLogIndex > log.lastIndex ||",
     // An isolated leader keeps appending entries that are never committed, so its log becomes the longest.
-    aim: Aims.all(Aims.unnoticed, Aims.busy)
+    aim: Aims.all(Aims.staleLeaders, Aims.busy)
   },
   {
     name: "pre-votes are kept as votes",
@@ -194,7 +194,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     file: "raft/consensus/StableStorage.ts",
     find: "event.writeSeq >= durability.truncationSeq",
     replace: "true",
-    aim: Aims.all(Aims.usurped, Aims.busy, Aims.slowDisks),
+    aim: Aims.all(Aims.failingLeaders, Aims.busy, Aims.slowDisks),
     seed: 111
   },
 
@@ -267,7 +267,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     file: "raft/consensus/ReadIndex.ts",
     find: "read.round !== undefined && read.round <= roundConfirmedByQuorum(state, role, askerOf(read))",
     replace: "read.round !== undefined",
-    aim: Aims.all(Aims.unnoticed, Aims.busy)
+    aim: Aims.all(Aims.staleLeaders, Aims.busy)
   },
   {
     name: "a read is confirmed by an older round",
@@ -276,7 +276,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     file: "raft/consensus/ReadIndex.ts",
     find: "read.round <= roundConfirmedByQuorum(state, role, askerOf(read))",
     replace: "read.round - 1 <= roundConfirmedByQuorum(state, role, askerOf(read))",
-    aim: Aims.all(Aims.frozen, Aims.busy)
+    aim: Aims.all(Aims.stalledLeaders, Aims.busy)
   },
   {
     name: "a follower's read request confirms the reads of others",
@@ -287,7 +287,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     find: "read.round <= roundConfirmedByQuorum(state, role, askerOf(read))",
     replace:
       "read.round <= roundConfirmedByQuorum(state, role, role.reads.map(askerOf).find((asker) => asker !== undefined))",
-    aim: Aims.all(Aims.frozen, Aims.busy)
+    aim: Aims.all(Aims.stalledLeaders, Aims.busy)
   },
   {
     name: "a new leader reads before its first commit",

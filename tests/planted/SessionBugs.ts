@@ -42,7 +42,7 @@ export const sessionBugs: ReadonlyArray<Bug> = [
     file: "machines/sessions/SessionTable.ts",
     find: "if (sequence < session.acknowledgedBelow) {",
     replace: "if (sequence < 0) {",
-    aim: Aims.all(Aims.laggards, Aims.lateWords, Aims.busy)
+    aim: Aims.all(Aims.laggards, Aims.lateMessages, Aims.busy)
   },
   {
     name: "an expired session can be used until it is removed",
@@ -75,6 +75,6 @@ export const sessionBugs: ReadonlyArray<Bug> = [
     file: "machines/sessions/Session.ts",
     find: "            sequence,\n            acknowledgedBelow,",
     replace: '            sequence: sequences["next"]++,\n            acknowledgedBelow,',
-    aim: Aims.all(Aims.usurped, Aims.busy, Aims.patient)
+    aim: Aims.all(Aims.failingLeaders, Aims.busy, Aims.longTimeouts)
   }
 ]

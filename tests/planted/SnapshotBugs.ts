@@ -37,7 +37,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     file: "raft/consensus/Snapshotting.ts",
     find: "const isInLog = RaftLog.termAt(state.log, lastIndex) === lastTerm",
     replace: "const isInLog = RaftLog.termAt(state.log, lastIndex) !== undefined",
-    aim: Aims.all(Aims.usurped, Aims.lateWords, Aims.compacting)
+    aim: Aims.all(Aims.failingLeaders, Aims.lateMessages, Aims.compacting)
   },
   {
     name: "an old snapshot replaces a newer log",
@@ -147,7 +147,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     file: "raft/consensus/Timestamps.ts",
     find: "state.snapshot?.lastTimestampMillis ?? 0",
     replace: "0",
-    aim: Aims.all(Aims.usurped, Aims.compacting, Aims.jumpyClocks)
+    aim: Aims.all(Aims.failingLeaders, Aims.compacting, Aims.jumpyClocks)
   },
   {
     name: "a snapshot carries the newest membership, not that of its index",

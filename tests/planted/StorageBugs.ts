@@ -92,7 +92,7 @@ export const storageBugs: ReadonlyArray<Bug> = inStoragePackage([
     file: "log/Record.ts",
     find: "return previous !== undefined && isNearMark(salt, previous) ? ~salt >>> 0 : salt",
     replace: "return previous ?? salt",
-    aim: Aims.reusing
+    aim: Aims.segmentReuse
   },
   {
     name: "the stamp of a previous segment is taken for the current one's",
@@ -101,7 +101,7 @@ export const storageBugs: ReadonlyArray<Bug> = inStoragePackage([
     file: "log/TornWrite.ts",
     find: "stamps[sector] === stamp",
     replace: "stamps[sector] !== 0",
-    aim: Aims.reusing
+    aim: Aims.segmentReuse
   },
   {
     name: "a damaged record is cut off",
@@ -171,7 +171,7 @@ export const storageBugs: ReadonlyArray<Bug> = inStoragePackage([
     file: "log/Slices.ts",
     find: ") truncateBlocks(blocks, batch.truncateFrom)",
     replace: " && blocks.length > 0) break",
-    aim: Aims.paging
+    aim: Aims.catchUpFromDisk
   },
   {
     name: "an entry is sent from an old segment although a later segment truncates it",

@@ -18,7 +18,7 @@ registerHooks({
   resolve: (specifier, context, nextResolve) => {
     const resolved = nextResolve(specifier, context)
     const isEntryPoint = context.parentURL === undefined
-    const isInWorkspace = resolved.url.startsWith(PlantedModules.workspace)
+    const isInWorkspace = resolved.url.startsWith(PlantedModules.repositoryUrl)
     return isEntryPoint && isInWorkspace && bugName !== undefined
       ? { ...resolved, url: PlantedModules.withBug(resolved.url, bugName) }
       : resolved

@@ -4,7 +4,7 @@
  */
 import { fileURLToPath } from "node:url"
 import { defineConfig } from "vitest/config"
-import { addressOf, plant } from "./Bug.ts"
+import { sourceUrlOf, plant } from "./Bug.ts"
 import { bugNamed } from "./bugs.ts"
 
 const bug = bugNamed(process.env["PLANTED_BUG"])
@@ -25,7 +25,7 @@ export default defineConfig({
     maxWorkers: 1,
     // Node.js loads the sources itself, as in all other tests. The hook in `setup.ts` depends on that.
     experimental: { viteModuleRunner: false, nodeLoader: false },
-    env: bug === undefined ? {} : { PLANTED_ADDRESS: addressOf(bug), PLANTED_SOURCE: plant(bug) },
+    env: bug === undefined ? {} : { PLANTED_ADDRESS: sourceUrlOf(bug), PLANTED_SOURCE: plant(bug) },
     setupFiles: [fileURLToPath(new URL("setup.ts", import.meta.url))]
   }
 })

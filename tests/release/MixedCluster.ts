@@ -123,7 +123,7 @@ export const make = Effect.fnUntraced(function* (checkouts: Readonly<Record<Node
      * Waits until a majority has confirmed each node's digests of the state as it is now. One of the three is
      * the only node with its release, so its majority must include a node of the other release.
      */
-    compareDigests: Effect.gen(function* () {
+    awaitConfirmedDigests: Effect.gen(function* () {
       // Digests are computed only at log entries, so this keeps writing. The write uses no session, because
       // it would otherwise acknowledge earlier replies, which the nodes would drop before comparing them.
       const write = kv.Put({ key: "tick", value: new Uint8Array() }, { exactlyOnce: false })

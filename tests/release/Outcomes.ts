@@ -49,7 +49,7 @@ export const make = (cluster: MixedCluster) => {
    */
   const compareAfter = Effect.fnUntraced(function* (outcome: string) {
     yield* note(`comparing digests after: ${outcome}`)
-    yield* cluster.compareDigests
+    yield* cluster.awaitConfirmedDigests
     reached.add(outcome)
   })
 

@@ -24,10 +24,10 @@ const verdaccio = "verdaccio@6.10.4"
  * our packages don't work with, and contains no modules. An installation that picks it has used too wide a
  * range of versions.
  */
-export const brokenEffect = "4.999.0"
+export const brokenEffectVersion = "4.999.0"
 
 /** A value for `PATH` that has the running Node first, and none of the workspace's tools. */
-export const path = [
+export const searchPath = [
   NodePath.dirname(process.execPath),
   ...process.env["PATH"]!.split(NodePath.delimiter).filter((directory) => !directory.includes("node_modules"))
 ].join(NodePath.delimiter)
@@ -41,7 +41,7 @@ const makeShell = (envArguments: ReadonlyArray<string>): Shell =>
     const { code, stderr, stdout } = yield* Command.run([...envArguments, "sh", "-c", line], "", {
       // `Command.run` begins the command line with Node and the CLI's path, which `shift 2` drops.
       shell: 'shift 2 && cd "$DIRECTORY" && exec env "$@"',
-      env: { DIRECTORY: directory, PATH: path }
+      env: { DIRECTORY: directory, PATH: searchPath }
     })
     expect(code, `${line}\n${stdout}${stderr}`).toBe(0)
     return stdout
@@ -74,7 +74,7 @@ const startVerdaccio = Effect.fnUntraced(function* (directory: string, pnpm: str
   NodeFs.writeFileSync(NodePath.join(directory, "config.yaml"), JSON.stringify(config))
   const server = yield* Command.start([pnpm, "dlx", verdaccio, "--config", "./config.yaml"], "", {
     shell: 'shift 2 && cd "$DIRECTORY" && exec "$@"',
-    env: { DIRECTORY: directory, PATH: path },
+    env: { DIRECTORY: directory, PATH: searchPath },
     // In a process group of its own, the server is killed together with pnpm.
     detached: true
   })
@@ -99,7 +99,7 @@ export const start = Effect.gen(function* () {
     makeShell([
       "-i",
       `HOME=${home}`,
-      `PATH=${NodePath.dirname(pnpm)}${NodePath.delimiter}${path}`,
+      `PATH=${NodePath.dirname(pnpm)}${NodePath.delimiter}${searchPath}`,
       `npm_config_registry=http://${address}`,
       `pnpm_config_registry=http://${address}`,
       // Use the cache, because Verdaccio parses and compresses megabytes each time it is asked for the
@@ -118,16 +118,16 @@ export const start = Effect.gen(function* () {
       `npm publish "${source}" --tag latest --provenance=false --//${address}/:_authToken=none`
     )
 
-  // Publish `brokenEffect`, and check that a user gets it as the latest version.
+  // Publish `brokenEffectVersion`, and check that a user gets it as the latest version.
   const source = yield* Command.temporaryDirectory
   const companions = ["platform-node", "platform-node-shared", "vitest", "atom-react"]
   for (const name of ["effect", ...companions.map((companion) => `@effect/${companion}`)]) {
-    const peerDependencies = name === "effect" ? {} : { effect: `^${brokenEffect}` }
-    const manifest = { name, version: brokenEffect, peerDependencies }
+    const peerDependencies = name === "effect" ? {} : { effect: `^${brokenEffectVersion}` }
+    const manifest = { name, version: brokenEffectVersion, peerDependencies }
     NodeFs.writeFileSync(NodePath.join(source, "package.json"), JSON.stringify(manifest))
     yield* publish(source)
   }
   const user = yield* makeUserShell
-  expect(yield* user(directory, "npm view effect version")).toBe(`${brokenEffect}\n`)
+  expect(yield* user(directory, "npm view effect version")).toBe(`${brokenEffectVersion}\n`)
   return { publish, shell: user }
 })

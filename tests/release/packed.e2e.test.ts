@@ -3,8 +3,8 @@
  * local registry, and installed with real package managers in empty directories. The home directory starts
  * empty too. The tests need the npm registry, for other people's packages, and Chromium.
  *
- * The local registry also has a later minor release of Effect, `Registry.brokenEffect`, which has no modules.
- * No way of installing our packages may pick it up.
+ * The local registry also has a later minor release of Effect, `Registry.brokenEffectVersion`, which has no
+ * modules. No way of installing our packages may pick it up.
  *
  * The _template_ is the ticket shop in `examples/shop`, which `effect-raft init` copies into a new project.
  */
@@ -137,7 +137,7 @@ scenario(
         (name) => `${name}@${template.devDependencies[name]}`
       )
       yield* inProject(`npm install ${listReadmePackages()} effect-raft ${tools.join(" ")}`)
-      expect(read(directory, "package-lock.json")).not.toContain(Registry.brokenEffect)
+      expect(read(directory, "package-lock.json")).not.toContain(Registry.brokenEffectVersion)
 
       // Every archive is installed, with its documents. The CLI's package also has the docs.
       const installed = NodeFs.globSync(`${modules}/{effect-raft,@effect-raft/*}`)
@@ -263,7 +263,7 @@ scenario(
         NodeFs.writeFileSync(NodePath.join(directory, "package.json"), JSON.stringify({ dependencies }))
         yield* shell(directory, command)
         expect(read(directory, lockFile)).toContain("@effect/platform-node-shared")
-        expect(read(directory, lockFile)).not.toContain(Registry.brokenEffect)
+        expect(read(directory, lockFile)).not.toContain(Registry.brokenEffectVersion)
       }
     })
 )
@@ -280,7 +280,7 @@ scenario(
         // A package from a registry would appear as NAME/-/ARCHIVE in npm's file, and as NAME@VERSION in
         // pnpm's.
         expect(read(directory, lockFile)).not.toMatch(/effect-raft(\/[\w-]+)?(\/-\/|@\d)/)
-        expect(read(directory, lockFile)).not.toContain(Registry.brokenEffect)
+        expect(read(directory, lockFile)).not.toContain(Registry.brokenEffectVersion)
       }
     })
 )
@@ -488,7 +488,7 @@ scenario(
           shell: 'shift 2 && unset NODE_ENV && cd "$DIRECTORY" && exec npm run "$@"',
           env: {
             DIRECTORY: directory,
-            PATH: Registry.path,
+            PATH: Registry.searchPath,
             PORT: `${base + devPageOffset}`,
             DASHBOARD_PORT: `${base + devDashboardOffset}`
           },

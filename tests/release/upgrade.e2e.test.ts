@@ -182,13 +182,13 @@ describe("a rolling upgrade", () => {
         yield* cluster.deploy("n2", current, { memoryQuotaBytes: 1, snapshotEveryEntries: 10 })
         yield* Effect.andThen(makeLeader("n2"), outcomes.overMemoryQuota)
         yield* cluster.deploy("n3", earlier)
-        yield* cluster.compareDigests
+        yield* cluster.awaitConfirmedDigests
 
         // n1 is upgraded with all outcomes in its directory. Then n2 is rolled back, so that the last release
         // starts from a snapshot that this commit has written.
         yield* cluster.deploy("n1", current)
         yield* cluster.deploy("n2", earlier)
-        yield* cluster.compareDigests
+        yield* cluster.awaitConfirmedDigests
       })
       // `cluster.stopped` fails as soon as a node stops by itself.
       yield* Effect.raceFirst(steps, cluster.stopped)

@@ -4,7 +4,7 @@
  *
  * `Values` derives all inputs from Schemas: valid ones, ones just beyond a limit, and ones of the wrong type.
  * A call may succeed, or fail with a typed error. It is a _fault_ if it dies, never ends, or has a message
- * that shows a stack trace or a broken invariant. `Library.judge` runs one call and returns its fault, if
+ * that shows a stack trace or a broken invariant. `Library.findFault` runs one call and returns its fault, if
  * any. `Library.fuzz` does so for every method of a service.
  *
  * `SEED=7 TEST_SCALE=20 pnpm hunt requests` runs longer, with another seed.
@@ -214,7 +214,7 @@ const findFaults = Effect.fnUntraced(function* <E>(
   const faults: Array<string> = []
   const attempt = Effect.fnUntraced(function* (given: object) {
     // Suspend it, so that a layer's constructor that throws counts as a fault too.
-    const fault = yield* Library.judge(Effect.suspend(() => use(given)))
+    const fault = yield* Library.findFault(Effect.suspend(() => use(given)))
     if (fault !== undefined) faults.push(`${show(given)}: ${fault}`)
   })
   yield* Effect.forEach(optionSets, attempt, { concurrency, discard: true })
@@ -404,7 +404,7 @@ Command.scenario(
     for (const [index, forged] of headers.entries()) {
       const file = `${options.directory}.backup`
       NodeFs.writeFileSync(file, forgeBackup(header, forged, contents))
-      const fault = yield* Library.judge(restoreAndWrite(file, `${options.directory}-${index}`, forged))
+      const fault = yield* Library.findFault(restoreAndWrite(file, `${options.directory}-${index}`, forged))
       if (fault !== undefined) faults.push(`${show(changedFields(header, forged))}: ${fault}`)
     }
     yield* Console.log(`${headers.length} headers, ${restored} restored`)

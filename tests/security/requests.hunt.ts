@@ -82,7 +82,7 @@ const withRetries = <A, E>(call: Effect.Effect<A, E>) =>
 const fillStore = Effect.fnUntraced(function* (kv: Kv["Service"]) {
   for (const key of Extremes.allLargeKeys)
     yield* withRetries(kv.put(key, new Uint8Array(Extremes.largeValueBytes)))
-  for (let first = 0; first < Extremes.smallKeys; first += 100)
+  for (let first = 0; first < Extremes.smallKeyCount; first += 100)
     yield* withRetries(
       kv.txn({ then: times(100, (at) => Txn.put(Extremes.smallKey(first + at), new Uint8Array(20))) })
     )
@@ -105,7 +105,7 @@ const fuzzRoutes = Effect.fnUntraced(function* (specs: ReadonlyArray<NodeSpec>) 
     const document = await fetch(`${specs[0]!.url}/openapi.json`)
     return (await document.json()) as { readonly paths: Record<string, object> }
   })
-  expect(Object.values(paths).flatMap(Object.keys), "the routes of a node").toHaveLength(Routes.count)
+  expect(Object.values(paths).flatMap(Object.keys), "the routes of a node").toHaveLength(Routes.routeCount)
 
   const faults: Array<string> = []
   const succeeded = new Set<Apis.Request>()
@@ -125,7 +125,7 @@ const fuzzRoutes = Effect.fnUntraced(function* (specs: ReadonlyArray<NodeSpec>) 
     }),
     { concurrency: 4, discard: true }
   )
-  yield* Console.log(`${requests.length} requests to ${Routes.count} routes`)
+  yield* Console.log(`${requests.length} requests to ${Routes.routeCount} routes`)
   expect(faults).toEqual([])
   return requests
     .map(({ request }) => request)

@@ -67,7 +67,7 @@ scenario("the table of roles lists exactly the routes and methods that a node ha
 for (const [rank, role] of rolesByRank.entries())
   scenario(`a certificate for "${role}" is accepted exactly where the table of roles says`, () =>
     Effect.gen(function* () {
-      const { entriesFor, issue, place: spec } = yield* startNode
+      const { entriesFor, issue, spec } = yield* startNode
       const asOperator = yield* connectEtcd(spec, issue("olga", "operator"))
       // The samples use the key `k`. That of etcd's `Observe` waits until the election `k` has a leader.
       for (const key of ["k", "k/leader"]) yield* asOperator.call("Put", { key: bytes(key) })
@@ -91,7 +91,7 @@ scenario(
   "a user who may read one prefix reads nothing else and writes nothing, through any route or method",
   () =>
     Effect.gen(function* () {
-      const { entriesFor, issue, place: spec } = yield* startNode
+      const { entriesFor, issue, spec } = yield* startNode
       // Ann's certificate has the role `operator`, so that only her permissions as a user can stop her.
       const ann = issue("ann", "operator")
       const root = issue("root", "operator")

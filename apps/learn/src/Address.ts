@@ -28,7 +28,7 @@ export interface RunAddress {
   /** The seed, the settings, and the reader's actions with their times. */
   readonly run: SimulatedRun.Run
   readonly atMillis: number
-  /** The result of {@link checkOf} in the page from which the link was copied. */
+  /** The result of {@link checksumOf} in the page from which the link was copied. */
   readonly check?: string
 }
 
@@ -40,7 +40,7 @@ const simulationName = "try"
  * Another version of effect-raft may behave differently with the same seed and the same actions. The checksum
  * lets the page warn that a link no longer shows what its sender saw.
  */
-export const checkOf = ({ flights }: Recording, atMillis: number): string => {
+export const checksumOf = ({ flights }: Recording, atMillis: number): string => {
   // The time in a link is rounded, so the two pages may disagree about the last millisecond. Leave it out.
   const endMillis = Math.round(atMillis) - 1
   const sent = flights.filter(({ sentMillis }) => sentMillis < endMillis)

@@ -14,7 +14,7 @@
  * not real time.
  */
 import * as Recording from "./recording/Recording.ts"
-import { restOf, type Section } from "./recording/ScriptRecording.ts"
+import { restingMillisOf, type Section } from "./recording/ScriptRecording.ts"
 import * as SimulatedRun from "./recording/SimulatedRun.ts"
 import { batch, computed, effect, type ReadonlySignal, signal } from "@preact/signals"
 import * as Address from "./Address.ts"
@@ -61,7 +61,7 @@ export const hasSlowDisks = computed(() =>
 export const isChanging = signal(false)
 /** Whether the link could not be opened, so that the page shows the first story instead. */
 export const isLinkDamaged = signal(false)
-/** Whether the simulation went differently here than where its link was copied (see `Address.checkOf`). */
+/** Whether the simulation went differently here than where its link was copied (see `Address.checksumOf`). */
 export const isLinkFromOtherVersion = signal(false)
 
 // --- The position of the player, and what is visible there ---
@@ -178,7 +178,8 @@ const openSimulation = (address: Address.RunAddress): void => {
   simulation.runUntil(Math.min(maxSimulationMillis, address.atMillis))
   recording.value = simulation.recording
   isLinkFromOtherVersion.value =
-    address.check !== undefined && address.check !== Address.checkOf(simulation.recording, address.atMillis)
+    address.check !== undefined &&
+    address.check !== Address.checksumOf(simulation.recording, address.atMillis)
 }
 
 const openStory = (address: Address.StoryAddress): void => {
@@ -196,11 +197,11 @@ const openStory = (address: Address.StoryAddress): void => {
 
 /**
  * The time at which a story opens. Its first section sets the scene, so it opens at the moment that this
- * section's text describes (`restOf`), just before the section's end.
+ * section's text describes (`restingMillisOf`), just before the section's end.
  */
 const openingMillis = (): number => {
   const [first] = sections.value
-  return first === undefined ? 0 : restOf(first)
+  return first === undefined ? 0 : restingMillisOf(first)
 }
 
 /** Opens a new simulation with a random seed, and plays it. */
@@ -258,11 +259,11 @@ export const showSection = (index: number): void => {
   if (section === undefined) return
   if (index === 0 || matchMedia("(prefers-reduced-motion: reduce)").matches) {
     pause()
-    go(restOf(section))
+    go(restingMillisOf(section))
     return
   }
   go(section.fromMillis)
-  play(restOf(section))
+  play(restingMillisOf(section))
 }
 
 // --- Changing what happens ---
@@ -323,7 +324,7 @@ const currentAddress = (): Address.Address =>
         _tag: "Run",
         run: simulation.run,
         atMillis: atMillis.value,
-        check: Address.checkOf(simulation.recording, atMillis.value)
+        check: Address.checksumOf(simulation.recording, atMillis.value)
       }
 
 /** Writes what the page shows now into its URL, without adding an entry to the browser's history. */

@@ -139,7 +139,7 @@ it("the page warns if a link's run went differently where it was copied, and onl
   // The right fingerprint. It must not matter that this run has gone on beyond the link's time.
   const run = SimulatedRun.start(eventfulRun(1))
   run.runUntil(afterActsMillis + 2_000)
-  const same = await open(linkWith(Address.checkOf(run.recording, afterActsMillis)))
+  const same = await open(linkWith(Address.checksumOf(run.recording, afterActsMillis)))
   await same.getByRole("heading", { name: "Try it yourself" }).waitFor()
   assert.strictEqual(await same.getByRole("alert").count(), 0)
 

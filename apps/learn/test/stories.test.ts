@@ -9,7 +9,7 @@
  * (`Story.commandsUntil`), followed by those for the reader's actions.
  */
 import * as Recording from "../src/recording/Recording.ts"
-import { restOf, stepMillis } from "../src/recording/ScriptRecording.ts"
+import { restingMillisOf, stepMillis } from "../src/recording/ScriptRecording.ts"
 import * as SimulatedRun from "../src/recording/SimulatedRun.ts"
 import { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import { readdirSync, readFileSync } from "node:fs"
@@ -81,8 +81,8 @@ describe("a story", () => {
   it.each(files)("%s ends each section with the nodes in the roles that its prose gives them", (file) => {
     const { recording, sections } = Story.play(readStory(file), [])
     for (const section of sections) {
-      // `restOf` is the time at which the page stops after it has played a section.
-      const { nodes } = Recording.at(recording, restOf(section))
+      // `restingMillisOf` is the time at which the page stops after it has played a section.
+      const { nodes } = Recording.at(recording, restingMillisOf(section))
       for (const { pattern, role } of rolePhrases) {
         for (const [phrase, id] of section.prose.matchAll(pattern)) {
           const node = nodes.find(({ nodeId }) => nodeId === id)!

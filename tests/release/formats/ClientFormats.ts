@@ -21,7 +21,7 @@ import * as ClientFrame from "@effect-raft/transport-tcp/internal/clients/Client
 import * as ClientHandshake from "@effect-raft/transport-tcp/internal/clients/ClientHandshake"
 import { FrameReader } from "@effect-raft/transport-tcp/internal/frames/FrameReader"
 import { clientProtocol } from "@effect-raft/transport-tcp/internal/frames/Preamble"
-import { empty, frame, preamble, refuse, written } from "./PeerFormats.ts"
+import { emptyFormat, frameFormat, preambleFormat, refusalFormat, bytesWrittenBy } from "./PeerFormats.ts"
 import { type Format, format } from "./Recorded.ts"
 
 // The values in the examples are arbitrary. `bytes` stands for any encoded command, query or reply.
@@ -50,7 +50,7 @@ const singleItemFrame = <A>(
   fromItem: (id: number, kind: number, bytes: Uint8Array) => A
 ): Format =>
   format(example, {
-    encode: (value) => written((writer) => ClientFrame.encode(writer, frameType, [toItem(value)])),
+    encode: (value) => bytesWrittenBy((writer) => ClientFrame.encode(writer, frameType, [toItem(value)])),
     decode: (encoded) => {
       const reader = new FrameReader(maxFrameBytes)
       reader.feed(encoded)
@@ -181,9 +181,9 @@ const formatsOf = <A>(
 /** All formats, under the names that they have in `clients.json`. */
 export const formats: Readonly<Record<string, Format>> = {
   // The handshake, which the node ends with `Welcome` or `Refuse`.
-  preamble: preamble(clientProtocol),
-  Hello: frame(cluster, ClientHandshake.Hello),
-  Welcome: frame(
+  preamble: preambleFormat(clientProtocol),
+  Hello: frameFormat(cluster, ClientHandshake.Hello),
+  Welcome: frameFormat(
     {
       ...cluster,
       machineNames: [cluster.machineName, "app/Shop"],
@@ -195,11 +195,11 @@ export const formats: Readonly<Record<string, Format>> = {
     },
     ClientHandshake.Welcome
   ),
-  Refuse: refuse("another cluster", clientProtocol),
+  Refuse: refusalFormat("another cluster", clientProtocol),
   // The frames without a body.
-  Ping: empty(ClientFrame.ping),
-  Pong: empty(ClientFrame.pong),
-  Evicted: empty(ClientFrame.evicted),
+  Ping: emptyFormat(ClientFrame.ping),
+  Pong: emptyFormat(ClientFrame.pong),
+  Evicted: emptyFormat(ClientFrame.evicted),
   // The frames with requests and answers.
   ...formatsOf("request", requests, requestFormat),
   ...formatsOf("answer", answers, answerFormat),

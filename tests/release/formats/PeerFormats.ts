@@ -37,7 +37,7 @@ const maxBodyBytes = 1024 * 1024
 /**
  * The format of one frame. `encode` returns the whole frame, and `decode` reads its body from a reader.
  */
-export const frame = <A>(example: A, { decode, encode }: SchemaFrame<A>): Format =>
+export const frameFormat = <A>(example: A, { decode, encode }: SchemaFrame<A>): Format =>
   format(example, {
     encode,
     decode: (bytes) => {
@@ -49,23 +49,27 @@ export const frame = <A>(example: A, { decode, encode }: SchemaFrame<A>): Format
   })
 
 /** Returns the bytes that `write` appends to a new writer. */
-export const written = (write: (writer: FrameWriter) => void): Uint8Array => {
+export const bytesWrittenBy = (write: (writer: FrameWriter) => void): Uint8Array => {
   const writer = new FrameWriter()
   write(writer)
   return writer.take()
 }
 
 /** The format of a frame without a body, which always has these bytes. */
-export const empty = (bytes: Uint8Array): Format => frame(null, { encode: () => bytes, decode: () => null })
+export const emptyFormat = (bytes: Uint8Array): Format =>
+  frameFormat(null, { encode: () => bytes, decode: () => null })
 
 /** The format of the frame with which a node refuses a connection, and says why. */
-export const refuse = (reason: string, protocol: Preamble.Protocol): Format =>
-  frame(reason, { encode: (text) => Preamble.encodeRefuse(protocol, text), decode: Preamble.decodeRefuse })
+export const refusalFormat = (reason: string, protocol: Preamble.Protocol): Format =>
+  frameFormat(reason, {
+    encode: (text) => Preamble.encodeRefuse(protocol, text),
+    decode: Preamble.decodeRefuse
+  })
 
 /**
  * The format of the first bytes of a connection, which name the protocol. Their value is its version.
  */
-export const preamble = (protocol: Preamble.Protocol): Format =>
+export const preambleFormat = (protocol: Preamble.Protocol): Format =>
   format(protocol.version, {
     encode: (version) => Preamble.encode({ ...protocol, version }),
     decode: (bytes) => {
@@ -211,8 +215,8 @@ const examples: Examples = {
 
 /** The format of the frame that carries a Raft message. */
 const message = (example: RaftMessage): Format =>
-  frame(example, {
-    encode: (value) => written((writer) => MessageFrame.encode(writer, value)),
+  frameFormat(example, {
+    encode: (value) => bytesWrittenBy((writer) => MessageFrame.encode(writer, value)),
     decode: (reader) => {
       const decoded = MessageFrame.decode(reader)
       if (decoded instanceof MalformedFrame) throw decoded
@@ -250,8 +254,8 @@ const handshakeFields = {
  * The formats by their names in `peers.json`. Earlier recordings use these names, so they must stay.
  */
 export const formats: Readonly<Record<string, Format>> = {
-  preamble: preamble(Preamble.peerProtocol),
-  Hello: frame(
+  preamble: preambleFormat(Preamble.peerProtocol),
+  Hello: frameFormat(
     { ...handshakeFields, clusterName: ClusterName.make("shop"), groupId: defaultGroup, from: n1, to: n2 },
     HandshakeFrames.Hello
   ),
@@ -259,12 +263,12 @@ export const formats: Readonly<Record<string, Format>> = {
     encode: (value) => new TextEncoder().encode(ClusterIdentity.encodeIntroduction(value)),
     decode: (json) => Option.getOrThrow(ClusterIdentity.decodeIntroduction(new TextDecoder().decode(json)))
   }),
-  Accept: frame(handshakeFields, HandshakeFrames.Accept),
-  Refuse: refuse("two nodes have the id n1", Preamble.peerProtocol),
-  Introduce: frame(handshakeFields, HandshakeFrames.Introduce),
-  KeepAlive: empty(HandshakeFrames.keepAlive),
-  Ping: empty(HandshakeFrames.ping),
-  Pong: empty(HandshakeFrames.pong),
+  Accept: frameFormat(handshakeFields, HandshakeFrames.Accept),
+  Refuse: refusalFormat("two nodes have the id n1", Preamble.peerProtocol),
+  Introduce: frameFormat(handshakeFields, HandshakeFrames.Introduce),
+  KeepAlive: emptyFormat(HandshakeFrames.keepAlive),
+  Ping: emptyFormat(HandshakeFrames.ping),
+  Pong: emptyFormat(HandshakeFrames.pong),
   ...Object.fromEntries(
     Object.entries(examples).map(([tag, example]) => [tag, message({ _tag: tag, ...example } as RaftMessage)])
   ),

@@ -137,8 +137,8 @@ const putIfAbsent: KvCommand = {
   condition: { _tag: "IfAbsent" }
 }
 
-/** The contents of `session.json`: the id of the session, and what `sendOnce` has returned in it. */
-export interface Once {
+/** The contents of `session.json`: the id of the session, and what `sendInSession` has returned in it. */
+export interface RecordedSession {
   readonly session: { readonly index: number; readonly term: number }
   readonly applied: { readonly index: number; readonly term: number; readonly reply: Fixture.Reply }
 }
@@ -149,7 +149,7 @@ export const openSession = Effect.flatMap(storeChannel, (channel) => Session.sen
  * Sends `putIfAbsent` as the first command of a session. Returns the reply, and the index and term of the
  * entry that has produced it. A second call with the same session is a retry, and must return the same.
  */
-export const sendOnce = Effect.fnUntraced(function* (session: SessionId) {
+export const sendInSession = Effect.fnUntraced(function* (session: SessionId) {
   const command = Fixture.machine.command.encode(putIfAbsent)
   const channel = yield* storeChannel
   const { index, reply, term } = yield* Session.send(channel, {

@@ -11,7 +11,7 @@ const largeKeyCount = 24
 /** A little less than 1 MiB. One such value fits into a command, and one of twice the size does not. */
 export const largeValueBytes = 1_040_000
 /** How many keys there are under `small/`. */
-export const smallKeys = 10_000
+export const smallKeyCount = 10_000
 /** The data in the store stays below this size, whichever transactions are drawn. */
 export const maxDataBytes = 32 * 1024 * 1024
 

@@ -21,7 +21,7 @@ for (const api of [Admin.api, KvHttp.api] as unknown as ReadonlyArray<HttpApi.To
  * The number of routes. The hunt compares it with the node's OpenAPI document, and so notices if an API is
  * missing from the list above.
  */
-export const count = endpoints.length
+export const routeCount = endpoints.length
 
 /** Returns at most `perRoute` different requests for each route. */
 export const derive = (values: Values, perRoute: number): ReadonlyArray<Request> =>

@@ -47,7 +47,7 @@ const loopback = (port: number) => `127.0.0.1:${port}`
 
 /**
  * Starts the only node of a cluster, and waits until it is ready. Besides `entriesFor`, it returns the node's
- * ports as `place`, and `issue`, which makes a certificate with a name and an optional role.
+ * ports as `spec`, and `issue`, which makes a certificate with a name and an optional role.
  */
 export const startNode = Effect.gen(function* () {
   const ca = new Authority()
@@ -83,7 +83,7 @@ export const startNode = Effect.gen(function* () {
       store: yield* storeEntries(spec, client, lease)
     }
   })
-  return { entriesFor, issue, place: spec }
+  return { entriesFor, issue, spec }
 })
 
 /**

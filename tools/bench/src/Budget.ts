@@ -186,7 +186,7 @@ export const table = (measurements: ReadonlyArray<Measurement.Measurement>): str
       Runs.format(Runs.medianOf(etcd, figure), decimals),
       Runs.formatRange(ratios, 2),
       Runs.formatResult(ratios, better),
-      limit === undefined ? "" : Runs.formatVerdict(ratios, limit),
+      limit === undefined ? "" : Runs.formatBudget(ratios, limit),
       ...(hasBefore ? [Runs.formatRange(Runs.ratiosOf(before, etcd, figure), 2)] : [])
     ]
   }

@@ -69,7 +69,7 @@ export const formatResult = (ratios: ReadonlyArray<number>, better: "lower" | "h
 }
 
 /** Says whether every run kept within the limit: "≥2.6: met", or "≥2.6: **missed** in 1 of 3". */
-export const formatVerdict = (ratios: ReadonlyArray<number>, limit: Limit): string => {
+export const formatBudget = (ratios: ReadonlyArray<number>, limit: Limit): string => {
   const bound = "atLeast" in limit ? `≥${limit.atLeast}` : `≤${limit.atMost}`
   if (ratios.length === 0) return `${bound}: not measured`
   const misses = ratios.filter((ratio) => ("atLeast" in limit ? ratio < limit.atLeast : ratio > limit.atMost))

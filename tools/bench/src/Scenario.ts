@@ -3,8 +3,9 @@
  * `Scenario`. For each of its runs it is given a `Bench`, which has the user's settings and takes the
  * results.
  *
- * This file also has the two loops with which scenarios measure several systems fairly: `inTurns`, and
- * `warmInTurns`, which warms them up first. `Measurement.ts` defines subject, case, figure, run and round.
+ * This file also has the two loops with which scenarios measure several systems fairly: `measureInTurns`, and
+ * `warmUpAndMeasure`, which warms them up first. `Measurement.ts` defines subject, case, figure, run and
+ * round.
  */
 import * as CliError from "effect/cli/CliError"
 import * as Console from "effect/Console"
@@ -97,7 +98,7 @@ export interface Load<E, R> extends Omit<Variant<E, R>, "measure"> {
  * Measures each variant once per round, and reports the results. The variants take turns (A, B, A, B, …), so
  * that other activity on the host affects all of them alike.
  */
-export const inTurns = <E, R>(
+export const measureInTurns = <E, R>(
   bench: Bench,
   variants: ReadonlyArray<Variant<E, R>>
 ): Effect.Effect<void, E, R> =>
@@ -111,13 +112,13 @@ export const inTurns = <E, R>(
   })
 
 /**
- * Warms up the subjects of one case, and then measures them with `inTurns`. The measurement follows at once,
- * because another case in between could make V8 discard the code that it has just optimized. Each reported
- * round also gets the figures of its subject's warm-up. `--quick` skips the warm-up.
+ * Warms up the subjects of one case, and then measures them with `measureInTurns`. The measurement follows at
+ * once, because another case in between could make V8 discard the code that it has just optimized. Each
+ * reported round also gets the figures of its subject's warm-up. `--quick` skips the warm-up.
  *
  * `position` says whether this is the first case that the servers run, which needs a longer warm-up.
  */
-export const warmInTurns = Effect.fnUntraced(function* <E, R>(
+export const warmUpAndMeasure = Effect.fnUntraced(function* <E, R>(
   bench: Bench,
   position: WarmUp.Position,
   loads: ReadonlyArray<Load<E, R>>
@@ -129,7 +130,7 @@ export const warmInTurns = Effect.fnUntraced(function* <E, R>(
     ...load,
     measure: Effect.map(load.measure(bench.seconds), (figures) => ({ ...figures, ...warmUpFigures[index] }))
   }))
-  yield* inTurns(bench, variants)
+  yield* measureInTurns(bench, variants)
 })
 
 /**

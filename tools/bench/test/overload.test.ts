@@ -68,8 +68,8 @@ it("a load without answers has no latency figures, but has the shares of refused
 it("a cluster counts as back to normal from the second after the last one with slow or refused calls", () => {
   // A call is slow if it takes more than a second.
   const slowInSecond1 = [...callsIn(0), ...callsIn(1, { latencyMillis: 1500 }), ...callsIn(2)]
-  expect(Figures.findNormalSecond(slowInSecond1)).toBe(2)
+  expect(Figures.findRecoverySecond(slowInSecond1)).toBe(2)
 
   const alsoRefusedInSecond3 = [...slowInSecond1, ...callsIn(3, { outcome: "refused" }), ...callsIn(4)]
-  expect(Figures.findNormalSecond(alsoRefusedInSecond3)).toBe(4)
+  expect(Figures.findRecoverySecond(alsoRefusedInSecond3)).toBe(4)
 })

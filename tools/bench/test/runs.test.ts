@@ -35,7 +35,7 @@ describe("the comparison of several runs", () => {
   })
 
   it("says in how many runs a limit was missed", () => {
-    expect(Runs.formatVerdict(ratios, { atMost: 0.55 })).toBe("≤0.55: **missed** in 2 of 3")
+    expect(Runs.formatBudget(ratios, { atMost: 0.55 })).toBe("≤0.55: **missed** in 2 of 3")
   })
 
   // The second argument of `formatResult` says whether a lower or a higher figure is better.

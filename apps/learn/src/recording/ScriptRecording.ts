@@ -48,7 +48,7 @@ export const stepMillis = 100
  * step. The event that the prose describes has happened then, and the messages that it caused are in
  * transit.
  */
-export const restOf = ({ toMillis }: Section): number => toMillis - stepMillis / 2
+export const restingMillisOf = ({ toMillis }: Section): number => toMillis - stepMillis / 2
 
 /** Plays a script to its end. Throws if a command is unknown or cannot be performed. */
 export const record = (text: string): ScriptRecording => {

@@ -21,14 +21,7 @@ import * as Catalog from "../../src/internal/Catalog.ts"
 import * as Keys from "../../src/internal/Keys.ts"
 import * as Segment from "../../src/internal/Segment.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
-import {
-  Chain,
-  intercept,
-  layer as layerArchiver,
-  listHistories,
-  unavailable,
-  listAll
-} from "../support/Archiving.ts"
+import { Chain, intercept, layerArchiver, listHistories, unavailable, listAll } from "../support/Archiving.ts"
 import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 const withoutLogging = Effect.provideService(Logger.CurrentLoggers, new Set<never>())

@@ -14,7 +14,7 @@ import * as Archive from "../../src/Archive.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
 import {
   intercept,
-  layer as layerArchiver,
+  layerArchiver,
   layerDigest,
   listHistories,
   logTo,

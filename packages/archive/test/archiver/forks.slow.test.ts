@@ -20,14 +20,7 @@ import * as TestClock from "effect/testing/TestClock"
 import * as Archive from "../../src/Archive.ts"
 import * as Keys from "../../src/internal/Keys.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
-import {
-  Chain,
-  layer as layerArchiver,
-  layerDigest,
-  listHistories,
-  logTo,
-  listAll
-} from "../support/Archiving.ts"
+import { Chain, layerArchiver, layerDigest, listHistories, logTo, listAll } from "../support/Archiving.ts"
 
 /** The values to write, with one list for each segment. An empty list only lets two seconds pass. */
 type Segments = ReadonlyArray<ReadonlyArray<number>>

@@ -28,7 +28,7 @@ import * as ObjectStore from "../../src/ObjectStore.ts"
 import {
   Chain,
   intercept,
-  layer as layerArchiver,
+  layerArchiver,
   listHistories,
   logTo,
   unavailable,

@@ -16,7 +16,7 @@ import { Effect, Metric, Stream } from "effect"
 import * as Guard from "../../src/internal/creation/Guard.ts"
 import * as Keys from "../../src/internal/Keys.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
-import { Chain, layer as layerArchiver, listHistories, logTo } from "../support/Archiving.ts"
+import { Chain, layerArchiver, listHistories, logTo } from "../support/Archiving.ts"
 
 /** Enough for a guard, which looks every 3 seconds, to see that a history has not grown for 10. */
 const timeToRestore = "15 seconds"

@@ -20,7 +20,7 @@ import * as ObjectStore from "../../src/ObjectStore.ts"
 import {
   Chain,
   intercept,
-  layer as layerArchiver,
+  layerArchiver,
   layerDigest,
   listHistories,
   logTo,

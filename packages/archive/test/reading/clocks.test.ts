@@ -12,7 +12,7 @@ import { Clock, Effect } from "effect"
 import * as Archive from "../../src/Archive.ts"
 import * as ClockWarning from "../../src/internal/reading/ClockWarning.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
-import { Chain, layer as layerArchiver, layerDigest, logTo } from "../support/Archiving.ts"
+import { Chain, layerArchiver, layerDigest, logTo } from "../support/Archiving.ts"
 import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 /** Starts a cluster of one node, whose clock is `offset.millis` ahead of the test's. */

@@ -83,7 +83,7 @@ const record = Effect.gen(function* () {
   const store = yield* ObjectStore.makeMemory
   const cluster = yield* RaftTest.make([Notes, Tally], {
     startWith: [defineNotes(), Tally],
-    app: Archiving.layer(store),
+    app: Archiving.layerArchiver(store),
     config: { consistencyCheckInterval: "2 seconds" },
     trace: false
   })

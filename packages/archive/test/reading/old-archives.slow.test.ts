@@ -17,7 +17,7 @@ import * as Archive from "../../src/Archive.ts"
 import * as Guard from "../../src/internal/creation/Guard.ts"
 import * as Keys from "../../src/internal/Keys.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
-import { Chain, layer as layerArchiver, layerDigest, listHistories, logTo } from "../support/Archiving.ts"
+import { Chain, layerArchiver, layerDigest, listHistories, logTo } from "../support/Archiving.ts"
 
 /** A node in the group "b" of the cluster "a", and a history of that group. */
 const owner = { clusterName: ClusterName.make("a"), groupId: GroupId.make("b"), nodeId: NodeId.make("n1") }

@@ -51,7 +51,7 @@ const record = Effect.fnUntraced(function* (commandMillis: number) {
   const cluster = yield* TestCluster.make(Notes, {
     size: 1,
     seed: "slow handlers",
-    app: Archiving.layer(store),
+    app: Archiving.layerArchiver(store),
     clockOf: () => clock,
     observe: () => ({
       onApplied: ({ kind }) => {

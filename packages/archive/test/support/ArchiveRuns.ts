@@ -20,7 +20,7 @@ import { expect } from "vitest"
 import * as Archive from "../../src/Archive.ts"
 import * as Catalog from "../../src/internal/Catalog.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
-import { type Around, Chain, intercept, layer, layerDigest, unavailable } from "./Archiving.ts"
+import { type Interceptor, Chain, intercept, layerArchiver, layerDigest, unavailable } from "./Archiving.ts"
 
 /** The simulated cluster, as `Simulation.runApplication` passes it to a test. */
 type Cluster = Parameters<Simulation.Alongside<unknown, unknown, unknown>>[0]
@@ -35,7 +35,7 @@ const workload = RaftTest.workload(Chain, {
  * request whose reply is lost has taken effect, but the archiver cannot know that.
  */
 const injectFaults =
-  (rng: Rng): Around =>
+  (rng: Rng): Interceptor =>
   (request) => {
     const delayed = Effect.delay(request, rng.within([1, 60]))
 
@@ -192,7 +192,7 @@ const runSeed = (seed: number) => {
 
   /** What happens to the archiver's requests. `checkAfterRecovery` switches the faults off. */
   let around = injectFaults(rng)
-  const app = layer(
+  const app = layerArchiver(
     // The requests for a probe, the object with which a starting node tests the store, get no faults.
     intercept(store, (request, name) => (name.includes(" probe-") ? request : around(request, name))),
     // The small values make backups, deletions and gaps happen within a run of 20 seconds. A gap arises if

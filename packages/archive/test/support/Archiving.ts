@@ -42,7 +42,7 @@ export const layerDigest = Layer.succeed(Digest.Digest, {
  * The archiver of one node, to be passed as the `app` of a test cluster. It leaves out the guard that checks
  * the archive before a cluster is created, and always takes the cluster for a new one.
  */
-export const layer = (store: ObjectStore.Service, settings: Archiver.Settings = {}) =>
+export const layerArchiver = (store: ObjectStore.Service, settings: Archiver.Settings = {}) =>
   Layer.provide(
     Layer.effectDiscard(Archiver.start(store, settings, { isNewCluster: () => true })),
     layerDigest
@@ -63,7 +63,7 @@ export const unavailable = Effect.fail(
  * Decides what happens to one request to an object store: it may run the request, delay it, or fail in its
  * place. `name` is "put KEY", "list PREFIX" or "delete KEY".
  */
-export type Around = <A, E>(
+export type Interceptor = <A, E>(
   request: Effect.Effect<A, E>,
   name: string
 ) => Effect.Effect<A, E | ObjectStore.ObjectStoreError>
@@ -73,7 +73,7 @@ export const listAll = (store: ObjectStore.Service, prefix = "", after?: string)
   Stream.runCollect(store.list(prefix, after))
 
 /** Wraps a store so that each `put`, `list` and `delete` passes through `around`. `get` is left alone. */
-export const intercept = (store: ObjectStore.Service, around: Around): ObjectStore.Service => ({
+export const intercept = (store: ObjectStore.Service, around: Interceptor): ObjectStore.Service => ({
   ...store,
   put: (key, content) => Effect.suspend(() => around(store.put(key, content), `put ${key}`)),
   list: (prefix, after) =>

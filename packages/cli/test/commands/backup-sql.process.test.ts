@@ -19,7 +19,7 @@ import { scenario, temporaryDirectory } from "../../../../tests/support/Command.
 import { run } from "../../../../tests/support/InProcess.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
 import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
-import { addressOf, expectDone, nodeAt, Notes, schema } from "../support/Notes.ts"
+import { peerAddressOf, runSuccessfully, layerNode, Notes, schema } from "../support/Notes.ts"
 
 scenario("a SQL machine's backup can be exported as a plain SQLite file, and restored to a new node", () =>
   Effect.gen(function* () {
@@ -27,16 +27,16 @@ scenario("a SQL machine's backup can be exported as a plain SQLite file, and res
     const restored = (yield* Serving.nodeSpecs(1))[0]!
     const backup = NodePath.join(yield* temporaryDirectory, "notes.backup")
 
-    // Back up a node with one note. `expectDone` runs the CLI, and expects exit code 0.
+    // Back up a node with one note. `runSuccessfully` runs the CLI, and expects exit code 0.
     yield* Effect.gen(function* () {
       const notes = yield* Notes
       yield* notes.Add({ text: "before" })
-      yield* expectDone("backup", backup, "-e", original.url)
-    }).pipe(Effect.provide(nodeAt(original)))
+      yield* runSuccessfully("backup", backup, "-e", original.url)
+    }).pipe(Effect.provide(layerNode(original)))
 
     // The exported file has only the application's table, and a second export does not overwrite it.
     const exported = `${backup}.db`
-    yield* expectDone("inspect", backup, "--sqlite", exported)
+    yield* runSuccessfully("inspect", backup, "--sqlite", exported)
     const db = new DatabaseSync(exported)
     expect(db.prepare("SELECT name FROM sqlite_schema").all()).toEqual([{ name: "notes" }])
     expect(db.prepare("SELECT text FROM notes").all()).toEqual([{ text: "before" }])
@@ -46,9 +46,9 @@ scenario("a SQL machine's backup can be exported as a plain SQLite file, and res
     expect(secondExport.errorLines).toEqual([expect.stringContaining("already exists")])
 
     // The restored node has the old note, and keeps a new one across a restart.
-    const memberFlags = ["--node-id", "n1", "--member", `n1=${addressOf(restored)}`]
-    yield* expectDone("restore", backup, "--directory", restored.directory, ...memberFlags)
-    const onRestoredNode = Effect.provide(nodeAt(restored))
+    const memberFlags = ["--node-id", "n1", "--member", `n1=${peerAddressOf(restored)}`]
+    yield* runSuccessfully("restore", backup, "--directory", restored.directory, ...memberFlags)
+    const onRestoredNode = Effect.provide(layerNode(restored))
     yield* onRestoredNode(Notes.use(({ Add }) => Add({ text: "after" })))
     expect(yield* onRestoredNode(Notes.use(({ All }) => All()))).toEqual(["before", "after"])
 
@@ -56,7 +56,7 @@ scenario("a SQL machine's backup can be exported as a plain SQLite file, and res
     // has installed the backup exactly once, and has left no other database file behind.
     const databaseFiles = NodeFs.readdirSync(restored.directory).filter((name) => name.startsWith("state"))
     expect(databaseFiles).toEqual(["state.1.db"])
-    yield* expectDone("inspect", restored.directory)
+    yield* runSuccessfully("inspect", restored.directory)
   })
 )
 
@@ -66,13 +66,13 @@ scenario("status tells an operator why a migration has failed, until the operato
 
     // The first release stores the same text twice.
     const addNote = Notes.use(({ Add }) => Add({ text: "same" }))
-    yield* Effect.provide(Effect.andThen(addNote, addNote), nodeAt(spec))
+    yield* Effect.provide(Effect.andThen(addNote, addNote), layerNode(spec))
 
     // The next release adds a unique index on the text. That migration fails, and the node stops.
     const unique = { name: "unique", sql: "CREATE UNIQUE INDEX by_text ON notes (text)" }
     const NextRelease = SqlMachine.Service<Notes>()(Notes.key, { migrations: [schema, unique] })
     const awaitFailure = RaftNode.use(({ failure }) => Effect.flip(failure))
-    const error = yield* Effect.provide(awaitFailure, nodeAt(spec, NextRelease as never))
+    const error = yield* Effect.provide(awaitFailure, layerNode(spec, NextRelease as never))
     expect(specificOf(error.reason)._tag).toBe("MigrationFailed")
 
     // After a rollback to the first release, the node works again, and remembers the failure.
@@ -100,14 +100,14 @@ scenario("status tells an operator why a migration has failed, until the operato
       expect((yield* retry(Notes.key)).outputLines).toEqual(['{"hadFailed":true}'])
       expect((yield* retry(Notes.key)).outputLines).toEqual(['{"hadFailed":false}'])
       expect(yield* statusText).not.toContain("migration 2")
-    }).pipe(Effect.provide(nodeAt(spec)))
+    }).pipe(Effect.provide(layerNode(spec)))
   })
 )
 
 scenario("a node whose database cannot grow stops, and has every acknowledged command after a restart", () =>
   Effect.gen(function* () {
     const spec = (yield* Serving.nodeSpecs(1))[0]!
-    const onNode = Effect.provide(nodeAt(spec))
+    const onNode = Effect.provide(layerNode(spec))
     const textThatNeedsNewPages = "x".repeat(50_000)
     yield* Effect.gen(function* () {
       const { Add } = yield* Notes

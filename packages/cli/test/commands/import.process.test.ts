@@ -14,7 +14,7 @@ import { DatabaseSync } from "node:sqlite"
 import { scenario, temporaryDirectory } from "../../../../tests/support/Command.ts"
 import { run } from "../../../../tests/support/InProcess.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
-import { addressOf, expectDone, nodeAt, Notes } from "../support/Notes.ts"
+import { peerAddressOf, runSuccessfully, layerNode, Notes } from "../support/Notes.ts"
 
 /**
  * Creates the database to import, alone in a new directory, and keeps it open until the Scope closes. Its
@@ -59,11 +59,11 @@ scenario("a node starts on an imported database only if its migrations describe 
     const spec = (yield* Serving.nodeSpecs(1))[0]!
     const { backup, directory, file } = yield* createDatabase
 
-    // Import the database, and restore the backup. `expectDone` runs the CLI, and expects exit code 0.
-    yield* expectDone("import", "--sqlite", file, ...machineFlags, backup)
+    // Import the database, and restore the backup. `runSuccessfully` runs the CLI, and expects exit code 0.
+    yield* runSuccessfully("import", "--sqlite", file, ...machineFlags, backup)
     expect(NodeFs.readdirSync(directory).toSorted()).toEqual(["app.backup", "app.db"])
-    const memberFlags = ["--node-id", "n1", "--member", `n1=${addressOf(spec)}`]
-    yield* expectDone("restore", backup, "--directory", spec.directory, ...memberFlags)
+    const memberFlags = ["--node-id", "n1", "--member", `n1=${peerAddressOf(spec)}`]
+    yield* runSuccessfully("restore", backup, "--directory", spec.directory, ...memberFlags)
 
     // A node with another schema does not start, and names the differences. Its first start installs the
     // backup's database, and its second finds it already installed. Both must check the schema.
@@ -71,7 +71,7 @@ scenario("a node starts on an imported database only if its migrations describe 
       migrations: ["CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT); CREATE TABLE tags (name)"],
       commands: { Add: { apply: () => {} } }
     })
-    const startWithOtherSchema = Effect.provide(Effect.void, nodeAt(spec, OtherSchema as never))
+    const startWithOtherSchema = Effect.provide(Effect.void, layerNode(spec, OtherSchema as never))
     for (const start of ["first start", "second start"])
       expect(yield* Effect.flip(startWithOtherSchema), start).toMatchObject({
         _tag: "IncompatibleSchema",
@@ -81,7 +81,7 @@ scenario("a node starts on an imported database only if its migrations describe 
 
     // A node with the matching schema has the imported row. Each `onNode` starts the node, and stops it
     // again.
-    const onNode = Effect.provide(nodeAt(spec))
+    const onNode = Effect.provide(layerNode(spec))
     yield* onNode(Notes.use(({ Add }) => Add({ text: "after" })))
     expect(yield* onNode(Notes.use(({ All }) => All()))).toEqual(["imported", "after"])
   })

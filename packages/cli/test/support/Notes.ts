@@ -34,21 +34,21 @@ export class Notes extends SqlMachine.Service<Notes>()("test/Notes", {
 }) {}
 
 /** The address of the node as a member, at which other nodes would reach it. */
-export const addressOf = ({ peerPort }: Serving.NodeSpec) => `127.0.0.1:${peerPort}`
+export const peerAddressOf = ({ peerPort }: Serving.NodeSpec) => `127.0.0.1:${peerPort}`
 
 /**
  * A Layer that runs n1, the only member of its cluster, with the directory and the ports of `spec`. A test
  * passes another `machine` to start changed code on the same data.
  */
-export const nodeAt = (spec: Serving.NodeSpec, machine = Notes) =>
+export const layerNode = (spec: Serving.NodeSpec, machine = Notes) =>
   NodeRaft.layer(machine, {
     nodeId: "n1",
-    members: { n1: addressOf(spec) },
+    members: { n1: peerAddressOf(spec) },
     directory: spec.directory,
     config: LongTimeouts.soleConfig,
     http: `127.0.0.1:${spec.httpPort}`
   })
 
 /** Runs the CLI in the test's process, and expects the exit code 0. A failure shows the CLI's errors. */
-export const expectDone = (...args: Array<string>) =>
+export const runSuccessfully = (...args: Array<string>) =>
   Effect.map(run(args), ({ code, errorLines }) => expect(code, errorLines.join()).toBe(0))

@@ -13,8 +13,8 @@ import { Journal } from "../../../../tests/support/fixtures/Journal.ts"
 import { metrics } from "../../src/internal/autopilot/Metrics.ts"
 import * as Piloted from "../support/Piloted.ts"
 
-/** The ids of the first nodes: `first(3)` is n1, n2 and n3. */
-const { first } = Piloted
+/** The ids of the first nodes: `firstNodeIds(3)` is n1, n2 and n3. */
+const { firstNodeIds } = Piloted
 
 /** The value of one of the autopilot's gauges at a node. Each test provides an empty registry of metrics. */
 const gaugeValue = (gauge: Metric.Gauge<number>, node: string) =>
@@ -25,7 +25,10 @@ it.effect.each([
   { fiber: "answers other nodes", method: "send" }
 ] as const)("after a defect in the fiber that $fiber, the node reports it and keeps serving", ({ method }) =>
   Effect.gen(function* () {
-    const { atLeader, autopilot, cluster, declare } = yield* Piloted.make({ spares: 1, declared: first(3) })
+    const { atLeader, autopilot, cluster, declare } = yield* Piloted.make({
+      spares: 1,
+      declared: firstNodeIds(3)
+    })
 
     // The autopilot acts on its node through the port `~autopilot`. Make one of its methods throw at n1.
     yield* cluster.expectFailure("a planted bug", "n1")
@@ -34,7 +37,7 @@ it.effect.each([
     Object.assign(port, { [method]: () => assert.fail("a planted bug") })
     // Make n1 call both methods: `send` to answer whether n2 can stop, and `changeMembership` to add n4.
     yield* cluster.drive(autopilot("n2").okToStop)
-    yield* declare(first(4))
+    yield* declare(firstNodeIds(4))
     yield* cluster.advance("2 seconds")
     Object.assign(port, { [method]: working })
 
@@ -59,13 +62,13 @@ it.effect("a defect in the member source is reported as a failed read, until the
   Effect.gen(function* () {
     const { activityOf, cluster, declare, members, setRead } = yield* Piloted.make({
       spares: 1,
-      declared: first(3)
+      declared: firstNodeIds(3)
     })
 
     // Let the leader wait for n4, which is down. The status has room for only one activity, and this wait
     // must not hide the failed read.
     yield* cluster.stop("n4")
-    yield* declare(first(4))
+    yield* declare(firstNodeIds(4))
     yield* cluster.advance("2 seconds")
 
     yield* setRead(Effect.die(new TypeError("a planted bug")))
@@ -75,7 +78,7 @@ it.effect("a defect in the member source is reported as a failed read, until the
 
     // The source works again, and the autopilot still follows it. It removes n4 once the answers have left
     // that node out for 5 seconds.
-    yield* declare(first(3))
+    yield* declare(firstNodeIds(3))
     yield* cluster.advance("7 seconds")
     assert.strictEqual(yield* members, "n1 n2 n3")
     assert.isNull(yield* activityOf("n1"))

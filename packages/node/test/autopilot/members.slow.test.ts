@@ -29,8 +29,8 @@ import { metrics } from "../../src/internal/autopilot/Metrics.ts"
 import * as Steps from "../../src/internal/autopilot/Steps.ts"
 import * as Piloted from "../support/Piloted.ts"
 
-/** The ids of the first nodes: `first(3)` is n1, n2 and n3. */
-const { first } = Piloted
+/** The ids of the first nodes: `firstNodeIds(3)` is n1, n2 and n3. */
+const { firstNodeIds } = Piloted
 
 describe("without a member source", () => {
   it.effect(
@@ -137,7 +137,7 @@ describe("without a member source", () => {
   it("a voter whose store the leader does not know yet is not rebuilt", () => {
     // A store id has 32 hex digits. That of n1 is 111…, that of n2 is 222…, and so on.
     const storeIdOf = (nodeId: string) => StoreId.make(nodeId.slice(1).repeat(32))
-    const voters = first(3).map((id) => ({ id, address: id, storeId: storeIdOf(id) }))
+    const voters = firstNodeIds(3).map((id) => ({ id, address: id, storeId: storeIdOf(id) }))
     /** The steps of the leader n1, without a member source, if it sees n2 running with this store. */
     const stepsIfN2Has = (storeId: StoreId | null) =>
       Steps.findSteps(
@@ -190,13 +190,13 @@ describe("with a member source", () => {
       Effect.gen(function* () {
         const { cluster, declare, members, startWriter } = yield* Piloted.make({
           spares: 2,
-          declared: first(3)
+          declared: firstNodeIds(3)
         })
         const writes = yield* startWriter("n1")
         for (const count of [5, 3, 5, 1]) {
-          yield* declare(first(count))
+          yield* declare(firstNodeIds(count))
           yield* cluster.advance("7 seconds")
-          assert.strictEqual(yield* members, first(count).join(" "))
+          assert.strictEqual(yield* members, firstNodeIds(count).join(" "))
         }
         assert.strictEqual(writes.failed, 0)
         // The writer must have kept going: the 28 seconds have room for about 280 writes.
@@ -208,8 +208,8 @@ describe("with a member source", () => {
     "a member is not ready while it is not declared, unless the autopilot ignores the source's answer",
     () =>
       Effect.gen(function* () {
-        const { cluster, declare, members } = yield* Piloted.make({ declared: first(3) })
-        const listReady = Effect.filter(first(3), (id) =>
+        const { cluster, declare, members } = yield* Piloted.make({ declared: firstNodeIds(3) })
+        const listReady = Effect.filter(firstNodeIds(3), (id) =>
           cluster.drive(Effect.isSuccess(cluster.node(id).ready))
         )
 
@@ -217,7 +217,7 @@ describe("with a member source", () => {
         for (const ignoredAnswer of [[], ["stranger"], undefined]) {
           yield* declare(ignoredAnswer)
           yield* cluster.advance("7 seconds")
-          assert.deepStrictEqual(yield* listReady, first(3))
+          assert.deepStrictEqual(yield* listReady, firstNodeIds(3))
         }
 
         // n3 is no longer declared. It stays a voter, because its successor n4 never starts, but is not
@@ -225,20 +225,23 @@ describe("with a member source", () => {
         yield* declare(["n1", "n2", "n4"])
         yield* cluster.advance("7 seconds")
         assert.strictEqual(yield* members, "n1 n2 n3 | n4")
-        assert.deepStrictEqual(yield* listReady, first(2))
+        assert.deepStrictEqual(yield* listReady, firstNodeIds(2))
 
         // It is ready again when it is declared again.
-        yield* declare(first(3))
+        yield* declare(firstNodeIds(3))
         yield* cluster.advance("3 seconds")
-        assert.deepStrictEqual(yield* listReady, first(3))
+        assert.deepStrictEqual(yield* listReady, firstNodeIds(3))
       })
   )
 
   it.effect("a leader that is not declared transfers leadership, and is removed", () =>
     Effect.gen(function* () {
-      const { atLeader, cluster, declare, members } = yield* Piloted.make({ size: 5, declared: first(5) })
+      const { atLeader, cluster, declare, members } = yield* Piloted.make({
+        size: 5,
+        declared: firstNodeIds(5)
+      })
       yield* atLeader((node) => node.transferLeadership({ to: "n5" }))
-      yield* declare(first(3))
+      yield* declare(firstNodeIds(3))
       yield* cluster.advance("8 seconds")
       assert.include(cluster.trace().join(), "has taken a step: transfer leadership")
       assert.strictEqual(yield* members, "n1 n2 n3")
@@ -247,7 +250,10 @@ describe("with a member source", () => {
 
   it.effect("a new leader does not remove a node that was added after its own last read of the source", () =>
     Effect.gen(function* () {
-      const { atLeader, cluster, declare, members } = yield* Piloted.make({ spares: 1, declared: first(3) })
+      const { atLeader, cluster, declare, members } = yield* Piloted.make({
+        spares: 1,
+        declared: firstNodeIds(3)
+      })
 
       // The restart makes n2 read the source 800 ms after n1. Then wait until its answer has settled, and n1
       // is 100 ms away from its next read.
@@ -256,7 +262,7 @@ describe("with a member source", () => {
       yield* cluster.advance(6_100)
 
       // n1 reads the new answer and adds n4, before n2 reads again.
-      yield* declare(first(4))
+      yield* declare(firstNodeIds(4))
       yield* cluster.advance(300)
       assert.include(yield* members, "n4")
 
@@ -274,10 +280,10 @@ describe("with a member source", () => {
       Effect.gen(function* () {
         const { activityOf, cluster, declare, members } = yield* Piloted.make({
           spares: 1,
-          declared: first(3)
+          declared: firstNodeIds(3)
         })
         yield* cluster.stop("n4")
-        yield* declare(first(4))
+        yield* declare(firstNodeIds(4))
         yield* cluster.advance("3 seconds")
         assert.strictEqual(yield* members, "n1 n2 n3 | n4")
         assert.strictEqual(yield* activityOf("n1"), "it is waiting for n4 to connect")
@@ -291,7 +297,7 @@ describe("with a member source", () => {
 
   it.effect("a voter that is replaced by another node stays until its successor is a voter", () =>
     Effect.gen(function* () {
-      const { cluster, declare, members } = yield* Piloted.make({ spares: 1, declared: first(3) })
+      const { cluster, declare, members } = yield* Piloted.make({ spares: 1, declared: firstNodeIds(3) })
       // The slow disk keeps n4 a learner for a while.
       yield* cluster.disk("n4").setWriteLatency("2 seconds")
       yield* declare(["n1", "n2", "n4"])
@@ -317,7 +323,7 @@ describe("with a member source", () => {
     "if the source $what, nobody is added or removed, but an emptied node is still rebuilt",
     ({ activity, declared }) =>
       Effect.gen(function* () {
-        const { activityOf, cluster, declare, members } = yield* Piloted.make({ declared: first(3) })
+        const { activityOf, cluster, declare, members } = yield* Piloted.make({ declared: firstNodeIds(3) })
         yield* declare(declared)
         yield* cluster.advance("7 seconds")
         yield* cluster.wipe("n3")
@@ -333,11 +339,11 @@ describe("with a member source", () => {
     "if too few voters are declared and running to elect a leader, the status says how many to go back to",
     () =>
       Effect.gen(function* () {
-        const { activityOf, cluster, declare } = yield* Piloted.make({ size: 5, declared: first(5) })
+        const { activityOf, cluster, declare } = yield* Piloted.make({ size: 5, declared: firstNodeIds(5) })
         // The cluster is scaled from five to two while it is down, so no leader can remove the other three.
-        for (const id of first(5)) yield* cluster.kill(id)
-        yield* declare(first(2))
-        for (const id of first(2)) yield* cluster.start(id)
+        for (const id of firstNodeIds(5)) yield* cluster.kill(id)
+        yield* declare(firstNodeIds(2))
+        for (const id of firstNodeIds(2)) yield* cluster.start(id)
         yield* cluster.advance("5 seconds")
         assert.include(yield* activityOf("n2"), "Go back to 5 members")
       })
@@ -349,7 +355,7 @@ describe("with a member source", () => {
       Effect.gen(function* () {
         const { activityOf, cluster, declare, members } = yield* Piloted.make({
           spares: 1,
-          declared: first(3)
+          declared: firstNodeIds(3)
         })
         const healthOfN3 = Effect.map(
           Effect.suspend(() => cluster.node("n3").status),
@@ -364,7 +370,7 @@ describe("with a member source", () => {
         }
 
         // During the backoff, n4 is added, while n3 still waits.
-        yield* declare(first(4))
+        yield* declare(firstNodeIds(4))
         yield* cluster.advance("2 seconds")
         assert.strictEqual(yield* members, "n1 n2 n3 n4")
         assert.strictEqual(yield* healthOfN3, "WrongStore")
@@ -380,7 +386,7 @@ describe("with a member source", () => {
     "an operator's change is refused if the autopilot would undo it, but a demotion is accepted and lasts",
     () =>
       Effect.gen(function* () {
-        const { atLeader, cluster, members } = yield* Piloted.make({ declared: first(3) })
+        const { atLeader, cluster, members } = yield* Piloted.make({ declared: firstNodeIds(3) })
 
         // Each of these would remove a node that is declared, or add one that is not.
         for (const change of [

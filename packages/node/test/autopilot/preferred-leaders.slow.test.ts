@@ -16,8 +16,8 @@ import * as LogCapture from "../../../../tests/support/LogCapture.ts"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as Piloted from "../support/Piloted.ts"
 
-/** The ids of the first nodes: `first(3)` is n1, n2 and n3. */
-const { first } = Piloted
+/** The ids of the first nodes: `firstNodeIds(3)` is n1, n2 and n3. */
+const { firstNodeIds } = Piloted
 
 it.effect("a list that names a node twice is refused", () =>
   Effect.gen(function* () {
@@ -57,12 +57,12 @@ it.effect("a leader that is no longer declared hands over directly to the best v
   Effect.gen(function* () {
     const { atLeader, cluster, declare } = yield* Piloted.make({
       size: 5,
-      declared: first(5),
+      declared: firstNodeIds(5),
       preferredLeader: ["n5", "n4", "n3"]
     })
     yield* cluster.advance("5 seconds")
     const before = yield* atLeader((node) => node.status)
-    yield* declare(first(3))
+    yield* declare(firstNodeIds(3))
     yield* cluster.advance("20 seconds")
     const after = yield* atLeader((node) => node.status)
     assert.strictEqual(before.nodeId, "n5")
@@ -81,7 +81,7 @@ const checkLeaderAfterFaults = Effect.fnUntraced(function* (seed: string) {
   /** All node ids, in a new random order. */
   const shuffledIds = () => {
     const ids: Array<string> = []
-    for (const id of first(size)) ids.splice(rng.within([0, ids.length]), 0, id)
+    for (const id of firstNodeIds(size)) ids.splice(rng.within([0, ids.length]), 0, id)
     return ids
   }
   // One node is not in the list.

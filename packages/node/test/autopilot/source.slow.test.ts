@@ -11,14 +11,14 @@ import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Piloted from "../support/Piloted.ts"
 
-/** The ids of the first nodes: `first(3)` is n1, n2 and n3. */
-const { first } = Piloted
+/** The ids of the first nodes: `firstNodeIds(3)` is n1, n2 and n3. */
+const { firstNodeIds } = Piloted
 
 /**
  * Three members, all of which are declared in an answer that has settled. The test begins halfway between two
  * reads, so a new answer is first read after 0.5 seconds, and settles after 5.5 seconds.
  */
-const settledCluster = Effect.tap(Piloted.make({ declared: first(3) }), ({ cluster }) =>
+const settledCluster = Effect.tap(Piloted.make({ declared: firstNodeIds(3) }), ({ cluster }) =>
   cluster.advance(6_500)
 )
 
@@ -31,7 +31,7 @@ it.effect.each(["n1", "n2"])("an answer that names only %s has no effect until i
     // The members and the leader are the same, and all nodes are ready. `ready` would otherwise fail.
     assert.strictEqual(yield* members, "n1 n2 n3")
     assert.strictEqual(yield* cluster.awaitLeader(), "n1")
-    for (const id of first(3)) yield* cluster.drive(cluster.node(id).ready)
+    for (const id of firstNodeIds(3)) yield* cluster.drive(cluster.node(id).ready)
 
     // The leader says what it is waiting for, and still refuses to let an operator remove n3.
     assert.include(yield* activityOf("n1"), "n3; waiting for further checks to confirm")
@@ -44,20 +44,20 @@ it.effect.each(["n1", "n2"])("an answer that names only %s has no effect until i
 
 it.effect.each([
   { what: "fails", between: undefined },
-  { what: "names all members", between: first(3) },
+  { what: "names all members", between: firstNodeIds(3) },
   { what: "names nobody", between: [] },
-  { what: "leaves out a further member", between: first(1) }
+  { what: "leaves out a further member", between: firstNodeIds(1) }
 ])("the wait before a removal starts again after a read that $what", ({ between }) =>
   Effect.gen(function* () {
     const { cluster, declare, members } = yield* settledCluster
 
     // n3 is left out for 4 and then for 5 seconds, with one different read in between. Neither time is enough
     // on its own.
-    yield* declare(first(2))
+    yield* declare(firstNodeIds(2))
     yield* cluster.advance("4 seconds")
     yield* declare(between)
     yield* cluster.advance("1 second")
-    yield* declare(first(2))
+    yield* declare(firstNodeIds(2))
     yield* cluster.advance("5 seconds")
     assert.strictEqual(yield* members, "n1 n2 n3")
 
@@ -76,7 +76,7 @@ it.effect.each([
     const { cluster, declare, members, setRead } = yield* settledCluster
     // One read leaves out n2 and n3. The next one ends more than 5 seconds after it, but began too early to
     // confirm it.
-    yield* declare(first(1))
+    yield* declare(firstNodeIds(1))
     yield* cluster.advance("1 second")
     yield* setRead(Effect.delay(Effect.succeed({ n1: "memory:n1" }), millis))
     yield* cluster.advance("10 seconds")
@@ -95,7 +95,7 @@ it.effect.each([
   Effect.gen(function* () {
     const { atLeader, cluster, declare, members } = yield* settledCluster
     // At the end, n3 has been left out for 7 seconds. If n2 has restarted, it has seen only the last 4.
-    yield* declare(first(2))
+    yield* declare(firstNodeIds(2))
     yield* cluster.advance("3 seconds")
     if (isRestarted) yield* cluster.restart("n2")
     yield* cluster.advance("1 second")

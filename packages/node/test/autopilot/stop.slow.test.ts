@@ -12,8 +12,8 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Piloted from "../support/Piloted.ts"
 
-/** The ids of the first nodes: `first(3)` is n1, n2 and n3. */
-const { first } = Piloted
+/** The ids of the first nodes: `firstNodeIds(3)` is n1, n2 and n3. */
+const { firstNodeIds } = Piloted
 
 /** Starts a cluster whose nodes delay a stop for up to a minute, which is longer than the tests run. */
 const make = Effect.fnUntraced(function* (options: Parameters<typeof Piloted.make>[0] = {}) {
@@ -79,7 +79,12 @@ describe("a node that is asked to stop", () => {
   )
 
   it.effect.each([
-    { title: "stops if all voters are asked to", terminated: first(3), down: [], expected: first(3) },
+    {
+      title: "stops if all voters are asked to",
+      terminated: firstNodeIds(3),
+      down: [],
+      expected: firstNodeIds(3)
+    },
     { title: "waits while a voter is down", terminated: ["n2"], down: ["n3"], expected: [] }
   ])("ignores a permanent learner that keeps running, and so $title", ({ down, expected, terminated }) =>
     Effect.gen(function* () {
@@ -152,9 +157,9 @@ describe("a node that is asked to stop", () => {
     Effect.gen(function* () {
       const { autopilot, cluster, declare, stopped, members, terminate } = yield* make({
         size: 5,
-        declared: first(5)
+        declared: firstNodeIds(5)
       })
-      yield* declare(first(3))
+      yield* declare(firstNodeIds(3))
       yield* terminate("n5")
       yield* terminate("n4")
       yield* cluster.until("both have stopped", () => stopped.length === 2, { within: "2 seconds" })
@@ -167,12 +172,12 @@ describe("a node that is asked to stop", () => {
     "is removed while it drains if the source leaves it out, but others that are left out stay: %s",
     (id) =>
       Effect.gen(function* () {
-        const { autopilot, cluster, declare, members } = yield* make({ size: 5, declared: first(5) })
+        const { autopilot, cluster, declare, members } = yield* make({ size: 5, declared: firstNodeIds(5) })
         yield* declare(["n2"])
         // The argument is the _drain_, in which an application finishes its work. This one never ends.
         yield* Effect.forkScoped(autopilot(id).prepareStop(Effect.never))
         yield* cluster.advance("4 seconds")
-        const others = first(5).filter((other) => other !== id)
+        const others = firstNodeIds(5).filter((other) => other !== id)
         assert.strictEqual(yield* members, others.join(" "))
       })
   )
@@ -181,12 +186,12 @@ describe("a node that is asked to stop", () => {
     "no longer counts as stopping after its restart, so it is not removed at once if the source omits it",
     () =>
       Effect.gen(function* () {
-        const { cluster, declare, members, terminate } = yield* make({ declared: first(3) })
+        const { cluster, declare, members, terminate } = yield* make({ declared: firstNodeIds(3) })
         yield* terminate("n3")
         yield* cluster.advance(100)
         yield* cluster.start("n3")
         yield* cluster.advance("1 second")
-        yield* declare(first(2))
+        yield* declare(firstNodeIds(2))
         yield* cluster.advance("3 seconds")
         assert.strictEqual(yield* members, "n1 n2 n3")
       })
@@ -194,10 +199,10 @@ describe("a node that is asked to stop", () => {
 
   it.effect("still waits for a majority if the source has only just begun to declare two members", () =>
     Effect.gen(function* () {
-      const { cluster, declare, stopped, terminate } = yield* make({ declared: first(3) })
+      const { cluster, declare, stopped, terminate } = yield* make({ declared: firstNodeIds(3) })
       // A cluster that is meant to have two members would not wait. But this answer may be incomplete.
       yield* cluster.kill("n3")
-      yield* declare(first(2))
+      yield* declare(firstNodeIds(2))
       yield* terminate("n2")
       yield* cluster.advance("3 seconds")
       assert.deepStrictEqual(stopped, [])
@@ -222,9 +227,9 @@ describe("a node that is asked to stop", () => {
     { size: 3, count: 0 }
   ])("does not wait if $count members are declared", ({ count, size }) =>
     Effect.gen(function* () {
-      const { cluster, declare, stopped, terminate } = yield* make({ size, declared: first(size) })
-      yield* declare(first(count))
-      for (const id of first(size).toReversed()) {
+      const { cluster, declare, stopped, terminate } = yield* make({ size, declared: firstNodeIds(size) })
+      yield* declare(firstNodeIds(count))
+      for (const id of firstNodeIds(size).toReversed()) {
         yield* terminate(id)
         yield* cluster.advance(10)
       }
@@ -241,14 +246,14 @@ describe("nodes that are asked to stop together", () => {
       const writes = yield* startWriter("n5")
 
       // Four of the five are asked to stop, but the cluster can spare only two.
-      for (const id of first(4)) yield* terminate(id, { closeMillis: 200 })
+      for (const id of firstNodeIds(4)) yield* terminate(id, { closeMillis: 200 })
       yield* cluster.advance("10 seconds")
       assert.lengthOf(stopped, 2)
 
       // When those two are back, the other two stop.
       for (const id of stopped.slice()) yield* cluster.start(id)
       yield* cluster.advance("5 seconds")
-      assert.deepStrictEqual(stopped.toSorted(), first(4))
+      assert.deepStrictEqual(stopped.toSorted(), firstNodeIds(4))
       assert.strictEqual(writes.failed, 0)
     })
   )
@@ -273,7 +278,7 @@ describe("nodes that are asked to stop together", () => {
   it.effect("all stop if they are the whole cluster", () =>
     Effect.gen(function* () {
       const { cluster, stopped, terminate } = yield* make()
-      for (const id of first(3)) yield* terminate(id, { closeMillis: 100 })
+      for (const id of firstNodeIds(3)) yield* terminate(id, { closeMillis: 100 })
       yield* cluster.advance("1 second")
       assert.lengthOf(stopped, 3)
     })
@@ -298,7 +303,7 @@ it.effect("`okToStop` tells whether a node could stop, and does not announce a s
     const ask = (id: string) => cluster.drive(autopilot(id).okToStop)
 
     // If asking announced a stop, the second node could no longer count on the first.
-    for (const id of first(3)) assert.isTrue((yield* ask(id)).isOk)
+    for (const id of firstNodeIds(3)) assert.isTrue((yield* ask(id)).isOk)
 
     yield* cluster.kill("n3")
     assert.deepStrictEqual(yield* ask("n2"), {

@@ -16,7 +16,7 @@ import { Journal } from "../../../../tests/support/fixtures/Journal.ts"
 import * as Autopilot from "../../src/Autopilot.ts"
 
 /** The first `count` node ids: n1, n2, and so on. */
-export const first = (count: number) => Array.from({ length: count }, (_, index) => `n${index + 1}`)
+export const firstNodeIds = (count: number) => Array.from({ length: count }, (_, index) => `n${index + 1}`)
 
 /** One read of the member source. */
 type Read = Autopilot.MemberSource["Service"]["read"]

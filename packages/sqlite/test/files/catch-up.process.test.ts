@@ -11,8 +11,8 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as References from "effect/References"
 import * as FileCluster from "../support/FileCluster.ts"
-import { filesOf, namesIn } from "../support/Files.ts"
-import { First } from "../support/Notes.ts"
+import { fileNamesOf, namesIn } from "../support/Files.ts"
+import { FirstRelease } from "../support/Notes.ts"
 
 /** The notes that each round adds. That is enough for several snapshots of the leader. */
 const notesPerRound = 20
@@ -20,8 +20,8 @@ const notesPerRound = 20
 it.live("a node installs one snapshot after another, keeps serving, and removes its earlier databases", () =>
   Effect.gen(function* () {
     const cluster = yield* FileCluster.make(["n1"], { snapshotEveryEntries: 5, snapshotTrailingEntries: 0 })
-    // `First` is a SQL machine that counts its notes.
-    const { Add } = Context.get(yield* cluster.start("n1", First), First)
+    // `FirstRelease` is a SQL machine that counts its notes.
+    const { Add } = Context.get(yield* cluster.start("n1", FirstRelease), FirstRelease)
     const leader = yield* cluster.leader
     const databaseFilesOfN2 = () =>
       namesIn(cluster.directoryOf("n2")).filter((name) => name.startsWith("state"))
@@ -34,15 +34,15 @@ it.live("a node installs one snapshot after another, keeps serving, and removes 
 
       // n2 starts, and must end up with only the files of this round's generation. It gets the last note from
       // the log. The race ends the wait with n2's error if that node stops.
-      const n2 = yield* cluster.start("n2", First)
+      const n2 = yield* cluster.start("n2", FirstRelease)
       if (round === 1) yield* leader.changeMembership({ _tag: "AddLearner", nodeId: "n2", address: "n2" })
       const countAfterCatchUp = Effect.gen(function* () {
         yield* FileCluster.waitUntil(
           Effect.sync(databaseFilesOfN2),
-          (names) => names.join() === filesOf(round).join()
+          (names) => names.join() === fileNamesOf(round).join()
         )
         yield* Add()
-        return yield* Context.get(n2, First).Count()
+        return yield* Context.get(n2, FirstRelease).Count()
       })
       const count = yield* Effect.raceFirst(countAfterCatchUp, Context.get(n2, RaftNode.RaftNode).failure)
       expect(count).toBe(notesPerRound * round)

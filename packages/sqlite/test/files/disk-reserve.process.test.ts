@@ -26,14 +26,14 @@ import { QueryRuns } from "../../src/internal/sql/QueryRuns.ts"
 import type { ReadSql } from "../../src/internal/sql/Sql.ts"
 import { Statements } from "../../src/internal/sql/Statements.ts"
 import * as TestStopwatch from "../../../../tests/support/TestStopwatch.ts"
-import { books, makeClub } from "../support/Club.ts"
+import { bookCount, makeClub } from "../support/Club.ts"
 import { command } from "../support/Commands.ts"
 import * as FileCluster from "../support/FileCluster.ts"
 import {
   addRow,
   commitRow,
   countRows,
-  filesOf,
+  fileNamesOf,
   namesIn,
   temporaryDirectory,
   withSchema
@@ -311,15 +311,15 @@ describe("in the child process", () => {
   const endless = { text: "SELECT count(*) FROM books a, books b, books c WHERE a.id + b.id + c.id = 0" }
 
   /**
-   * Starts a single node whose table `books` has `books` rows, and returns its client. `Buy` adds rows, and
-   * the query `Read` runs any statement.
+   * Starts a single node whose table `books` has `bookCount` rows, and returns its client. `Buy` adds rows,
+   * and the query `Read` runs any statement.
    */
   const start = Effect.gen(function* () {
     const Club = makeClub()
     const cluster = yield* FileCluster.make(["n1"])
     const club = Context.get(yield* cluster.start("n1", Club), Club)
     // The migration has inserted the first book.
-    yield* club.Buy({ count: books - 1 })
+    yield* club.Buy({ count: bookCount - 1 })
     restoreMocksAfterTest()
     return club
   })
@@ -355,7 +355,7 @@ describe("in the child process", () => {
       expect(spawn).toHaveBeenCalledTimes(1)
 
       yield* club.Buy({ count: 1 })
-      expect(yield* club.Read(slow)).toBe(`${books + 1}`)
+      expect(yield* club.Read(slow)).toBe(`${bookCount + 1}`)
     })
   )
 
@@ -382,7 +382,7 @@ describe("in the child process", () => {
 
       spy.mockRestore()
       yield* club.Buy({ count: 1 })
-      expect(yield* club.Read(slow)).toBe(`${books + 1}`)
+      expect(yield* club.Read(slow)).toBe(`${bookCount + 1}`)
     })
   )
 
@@ -394,10 +394,10 @@ describe("in the child process", () => {
         const sort = { text: "SELECT count(*) FROM (SELECT 1 FROM books GROUP BY id || '')" }
         const leastBytesForSort = diskReserveBytes / 4
         fakeFreeSpace(leastBytesForSort)
-        expect(yield* club.Read(sort)).toBe(`${books}`)
+        expect(yield* club.Read(sort)).toBe(`${bookCount}`)
 
         fakeFreeSpace(leastBytesForSort - 1)
-        expect(yield* club.Read(slow)).toBe(`${books}`)
+        expect(yield* club.Read(slow)).toBe(`${bookCount}`)
         expect((yield* Effect.flip(club.Read(sort))).reason).toMatchObject(nearlyFull)
       })
   )
@@ -421,7 +421,7 @@ describe("a copy of the database", () => {
       })
       expect((yield* Effect.flip(files.export(Effect.void))).message).toContain("too full for a copy")
       // Only the database and its WAL files are left.
-      expect(namesIn(directory)).toEqual(filesOf(0))
+      expect(namesIn(directory)).toEqual(fileNamesOf(0))
 
       // With space again, a commit and a copy succeed.
       workerSpy.mockRestore()

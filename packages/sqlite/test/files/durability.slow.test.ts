@@ -12,9 +12,9 @@ import * as Stream from "effect/Stream"
 import * as Fsyncs from "../../../../tests/support/Fsyncs.ts"
 import { databasePort } from "../../src/internal/files/Files.ts"
 import {
-  afterCrash,
+  copyAsAfterCrash,
   commitRow,
-  filesOf,
+  fileNamesOf,
   namesIn,
   snapshotOf,
   temporaryDirectory,
@@ -60,7 +60,7 @@ it.effect("opening the files after a crash makes the commits in their WAL durabl
   Effect.gen(function* () {
     const { directory } = yield* setUp
     // This copies the files into another directory, as a crash of the process would leave them.
-    const crashed = yield* afterCrash(directory)
+    const crashed = yield* copyAsAfterCrash(directory)
     const disk = yield* Fsyncs.watch(crashed)
     yield* open(crashed)
     expect(disk.unsynced().written).not.toContain(wal)
@@ -84,7 +84,7 @@ it.effect("a snapshot whose installation has failed is removed durably", () =>
     const { directory, disk, install } = yield* setUp
     disk.failNext("Directory")
     yield* Effect.flip(install)
-    expect(namesIn(directory)).toEqual(filesOf(0))
+    expect(namesIn(directory)).toEqual(fileNamesOf(0))
     expect(disk.unsynced().removed).toEqual([])
   })
 )
@@ -93,7 +93,7 @@ it.effect("after a crash during an installation, the old database stays until th
   Effect.gen(function* () {
     const { directory, install } = yield* setUp
     yield* install
-    const crashed = yield* afterCrash(directory)
+    const crashed = yield* copyAsAfterCrash(directory)
     const disk = yield* Fsyncs.watch(crashed)
     // This start cannot make the name of the new database durable.
     disk.failNext("Directory")

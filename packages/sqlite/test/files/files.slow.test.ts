@@ -11,7 +11,7 @@
  * - `export` makes a _copy_ of the last commit, for a snapshot or a backup, in a file `state.export-N`.
  * - `install` makes a snapshot the next generation, and returns a function that puts it into use.
  *   `snapshotOf(N)` is a snapshot with N rows.
- * - `afterCrash` copies a directory's files into a new one, as a crash of the process would leave them.
+ * - `copyAsAfterCrash` copies a directory's files into a new one, as a crash of the process would leave them.
  */
 import { assert, describe, it } from "@effect/vitest"
 import * as Bytes from "effect/Bytes"
@@ -29,11 +29,11 @@ import * as Disk from "../../src/internal/files/Disk.ts"
 import { databasePort } from "../../src/internal/files/Files.ts"
 import { command } from "../support/Commands.ts"
 import {
-  afterCrash,
-  bytesOf,
+  copyAsAfterCrash,
+  streamCopy,
   commitRow,
   countRows,
-  filesOf,
+  fileNamesOf,
   namesIn,
   snapshotOf,
   temporaryDirectory,
@@ -56,7 +56,7 @@ const openWithRows = Effect.fnUntraced(function* (count: number) {
 /** Returns a directory as a crash after `count` commits would leave it. */
 const crashWithRows = Effect.fnUntraced(function* (count: number) {
   const { directory } = yield* openWithRows(count)
-  return yield* afterCrash(directory)
+  return yield* copyAsAfterCrash(directory)
 })
 
 /** Runs an effect that must fail, and returns the message of its error. */
@@ -90,7 +90,7 @@ describe("an open database", () => {
       assert.isBelow(files.sizeBytes(), 4.5e6)
 
       // A copy has no free pages at all.
-      const copy = Bytes.concat(yield* Stream.runCollect(bytesOf(yield* files.export(Effect.void))))
+      const copy = Bytes.concat(yield* Stream.runCollect(streamCopy(yield* files.export(Effect.void))))
       assert.isBelow(copy.byteLength, 50_000)
       assert.isFalse(Buffer.from(copy).includes("secret"))
     })
@@ -121,8 +121,8 @@ describe("an open database", () => {
       Effect.gen(function* () {
         const { directory, files } = yield* openWithRows(1)
         const copy = yield* files.export(Effect.void)
-        yield* files.install(bytesOf(copy), Uint8Array.of(9))
-        assert.deepStrictEqual(namesIn(directory), [...filesOf(0), ...filesOf(1), "state.export-1"])
+        yield* files.install(streamCopy(copy), Uint8Array.of(9))
+        assert.deepStrictEqual(namesIn(directory), [...fileNamesOf(0), ...fileNamesOf(1), "state.export-1"])
         for (const name of namesIn(directory)) {
           assert.strictEqual(NodeFs.statSync(NodePath.join(directory, name)).mode & 0o777, 0o600, name)
         }
@@ -154,7 +154,7 @@ describe("an open database", () => {
       // Despite the writes, the copy has exactly the rows of its position.
       const copy = yield* Fiber.join(exporting)
       const db = new DatabaseSync(":memory:")
-      db.deserialize(CopyFormat.unwrap(yield* Stream.runCollect(bytesOf(copy))))
+      db.deserialize(CopyFormat.unwrap(yield* Stream.runCollect(streamCopy(copy))))
       assert.strictEqual(db.prepare("SELECT count(*) AS count FROM rows").get()?.["count"], copy.position[0])
     })
   )
@@ -203,7 +203,7 @@ describe("checks for damage", () => {
       Effect.gen(function* () {
         const { directory, files } = yield* openWithRows(2)
         files.state.db.exec(`UPDATE raft_position SET ${change}`)
-        const crashed = yield* afterCrash(directory)
+        const crashed = yield* copyAsAfterCrash(directory)
         const message = /state\.0\.db is damaged.*does not match its checksum/
         assert.match(yield* failureMessage(files.export(Effect.void)), message)
         assert.match(yield* failureMessage(SqlAdmin.verify(crashed)), message)
@@ -216,9 +216,9 @@ describe("checks for damage", () => {
     (commits) =>
       Effect.gen(function* () {
         const { directory, files } = yield* openWithRows(commits)
-        const crashed = yield* afterCrash(directory)
+        const crashed = yield* copyAsAfterCrash(directory)
         // Opening and closing a second copy leaves the files of a clean stop.
-        const stopped = yield* afterCrash(directory)
+        const stopped = yield* copyAsAfterCrash(directory)
         yield* Effect.scoped(open(stopped))
 
         // The database that is in use passes, and can still commit.
@@ -292,7 +292,7 @@ describe("checks for damage", () => {
 
         // Generation 0 is still in use, and no other file is left.
         yield* commitRow(files)
-        assert.deepStrictEqual([countRows(files), namesIn(directory)], [2, filesOf(0)])
+        assert.deepStrictEqual([countRows(files), namesIn(directory)], [2, fileNamesOf(0)])
       })
   )
 })
@@ -307,7 +307,7 @@ describe("a start", () => {
         // refused.
         yield* files.install(Stream.make(snapshotOf(1)), Uint8Array.of(0))
         assert.throws(() => files.commit(Uint8Array.of(4)), /about to replace the state/)
-        const crashed = yield* afterCrash(directory)
+        const crashed = yield* copyAsAfterCrash(directory)
         // The first three are leftovers of a node, and the last is not.
         for (const name of ["state.install-2", "state.export-1-journal", "state.2.db-wal", "other"]) {
           NodeFs.writeFileSync(NodePath.join(crashed, name), "x")
@@ -317,10 +317,10 @@ describe("a start", () => {
         const reopened = yield* open(crashed)
         assert.deepStrictEqual([reopened.recovered, countRows(reopened)], [Uint8Array.of(0), 1])
         // A node that refuses the highest generation must still have the earlier one.
-        assert.deepStrictEqual(namesIn(crashed), ["other", ...filesOf(0), ...filesOf(1)])
+        assert.deepStrictEqual(namesIn(crashed), ["other", ...fileNamesOf(0), ...fileNamesOf(1)])
 
         yield* commitRow(reopened)
-        yield* awaitNames(crashed, ["other", ...filesOf(1)])
+        yield* awaitNames(crashed, ["other", ...fileNamesOf(1)])
       })
   )
 
@@ -332,7 +332,7 @@ describe("a start", () => {
       const advice = /If the disk is full, delete the outdated \S+state\.0\.db, unless you put state\.1\.db/
 
       // The start fails, because a directory is in the place of the WAL.
-      const unopenable = yield* afterCrash(directory)
+      const unopenable = yield* copyAsAfterCrash(directory)
       NodeFs.rmSync(NodePath.join(unopenable, "state.1.db-wal"))
       NodeFs.mkdirSync(NodePath.join(unopenable, "state.1.db-wal"))
       assert.match(yield* failureMessage(open(unopenable)), advice)
@@ -341,7 +341,7 @@ describe("a start", () => {
       assert.notInclude(yield* failureMessage(open(unopenable)), "delete")
 
       // The first commit fails as on a full disk, because the database may not grow for its large position.
-      const full = yield* open(yield* afterCrash(directory))
+      const full = yield* open(yield* copyAsAfterCrash(directory))
       full.state.db.exec("PRAGMA max_page_count = 1")
       assert.throws(() => full.commit(new Uint8Array(100_000)), advice)
     })
@@ -353,7 +353,7 @@ describe("a start", () => {
       const names = ["state-old.db", "state.01.db", "state.7.db.bak", "state.export", "statements.txt"]
       for (const name of names) NodeFs.writeFileSync(NodePath.join(crashed, name), "x")
       assert.strictEqual(countRows(yield* open(crashed)), 3)
-      assert.sameMembers(namesIn(crashed), [...names, ...filesOf(0)])
+      assert.sameMembers(namesIn(crashed), [...names, ...fileNamesOf(0)])
     })
   )
 
@@ -364,7 +364,7 @@ describe("a start", () => {
         const crashed = yield* crashWithRows(3)
         NodeFs.copyFileSync(NodePath.join(crashed, "state.0.db"), NodePath.join(crashed, "state.20270103.db"))
         assert.include(yield* failureMessage(open(crashed)), "state.0.db and state.20270103.db")
-        assert.sameMembers(namesIn(crashed), ["state.20270103.db", ...filesOf(0)])
+        assert.sameMembers(namesIn(crashed), ["state.20270103.db", ...fileNamesOf(0)])
       })
   )
 
@@ -379,7 +379,7 @@ describe("a start", () => {
       // The first cut is within the second commit, and the other takes the last byte of the third.
       const found = []
       for (const keptBytes of [flushedBytes + 5000, walBytes() - 1]) {
-        const crashed = yield* afterCrash(directory)
+        const crashed = yield* copyAsAfterCrash(directory)
         NodeFs.truncateSync(NodePath.join(crashed, "state.0.db-wal"), keptBytes)
         const reopened = yield* open(crashed)
         found.push({ rows: countRows(reopened), position: reopened.recovered?.[0] })
@@ -396,7 +396,7 @@ describe("a start", () => {
       const crashed = yield* crashWithRows(1)
       NodeFs.rmSync(NodePath.join(crashed, "state.0.db"))
       assert.match(yield* failureMessage(open(crashed)), /state\.0\.db is damaged.*missing/)
-      assert.deepStrictEqual(namesIn(crashed), filesOf(0).slice(1))
+      assert.deepStrictEqual(namesIn(crashed), fileNamesOf(0).slice(1))
     })
   )
 
@@ -421,9 +421,9 @@ describe("the removal of a database file", () => {
       // The copy is of generation 0, and is complete: `unwrap` checks its length and its checksum.
       const copy = yield* Fiber.join(exporting)
       assert.deepStrictEqual(copy.position, Uint8Array.of(3))
-      assert.isAbove(CopyFormat.unwrap(yield* Stream.runCollect(bytesOf(copy))).byteLength, 0)
+      assert.isAbove(CopyFormat.unwrap(yield* Stream.runCollect(streamCopy(copy))).byteLength, 0)
       // Temporary files are numbered, and the installation has used number 1.
-      yield* awaitNames(directory, [...filesOf(1), "state.export-2"])
+      yield* awaitNames(directory, [...fileNamesOf(1), "state.export-2"])
     })
   )
 
@@ -473,7 +473,10 @@ describe("a copy", () => {
       // On a busy host the copy may have finished already. Its file then stays until the Scope closes.
       const wasRunning = exporting.pollUnsafe() === undefined
       yield* Fiber.interrupt(exporting)
-      assert.deepStrictEqual(namesIn(directory), wasRunning ? filesOf(0) : [...filesOf(0), "state.export-1"])
+      assert.deepStrictEqual(
+        namesIn(directory),
+        wasRunning ? fileNamesOf(0) : [...fileNamesOf(0), "state.export-1"]
+      )
     })
   )
 })

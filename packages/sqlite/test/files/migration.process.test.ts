@@ -2,9 +2,9 @@
  * Restarts nodes with releases of a SQL machine that differ in their migrations. The three nodes run in this
  * process, with real files and on the real clock. `cluster.start` restarts a node if it is running.
  *
- * The release `First` has one migration, and its command `Add` always inserts the same text. `Unique` and
- * `Indexed` each add their own version of a second migration, "by_text". That of `Unique` creates a unique
- * index, and so fails if there are two notes. That of `Indexed` creates an ordinary index.
+ * The release `FirstRelease` has one migration, and its command `Add` always inserts the same text. `Unique`
+ * and `Indexed` each add their own version of a second migration, "by_text". That of `Unique` creates a
+ * unique index, and so fails if there are two notes. That of `Indexed` creates an ordinary index.
  */
 import { RaftNode } from "@effect-raft/core"
 import { specificOf } from "@effect-raft/core/RaftError"
@@ -16,7 +16,7 @@ import * as References from "effect/References"
 import * as NodePath from "node:path"
 import { DatabaseSync } from "node:sqlite"
 import * as FileCluster from "../support/FileCluster.ts"
-import { First, Indexed, Unique } from "../support/Notes.ts"
+import { FirstRelease, Indexed, Unique } from "../support/Notes.ts"
 
 const nodeIds = ["n1", "n2", "n3"]
 
@@ -25,11 +25,11 @@ it.live(
   () =>
     Effect.gen(function* () {
       const cluster = yield* FileCluster.make(nodeIds)
-      const [n1] = yield* Effect.forEach(nodeIds, (id) => cluster.start(id, First))
+      const [n1] = yield* Effect.forEach(nodeIds, (id) => cluster.start(id, FirstRelease))
 
       // Add two notes, and keep adding more through n1, which is never restarted.
       let acknowledged = 0
-      const add = Effect.map(Context.get(n1!, First).Add(), () => {
+      const add = Effect.map(Context.get(n1!, FirstRelease).Add(), () => {
         acknowledged += 1
       })
       yield* Effect.andThen(add, add)
@@ -46,15 +46,15 @@ it.live(
         yield* Context.get(upgraded, Indexed).Count()
       }
 
-      // `Unique` cannot start any more, because its second migration differs from the applied one. `First`,
-      // which merely lacks that migration, can.
+      // `Unique` cannot start any more, because its second migration differs from the applied one.
+      // `FirstRelease`, which merely lacks that migration, can.
       assert.propertyVal(yield* Effect.flip(cluster.start("n2", Unique)), "_tag", "MigrationChanged")
-      const rolledBack = yield* cluster.start("n2", First)
+      const rolledBack = yield* cluster.start("n2", FirstRelease)
 
       // No write has failed or is lost, and n2 has the migration that its release does not list.
       isWriting = false
       yield* Fiber.join(writer)
-      assert.strictEqual(yield* Context.get(rolledBack, First).Count(), acknowledged)
+      assert.strictEqual(yield* Context.get(rolledBack, FirstRelease).Count(), acknowledged)
       const { machines } = yield* Context.get(rolledBack, RaftNode.RaftNode).status
       assert.deepEqual(machines[0]!.migrations, { applied: 2, lastName: "by_text", listed: 1, failed: [] })
     }).pipe(Effect.provideService(References.MinimumLogLevel, "None"))
@@ -67,8 +67,8 @@ it.live(
   () =>
     Effect.gen(function* () {
       const cluster = yield* FileCluster.make(nodeIds)
-      const [n1] = yield* Effect.forEach(nodeIds, (id) => cluster.start(id, First))
-      const { Add, Count } = Context.get(n1!, First)
+      const [n1] = yield* Effect.forEach(nodeIds, (id) => cluster.start(id, FirstRelease))
+      const { Add, Count } = Context.get(n1!, FirstRelease)
       yield* Effect.andThen(Add(), Count())
 
       // Change the note in n1's file. Taking a backup makes the node commit it to that file first.

@@ -2,7 +2,7 @@
  * What operators and callers are told while a long migration runs, during which all writes must wait.
  *
  * Three real nodes run in virtual time, with simulated database files. Each node's migration is held until
- * the test lets it finish. The releases come from `support/Notes.ts`: `First` has one migration, and
+ * the test lets it finish. The releases come from `support/Notes.ts`: `FirstRelease` has one migration, and
  * `Indexed` adds a second one, "by_text". `Unique` has a version of that which fails if there are two notes.
  *
  * `withLog` runs a test with its log captured, and passes it the growing list of lines.
@@ -23,7 +23,7 @@ import * as Exit from "effect/Exit"
 import * as Latch from "effect/Latch"
 import * as Metric from "effect/Metric"
 import * as Scope from "effect/Scope"
-import { First, Indexed, Unique } from "../support/Notes.ts"
+import { FirstRelease, Indexed, Unique } from "../support/Notes.ts"
 import { withLog } from "../support/Scripts.ts"
 
 const nodeIds = ["n1", "n2", "n3"]
@@ -32,8 +32,8 @@ const runningMigration = { machine: "test/Notes", name: "migration 2 (by_text)",
 
 /**
  * Sets up a cluster with two notes, in which n1 leads and all three nodes are running migration 2. n3 has
- * started that migration by deploying `release`, and has then been rolled back to `First`. So the migration
- * continues although no node's release lists it.
+ * started that migration by deploying `release`, and has then been rolled back to `FirstRelease`. So the
+ * migration continues although no node's release lists it.
  */
 const startMigrationAndRollBack = Effect.fnUntraced(function* (release: TestCluster.Version = Indexed) {
   const deployed = new Map<string, TestCluster.Version>()
@@ -44,9 +44,9 @@ const startMigrationAndRollBack = Effect.fnUntraced(function* (release: TestClus
     onMisuse: (what) => expect.fail(what)
   })
   const cluster = yield* TestCluster.make(
-    First,
+    FirstRelease,
     { size: 3, seed: "1", states },
-    (id) => deployed.get(id) ?? First
+    (id) => deployed.get(id) ?? FirstRelease
   )
   yield* cluster.client.Add()
   const leader = yield* cluster.awaitLeader()
@@ -56,14 +56,15 @@ const startMigrationAndRollBack = Effect.fnUntraced(function* (release: TestClus
   // Connect a remote client with a session, while writes are still possible.
   const { listen, transport } = yield* MemoryClientTransport.make
   yield* listen("n1:7201", cluster.local("n1").clientService)
-  const channel = yield* RemoteChannel.make(First.key, { endpoints: ["n1:7201"], clusterName: "test" }).pipe(
-    Effect.provideService(RaftClientTransport.RaftClientTransport, transport)
-  )
+  const channel = yield* RemoteChannel.make(FirstRelease.key, {
+    endpoints: ["n1:7201"],
+    clusterName: "test"
+  }).pipe(Effect.provideService(RaftClientTransport.RaftClientTransport, transport))
   // Closing a session takes time, which passes only in `drive`.
   const scope = yield* Effect.acquireRelease(Scope.make(), (opened) =>
     Effect.orDie(cluster.drive(Scope.close(opened, Exit.void)))
   )
-  const remoteClient = First.internals.makeMethods(
+  const remoteClient = FirstRelease.internals.makeMethods(
     yield* Scope.provide(Session.make(channel, { timeoutMillis: 10_000 }), scope)
   )
   yield* cluster.drive(remoteClient.Add())
@@ -92,7 +93,7 @@ const startMigrationAndRollBack = Effect.fnUntraced(function* (release: TestClus
   })
   yield* deployOnN3(release)
   const errorAtNewRelease = yield* Effect.flip(cluster.at("n3").Add())
-  yield* deployOnN3(First)
+  yield* deployOnN3(FirstRelease)
 
   /** Lets these nodes finish the migration, and gives them time for it. */
   const finish = (...nodes: ReadonlyArray<string>) =>

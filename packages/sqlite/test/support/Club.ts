@@ -6,7 +6,7 @@ import * as Schema from "effect/Schema"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 
 /** The number of books in a test that needs a large table. The test adds them with `Buy`. */
-export const books = 20_000
+export const bookCount = 20_000
 
 /**
  * A migration that drops the middle column of `books`, so that `price` moves to the position of `pages`. The
@@ -23,7 +23,7 @@ export const makeClub = (...laterMigrations: ReadonlyArray<string>) =>
       ...laterMigrations
     ],
     // A query that reads a table with that many books exceeds this limit, unless it runs as a slow statement.
-    maxQueryRows: books / 2,
+    maxQueryRows: bookCount / 2,
     commands: {
       /** Removes all members, so that nobody may call `Look` any more. */
       Revoke: {

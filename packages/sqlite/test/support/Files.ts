@@ -52,7 +52,7 @@ export const namesIn = (directory: string) => NodeFs.readdirSync(directory).toSo
  * The sorted names of the files of an open database: the main file, the WAL's index and the WAL. The
  * generation is the number in their names.
  */
-export const filesOf = (generation: number) =>
+export const fileNamesOf = (generation: number) =>
   ["", "-shm", "-wal"].map((suffix) => `state.${generation}.db${suffix}`)
 
 /** Adds a row with a value of `valueBytes` zeros, but doesn't commit it. */
@@ -75,11 +75,11 @@ export const commitRow = (files: Files<Database>, valueBytes = 1) =>
     return files.afterCommit
   })
 
-/** The most that `bytesOf` reads at once. The number is arbitrary. */
+/** The most that `streamCopy` reads at once. The number is arbitrary. */
 const chunkBytes = 5000
 
 /** Streams a copy of a database in chunks, as a node does when it sends a snapshot. */
-export const bytesOf = (copy: Copy) =>
+export const streamCopy = (copy: Copy) =>
   Stream.unfold(0, (offset) =>
     offset === copy.sizeBytes
       ? Effect.undefined
@@ -100,7 +100,7 @@ export const snapshotOf = (rows: number) => {
  * A child process does the copying. If this process opened and closed the files, it would lose SQLite's locks
  * on them, because POSIX releases a process's locks on a file when it closes any descriptor of that file.
  */
-export const afterCrash = Effect.fnUntraced(function* (directory: string) {
+export const copyAsAfterCrash = Effect.fnUntraced(function* (directory: string) {
   const copy = yield* temporaryDirectory
   // Windows refuses to read the locked bytes of the WAL's index, which SQLite rebuilds after a crash anyway.
   const copyScript = `const [, from, to] = process.argv

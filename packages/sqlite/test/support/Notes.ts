@@ -32,7 +32,7 @@ const withIndex = (kind: "INDEX" | "UNIQUE INDEX") =>
   })
 
 /** Has only the migration that creates the table. */
-export const First = define()
+export const FirstRelease = define()
 /** Its second migration fails if there are two or more notes. */
 export const Unique = withIndex("UNIQUE INDEX")
 /** Its second migration has the same name as that of `Unique`, but succeeds with any notes. */

@@ -15,7 +15,7 @@ import { assert, describe, it, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as TestClock from "effect/testing/TestClock"
-import { prefixOf, segmentBytes, temporaryDirectory, withStore } from "../support/Stores.ts"
+import { countRecoveredBatches, segmentBytes, temporaryDirectory, withStore } from "../support/Stores.ts"
 
 const { openSync } = Fs
 
@@ -100,8 +100,10 @@ describe("a write that needs a new segment during a shortage", () => {
           })
         )
 
-        // `prefixOf` returns how many of the batches the reopened store has.
-        const found = yield* withNodeStore(directory, (store) => Effect.sync(() => prefixOf(batches, store)))
+        // `countRecoveredBatches` returns how many of the batches the reopened store has.
+        const found = yield* withNodeStore(directory, (store) =>
+          Effect.sync(() => countRecoveredBatches(batches, store))
+        )
         assert.strictEqual(found, batches.length)
       })
   )

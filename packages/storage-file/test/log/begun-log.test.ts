@@ -12,7 +12,7 @@ import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSy
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import { prefixOf, segmentBytes, withStore } from "../support/Stores.ts"
+import { countRecoveredBatches, segmentBytes, withStore } from "../support/Stores.ts"
 
 type Files = MemoryLogFileSystem.MemoryLogFileSystem
 
@@ -40,7 +40,7 @@ const withCountedReads = ({ files }: Files, onRead: (bytes: number) => void) => 
 
 /** Opens the store, and returns how many of `batches` it has recovered. */
 const countRecovered = (files: Files) =>
-  withStore(files.layer, (store) => Effect.sync(() => prefixOf(batches, store)))
+  withStore(files.layer, (store) => Effect.sync(() => countRecoveredBatches(batches, store)))
 
 describe("a new log", () => {
   it.effect("is ready for writes after only the beginning of its segment has been read", () =>

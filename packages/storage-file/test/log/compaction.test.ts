@@ -26,7 +26,7 @@ import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSy
 import { offsetOf } from "../../src/internal/log/SectorFormat.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import { directory, prefixOf, scanOf, withStore } from "../support/Stores.ts"
+import { directory, countRecoveredBatches, scanOf, withStore } from "../support/Stores.ts"
 import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
 type Files = MemoryLogFileSystem.MemoryLogFileSystem
@@ -95,8 +95,8 @@ describe("compaction", () => {
         yield* writeAndClose(files, batches)
         assert.strictEqual(segmentsOf(files)[0], "00000003.wal")
         const reopened = yield* withStore(files.layer, Effect.succeed, options)
-        // `prefixOf` returns how many of the batches the store has recovered.
-        assert.strictEqual(prefixOf(batches, reopened), batches.length)
+        // `countRecoveredBatches` returns how many of the batches the store has recovered.
+        assert.strictEqual(countRecoveredBatches(batches, reopened), batches.length)
       })
   )
 

@@ -29,7 +29,13 @@ import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
 import { fates, isPowerOff } from "../support/Fates.ts"
 import { overriding, retain, retainedIn } from "../support/Retaining.ts"
-import { directory, expectSnapshot, isInReusedFile, prefixOf, withStore } from "../support/Stores.ts"
+import {
+  directory,
+  expectSnapshot,
+  isInReusedFile,
+  countRecoveredBatches,
+  withStore
+} from "../support/Stores.ts"
 
 type Files = MemoryLogFileSystem.MemoryLogFileSystem
 
@@ -163,7 +169,7 @@ const checkRecovered = Effect.fnUntraced(function* (
   const snapshotCount = snapshots.findIndex(({ meta }) => meta.id === snapshot?.id) + 1
   assert.isAtMost(base.index, snapshot?.lastIndex ?? 0, "the log begins after the newest snapshot")
   if (snapshotCount > 0) yield* expectSnapshot(store, snapshots[snapshotCount - 1]!)
-  const batchCount = prefixOf(batches, store)
+  const batchCount = countRecoveredBatches(batches, store)
   if (retainedBytes > 0) {
     // Compacted entries may be missing, but each one that can still be read must be right.
     const checkReads = expectEntries(store, batches.slice(0, batchCount), base.index)

@@ -24,10 +24,10 @@ import * as Result from "effect/Result"
 import {
   bytesToTry,
   directory,
-  endOf,
+  recordsEndOf,
   lastSegment,
   openStore,
-  prefixOf,
+  countRecoveredBatches,
   segmentBytes,
   segmentOf,
   withStore
@@ -37,8 +37,8 @@ import {
   flipped,
   type SegmentKind,
   segmentKinds,
-  openOn,
-  without,
+  openWithLastSegment,
+  withUnwrittenRange,
   withZeros
 } from "../support/WrittenLogs.ts"
 
@@ -74,7 +74,7 @@ const expectNoSilentLoss = (kind: SegmentKind, end: End) =>
     let harmlessFlips = 0
     // Go a little beyond the last record.
     for (const offset of bytesToTry({ edges: [0, ...log.boundaries], to: usedBytes + 64 })) {
-      const opened = yield* openOn(log, flipped(log.bytes, offset, offset % 8))
+      const opened = yield* openWithLastSegment(log, flipped(log.bytes, offset, offset % 8))
       const label = `byte ${offset} of ${usedBytes}`
       if (Result.isSuccess(opened)) {
         harmlessFlips++
@@ -88,9 +88,9 @@ const expectNoSilentLoss = (kind: SegmentKind, end: End) =>
   })
 
 // `kind.write` writes a log, and then kills the process or closes the store. `log.boundaries` has the offset
-// at which each batch begins, and then the end of the last one. `openOn` opens the store with the given bytes
-// as its last segment. `without` puts back what a range of the file contained before the batches were
-// written.
+// at which each batch begins, and then the end of the last one. `openWithLastSegment` opens the store with
+// the given bytes as its last segment. `withUnwrittenRange` puts back what a range of the file contained
+// before the batches were written.
 describe.each(segmentKinds)("$name", (kind) => {
   it.effect(
     "a wiped record before the last is reported with file and offset, and the file is not changed",
@@ -102,7 +102,7 @@ describe.each(segmentKinds)("$name", (kind) => {
           const start = boundaries[batch]!
           // Only the first 8 bytes remain, which are the record's start mark and the checksum of its header.
           const damaged = withZeros(bytes, start + 8, boundaries[batch + 1]!)
-          const reason = expectDamaged(yield* openOn(log, damaged))
+          const reason = expectDamaged(yield* openWithLastSegment(log, damaged))
           assert.deepInclude(reason, { location: join(directory, segment), offset: start })
           assert.deepStrictEqual(files.bytesOf(directory, segment), damaged)
         }
@@ -122,8 +122,8 @@ describe.each(segmentKinds)("$name", (kind) => {
       const log = yield* kind.write("Closed")
       const start = log.boundaries[batchCount - 1]!
       const end = log.boundaries[batchCount]!
-      for (const bytes of [withZeros(log.bytes, start, end), without(log, start, end)]) {
-        expectDamaged(yield* openOn(log, bytes))
+      for (const bytes of [withZeros(log.bytes, start, end), withUnwrittenRange(log, start, end)]) {
+        expectDamaged(yield* openWithLastSegment(log, bytes))
       }
     })
   )
@@ -135,7 +135,7 @@ describe.each(segmentKinds)("$name", (kind) => {
       // of that batch show that this is not a torn write of batch 1.
       const from = roundUpToSector(log.boundaries[1]!)
       const to = roundUpToSector(log.boundaries[3]!)
-      expectDamaged(yield* openOn(log, without(log, from, to)))
+      expectDamaged(yield* openWithLastSegment(log, withUnwrittenRange(log, from, to)))
     })
   )
 
@@ -143,7 +143,7 @@ describe.each(segmentKinds)("$name", (kind) => {
     Effect.gen(function* () {
       const log = yield* kind.write("Killed")
       const shortened = log.bytes.slice(0, log.writtenEnd - SectorFormat.sectorBytes)
-      expectDamaged(yield* openOn(log, shortened))
+      expectDamaged(yield* openWithLastSegment(log, shortened))
     })
   )
 
@@ -161,7 +161,7 @@ describe.each(segmentKinds)("$name", (kind) => {
         const damaged = log.bytes.slice()
         for (const portion of SectorFormat.makeLayout()([copy], scan.end, stamp))
           damaged.set(portion.bytes, portion.offset)
-        expectDamaged(yield* openOn(log, damaged))
+        expectDamaged(yield* openWithLastSegment(log, damaged))
       }
     })
   )
@@ -174,13 +174,13 @@ describe("at the end of the log", () => {
       const files = MemoryLogFileSystem.make()
       const store = yield* openStore(files.layer)
       const { bytes, name } = lastSegment(files)
-      const start = endOf(name, bytes)
+      const start = recordsEndOf(name, bytes)
       const end = SectorFormat.endOf(2)
       const overheadBytes = Record.sizeOf(append(block(1, 1, 1, 0)))
       yield* store.write(append(block(1, 1, 1, end - start - overheadBytes)))
       files.kill()
       const written = files.bytesOf(directory, name)
-      assert.strictEqual(endOf(name, written), end)
+      assert.strictEqual(recordsEndOf(name, written), end)
 
       const offsetInPayload = end - 100
       files.replace(directory, name, flipped(written, offsetInPayload, 0))
@@ -193,7 +193,7 @@ describe("at the end of the log", () => {
       const files = MemoryLogFileSystem.make()
       const store = yield* openStore(files.layer)
       const { bytes, name } = lastSegment(files)
-      const start = endOf(name, bytes)
+      const start = recordsEndOf(name, bytes)
       yield* writeAll(store, [vote(1, "n1"), vote(2, "n2")])
       files.kill()
 
@@ -226,7 +226,9 @@ describe("in a full segment", () => {
   it.effect("a flipped bit is reported as damage, or loses nothing", () =>
     Effect.gen(function* () {
       const { bytes, files, offsets } = yield* writeLog
-      const countRecovered = withStore(files.layer, (store) => Effect.sync(() => prefixOf(batches, store)))
+      const countRecovered = withStore(files.layer, (store) =>
+        Effect.sync(() => countRecoveredBatches(batches, store))
+      )
       assert.strictEqual(yield* countRecovered, batches.length)
       for (const offset of offsets) {
         files.replace(directory, segment, flipped(bytes, offset, 3))
@@ -240,8 +242,8 @@ describe("in a full segment", () => {
   it.effect("a flipped bit does not hide that the later segments are missing", () =>
     Effect.gen(function* () {
       const { bytes, files, offsets } = yield* writeLog
-      // `openOn` removes the segments after this one. It does not use `previous`, `boundaries` or
-      // `writtenEnd`.
+      // `openWithLastSegment` removes the segments after this one. It does not use `previous`, `boundaries`
+      // or `writtenEnd`.
       const log = {
         files,
         segment,
@@ -253,7 +255,7 @@ describe("in a full segment", () => {
         prepared: 0
       }
       for (const offset of offsets) {
-        expectDamaged(yield* openOn(log, flipped(bytes, offset, 3)), `byte ${offset}`)
+        expectDamaged(yield* openWithLastSegment(log, flipped(bytes, offset, 3)), `byte ${offset}`)
       }
     })
   )

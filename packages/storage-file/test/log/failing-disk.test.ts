@@ -18,7 +18,7 @@ import * as Fiber from "effect/Fiber"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
 import * as TestClock from "effect/testing/TestClock"
-import { directory, openStore, prefixOf, segmentBytes, withStore } from "../support/Stores.ts"
+import { directory, openStore, countRecoveredBatches, segmentBytes, withStore } from "../support/Stores.ts"
 
 type Files = MemoryLogFileSystem.MemoryLogFileSystem
 
@@ -30,7 +30,7 @@ const operationOfBatch = { write: 0, fsync: 1 }
 
 /** Opens the store, and returns how many of these batches it has recovered. */
 const countRecovered = (files: Files, written: ReadonlyArray<WriteBatch> = batches) =>
-  withStore(files.layer, (store) => Effect.sync(() => prefixOf(written, store)))
+  withStore(files.layer, (store) => Effect.sync(() => countRecoveredBatches(written, store)))
 
 /**
  * Writes the first batch, and makes one operation of the second fail. Expects another attempt to fail with
@@ -85,7 +85,7 @@ describe("a store on a failing disk", () => {
         Effect.sync(() => {
           // The power fails right after the start, and everything that was not fsynced is lost.
           files.restart({ bytes: { firstBytes: 0 }, names: "Lost" })
-          return prefixOf(batches, store)
+          return countRecoveredBatches(batches, store)
         })
       )
       const afterPowerFailure = yield* countRecovered(files)
@@ -152,7 +152,7 @@ describe("a store on a slow disk", () => {
       const written = [large[0]!, beginAfter(1, 1)]
       const neverOpened = Latch.makeUnsafe(false)
       yield* withStore(withSlowFsync(files, neverOpened, "2.wal.new"), (store) => writeAll(store, written))
-      assert.strictEqual(prefixOf(written, yield* openStore(files.layer)), 2)
+      assert.strictEqual(countRecoveredBatches(written, yield* openStore(files.layer)), 2)
     })
   )
 

@@ -10,7 +10,7 @@ import { append, block } from "@effect-raft/testing/internal/contracts/StorageSc
 import * as NodeLogFileSystem from "../../src/internal/fs/NodeLogFileSystem.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import { prefixOf, temporaryDirectory, withStore } from "../support/Stores.ts"
+import { countRecoveredBatches, temporaryDirectory, withStore } from "../support/Stores.ts"
 
 /** Two small entries, which leave their segment nearly empty. */
 const batches = [append(block(1, 1, 1, 100)), append(block(2, 1, 1, 100))]
@@ -25,8 +25,8 @@ describe("a reopened log whose last segment is nearly empty", () => {
         NodeLogFileSystem.layer,
         (store) =>
           Effect.sync(() => {
-            // `prefixOf` returns how many of the batches the store has recovered.
-            assert.strictEqual(prefixOf(batches, store), batches.length)
+            // `countRecoveredBatches` returns how many of the batches the store has recovered.
+            assert.strictEqual(countRecoveredBatches(batches, store), batches.length)
             // The header and all records fit into 4 KiB.
             for (const { bytes } of store.recovered.blocks) assert.isBelow(bytes.buffer.byteLength, 4096)
           }),

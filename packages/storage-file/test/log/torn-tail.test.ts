@@ -7,8 +7,8 @@
  * a reused one, so most tests run with both.
  *
  * Most tests use a log from `WrittenLogs.ts` that ends with four batches, and tear the record of the fourth.
- * `openOn(log, bytes)` opens the store with other bytes as its last segment. Its `prefix` says how many of
- * the four batches were recovered.
+ * `openWithLastSegment(log, bytes)` opens the store with other bytes as its last segment. Its `prefix` says
+ * how many of the four batches were recovered.
  */
 import type { WriteBatch } from "@effect-raft/core/RaftStorage"
 import { append, block } from "@effect-raft/testing/internal/contracts/StorageScripts"
@@ -18,8 +18,14 @@ import * as SegmentHeader from "../../src/internal/log/SegmentHeader.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
-import { bytesToTry, directory, endOf, prefixOf, withStore } from "../support/Stores.ts"
-import { segmentKinds, openOn, without, withZeros, type WrittenLog } from "../support/WrittenLogs.ts"
+import { bytesToTry, directory, recordsEndOf, countRecoveredBatches, withStore } from "../support/Stores.ts"
+import {
+  segmentKinds,
+  openWithLastSegment,
+  withUnwrittenRange,
+  withZeros,
+  type WrittenLog
+} from "../support/WrittenLogs.ts"
 
 /** Real disks tear a write between sectors. These tests are stricter, and tear it between any two words. */
 const wordBytes = 4
@@ -61,7 +67,7 @@ const expectLastBatchRemoved = Effect.fnUntraced(function* (
   bytes: Uint8Array,
   label: string
 ) {
-  const opened = yield* openOn(log, bytes)
+  const opened = yield* openWithLastSegment(log, bytes)
   if (Result.isFailure(opened)) return assert.fail(`${label}: ${opened.failure.message}`)
   assert.strictEqual(opened.success.prefix, intactBatches, label)
   return opened.success
@@ -76,7 +82,7 @@ describe.each(segmentKinds)("a torn last record $name", (kind) => {
       for (const cut of cutsOf(log)) {
         const label = `cut at ${cut - start}`
         // The bytes from `cut` on are lost. If that is the whole record, there is nothing to report.
-        const { notes } = yield* expectLastBatchRemoved(log, without(log, cut, writtenEnd), label)
+        const { notes } = yield* expectLastBatchRemoved(log, withUnwrittenRange(log, cut, writtenEnd), label)
         assert.strictEqual(notes.length, cut === start ? 0 : 1)
 
         // Recovery has overwritten the remains of the record with zeros.
@@ -88,7 +94,9 @@ describe.each(segmentKinds)("a torn last record $name", (kind) => {
 
         // The lost batch can be written again, and is there after another restart.
         yield* withStore(files.layer, (store) => store.write(written.at(-1)!))
-        const prefix = yield* withStore(files.layer, (store) => Effect.sync(() => prefixOf(written, store)))
+        const prefix = yield* withStore(files.layer, (store) =>
+          Effect.sync(() => countRecoveredBatches(written, store))
+        )
         assert.strictEqual(prefix, written.length)
       }
     })
@@ -122,7 +130,7 @@ describe.each(segmentKinds)("a torn last record $name", (kind) => {
       const log = yield* kind.write("Killed")
       const { end, start } = lastRecordOf(log)
       // The record lacks its last 100 bytes, and the earlier recovery has zeroed it up to `clearedEnd`.
-      const torn = without(log, end - 100, log.writtenEnd)
+      const torn = withUnwrittenRange(log, end - 100, log.writtenEnd)
       for (const clearedEnd of cutsOf(log))
         yield* expectLastBatchRemoved(
           log,
@@ -160,7 +168,7 @@ it.effect(
         const writeAndKill = (batch: WriteBatch) =>
           withStore(files.layer, (store) => Effect.andThen(store.write(batch), Effect.sync(files.kill)))
         yield* writeAndKill(append(block(1, 1, 1, payloadBytes)))
-        const start = offsetOf(endOf(segment, files.bytesOf(directory, segment)))
+        const start = offsetOf(recordsEndOf(segment, files.bytesOf(directory, segment)))
         yield* writeAndKill(append(block(2, 1, 1, 8)))
 
         const nextSector = roundUpToSector(start)
@@ -200,7 +208,7 @@ it.effect(
       const log = yield* inNewFile.write("Killed")
       // Zero all sectors after the one in which the first of the four records ends.
       const lostFrom = roundUpToSector(log.boundaries[1]!)
-      const opened = yield* openOn(log, withZeros(log.bytes, lostFrom, log.writtenEnd))
+      const opened = yield* openWithLastSegment(log, withZeros(log.bytes, lostFrom, log.writtenEnd))
       assert.strictEqual(Result.getOrThrow(opened).prefix, 1)
     })
 )

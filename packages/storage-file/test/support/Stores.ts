@@ -92,7 +92,7 @@ export const withStore = <A, E>(
  * Writes the batches in order. Unlike `writeAll` of `StorageContractKit`, it takes no snapshot before a batch
  * that compacts the log.
  */
-export const writeAll = (store: LogStore, batches: ReadonlyArray<WriteBatch>) =>
+export const writeWithoutSnapshots = (store: LogStore, batches: ReadonlyArray<WriteBatch>) =>
   Effect.forEach(batches, (batch) => store.write(batch), { discard: true })
 
 /** The results of `statesAfterPrefixes`. They are cached, because a list is compared with many stores. */
@@ -115,7 +115,7 @@ const statesAfterPrefixes = (
  * How many of `batches` the store recovered when it was opened. This is the length of the longest prefix of
  * the list that results in the recovered state, or -1 if no prefix does.
  */
-export const prefixOf = (batches: ReadonlyArray<WriteBatch>, store: LogStore): number => {
+export const countRecoveredBatches = (batches: ReadonlyArray<WriteBatch>, store: LogStore): number => {
   const recovered = StorageModel.ofRecovered(store.recovered)
   return statesAfterPrefixes(batches).findLastIndex(
     (state) => StorageModel.difference(state, recovered) === undefined
@@ -203,7 +203,7 @@ export const withVersion = (file: Uint8Array, headerBytes: number, version: numb
 }
 
 /** The position just after a segment's last intact record, where the next record will be written. */
-export const endOf = (name: string, bytes: Uint8Array): number => scanOf(name, bytes).end
+export const recordsEndOf = (name: string, bytes: Uint8Array): number => scanOf(name, bytes).end
 
 /**
  * The segment that the log is writing to: the last one with an _opening_, which is a segment's first record.
@@ -224,7 +224,7 @@ export const lastSegment = (files: MemoryLogFileSystem) => {
  */
 export const isInReusedFile = (files: MemoryLogFileSystem): boolean => {
   const { bytes, name } = lastSegment(files)
-  const recordsEnd = offsetOf(endOf(name, bytes))
+  const recordsEnd = offsetOf(recordsEndOf(name, bytes))
   const writtenEnd = Math.ceil(recordsEnd / sectorBytes) * sectorBytes
   return bytes.subarray(writtenEnd).some((byte) => byte !== 0)
 }

@@ -1,7 +1,7 @@
 /**
  * Small logs on files in memory, for the tests of torn writes and of damage. A test writes such a log,
- * changes the bytes of its last _segment_ (one file of the log), and sees with {@link openOn} what the store
- * recovers.
+ * changes the bytes of its last _segment_ (one file of the log), and sees with {@link openWithLastSegment}
+ * what the store recovers.
  *
  * Every log ends with the same four _test batches_, each of which is one _record_ in the last segment. That
  * segment is in a new file, which is otherwise zeros, or in a reused file, which still contains the records
@@ -21,7 +21,14 @@ import * as Record from "../../src/internal/log/Record.ts"
 import { offsetOf, sectorBytes } from "../../src/internal/log/SectorFormat.ts"
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import { directory, endOf, isInReusedFile, lastSegment, prefixOf, withStore } from "./Stores.ts"
+import {
+  directory,
+  recordsEndOf,
+  isInReusedFile,
+  lastSegment,
+  countRecoveredBatches,
+  withStore
+} from "./Stores.ts"
 
 export interface WrittenLog {
   readonly files: MemoryLogFileSystem.MemoryLogFileSystem
@@ -73,7 +80,7 @@ const preparatoryBatch = (index: number): WriteBatch => {
 
 /** Computes `WrittenLog.boundaries` for batches that are appended to a segment with the bytes `previous`. */
 const boundariesOf = (name: string, previous: Uint8Array, batches: ReadonlyArray<WriteBatch>) => {
-  const positions = [endOf(name, previous)]
+  const positions = [recordsEndOf(name, previous)]
   for (const batch of batches) positions.push(positions.at(-1)! + Record.sizeOf(batch))
   return positions.map(offsetOf)
 }
@@ -135,13 +142,13 @@ export interface Recovered {
  * with its error. Any later segment is removed first. At the end the process is killed, so that closing the
  * store cannot change the files.
  */
-export const openOn = ({ files, prepared, segment, written }: WrittenLog, bytes: Uint8Array) => {
+export const openWithLastSegment = ({ files, prepared, segment, written }: WrittenLog, bytes: Uint8Array) => {
   const later = files.namesOf(directory).filter((name) => name.endsWith(".wal") && name > segment)
   for (const name of later) files.remove(directory, name)
   files.replace(directory, segment, bytes)
   return Effect.result(
     withStore(files.layer, (store): Effect.Effect<Recovered> => {
-      const found = { prefix: prefixOf(written, store) - prepared, notes: store.recovered.notes }
+      const found = { prefix: countRecoveredBatches(written, store) - prepared, notes: store.recovered.notes }
       return Effect.sync(() => {
         files.kill()
         return found
@@ -158,7 +165,7 @@ export const withZeros = (bytes: Uint8Array, from: number, to: number): Uint8Arr
  * The last segment as it would be if the bytes between the offsets `from` and `to` had not reached the disk.
  * That range has the file's previous contents.
  */
-export const without = ({ bytes, previous }: WrittenLog, from: number, to: number): Uint8Array => {
+export const withUnwrittenRange = ({ bytes, previous }: WrittenLog, from: number, to: number): Uint8Array => {
   const torn = bytes.slice()
   torn.set(previous.subarray(from, to), from)
   return torn

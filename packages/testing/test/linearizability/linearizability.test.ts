@@ -53,13 +53,13 @@ describe("on small random histories, the checker", () => {
 
   for (const [name, mix] of Object.entries(Generated.mixes)) {
     it(`agrees with trying every order, if a few values recur (mix: ${name})`, () => {
-      const counts = compareWithAllOrders(Generated.smallHistory, mix, scaled(1_000))
+      const counts = compareWithAllOrders(Generated.randomHistory, mix, scaled(1_000))
       assert.isAbove(counts.Linearizable, scaled(100))
       assert.isAbove(counts.NotLinearizable, scaled(100))
     })
 
     it(`agrees with trying every order, if each value is written once (mix: ${name})`, () => {
-      const counts = compareWithAllOrders(Generated.shortHistory, mix, scaled(1_000))
+      const counts = compareWithAllOrders(Generated.shortFalsifiedHistory, mix, scaled(1_000))
       assert.isAbove(counts.Linearizable, scaled(100))
       // These histories are correct except for at most one read, so fewer of them are rejected.
       assert.isAbove(counts.NotLinearizable, scaled(30))
@@ -72,7 +72,7 @@ describe("on small random histories, the checker", () => {
     let acceptedProposals = 0
     let otherProposals = 0
     for (let seed = 1; seed <= scaled(2_000); seed++) {
-      const operations = Generated.smallHistory(seed, Generated.mixes.everything)
+      const operations = Generated.randomHistory(seed, Generated.mixes.everything)
       const succeeded = operations.filter(({ outcome }) => outcome._tag === "Ok")
       const expected = Linearizability.check(KvModel, operations)
       const proposals = [
@@ -104,7 +104,7 @@ describe("on small random histories, the checker", () => {
   it("gives the same verdict without the model's optional hints, which only speed up the search", () => {
     const { initial, step, key } = KvModel
     for (let seed = 1; seed <= scaled(2_000); seed++) {
-      const operations = Generated.smallHistory(seed, Generated.mixes.everything)
+      const operations = Generated.randomHistory(seed, Generated.mixes.everything)
       const { _tag } = Linearizability.check({ initial, step, key }, operations)
       assert.strictEqual(_tag, Linearizability.check(KvModel, operations)._tag, `seed ${seed}`)
     }

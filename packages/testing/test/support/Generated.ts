@@ -4,9 +4,10 @@
  * an output, "Fail" if it had no effect, or "Unknown" if it may have had one. All operations here use the
  * same key.
  *
- * - {@link smallHistory} has random outputs, so it may or may not be linearizable.
+ * - {@link randomHistory} has random outputs, so it may or may not be linearizable.
  * - {@link longHistory} is always linearizable, because a sequential store has produced its outputs.
- * - {@link shortHistory} is a `longHistory` of seven operations, in which one read may have been falsified.
+ * - {@link shortFalsifiedHistory} is a `longHistory` of seven operations, in which one read may have been
+ *   falsified.
  * - {@link withStaleRead} turns a `longHistory` into one that is not linearizable.
  *
  * The same seed gives the same history. Reordering the calls of `rng` would change the histories of all
@@ -69,7 +70,7 @@ const inputOf = (op: KvInput["op"], value: string, expected: string | null): KvI
  * Two to seven operations with random outputs. There are only a few values, so the outputs often fit by
  * chance. The times are small integers, so one operation often begins exactly when another returns.
  */
-export const smallHistory = (seed: number, mix: Mix): Array<KvOperation> => {
+export const randomHistory = (seed: number, mix: Mix): Array<KvOperation> => {
   const rng = makeRng(seed)
   const values = ["a", "b", "ab"]
   const count = 2 + rng.below(6)
@@ -82,7 +83,7 @@ export const smallHistory = (seed: number, mix: Mix): Array<KvOperation> => {
   })
 }
 
-/** The probability that an operation of a `smallHistory` has the outcome "Fail". */
+/** The probability that an operation of a `randomHistory` has the outcome "Fail". */
 const failureChance = 0.05
 
 /** Draws an outcome that is plausible for this kind of operation, regardless of the other operations. */
@@ -170,7 +171,7 @@ const answerIn = (state: string | null, input: KvInput): KvOutput => {
  * Seven operations of two to four clients, as `longHistory` generates them. For 70 % of the seeds, one read
  * then gets the answer of a random read, or the value of operation 1. The result may still be linearizable.
  */
-export const shortHistory = (seed: number, mix: Mix): Array<KvOperation> => {
+export const shortFalsifiedHistory = (seed: number, mix: Mix): Array<KvOperation> => {
   const rng = makeRng(seed)
   const operations = longHistory({ seed, count: 7, clients: 2 + rng.below(3), mix })
   const reads = operations.filter(({ input, outcome }) => input.op === "get" && outcome._tag === "Ok")

@@ -15,7 +15,15 @@
 import { Atom, AtomRegistry } from "effect/reactivity"
 import { assert, describe, it, vi } from "vitest"
 import * as MachineAtoms from "../../src/MachineAtoms.ts"
-import { board, contract, dropSocket, openPage, sent, socket, useScriptedSockets } from "../support/Board.ts"
+import {
+  board,
+  contract,
+  dropSocket,
+  openPage,
+  listAddAttempts,
+  socket,
+  useScriptedSockets
+} from "../support/Board.ts"
 import { advance, ScriptedSocket } from "../support/ScriptedSocket.ts"
 
 useScriptedSockets()
@@ -65,7 +73,7 @@ describe("commands", () => {
     // The servers return.
     ScriptedSocket.isDown = false
     await advance(10_000)
-    assert.lengthOf(sent(), 2)
+    assert.lengthOf(listAddAttempts(), 2)
 
     // The backoff has been reset since, so the page quickly replaces the next socket that it loses.
     socket().close(abnormalClosure)
@@ -81,7 +89,7 @@ describe("commands", () => {
     // a retry could apply it twice.
     vi.setSystemTime(Date.now() + hourMillis)
     await dropSocket()
-    assert.lengthOf(sent(), 1)
+    assert.lengthOf(listAddAttempts(), 1)
     assert.equal(await result, "504 unknown")
   })
 
@@ -111,7 +119,7 @@ describe("commands", () => {
     const result = add("large")
     await advance()
     await dropSocket(messageTooBig)
-    assert.lengthOf(sent(), 1)
+    assert.lengthOf(listAddAttempts(), 1)
     assert.equal(await result, "413 unknown")
   })
 
@@ -194,7 +202,7 @@ describe("logouts and denials", () => {
     assert.strictEqual(otherTab.shown.at(-1), "loading")
     const queriesPerSocket = ScriptedSocket.all.map((each) => each.requests("Cards").length)
     assert.deepEqual(queriesPerSocket, [1, 1, 1, 1])
-    assert.lengthOf(sent(), 2)
+    assert.lengthOf(listAddAttempts(), 2)
   })
 
   it("a denial replaces a query's answer at once, and the page asks again on its next socket", async () => {

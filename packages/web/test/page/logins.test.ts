@@ -21,7 +21,7 @@ import {
   dropSocket,
   makeAdd,
   openPage,
-  sent,
+  listAddAttempts,
   socket,
   useScriptedSockets
 } from "../support/Board.ts"
@@ -34,7 +34,7 @@ const open = 1
 const closed = 3
 
 /** The caller that each attempt of a command has named, on all sockets. */
-const listCallers = () => sent().map(({ caller }) => caller)
+const listCallers = () => listAddAttempts().map(({ caller }) => caller)
 
 /** Opens a page that does not connect before its first command. */
 const openPageWithoutQuery = () => {
@@ -94,7 +94,7 @@ it("if a new page reaches no server, its command fails, and is not sent as the u
   ScriptedSocket.isDown = false
   ScriptedSocket.login = "bob"
   await advance(3_000)
-  assert.lengthOf(sent(), 0)
+  assert.lengthOf(listAddAttempts(), 0)
   assert.equal(await result, "503 none")
 
   void add("b")

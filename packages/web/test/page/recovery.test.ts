@@ -9,12 +9,12 @@
  * The page's client is real, and time is virtual. The test plays the servers through `socket()`, the page's
  * latest `ScriptedSocket`, which answers pings unless it `isFrozen`. `openPage` (in `support/Board.ts`) opens
  * a page whose live query `Cards` has the one card "x". `shown` has each text that the page has displayed.
- * `add` calls the command `Add`, and resolves with the `count` in its reply; `addPlainly` does so without an
- * optimistic update. `sent()` lists all attempts of that command.
+ * `add` calls the command `Add`, and resolves with the `count` in its reply; `addWithoutUpdate` does so
+ * without an optimistic update. `sent()` lists all attempts of that command.
  */
 import { assert, it } from "vitest"
 import * as Fragments from "../../src/internal/Fragments.ts"
-import { dropSocket, openPage, sent, socket, useScriptedSockets } from "../support/Board.ts"
+import { dropSocket, openPage, listAddAttempts, socket, useScriptedSockets } from "../support/Board.ts"
 import { advance, ScriptedSocket, toApiError } from "../support/ScriptedSocket.ts"
 
 useScriptedSockets()
@@ -102,12 +102,12 @@ it("a command that an overloaded server refuses is retried with long pauses, at 
   const error = { ...toApiError(503), isOverloaded: true }
   let refusedAttempts = 0
   for (let elapsedMillis = 0; elapsedMillis < 60_000; elapsedMillis += 500) {
-    if (sent().length > refusedAttempts) await socket().failWith("Add", { _tag: "Fail", error })
-    refusedAttempts = sent().length
+    if (listAddAttempts().length > refusedAttempts) await socket().failWith("Add", { _tag: "Fail", error })
+    refusedAttempts = listAddAttempts().length
     await advance(500)
   }
   // The shortest possible pauses are 1, 2 and 4 seconds, and then 7.5 each, which allows 11 attempts.
-  assert.isAtMost(sent().length, 11)
+  assert.isAtMost(listAddAttempts().length, 11)
   assert.lengthOf(ScriptedSocket.all, 1)
 
   // After the longest possible pause, the next attempt succeeds.
@@ -117,8 +117,8 @@ it("a command that an overloaded server refuses is retried with long pauses, at 
 })
 
 it("a page keeps its socket while an answer takes half a minute, and a command's reply waits behind it", async () => {
-  const { addPlainly, shown } = await openPage()
-  const result = addPlainly("a")
+  const { addWithoutUpdate, shown } = await openPage()
+  const result = addWithoutUpdate("a")
   await trickle(splitLargeAnswer())
   assert.lengthOf(ScriptedSocket.all, 1)
   assert.lengthOf(shown.at(-1)!, largeText.length)
@@ -142,15 +142,15 @@ it("a command whose upload takes a minute is sent once, if the server reports pr
   const { add } = await openPage()
   const result = add(largeText)
   await trickle(Array.from({ length: 60 }, () => Fragments.empty))
-  assert.lengthOf(sent(), 1)
+  assert.lengthOf(listAddAttempts(), 1)
   await socket().succeed("Add", { count: 1 })
   assert.equal(await result, 1)
 })
 
 it("small commands whose upload holds up the pings for 15 seconds are sent once", async () => {
-  const { addPlainly } = await openPage()
+  const { addWithoutUpdate } = await openPage()
   socket().isFrozen = true
-  const results = Array.from({ length: 5 }, (_, index) => addPlainly(String(index).repeat(1_000)))
+  const results = Array.from({ length: 5 }, (_, index) => addWithoutUpdate(String(index).repeat(1_000)))
   await advance()
   // No pong arrives, but every three seconds a reply does, which shows just as well that the server is alive.
   for (const { id } of socket().requests("Add")) {
@@ -170,7 +170,7 @@ it("a page tolerates a minute of silence while a proxy buffers its upload, but n
   // slowest supported link, at 3.5 kB a second, would need for it. That is more than two minutes.
   socket().isFrozen = true
   await advance(60_000)
-  assert.lengthOf(sent(), 1)
+  assert.lengthOf(listAddAttempts(), 1)
   await socket().succeed("Add", { count: 1 })
   assert.equal(await result, 1)
 
@@ -220,9 +220,9 @@ it("a command is sent again after 20 seconds if its server answers only pings", 
   const { add } = await openPage()
   void add("a")
   await advance(19_000)
-  assert.lengthOf(sent(), 1)
+  assert.lengthOf(listAddAttempts(), 1)
   await advance(2_000)
-  assert.lengthOf(sent(), 2)
+  assert.lengthOf(listAddAttempts(), 2)
 })
 
 // The timeout for opening a socket starts at three seconds, and adapts to the link, up to twelve.

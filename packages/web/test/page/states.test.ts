@@ -24,7 +24,7 @@ import {
   describeError,
   dropSocket,
   openPage,
-  sent,
+  listAddAttempts,
   socket,
   useScriptedSockets
 } from "../support/Board.ts"
@@ -181,7 +181,7 @@ describe("optimistic updates", () => {
     void add("a")
     await advance()
     await dropSocket()
-    assert.deepEqual(socket().requests("~states")[0]!.payload.keys, [sent()[0]!.key])
+    assert.deepEqual(socket().requests("~states")[0]!.payload.keys, [listAddAttempts()[0]!.key])
     await socket().answer("Cards", ["x", "a"], { includes: true })
     assert.deepEqual(shown, ["x", "x a?", "x a"])
   })
@@ -273,7 +273,7 @@ describe("waiting for the state that includes a command", () => {
     await socket().answer("Cards", ["x", "a"])
     assert.strictEqual(result.value, 1)
     assert.lengthOf(ScriptedSocket.all, 2)
-    assert.lengthOf(sent(), 1)
+    assert.lengthOf(listAddAttempts(), 1)
     assert.deepEqual(shown, ["x", "x a?", "x a"])
   })
 

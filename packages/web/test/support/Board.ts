@@ -70,7 +70,7 @@ export const useScriptedSockets = () => {
 export const socket = () => ScriptedSocket.all.at(-1)!
 
 /** The payloads of all attempts of `Add`, on all sockets, including retries. */
-export const sent = () =>
+export const listAddAttempts = () =>
   ScriptedSocket.all.flatMap((each) => each.requests("Add")).map(({ payload }) => payload)
 
 /**
@@ -107,7 +107,7 @@ export const makeAdd =
  *
  * - `shown`: each text that the page has displayed since it has loaded, starting with "x". A text lists the
  *   cards, as in "x a?", or describes an error. A result that looks like the previous one is left out.
- * - `add` and `addPlainly`: add a card with and without an optimistic update (see `makeAdd`).
+ * - `add` and `addWithoutUpdate`: add a card with and without an optimistic update (see `makeAdd`).
  * - `unsubscribe`: ends the subscription to `Cards`.
  */
 export const openPage = async () => {
@@ -135,7 +135,7 @@ export const openPage = async () => {
     registry,
     shown,
     add: makeAdd(registry),
-    addPlainly: makeAdd(registry, board.command("Add")),
+    addWithoutUpdate: makeAdd(registry, board.command("Add")),
     unsubscribe,
     isConnected: () => registry.get(board.isConnected)
   }

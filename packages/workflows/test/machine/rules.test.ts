@@ -10,16 +10,16 @@
  * - A workflow is an entity. Its _run_ is the request that executes it, and has the tag "run".
  *
  * The messages come from `support/Messages.ts`. `request()` has a new id, and is for the entity "a" of the
- * type "Counter". Every entity is on the shard "default:1", except for "b", which is on "default:2". `exit`
- * makes a final reply. The default `limits` are too high to matter.
+ * type "Counter". Every entity is on the shard "default:1", except for "b", which is on "default:2".
+ * `finalReply` makes a final reply. The default `generousLimits` are too high to matter.
  */
 import { assert, describe, it } from "vitest"
 import { IdTaken, MessagesFull } from "../../src/internal/machine/MessageError.ts"
 import { ClusterState } from "../../src/internal/machine/ClusterState.ts"
 import type { Wanted } from "../../src/internal/machine/Answers.ts"
 import * as EncodedMessage from "../../src/internal/storage/EncodedMessage.ts"
-import { address, chunk, exit, interrupt, request } from "../support/Messages.ts"
-import { limits, metaAt } from "../support/Meta.ts"
+import { address, chunk, finalReply, interrupt, request } from "../support/Messages.ts"
+import { generousLimits, metaAt } from "../support/Meta.ts"
 
 type TestRequest = ReturnType<typeof request>
 
@@ -48,14 +48,14 @@ const setUp = () => {
     /**
      * Returns `undefined` if the request was saved, the stored original if it is a duplicate, or an error.
      */
-    save: (message = request(), primaryKey: string | null = null, senderLimits = limits) =>
+    save: (message = request(), primaryKey: string | null = null, senderLimits = generousLimits) =>
       state.messages.save(EncodedMessage.toRequest(message, primaryKey, null), senderLimits, nextMeta()),
     /**
      * Saves a final reply. Returns `undefined`, or why it was refused. Without a `runner`, the shard's lock
      * is not checked.
      */
     reply: (message: TestRequest, runner: string | null = null, value: unknown = 1) =>
-      state.messages.reply([EncodedMessage.toReply(exit(message, value))], runner, nextMeta()),
+      state.messages.reply([EncodedMessage.toReply(finalReply(message, value))], runner, nextMeta()),
     saveInterrupt: (message: TestRequest) => {
       const signal = interrupt(message)
       // This check only narrows the type.
@@ -231,7 +231,7 @@ describe("a request with the id of a stored one", () => {
     assert.instanceOf(save({ ...original, address: address("b") }), IdTaken)
     assert.instanceOf(save(original, "key"), IdTaken)
     const fromOtherSender = { ...EncodedMessage.toRequest(original, null, null), sender: "another process" }
-    assert.instanceOf(state.messages.save(fromOtherSender, limits, nextMeta()), IdTaken)
+    assert.instanceOf(state.messages.save(fromOtherSender, generousLimits, nextMeta()), IdTaken)
     assert.lengthOf(Array.from(state.messages.records()), 1)
   })
 })
@@ -265,7 +265,7 @@ describe("a runner that reads messages", () => {
     const { nextMeta, read, save, setTime, state } = setUp()
     const delayed = request()
     const dueMillis = 50
-    state.messages.save(EncodedMessage.toRequest(delayed, null, dueMillis), limits, nextMeta())
+    state.messages.save(EncodedMessage.toRequest(delayed, null, dueMillis), generousLimits, nextMeta())
     for (let i = 0; i < 100; i++) save(request())
 
     const getsDelayed = () => read({ limit: 10 }).some(({ id }) => id === delayed.requestId)
@@ -279,12 +279,12 @@ describe("a runner that reads messages", () => {
     const interrupted = request()
     const unrelated = request()
     save(interrupted)
-    const finalReply = EncodedMessage.toReply(exit(interrupted))
-    state.messages.reply([finalReply], null, nextMeta())
+    const storedReply = EncodedMessage.toReply(finalReply(interrupted))
+    state.messages.reply([storedReply], null, nextMeta())
     saveInterrupt(interrupted)
     save(unrelated)
     // A reset that names the last reply keeps the interrupt, and gives the request a later position than it.
-    state.messages.reset(interrupted.requestId, finalReply.id, nextMeta())
+    state.messages.reset(interrupted.requestId, storedReply.id, nextMeta())
     reply(unrelated)
     assert.deepStrictEqual(
       read().map(({ _tag }) => _tag),
@@ -361,7 +361,7 @@ describe("a reply", () => {
     save(answered)
     reply(answered)
 
-    const replies = [exit(unanswered), exit(answered)].map(EncodedMessage.toReply)
+    const replies = [finalReply(unanswered), finalReply(answered)].map(EncodedMessage.toReply)
     assert.strictEqual(state.messages.reply(replies, null, nextMeta())?._tag, "AlreadyAnswered")
     assert.deepStrictEqual(state.messages.withIds([unanswered.requestId])[0]!.replies, [])
   })
@@ -386,7 +386,7 @@ describe("at the memory limit of the messages", () => {
   it("a new request is refused until space is freed, but a duplicate and a reply are accepted", () => {
     const { reply, save, state } = setUp()
     const first = request()
-    const roomForOne = { ...limits, maxBytes: 500 }
+    const roomForOne = { ...generousLimits, maxBytes: 500 }
     assert.isUndefined(save(first, "key", roomForOne))
 
     assert.instanceOf(save(request(), null, roomForOne), MessagesFull)
@@ -400,7 +400,7 @@ describe("at the memory limit of the messages", () => {
 
   it("the activities of a running workflow, timers and cron jobs are accepted, but new work is refused", () => {
     const { save } = setUp()
-    const roomForTwo = { ...limits, maxBytes: 700 }
+    const roomForTwo = { ...generousLimits, maxBytes: 700 }
     const toRunningWorkflow = (tag: string) => request(address("1", "Workflow/Trip"), tag)
     assert.isUndefined(save(toRunningWorkflow("run"), "Workflow/Trip/1/run/", roomForTwo))
 
@@ -418,7 +418,7 @@ describe("at the memory limit of the messages", () => {
   it("a request to an entity is still accepted when new workflows have just begun to be refused", () => {
     const { save } = setUp()
     // Ten requests exceed this limit, but by less than an eighth.
-    const roomForTen = { ...limits, maxBytes: 5500 }
+    const roomForTen = { ...generousLimits, maxBytes: 5500 }
     const startWorkflow = () => save(request(address("1", "Workflow/Trip"), "run"), null, roomForTen)
     let refusal = startWorkflow()
     while (refusal === undefined) refusal = startWorkflow()
@@ -432,7 +432,7 @@ describe("at the memory limit of the messages", () => {
 // against the `keepFinishedMillis` that it carries.
 describe("with finished workflows kept for a week", () => {
   const day = 24 * 60 * 60 * 1000
-  const keepForWeek = { ...limits, keepFinishedMillis: 7 * day }
+  const keepForWeek = { ...generousLimits, keepFinishedMillis: 7 * day }
 
   /** The primary key that Effect gives the run of the workflow "Trip" with this execution id. */
   const runKey = (id: string) => `Workflow/Trip/${id}/run/`

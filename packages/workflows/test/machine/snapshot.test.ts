@@ -13,8 +13,8 @@ import { assert, describe, it } from "vitest"
 import { structure } from "../../src/internal/machine/ClusterSnapshot.ts"
 import { ClusterState } from "../../src/internal/machine/ClusterState.ts"
 import * as EncodedMessage from "../../src/internal/storage/EncodedMessage.ts"
-import { acknowledge, address, chunk, exit, interrupt, request } from "../support/Messages.ts"
-import { limits, metaAt } from "../support/Meta.ts"
+import { acknowledge, address, chunk, finalReply, interrupt, request } from "../support/Messages.ts"
+import { generousLimits, metaAt } from "../support/Meta.ts"
 
 /** Saves an interrupt or an acknowledgement. */
 const saveSignal = (state: ClusterState, signal: ReturnType<typeof interrupt>, meta: ApplyMeta) => {
@@ -41,7 +41,11 @@ const makeFilledState = () => {
   for (const [i, message] of requests.entries()) {
     const primaryKey = i % 3 === 0 ? `key ${i}` : null
     const deliverAtMillis = i % 2 === 0 ? 1000 * i : null
-    state.messages.save(EncodedMessage.toRequest(message, primaryKey, deliverAtMillis), limits, nextMeta())
+    state.messages.save(
+      EncodedMessage.toRequest(message, primaryKey, deliverAtMillis),
+      generousLimits,
+      nextMeta()
+    )
   }
 
   // The first request streams its reply, and the client acknowledges a chunk. The second is interrupted.
@@ -53,7 +57,7 @@ const makeFilledState = () => {
 
   // Three requests finish in the reverse of the order in which they were saved, and one is opened again.
   for (const message of [fourth!, third!, second!])
-    state.messages.reply([EncodedMessage.toReply(exit(message))], null, nextMeta())
+    state.messages.reply([EncodedMessage.toReply(finalReply(message))], null, nextMeta())
   state.messages.reset(third!.requestId, null, nextMeta())
   return state
 }
@@ -91,7 +95,11 @@ describe("a snapshot", () => {
     const requestIndex = 1000
     const interruptIndex = requestIndex + 1
     const message = request()
-    original.messages.save(EncodedMessage.toRequest(message, null, null), limits, metaAt(1, requestIndex))
+    original.messages.save(
+      EncodedMessage.toRequest(message, null, null),
+      generousLimits,
+      metaAt(1, requestIndex)
+    )
     saveSignal(original, interrupt(message), metaAt(1, interruptIndex))
 
     const restored = restore(bytesOf(original), 1000)

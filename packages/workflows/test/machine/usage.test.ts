@@ -12,7 +12,7 @@ import { ClusterMachine } from "../../src/ClusterMachine.ts"
 import * as RaftPersistedQueue from "../../src/RaftPersistedQueue.ts"
 import * as EncodedMessage from "../../src/internal/storage/EncodedMessage.ts"
 import { request } from "../support/Messages.ts"
-import { limits } from "../support/Meta.ts"
+import { generousLimits } from "../support/Meta.ts"
 import * as StoredWorkflows from "../support/StoredWorkflows.ts"
 
 /** The share of this limit that is in use, from 0 to 1, or NaN if the status does not report it. */
@@ -59,7 +59,7 @@ it.effect(
       const maxBytes = StoredWorkflows.maxBytes / 2
       yield* machine.SaveRequest({
         request: EncodedMessage.toRequest(request(), null, null),
-        ...limits,
+        ...generousLimits,
         maxBytes
       })
       const { bytes: bytesOfBoth } = yield* machine.MessageUsage({ nowMillis: 0 })

@@ -25,7 +25,7 @@ import * as LogCapture from "../../../../tests/support/LogCapture.ts"
 import { ClusterMachine } from "../../src/ClusterMachine.ts"
 import * as EncodedMessage from "../../src/internal/storage/EncodedMessage.ts"
 import { request } from "../support/Messages.ts"
-import { limits } from "../support/Meta.ts"
+import { generousLimits } from "../support/Meta.ts"
 import * as VirtualRunner from "../support/VirtualRunner.ts"
 
 /** The entity that gets the messages. Each `Ring` has a number, by which a test recognizes it. */
@@ -78,7 +78,7 @@ const saveRing = Effect.fnUntraced(function* (
   const { group, id } = (yield* Sharding).getShardId(EntityId.make(entityId), "default")
   const address = { shardId: { group, id }, entityType: "Bell", entityId }
   const message = EncodedMessage.toRequest(request(address, "Ring", { number }), null, deliverAtMillis)
-  yield* cluster.SaveRequest({ request: message, ...limits })
+  yield* cluster.SaveRequest({ request: message, ...generousLimits })
   return message.shard
 })
 

@@ -33,7 +33,7 @@ import { ClusterMachine } from "../../src/ClusterMachine.ts"
 import { runKey } from "../../src/internal/machine/Message.ts"
 import * as RaftMessageStorage from "../../src/internal/storage/RaftMessageStorage.ts"
 import { LocalRunner } from "../../src/internal/storage/LocalRunner.ts"
-import { acknowledge, address, chunk, exit, id, request } from "../support/Messages.ts"
+import { acknowledge, address, chunk, finalReply, newId, request } from "../support/Messages.ts"
 import * as VirtualRunner from "../support/VirtualRunner.ts"
 
 /** The size limit of a command in `sizeLimitedMachine`. A text of this length makes a message too large. */
@@ -250,8 +250,9 @@ const makeRecordingMachine = () => {
   return { machine, queries }
 }
 
-// `request`, `exit`, `chunk` and `acknowledge` build encoded messages, by default for an entity in the shard
-// "default:1". `exit` is a request's final reply, and `id` returns an id that no message has yet.
+// `request`, `finalReply`, `chunk` and `acknowledge` build encoded messages, by default for an entity in the
+// shard "default:1". `finalReply` is a request's final reply, and `newId` returns an id that no message has
+// yet.
 describe("with the storage alone", () => {
   it.effect(
     "a transaction whose replies are too large for the log dies, and stores a defect as the reply",
@@ -260,7 +261,9 @@ describe("with the storage alone", () => {
         const storage = yield* makeStorage({})
         const envelope = request()
         yield* storage.saveEnvelope({ envelope, primaryKey: null, deliverAt: null })
-        const saving = storage.withTransaction(storage.saveReply(exit(envelope, "x".repeat(maxCommandBytes))))
+        const saving = storage.withTransaction(
+          storage.saveReply(finalReply(envelope, "x".repeat(maxCommandBytes)))
+        )
         assert.isTrue(Exit.hasDies(yield* Effect.exit(saving)))
         const [reply] = yield* storage.repliesFor([envelope.requestId])
         assert.match(JSON.stringify(reply), /"Die".*The reply takes \d+ bytes/)
@@ -291,9 +294,9 @@ describe("with the storage alone", () => {
       )
 
       // Read the replies to about 60,000 requests.
-      yield* storage.saveReply(exit(envelope))
-      const unknownIds = Array.from({ length: 60_000 }, () => id())
-      assert.lengthOf(yield* storage.repliesFor([id(), ...unknownIds, envelope.requestId]), 1)
+      yield* storage.saveReply(finalReply(envelope))
+      const unknownIds = Array.from({ length: 60_000 }, () => newId())
+      assert.lengthOf(yield* storage.repliesFor([newId(), ...unknownIds, envelope.requestId]), 1)
 
       for (const query of queries) assert.isBelow(JSON.stringify(query).length, maxQueryBytes)
     })
@@ -310,7 +313,7 @@ describe("with the storage alone", () => {
         savedIds.push(Snowflake.Snowflake(envelope.requestId))
       }
       // The read must also end although one of the ids is never found.
-      const unknownId = Snowflake.Snowflake(id())
+      const unknownId = Snowflake.Snowflake(newId())
       const [first, ...rest] = [...savedIds, unknownId]
       const found = yield* storage.unprocessedMessagesById([first, ...rest], 0)
       assert.deepStrictEqual(
@@ -376,7 +379,7 @@ describe("with the storage alone", () => {
       const primaryKey = runKey(workflow.entityType, workflow.entityId)
       const run = request(workflow, "run")
       yield* storage.saveEnvelope({ envelope: run, primaryKey, deliverAt: null })
-      yield* storage.saveReply(exit(run))
+      yield* storage.saveReply(finalReply(run))
       yield* TestClock.adjust(Duration.days(365))
       const again = yield* storage.saveEnvelope({
         envelope: request(workflow, "run"),

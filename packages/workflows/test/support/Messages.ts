@@ -17,7 +17,7 @@ let idCount = 0
 const idsPerMillisecond = 4096
 
 /** A new, unique Snowflake id for a message or a reply that was made at about this time. */
-export const id = (timestamp = Date.UTC(2026, 0, 1)): string => {
+export const newId = (timestamp = Date.UTC(2026, 0, 1)): string => {
   idCount += 1
   return String(
     Snowflake.make({
@@ -42,7 +42,7 @@ export const request = (
   payload: unknown = { by: 1 }
 ): PartialRequestEncoded => ({
   _tag: "Request",
-  requestId: id(),
+  requestId: newId(),
   address: entity,
   tag,
   payload,
@@ -52,7 +52,7 @@ export const request = (
 /** The message with which a client interrupts its request. */
 export const interrupt = ({ address, requestId }: PartialRequestEncoded): Envelope => ({
   _tag: "Interrupt",
-  id: id(),
+  id: newId(),
   address,
   requestId
 })
@@ -60,20 +60,20 @@ export const interrupt = ({ address, requestId }: PartialRequestEncoded): Envelo
 /** The message with which a client acknowledges the chunk `replyId` of its request. */
 export const acknowledge = ({ address, requestId }: PartialRequestEncoded, replyId: string): Envelope => ({
   _tag: "AckChunk",
-  id: id(),
+  id: newId(),
   address,
   requestId,
   replyId
 })
 
 /** The final reply to a request: a success with this value. `madeMillis` is the time in the reply's id. */
-export const exit = (
+export const finalReply = (
   { requestId }: PartialRequestEncoded,
   value: unknown = 1,
   madeMillis?: number
 ): Reply => ({
   _tag: "WithExit",
-  id: id(madeMillis),
+  id: newId(madeMillis),
   requestId,
   exit: { _tag: "Success", value }
 })
@@ -81,7 +81,7 @@ export const exit = (
 /** A reply with a part of a stream. `number` is both its place in the stream and its only value. */
 export const chunk = ({ requestId }: PartialRequestEncoded, number: number): Reply => ({
   _tag: "Chunk",
-  id: id(),
+  id: newId(),
   requestId,
   sequence: number,
   values: [number]

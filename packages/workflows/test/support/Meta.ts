@@ -17,4 +17,4 @@ export const metaAt = (timestampMillis: number, index: number): ApplyMeta => ({
 })
 
 /** Limits for saving a request that are too high to matter: 1 GB of messages, kept for over 11 days. */
-export const limits = { maxBytes: 1e9, keepFinishedMillis: 1e9 }
+export const generousLimits = { maxBytes: 1e9, keepFinishedMillis: 1e9 }

@@ -23,7 +23,7 @@ import * as Snowflake from "effect/cluster/Snowflake"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import type * as Scope from "effect/Scope"
-import { acknowledge, address, chunk, exit, id, interrupt, request, shards } from "./Messages.ts"
+import { acknowledge, address, chunk, finalReply, newId, interrupt, request, shards } from "./Messages.ts"
 
 /** The storages under test. */
 export interface Storages {
@@ -138,7 +138,7 @@ export const describeStorage = (name: string, make: Effect.Effect<Storages, neve
           }
         )
         assert.deepStrictEqual(yield* saveDuplicate, [first.requestId, null])
-        const reply = exit(first)
+        const reply = finalReply(first)
         yield* storages.messages.saveReply(reply)
         assert.deepStrictEqual(yield* saveDuplicate, [first.requestId, reply])
 
@@ -151,16 +151,16 @@ export const describeStorage = (name: string, make: Effect.Effect<Storages, neve
     test("after its final reply, a request is not read, and a second final reply is refused", (storages) =>
       Effect.gen(function* () {
         const saved = yield* save(storages)
-        const reply = exit(saved)
+        const reply = finalReply(saved)
         yield* storages.messages.saveReply(reply)
-        const error = yield* Effect.flip(storages.messages.saveReply(exit(saved, 2)))
+        const error = yield* Effect.flip(storages.messages.saveReply(finalReply(saved, 2)))
         assert.strictEqual(error._tag, "PersistenceError")
         assert.deepStrictEqual(yield* storages.messages.repliesFor([saved.requestId]), [reply])
         assert.deepStrictEqual(yield* read(storages), [])
       }))
 
     test("saving a reply to a request that is not stored succeeds", (storages) =>
-      storages.messages.saveReply(exit(request())))
+      storages.messages.saveReply(finalReply(request())))
 
     test("the request of a stream can be read again only after its last chunk is acknowledged", (storages) =>
       Effect.gen(function* () {
@@ -209,12 +209,12 @@ export const describeStorage = (name: string, make: Effect.Effect<Storages, neve
       Effect.gen(function* () {
         const saved = yield* save(storages)
         yield* read(storages)
-        const reply = exit(saved)
+        const reply = finalReply(saved)
         yield* storages.messages.saveReply(reply)
         const requestId = Snowflake.Snowflake(saved.requestId)
 
         // If the stored reply is not the expected one, nothing happens.
-        yield* storages.messages.clearReplies(requestId, { expectedReplyId: Snowflake.Snowflake(id()) })
+        yield* storages.messages.clearReplies(requestId, { expectedReplyId: Snowflake.Snowflake(newId()) })
         assert.deepStrictEqual(yield* read(storages), [])
 
         // If it is the expected one, it is cleared.
@@ -223,7 +223,7 @@ export const describeStorage = (name: string, make: Effect.Effect<Storages, neve
         assert.deepStrictEqual(yield* storages.messages.repliesForUnfiltered([saved.requestId]), [])
 
         // Without an expectation, any reply is cleared.
-        yield* storages.messages.saveReply(exit(saved, 2))
+        yield* storages.messages.saveReply(finalReply(saved, 2))
         yield* storages.messages.clearReplies(requestId)
         assert.deepStrictEqual(yield* read(storages), [saved])
       }))
@@ -233,7 +233,7 @@ export const describeStorage = (name: string, make: Effect.Effect<Storages, neve
       const add = yield* save(storages)
       yield* save(storages, request(address(), "Get"), { primaryKey: "Counter/a/Get/1" })
       const toB = yield* save(storages, request(address("b")))
-      yield* storages.messages.saveReply(exit(add))
+      yield* storages.messages.saveReply(finalReply(add))
       const listAdds = storages.messages.requestsForAddress({ address: entityAddress("a"), tag: "Add" })
       return { add, listAdds, toB }
     })
@@ -262,7 +262,7 @@ export const describeStorage = (name: string, make: Effect.Effect<Storages, neve
         const unfinished = yield* save(storages)
         const ofOtherType = yield* save(storages, request(address("a", "Other")))
         for (const finished of [oldest, middle, newest, ofOtherType])
-          yield* storages.messages.saveReply(exit(finished))
+          yield* storages.messages.saveReply(finalReply(finished))
         const deleteCounters = (options: { readonly completedBefore: number; readonly limit: number }) =>
           storages.messages.deleteProcessed({ entityType: "Counter", ...options })
 
@@ -288,8 +288,8 @@ export const describeStorage = (name: string, make: Effect.Effect<Storages, neve
         const first = yield* save(storages)
         const second = yield* save(storages)
         const answerBoth = Effect.andThen(
-          storages.messages.saveReply(exit(first)),
-          storages.messages.saveReply(exit(second))
+          storages.messages.saveReply(finalReply(first)),
+          storages.messages.saveReply(finalReply(second))
         )
         const replies = storages.messages.repliesFor([first.requestId, second.requestId])
 

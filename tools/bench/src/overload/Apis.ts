@@ -104,7 +104,7 @@ const startMethod = Effect.fnUntraced(function* (directory: string) {
     // Adding the member's index spreads the remainder, so that the three parts add up to `count`.
     const third = (count: number) => Math.floor((count + index) / 3)
     return member.ask<ReadonlyArray<Callers.Result>>(
-      load._tag === "LongTimeouts"
+      load._tag === "Patient"
         ? { ...load, callers: third(load.callers) }
         : { ...load, callers: third(load.callers), rates: load.rates.map(third) }
     )

@@ -32,7 +32,7 @@ export type Call = (number: number, isPatient: boolean) => Effect.Effect<unknown
 
 export type Load =
   /** Only patient callers: `callers` of them keep calling for `seconds`. */
-  | { readonly _tag: "LongTimeouts"; readonly callers: number; readonly seconds: number }
+  | { readonly _tag: "Patient"; readonly callers: number; readonly seconds: number }
   /**
    * Impatient callers: `rates` has one element for each second of the load, the number of calls that are due
    * in that second. In addition, `callers` patient callers run for the same time.
@@ -120,8 +120,8 @@ export const run = Effect.fnUntraced(function* (call: Call, load: Load) {
     results.push({ dueMillis, beganMillis, endedMillis, ...(isLate ? abandoned : ending) })
   })
 
-  const seconds = load._tag === "LongTimeouts" ? load.seconds : load.rates.length
-  const rates = load._tag === "LongTimeouts" ? [] : load.rates
+  const seconds = load._tag === "Patient" ? load.seconds : load.rates.length
+  const rates = load._tag === "Patient" ? [] : load.rates
   const patientCallers = yield* Effect.forkChild(
     Effect.replicateEffect(callPatiently(seconds), load.callers, { concurrency: "unbounded" })
   )

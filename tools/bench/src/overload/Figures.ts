@@ -10,7 +10,7 @@ import * as Statistics from "../Statistics.ts"
 import type { Result } from "./Callers.ts"
 
 /** The multiples of the capacity that the spikes offer to each API. */
-export const loads = [0.5, 1, 2, 3]
+export const capacityMultiples = [0.5, 1, 2, 3]
 
 /**
  * Answers in the first seconds of a load don't count towards its goodput or its latency. Until its queues are
@@ -78,7 +78,7 @@ export const summarize = (results: ReadonlyArray<Result>, seconds: number, capac
  * Returns the second of the load at which the cluster has recovered: the one that follows the last second
  * that is not normal, or 0 if all are normal. Only the calls of impatient callers count.
  */
-export const findNormalSecond = (results: ReadonlyArray<Result>): number => {
+export const findRecoverySecond = (results: ReadonlyArray<Result>): number => {
   const isAnsweredQuickly = (result: Result) =>
     result.outcome === "answered" && latencyOf(result) <= normalLatencyMillis
   const impatient = results.filter(({ isPatient }) => isPatient !== true)

@@ -46,7 +46,7 @@ const ratioHeadings = ["ratio", "result", "budget"]
 const formatRatioCells = (ratios: ReadonlyArray<number>, target: Operations.Target) => [
   Runs.formatRange(ratios, 2),
   Runs.formatResult(ratios, "lower"),
-  `${Runs.formatVerdict(ratios, target)} (aim ${target.aim})`
+  `${Runs.formatBudget(ratios, target)} (aim ${target.aim})`
 ]
 
 /** Returns a pair for each case: its description, and its rounds. */
@@ -135,7 +135,7 @@ const formatLiveWrites = (all: Rounds) => {
     const subscribers = Number(rounds[0]!.case["subscribers"])
     const ratios = Runs.ratiosOf(rounds, baseline, "p50Millis")
     const ratioAndBudget =
-      subscribers === 0 ? ["", ""] : [Runs.formatRange(ratios, 2), Runs.formatVerdict(ratios, Live.target)]
+      subscribers === 0 ? ["", ""] : [Runs.formatRange(ratios, 2), Runs.formatBudget(ratios, Live.target)]
     return [
       Runs.format(subscribers),
       formatMedian(rounds, "p50Millis", 1),

@@ -10,7 +10,7 @@
 import * as NodePath from "node:path"
 import * as Budget from "../Budget.ts"
 import * as Measurement from "../Measurement.ts"
-import { loads } from "../overload/Figures.ts"
+import { capacityMultiples } from "../overload/Figures.ts"
 import * as Report from "../postgres/Report.ts"
 import * as RegionCluster from "../regions/RegionCluster.ts"
 import * as Runs from "../Runs.ts"
@@ -89,7 +89,7 @@ const formatOverload = (recorded: Recorded) =>
       const goodputs = Runs.valuesOf(spikes, "goodputPercent")
       // The API "etcd" is etcd itself, to which our budget does not apply.
       const verdict =
-        api === "etcd" ? "" : Runs.formatVerdict(goodputs, { atLeast: overloadBudget.minGoodputPercent })
+        api === "etcd" ? "" : Runs.formatBudget(goodputs, { atLeast: overloadBudget.minGoodputPercent })
       return [
         `\`${api}\``,
         rangeOf("capacity"),
@@ -192,7 +192,7 @@ const formatRegionFigure = ({ regions }: Recorded, measured: Measurement.Case, f
 
 /** The table of latencies, with a column for each region that the client can be in. */
 const formatRegionLatencies = (recorded: Recorded) => {
-  const { leaderRegion, names: regionNames, roundTripMillis } = RegionCluster
+  const { leaderRegion, regionNames, roundTripMillis } = RegionCluster
   const roundTrips = regionNames.map((_, region) => `${roundTripMillis(region, leaderRegion)}`)
   const toRows = (figure: keyof typeof latencyTitles) =>
     regionClusters.map(({ label, regions }) => [
@@ -274,7 +274,7 @@ export const toCharts = (recorded: Recorded): Readonly<Record<string, Chart>> =>
       categoryTitle: "API",
       valueTitle: "% of the capacity",
       points: Object.entries(overloadApis).flatMap(([api, category]) =>
-        loads.map((load) => ({
+        capacityMultiples.map((load) => ({
           category,
           series: `${load} × the capacity`,
           value: Runs.medianOf(selectSpikes(recorded, api, load), "goodputPercent")

@@ -11,7 +11,7 @@ import * as NodePath from "node:path"
 import * as Budget from "../Budget.ts"
 import { type Case, describe, type Measurement } from "../Measurement.ts"
 import * as MeasurementFile from "../MeasurementFile.ts"
-import { loads } from "../overload/Figures.ts"
+import { capacityMultiples } from "../overload/Figures.ts"
 import * as Operations from "../postgres/Operations.ts"
 import { maxSubscribers } from "../postgres/Tables.ts"
 import * as Runs from "../Runs.ts"
@@ -37,7 +37,9 @@ const postgresCases: ReadonlyArray<Case> = [
   { live: "reconnect" }
 ]
 
-const overloadCases = Object.keys(overloadApis).flatMap((door) => loads.map((load) => ({ door, load })))
+const overloadCases = Object.keys(overloadApis).flatMap((door) =>
+  capacityMultiples.map((load) => ({ door, load }))
+)
 
 /** Whether the case of `measurement` has all of these fields. It may have further ones. */
 const hasFields = (measurement: Measurement, fields: Case): boolean =>

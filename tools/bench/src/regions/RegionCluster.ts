@@ -4,7 +4,7 @@
  * no time. Each region has a client that calls the node of its own region, which forwards to the leader if
  * necessary.
  *
- * A region is identified by its index in `names`.
+ * A region is identified by its index in `regionNames`.
  */
 import { NodeId } from "@effect-raft/core/Identity"
 import * as StateMachine from "@effect-raft/core/StateMachine"
@@ -19,14 +19,14 @@ import type * as Scope from "effect/Scope"
 import { BenchFailed } from "../Scenario.ts"
 
 /** The regions. A cluster of three nodes is in the first three. */
-export const names = ["Virginia", "Oregon", "Ireland", "Iowa", "Frankfurt"]
+export const regionNames = ["Virginia", "Oregon", "Ireland", "Iowa", "Frankfurt"]
 
 /** The region of the preferred leader, which is Virginia. */
 export const leaderRegion = 0
 
 /**
- * The round trips between the regions in milliseconds, with rows and columns in the order of `names`. They
- * resemble those of public clouds.
+ * The round trips between the regions in milliseconds, with rows and columns in the order of `regionNames`.
+ * They resemble those of public clouds.
  */
 const roundTrips = [
   [0, 70, 80, 30, 90],
@@ -130,7 +130,7 @@ export const simulate = <A>(
   })
 
 /** Runs `effect`, and returns how many milliseconds it took. Inside `simulate`, that is virtual time. */
-export const millisOf = Effect.fnUntraced(function* <A, E>(effect: Effect.Effect<A, E>) {
+export const timeMillis = Effect.fnUntraced(function* <A, E>(effect: Effect.Effect<A, E>) {
   const startMillis = yield* Clock.currentTimeMillis
   yield* effect
   return (yield* Clock.currentTimeMillis) - startMillis

@@ -21,7 +21,7 @@ import * as RaftCluster from "../cluster/RaftCluster.ts"
 import * as EtcdVersion from "../etcd/EtcdVersion.ts"
 import * as LoadRun from "../load/LoadRun.ts"
 import type * as Measurement from "../Measurement.ts"
-import { type Bench, inTurns, isChosen, type Scenario, warmInTurns } from "../Scenario.ts"
+import { type Bench, measureInTurns, isChosen, type Scenario, warmUpAndMeasure } from "../Scenario.ts"
 import * as Failover from "./Failover.ts"
 import * as Idle from "./Idle.ts"
 import * as LargeValues from "./LargeValues.ts"
@@ -99,7 +99,7 @@ const measureLoads = Effect.fnUntraced(function* (
       case: load,
       measure: (seconds: number) => Versus.measure(generators[index]!, cluster, load, seconds)
     }))
-    yield* warmInTurns(bench, loadIndex === 0 ? "first" : "later", variants)
+    yield* warmUpAndMeasure(bench, loadIndex === 0 ? "first" : "later", variants)
   }
 }, Effect.scoped)
 
@@ -118,10 +118,10 @@ const measureOwnApis = Effect.fnUntraced(function* (bench: Bench, programs: Prog
   yield* measureLoads(bench, httpClusters, [httpPut, httpGet])
 
   const failoverCases = [failover, frozenLeader].filter((measured) => isChosen(bench, measured))
-  yield* inTurns(
+  yield* measureInTurns(
     bench,
     failoverCases.flatMap((measured) =>
-      nativeClusters.map((cluster) => Failover.variantOf(cluster, measured))
+      nativeClusters.map((cluster) => Failover.makeTrial(cluster, measured))
     )
   )
 }, Effect.scoped)

@@ -19,7 +19,7 @@ import * as RaftCluster from "../cluster/RaftCluster.ts"
 import * as EtcdVersion from "../etcd/EtcdVersion.ts"
 import * as LoadRun from "../load/LoadRun.ts"
 import type { LoadSpec } from "../load/LoadSpec.ts"
-import { BenchFailed, inTurns, isChosen } from "../Scenario.ts"
+import { BenchFailed, measureInTurns, isChosen } from "../Scenario.ts"
 import type { Scenario, Variant } from "../Scenario.ts"
 
 /** Each client waits for its write before it sends the next one. */
@@ -83,9 +83,9 @@ export const failover: Scenario = {
         Effect.gen(function* () {
           const clusters = yield* startClusters(NodePath.join(bench.directory, name), serverOptions)
           const variants = cases.flatMap((measured) =>
-            clusters.map((cluster) => variantOf(cluster, measured, clientOptions))
+            clusters.map((cluster) => makeTrial(cluster, measured, clientOptions))
           )
-          yield* inTurns(bench, variants)
+          yield* measureInTurns(bench, variants)
         })
       )
     }
@@ -111,10 +111,10 @@ const startClusters = Effect.fnUntraced(function* (
 })
 
 /**
- * Describes the trial of one case on a running cluster, in the form that `inTurns` repeats in each round.
- * `timing` only labels the case; the cluster must have been started with those settings.
+ * Describes the trial of one case on a running cluster, in the form that `measureInTurns` repeats in each
+ * round. `timing` only labels the case; the cluster must have been started with those settings.
  */
-export const variantOf = (
+export const makeTrial = (
   cluster: Cluster,
   { blow, timing }: { readonly blow: Blow; readonly timing: string },
   clientOptions: ClientOptions = {}

@@ -5,7 +5,7 @@
 import * as Effect from "effect/Effect"
 import type { Cluster } from "../cluster/Cluster.ts"
 import * as ProcessUsage from "../cluster/ProcessUsage.ts"
-import { inTurns } from "../Scenario.ts"
+import { measureInTurns } from "../Scenario.ts"
 import type { Bench } from "../Scenario.ts"
 
 /**
@@ -17,7 +17,7 @@ const settleMillis = 20_000
 /** Lets clusters that have just started settle, and then measures them one after the other. */
 export const measure = Effect.fnUntraced(function* (bench: Bench, clusters: ReadonlyArray<Cluster>) {
   yield* Effect.sleep(bench.isQuick ? 1000 : settleMillis)
-  yield* inTurns(
+  yield* measureInTurns(
     bench,
     clusters.map((cluster) => ({
       subject: cluster.subject,

@@ -14,7 +14,7 @@ import * as EtcdCluster from "../cluster/EtcdCluster.ts"
 import type { Program } from "../cluster/Program.ts"
 import * as RaftCluster from "../cluster/RaftCluster.ts"
 import * as LoadRun from "../load/LoadRun.ts"
-import { type Bench, BenchFailed, inTurns, isChosen } from "../Scenario.ts"
+import { type Bench, BenchFailed, measureInTurns, isChosen } from "../Scenario.ts"
 import * as Versus from "./Versus.ts"
 
 /** The sizes of the values are spread evenly between these two. */
@@ -89,9 +89,9 @@ export const measure = Effect.fnUntraced(function* (
       case: load,
       measure: Versus.measure(generate, clusters[load.api], { ...load, sizes }, bench.seconds)
     }))
-    // The warm-up is one whole measurement whose results are discarded. The usual warm-up of `warmInTurns`
-    // can take minutes, in which these values could fill etcd's database.
-    if (!bench.isQuick) yield* inTurns({ ...bench, report: () => Effect.void }, variants)
-    yield* inTurns(bench, variants)
+    // The warm-up is one whole measurement whose results are discarded. The usual warm-up of
+    // `warmUpAndMeasure` can take minutes, in which these values could fill etcd's database.
+    if (!bench.isQuick) yield* measureInTurns({ ...bench, report: () => Effect.void }, variants)
+    yield* measureInTurns(bench, variants)
   }
 }, Effect.scoped)

@@ -3,8 +3,8 @@
  * still answered in time, and how soon the cluster recovers. Its helpers are in `overload/`.
  *
  * There are two kinds of callers. A patient caller waits for each answer before it calls again, so it never
- * sends more than the servers can take. (A load of only such callers has the tag `LongTimeouts`.) Impatient
- * callers arrive at a fixed rate whatever the servers do, and give up after two seconds.
+ * sends more than the servers can take. Impatient callers arrive at a fixed rate whatever the servers do, and
+ * give up after two seconds.
  *
  * Each API, which the code and the recorded cases call a "door", gets three new servers, and then these
  * steps:
@@ -29,7 +29,7 @@ import * as CpuLimit from "../overload/CpuLimit.ts"
 import * as Apis from "../overload/Apis.ts"
 import * as Figures from "../overload/Figures.ts"
 import * as Waiting from "../postgres/Waiting.ts"
-import { type Bench, BenchFailed, inTurns, isChosen, type Scenario } from "../Scenario.ts"
+import { type Bench, BenchFailed, measureInTurns, isChosen, type Scenario } from "../Scenario.ts"
 import * as WarmUp from "../WarmUp.ts"
 
 /** The number of patient callers that warm up the servers and measure the capacity. */
@@ -88,7 +88,7 @@ export const overload: Scenario = {
 /** Starts the servers of one API, and measures the cases that `--only` has chosen. */
 const measureDoor = Effect.fnUntraced(function* (bench: Bench, door: Apis.Door) {
   const cases = [
-    ...Figures.loads.map((load) => ({ door: door.name, load })),
+    ...Figures.capacityMultiples.map((load) => ({ door: door.name, load })),
     { door: door.name, load: mixedSpike.load, patient: mixedSpike.patientCallers }
   ].filter((measured) => isChosen(bench, measured))
   if (cases.length === 0) return
@@ -118,7 +118,7 @@ const measureDoor = Effect.fnUntraced(function* (bench: Bench, door: Apis.Door) 
       measure: Effect.map(measureSpike(servers, spike), (figures) => ({ ...capacityFigures, ...figures }))
     }
   })
-  yield* inTurns(bench, variants)
+  yield* measureInTurns(bench, variants)
   yield* Effect.forEach(servers.members, printWarnings)
 }, Effect.scoped)
 
@@ -129,7 +129,7 @@ const measureDoor = Effect.fnUntraced(function* (bench: Bench, door: Apis.Door) 
 const warmUp = Effect.fnUntraced(function* (servers: Apis.Servers, minAnswers: number) {
   let totalAnswers = 0
   while (totalAnswers < minAnswers) {
-    const shortLoad = servers.run({ _tag: "LongTimeouts", callers: patientCallers, seconds: 2 })
+    const shortLoad = servers.run({ _tag: "Patient", callers: patientCallers, seconds: 2 })
     const results = yield* Waiting.limit("the warm-up", shortLoad)
     const answers = results.filter(({ outcome }) => outcome === "answered").length
     if (answers === 0) return yield* new BenchFailed({ message: "No call of the warm-up was answered" })
@@ -147,7 +147,7 @@ const measureCapacity = Effect.fnUntraced(function* (bench: Bench, door: Apis.Do
   const figures = { capacity: 0, patientElections: 0, patientErrors: 0 }
   for (let attempt = 1; attempt <= maxCapacityAttempts; attempt++) {
     const termBefore = yield* readHighestTerm(servers)
-    const results = yield* servers.run({ _tag: "LongTimeouts", callers: patientCallers, seconds })
+    const results = yield* servers.run({ _tag: "Patient", callers: patientCallers, seconds })
     yield* printDetails(`door ${door.name}, patient callers`, results)
     const elections = (yield* readHighestTerm(servers)) - termBefore
     figures.capacity = Math.max(figures.capacity, Figures.computeGoodput(results, seconds))
@@ -198,14 +198,14 @@ const measureSpike = Effect.fnUntraced(function* (servers: Apis.Servers, spike: 
   // These describe the latest calm period: when it began, counted from the end of the spike, and how far into
   // it the cluster became normal. If even its last second was not normal, another period follows.
   let periodStartSeconds = 0
-  let secondsUntilNormal = Math.max(0, Figures.findNormalSecond(results) - spike.seconds)
+  let secondsUntilNormal = Math.max(0, Figures.findRecoverySecond(results) - spike.seconds)
   while (
     secondsUntilNormal === calmPeriodSeconds &&
     periodStartSeconds + calmPeriodSeconds < maxRecoverySeconds
   ) {
     periodStartSeconds = (performance.now() - spikeEndMillis) / 1000
     const calmResults = yield* servers.run({ _tag: "Impatient", callers: 0, rates: calmRates })
-    secondsUntilNormal = Figures.findNormalSecond(calmResults)
+    secondsUntilNormal = Figures.findRecoverySecond(calmResults)
   }
 
   return {

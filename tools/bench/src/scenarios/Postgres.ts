@@ -20,7 +20,7 @@ import * as Operations from "../postgres/Operations.ts"
 import { formatTables, subjects } from "../postgres/Report.ts"
 import * as Stack from "../postgres/Stack.ts"
 import { fullSizes, maxSubscribers, quickSizes } from "../postgres/Tables.ts"
-import { type Bench, inTurns, isChosen, type Scenario, warmInTurns } from "../Scenario.ts"
+import { type Bench, measureInTurns, isChosen, type Scenario, warmUpAndMeasure } from "../Scenario.ts"
 
 export const postgres: Scenario = {
   name: "postgres",
@@ -64,14 +64,14 @@ const run = Effect.fnUntraced(function* (bench: Bench) {
   if (liveWriteCounts.length > 0) yield* compareLiveWrites(bench, ours, liveWriteCounts)
   if (hasFanOut) {
     const measure = Live.measureFanOut(ours, fanOut.subscribers)
-    yield* inTurns(bench, [{ subject: subjects.ours, case: fanOut, measure }])
+    yield* measureInTurns(bench, [{ subject: subjects.ours, case: fanOut, measure }])
   }
   if (hasReconnect) {
     const rounds = bench.isQuick ? bench.rounds : Math.max(bench.rounds, minReconnectRounds)
     // The scope keeps the sockets open from one round to the next.
     yield* Live.makeReconnect(ours, reconnect.subscribers).pipe(
       Effect.flatMap((measure) =>
-        inTurns({ ...bench, rounds }, [{ subject: subjects.ours, case: reconnect, measure }])
+        measureInTurns({ ...bench, rounds }, [{ subject: subjects.ours, case: reconnect, measure }])
       ),
       Effect.scoped
     )
@@ -102,14 +102,14 @@ const compareLoads = Effect.fnUntraced(function* (
     const variants = [toVariant(subjects.ours, ours, "bench"), toVariant(subjects.postgres, theirs, "bench")]
     if (load.storedTarget !== undefined) variants.push(toVariant(subjects.stored, theirs, "stored"))
     // The first load gets a longer warm-up, because it also warms up the code that all loads share.
-    yield* warmInTurns(bench, index === 0 ? "first" : "later", variants)
+    yield* warmUpAndMeasure(bench, index === 0 ? "first" : "later", variants)
   }
   yield* Effect.forEach([ours, theirs], Operations.audit)
 })
 
 /** Measures on both stacks how long a restart takes until the first write, and then audits their tables. */
 const compareRestarts = Effect.fnUntraced(function* (bench: Bench, ours: Stack.Stack, theirs: Stack.Stack) {
-  yield* inTurns(bench, [
+  yield* measureInTurns(bench, [
     { subject: subjects.ours, case: Operations.restart.case, measure: Operations.measureRestart(ours) },
     { subject: subjects.postgres, case: Operations.restart.case, measure: Operations.measureRestart(theirs) }
   ])
@@ -125,7 +125,7 @@ const compareLiveWrites = Effect.fnUntraced(function* (
   subscriberCounts: ReadonlyArray<number>
 ) {
   if (!bench.isQuick) yield* Live.measureWrites(ours, liveWarmUp.subscribers, liveWarmUp.seconds)
-  yield* inTurns(
+  yield* measureInTurns(
     bench,
     [0, ...subscriberCounts].map((count) => ({
       subject: subjects.ours,

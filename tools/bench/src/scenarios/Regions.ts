@@ -57,7 +57,7 @@ const pauseMillis = 37
 /** The mean latency of a call that is repeated several times. */
 const meanMillisOf = <A, E>(call: Effect.Effect<A, E>) =>
   Effect.map(
-    Effect.replicateEffect(Effect.delay(RegionCluster.millisOf(call), pauseMillis), callsPerMean),
+    Effect.replicateEffect(Effect.delay(RegionCluster.timeMillis(call), pauseMillis), callsPerMean),
     (times) => times.reduce((sum, millis) => sum + millis) / times.length
   )
 
@@ -86,7 +86,7 @@ const measureLatencies = Effect.fnUntraced(function* (bench: Bench, size: number
     )
   )
   for (const [region, figures] of figuresByRegion.entries()) {
-    const measuredCase = { regions: size, client: RegionCluster.names[region]! }
+    const measuredCase = { regions: size, client: RegionCluster.regionNames[region]! }
     yield* bench.report({ subject, case: measuredCase, round: 1, figures })
   }
 })
@@ -148,7 +148,9 @@ const simulateFailover = (options: RegionCluster.Options, failure: (typeof Regio
         cluster.network.pause(leader)
       }
 
-      const millis = yield* RegionCluster.millisOf(Effect.timeoutOption(Effect.raceAll(writes), giveUpMillis))
+      const millis = yield* RegionCluster.timeMillis(
+        Effect.timeoutOption(Effect.raceAll(writes), giveUpMillis)
+      )
       const termAfter = cluster.state(cluster.leaders()[0] ?? leader).currentTerm
       return { millis, terms: termAfter - termBefore }
     })
