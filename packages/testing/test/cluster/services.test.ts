@@ -222,7 +222,7 @@ describe("two clusters that are joined with the option `beside`", () => {
 
   it.effect("refuse a network fault that would have no effect, and say why", () =>
     Effect.gen(function* () {
-      const { a } = yield* startBoth()
+      const { a, relayTo } = yield* startBoth()
       // Faults accept the name of a client only after this call.
       a.client("ann")
       for (const [fault, expected] of [
@@ -237,6 +237,9 @@ describe("two clusters that are joined with the option `beside`", () => {
         [a.cut({ from: "n1", to: "an" }), "expected one of n1, n2, n3, ann, b/n1"]
       ] as const)
         assert.include(yield* outcomeOf(fault), expected)
+
+      // None of the refused faults has cut b/n1 off from a/n1.
+      assert.strictEqual(yield* relayTo("a/n1"), "ok")
     })
   )
 
