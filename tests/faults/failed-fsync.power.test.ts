@@ -5,7 +5,7 @@
  * still read them, so the hole in the file shows only after the next reboot.
  *
  * No node runs here. The tests use the database's files directly, and closing their Scope stands for the
- * node's exit. The disk is a real thin volume, which takes its blocks from a _pool_. While the pool is full,
+ * node's exit. The disk imitates a thin volume, which takes its blocks from a _pool_. While the pool is full,
  * a write of new blocks succeeds, but its fsync fails (see `power/Disks.ts`).
  */
 import * as NodeFs from "node:fs"

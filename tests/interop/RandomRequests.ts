@@ -139,9 +139,8 @@ export class RandomRequests {
       ...this.keyRange(),
       limit: this.rng.happens(0.4) ? this.rng.below(4) : 0,
       revision: mayNameRevision && this.rng.happens(0.25) ? this.revision() : 0,
-      // One of the five sort targets always comes with an order: ascending (1) or descending (2). With a
-      // target and no order, etcd applies the limit before it sorts, which is a known difference from our
-      // store.
+      // A sort target is never sent without an order: ascending (1) or descending (2). With a target and no
+      // order, etcd applies the limit before it sorts, which is a known difference from our store.
       ...(this.rng.happens(0.4) && { sort_order: 1 + this.rng.below(2), sort_target: this.rng.below(5) }),
       keys_only: this.rng.happens(0.2),
       count_only: this.rng.happens(0.1),
