@@ -14,7 +14,7 @@ import { assert } from "vitest"
 import * as LongTimeouts from "../../tools/vitest/LongTimeouts.ts"
 import { Counter } from "../../docs/snippets/Counter.ts"
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
-import { checkAccess, it } from "../support/Browser.ts"
+import { checkAccessibility, it } from "../support/Browser.ts"
 import { reserveBasePort } from "./Cluster.ts"
 
 const base = await reserveBasePort(3)
@@ -58,6 +58,6 @@ it("a counter's dashboard shows its name, nodes and writes, and mentions no keys
     .waitFor()
   await figure("p99 latency").filter({ hasText: /\d/ }).waitFor()
   assert.strictEqual(await page.getByText(/\b(key|workflow)s?\b/i).count(), 0)
-  await checkAccess(page)
+  await checkAccessibility(page)
   await page.close()
 })

@@ -2,8 +2,8 @@
  * Tests what the dashboard shows of an application's state machines, each of which has a card on the page.
  * The browser and the HTTP servers are real. The nodes run in this process, with an in-memory transport.
  *
- * Most checks are calls of `waitFor`, which fail if the element does not appear in time. `checkAccess` fails
- * if the page scrolls sideways or breaks a rule of accessibility.
+ * Most checks are calls of `waitFor`, which fail if the element does not appear in time. `checkAccessibility`
+ * fails if the page scrolls sideways or breaks a rule of accessibility.
  */
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { Caller, RaftStorage, RaftTransport, StateMachine } from "@effect-raft/core"
@@ -25,7 +25,7 @@ import { layerFailingJobs, Orders, Visits } from "../support/fixtures/machines/M
 import { layerDelivery, Post, secret } from "../support/fixtures/machines/Post.ts"
 import { makeLedger } from "../support/fixtures/Ledger.ts"
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
-import { checkAccess, it, phone, resize } from "../support/Browser.ts"
+import { checkAccessibility, it, phone, resize } from "../support/Browser.ts"
 import { reserveBasePort } from "./Cluster.ts"
 
 const base = await reserveBasePort(2)
@@ -112,9 +112,9 @@ it("the page shows a node's release and archive, and the version, size, tables, 
   for (const text of [/^3 items, \d+ B$/, "the card 4242 was declined"])
     await cardOf(Orders.key).getByText(text).waitFor()
 
-  await checkAccess(page)
+  await checkAccessibility(page)
   await resize(page, phone)
-  await checkAccess(page)
+  await checkAccessibility(page)
   await page.close()
 })
 
@@ -165,9 +165,9 @@ it("a follower's page shows the queries that it has run, and the plan of its mos
   await mostExpensive.locator("summary").click()
   await mostExpensive.getByText("SCAN accounts").waitFor()
 
-  await checkAccess(page)
+  await checkAccessibility(page)
   await resize(page, phone)
-  await checkAccess(page)
+  await checkAccessibility(page)
   await page.close()
 })
 
@@ -226,7 +226,7 @@ it("the card of a state machine with 60 tables and commands is below the charts,
   await resize(page, phone)
   for (const part of [".tables", ".commands"])
     expect((await measure(part)).height).toBeLessThan(phone.height / 2)
-  await checkAccess(page)
+  await checkAccessibility(page)
   await page.close()
 })
 
@@ -262,7 +262,7 @@ it("an operator can read why a job has failed, retry it, cancel another, and pau
   await row("the mail server of ann answered 503").click()
   await dialog.getByText('"to": "ann"').waitFor()
   expect(await page.content()).not.toContain(secret)
-  await checkAccess(page)
+  await checkAccessibility(page)
 
   // Repair the mail server, and retry ann's job, whose row is still open.
   await row("bob").waitFor()
@@ -274,7 +274,7 @@ it("an operator can read why a job has failed, retry it, cancel another, and pau
   await resize(page, phone)
   await row("bob").click()
   await click("Cancel item…")
-  await checkAccess(page)
+  await checkAccessibility(page)
   await click("Cancel it")
   await dialog.getByText("No items match.").waitFor()
 
@@ -343,9 +343,9 @@ it("after a rollback to an older release, the page shows the newer release's run
   await page.getByText("n1 leads, but writes wait for a migration.").waitFor()
   const notice = page.locator(".migration")
   await notice.getByText(/^n1 has been running migration 2 \(by_text\) of app\/Notes for [1-9]/).waitFor()
-  await checkAccess(page)
+  await checkAccessibility(page)
   await resize(page, phone)
-  await checkAccess(page)
+  await checkAccessibility(page)
 
   // Let the migration finish.
   mayFinish.openUnsafe()

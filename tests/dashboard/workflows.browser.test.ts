@@ -3,8 +3,8 @@
  * workflow engine and 10,000 workflows. Two of them have really run: an order that has failed, and a
  * suspended workflow with a hostile name. The others are written straight into the state machine.
  *
- * The tests share that node and change its workflows, so their order matters. `checkAccess` fails if the page
- * scrolls sideways or breaks a rule of accessibility.
+ * The tests share that node and change its workflows, so their order matters. `checkAccessibility` fails if
+ * the page scrolls sideways or breaks a rule of accessibility.
  */
 import { mkdtemp, rm } from "node:fs/promises"
 import { tmpdir } from "node:os"
@@ -23,7 +23,7 @@ import { afterAll, assert, beforeAll } from "vitest"
 import { timeoutMillis } from "../../tools/vitest/Chromium.ts"
 import * as StoredWorkflows from "../../packages/workflows/test/support/StoredWorkflows.ts"
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
-import { checkAccess, it, looks, phone, tabTo } from "../support/Browser.ts"
+import { checkAccessibility, it, looks, phone, tabTo } from "../support/Browser.ts"
 import { reserveBasePort } from "./Cluster.ts"
 
 class PaymentFailed extends Schema.TaggedError<PaymentFailed>()("PaymentFailed", {
@@ -148,13 +148,13 @@ it.for([darkDesktop, lightPhone])(
       .waitFor()
     // Wait for the list of runners too. The only runner holds all shards, and 300 is Effect's default number.
     await page.getByText("300 shards").waitFor()
-    await checkAccess(page)
+    await checkAccessibility(page)
 
     // Open the failed order, and the last attempt of its charge.
     await page.getByRole("link", { name: "1 Failed" }).click()
     await rows(page).filter({ hasText: bankError }).click()
     await page.getByText("attempt 3").click()
-    await checkAccess(page)
+    await checkAccessibility(page)
   }
 )
 
@@ -230,7 +230,7 @@ it("a suspended workflow with HTML in its name is shown as plain text, and can b
   // Find the workflow by its name, and then by its id.
   await page.goto(`${url}#workflows?${new URLSearchParams({ name: hostileText }).toString()}`)
   await rows(page).filter({ hasText: hostileText }).waitFor()
-  await checkAccess(page)
+  await checkAccessibility(page)
   await page.getByLabel("Execution id").fill(hostileId)
   await page.keyboard.press("Enter")
   await waitForHeadline(page, `${hostileText} is suspended.`)
@@ -239,14 +239,14 @@ it("a suspended workflow with HTML in its name is shown as plain text, and can b
   // image.
   await page.getByText("timer, fires in 2 d").waitFor()
   await page.locator("summary", { hasText: hostileText }).click()
-  await checkAccess(page)
+  await checkAccessibility(page)
   assert.strictEqual(await page.locator("img").count(), 0)
 
   // The node refuses to delete a suspended workflow, and the page says so.
   await page.getByRole("button", { name: "Delete" }).click()
   await clickInDialog(page, "Delete")
   await page.getByRole("alert").filter({ hasText: "Cannot delete" }).waitFor()
-  await checkAccess(page)
+  await checkAccessibility(page)
   await clickInDialog(page, "Cancel")
 
   // Interrupt it, and delete it.

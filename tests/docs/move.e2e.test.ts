@@ -20,14 +20,14 @@ import * as Shell from "../support/Shell.ts"
 Command.scenario("the script copies the state of the read-only machine into the SQL machine", () =>
   Effect.gen(function* () {
     const files = ["Stock.ts", "FrozenStock.ts", "SqlStock.ts", "copy.ts", "run-copy.ts"]
-    const { directory, localized, paste } = yield* Shell.open(
+    const { directory, localize, paste } = yield* Shell.open(
       files.map((file) => `docs/snippets/move/${file}`)
     )
-    // `localized` replaces a port with a free one, as was done in the copy of the script.
+    // `localize` replaces a port with a free one, as was done in the copy of the script.
     const options = {
       nodeId: "n1",
-      members: { n1: localized("127.0.0.1:7001") },
-      clients: localized("127.0.0.1:7201"),
+      members: { n1: localize("127.0.0.1:7001") },
+      clients: localize("127.0.0.1:7201"),
       directory: NodePath.join(directory, "n1")
     }
 

@@ -21,7 +21,7 @@ const guide = NodeFs.readFileSync(`${Command.root}/docs/guides/operate/one-serve
 /** The contents of n1.env, which are the guide's only `ini` block. */
 const settingsInGuide = guide.split("```ini\n")[1]!.split("```")[0]!
 
-/** The shop's port moves into the range that `localized` replaces, and the archive moves from S3 to files. */
+/** The shop's port moves into the range that `localize` replaces, and the archive moves from S3 to files. */
 const settings = settingsInGuide.replace("3000", "7301").replace(/s3:.*/, "file:archive")
 
 /** The answer to a successful request for a seat: the status 204, a space, and an empty body. */
@@ -32,14 +32,14 @@ Command.scenario(
   () =>
     Effect.gen(function* () {
       const page = yield* Shell.page("docs/guides/operate/one-server.md")
-      const { directory, localized, paste } = yield* Shell.open([], [`${Command.root}/node_modules/.bin`])
+      const { directory, localize, paste } = yield* Shell.open([], [`${Command.root}/node_modules/.bin`])
       /**
-       * The shop's URL on server n. `localized` replaces the guide's hosts and ports with free local ones.
+       * The shop's URL on server n. `localize` replaces the guide's hosts and ports with free local ones.
        */
-      const web = (n: number) => localized(`http://10.0.0.${n}:7301`)
+      const web = (n: number) => localize(`http://10.0.0.${n}:7301`)
       const awaitReady = (n: number) =>
         Effect.andThen(Http.awaitListening(`${web(n)}/readyz`), Http.awaitReady(web(n)))
-      const writeSettings = (text: string) => NodeFs.writeFileSync(`${directory}/n1.env`, localized(text))
+      const writeSettings = (text: string) => NodeFs.writeFileSync(`${directory}/n1.env`, localize(text))
       /**
        * Starts node n as the systemd unit would, by running the COMMAND of its settings. The guide installs
        * files in system directories. Here they stay where they were made, so the paths in the settings are

@@ -64,7 +64,7 @@ const restoreFromArchive = Effect.fnUntraced(function* (backupGuide: Page) {
   const { paste, untilReady, url } = yield* Shell.open()
 
   // Write a key, and wait until it is archived.
-  const serve = `effect-raft serve ${Shell.singleNode} --archive file:archive --archive-retention 30`
+  const serve = `effect-raft serve ${Shell.singleNodeFlags} --archive file:archive --archive-retention 30`
   const { started } = yield* paste(serve)
   yield* untilReady(1)
   yield* paste("curl -X PUT -d kept 127.0.0.1:7101/kv/key")

@@ -15,7 +15,7 @@ import * as Layer from "effect/Layer"
 import { readFileSync, writeFileSync } from "node:fs"
 import { join } from "node:path"
 import { scenario } from "../support/Command.ts"
-import * as Orders from "../support/fixtures/Orders.ts"
+import * as OrderWorkflows from "../support/fixtures/OrderWorkflows.ts"
 import * as Shell from "../support/Shell.ts"
 import { blocksOf } from "../support/ShellBlocks.ts"
 
@@ -35,7 +35,7 @@ const findAndRetry = Effect.fnUntraced(function* (nextBlock: () => string) {
   })
   const cluster = Context.get(yield* Layer.build(node), ClusterMachine)
   // Stores the execution `order1001`, which has failed with the error "no tea".
-  yield* Orders.save(cluster)
+  yield* OrderWorkflows.save(cluster)
 
   /** Runs the next block with that execution in place of the placeholder `ID`, and returns its output. */
   const pasteNext = () =>
@@ -50,7 +50,7 @@ scenario(
   "a reader runs workflows on three nodes with TLS, retries a failed workflow, and replaces a dead node",
   () =>
     Effect.gen(function* () {
-      const { directory, localized, paste } = yield* Shell.open(["examples/workflows/node.ts"])
+      const { directory, localize, paste } = yield* Shell.open(["examples/workflows/node.ts"])
       const guide = yield* Shell.page("docs/guides/workflows/run-workflows.md")
 
       // The TLS guide's first block creates a CA, and certificates for n1 to n3 and for the operator "me".
@@ -65,10 +65,10 @@ scenario(
       )
       yield* Effect.raceAll(nodes.map(({ waitForOutput }) => waitForOutput(/to ann: report \d+: 42 sold/)))
 
-      // A remote client with the operator's certificate can list the runners. `localized` turns an address of
+      // A remote client with the operator's certificate can list the runners. `localize` turns an address of
       // the guide into the one that this test uses.
       const client = NodeRaft.layerClient(ClusterMachine, {
-        endpoints: [1, 2, 3].map((n) => localized(`10.0.0.${n}:7201`)),
+        endpoints: [1, 2, 3].map((n) => localize(`10.0.0.${n}:7201`)),
         tls: {
           certFile: join(directory, "me.crt"),
           keyFile: join(directory, "me.key"),
@@ -87,7 +87,7 @@ scenario(
       // Kill n1, and edit the program as the guide says. The last block starts n4, and puts it in n1's place.
       yield* Shell.kill([nodes[0]!])
       const file = join(directory, "node.ts")
-      const joinOptions = localized('join: true, address: "10.0.0.4:7001",')
+      const joinOptions = localize('join: true, address: "10.0.0.4:7001",')
       writeFileSync(file, readFileSync(file, "utf8").replace(/members: .*/, joinOptions))
       expect((yield* paste(operatingGuide.next())).output).toContain("n2, n3, n4 are the voters")
     })

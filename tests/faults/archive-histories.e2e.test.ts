@@ -27,7 +27,7 @@ it.live(
     Effect.gen(function* () {
       const root = yield* FileSystem.FileSystem.use((fs) => fs.makeTempDirectoryScoped())
       // Run the original cluster in `root/archived`. It counts two visits, and archives them.
-      const url = yield* App.fill(root)
+      const url = yield* App.createArchive(root)
       const listHistories = Archive.list(yield* ObjectStore.open(url))
 
       /**

@@ -8,7 +8,7 @@ import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { mainModule, run, scenario, start, temporaryDirectory } from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
-import * as Pages from "../support/Pages.ts"
+import * as DashboardClient from "../support/DashboardClient.ts"
 
 /** A module that makes a node answer each read as if the key had never been written. */
 const staleReads = resolve(import.meta.dirname, "StaleReads.ts")
@@ -33,14 +33,14 @@ describe("chaos", () => {
       yield* chaos.waitForOutput(/in a browser: \S+\n/)
       const url = /in a browser: (\S+)/.exec(chaos.stdout())![1]!
 
-      // `Pages` stands in for the browser. The server first describes itself in a "hello", and then sends
-      // frames with the state of the cluster.
-      const page = yield* Pages.open(url)
+      // `DashboardClient` stands in for the browser. The server first describes itself in a "hello", and then
+      // sends frames with the state of the cluster.
+      const page = yield* DashboardClient.open(url)
       yield* page.until((frame) => frame)
       expect(page.hello()).toMatchObject({ servedBy: null, hasFaults: false, isReadOnly: true })
       const answer = yield* Http.request("PUT", `${url}/kv/a`)
       expect([answer.status, answer.text]).toEqual([403, expect.stringContaining("ReadOnly")])
-      const kill = yield* Pages.post(
+      const kill = yield* DashboardClient.post(
         `${url}/faults`,
         { "content-type": "application/json" },
         { _tag: "Kill", node: "n1" }

@@ -2,10 +2,10 @@
  * Tests the buttons of the dashboard of `effect-raft up`: what they do to real processes, and which requests
  * are refused. The last test checks which of the dashboard's modules `effect-raft serve` loads.
  *
- * There is no browser. A test presses a button by sending its POST request, and `Pages` reads the events that
- * the page would get: a _hello_ describes the server and the members, a _frame_ is the state of the cluster
- * at one moment, and a _note_ reports something that has happened. `page.until` waits until its function
- * returns something other than `undefined` for a frame.
+ * There is no browser. A test presses a button by sending its POST request, and `DashboardClient` reads the
+ * events that the page would get: a _hello_ describes the server and the members, a _frame_ is the state of
+ * the cluster at one moment, and a _note_ reports something that has happened. `page.until` waits until its
+ * function returns something other than `undefined` for a frame.
  */
 import type { Fault } from "@effect-raft/dashboard/internal/Contract"
 import { describe, expect } from "@effect/vitest"
@@ -15,7 +15,7 @@ import * as ClusterPlan from "@effect-raft/cli/cluster/ClusterPlan"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
 import { scenario, start, temporaryDirectory } from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
-import * as Pages from "../support/Pages.ts"
+import * as DashboardClient from "../support/DashboardClient.ts"
 import * as Serving from "../support/Serving.ts"
 
 const json = { "content-type": "application/json" }
@@ -39,11 +39,11 @@ const startCluster = Effect.gen(function* () {
   yield* up.waitForOutput(new RegExp(`in a browser: +${url}`))
   // The nodes are started after the dashboard, so wait until `up` lists them.
   yield* up.waitForOutput(/^n1 /m)
-  const page = yield* Pages.open(url)
-  const press = (fault: Fault) => Pages.post(`${url}/faults`, json, fault)
+  const page = yield* DashboardClient.open(url)
+  const press = (fault: Fault) => DashboardClient.post(`${url}/faults`, json, fault)
   const awaitState = (id: string, state: "up" | "paused") =>
-    page.until((frame) => (Pages.stateOf(frame, id) === state ? true : undefined))
-  return { url, urlOfNode, page, press, awaitState, leader: yield* page.until(Pages.leaderOf) }
+    page.until((frame) => (DashboardClient.stateOf(frame, id) === state ? true : undefined))
+  return { url, urlOfNode, page, press, awaitState, leader: yield* page.until(DashboardClient.leaderOf) }
 })
 
 describe("the dashboard of up", () => {
@@ -56,7 +56,7 @@ describe("the dashboard of up", () => {
       // Kill the leader. The other nodes elect a new one, and still have the key.
       expect(yield* press({ _tag: "Kill", node: leader })).toEqual({ status: 204, json: undefined })
       const next = yield* page.until((frame) =>
-        Pages.stateOf(frame, leader) === "down" ? Pages.leaderOf(frame) : undefined
+        DashboardClient.stateOf(frame, leader) === "down" ? DashboardClient.leaderOf(frame) : undefined
       )
       expect(next).not.toBe(leader)
       expect((yield* Http.request("GET", `${url}/kv/kept`)).text).toBe("by all")
@@ -108,7 +108,7 @@ describe("the dashboard of up", () => {
       // After the healing, the new leader's messages reach the old one. `passed` counts the messages on a
       // link.
       expect((yield* press({ _tag: "Heal" })).status).toBe(204)
-      yield* page.until((frame) => (frame.cut.length === 0 ? Pages.leaderOf(frame) : undefined))
+      yield* page.until((frame) => (frame.cut.length === 0 ? DashboardClient.leaderOf(frame) : undefined))
       const { passed } = yield* page.until((frame) =>
         frame.links.find(
           ({ link: [from, to], passed }) => to === leader && from !== leader && passed["AppendEntries"]
@@ -145,7 +145,7 @@ describe("the dashboard of up", () => {
         const { leader, page, url } = yield* startCluster
         const fault: Fault = { _tag: "Kill", node: leader }
         const statusWith = (headers: Record<string, string>) =>
-          Effect.map(Pages.post(`${url}/faults`, headers, fault), ({ status }) => status)
+          Effect.map(DashboardClient.post(`${url}/faults`, headers, fault), ({ status }) => status)
 
         // The browser says that the request comes from another site.
         expect(yield* statusWith({ ...json, origin: "http://evil.example" })).toBe(403)
@@ -154,8 +154,10 @@ describe("the dashboard of up", () => {
         expect(yield* statusWith({ "content-type": "text/plain" })).toBe(415)
         expect(yield* statusWith({ "content-type": "application/x-www-form-urlencoded" })).toBe(415)
         // There is no such fault, and no such node.
-        expect((yield* Pages.post(`${url}/faults`, json, { _tag: "Format" })).status).toBe(400)
-        expect((yield* Pages.post(`${url}/faults`, json, { _tag: "Kill", node: "n9" })).status).toBe(409)
+        expect((yield* DashboardClient.post(`${url}/faults`, json, { _tag: "Format" })).status).toBe(400)
+        expect(
+          (yield* DashboardClient.post(`${url}/faults`, json, { _tag: "Kill", node: "n9" })).status
+        ).toBe(409)
 
         // Nothing has happened to the cluster. This has to wait, because a node is "unknown" until it first
         // answers.
@@ -183,7 +185,7 @@ describe("serve", () => {
         expect(loadedAtStart).toContainEqual(expect.stringMatching(/\/dashboard\/src\/internal\/Hub\.ts/))
 
         // A module that is loaded only now could be missing, if the node's release has been replaced on disk.
-        const page = yield* Pages.open(spec!.url)
+        const page = yield* DashboardClient.open(spec!.url)
         yield* page.until(({ nodes }) => nodes.length === 1)
         expect(listLoaded()).toEqual(loadedAtStart)
         expect(node.stderr()).not.toMatch(/loaded .*\/(src\/faults|grpc-js)\//)

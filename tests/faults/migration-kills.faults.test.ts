@@ -78,7 +78,7 @@ const startMigration = Effect.fnUntraced(function* (directory: string, scripts: 
     })
   )
   const [child] = yield* FileCluster.waitUntil(
-    Effect.sync(() => Children.of(node.pid)),
+    Effect.sync(() => Children.listPids(node.pid)),
     ({ length }) => length > 0 || hasEnded
   )
   expect(child, node.stderr()).toBeDefined()

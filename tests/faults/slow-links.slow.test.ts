@@ -26,7 +26,7 @@ import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
-import { drainApplyCh, virtually } from "../support/ClusterTest.ts"
+import { drainApplyCh, onVirtualTime } from "../support/ClusterTest.ts"
 import { ListEngine } from "../support/fixtures/ListEngine.ts"
 import * as LogCapture from "../support/LogCapture.ts"
 import * as TestStopwatch from "../support/TestStopwatch.ts"
@@ -73,7 +73,7 @@ const options = { size: 3, seed: "slow", trace: false, config, network: { ...lin
 const test = (
   name: string,
   body: () => Generator<Effect.Effect<unknown, unknown, Scope.Scope>, void, never>
-) => it.effect(name, () => TestStopwatch.provide(virtually(name, Effect.gen(body))))
+) => it.effect(name, () => TestStopwatch.provide(onVirtualTime(name, Effect.gen(body))))
 
 /**
  * Waits for the first leader, and two seconds more. Returns the ids of the leader and of the two followers,

@@ -21,7 +21,7 @@ import * as Random from "effect/Random"
 import * as Result from "effect/Result"
 import { build } from "rolldown"
 import * as Children from "../support/fixtures/SqlChildren.ts"
-import { accounts, makeLedger, runaway } from "../support/fixtures/Ledger.ts"
+import { accountCount, makeLedger, runawayStatement } from "../support/fixtures/Ledger.ts"
 import { sqlitePlugin } from "../../tools/build/sqlite-programs.ts"
 import { scaled } from "../../tools/vitest/Scale.ts"
 import * as Command from "../support/Command.ts"
@@ -76,7 +76,7 @@ const startCluster = Effect.gen(function* () {
     const options = { nodeId: id, members, directory, config, ...addresses }
     nodes[index] = yield* Command.start([JSON.stringify(options), `${release}`], "", { program })
   })
-  const childrenOf = (index: number) => Children.of(nodes[index]!.pid)
+  const childrenOf = (index: number) => Children.listPids(nodes[index]!.pid)
   const kill = Effect.fnUntraced(function* (index: number) {
     for (const child of childrenOf(index)) orphans.add(child)
     nodes[index]!.kill("SIGKILL")
@@ -142,7 +142,7 @@ const readOnce = Effect.fnUntraced(function* ({ readers }: Cluster, progress: Pr
     // If all statements have read the same state, each account has 100 on average, and both counts of moves
     // agree.
     const { counted } = result.success
-    expect(result.success).toEqual({ money: 100 * accounts, counted, recorded: counted })
+    expect(result.success).toEqual({ money: 100 * accountCount, counted, recorded: counted })
     // The count only grows. So the read is linearizable if it includes every move that was certain before it
     // began, and no move that has not begun yet.
     expect(counted).toBeGreaterThanOrEqual(certainBefore)
@@ -171,7 +171,10 @@ const inject = Effect.fnUntraced(function* (
       return
     case "node":
       // Give the child process 300 ms to begin a statement that would take hours.
-      yield* Effect.timeoutOption(Effect.result(cluster.readers[index]!.Read({ texts: [runaway] })), 300)
+      yield* Effect.timeoutOption(
+        Effect.result(cluster.readers[index]!.Read({ texts: [runawayStatement] })),
+        300
+      )
       yield* cluster.kill(index)
       break
     case "snapshot":

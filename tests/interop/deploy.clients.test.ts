@@ -28,7 +28,7 @@ import * as Programs from "./Programs.ts"
 import * as S3 from "./S3.ts"
 
 /**
- * A shell in the project's directory. Its `paste` runs commands, and its `localized` replaces the addresses
+ * A shell in the project's directory. Its `paste` runs commands, and its `localize` replaces the addresses
  * 10.0.0.x in a text with loopback addresses, and the ports 7000 to 7999 with free ones.
  */
 type Terminal = Effect.Success<ReturnType<typeof Shell.open>>
@@ -42,8 +42,8 @@ const customerCount = 4
 const seatPrice = 25
 
 /**
- * Reads a file, and moves the application (port 3000) and the public domain to ports that `localized`
- * replaces with free ones.
+ * Reads a file, and moves the application (port 3000) and the public domain to ports that `localize` replaces
+ * with free ones.
  */
 const readWithTestPorts = (file: string) =>
   NodeFs.readFileSync(file, "utf8").replaceAll("3000", "7301").replaceAll("tickets.example", "localhost:7300")
@@ -74,7 +74,7 @@ const composeService = (Result.getOrThrow(Yaml.parse(guideComposeFile)) as Compo
  * anything from the project's `node_modules`.
  */
 const makeHost = Effect.fnUntraced(function* (
-  { directory, localized }: Terminal,
+  { directory, localize }: Terminal,
   n: number,
   archiveUrl: string
 ) {
@@ -100,11 +100,11 @@ const makeHost = Effect.fnUntraced(function* (
   /** The container's environment: the image's variables, those of the `.env` file, and RAFT_OPTIONS. */
   const makeEnv = (release: string) => {
     // The Dockerfile has all variables on one line, but `parseEnv` needs a line for each.
-    const imageEnv = parseEnv(localized(dockerfileArgument("ENV")).replaceAll('" ', '"\n'))
-    const hostEnv = parseEnv(localized(envFile).replace("v1", release).replace(/s3:.*/, archiveUrl))
+    const imageEnv = parseEnv(localize(dockerfileArgument("ENV")).replaceAll('" ', '"\n'))
+    const hostEnv = parseEnv(localize(envFile).replace("v1", release).replace(/s3:.*/, archiveUrl))
     const env = { ...imageEnv, ...hostEnv }
     // Like Compose, replace each ${NAME} with the value of that variable.
-    const optionsTemplate = movePathsIntoRoot(localized(composeService.environment.RAFT_OPTIONS))
+    const optionsTemplate = movePathsIntoRoot(localize(composeService.environment.RAFT_OPTIONS))
     const options = optionsTemplate.replaceAll(/\$\{(\w+)\}/g, (_, name: string) => env[name]!)
     // Add a long election timeout, so that a busy test host causes no election.
     env["RAFT_OPTIONS"] = options.replace("{", '{ "config": { "electionTimeout": 2000 },')
@@ -150,7 +150,7 @@ const makeHost = Effect.fnUntraced(function* (
  * Starts Caddy with the guide's Caddyfile, and returns the shop's public URL. Caddy listens only on loopback,
  * and signs its certificate with a CA of its own, which this process trusts until the Scope closes.
  */
-const startCaddy = Effect.fnUntraced(function* ({ directory, localized }: Terminal) {
+const startCaddy = Effect.fnUntraced(function* ({ directory, localize }: Terminal) {
   const globalOptions = [
     "admin off",
     "default_bind 127.0.0.1",
@@ -160,7 +160,7 @@ const startCaddy = Effect.fnUntraced(function* ({ directory, localized }: Termin
     "servers {\n protocols h1 h2\n}"
   ]
   const config = `${directory}/Caddyfile`
-  NodeFs.writeFileSync(config, ["{", ...globalOptions, "}", localized(guideCaddyfile)].join("\n"))
+  NodeFs.writeFileSync(config, ["{", ...globalOptions, "}", localize(guideCaddyfile)].join("\n"))
   const env = { XDG_CONFIG_HOME: directory, XDG_DATA_HOME: directory }
   const caddy = yield* Command.startProgram(Programs.find("caddy"), ["run", "--config", config], env)
   yield* Programs.eventually(Effect.sync(caddy.stderr), (log) => log.includes("certificate obtained"))
@@ -168,7 +168,7 @@ const startCaddy = Effect.fnUntraced(function* ({ directory, localized }: Termin
   const previousCas = NodeTls.getCACertificates()
   yield* Effect.addFinalizer(() => Effect.sync(() => NodeTls.setDefaultCACertificates(previousCas)))
   NodeTls.setDefaultCACertificates([NodeFs.readFileSync(`${directory}/caddy/pki/authorities/local/root.crt`)])
-  const origin = localized("https://localhost:7300")
+  const origin = localize("https://localhost:7300")
   yield* Http.awaitListening(origin)
   return origin
 })

@@ -41,7 +41,7 @@ const manageUsers = Effect.fnUntraced(function* (nextBlock: () => string) {
   const { directory, paste, untilReady } = yield* openTerminal
 
   // The guide assumes a running cluster with the key `shop/name`.
-  const flags = `${Shell.singleNode} --etcd 127.0.0.1:7301`
+  const flags = `${Shell.singleNodeFlags} --etcd 127.0.0.1:7301`
   const { started } = yield* paste(`effect-raft serve ${flags}`)
   yield* untilReady(1)
   yield* paste("curl -X PUT -d teashop 127.0.0.1:7101/kv/shop/name")

@@ -38,7 +38,7 @@ const timeoutMillis = 900_000
  */
 const prepareHosts = Effect.fnUntraced(function* (dataPath: string) {
   const terminal = yield* Shell.open([], [`${Command.root}/node_modules/.bin`])
-  const { directory, localized, paste } = terminal
+  const { directory, localize, paste } = terminal
   yield* paste(blocksOf("docs/guides/operate/tls.md")[0]!.code)
   // The guides make the container's user the owner of the keys. That needs root, so here everyone may read
   // them.
@@ -52,7 +52,7 @@ const prepareHosts = Effect.fnUntraced(function* (dataPath: string) {
       `--volume=${directory}/tls:/tls:ro,z`
     ],
     /** The real address that stands for this port of host `n`. */
-    addressOf: (n: number, port: number) => localized(`10.0.0.${n}:${port}`),
+    addressOf: (n: number, port: number) => localize(`10.0.0.${n}:${port}`),
     /**
      * Runs the `effect-raft` CLI as an operator, outside the containers, against host `n`. Returns its
      * output.

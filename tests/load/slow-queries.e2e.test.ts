@@ -24,11 +24,11 @@ import * as NodePath from "node:path"
 import * as FileCluster from "../../packages/sqlite/test/support/FileCluster.ts"
 import { temporaryDirectory } from "../../packages/sqlite/test/support/Files.ts"
 import * as Children from "../support/fixtures/SqlChildren.ts"
-import { accounts, makeLedger, runaway } from "../support/fixtures/Ledger.ts"
+import { accountCount, makeLedger, runawayStatement } from "../support/fixtures/Ledger.ts"
 import { specificOf } from "@effect-raft/core/RaftError"
 
 /** The sum of all balances, which no command changes. Each account begins with 100. */
-const money = 100 * accounts
+const money = 100 * accountCount
 
 /** A slow statement, which adds up all balances. The column with the balance is called `sum`. */
 const scan = "SELECT sum(sum) AS n FROM accounts"
@@ -60,14 +60,14 @@ type LedgerClient = Effect.Success<ReturnType<typeof startWithFiles>>["ledger"]
 const awaitChild = (otherThan?: number) =>
   Effect.map(
     FileCluster.waitUntil(
-      Effect.sync(() => Children.of().find((pid) => pid !== otherThan)),
+      Effect.sync(() => Children.listPids().find((pid) => pid !== otherThan)),
       (pid) => pid !== undefined
     ),
     (pid) => pid!
   )
 
 /** Starts a query that would take hours. It keeps the child process busy until its fiber is interrupted. */
-const occupyChild = (ledger: LedgerClient) => Effect.forkChild(ledger.Read({ texts: [runaway] }))
+const occupyChild = (ledger: LedgerClient) => Effect.forkChild(ledger.Read({ texts: [runawayStatement] }))
 
 /**
  * While the child process is busy, waits until the trials of all earlier queries are over. It runs a query
@@ -186,10 +186,10 @@ describe.each([
       const { ledger } = yield* start(makeLedger("500 millis"))
       // On a busy host the query gets the second error, which does not blame it. The tests of the package
       // `sqlite` cover the choice between the two.
-      expect(yield* errorMessageOf(ledger.Read({ texts: [runaway] }))).toMatch(
+      expect(yield* errorMessageOf(ledger.Read({ texts: [runawayStatement] }))).toMatch(
         /The query Read exceeded queryTimeout, which is 500 ms|too little CPU time to finish within 500 ms/
       )
-      expect(Children.of()).toEqual([])
+      expect(Children.listPids()).toEqual([])
       // The node still accepts commands.
       yield* ledger.Move()
     })
@@ -202,21 +202,21 @@ it.live("the child process starts only for the first slow statement, and ends wh
 
     // Neither a count of a whole table nor a read by the primary key is slow.
     const texts = ["SELECT count(*) AS n FROM accounts", `${scan} WHERE id = 5`]
-    expect(yield* ledger.Read({ texts })).toBe(`[[{"n":${accounts}}],[{"n":100}]]`)
-    expect(Children.of()).toEqual([])
+    expect(yield* ledger.Read({ texts })).toBe(`[[{"n":${accountCount}}],[{"n":100}]]`)
+    expect(Children.listPids()).toEqual([])
 
     // A full-text search always is.
     expect(yield* ledger.Read({ texts: ["SELECT text FROM search('hello') ORDER BY rank"] })).toContain(
       "hello world"
     )
-    expect(Children.of()).toHaveLength(1)
+    expect(Children.listPids()).toHaveLength(1)
 
     // Stop the node during an endless query. The commands give that query time to begin.
-    const endlessQuery = yield* Effect.forkChild(Effect.flip(ledger.Read({ texts: [runaway] })))
+    const endlessQuery = yield* Effect.forkChild(Effect.flip(ledger.Read({ texts: [runawayStatement] })))
     yield* Effect.replicateEffect(ledger.Move(), 5)
     yield* cluster.stop("n1")
     expect(specificOf((yield* Fiber.join(endlessQuery)).reason)._tag).toBe("ShuttingDown")
-    expect(Children.of()).toEqual([])
+    expect(Children.listPids()).toEqual([])
   })
 )
 
@@ -378,7 +378,9 @@ it.live(
       const maxQueryRows = Infinity
       const { ledger } = yield* startWithFiles(makeLedger("2 seconds", [], maxQueryRows))
       // The appended digit makes the statements differ, because one whose trial has failed gets no other.
-      const calls = [1, 2, 3].map((digit) => errorMessageOf(ledger.Read({ texts: [`${runaway}${digit}`] })))
+      const calls = [1, 2, 3].map((digit) =>
+        errorMessageOf(ledger.Read({ texts: [`${runawayStatement}${digit}`] }))
+      )
       const [first, ...waiting] = yield* Effect.all(calls, { concurrency: 3 })
       expect(first).toMatch(/exceeded queryTimeout|slowQueryCpuShare/)
       // The others may wait only until about the time when the child process is free again. So each of them

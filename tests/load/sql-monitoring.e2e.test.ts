@@ -15,7 +15,7 @@ import * as Stream from "effect/Stream"
 import * as Tracer from "effect/Tracer"
 import * as PrometheusMetrics from "effect/observability/PrometheusMetrics"
 import * as FileCluster from "../../packages/sqlite/test/support/FileCluster.ts"
-import { makeLedger, runaway } from "../support/fixtures/Ledger.ts"
+import { makeLedger, runawayStatement } from "../support/fixtures/Ledger.ts"
 import * as LogCapture from "../support/LogCapture.ts"
 
 /** Starts the node, and returns the methods of its machine together with ways to read its reports. */
@@ -164,14 +164,14 @@ it.live(
         }
       })
 
-      // `runaway` joins the accounts three times, as a, b and c, and would run for hours.
-      yield* Effect.flip(Effect.withTracer(ledger.Read({ texts: [runaway] }), tracer))
+      // `runawayStatement` joins the accounts three times, as a, b and c, and would run for hours.
+      yield* Effect.flip(Effect.withTracer(ledger.Read({ texts: [runawayStatement] }), tracer))
       expect(logged(/a statement of Read took \d+ ms. Plan: SCAN a; SCAN b; SCAN c/)).not.toEqual([])
       expect(logged(/Read exceeded its limit queryTimeout.*c\.sum = \?$/)).toHaveLength(1)
 
       const span = spans.findLast(({ name }) => name === "Ledger.statement")!
       expect(Option.getOrThrow(span.parent)).toMatchObject({ name: "Ledger.Read" })
       // The statement's only literal is a 7, which the span must not show.
-      expect(span.attributes.get("db.query.text")).toBe(runaway.replace("7", "?"))
+      expect(span.attributes.get("db.query.text")).toBe(runawayStatement.replace("7", "?"))
     })
 )

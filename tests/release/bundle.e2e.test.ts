@@ -140,7 +140,7 @@ scenario("every command of the bundle works without the sources", () =>
 
     // Export the state from an application's archive. The CLI imports the application's module for that,
     // which has other copies of the core and of Effect than the bundle.
-    const archiveUrl = yield* ArchivedApp.fill(root)
+    const archiveUrl = yield* ArchivedApp.createArchive(root)
     const exportArgs = [archiveUrl, `${backup}.export`, "--module", ArchivedApp.modulePath]
     yield* expectSuccess(["archive", "export", ...exportArgs, "--at", "latest"], /^replayed: [1-9]/m)
 

@@ -9,7 +9,7 @@
 import { EtcdClient } from "@effect-raft/etcd"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import { Admin, NodeHttp, NodeRaft } from "@effect-raft/node"
-import { Authority, type Files, type Wanted } from "@effect-raft/test-certificates/Authority"
+import { Authority, type Files, type CertificateOptions } from "@effect-raft/test-certificates/Authority"
 import { afterAll, describe, expect, it } from "@effect/vitest"
 import { Deferred, Effect, Layer, Logger, type Scope } from "effect"
 import { HttpClient } from "effect/http"
@@ -29,7 +29,7 @@ const certificateDirectory = mkdtempSync(`${tmpdir()}/effect-raft-test-`)
 afterAll(() => rmSync(certificateDirectory, { recursive: true }))
 
 /** Issues a certificate for the whole file. Signing is slow, so the tests share their certificates. */
-const issue = (wanted: Wanted, issuer = authority) =>
+const issue = (wanted: CertificateOptions, issuer = authority) =>
   issuer.issue(mkdtempSync(`${certificateDirectory}/`), wanted)
 
 /**

@@ -191,8 +191,8 @@ describe.skipIf(process.platform !== "linux")("a process with every feature and 
       for (const connect of [plain, encrypted()]) {
         const reason = connect === plain ? "does not use TLS" : "presented no certificate"
         const httpRefusal = connect === plain ? /^$/ : /^HTTP\/1.1 40[13]/
-        // `Peers.hello` returns the bytes with which a node opens a connection to a peer.
-        expect(yield* send(connect, ports.peers, Peers.hello())).toContain(reason)
+        // `Peers.encodeHello` returns the bytes with which a node opens a connection to a peer.
+        expect(yield* send(connect, ports.peers, Peers.encodeHello())).toContain(reason)
         expect(yield* tunnel(connect, ports.clients, callNative)).toContain(reason)
         expect(yield* send(connect, ports.admin, getStatus)).toMatch(httpRefusal)
         expect(yield* send(connect, ports.etcd, postRange)).toMatch(httpRefusal)

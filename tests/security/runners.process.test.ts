@@ -14,7 +14,7 @@ import { Authority } from "@effect-raft/test-certificates/Authority"
 import * as CertificateRole from "@effect-raft/core/CertificateRole"
 import { expect, it } from "@effect/vitest"
 import { Effect, Exit, Fiber, Latch, Layer, Logger, Scope } from "effect"
-import { captureLog, logged } from "../../packages/transport-tcp/test/support/Peers.ts"
+import { captureLog, awaitLogLine } from "../../packages/transport-tcp/test/support/Peers.ts"
 import { temporaryDirectory } from "../support/Command.ts"
 import { openVault, Vault } from "./ports/Runner.ts"
 
@@ -70,7 +70,7 @@ it.live.each([
         Logger.layer([])
       ])
       // A refused call retries forever, so race it against the line in the runner's log.
-      const refusal = logged(lines, /The runner refused .* has (no role|the role reader)/)
+      const refusal = awaitLogLine(lines, /The runner refused .* has (no role|the role reader)/)
       expect(yield* Effect.raceFirst(call, Effect.as(refusal, "refused"))).toBe("refused")
     })
 )
@@ -83,7 +83,7 @@ it.live.each([
     const { port } = yield* startRunner("node")
     const { layer, lines } = yield* captureLog
     yield* Effect.forkScoped(Effect.provide(openVault(port, yield* tls), layer))
-    expect(yield* logged(lines, /Cannot connect to the runner/)).toMatch(why)
+    expect(yield* awaitLogLine(lines, /Cannot connect to the runner/)).toMatch(why)
   })
 )
 

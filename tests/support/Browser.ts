@@ -105,7 +105,7 @@ const axeScript = readFileSync(createRequire(import.meta.url).resolve("axe-core/
 const axeRuleTags = ["wcag2a", "wcag2aa", "wcag21a", "wcag21aa", "wcag22aa", "best-practice"]
 
 /** Checks the page's accessibility. Fails if it scrolls sideways, or if axe-core finds a violation. */
-export const checkAccess = async (page: Page): Promise<void> => {
+export const checkAccessibility = async (page: Page): Promise<void> => {
   const width = await page.evaluate(() => document.documentElement.scrollWidth)
   assert.strictEqual(width, page.viewportSize()?.width, "the page scrolls sideways")
   await page.evaluate(axeScript)

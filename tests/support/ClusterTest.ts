@@ -32,8 +32,10 @@ export type JournalCluster = TestCluster.ClusterOf<typeof Journal>
 const traceLines = Number(process.env["RAFT_TRACE_LINES"] ?? 40)
 
 /** Runs `body` in its own Scope, on a new virtual clock, and with random numbers from `seed`. */
-export const virtually = <A, E>(seed: string, body: Effect.Effect<A, E, Scope.Scope>): Effect.Effect<A, E> =>
-  body.pipe(Effect.scoped, Random.withSeed(seed), Effect.provide(layerClock))
+export const onVirtualTime = <A, E>(
+  seed: string,
+  body: Effect.Effect<A, E, Scope.Scope>
+): Effect.Effect<A, E> => body.pipe(Effect.scoped, Random.withSeed(seed), Effect.provide(layerClock))
 
 const printSeedAndTrace = (seed: string, trace: ReadonlyArray<string>) =>
   Effect.sync(() => {
@@ -49,7 +51,7 @@ const testOn = <Cluster extends Pick<AnyNodes<unknown>, "trace">, E>(
 ): void => {
   const seed = `${process.env["RAFT_SEED"] ?? ""}${name}`
   it.effect(name, () =>
-    virtually(
+    onVirtualTime(
       seed,
       Effect.flatMap(makeCluster(seed), (cluster) =>
         Effect.onError(body(cluster), () => printSeedAndTrace(seed, cluster.trace()))

@@ -31,7 +31,7 @@ export interface Unsynced {
 }
 
 /** What `unsynced` returns when everything is durable. */
-export const nothing: Unsynced = { created: [], removed: [], written: [] }
+export const allDurable: Unsynced = { created: [], removed: [], written: [] }
 
 /** The contents of one directory, by name. */
 type Entries = ReadonlyMap<string, Fs.BigIntStats>
@@ -109,7 +109,7 @@ export const watch = Effect.fnUntraced(function* (root: string, ignored?: RegExp
   let failingTarget: FsyncTarget | undefined
 
   const unsynced = (): Unsynced => {
-    const found = structuredClone(nothing)
+    const found = structuredClone(allDurable)
     for (const { entries, inode, path } of readTree(root)) {
       const durable: Entries = durableEntries.get(inode) ?? new Map()
       for (const name of new Set([...entries.keys(), ...durable.keys()])) {

@@ -17,7 +17,7 @@ export interface Answer {
 }
 
 /** A request to send. */
-export interface Question {
+export interface ProbeRequest {
   readonly port: number
   /** Default: GET. */
   readonly method?: string
@@ -29,7 +29,7 @@ export interface Question {
 }
 
 /** Sends one request on a new connection, and reads the whole answer. Dies if the request fails. */
-export const ask = (question: Question): Effect.Effect<Answer> =>
+export const send = (question: ProbeRequest): Effect.Effect<Answer> =>
   Effect.callback((resume) => {
     const request = Http.request(
       {

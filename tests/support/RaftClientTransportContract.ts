@@ -35,7 +35,7 @@ import {
 import { type Case, ContractViolation } from "@effect-raft/testing/Contract"
 
 /** What a case needs from the transport under test: its client side, and a way to open listeners for it. */
-export interface Site {
+export interface TransportUnderTest {
   readonly transport: RaftClientTransport["Service"]
   /** Opens a listener for clients until the scope closes. Succeeds with its address. */
   readonly listen: (clientService: RaftClientService["Service"]) => Effect.Effect<string, never, Scope.Scope>
@@ -44,7 +44,9 @@ export interface Site {
 }
 
 /** All cases. Each of them runs the effect `site` anew. */
-export const cases = (site: Effect.Effect<Site, never, Scope.Scope>): ReadonlyArray<Case<ConnectFailed>> =>
+export const cases = (
+  site: Effect.Effect<TransportUnderTest, never, Scope.Scope>
+): ReadonlyArray<Case<ConnectFailed>> =>
   requirements.map(({ name, test }) => ({ name, run: site.pipe(Effect.flatMap(test), Effect.scoped) }))
 
 // --- the node and the client ---------------------------------------------------------------------------
@@ -82,7 +84,7 @@ interface TestNode {
   readonly close: Effect.Effect<void>
 }
 
-const openNode = Effect.fnUntraced(function* (site: Site) {
+const openNode = Effect.fnUntraced(function* (site: TransportUnderTest) {
   const requests = yield* Queue.unbounded<ClientRequest>()
   const connectionEnds = yield* Queue.unbounded<void>()
   /** For each accepted connection, the function that sends an answer on it. */
@@ -119,7 +121,7 @@ const openNode = Effect.fnUntraced(function* (site: Site) {
  * expects the cluster, group and state machine that a test node has.
  */
 const connect = Effect.fnUntraced(function* (
-  site: Site,
+  site: TransportUnderTest,
   address: string,
   options: Partial<ConnectOptions> = {}
 ) {
@@ -212,7 +214,9 @@ const waitOneMicrotask = Effect.promise(() => Promise.resolve())
 
 interface Requirement {
   readonly name: string
-  readonly test: (site: Site) => Effect.Effect<void, ContractViolation | ConnectFailed, Scope.Scope>
+  readonly test: (
+    site: TransportUnderTest
+  ) => Effect.Effect<void, ContractViolation | ConnectFailed, Scope.Scope>
 }
 
 const requirements: ReadonlyArray<Requirement> = [

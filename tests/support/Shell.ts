@@ -72,7 +72,7 @@ const curlrc = "silent\nshow-error\nfail\n"
 const loopbackAddress = (n: number | string) => `127.10.0.${n}`
 
 /** The flags of `serve` for a cluster of one node. A test uses them where a page says only `serve ...`. */
-export const singleNode =
+export const singleNodeFlags =
   "--node-id n1 --directory data/n1 --listen 127.0.0.1:7001 --http 127.0.0.1:7101 --member n1=127.0.0.1:7001"
 
 /** Sends the signal to all of the processes, and waits until they have ended. */
@@ -84,7 +84,7 @@ export const kill = (processes: ReadonlyArray<Command.Running>, signal: NodeJS.S
 
 /**
  * Opens a shell in a new temporary directory. `examples` are files to copy into it, as paths from the root of
- * the repository. `programDirectories` are added to its PATH. The result has `paste` and `localized`, and
+ * the repository. `programDirectories` are added to its PATH. The result has `paste` and `localize`, and
  * everything that `Examples.install` returns.
  */
 export const open = Effect.fnUntraced(function* (
@@ -121,7 +121,7 @@ export const open = Effect.fnUntraced(function* (
     })
 
   /** Adapts commands or an address from a page to this test's ports and hosts, as the header describes. */
-  const localized = (code: string) =>
+  const localize = (code: string) =>
     installed.withFreePorts(
       code
         .replaceAll(/\b(npx|pnpm) effect-raft\b/g, "effect-raft")
@@ -148,7 +148,7 @@ export const open = Effect.fnUntraced(function* (
       expect(yield* ended, `${script}\n${stderr()}`).toBe(0)
       output += stdout()
     })
-    for (const line of linesOf(localized(code))) {
+    for (const line of linesOf(localize(code))) {
       const longRunning = longRunningCommands.find(({ command }) => command.test(line))
       if (longRunning === undefined) {
         pendingLines.push(line)
@@ -166,5 +166,5 @@ export const open = Effect.fnUntraced(function* (
     yield* runPendingLines
     return { output, started }
   })
-  return { ...installed, localized, paste }
+  return { ...installed, localize, paste }
 })

@@ -4,7 +4,7 @@
  * a person to look at, and are compared with nothing.
  */
 import * as path from "node:path"
-import { checkAccess, it, looks, phone } from "../../../tests/support/Browser.ts"
+import { checkAccessibility, it, looks, phone } from "../../../tests/support/Browser.ts"
 import { assert, describe, expect, inject } from "vitest"
 import { stateOf } from "./browser/stateOf.ts"
 
@@ -42,7 +42,7 @@ describe.for(looks)("at $width pixels, $colorScheme", ({ width, ...look }) => {
       for (const listing of Array.from(document.querySelectorAll("pre")).slice(3)) listing.remove()
     })
     // Fails if the page scrolls sideways, or if axe-core finds a violation.
-    await checkAccess(page)
+    await checkAccessibility(page)
   })
 })
 

@@ -56,7 +56,7 @@ const start = Effect.fnUntraced(function* ({
   const nodes = yield* VirtualNodes.make(seed)
   const leader = yield* nodes.awaitLeader()
   const clientOf = (...endpoints: ReadonlyArray<string>) =>
-    nodes.kvFor({ endpoints: [...broken, ...endpoints] }, withBrokenEndpoints)
+    nodes.makeClientWith({ endpoints: [...broken, ...endpoints] }, withBrokenEndpoints)
   return { ...nodes, clientOf, leader }
 })
 

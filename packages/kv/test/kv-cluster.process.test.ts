@@ -83,10 +83,10 @@ describe("a cluster", () => {
     Effect.gen(function* () {
       const nodes = yield* startCluster()
       for (const { name, port } of nodes) {
-        const put = yield* HttpProbe.ask({ port, method: "PUT", path: "/kv/written-by", body: name })
+        const put = yield* HttpProbe.send({ port, method: "PUT", path: "/kv/written-by", body: name })
         assert.strictEqual(put.status, 200)
         for (const reader of nodes) {
-          const got = yield* HttpProbe.ask({ port: reader.port, path: "/kv/written-by" })
+          const got = yield* HttpProbe.send({ port: reader.port, path: "/kv/written-by" })
           assert.deepStrictEqual([got.text, got.headers.etag], [name, put.headers.etag])
         }
       }
@@ -97,7 +97,7 @@ describe("a cluster", () => {
     Effect.gen(function* () {
       const [node] = yield* startCluster()
       const leader = yield* awaitLeader(node!.raft)
-      const { text } = yield* HttpProbe.ask({ port: node!.port, path: "/metrics" })
+      const { text } = yield* HttpProbe.send({ port: node!.port, path: "/metrics" })
       // The nodes share this process's metrics, so any node reports the leader's role. The pattern matches a
       // line such as `raft_role{node="n1",role="Leader"} 1`, with the labels in any order.
       assert.match(text, new RegExp(`^raft_role\\{(?=.*role="Leader")(?=.*node="${leader}").*\\} 1$`, "m"))
@@ -114,19 +114,19 @@ describe("a cluster", () => {
       const { port } = survivor!
 
       // Write a value. The read makes sure that the survivor has applied it before the others stop.
-      yield* HttpProbe.ask({ port, method: "PUT", path: "/kv/a", body: "kept" })
-      yield* HttpProbe.ask({ port, path: "/kv/a" })
+      yield* HttpProbe.send({ port, method: "PUT", path: "/kv/a", body: "kept" })
+      yield* HttpProbe.send({ port, path: "/kv/a" })
       yield* second!.stop
       yield* third!.stop
 
       // The status is 503 if the write had no effect, and 504 if its outcome is unknown. Which one it is
       // depends on timing, and on whether the survivor was the leader.
-      const write = yield* HttpProbe.ask({ port, method: "PUT", path: "/kv/a", body: "lost" })
+      const write = yield* HttpProbe.send({ port, method: "PUT", path: "/kv/a", body: "lost" })
       assert.oneOf(write.status, [503, 504])
-      assert.strictEqual((yield* HttpProbe.ask({ port, path: "/kv/a" })).status, 503)
-      const stale = yield* HttpProbe.ask({ port, path: "/kv/a?consistency=stale" })
+      assert.strictEqual((yield* HttpProbe.send({ port, path: "/kv/a" })).status, 503)
+      const stale = yield* HttpProbe.send({ port, path: "/kv/a?consistency=stale" })
       assert.strictEqual(stale.text, "kept")
-      assert.strictEqual((yield* HttpProbe.ask({ port, path: "/health" })).status, 503)
+      assert.strictEqual((yield* HttpProbe.send({ port, path: "/health" })).status, 503)
     }).pipe(Effect.scoped)
   )
 })

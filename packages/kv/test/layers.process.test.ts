@@ -59,7 +59,7 @@ it.live("two stores in one process have their own keys and their own routes", ()
 
     // The routes of each server lead to its own store.
     const getAt = (store: typeof first) =>
-      HttpProbe.ask({ port: Context.get(store, NodeHttp.Server).port, path: "/kv/a" })
+      HttpProbe.send({ port: Context.get(store, NodeHttp.Server).port, path: "/kv/a" })
     assert.strictEqual((yield* getAt(first)).status, 200)
     assert.strictEqual((yield* getAt(second)).status, 404)
   })

@@ -21,7 +21,7 @@ import * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import * as Random from "effect/Random"
 import * as Scope from "effect/Scope"
-import { virtually } from "../../../tests/support/ClusterTest.ts"
+import { onVirtualTime } from "../../../tests/support/ClusterTest.ts"
 import { Kv } from "../src/Kv.ts"
 import type { KvError } from "../src/KvError.ts"
 import * as Lock from "../src/Lock.ts"
@@ -59,7 +59,7 @@ const start = Effect.fnUntraced(function* (seed: string, advertises: keyof typeo
    * to an endpoint reaches.
    */
   const connect = (endpoints: ReadonlyArray<string>, route: (endpoint: string) => Effect.Effect<string>) =>
-    nodes.kvFor({ endpoints, exactlyOnce: true }, (transport): RaftClientTransport["Service"] => ({
+    nodes.makeClientWith({ endpoints, exactlyOnce: true }, (transport): RaftClientTransport["Service"] => ({
       ...transport,
       connect: (options) => {
         dials.push(options.endpoint)
@@ -118,7 +118,7 @@ const test = (
   body: (world: World) => Generator<Effect.Effect<unknown, unknown, Scope.Scope>, void, never>
 ) =>
   it.effect(name, () =>
-    virtually(
+    onVirtualTime(
       name + advertises,
       Effect.gen(function* () {
         const world = yield* start(name, advertises)

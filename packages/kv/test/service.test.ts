@@ -32,7 +32,7 @@ if (includesSlow)
   ServiceSuite.add("through a remote client", (name, program) =>
     it.effect(name, () =>
       Effect.gen(function* () {
-        const { drive, kv: makeClient } = yield* VirtualNodes.make(name)
+        const { drive, makeClient } = yield* VirtualNodes.make(name)
         const kv = yield* makeClient
         yield* drive(program(kv), { within: "1 minute" })
       })

@@ -23,7 +23,7 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Random from "effect/Random"
 import * as Scope from "effect/Scope"
-import { virtually } from "../ClusterTest.ts"
+import { onVirtualTime } from "../ClusterTest.ts"
 import * as TestStopwatch from "../TestStopwatch.ts"
 import { withDelay } from "./ClientLinks.ts"
 import * as Load from "./Load.ts"
@@ -309,9 +309,9 @@ export const test = (testCase: Case): void => {
   const title = `${operation} fails no call: ${conditions.join(", ")}`
   const seed = `${process.env["RAFT_SEED"] ?? ""}${title}`
   it.effect(title, () => {
-    // `virtually` provides the virtual time and the seeded random numbers. `TestStopwatch` makes SQL
+    // `onVirtualTime` provides the virtual time and the seeded random numbers. `TestStopwatch` makes SQL
     // statements take no time, so that a slow host cannot change the run.
-    const findProblems = TestStopwatch.provide(virtually(seed, run(testCase, seed)))
+    const findProblems = TestStopwatch.provide(onVirtualTime(seed, run(testCase, seed)))
     return Effect.map(findProblems, (problems) => expect(problems).toEqual([]))
   })
 }

@@ -15,16 +15,16 @@ import type { Member, Membership, Voter } from "@effect-raft/core/Membership"
 import { type NodeId, StoreId } from "@effect-raft/core/Identity"
 
 /** The index and term of a log entry, as plain numbers. */
-export interface Place {
+export interface IndexAndTerm {
   readonly index: number
   readonly term: number
 }
 
 /** The index and term that precede the first entry of a log. */
-export const start: Place = { index: 0, term: 0 }
+export const beforeFirstEntry: IndexAndTerm = { index: 0, term: 0 }
 
 /** The base of a log, which is the entry just before the first one that the log still holds. */
-export const logBase = ({ index, term }: Place): LogEntry.EntryId => ({
+export const logBase = ({ index, term }: IndexAndTerm): LogEntry.EntryId => ({
   index: index as LogIndex,
   term: term as Term
 })
@@ -37,7 +37,7 @@ export const id = (name: string): NodeId => name
  * has lost its data and come back with a new store. A store id has 32 hexadecimal digits; this one spells out
  * the arguments, so that it is the same in each run.
  */
-export const storeOf = (name: string, generation = 0): StoreId =>
+export const storeIdOf = (name: string, generation = 0): StoreId =>
   StoreId.make(
     Array.from(`${name}:${generation}`, (letter) => letter.charCodeAt(0).toString(16))
       .join("")
@@ -47,7 +47,7 @@ export const storeOf = (name: string, generation = 0): StoreId =>
 const member = (name: string): Member => ({ id: name, address: `memory:${name}` })
 
 /** A voter with the first store of its node. */
-export const voter = (name: string): Voter => ({ ...member(name), storeId: storeOf(name) })
+export const voter = (name: string): Voter => ({ ...member(name), storeId: storeIdOf(name) })
 
 /** A membership of the nodes `n1`, `n2` and so on, with the voters first and the learners after them. */
 export const membership = (options: { readonly voters: number; readonly learners?: number }): Membership => {
@@ -109,7 +109,7 @@ export const blocks = (terms: ReadonlyArray<number>, firstIndex = 1): Array<LogE
  * its id. By default, `n1` took it in a cluster of three voters.
  */
 export const snapshot = (
-  { index, term }: Place,
+  { index, term }: IndexAndTerm,
   options: {
     readonly membership?: Membership
     readonly by?: string
@@ -125,7 +125,7 @@ export const snapshot = (
 })
 
 /** A block with a single configuration entry, which sets the membership to `content`. */
-export const configuration = (place: Place, content: Membership): LogEntry.EntryBlock =>
+export const configuration = (place: IndexAndTerm, content: Membership): LogEntry.EntryBlock =>
   LogEntry.encodeBlock([{ kind: "Configuration", payload: toPayload(content) }], {
     firstIndex: place.index as LogIndex,
     term: place.term as Term,

@@ -127,7 +127,7 @@ export class PureInvariants implements Observer {
       if (write.base.index > after.commitIndex)
         fail("Compact what is committed", `${node} drops up to ${write.base.index}`)
       // Replace the dropped part of the record with the terms in the node's snapshot.
-      snapshots.putBefore(log, write.base)
+      snapshots.fillCompactedTerms(log, write.base)
       if (log[write.base.index - 1] !== write.base.term)
         fail("Log Matching", `${node} begins its log after ${write.base.index}@${write.base.term}`)
     }

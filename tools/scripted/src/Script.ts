@@ -100,7 +100,7 @@ const commands: ReadonlyArray<Command> = [
   ],
 
   // Disks and crashes. The first argument of `crash` is how many unfinished writes still reach the disk.
-  [/^(n\d+) finishes (\d+) writes?$/, (scripted, id, count) => scripted.node(id).write(Number(count))],
+  [/^(n\d+) finishes (\d+) writes?$/, (scripted, id, count) => scripted.node(id).finishWrites(Number(count))],
   [
     /^(n\d+) takes a snapshot$/,
     (scripted, id) => {
@@ -185,7 +185,7 @@ export class ScriptedCluster {
   /**
    * The nodes on one side of a network partition, which can reach only each other. Empty if there is none.
    */
-  apart: ReadonlyArray<NodeId> = []
+  cutOffNodes: ReadonlyArray<NodeId> = []
   private hasSlowDisks = false
   private readonly initialDisks: Record<string, StoredState> = {}
   /** Set by the command `cluster of …`. */
@@ -275,7 +275,7 @@ export class ScriptedCluster {
         currentTerm: Number(term) as Term,
         votedFor: votedFor === "none" ? null : Build.id(votedFor)
       },
-      base: Build.logBase(Build.start),
+      base: Build.logBase(Build.beforeFirstEntry),
       blocks: Build.blocks(log === "empty" ? [] : log.split(" ").map(Number)),
       committed: 0 as LogIndex
     }
@@ -364,7 +364,7 @@ export class ScriptedCluster {
 
   /** Separates these nodes from all others. This replaces any earlier partition. */
   cutOff(ids: ReadonlyArray<string>): void {
-    this.apart = ids.map(Build.id)
+    this.cutOffNodes = ids.map(Build.id)
   }
 
   /** Delivers messages, and the replies to them, until none is left. */
@@ -377,7 +377,7 @@ export class ScriptedCluster {
   }
 
   private crossesPartition({ from, to }: Envelope): boolean {
-    return this.apart.includes(from) !== this.apart.includes(to)
+    return this.cutOffNodes.includes(from) !== this.cutOffNodes.includes(to)
   }
 
   /**
@@ -389,7 +389,7 @@ export class ScriptedCluster {
     for (const node of this.nodes) {
       // A finished write or snapshot is an event for the node, which may respond with another write.
       while (!this.hasSlowDisks && node.isUp && hasUnfinishedDiskWork(node)) {
-        node.write(node.unwritten.length)
+        node.finishWrites(node.unwritten.length)
         node.finishSnapshot()
       }
       for (const voter of otherVoters(node.state)) this.requestVoteOnce(node, voter)
@@ -398,7 +398,7 @@ export class ScriptedCluster {
         this.cluster.sendSnapshot(node, peer)
       }
     }
-    if (this.apart.length > 0)
+    if (this.cutOffNodes.length > 0)
       this.lose(this.cluster.inFlight.filter((envelope) => this.crossesPartition(envelope)))
   }
 

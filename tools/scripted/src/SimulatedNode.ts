@@ -7,7 +7,7 @@
  * fiber called the _actor_ carries out the actions. This class takes its place, without fibers, and fakes the
  * rest:
  *
- * - The disk finishes writes in order, and only when the test calls `write` or `finishSnapshot`.
+ * - The disk finishes writes in order, and only when the test calls `finishWrites` or `finishSnapshot`.
  * - A message that depends on a write is held back until that write is durable.
  * - The state machine only records the term of each entry that it applies. In Raft, an index and a term
  *   identify an entry, so that is enough to compare nodes.
@@ -38,7 +38,7 @@ import type { Membership } from "@effect-raft/core/Membership"
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftMessage } from "@effect-raft/core/RaftMessage"
 import type { SnapshotMeta } from "@effect-raft/core/LogEntry"
-import { storeOf } from "./Build.ts"
+import { storeIdOf } from "./Build.ts"
 import { SimulatedSnapshots } from "./SimulatedSnapshots.ts"
 
 /** Sends a message to another node. */
@@ -125,7 +125,7 @@ export class SimulatedNode {
   termsAtStart(): Array<number> {
     const terms = [...this.storedTerms]
     terms.length = Math.min(terms.length, this.state.log.lastIndex)
-    this.snapshots.putBefore(terms, this.state.log.base)
+    this.snapshots.fillCompactedTerms(terms, this.state.log.base)
     return terms
   }
 
@@ -170,7 +170,7 @@ export class SimulatedNode {
   }
 
   /** The disk finishes the next `count` writes and reports them with one event. */
-  write(count: number): void {
+  finishWrites(count: number): void {
     const lastWrite = this.storeNextWrites(count)
     if (lastWrite !== undefined) {
       this.handle({ _tag: "Persisted", writeSeq: lastWrite.writeSeq, lastIndex: lastWrite.lastIndex })
@@ -253,7 +253,7 @@ export class SimulatedNode {
 
   /** Stores a chunk of the leader's snapshot, and tells the leader which byte this node needs next. */
   private keepChunk({ from, chunk }: KeepSnapshotChunk): void {
-    const nextOffset = this.snapshots.keep(from, chunk)
+    const nextOffset = this.snapshots.storeChunk(from, chunk)
     // The snapshot is complete. The rules reply once it is durable.
     if (nextOffset === undefined) return
     // Like a real node, this one replies only once its current term is on the disk.
@@ -308,7 +308,7 @@ export class SimulatedNode {
     if (write.truncateFrom !== undefined) {
       this.storedTerms.length = Math.min(this.storedTerms.length, write.truncateFrom - 1)
     }
-    if (write.base !== undefined) this.snapshots.putBefore(this.storedTerms, write.base)
+    if (write.base !== undefined) this.snapshots.fillCompactedTerms(this.storedTerms, write.base)
     for (const block of write.blocks) this.storedTerms.push(...termsOfBlock(block))
   }
 
@@ -320,7 +320,7 @@ export class SimulatedNode {
     const readings = this.options.readings()
     const recovered = NodeState.initial({
       self: this.options.id,
-      storeId: storeOf(this.id),
+      storeId: storeIdOf(this.id),
       config: this.options.config,
       succession: this.options.succession,
       membership: this.options.membership,
@@ -334,7 +334,7 @@ export class SimulatedNode {
     })
     // Real nodes learn each other's store ids, which identify their data directories, when they connect.
     // There are no connections here, so a node knows all of them from the start.
-    const stores = new Map([this.id, ...this.options.peers].map((id) => [id, storeOf(id)]))
+    const stores = new Map([this.id, ...this.options.peers].map((id) => [id, storeIdOf(id)]))
     const reconciled = Snapshotting.reconcile({ ...recovered, stores }, (action) => this.carryOut(action))
     return FirstElection.atStart(reconciled, readings)
   }

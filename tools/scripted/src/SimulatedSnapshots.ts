@@ -39,7 +39,7 @@ export class SimulatedSnapshots {
   private partial: PartialSnapshot | undefined
 
   constructor(newest: SnapshotMeta | undefined) {
-    this.newest = newest === undefined ? undefined : { meta: newest, terms: termsUpTo(newest) }
+    this.newest = newest === undefined ? undefined : { meta: newest, terms: placeholderTerms(newest) }
   }
 
   /** The content of the newest durable snapshot. It is empty if there is none. */
@@ -64,7 +64,7 @@ export class SimulatedSnapshots {
    * Stores a chunk of a leader's snapshot. Returns the offset of the next missing byte, or `undefined` if the
    * snapshot is complete.
    */
-  keep(from: NodeId, { snapshot: meta, data, offset, sizeBytes }: InstallSnapshot): number | undefined {
+  storeChunk(from: NodeId, { snapshot: meta, data, offset, sizeBytes }: InstallSnapshot): number | undefined {
     if (this.unfinished.some(({ snapshot }) => snapshot.meta.id === meta.id)) return undefined
     // A chunk of another snapshot replaces what has been received so far.
     const partial = this.partial?.id === meta.id ? this.partial : { id: meta.id, bytes: [] }
@@ -110,7 +110,7 @@ export class SimulatedSnapshots {
    * Overwrites the beginning of `terms`, up to `base`, with the terms of the newest snapshot. It is for a log
    * that now begins after `base`, so that the snapshot stands for its earlier entries.
    */
-  putBefore(terms: Array<number>, base: EntryId): void {
+  fillCompactedTerms(terms: Array<number>, base: EntryId): void {
     terms.splice(0, base.index, ...this.newestTerms.slice(0, base.index))
   }
 
@@ -123,5 +123,5 @@ export class SimulatedSnapshots {
 /**
  * Invents the content of a snapshot for which a test gives only the last entry: all entries have its term.
  */
-export const termsUpTo = (meta: SnapshotMeta): ReadonlyArray<number> =>
+export const placeholderTerms = (meta: SnapshotMeta): ReadonlyArray<number> =>
   Array.from({ length: meta.lastIndex }, () => meta.lastTerm)

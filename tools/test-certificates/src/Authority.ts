@@ -5,7 +5,7 @@
  *
  * Generating an RSA key takes most of the time, so all certificates share one key, including those of the
  * CAs. Two CAs therefore differ only in their names: give a CA that must not be trusted a name of its own. A
- * test that needs a key that does not match calls {@link strangeKey}.
+ * test that needs a key that does not match calls {@link unrelatedKey}.
  */
 import forge from "node-forge"
 import * as NodeCrypto from "node:crypto"
@@ -20,7 +20,7 @@ export interface Files {
 }
 
 /** The contents of a certificate to create. Only the name is required. */
-export interface Wanted {
+export interface CertificateOptions {
   /** The subject's common name. */
   readonly name: string
   /** The subject's organizational unit, from which a node reads a client's role. Default: none. */
@@ -78,12 +78,12 @@ export class Authority {
 
   /**
    * Creates a self-signed root CA or, with a `parent`, an intermediate one. `validity` applies to the CA's
-   * own certificate, and has the defaults of {@link Wanted}.
+   * own certificate, and has the defaults of {@link CertificateOptions}.
    */
   constructor(
     name = "test authority",
     parent?: Authority,
-    validity: Pick<Wanted, "fromMillis" | "toMillis"> = {}
+    validity: Pick<CertificateOptions, "fromMillis" | "toMillis"> = {}
   ) {
     this.name = name
     this.parent = parent
@@ -103,7 +103,7 @@ export class Authority {
   }
 
   /** Creates and signs a certificate for a node or a client, and returns it in PEM. */
-  sign(wanted: Wanted): string {
+  sign(wanted: CertificateOptions): string {
     const certificate = makeUnsigned(wanted, sharedKeys())
     certificate.setIssuer(this.own.certificate.subject.attributes)
     const usages = wanted.usages ?? ["clientAuth", "serverAuth"]
@@ -128,7 +128,7 @@ export class Authority {
    * after `wanted.name`. An intermediate CA appends its own certificate to the new one, to form the chain,
    * and writes its parent as the CA to trust.
    */
-  issue(directory: string, wanted: Wanted): Files {
+  issue(directory: string, wanted: CertificateOptions): Files {
     const files = {
       certFile: NodePath.join(directory, `${wanted.name}.crt`),
       keyFile: NodePath.join(directory, `${wanted.name}.key`),
@@ -143,7 +143,7 @@ export class Authority {
 }
 
 /** Generates a valid private key, in PEM, that matches none of the certificates. */
-export const strangeKey = (): string => makeKeys().privatePem
+export const unrelatedKey = (): string => makeKeys().privatePem
 
 /** The tags of subject alternative names (RFC 5280, section 4.2.1.6). */
 const altNameTypes = { dnsName: 2, ipAddress: 7 }
@@ -154,7 +154,10 @@ const hourMillis = 3_600_000
  * A certificate with its key, serial number, validity and subject. The caller adds the issuer and the
  * extensions, and signs it.
  */
-const makeUnsigned = ({ name, fromMillis, role, toMillis }: Wanted, keys: Keys): forge.pki.Certificate => {
+const makeUnsigned = (
+  { name, fromMillis, role, toMillis }: CertificateOptions,
+  keys: Keys
+): forge.pki.Certificate => {
   const certificate = forge.pki.createCertificate()
   const nowMillis = Date.now()
   certificate.publicKey = keys.public

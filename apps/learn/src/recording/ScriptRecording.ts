@@ -132,7 +132,7 @@ class StepRecorder implements ScriptObserver {
   /** Whether anything has been recorded in the current step. */
   private hasChanged = false
   /** The nodes that were cut off at the end of the previous step. */
-  private apart: ScriptedCluster["apart"] = []
+  private apart: ScriptedCluster["cutOffNodes"] = []
 
   /**
    * Ends the current step: records the nodes and the partition, and advances the time if anything has
@@ -143,9 +143,9 @@ class StepRecorder implements ScriptObserver {
       const looksDifferent = this.recorder.recordNode(this.nowMillis, state, isUp)
       if (looksDifferent) this.hasChanged = true
     }
-    if (scripted.apart.join() !== this.apart.join()) {
-      this.apart = scripted.apart
-      this.recorder.recordPartition(this.nowMillis, scripted.apart)
+    if (scripted.cutOffNodes.join() !== this.apart.join()) {
+      this.apart = scripted.cutOffNodes
+      this.recorder.recordPartition(this.nowMillis, scripted.cutOffNodes)
       this.hasChanged = true
     }
     if (this.hasChanged) this.nowMillis += stepMillis

@@ -18,7 +18,7 @@ import * as NodeFileSystem from "@effect/platform-node/NodeFileSystem"
 import { expect, it } from "@effect/vitest"
 import { Clock, Effect, FileSystem, Schema, Stream } from "effect"
 import * as TestClock from "effect/testing/TestClock"
-import { virtually } from "../../../../tests/support/ClusterTest.ts"
+import { onVirtualTime } from "../../../../tests/support/ClusterTest.ts"
 import * as Archive from "../../src/Archive.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
 import * as Archiving from "../support/Archiving.ts"
@@ -104,8 +104,8 @@ const countRowsAt = Effect.fnUntraced(
 
 it.effect("fast commands with a short log cause no snapshot", () =>
   Effect.gen(function* () {
-    // `virtually` runs an effect on a virtual clock of its own. Its first argument is the seed.
-    const { snapshots } = yield* virtually("fast", record(0))
+    // `onVirtualTime` runs an effect on a virtual clock of its own. Its first argument is the seed.
+    const { snapshots } = yield* onVirtualTime("fast", record(0))
     expect(snapshots).toBe(0)
   })
 )
@@ -115,7 +115,7 @@ it.effect(
   () =>
     Effect.gen(function* () {
       // 70 commands of half a second take 35 seconds.
-      const { snapshots, store, samples } = yield* virtually("slow", record(500))
+      const { snapshots, store, samples } = yield* onVirtualTime("slow", record(500))
       expect(snapshots).toBe(3)
       for (const { millis, rows } of samples) expect(yield* countRowsAt(store, millis)).toBe(rows)
     })

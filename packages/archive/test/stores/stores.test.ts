@@ -83,7 +83,7 @@ it.effect(
       yield* store.put("a/b/c", Stream.make(new Uint8Array(10)))
       const everUnsyncedFiles = disk.takeHistory().flatMap(({ written }) => written)
       expect(everUnsyncedFiles).not.toContain("archive/a/b/c")
-      expect(disk.unsynced()).toEqual(Fsyncs.nothing)
+      expect(disk.unsynced()).toEqual(Fsyncs.allDurable)
     })
 )
 

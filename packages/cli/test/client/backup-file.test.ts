@@ -41,6 +41,6 @@ it.effect(
       // These files had contents that were not durable, just before one of the fsyncs.
       const unsyncedFiles = disk.takeHistory().flatMap(({ written }) => written)
       expect(unsyncedFiles).not.toContain("a.backup")
-      expect(disk.unsynced()).toEqual(Fsyncs.nothing)
+      expect(disk.unsynced()).toEqual(Fsyncs.allDurable)
     }).pipe(withVisibleFsyncs, Effect.provide(NodeServices.layer))
 )

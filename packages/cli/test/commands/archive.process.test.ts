@@ -38,7 +38,7 @@ it.live("export explains an invalid time or missing code of a state machine, and
   Effect.gen(function* () {
     const fs = yield* FileSystem.FileSystem
     const root = yield* fs.makeTempDirectoryScoped()
-    const url = yield* App.fill(root)
+    const url = yield* App.createArchive(root)
     const cases = [
       { flags: ["--at", "2026-03-01T14:30:00"], exitCode: 2, message: "has no time zone" },
       // February has no 30th day.
@@ -62,7 +62,7 @@ it.live("export explains an invalid time or missing code of a state machine, and
       ])
       expect([code, errorLines.join()]).toEqual([exitCode, expect.stringMatching(message)])
     }
-    // Only the two directories that `App.fill` has created are there.
+    // Only the two directories that `App.createArchive` has created are there.
     expect((yield* fs.readDirectory(root)).toSorted()).toEqual(["archive", "archived"])
   }).pipe(Effect.provide(NodeFileSystem.layer))
 )
@@ -72,7 +72,7 @@ it.live("an operator can find a deletion in the log, export the state before it,
     const fs = yield* FileSystem.FileSystem
     const root = yield* fs.makeTempDirectoryScoped()
     // In this archive, two orders and one visit are followed by `Clear`, which deletes the orders.
-    const url = yield* App.fill(root)
+    const url = yield* App.createArchive(root)
 
     // Find the time at which the archive ends, and in the log around that time the index of `Clear`.
     const list = yield* run("archive", "list", url)

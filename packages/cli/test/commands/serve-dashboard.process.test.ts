@@ -2,10 +2,10 @@
  * Tests the dashboard of nodes that were started with `effect-raft serve`: what it shows of the cluster, and
  * which requests it refuses.
  *
- * The nodes run in the test's process, with real sockets. There is no browser: `Pages` reads the events that
- * the page would read from `/events`. A _hello_ describes the members, a _frame_ is the cluster's state at
- * one moment, and a _note_ reports an event, such as an election. A node learns about the others from their
- * `/reports`.
+ * The nodes run in the test's process, with real sockets. There is no browser: `DashboardClient` reads the
+ * events that the page would read from `/events`. A _hello_ describes the members, a _frame_ is the cluster's
+ * state at one moment, and a _note_ reports an event, such as an election. A node learns about the others
+ * from their `/reports`.
  */
 import Dns from "node:dns"
 import * as http from "node:http"
@@ -18,7 +18,7 @@ import * as Effect from "effect/Effect"
 import * as HttpClient from "effect/http/HttpClient"
 import * as Http from "../../../../tests/support/Http.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
-import * as Pages from "../../../../tests/support/Pages.ts"
+import * as DashboardClient from "../../../../tests/support/DashboardClient.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
 
 const jsonHeaders = { "content-type": "application/json" }
@@ -49,8 +49,8 @@ const start = Effect.gen(function* () {
   const specs = yield* Serving.nodeSpecs(3)
   const flags = ["--allowed-host", "kv.example"]
   yield* Effect.forEach(specs, (spec) => InProcess.serve(spec, flags), { concurrency: "unbounded" })
-  const page = yield* Pages.open(specs[0]!.url)
-  const leader = yield* page.until(Pages.leaderOf)
+  const page = yield* DashboardClient.open(specs[0]!.url)
+  const leader = yield* page.until(DashboardClient.leaderOf)
   return { specs, page, leader, urlOf: (id: string) => specs.find((spec) => spec.id === id)!.url }
 })
 
@@ -86,7 +86,10 @@ layer(NodeServices.layer, { excludeTestServices: true })("the dashboard of a nod
     Effect.gen(function* () {
       const { urlOf } = yield* start
       for (const headers of [jsonHeaders, {}]) {
-        const answer = yield* Pages.post(`${urlOf("n1")}/faults`, headers, { _tag: "Kill", node: "n2" })
+        const answer = yield* DashboardClient.post(`${urlOf("n1")}/faults`, headers, {
+          _tag: "Kill",
+          node: "n2"
+        })
         expect(answer.status).toBe(404)
       }
     })
@@ -101,18 +104,20 @@ layer(NodeServices.layer, { excludeTestServices: true })("the dashboard of a nod
 
       // Another site's page could send these two requests: one that is not JSON, and one with a foreign
       // origin.
-      expect((yield* Pages.post(url, { "content-type": "text/plain" }, transfer)).status).toBe(415)
+      expect((yield* DashboardClient.post(url, { "content-type": "text/plain" }, transfer)).status).toBe(415)
       expect(
-        (yield* Pages.post(url, { ...jsonHeaders, origin: "http://evil.example" }, transfer)).status
+        (yield* DashboardClient.post(url, { ...jsonHeaders, origin: "http://evil.example" }, transfer)).status
       ).toBe(403)
       // Only certain routes are forwarded.
-      expect((yield* Pages.post(`${urlOf(follower)}/leader/backup`, jsonHeaders, {})).status).toBe(404)
+      expect((yield* DashboardClient.post(`${urlOf(follower)}/leader/backup`, jsonHeaders, {})).status).toBe(
+        404
+      )
 
-      expect(yield* Pages.post(url, jsonHeaders, transfer)).toEqual({
+      expect(yield* DashboardClient.post(url, jsonHeaders, transfer)).toEqual({
         status: 200,
         json: { leader: follower }
       })
-      yield* page.until((frame) => (Pages.leaderOf(frame) === follower ? true : undefined))
+      yield* page.until((frame) => (DashboardClient.leaderOf(frame) === follower ? true : undefined))
       expect(page.notes().at(-1)).toMatchObject({ _tag: "Elected", node: follower })
     })
   )

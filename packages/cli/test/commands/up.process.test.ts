@@ -18,7 +18,7 @@ import {
   until
 } from "../../../../tests/support/Command.ts"
 import * as Http from "../../../../tests/support/Http.ts"
-import * as Pages from "../../../../tests/support/Pages.ts"
+import * as DashboardClient from "../../../../tests/support/DashboardClient.ts"
 import { Screen } from "../support/Screen.ts"
 
 /** Reserves a directory and the ports for a cluster of up to three nodes. It starts nothing. */
@@ -36,7 +36,7 @@ const prepareCluster = Effect.fnUntraced(function* () {
     urlOf: (nodeNumber: number) => `http://127.0.0.1:${dashboardPort + nodeNumber}`,
     /** Sends the request of a button of the dashboard, which answers with 204 if the action has succeeded. */
     pressButton: (action: "Kill" | "Pause" | "Start", node: string) =>
-      Pages.post(
+      DashboardClient.post(
         `http://127.0.0.1:${dashboardPort}/faults`,
         { "content-type": "application/json" },
         { _tag: action, node }

@@ -12,7 +12,7 @@ import * as Layer from "effect/Layer"
 import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import { scenario, temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
-import * as Orders from "../../../../tests/support/fixtures/Orders.ts"
+import * as OrderWorkflows from "../../../../tests/support/fixtures/OrderWorkflows.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
 
 /**
@@ -40,7 +40,7 @@ const startNodeWithOrders = Effect.gen(function* () {
     config: LongTimeouts.soleConfig,
     directory: yield* temporaryDirectory
   })
-  yield* Orders.save(Context.get(yield* Layer.build(node), ClusterMachine))
+  yield* OrderWorkflows.save(Context.get(yield* Layer.build(node), ClusterMachine))
   return clients
 })
 

@@ -6,7 +6,8 @@
  * `applyCh`. A test sleeps as it does in the labs, but on virtual time, of which it may use two minutes.
  * Three things differ from the labs:
  *
- * - A leader's first entry is a no-op, so the first command is not at index 1. `placeOf` converts an index.
+ * - A leader's first entry is a no-op, so the first command is not at index 1. `commandCountUpTo` converts an
+ *   index.
  * - The labs count RPCs. Here a request and its reply are two messages, so `rpcs` counts the requests.
  * - Our transports normally tell a node when it has lost a peer. The labs' network does not, so that is turned
  *   off (`notifyLost: false`).
@@ -59,7 +60,7 @@ export interface Lab {
   /** The size of the log on a server's disk. */
   readonly logBytes: (server: NodeId) => Effect.Effect<number>
   /** The index that an applied command would have in the labs: 1 for the first command, and so on. */
-  readonly placeOf: (index: LogIndex) => number
+  readonly commandCountUpTo: (index: LogIndex) => number
   /**
    * The labs' `Start`. It appends a command to the server's log, and returns the new entry's index and term
    * without waiting for the commit. Returns `undefined` if the server refuses, for example because it is not
@@ -212,7 +213,7 @@ const make = (cluster: ServiceCluster, service: LabService.LabService): Lab => {
     nCommitted,
     commands: (server) => service.stateOf(server).commands,
     installs: service.installs,
-    placeOf: (index) => service.commandsUpTo(index).length,
+    commandCountUpTo: (index) => service.commandsUpTo(index).length,
     logBytes: (server) =>
       Effect.map(cluster.disk.durable(cluster.ownerOf(server)), ({ blocks }) =>
         blocks.reduce((sum, block) => sum + block.bytes.byteLength, 0)

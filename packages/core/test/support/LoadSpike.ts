@@ -1,10 +1,10 @@
 /**
  * Support for the tests of overload and throughput. `run` starts a real cluster on virtual time, whose state
- * machine, `Mill`, has handlers that use up a chosen amount of that time. So a test can overload the cluster
- * without real work, and its measurements do not depend on the host.
+ * machine, `CostlyMachine`, has handlers that use up a chosen amount of that time. So a test can overload the
+ * cluster without real work, and its measurements do not depend on the host.
  *
- * There are two kinds of load. With `arrive`, calls start at a fixed rate, however slow the cluster is. With
- * `takeTurns`, each caller waits for one answer before it makes its next call.
+ * There are two kinds of load. With `startAtRate`, calls start at a fixed rate, however slow the cluster is.
+ * With `runCallers`, each caller waits for one answer before it makes its next call.
  */
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
@@ -24,7 +24,9 @@ import type { AnyRaftError } from "../../src/RaftError.ts"
 import * as StateMachine from "../../src/StateMachine.ts"
 import { addressOf, type RemoteAccess, remoteAccessTo } from "./ClientTest.ts"
 
-/** The run in progress. It is global because the handlers of `Mill`, which are defined once, need it. */
+/**
+ * The run in progress. It is global because the handlers of `CostlyMachine`, which are defined once, need it.
+ */
 let currentRun: {
   /** The virtual clock. It is `undefined` until the runtime has been created. */
   clock: { nowMillis: number } | undefined
@@ -50,7 +52,7 @@ const apply = (count: number, { id, millis, replyBytes }: Schema.Struct.Type<typ
 }
 
 /** A state machine whose calls cost what their payload says. Its state counts the commands that did work. */
-export class Mill extends StateMachine.Service<Mill>()("test/Mill", {
+export class CostlyMachine extends StateMachine.Service<CostlyMachine>()("test/Mill", {
   state: Schema.Int,
   initial: 0,
   commands: {
@@ -82,8 +84,8 @@ export class Mill extends StateMachine.Service<Mill>()("test/Mill", {
 
 /** What a scenario gets: a cluster that has elected a leader, and records of what has happened in it. */
 export interface World {
-  readonly cluster: TestCluster.ClusterOf<typeof Mill>
-  readonly remote: RemoteAccess<Mill["Service"]>
+  readonly cluster: TestCluster.ClusterOf<typeof CostlyMachine>
+  readonly remote: RemoteAccess<CostlyMachine["Service"]>
   readonly leader: NodeId
   readonly follower: NodeId
   /** The ids of the commands and queries that have run. */
@@ -112,7 +114,7 @@ export const run = <A, E>(
     }
   })
   const program = Effect.gen(function* () {
-    const cluster = yield* TestCluster.make(Mill, {
+    const cluster = yield* TestCluster.make(CostlyMachine, {
       size: 3,
       seed,
       trace: false,
@@ -122,7 +124,7 @@ export const run = <A, E>(
     })
     const leader = yield* cluster.awaitLeader()
     const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-    const remote = yield* remoteAccessTo(Mill, cluster)
+    const remote = yield* remoteAccessTo(CostlyMachine, cluster)
     // Let the cluster settle after its election.
     yield* Effect.sleep(200)
     return yield* Effect.scoped(
@@ -188,7 +190,7 @@ export const timed = Effect.fnUntraced(function* (
  * Starts calls at a fixed rate, whether or not the earlier ones have ended. It returns as soon as it has
  * started the last one. Its `results` waits until all have ended.
  */
-export const arrive = Effect.fnUntraced(function* (
+export const startAtRate = Effect.fnUntraced(function* (
   call: Call,
   { timeoutMillis, perSecond, seconds }: { perSecond: number; seconds: number; timeoutMillis?: number }
 ) {
@@ -204,7 +206,7 @@ export const arrive = Effect.fnUntraced(function* (
 })
 
 /** Runs `callers` concurrent callers, each of which makes `rounds` calls, one after the other. */
-export const takeTurns = (
+export const runCallers = (
   call: Call,
   callers: number,
   rounds: number
@@ -215,7 +217,7 @@ export const takeTurns = (
 }
 
 /** How many calls have ended in each way, such as `{ Answered: 90, GaveUp: 10 }`. */
-export const tally = (results: ReadonlyArray<Result>): Record<string, number> => {
+export const countByEnd = (results: ReadonlyArray<Result>): Record<string, number> => {
   const counts: Record<string, number> = {}
   for (const { end } of results) counts[end] = (counts[end] ?? 0) + 1
   return counts

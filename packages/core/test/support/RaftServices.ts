@@ -34,7 +34,7 @@ export const reasonOf = <A>(call: Effect.Effect<A, RaftError>) =>
 
 /**
  * Starts a cluster, by default of three nodes, and waits for its leader. In the result, `takeUpTo`,
- * `readUpTo` and `propose` advance the virtual time until they have finished.
+ * `takeDescribedUpTo` and `propose` advance the virtual time until they have finished.
  */
 export const startCluster = Effect.fnUntraced(function* (options: Partial<TestNodes.Options> = {}) {
   const cluster = yield* ServiceCluster.make({ size: 3, seed: "service", ...options })
@@ -60,7 +60,7 @@ export const startCluster = Effect.fnUntraced(function* (options: Partial<TestNo
     other,
     takeUpTo,
     /** Like `takeUpTo`, but it returns the messages as `describeMessage` writes them. */
-    readUpTo: (nodeId: string, index: number) =>
+    takeDescribedUpTo: (nodeId: string, index: number) =>
       Effect.map(takeUpTo(nodeId, index), (messages) => messages.map(describeMessage)),
     /**
      * Appends commands to a leader's log, and returns the last one's index and term. It waits for no commit.

@@ -8,7 +8,7 @@ import * as MemoryDisk from "@effect-raft/testing/internal/disk/MemoryDisk"
 import type { JournalCluster } from "../../../../tests/support/ClusterTest.ts"
 
 /** A `config` with which a node takes a snapshot every five entries, and keeps no trailing entries. */
-export const often = { snapshotEveryEntries: 5, snapshotTrailingEntries: 0 }
+export const frequentSnapshots = { snapshotEveryEntries: 5, snapshotTrailingEntries: 0 }
 
 /**
  * Disks on which the nodes in `full` can write their logs, but no snapshots. The set is consulted for each
@@ -37,7 +37,7 @@ export const disksWithoutSpace = (full: ReadonlySet<string>): FaultyDisk => {
 }
 
 /** Waits for the leader of a cluster of three nodes, and returns it with its two followers. */
-export const elect = (cluster: JournalCluster) =>
+export const awaitLeaderAndFollowers = (cluster: JournalCluster) =>
   Effect.map(cluster.awaitLeader(), (leader) => ({
     leader,
     followers: cluster.nodeIds.filter((nodeId) => nodeId !== leader) as [NodeId, NodeId]
@@ -61,7 +61,7 @@ export const isCaughtUp = (cluster: JournalCluster, nodeId: NodeId, leader: Node
   cluster.appliedIndex(nodeId) === cluster.state(leader).log.lastIndex
 
 /** Waits until `nodeId` has everything that `leader` has, and asserts that their states are equal. */
-export const catchesUp = (cluster: JournalCluster, nodeId: NodeId, leader: NodeId) =>
+export const assertCatchesUp = (cluster: JournalCluster, nodeId: NodeId, leader: NodeId) =>
   Effect.gen(function* () {
     yield* cluster.until(`${nodeId} has caught up`, () => isCaughtUp(cluster, nodeId, leader))
     assert.deepStrictEqual(yield* journalOf(cluster, nodeId), yield* journalOf(cluster, leader))

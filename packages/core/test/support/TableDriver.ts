@@ -32,7 +32,7 @@ export class TableDriver {
     uptimeMillis: 0,
     machineVersion: 0
   }
-  /** The index of the entry that `entry` has last created. */
+  /** The index of the entry that `nextEntry` has last created. */
   private index = 0
   /** The size of each reply of the fake state machine. */
   private readonly replyBytes: number
@@ -42,7 +42,7 @@ export class TableDriver {
   }
 
   /** Creates the next entry of the log, without applying it. */
-  entry(
+  nextEntry(
     atMillis: number,
     record: SessionRecord.SessionRecord | undefined,
     kind: LogEntry["kind"] = Kind.Session
@@ -60,7 +60,7 @@ export class TableDriver {
 
   /** Applies a record as the next entry, and returns the table's answer. */
   apply(atMillis: number, record: SessionRecord.SessionRecord): SessionAnswer {
-    return this.applyEntry(this.entry(atMillis, record))
+    return this.applyEntry(this.nextEntry(atMillis, record))
   }
 
   /**
@@ -97,13 +97,13 @@ export class TableDriver {
   }
 
   /** Applies a command that belongs to no session. For the table, that only lets time pass. */
-  plain(atMillis: number): void {
-    this.passTo(this.entry(atMillis, undefined, "Command"))
+  applyPlainCommand(atMillis: number): void {
+    this.passTo(this.nextEntry(atMillis, undefined, "Command"))
   }
 
   /** Applies the first entry of a new leader. */
-  newTerm(atMillis: number): void {
-    this.passTo(this.entry(atMillis, undefined, "NoOp"))
+  beginTerm(atMillis: number): void {
+    this.passTo(this.nextEntry(atMillis, undefined, "NoOp"))
   }
 
   /** Asks for a new session. The answer may be a refusal. */
@@ -119,7 +119,7 @@ export class TableDriver {
   }
 
   /** Opens a session and returns its id. Throws if the table refuses. */
-  opened(atMillis: number, options?: Parameters<TableDriver["open"]>[1]): SessionId {
+  openOrThrow(atMillis: number, options?: Parameters<TableDriver["open"]>[1]): SessionId {
     const answer = this.open(atMillis, options)
     if (answer._tag !== "Opened") throw new Error(`not opened: ${answer._tag}`)
     return answer.session

@@ -6,14 +6,14 @@
  * (the state of all nodes at one moment), and the writes that fill the store. The default story is the sample
  * in `moments.ts`. At its end, n2 leads five nodes, of which n4 has been killed.
  *
- * `waitFor` is an assertion too, because it fails if its element does not appear. `checkAccess` fails if the
- * page scrolls sideways or breaks a rule of accessibility. The first tests also write screenshots to
+ * `waitFor` is an assertion too, because it fails if its element does not appear. `checkAccessibility` fails
+ * if the page scrolls sideways or breaks a rule of accessibility. The first tests also write screenshots to
  * `packages/dashboard/screenshots`, for a person to look at.
  */
 import * as path from "node:path"
 import type { Page } from "playwright-core"
 import { afterAll, assert, describe } from "vitest"
-import { checkAccess, it, looks, phone, resize } from "../../../../tests/support/Browser.ts"
+import { checkAccessibility, it, looks, phone, resize } from "../../../../tests/support/Browser.ts"
 import type { Frame } from "../../src/internal/Contract.ts"
 import * as FakeServer from "../support/FakeServer.ts"
 import * as moments from "../support/moments.ts"
@@ -137,7 +137,7 @@ describe.for(looks)("at $width pixels, $colorScheme", ({ width, ...look }) => {
     await page.evaluate(() => document.fonts.ready)
     const file = `${name}-${width}-${look.colorScheme}.png`
     await page.screenshot({ path: path.join(screenshots, file), fullPage: true })
-    await checkAccess(page)
+    await checkAccessibility(page)
   })
 })
 
@@ -154,7 +154,7 @@ it("the long terms and indexes of a restored cluster fit into a node's circle an
     await resize(page, { width, height: 900 })
     assert.isBelow((await measure(".node .term")).width, (await measure(".node .body")).width)
     assert.isBelow((await measure(".indexes")).height, (await measure(".nodes li")).height)
-    await checkAccess(page)
+    await checkAccessibility(page)
   }
 })
 
@@ -177,7 +177,7 @@ it("a lost connection and the problems of running nodes are shown until they end
   // changes.
   assert.strictEqual(await page.locator(":is([aria-live], [role=alert], [role=status]) li").count(), 0)
   assert.strictEqual(await page.locator(".link.cut").count(), 1)
-  await checkAccess(page)
+  await checkAccessibility(page)
 
   // In the next frame, no node reports a problem or a lost connection.
   server.frame(frameWithNewCommit)
@@ -265,7 +265,7 @@ it("hostile keys and values are shown as plain text, and do not break the layout
     await page.waitForFunction((text) => document.querySelector("textarea")?.value === text, shown)
     assert.strictEqual(await page.getByLabel("Value of").isEditable(), shown === value)
     assert.strictEqual(await page.locator("h2.name").evaluate((heading) => heading.textContent), key)
-    await checkAccess(page)
+    await checkAccessibility(page)
   }
   // If the injected HTML had run, it would have changed the title.
   assert.match(await page.title(), /^n2 leads/)

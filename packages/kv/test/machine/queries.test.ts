@@ -10,7 +10,7 @@ import * as KeyCodecs from "../../src/internal/machine/KeyCodecs.ts"
 import { Entry, Key } from "../../src/internal/store/Entry.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Schema from "effect/Schema"
-import { created } from "../support/Records.ts"
+import { newEntry } from "../support/Records.ts"
 import type { Put } from "../../src/internal/machine/KeyCommand.ts"
 
 describe("the codecs of Get", () => {
@@ -54,7 +54,7 @@ describe("the codecs of Get", () => {
       const receiveBuffer = new Uint8Array(256 * 1024)
       const values = lengths.map((_, index) => {
         const revision = index + 1
-        const encoded = KeyCodecs.entry.encode(created("key", originalValue(index), revision))
+        const encoded = KeyCodecs.entry.encode(newEntry("key", originalValue(index), revision))
         receiveBuffer.set(encoded)
         const decoded = KeyCodecs.entry.decode(receiveBuffer.subarray(0, encoded.byteLength))
         return decoded?.value ?? assert.fail("no entry")

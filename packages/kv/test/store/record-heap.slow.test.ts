@@ -18,7 +18,7 @@ import { KeyProbe } from "../../src/internal/store/KvKey.ts"
 import { KvStore } from "../../src/internal/store/KvStore.ts"
 import * as RecordFormat from "../../src/internal/store/RecordFormat.ts"
 import type { Records } from "../../src/internal/store/Records.ts"
-import { created, heldBytes, recordsOf } from "../support/Records.ts"
+import { newEntry, heldBytes, recordsOf } from "../support/Records.ts"
 
 const pageBytes = 64 * 1024
 const nurseryPages = 8
@@ -127,7 +127,7 @@ describe("RecordHeap", () => {
     // These push the first page out of it.
     for (let i = 0; i < 200; i++) put(store, "hot", i)
     assert.notStrictEqual(bufferOf(store, "old"), firstBuffer)
-    assert.deepStrictEqual(store.current.get("old"), created("old", valueOf(valueBytes, 7), 7))
+    assert.deepStrictEqual(store.current.get("old"), newEntry("old", valueOf(valueBytes, 7), 7))
   })
 
   it("reuses a page without live records, unless a read has pinned it", () => {

@@ -7,7 +7,7 @@ import type { HashIndex } from "../../src/internal/store/HashIndex.ts"
 import type { Page } from "../../src/internal/store/Page.ts"
 
 /** The entry of a key after its first write. */
-export const created = (key: string, value: Uint8Array, revision: number): Entry => ({
+export const newEntry = (key: string, value: Uint8Array, revision: number): Entry => ({
   key,
   value,
   revision,

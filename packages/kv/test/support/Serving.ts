@@ -15,7 +15,7 @@ import * as HttpProbe from "../../../../tests/support/HttpProbe.ts"
 export type Asking = (
   method: string,
   path: string,
-  options?: Omit<HttpProbe.Question, "port" | "method" | "path">
+  options?: Omit<HttpProbe.ProbeRequest, "port" | "method" | "path">
 ) => Effect.Effect<HttpProbe.Answer>
 
 /** What `serving` passes to a test. */
@@ -41,7 +41,7 @@ export const serving = <A, E>(
   const raft = FakeRaft.make(nodeId, historyBytes)
   return Effect.gen(function* () {
     const { port } = yield* NodeHttp.Server
-    const ask: Asking = (method, path, options) => HttpProbe.ask({ port, method, path, ...options })
+    const ask: Asking = (method, path, options) => HttpProbe.send({ port, method, path, ...options })
     return yield* test({ ask, kv: yield* Kv, raft, port })
   }).pipe(
     Effect.provide(

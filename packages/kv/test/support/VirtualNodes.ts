@@ -47,7 +47,7 @@ export const make = Effect.fnUntraced(function* (
   })
   const stopListening = (nodeId: NodeId) => Scope.close(listeners.get(nodeId)!, Exit.void)
 
-  const kvFor = (
+  const makeClientWith = (
     options: Partial<ClientOptions>,
     mapTransport = (transport: RaftClientTransport["Service"]) => transport
   ) =>
@@ -76,9 +76,9 @@ export const make = Effect.fnUntraced(function* (
     /** Restarts a stopped node, and lets remote clients connect to it again. */
     start: (nodeId: NodeId) => Effect.andThen(cluster.start(nodeId), listen(nodeId)),
     /** Creates a new remote client each time it is run. The client knows all nodes, and uses no session. */
-    kv: kvFor({}),
-    /** Like `kv`, but with other options. `mapTransport` can observe or redirect its connections. */
-    kvFor,
+    makeClient: makeClientWith({}),
+    /** Like `makeClient`, but with other options. `mapTransport` can observe or redirect its connections. */
+    makeClientWith,
     /** The `Kv` of an application in a node's own process. It uses only that node. */
     kvAt: (nodeId: NodeId) =>
       Layer.build(Kv.layer.pipe(Layer.provide(Fixture.layerOn(cluster, nodeId)), Layer.fresh)).pipe(

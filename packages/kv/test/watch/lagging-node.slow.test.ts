@@ -55,8 +55,8 @@ const preferSickNode = Random.withSeed(1)
 
 it.effect("when a node lags, a remote watch continues at another node, and a local one fails", () =>
   Effect.gen(function* () {
-    const { advance, drive, fallBehind, kv, kvAt, node, sick, writer } = yield* start
-    const remoteWatch = (yield* preferSickNode(kv)).watch("config")
+    const { advance, drive, fallBehind, makeClient, kvAt, node, sick, writer } = yield* start
+    const remoteWatch = (yield* preferSickNode(makeClient)).watch("config")
     const remote = yield* fork(Stream.runCollect(Stream.take(remoteWatch, 1)))
     const local = yield* fork(Effect.flip(Stream.runDrain((yield* kvAt(sick)).watch("config"))))
     yield* advance("1 second")

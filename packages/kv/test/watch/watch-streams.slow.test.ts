@@ -2,9 +2,9 @@
  * The streams `Kv.watch`, `Kv.follow` and `Kv.entries` on a cluster whose nodes crash, restart and lose their
  * connections. What should arrive is computed from the cluster's log.
  *
- * The tests use three real nodes in virtual time (`VirtualNodes`). `nodes.kv` creates a remote client, and
- * `nodes.kvAt` gives the service in a node's own process. `propose` applies a command, and `drive` and
- * `until` advance the time until an effect ends or a condition holds.
+ * The tests use three real nodes in virtual time (`VirtualNodes`). `nodes.makeClient` creates a remote
+ * client, and `nodes.kvAt` gives the service in a node's own process. `propose` applies a command, and
+ * `drive` and `until` advance the time until an effect ends or a condition holds.
  *
  * The arguments of `VirtualNodes.make` are a seed and the size in bytes of each node's _change history_: the
  * recent changes that it keeps in memory, from which streams resume.
@@ -57,7 +57,7 @@ const runInBackground = <A, E>(effect: Effect.Effect<A, E>) =>
  */
 const writeWhileNodesCrash = (nodes: Nodes) =>
   Effect.gen(function* () {
-    const kv = yield* nodes.kv
+    const kv = yield* nodes.makeClient
     for (let at = 0; at < scaled(300, 120); at++) {
       const key = `${at % 3 === 0 ? "b" : "a"}/${at % 7}`
       const write =
@@ -77,7 +77,7 @@ it.effect("a watch gets every change once and in order while nodes crash", () =>
     const nodes = yield* VirtualNodes.make("watch")
     yield* nodes.awaitLeader()
     const seen: Array<Changes> = []
-    const watch = (yield* nodes.kv).watch({ prefix: "a/" }, { after: 0, previous: true })
+    const watch = (yield* nodes.makeClient).watch({ prefix: "a/" }, { after: 0, previous: true })
     yield* runInBackground(Stream.runForEach(watch, (changes) => Effect.sync(() => seen.push(changes))))
 
     yield* writeWhileNodesCrash(nodes)
@@ -119,7 +119,9 @@ it.effect(
       }
       // It takes 50 ms for each event, which is so slow that it falls behind.
       const updateSlowly = (event: Reset | Changes) => Effect.sync(() => update(event)).pipe(Effect.delay(50))
-      yield* runInBackground(Stream.runForEach((yield* nodes.kv).follow({ prefix: "a/" }), updateSlowly))
+      yield* runInBackground(
+        Stream.runForEach((yield* nodes.makeClient).follow({ prefix: "a/" }), updateSlowly)
+      )
 
       yield* writeWhileNodesCrash(nodes)
       yield* nodes.propose(put("a/last"))
@@ -150,7 +152,7 @@ const checkListingDuring = (nodes: Nodes, disturbance: Effect.Effect<void, unkno
     const listed: Array<Entry> = []
     const addSlowly = (entry: Entry) => Effect.sync(() => listed.push(entry)).pipe(Effect.delay(10))
     const reading = yield* runInBackground(
-      Stream.runForEach((yield* nodes.kv).entries({ prefix: "a/" }), addSlowly)
+      Stream.runForEach((yield* nodes.makeClient).entries({ prefix: "a/" }), addSlowly)
     )
     yield* nodes.until("the first entries arrive", () => listed.length > 3)
     yield* disturbance
@@ -222,7 +224,7 @@ it.effect("a remote watch finds the only node whose history still reaches back t
 
     // Each client begins at a random node, so try several.
     for (let clients = 0; clients < scaled(8, 4); clients++) {
-      const watch = (yield* nodes.kv).watch("a", { after: 0 })
+      const watch = (yield* nodes.makeClient).watch("a", { after: 0 })
       assert.lengthOf(yield* nodes.drive(Stream.runCollect(Stream.take(watch, 1))), 1)
     }
   })
@@ -232,7 +234,7 @@ it.effect("a watch after a revision that the cluster has not reached fails, remo
   Effect.gen(function* () {
     const nodes = yield* VirtualNodes.make("future")
     yield* nodes.propose(put("a"))
-    for (const kv of [yield* nodes.kv, yield* nodes.kvAt(nodes.nodeIds[0]!)]) {
+    for (const kv of [yield* nodes.makeClient, yield* nodes.kvAt(nodes.nodeIds[0]!)]) {
       const { message } = yield* nodes.drive(Effect.flip(Stream.runDrain(kv.watch("a", { after: 1000 }))))
       assert.match(message, /Revision 1000 is after the current revision/)
     }
@@ -243,7 +245,7 @@ it.effect("a client that expects another cluster id fails with an error that is 
   Effect.gen(function* () {
     const nodes = yield* VirtualNodes.make("refused")
     yield* nodes.propose(put("a"))
-    const kv = yield* nodes.kvFor({ clusterId: "d".repeat(32) })
+    const kv = yield* nodes.makeClientWith({ clusterId: "d".repeat(32) })
     const reasonOfGet = Effect.map(
       nodes.drive(Effect.flip(kv.get("a")), { within: "30 seconds" }),
       ({ isRetryable, reason }) => ({ tag: reason._tag, isRetryable })
@@ -260,7 +262,7 @@ it.effect("a watch without a revision begins after the latest write, remotely an
     const nodes = yield* VirtualNodes.make("begin")
     const leader = yield* nodes.awaitLeader()
     const follower = nodes.nodeIds.find((nodeId) => nodeId !== leader)!
-    for (const kv of [yield* nodes.kv, yield* nodes.kvAt(leader), yield* nodes.kvAt(follower)]) {
+    for (const kv of [yield* nodes.makeClient, yield* nodes.kvAt(leader), yield* nodes.kvAt(follower)]) {
       yield* nodes.propose(put("a"), leader)
       const revision = lastRevisionOf(nodes)
       const reading = yield* runInBackground(kv.watch("a").pipe(Stream.take(2), Stream.runCollect))
@@ -317,7 +319,7 @@ it.effect("a watch that is not read does not delay hundreds of others on its con
   Effect.gen(function* () {
     const nodes = yield* VirtualNodes.make("one connection")
     yield* nodes.awaitLeader()
-    const kv = yield* nodes.kv
+    const kv = yield* nodes.makeClient
     // The consumer of this watch of all keys gets stuck at its first event.
     yield* runInBackground(Stream.runForEach(kv.watch({ prefix: "" }, { after: 0 }), () => Effect.never))
     const seen = new Set<number>()

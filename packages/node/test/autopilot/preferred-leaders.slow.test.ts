@@ -10,7 +10,7 @@ import { makeRng } from "@effect-raft/testing/internal/Rng"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
-import { virtually } from "../../../../tests/support/ClusterTest.ts"
+import { onVirtualTime } from "../../../../tests/support/ClusterTest.ts"
 import { Journal } from "../../../../tests/support/fixtures/Journal.ts"
 import * as LogCapture from "../../../../tests/support/LogCapture.ts"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
@@ -162,5 +162,5 @@ const seeds = Array.from({ length: scaled(4) }, (_, index) => String(index + 1))
 
 it.effect.each(seeds)(
   "after crashes, partial partitions and rollouts, the best voter that is up leads for ten minutes (seed %s)",
-  (seed) => virtually(seed, checkLeaderAfterFaults(seed))
+  (seed) => onVirtualTime(seed, checkLeaderAfterFaults(seed))
 )

@@ -22,7 +22,7 @@ import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
-import { clusterTest, virtually } from "../../../../tests/support/ClusterTest.ts"
+import { clusterTest, onVirtualTime } from "../../../../tests/support/ClusterTest.ts"
 import { Journal } from "../../../../tests/support/fixtures/Journal.ts"
 import * as LogCapture from "../../../../tests/support/LogCapture.ts"
 import * as SoleMember from "../../src/internal/SoleMember.ts"
@@ -89,7 +89,7 @@ const makeGrownCluster = Effect.gen(function* () {
 it.effect(
   "a sole member creates its cluster after listening, and rejoins it when emptied, even if peers dial late",
   () =>
-    virtually(
+    onVirtualTime(
       "late",
       Effect.gen(function* () {
         // The first day.
@@ -108,7 +108,7 @@ it.effect(
 it.effect(
   "an emptied sole member creates no cluster if a peer refuses it for having another state machine",
   () =>
-    virtually(
+    onVirtualTime(
       "refused",
       Effect.gen(function* () {
         class Other extends StateMachine.Service<Other>()("test/Other", {

@@ -10,7 +10,7 @@ import * as NodeHttps from "node:https"
 import type { AddressInfo } from "node:net"
 import * as NodeOs from "node:os"
 import * as NodePath from "node:path"
-import { Authority, type Wanted } from "@effect-raft/test-certificates/Authority"
+import { Authority, type CertificateOptions } from "@effect-raft/test-certificates/Authority"
 import { ReloadRequested } from "@effect-raft/transport-tcp/unstable"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -24,7 +24,7 @@ import * as NodeHttp from "../../src/NodeHttp.ts"
  * Starts a server with the given certificate, and builds a client that trusts the server's CA. The server
  * begins each response, but never ends it.
  */
-const start = Effect.fnUntraced(function* (serverCertificate: Wanted) {
+const start = Effect.fnUntraced(function* (serverCertificate: CertificateOptions) {
   const directory = yield* Effect.acquireRelease(
     Effect.sync(() => NodeFs.mkdtempSync(NodePath.join(NodeOs.tmpdir(), "effect-raft-https-"))),
     (created) => Effect.sync(() => NodeFs.rmSync(created, { recursive: true }))

@@ -10,7 +10,7 @@ import * as NodeFs from "node:fs"
 import * as Http from "node:http"
 import * as NodeHttps from "node:https"
 import { connect as connectTls, TLSSocket } from "node:tls"
-import { Authority, type Files, type Wanted } from "@effect-raft/test-certificates/Authority"
+import { Authority, type Files, type CertificateOptions } from "@effect-raft/test-certificates/Authority"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -37,7 +37,7 @@ const expiredValidity = { fromMillis: -2 * hourMillis, toMillis: -hourMillis }
 const start = Effect.gen(function* () {
   const directory = yield* temporaryDirectory
   /** Writes a certificate's files. Issuing the same name again replaces them, as a renewal does. */
-  const issue = (wanted: Wanted, signer = authority) => signer.issue(directory, wanted)
+  const issue = (wanted: CertificateOptions, signer = authority) => signer.issue(directory, wanted)
 
   const lines = yield* Queue.dropping<string>(1000)
   const logs = LogCapture.make({

@@ -41,7 +41,7 @@ export interface Serving {
   readonly ask: (
     method: string,
     path: string,
-    options?: Omit<HttpProbe.Question, "port" | "method" | "path">
+    options?: Omit<HttpProbe.ProbeRequest, "port" | "method" | "path">
   ) => Effect.Effect<HttpProbe.Answer>
   readonly raft: FakeNode
   /** The state machine of the real node. */
@@ -136,7 +136,7 @@ export const serving = <A, E>(test: (context: Serving) => Effect.Effect<A, E>, n
   )
   return Effect.flatMap(Effect.all([NodeHttp.Server, Total]), ([{ port }, total]) =>
     test({
-      ask: (method, path, options) => HttpProbe.ask({ port, method, path, ...options }),
+      ask: (method, path, options) => HttpProbe.send({ port, method, path, ...options }),
       raft,
       total,
       port

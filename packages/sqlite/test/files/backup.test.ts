@@ -79,7 +79,7 @@ describe("SqlBackup.toFile", () => {
       // The history has what a power failure could have undone just before each fsync.
       const filesWithUnsyncedContents = disk.takeHistory().flatMap(({ written }) => written)
       assert.notInclude(filesWithUnsyncedContents, "shop.db")
-      assert.deepStrictEqual(disk.unsynced(), Fsyncs.nothing)
+      assert.deepStrictEqual(disk.unsynced(), Fsyncs.allDurable)
     })
   )
 

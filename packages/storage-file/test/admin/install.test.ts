@@ -113,12 +113,12 @@ it.effect("a power failure at any step neither loses a restored file nor mixes t
     // No power fails here. `disk` records at each fsync what a power failure could have undone.
     const disk = yield* Fsyncs.watch(directory, lockFiles)
     const { from } = yield* setUp(directory, { hasCluster: false })
-    expect(disk.unsynced()).toEqual(Fsyncs.nothing)
+    expect(disk.unsynced()).toEqual(Fsyncs.allDurable)
     // Discard the history of the set-up.
     disk.takeHistory()
 
     yield* Directories.install(directory, from)
-    expect(disk.unsynced()).toEqual(Fsyncs.nothing)
+    expect(disk.unsynced()).toEqual(Fsyncs.allDurable)
 
     const momentsWithNewNames = disk.takeHistory().filter(({ created }) => created.length > 0)
     expect(momentsWithNewNames.flatMap(({ created }) => created)).toContain("store.identity")

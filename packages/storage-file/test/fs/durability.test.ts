@@ -49,7 +49,7 @@ describe.each(["on the event loop", "in the thread pool"])("with fsyncs %s", (wh
         takeSnapshot(store, snapshotOf(3))
       ]) {
         yield* change
-        expect(disk.unsynced()).toEqual(Fsyncs.nothing)
+        expect(disk.unsynced()).toEqual(Fsyncs.allDurable)
       }
 
       // The identity and the snapshot must never have unsynced contents under their final names. Otherwise a
@@ -74,7 +74,7 @@ describe("a data directory", () => {
     Effect.gen(function* () {
       const { disk, root } = yield* setUp
       yield* open(`${root}/data/cluster/n1`)
-      expect(disk.unsynced()).toEqual(Fsyncs.nothing)
+      expect(disk.unsynced()).toEqual(Fsyncs.allDurable)
     })
   )
 
@@ -83,7 +83,7 @@ describe("a data directory", () => {
       const { disk, root } = yield* setUp
       Fs.mkdirSync(`${root}/n1`)
       yield* Directories.makeDirectory(`${root}/n1`)
-      expect(disk.unsynced()).toEqual(Fsyncs.nothing)
+      expect(disk.unsynced()).toEqual(Fsyncs.allDurable)
     })
   )
 
@@ -94,7 +94,7 @@ describe("a data directory", () => {
       // All that exists when the watch begins counts as unsynced.
       const disk = yield* Fsyncs.watch(directory, lockFiles)
       yield* open(directory)
-      expect(disk.unsynced()).toEqual(Fsyncs.nothing)
+      expect(disk.unsynced()).toEqual(Fsyncs.allDurable)
     })
   )
 

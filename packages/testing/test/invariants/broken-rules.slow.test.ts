@@ -14,7 +14,11 @@ import { scaled } from "../../../../tools/vitest/Scale.ts"
 import * as Transition from "@effect-raft/core/internal/raft/consensus/Transition"
 import type { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
 import * as ServiceCluster from "@effect-raft/testing/internal/cluster/ServiceCluster"
-import { drainApplyCh, type ServiceClusterOptions, virtually } from "../../../../tests/support/ClusterTest.ts"
+import {
+  drainApplyCh,
+  type ServiceClusterOptions,
+  onVirtualTime
+} from "../../../../tests/support/ClusterTest.ts"
 
 type Rules = NonNullable<ServiceClusterOptions["rules"]>
 
@@ -74,7 +78,7 @@ const maxAttempts = 20
  * invariant is violated.
  */
 const runWithFaults = (rules: Rules | undefined, seed: string) =>
-  virtually(
+  onVirtualTime(
     seed,
     Effect.gen(function* () {
       const cluster = yield* ServiceCluster.make({

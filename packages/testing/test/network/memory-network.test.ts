@@ -10,7 +10,7 @@
  * No Raft node runs here. The tests open bare endpoints that record what they receive, and move a
  * `TestClock`. They use the term of a message as its serial number.
  */
-import { storeOf } from "@effect-raft/scripted/Build"
+import { storeIdOf } from "@effect-raft/scripted/Build"
 import type { RaftTransport } from "@effect-raft/core/RaftTransport"
 import * as MemoryTransport from "@effect-raft/core/internal/raft/memory/MemoryTransport"
 import { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
@@ -35,7 +35,7 @@ const allNodes = [n1, n2, n3]
 /** A link has separate settings for requests and replies. Apart from the term, the fields are fillers. */
 const request = (term: number): RaftMessage => ({
   _tag: "RequestVote",
-  candidateStoreId: storeOf("n9"),
+  candidateStoreId: storeIdOf("n9"),
   term: Term.make(term),
   wallMillis: 0,
   lastLogIndex: LogIndex.make(0),
@@ -45,8 +45,8 @@ const request = (term: number): RaftMessage => ({
 
 const reply = (term: number): RaftMessage => ({
   _tag: "RequestVoteReply",
-  candidateStoreId: storeOf("n9"),
-  voterStoreId: storeOf("n8"),
+  candidateStoreId: storeIdOf("n9"),
+  voterStoreId: storeIdOf("n8"),
   term: Term.make(term),
   granted: true
 })

@@ -15,7 +15,7 @@ const quietly = Effect.provideService(References.MinimumLogLevel, "Error")
 /** In milliseconds. On a busy host, a large request can take longer than the default timeouts allow. */
 const idleTimeout = 60_000
 
-const site: RaftClientTransportContract.Site = {
+const site: RaftClientTransportContract.TransportUnderTest = {
   transport: Effect.runSync(makePlainTransport({ idleTimeout })),
   listen: (clientService) => Effect.orDie(listen({ idleTimeout }, clientService)),
   // Nothing listens on this port.

@@ -17,7 +17,7 @@ import * as Layer from "effect/Layer"
 import * as TestClock from "effect/testing/TestClock"
 import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as TcpClientTransport from "../../src/TcpClientTransport.ts"
-import { machineName, welcome } from "../support/SilentNode.ts"
+import { machineName, nodeHandshake } from "../support/SilentNode.ts"
 
 const dialTimeoutMillis = 2000
 
@@ -26,7 +26,7 @@ const handler = { onAnswers: constVoid, onLost: constVoid }
 /** Starts to connect to a local port. The returned fiber succeeds with the error if the attempt fails. */
 const startDial = (port: number) =>
   RaftClientTransport.use(({ connect }) =>
-    connect({ ...welcome, endpoint: `127.0.0.1:${port}`, machineName, handler, dialTimeoutMillis })
+    connect({ ...nodeHandshake, endpoint: `127.0.0.1:${port}`, machineName, handler, dialTimeoutMillis })
   ).pipe(Effect.flip, Effect.forkChild({ startImmediately: true }))
 
 /** A transport with a certificate from a new CA. No test gets far enough to verify a certificate. */

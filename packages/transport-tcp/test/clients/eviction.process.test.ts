@@ -18,7 +18,7 @@ import * as Queue from "effect/Queue"
 import * as Scope from "effect/Scope"
 import * as TcpClientTransport from "../../src/TcpClientTransport.ts"
 import { dialRaw, portOf, quietly } from "../support/Peers.ts"
-import { listen, machineName, welcome } from "../support/SilentNode.ts"
+import { listen, machineName, nodeHandshake } from "../support/SilentNode.ts"
 import { makePlainTransport } from "../support/ClientLayers.ts"
 
 const empty = new Uint8Array()
@@ -37,7 +37,7 @@ const subscribe: ClientRequest = { _tag: "Subscribe", id: 1, creditBytes: 1, req
 const startNode = Effect.fnUntraced(function* (maxConnections: number) {
   const taken = yield* Queue.unbounded<ClientRequest>()
   const service: RaftClientService["Service"] = {
-    handshake: () => ({ ...welcome, clusterId: ClusterId.make("0".repeat(32)) }),
+    handshake: () => ({ ...nodeHandshake, clusterId: ClusterId.make("0".repeat(32)) }),
     accept: ({ answer }) => ({
       take: (requests) => {
         for (const request of requests) {
@@ -59,7 +59,7 @@ const startNode = Effect.fnUntraced(function* (maxConnections: number) {
   const connect = Effect.fnUntraced(function* (name: string, firstRequest: ClientRequest) {
     const transport = yield* makePlainTransport()
     const { send } = yield* transport.connect({
-      ...welcome,
+      ...nodeHandshake,
       machineName,
       endpoint: address,
       handler: {
@@ -161,7 +161,7 @@ it.live(
       const proxy = yield* makeProxy(address)
       const client = yield* RemoteChannel.make(machineName, {
         endpoints: [proxy.address],
-        clusterName: welcome.clusterName
+        clusterName: nodeHandshake.clusterName
       })
       yield* client.sendCommand(empty)
       yield* Queue.take(taken)

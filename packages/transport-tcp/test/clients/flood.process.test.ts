@@ -13,7 +13,7 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Scope from "effect/Scope"
-import { clientService, listen, machineName, welcome } from "../support/SilentNode.ts"
+import { clientService, listen, machineName, nodeHandshake } from "../support/SilentNode.ts"
 import { makePlainTransport, makeServer } from "../support/ClientLayers.ts"
 
 const clientCount = 4
@@ -54,7 +54,7 @@ it.live("a burst from several clients reaches the node in order, at most two bat
     // All clients connect, and then send all their requests at once.
     const handler = { onAnswers: () => undefined, onLost: () => undefined }
     const connect = Effect.runSync(makePlainTransport()).connect({
-      ...welcome,
+      ...nodeHandshake,
       machineName,
       endpoint,
       handler
@@ -108,7 +108,7 @@ const stopDuringBurst = Effect.fnUntraced(function* ({ isAnswering }: { readonly
   let answerCount = 0
   const transport = yield* makePlainTransport()
   const { send } = yield* transport.connect({
-    ...welcome,
+    ...nodeHandshake,
     machineName,
     endpoint: address,
     handler: {

@@ -12,7 +12,7 @@ import * as Exit from "effect/Exit"
 import * as Queue from "effect/Queue"
 import * as Scope from "effect/Scope"
 import { captureLog } from "../support/Peers.ts"
-import { clientService, machineName, welcome } from "../support/SilentNode.ts"
+import { clientService, machineName, nodeHandshake } from "../support/SilentNode.ts"
 import { makePlainTransport, makeServer } from "../support/ClientLayers.ts"
 
 const groupA = GroupId.make("a")
@@ -21,7 +21,7 @@ const groupB = GroupId.make("b")
 /** A fake node "n1" of this group, which accepts clients and answers no request. */
 const nodeOfGroup = (groupId: GroupId): RaftClientService["Service"] => ({
   ...clientService,
-  handshake: () => ({ ...welcome, groupId })
+  handshake: () => ({ ...nodeHandshake, groupId })
 })
 
 /** Opens a listener that serves no node yet. Its warnings are captured, so that they are not printed. */
@@ -36,7 +36,7 @@ const connect = Effect.fnUntraced(function* (endpoint: string, groupId: GroupId)
   const transport = yield* Effect.orDie(makePlainTransport())
   yield* transport.connect({
     endpoint,
-    clusterName: welcome.clusterName,
+    clusterName: nodeHandshake.clusterName,
     clusterId: null,
     groupId,
     machineName,

@@ -13,7 +13,7 @@ import * as Queue from "effect/Queue"
 import * as Redacted from "effect/Redacted"
 import type { Authenticate } from "../../src/internal/clients/ClientHandshake.ts"
 import { quietly } from "../support/Peers.ts"
-import { machineName, welcome } from "../support/SilentNode.ts"
+import { machineName, nodeHandshake } from "../support/SilentNode.ts"
 import { makePlainTransport, makeServer } from "../support/ClientLayers.ts"
 
 const empty = new Uint8Array()
@@ -32,7 +32,7 @@ const deniedId = 2
 const connect = Effect.fnUntraced(function* (authenticate?: Authenticate) {
   const callers = yield* Queue.unbounded<Caller | undefined>()
   const node: RaftClientService["Service"] = {
-    handshake: () => welcome,
+    handshake: () => nodeHandshake,
     accept: ({ answer, caller }) => {
       Queue.offerUnsafe(callers, caller)
       return {
@@ -54,7 +54,7 @@ const connect = Effect.fnUntraced(function* (authenticate?: Authenticate) {
   const events = yield* Queue.unbounded<string>()
   const transport = yield* makePlainTransport({ authorization: Redacted.make("secret") })
   const { send } = yield* transport.connect({
-    ...welcome,
+    ...nodeHandshake,
     machineName,
     endpoint: address,
     handler: {

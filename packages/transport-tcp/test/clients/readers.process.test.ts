@@ -24,13 +24,13 @@ import { MaxUnfinishedBytes } from "../../src/internal/clients/ClientServerOptio
 import { frame, frameHeaderBytes } from "../../src/internal/frames/FrameWriter.ts"
 import * as Preamble from "../../src/internal/frames/Preamble.ts"
 import { captureLog, portOf } from "../support/Peers.ts"
-import { clientService, listen, machineName, welcome } from "../support/SilentNode.ts"
+import { clientService, listen, machineName, nodeHandshake } from "../support/SilentNode.ts"
 
 /** A client's whole part of the handshake. */
 const hello = Buffer.concat([
   Preamble.encode(Preamble.clientProtocol),
   ClientHandshake.Hello.encode({
-    clusterName: welcome.clusterName,
+    clusterName: nodeHandshake.clusterName,
     clusterId: null,
     groupId: defaultGroup,
     machineName

@@ -13,7 +13,7 @@ import * as TestClock from "effect/testing/TestClock"
 import * as Net from "node:net"
 import { makePlainTransport } from "../support/ClientLayers.ts"
 import { portOf, quietly, serveRaw } from "../support/Peers.ts"
-import { clientService, listen, machineName, welcome } from "../support/SilentNode.ts"
+import { clientService, listen, machineName, nodeHandshake } from "../support/SilentNode.ts"
 
 /** Lets the event loop deliver what was written to loopback sockets. */
 const settle = Effect.replicateEffect(
@@ -73,7 +73,7 @@ const upload = Effect.fnUntraced(function* ({ bytesPerSecond, commandBytes, comm
   }
   const transport = yield* makePlainTransport()
   const { send } = yield* transport.connect({
-    ...welcome,
+    ...nodeHandshake,
     machineName,
     endpoint,
     handler

@@ -20,8 +20,8 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
-import { captureLog, dialRaw, logged, portOf, serveRaw } from "../support/Peers.ts"
-import { clientService, listen, machineName, welcome } from "../support/SilentNode.ts"
+import { captureLog, dialRaw, awaitLogLine, portOf, serveRaw } from "../support/Peers.ts"
+import { clientService, listen, machineName, nodeHandshake } from "../support/SilentNode.ts"
 import { makePlainTransport } from "../support/ClientLayers.ts"
 
 // --- bytes of the protocol ------------------------------------------------------------------------------
@@ -39,9 +39,9 @@ const helloFields = {
 
 /** Each end's whole part of a correct handshake. */
 const clientHandshake = Buffer.concat([preamble, ClientHandshake.Hello.encode(helloFields)])
-const nodeHandshake = Buffer.concat([
+const handshakeBytes = Buffer.concat([
   preamble,
-  ClientHandshake.Welcome.encode({ ...welcome, maxAnswerBytes: 1024 })
+  ClientHandshake.Welcome.encode({ ...nodeHandshake, maxAnswerBytes: 1024 })
 ])
 
 /** The header of a frame that announces a body of `bodyBytes`, without that body. */
@@ -102,9 +102,9 @@ const connect = (address: string, options: Omit<TcpClientTransport.Options, "tls
     const transport = yield* Effect.orDie(makePlainTransport(options))
     const connection = yield* transport.connect({
       endpoint: address,
-      clusterName: welcome.clusterName,
+      clusterName: nodeHandshake.clusterName,
       clusterId: null,
-      groupId: welcome.groupId,
+      groupId: nodeHandshake.groupId,
       machineName,
       handler: {
         onAnswers: () => undefined,
@@ -248,7 +248,7 @@ describe("a node's listener for clients", () => {
         const address = yield* listen({ handshakeTimeout: 40 })
         yield* sendAndAwaitClose(address, "")
         // This waits for a line that matches.
-        yield* logged(lines, /did not complete the handshake in 40 ms/)
+        yield* awaitLogLine(lines, /did not complete the handshake in 40 ms/)
       })
     )
   )
@@ -258,7 +258,7 @@ describe("a node's listener for clients", () => {
       Effect.gen(function* () {
         const address = yield* listen({ idleTimeout: 40 })
         yield* sendAndAwaitClose(address, clientHandshake)
-        yield* logged(lines, /nothing was received for/)
+        yield* awaitLogLine(lines, /nothing was received for/)
       })
     )
   )
@@ -296,7 +296,7 @@ describe("a node's listener for clients", () => {
 
         // Provoke a warning about a browser. If that is the first warning, the reset has caused none.
         yield* sendAndAwaitClose(address, "GET / HTTP/1.1\r\n\r\n")
-        assert.match(yield* logged(lines, /Closed/), /GET/)
+        assert.match(yield* awaitLogLine(lines, /Closed/), /GET/)
       })
     )
   )
@@ -309,7 +309,7 @@ describe("a node's listener for clients", () => {
       const handshake = () => {
         handshakeCount += 1
         Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3)
-        return welcome
+        return nodeHandshake
       }
       const address = yield* listen({}, { ...clientService, handshake })
 
@@ -348,12 +348,12 @@ describe("a client", () => {
       Effect.gen(function* () {
         const { clientProtocol } = Preamble
         const laterPreamble = Preamble.encode({ ...clientProtocol, version: clientProtocol.version + 1 })
-        const laterWelcome = LaterWelcome.encode({ ...welcome, maxAnswerBytes: 1024, added: "new" })
+        const laterWelcome = LaterWelcome.encode({ ...nodeHandshake, maxAnswerBytes: 1024, added: "new" })
         const address = yield* serveRaw(({ socket }) =>
           socket.write(Buffer.concat([laterPreamble, laterWelcome]))
         )
         const { handshake } = yield* connect(address)
-        assert.deepInclude(handshake, welcome)
+        assert.deepInclude(handshake, nodeHandshake)
       })
   )
 
@@ -369,7 +369,7 @@ describe("a client", () => {
   it.live("gives up on a node that falls silent, although the connection is still open", () =>
     Effect.gen(function* () {
       // Like a suspended process, this node answers no pings.
-      const address = yield* serveRaw(({ socket }) => socket.write(nodeHandshake))
+      const address = yield* serveRaw(({ socket }) => socket.write(handshakeBytes))
       const { lost } = yield* connect(address, { keepAliveInterval: 10, idleTimeout: 40 })
       assert.match(yield* lost, /^silent: nothing was received/)
     })
@@ -389,7 +389,7 @@ describe("a client", () => {
     Effect.gen(function* () {
       // Read as a frame's header, these bytes announce a body of about 2 GB.
       const garbage = Buffer.alloc(64, 0x7f)
-      const address = yield* serveRaw(({ socket }) => socket.write(Buffer.concat([nodeHandshake, garbage])))
+      const address = yield* serveRaw(({ socket }) => socket.write(Buffer.concat([handshakeBytes, garbage])))
       const { lost } = yield* connect(address)
       assert.match(yield* lost, /^closed: it sent a frame of/)
     })

@@ -31,7 +31,7 @@ import * as ClientHandshake from "../../src/internal/clients/ClientHandshake.ts"
 import { FrameWriter } from "../../src/internal/frames/FrameWriter.ts"
 import * as Preamble from "../../src/internal/frames/Preamble.ts"
 import { portOf } from "../support/Peers.ts"
-import { clientService, listen, machineName, welcome } from "../support/SilentNode.ts"
+import { clientService, listen, machineName, nodeHandshake } from "../support/SilentNode.ts"
 import { makePlainTransport } from "../support/ClientLayers.ts"
 
 interface Node {
@@ -239,7 +239,7 @@ describe("subscriptions over TCP", () => {
       const transport = yield* makePlainTransport()
       yield* transport.connect({
         endpoint,
-        clusterName: welcome.clusterName,
+        clusterName: nodeHandshake.clusterName,
         clusterId: null,
         groupId: defaultGroup,
         machineName,

@@ -18,7 +18,7 @@ import * as Preamble from "../../src/internal/frames/Preamble.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Arbitrary from "effect/Arbitrary"
 import * as Schema from "effect/Schema"
-import { decode, encode, show, vote } from "../support/Frames.ts"
+import { decode, encode, toComparable, vote } from "../support/Frames.ts"
 
 const messages = Arbitrary.array(raftMessage, { maxLength: 20 })
 /** The offsets at which `decode` cuts the bytes into chunks, as a socket might. */
@@ -104,8 +104,8 @@ describe("MessageFrame", () => {
     "messages are the same after encoding and decoding, in chunks of any size",
     [messages, cutOffsets],
     ([sent, cuts]) => {
-      // `show` turns each message into a text that is equal exactly if the messages are.
-      assert.deepStrictEqual(show(decode(encode(sent), cuts)), show(sent))
+      // `toComparable` turns each message into a text that is equal exactly if the messages are.
+      assert.deepStrictEqual(toComparable(decode(encode(sent), cuts)), toComparable(sent))
     }
   )
 

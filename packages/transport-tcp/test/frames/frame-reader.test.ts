@@ -8,7 +8,8 @@
  * gets a buffer of its own. A decoded payload is a view of one of these buffers, so its frame is _kept_,
  * which means that the reader must not overwrite it.
  *
- * `vote` is a short message without a payload, and `show` turns messages into values that can be compared.
+ * `vote` is a short message without a payload, and `toComparable` turns messages into values that can be
+ * compared.
  */
 import { makeRng } from "@effect-raft/testing/Faults"
 import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
@@ -16,7 +17,7 @@ import { Term } from "@effect-raft/core/internal/raft/model/Term"
 import { FrameReader, MalformedFrame } from "../../src/internal/frames/FrameReader.ts"
 import * as MessageFrame from "../../src/internal/frames/MessageFrame.ts"
 import { assert, describe, it } from "@effect/vitest"
-import { decode, encode, show, vote } from "../support/Frames.ts"
+import { decode, encode, toComparable, vote } from "../support/Frames.ts"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 
 /** The reader's limit for the body of a frame. No frame in these tests reaches it. */
@@ -43,7 +44,7 @@ describe("FrameReader", () => {
       const cuts: Array<number> = []
       for (let cut = chunkBytes; cut <= bytes.byteLength; cut += chunkBytes) cuts.push(cut)
       // `decode` feeds a reader the chunks between the cuts, and returns only when it has read them all.
-      assert.deepStrictEqual(show(decode(bytes, cuts)), show(sent))
+      assert.deepStrictEqual(toComparable(decode(bytes, cuts)), toComparable(sent))
     }
   })
 
@@ -64,7 +65,7 @@ describe("FrameReader", () => {
         seen.push(message)
       }
     }
-    assert.deepStrictEqual(show(seen), show([vote, large, vote, large, vote, vote]))
+    assert.deepStrictEqual(toComparable(seen), toComparable([vote, large, vote, large, vote, vote]))
 
     const bufferSizes = seen.flatMap((message) =>
       message._tag === "ForwardProposal" ? [message.payload.buffer.byteLength] : []
@@ -89,7 +90,7 @@ describe("FrameReader", () => {
       const bytes = encode(sent)
       const cuts: Array<number> = []
       for (let cut = randomChunkBytes(); cut < bytes.byteLength; cut += randomChunkBytes()) cuts.push(cut)
-      assert.deepStrictEqual(show(decode(bytes, cuts)), show(sent), `run ${run}`)
+      assert.deepStrictEqual(toComparable(decode(bytes, cuts)), toComparable(sent), `run ${run}`)
     }
   })
 
@@ -100,7 +101,7 @@ describe("FrameReader", () => {
       reader.feed(new Uint8Array(encode([message])))
       assert.isTrue(reader.next())
       const read = MessageFrame.decode(reader)
-      assert.deepStrictEqual(show([read]), show([message]))
+      assert.deepStrictEqual(toComparable([read]), toComparable([message]))
       reader.keep()
       // `transfer` detaches the buffer, so the reader would throw if it made another view of it.
       if (!(read instanceof MalformedFrame) && read._tag === "ForwardProposal")

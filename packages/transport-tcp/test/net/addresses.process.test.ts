@@ -7,7 +7,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
-import { a, b, message, portOf, openNode, anyPort } from "../support/Peers.ts"
+import { a, b, numberedMessage, portOf, openNode, anyPort } from "../support/Peers.ts"
 import { makeServer } from "../support/ClientLayers.ts"
 
 describe("addresses", () => {
@@ -67,8 +67,8 @@ describe("addresses", () => {
         assert.isAbove(portOf(transportA.address), 0)
         const node = yield* openNode(transportA, a, {})
         const peer = yield* openNode(transportB, b, { a: transportA.address })
-        peer.send(a, message(1))
-        assert.deepStrictEqual(yield* Queue.take(node.received), message(1))
+        peer.send(a, numberedMessage(1))
+        assert.deepStrictEqual(yield* Queue.take(node.received), numberedMessage(1))
       }
     })
   )

@@ -3,8 +3,8 @@
  * keep-alives, how it batches and drops messages, and its checksums.
  *
  * There are no sockets. Each direction is a _pipe_ in memory, which a test can read, write or block in place
- * of the peer, and time is the `TestClock`'s. `message(n)` is a short Raft message that carries the number
- * `n`.
+ * of the peer, and time is the `TestClock`'s. `numberedMessage(n)` is a short Raft message that carries the
+ * number `n`.
  */
 import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
 import { FrameReader } from "../../src/internal/frames/FrameReader.ts"
@@ -23,7 +23,7 @@ import * as Fiber from "effect/Fiber"
 import * as Latch from "effect/Latch"
 import * as Queue from "effect/Queue"
 import * as TestClock from "effect/testing/TestClock"
-import { frameOf, message } from "../support/Peers.ts"
+import { frameOf, numberedMessage } from "../support/Peers.ts"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 
 /**
@@ -86,8 +86,8 @@ const defaults = {
  * - `fiber` fails with the reason when the connection ends.
  * - `received` collects the peer's messages and _introductions_ (`About`), in which a node describes itself.
  * - `progressReports` counts how often the end has reported that more of a long message has arrived.
- * - `send(n)` queues `message(n)`, and returns `false` if it is dropped. A second argument overrides the size
- *   that counts against `maxUnsentBytes`.
+ * - `send(n)` queues `numberedMessage(n)`, and returns `false` if it is dropped. A second argument overrides
+ *   the size that counts against `maxUnsentBytes`.
  */
 const openEnd = Effect.fnUntraced(function* (
   incoming: Pipe,
@@ -109,21 +109,21 @@ const openEnd = Effect.fnUntraced(function* (
       onIntroduced: (about) => received.push(about)
     })
     .pipe(Effect.forkScoped({ startImmediately: true }))
-  const send = (round: number, byteLength = MessageFrame.encodedBytes(message(round))) =>
-    connection.send({ message: message(round), byteLength })
+  const send = (round: number, byteLength = MessageFrame.encodedBytes(numberedMessage(round))) =>
+    connection.send({ message: numberedMessage(round), byteLength })
   return { send, introduce: connection.introduce, fiber, received, progressReports }
 })
 
 /** The bytes of one write that holds the messages with these numbers. */
 const framesOf = (...rounds: ReadonlyArray<number>) =>
-  Uint8Array.from(Buffer.concat(rounds.map((round) => frameOf(message(round)))))
+  Uint8Array.from(Buffer.concat(rounds.map((round) => frameOf(numberedMessage(round)))))
 
 describe("a connection between two nodes", () => {
   it.effect("reports progress for each 32 KiB of a long message that arrives, and none for short ones", () =>
     Effect.gen(function* () {
       const incoming = yield* makePipe
       const { received, progressReports } = yield* openEnd(incoming, yield* makePipe)
-      const { term } = message(1)
+      const { term } = numberedMessage(1)
       const frames = [100_000, 30_000, 30_000, 70_000].map((size) =>
         frameOf({ _tag: "ApplicationMessage", term, payload: new Uint8Array(size) })
       )
@@ -146,7 +146,7 @@ describe("a connection between two nodes", () => {
       yield* TestClock.adjust(`${scaled(60)} minutes`)
       one.send(1)
       yield* TestClock.adjust(1)
-      assert.deepStrictEqual(other.received, [message(1)])
+      assert.deepStrictEqual(other.received, [numberedMessage(1)])
       assert.isUndefined(one.fiber.pollUnsafe())
       assert.isUndefined(other.fiber.pollUnsafe())
     })
@@ -263,7 +263,7 @@ describe("a connection between two nodes", () => {
       yield* Queue.offerAll(incoming.unread, [framesOf(1), invalidFrame, framesOf(1)])
       const lost = yield* Effect.flip(Fiber.join(fiber))
       assert.include(lost.message, "unknown type 99")
-      assert.deepStrictEqual(received, [message(1)])
+      assert.deepStrictEqual(received, [numberedMessage(1)])
       assert.isFalse(send(2))
     })
   )
@@ -280,7 +280,9 @@ describe("a connection with checksums", () => {
     return yield* openEnd(incoming, yield* makePipe, { hasChecksums })
   })
 
-  /** Returns the frame that an end writes for `sent`, which must be `message(1)` or an introduction. */
+  /**
+   * Returns the frame that an end writes for `sent`, which must be `numberedMessage(1)` or an introduction.
+   */
   const encode = Effect.fnUntraced(function* (sent: RaftMessage | About, hasChecksums: boolean = true) {
     const outgoing = yield* makePipe
     const end = yield* openEnd(yield* makePipe, outgoing, { hasChecksums })
@@ -296,7 +298,7 @@ describe("a connection with checksums", () => {
   }
 
   const framesWithBody = [
-    { kind: "a message", sent: message(1) },
+    { kind: "a message", sent: numberedMessage(1) },
     { kind: "an introduction", sent: about }
   ]
 

@@ -3,7 +3,7 @@
  * messages.
  *
  * The sockets are real. A peer that misbehaves is a raw socket that the test drives (`dialRaw`, `serveRaw`).
- * `hello()` is the handshake with which such a socket presents itself to the node `a` as its peer `b`.
+ * `encodeHello()` is the handshake with which such a socket presents itself to the node `a` as its peer `b`.
  */
 import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
@@ -14,7 +14,17 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Queue from "effect/Queue"
 import * as Scope from "effect/Scope"
-import { a, anyPort, b, dialRaw, frameOf, hello, message, openNode, serveRaw } from "../support/Peers.ts"
+import {
+  a,
+  anyPort,
+  b,
+  dialRaw,
+  frameOf,
+  encodeHello,
+  numberedMessage,
+  openNode,
+  serveRaw
+} from "../support/Peers.ts"
 
 /** Eight megabytes, more than a socket buffers for a peer that does not read. */
 const large: RaftMessage = {
@@ -42,7 +52,7 @@ const closeWithUnsentMessages = Effect.fnUntraced(function* (listen: string) {
   const scope = yield* Scope.make()
   const transport = yield* Scope.provide(TcpTransport.make({ listen }), scope)
   const node = yield* Scope.provide(openNode(transport, a, {}), scope)
-  const peer = yield* dialRaw(transport.address, hello())
+  const peer = yield* dialRaw(transport.address, encodeHello())
   peer.socket.pause()
   // `send` returns `false` until the peer has connected, and again once the queue for it is full.
   while (!node.send(b, large)) yield* Effect.yieldNow
@@ -64,7 +74,7 @@ describe("closing a transport", () => {
           const peers = { a: transportA.address, b: transportB.address, c: silentAddress, d: "127.0.0.1:1" }
           const node = yield* openNode(transportA, a, peers)
           const peer = yield* openNode(transportB, b, peers)
-          node.send(b, message(1))
+          node.send(b, numberedMessage(1))
           yield* Queue.take(peer.received)
           return transportA.address
         }).pipe(Effect.scoped)
@@ -97,10 +107,10 @@ describe("closing a node", () => {
       yield* openNode(transport, a, {}, { handler }).pipe(Scope.provide(scope))
       const peer = yield* dialRaw(
         transport.address,
-        Buffer.concat([hello(), frameOf(message(1)), frameOf(message(2))])
+        Buffer.concat([encodeHello(), frameOf(numberedMessage(1)), frameOf(numberedMessage(2))])
       )
       yield* peer.closed
-      assert.deepStrictEqual(received, [message(1)])
+      assert.deepStrictEqual(received, [numberedMessage(1)])
     })
   )
 })

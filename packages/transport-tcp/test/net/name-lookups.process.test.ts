@@ -21,7 +21,17 @@ import * as Queue from "effect/Queue"
 import * as References from "effect/References"
 import * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
-import { a, anyPort, b, captureLog, logged, message, openNode, portOf, quietly } from "../support/Peers.ts"
+import {
+  a,
+  anyPort,
+  b,
+  captureLog,
+  awaitLogLine,
+  numberedMessage,
+  openNode,
+  portOf,
+  quietly
+} from "../support/Peers.ts"
 
 const authority = new Authority()
 
@@ -69,13 +79,13 @@ describe("a member whose name cannot be resolved", () => {
         const node = yield* openNode(transportA, a, peers)
 
         // Wait until the log shows that `a` has dialled the dead member more often than there are threads.
-        for (let dials = 0; dials < 3; dials++) yield* logged(lines, /No connection with dead/)
+        for (let dials = 0; dials < 3; dials++) yield* awaitLogLine(lines, /No connection with dead/)
 
         // Restart `b`. It does not know the address of `a`, so `a` must look it up and dial it.
         yield* Scope.close(scopeOfB, Exit.void)
         const restarted = yield* openNode(yield* TcpTransport.make({ listen: transportB.address }), b, {})
         while (Queue.sizeUnsafe(restarted.received) === 0) {
-          node.send(b, message(1))
+          node.send(b, numberedMessage(1))
           yield* Effect.sleep(1)
         }
       }).pipe(Effect.provide(layer), Effect.provideService(References.MinimumLogLevel, "Debug"))

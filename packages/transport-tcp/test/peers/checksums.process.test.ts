@@ -57,7 +57,7 @@ it.live.each(["dialer", "listener"])(
         // The receiver of a damaged message closes the connection, and does not deliver the message.
         const [from, to] = role === "dialer" ? [dialer, listener] : [listener, dialer]
         from.send(to.id, note(textToDamage))
-        yield* Peers.logged(
+        yield* Peers.awaitLogLine(
           lines,
           new RegExp(`^Warn: Closed the connection with ${from.id}\\b.*a bad checksum`)
         )
@@ -91,7 +91,7 @@ it.live.each(["dialer", "listener"])("a damaged handshake from the %s is refused
         peers,
         optionsOf("dialer")
       )
-      yield* Peers.logged(lines, /^Warn: .*a bad checksum/)
+      yield* Peers.awaitLogLine(lines, /^Warn: .*a bad checksum/)
       const acceptedAttributes = role === "dialer" ? listener.attributesOf(a) : dialer.attributesOf(b)
       assert.isEmpty(acceptedAttributes)
     }).pipe(Effect.provide(layer))
@@ -100,13 +100,13 @@ it.live.each(["dialer", "listener"])("a damaged handshake from the %s is refused
 
 it.live("messages from an older node that sends no checksums are received, whichever end dials", () =>
   Effect.gen(function* () {
-    // Raw sockets play the older node `b`. The handshakes that `Peers.accept` and `Peers.hello` encode have
-    // no checksum. First the older node listens.
+    // Raw sockets play the older node `b`. The handshakes that `Peers.encodeAccept` and `Peers.encodeHello`
+    // encode have no checksum. First the older node listens.
     const older = yield* Peers.serveRaw(({ socket }) =>
       socket.write(
         Buffer.concat([
           Preamble.encode(Preamble.peerProtocol),
-          Peers.accept({}),
+          Peers.encodeAccept({}),
           Peers.frameOf(note("listens"))
         ])
       )
@@ -116,7 +116,10 @@ it.live("messages from an older node that sends no checksums are received, which
     assert.deepStrictEqual(yield* Queue.take(received), note("listens"))
 
     // Then it dials.
-    yield* Peers.dialRaw(transport.address, Buffer.concat([Peers.hello(), Peers.frameOf(note("dials"))]))
+    yield* Peers.dialRaw(
+      transport.address,
+      Buffer.concat([Peers.encodeHello(), Peers.frameOf(note("dials"))])
+    )
     assert.deepStrictEqual(yield* Queue.take(received), note("dials"))
   })
 )

@@ -28,15 +28,15 @@ import * as LogCapture from "../../../../tests/support/LogCapture.ts"
 import { maxFrameBytes, ReconnectDelays } from "../../src/internal/peers/TcpSettings.ts"
 import {
   a,
-  accept,
+  encodeAccept,
   anyPort,
   b,
   captureLog,
   dialRaw,
   frameOf,
-  hello,
-  logged,
-  message,
+  encodeHello,
+  awaitLogLine,
+  numberedMessage,
   openNode,
   quietly,
   type RawPeer,
@@ -52,7 +52,7 @@ const closedPort = "127.0.0.1:1"
 
 /** What a listening peer sends to accept a hello: its protocol version, and the frame `Accept`. */
 const acceptance = (attributes: HandshakeFrames.Attributes = {}) =>
-  Buffer.concat([Preamble.encode(Preamble.peerProtocol), accept(attributes)])
+  Buffer.concat([Preamble.encode(Preamble.peerProtocol), encodeAccept(attributes)])
 
 /** Waits until the node has accepted the handshake in which `b` has sent this attribute. */
 const awaitHandshake = Effect.fnUntraced(function* (
@@ -84,10 +84,10 @@ describe("peers that misbehave", () => {
         const node = yield* openNode(transport, a, {})
         // The header of a frame of type 5. Its first four bytes announce a body of 128 MiB plus one byte.
         const header = Buffer.from([1, 0, 0, 8, 5, 0, 0, 0])
-        const peer = yield* dialRaw(transport.address, Buffer.concat([hello(), header]))
+        const peer = yield* dialRaw(transport.address, Buffer.concat([encodeHello(), header]))
         yield* peer.closed
         assert.strictEqual(yield* Queue.take(node.lost), b)
-        yield* logged(
+        yield* awaitLogLine(
           lines,
           /Closed the connection with b: it sent a frame of 134217729 bytes; at most 134217728/
         )
@@ -104,7 +104,7 @@ describe("peers that misbehave", () => {
       assert.isFalse(node.send(b, forwardedCommand(payload)))
       // Unlike a forwarded command, these two may wait for a connection, so only their size decides.
       assert.isFalse(node.send(b, { _tag: "ApplicationMessage", term: Term.make(1), payload }))
-      assert.isTrue(node.send(b, message(1)))
+      assert.isTrue(node.send(b, numberedMessage(1)))
     })
   )
 
@@ -149,7 +149,7 @@ describe("peers that misbehave", () => {
       const received = yield* peer.closed
       assert.isAtLeast(
         received.byteLength,
-        hello().byteLength + 4 * frameHeaderBytes,
+        encodeHello().byteLength + 4 * frameHeaderBytes,
         "it received keep-alives"
       )
 
@@ -188,11 +188,11 @@ describe("peers that misbehave", () => {
       Effect.gen(function* () {
         const later = { ...Preamble.peerProtocol, version: Preamble.peerProtocol.version + 1 }
         const address = yield* serveRaw(({ socket }) =>
-          socket.write(Buffer.concat([Preamble.encode(later), accept({}), frameOf(message(5))]))
+          socket.write(Buffer.concat([Preamble.encode(later), encodeAccept({}), frameOf(numberedMessage(5))]))
         )
         const transport = yield* TcpTransport.make(anyPort)
         const node = yield* openNode(transport, a, { b: address })
-        assert.deepStrictEqual(yield* Queue.take(node.received), message(5))
+        assert.deepStrictEqual(yield* Queue.take(node.received), numberedMessage(5))
       })
   )
 
@@ -202,7 +202,7 @@ describe("peers that misbehave", () => {
       const address = yield* serveRaw((peer) => peer.socket.end("HTTP/1.1 400 Bad Request\r\n\r\n"))
       const transport = yield* TcpTransport.make(anyPort)
       yield* openNode(transport, a, { b: address }).pipe(Effect.provide(layer))
-      yield* logged(lines, /Warn: The server that answers for b at 127.* is not a peer: .*an HTTP port/)
+      yield* awaitLogLine(lines, /Warn: The server that answers for b at 127.* is not a peer: .*an HTTP port/)
     })
   )
 })
@@ -281,7 +281,7 @@ describe("two processes with the id of one peer", () => {
     )
     const first = yield* dialRaw(
       transport.address,
-      hello({ introduction: "first", attributes: { first: "yes" } })
+      encodeHello({ introduction: "first", attributes: { first: "yes" } })
     )
     assert.strictEqual(yield* Queue.take(accepted), "first")
     yield* awaitHandshake(node, "first")
@@ -296,7 +296,7 @@ describe("two processes with the id of one peer", () => {
   it.live("the second is refused if the first still answers", () =>
     Effect.gen(function* () {
       const { awaitPing, first, transport } = yield* connectFirstProcess
-      const second = yield* dialRaw(transport.address, hello({ introduction: "second" }))
+      const second = yield* dialRaw(transport.address, encodeHello({ introduction: "second" }))
       yield* awaitPing
       first.socket.write(frame(Pong))
       assert.include((yield* second.closed).toString("latin1"), "b runs twice")
@@ -329,7 +329,7 @@ describe("two processes with the id of one peer", () => {
   it.live("the second is accepted if the first ends instead of answering the ping", () =>
     Effect.gen(function* () {
       const { awaitPing, accepted, first, transport } = yield* connectFirstProcess
-      yield* dialRaw(transport.address, hello({ introduction: "second" }))
+      yield* dialRaw(transport.address, encodeHello({ introduction: "second" }))
       yield* awaitPing
       assert.strictEqual(Queue.sizeUnsafe(accepted), 0)
       first.socket.destroy()
@@ -341,9 +341,9 @@ describe("two processes with the id of one peer", () => {
     Effect.gen(function* () {
       const { awaitPing, accepted, first, transport } = yield* connectFirstProcess
       // The second process dials twice, and each dial makes the node ping the first.
-      yield* dialRaw(transport.address, hello({ introduction: "second" }))
+      yield* dialRaw(transport.address, encodeHello({ introduction: "second" }))
       yield* awaitPing
-      const latestDial = yield* dialRaw(transport.address, hello({ introduction: "second" }))
+      const latestDial = yield* dialRaw(transport.address, encodeHello({ introduction: "second" }))
       yield* awaitPing
 
       // The first answers only one of the two pings, and ends. If the node refused the latest dial, the race
@@ -384,7 +384,7 @@ describe("two connections with one peer", () => {
       // The node's dial reaches an outdated process of `b`, which does not answer yet. Meanwhile the current
       // process connects. It answers pings, so the node will find that it is alive.
       const outdated = yield* Queue.take(dialled)
-      const { socket } = yield* dialRaw(transport.address, hello({ introduction: "current" }))
+      const { socket } = yield* dialRaw(transport.address, encodeHello({ introduction: "current" }))
       socket.on("data", (chunk: Buffer) => {
         if (chunk.includes(Buffer.from(HandshakeFrames.ping))) socket.write(HandshakeFrames.pong)
       })
@@ -395,7 +395,7 @@ describe("two connections with one peer", () => {
       yield* outdated.closed
 
       // The next event is this message, so no "refused" has come before it.
-      socket.write(frameOf(message(1)))
+      socket.write(frameOf(numberedMessage(1)))
       assert.strictEqual(yield* Queue.take(events), "message")
     }).pipe(quietly)
   )
@@ -413,25 +413,26 @@ describe("two connections with one peer", () => {
       // The node dials the first connection, and then the peer dials a spare one.
       const first = yield* Queue.take(dialled)
       yield* awaitHandshake(node, "first")
-      const spare = yield* dialRaw(transport.address, hello({ attributes: { spare: "yes" } }))
+      const spare = yield* dialRaw(transport.address, encodeHello({ attributes: { spare: "yes" } }))
       yield* awaitHandshake(node, "spare")
 
       // Send a message, and wait for its bytes on the first connection.
-      node.send(b, message(1))
-      const sentBytes = hello().byteLength + frameOf(message(1)).byteLength
+      node.send(b, numberedMessage(1))
+      const sentBytes = encodeHello().byteLength + frameOf(numberedMessage(1)).byteLength
       while (first.socket.bytesRead < sentBytes) yield* Effect.yieldNow
 
       // Break that connection, and wait for the next message on the spare one.
       first.socket.destroy()
       assert.strictEqual(yield* Queue.take(node.lost), b)
-      node.send(b, message(2))
+      node.send(b, numberedMessage(2))
       const answerBytes = acceptance().byteLength
-      while (spare.socket.bytesRead < answerBytes + frameOf(message(2)).byteLength) yield* Effect.yieldNow
+      while (spare.socket.bytesRead < answerBytes + frameOf(numberedMessage(2)).byteLength)
+        yield* Effect.yieldNow
 
       // `closed` yields all the bytes that a socket has received.
       spare.socket.destroy()
-      assert.include((yield* first.closed).toString("hex"), frameOf(message(1)).toString("hex"))
-      assert.include((yield* spare.closed).toString("hex"), frameOf(message(2)).toString("hex"))
+      assert.include((yield* first.closed).toString("hex"), frameOf(numberedMessage(1)).toString("hex"))
+      assert.include((yield* spare.closed).toString("hex"), frameOf(numberedMessage(2)).toString("hex"))
     }).pipe(quietly)
   )
 
@@ -440,10 +441,13 @@ describe("two connections with one peer", () => {
     return Effect.gen(function* () {
       const transport = yield* TcpTransport.make(anyPort)
       const node = yield* openNode(transport, a, { b: closedPort })
-      const peer = yield* dialRaw(transport.address, Buffer.concat([hello(), frameOf(message(1))]))
+      const peer = yield* dialRaw(
+        transport.address,
+        Buffer.concat([encodeHello(), frameOf(numberedMessage(1))])
+      )
       yield* Queue.take(node.received)
       yield* node.setPeers(new Map())
-      assert.isFalse(node.send(b, message(2)))
+      assert.isFalse(node.send(b, numberedMessage(2)))
       yield* peer.closed
       assert.strictEqual(Queue.sizeUnsafe(node.lost), 0)
       assert.deepStrictEqual(logs.linesAt("Warn"), [])
@@ -459,7 +463,7 @@ describe("a peer's restart", () => {
     const transportB = yield* TcpTransport.make(anyPort).pipe(Scope.provide(scopeOfB))
     const node = yield* openNode(transport, a, { b: transportB.address })
     const peer = yield* openNode(transportB, b, { a: transport.address }).pipe(Scope.provide(scopeOfB))
-    node.send(b, message(1))
+    node.send(b, numberedMessage(1))
     yield* Queue.take(peer.received)
     yield* Scope.close(scopeOfB, Exit.void)
     assert.strictEqual(yield* Queue.take(node.lost), b)
@@ -475,11 +479,11 @@ describe("a peer's restart", () => {
       const restarted = yield* openNode(yield* TcpTransport.make({ listen: addressB }), b, { a: addressA })
       // A message can be dropped until the nodes have reconnected, so it is sent repeatedly.
       while (Queue.sizeUnsafe(restarted.received) === 0) {
-        node.send(b, message(2))
+        node.send(b, numberedMessage(2))
         yield* Effect.sleep(1)
       }
-      restarted.send(a, message(3))
-      assert.deepStrictEqual(yield* Queue.take(node.received), message(3))
+      restarted.send(a, numberedMessage(3))
+      assert.deepStrictEqual(yield* Queue.take(node.received), numberedMessage(3))
     }).pipe(quietly)
   )
 
@@ -518,7 +522,7 @@ describe("a peer that does not run", () => {
         )
         yield* openNode(transport, a, { b: unusedAddress })
         assert.match(yield* Queue.take(lines), /^Debug: No connection with b/)
-        yield* logged(lines, /^Warn: No connection with b at 127\.0\.0\.1:\d+: .*ECONNREFUSED/)
+        yield* awaitLogLine(lines, /^Warn: No connection with b at 127\.0\.0\.1:\d+: .*ECONNREFUSED/)
       }).pipe(Effect.provide(layer), Effect.provideService(References.MinimumLogLevel, "Debug"))
     })
   )

@@ -14,7 +14,7 @@ import * as Queue from "effect/Queue"
 import * as Schedule from "effect/Schedule"
 import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as Preamble from "../../src/internal/frames/Preamble.ts"
-import { a, accept, anyPort, b, openNode, quietly, serveRaw } from "../support/Peers.ts"
+import { a, encodeAccept, anyPort, b, openNode, quietly, serveRaw } from "../support/Peers.ts"
 
 /** Words that an attacker at the peer's address would like operators to read in the status. */
 const attackerText = "call-555"
@@ -68,7 +68,7 @@ const { peerProtocol } = Preamble
 it.live("a peer whose connection breaks more than three times in a minute is a problem", () =>
   Effect.gen(function* () {
     // The peer accepts each handshake, and closes the connection at once.
-    const acceptance = Buffer.concat([Preamble.encode(peerProtocol), accept({})])
+    const acceptance = Buffer.concat([Preamble.encode(peerProtocol), encodeAccept({})])
     const address = yield* serveRaw(({ socket }) => socket.once("data", () => socket.end(acceptance)))
     // The long timeout keeps the gaps between the connections from being reported first.
     const { problem } = yield* awaitFirstProblem(address, { idleTimeout: "1 minute" })

@@ -17,7 +17,7 @@ import { until } from "../../../../tests/support/Command.ts"
 import { ListEngine, toBytes } from "../../../../tests/support/fixtures/ListEngine.ts"
 import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import { ReconnectDelays } from "../../src/internal/peers/TcpSettings.ts"
-import { a, anyPort, b, captureLog, logged, openNode } from "../support/Peers.ts"
+import { a, anyPort, b, captureLog, awaitLogLine, openNode } from "../support/Peers.ts"
 
 const countSockets = () => process.getActiveResourcesInfo().filter((kind) => kind === "TCPSocketWrap").length
 
@@ -98,7 +98,7 @@ it.live("a peer that keeps asking for a group that is not open is refused, and t
       yield* openNode(listener, a, {}, { groupId: "orders" })
       // The group's name is misspelled at `b`.
       yield* openNode(dialer, b, { a: listener.address }, { groupId: "ordrs" })
-      yield* logged(
+      yield* awaitLogLine(
         lines,
         /Warn: a of group ordrs at .* refuses this node: the group ordrs is not open on node a, which has orders/
       )

@@ -2,7 +2,7 @@
  * Turns Raft messages into frames and back with the real `FrameWriter` and `FrameReader`, but without a
  * socket.
  */
-import { storeOf } from "@effect-raft/scripted/Build"
+import { storeIdOf } from "@effect-raft/scripted/Build"
 import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
 import { Term } from "@effect-raft/core/internal/raft/model/Term"
 import { fingerprint } from "@effect-raft/testing/internal/contracts/RaftMessageArbitrary"
@@ -52,14 +52,14 @@ export const decode = (
 }
 
 /** Makes messages comparable by their contents: each becomes a canonical text. Errors stay as they are. */
-export const show = (decoded: ReadonlyArray<RaftMessage | MalformedFrame>) =>
+export const toComparable = (decoded: ReadonlyArray<RaftMessage | MalformedFrame>) =>
   decoded.map((item) => (item instanceof MalformedFrame ? item : fingerprint(item)))
 
 /** A short message, for tests in which the contents do not matter. */
 export const vote: RaftMessage = {
   _tag: "RequestVoteReply",
-  candidateStoreId: storeOf("n9"),
-  voterStoreId: storeOf("n8"),
+  candidateStoreId: storeIdOf("n9"),
+  voterStoreId: storeIdOf("n8"),
   term: Term.make(3),
   granted: true
 }

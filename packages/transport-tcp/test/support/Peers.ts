@@ -3,7 +3,7 @@
  *
  * A "node" in these tests is only an endpoint of a real `TcpTransport`, which records what it receives. No
  * Raft runs behind it. A _raw_ peer is a plain socket, with which a test plays an end that misbehaves.
- * `hello`, `accept` and `frameOf` build the bytes that such a peer can send.
+ * `encodeHello`, `encodeAccept` and `frameOf` build the bytes that such a peer can send.
  */
 import * as Net from "node:net"
 import type { EndpointOptions } from "@effect-raft/core/RaftTransport"
@@ -21,12 +21,12 @@ import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as References from "effect/References"
 
-/** The ids of two nodes. By default, `hello` is from `b` to `a`. */
+/** The ids of two nodes. By default, `encodeHello` is from `b` to `a`. */
 export const a = NodeId.make("a")
 export const b = NodeId.make("b")
 
 /** A small Raft message. `round` only serves to tell such messages apart. */
-export const message = (round: number): RaftMessage => ({
+export const numberedMessage = (round: number): RaftMessage => ({
   _tag: "AppendEntriesAccepted",
   term: Term.make(1),
   wallMillis: 0,
@@ -85,7 +85,7 @@ export const captureLog = Effect.map(Queue.dropping<string>(1000), (lines) => {
  * Waits for a log line that matches, and returns it. The lines before it are discarded. If no such line
  * comes, the test times out.
  */
-export const logged = (lines: Queue.Queue<string>, pattern: RegExp) =>
+export const awaitLogLine = (lines: Queue.Queue<string>, pattern: RegExp) =>
   Effect.repeat(Queue.take(lines), { until: (line) => pattern.test(line) })
 
 /** The test's end of a connection. */
@@ -151,7 +151,7 @@ export const serveRaw = (onConnection: (peer: RawPeer) => void) =>
  * The bytes with which node `b` opens a connection to node `a`: the preamble, which names the protocol and
  * its `version`, and the frame `Hello`. `changed` overrides fields of that frame.
  */
-export const hello = (
+export const encodeHello = (
   changed: Partial<HandshakeFrames.Hello> = {},
   version = Preamble.peerProtocol.version
 ): Buffer => {
@@ -183,5 +183,5 @@ export const frameOf = (message: RaftMessage): Buffer => {
 /**
  * The frame `Accept`, with which a listening node answers a valid hello. It does not include the preamble.
  */
-export const accept = (attributes: HandshakeFrames.Attributes): Uint8Array =>
+export const encodeAccept = (attributes: HandshakeFrames.Attributes): Uint8Array =>
   HandshakeFrames.Accept.encode({ attributes, introduction: "" })

@@ -12,7 +12,7 @@ import { makeServer } from "./ClientLayers.ts"
 export const machineName = "test/Silent"
 
 /** What the node tells a client in the handshake. Tests also copy the names for their hello from it. */
-export const welcome: ServerHandshake = {
+export const nodeHandshake: ServerHandshake = {
   clusterName: ClusterName.make("test"),
   clusterId: null,
   groupId: defaultGroup,
@@ -25,7 +25,7 @@ export const welcome: ServerHandshake = {
 
 /** The node itself, which ignores all requests. A test can override `accept` to answer them. */
 export const clientService: RaftClientService["Service"] = {
-  handshake: () => welcome,
+  handshake: () => nodeHandshake,
   accept: () => ({ take: () => undefined, resume: () => undefined, end: () => undefined })
 }
 

@@ -7,7 +7,7 @@
  * time. Tests that wait for a reload use the `TestClock`.
  */
 import { assert, describe, it } from "@effect/vitest"
-import { Authority, strangeKey } from "@effect-raft/test-certificates/Authority"
+import { Authority, unrelatedKey } from "@effect-raft/test-certificates/Authority"
 import type { Files } from "@effect-raft/test-certificates/Authority"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import * as Effect from "effect/Effect"
@@ -17,7 +17,7 @@ import * as TestClock from "effect/testing/TestClock"
 import * as NodeFs from "node:fs"
 import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import { dialTls } from "../support/DialTls.ts"
-import { anyPort, captureLog, logged } from "../support/Peers.ts"
+import { anyPort, captureLog, awaitLogLine } from "../support/Peers.ts"
 import * as Sites from "../support/Sites.ts"
 
 const authority = new Authority()
@@ -60,8 +60,8 @@ describe("at the start", () => {
       const certificateAsKey = { ...tls, keyFile: tls.certFile }
       assert.match(yield* rejection(certificateAsKey), /a\.crt contains no private key in PEM/)
 
-      // `strangeKey` makes a valid key that belongs to no certificate.
-      NodeFs.writeFileSync(tls.keyFile, strangeKey())
+      // `unrelatedKey` makes a valid key that belongs to no certificate.
+      NodeFs.writeFileSync(tls.keyFile, unrelatedKey())
       assert.match(yield* rejection(tls), /a\.key is not the key of the certificate in .*a\.crt/)
 
       const expired = authority.issue(directory, { name: "old", fromMillis: -9999, toMillis: -999 })
@@ -110,20 +110,23 @@ describe("when the files change", () => {
       // The certificate is only half written.
       NodeFs.writeFileSync(tls.certFile, halfWritten)
       yield* TestClock.adjust(reloadMillis)
-      yield* logged(lines, /^Warn: .*a\.crt contains no certificate.*the previous certificate stays in use/)
+      yield* awaitLogLine(
+        lines,
+        /^Warn: .*a\.crt contains no certificate.*the previous certificate stays in use/
+      )
       assert.strictEqual(yield* serialAt(address), originalSerial)
 
       // The new certificate is complete, but the key does not belong to it.
       NodeFs.writeFileSync(tls.certFile, authority.sign({ name: "a" }))
-      NodeFs.writeFileSync(tls.keyFile, strangeKey())
+      NodeFs.writeFileSync(tls.keyFile, unrelatedKey())
       yield* TestClock.adjust(reloadMillis)
-      yield* logged(lines, /^Warn: .*a\.key is not the key of .*the previous certificate stays in use/)
+      yield* awaitLogLine(lines, /^Warn: .*a\.key is not the key of .*the previous certificate stays in use/)
       assert.strictEqual(yield* serialAt(address), originalSerial)
 
       // `issue` overwrites all three files with valid ones.
       authority.issue(directory, { name: "a" })
       yield* TestClock.adjust(reloadMillis)
-      yield* logged(lines, /^Info: New connections use the renewed certificate \(CN=a/)
+      yield* awaitLogLine(lines, /^Info: New connections use the renewed certificate \(CN=a/)
       assert.notStrictEqual(yield* serialAt(address), originalSerial)
     })
   )
@@ -150,13 +153,13 @@ describe("when the files change", () => {
 
         NodeFs.writeFileSync(tls.certFile, authority.sign(certificate))
         yield* TestClock.adjust(reloadMillis)
-        yield* logged(lines, problem)
+        yield* awaitLogLine(lines, problem)
         assert.strictEqual(yield* serialAt(address), originalSerial)
 
         // A suitable certificate is still accepted afterwards.
         authority.issue(directory, { name: "a" })
         yield* TestClock.adjust(reloadMillis)
-        yield* logged(lines, /^Info: New connections use the renewed certificate \(CN=a/)
+        yield* awaitLogLine(lines, /^Info: New connections use the renewed certificate \(CN=a/)
       })
     )
   }
@@ -176,7 +179,7 @@ describe("when the files change", () => {
 
         NodeFs.writeFileSync(tls.certFile, authority.sign({ name: "a" }))
         yield* TestClock.adjust(reloadMillis)
-        yield* logged(lines, /^Error: .*a\.crt has no role.*the previous certificate stays/)
+        yield* awaitLogLine(lines, /^Error: .*a\.crt has no role.*the previous certificate stays/)
         assert.strictEqual(yield* serialAt(address), originalSerial)
       })
   )
@@ -201,7 +204,7 @@ describe("when a certificate expires soon", () => {
         const secondsLeft = (yield* Metric.snapshot).find(({ attributes }) => attributes?.["file"] === file)
         assert(secondsLeft?.type === "Gauge")
         assert.isAtMost(Number(secondsLeft.state.value), 3_600)
-        yield* logged(lines, /^Warn: The certificate in .* is valid until .*CN=intermediate/)
+        yield* awaitLogLine(lines, /^Warn: The certificate in .* is valid until .*CN=intermediate/)
       })
   )
 
@@ -220,7 +223,7 @@ describe("when a certificate expires soon", () => {
       toMillis: 300 * hourMillis
     })
     const { address, lines } = yield* Sites.start("a", { tls })
-    yield* logged(lines, expiryWarning)
+    yield* awaitLogLine(lines, expiryWarning)
     return { address, directory, lines, tls }
   })
 
@@ -232,10 +235,10 @@ describe("when a certificate expires soon", () => {
 
       NodeFs.writeFileSync(tls.certFile, halfWritten)
       yield* TestClock.adjust(reloadMillis)
-      assert.match(yield* logged(lines, /is valid until|stays in use/), /stays in use/)
+      assert.match(yield* awaitLogLine(lines, /is valid until|stays in use/), /stays in use/)
 
       // Reading the files takes real time, so we keep advancing the clock until the warning has come.
-      yield* Effect.raceFirst(logged(lines, expiryWarning), Effect.forever(TestClock.adjust("1 day")))
+      yield* Effect.raceFirst(awaitLogLine(lines, expiryWarning), Effect.forever(TestClock.adjust("1 day")))
     })
   )
 
@@ -246,13 +249,13 @@ describe("when a certificate expires soon", () => {
 
       authority.issue(directory, { name: "a", toMillis: 100 * 24 * hourMillis })
       yield* TestClock.adjust(reloadMillis)
-      yield* logged(lines, /^Info: New connections use the renewed certificate/)
+      yield* awaitLogLine(lines, /^Info: New connections use the renewed certificate/)
       assert.notStrictEqual(yield* serialAt(address), originalSerial)
 
       // Two days later, the next warning about the old certificate would be due.
       NodeFs.writeFileSync(tls.certFile, halfWritten)
       yield* TestClock.adjust("2 days")
-      assert.match(yield* logged(lines, /is valid until .*\(CN=a,|stays in use/), /stays in use/)
+      assert.match(yield* awaitLogLine(lines, /is valid until .*\(CN=a,|stays in use/), /stays in use/)
     })
   )
 })

@@ -3,7 +3,7 @@
  *
  * A certificate's _role_ is its organizational unit: `node`, or one of the roles for clients (`reader`,
  * `writer`, `operator`). `Sites.start` opens a node's real transport without Raft. `dialTls` is a bare TLS
- * client, and with `hello()` it claims to be node b.
+ * client, and with `encodeHello()` it claims to be node b.
  */
 import { Authority } from "@effect-raft/test-certificates/Authority"
 import { assert, describe, it } from "@effect/vitest"
@@ -11,7 +11,7 @@ import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import { dialTls } from "../support/DialTls.ts"
-import { a, hello, logged, message } from "../support/Peers.ts"
+import { a, encodeHello, awaitLogLine, numberedMessage } from "../support/Peers.ts"
 import * as Sites from "../support/Sites.ts"
 
 const authority = new Authority()
@@ -29,10 +29,10 @@ describe("a node", () => {
           })
           const nodeA = yield* Sites.start("a", { tls })
           const caller = yield* dialTls(nodeA.address, authority.issue(directory, { name: "b", role }))
-          caller.socket.write(hello())
+          caller.socket.write(encodeHello())
           const reason = new RegExp(`has the role ${role}, which is not for nodes`)
           assert.match((yield* caller.closed).toString("latin1"), reason)
-          yield* logged(nodeA.lines, reason)
+          yield* awaitLogLine(nodeA.lines, reason)
           assert.strictEqual(Queue.sizeUnsafe(nodeA.received), 0)
         })
       )
@@ -48,15 +48,15 @@ describe("a node", () => {
           tls: authority.issue(directory, { name: "a", role: "node" })
         })
         const caller = yield* dialTls(nodeA.address, authority.issue(directory, { name: "b" }))
-        caller.socket.write(hello())
+        caller.socket.write(encodeHello())
         assert.match((yield* caller.closed).toString("latin1"), /has no role, and this end requires one/)
 
         const nodeB = yield* Sites.start("b", {
           tls: authority.issue(directory, { name: "b", role: "node" }),
           peers: { a: nodeA.address }
         })
-        nodeB.send(a, message(1))
-        assert.deepStrictEqual(yield* Queue.take(nodeA.received), message(1))
+        nodeB.send(a, numberedMessage(1))
+        assert.deepStrictEqual(yield* Queue.take(nodeA.received), numberedMessage(1))
       })
   )
 

@@ -10,22 +10,22 @@ import type { AddressInfo } from "node:net"
 import * as Tls from "node:tls"
 import * as CertificateRole from "@effect-raft/core/CertificateRole"
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
-import { Authority, type Wanted } from "@effect-raft/test-certificates/Authority"
+import { Authority, type CertificateOptions } from "@effect-raft/test-certificates/Authority"
 import * as TcpClientTransport from "@effect-raft/transport-tcp/TcpClientTransport"
 import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import type { TlsFiles } from "../../src/internal/tls/CredentialFiles.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
-import { captureLog, logged } from "../support/Peers.ts"
-import { listen, machineName, welcome } from "../support/SilentNode.ts"
+import { captureLog, awaitLogLine } from "../support/Peers.ts"
+import { listen, machineName, nodeHandshake } from "../support/SilentNode.ts"
 import { makePlainTransport } from "../support/ClientLayers.ts"
 
 const authority = new Authority()
 const otherAuthority = new Authority("another authority")
 
 /** Writes the TLS files for a certificate with this common name. Their owner trusts only the CA `issuer`. */
-const filesOf = (name: string, issuer = authority, wanted: Partial<Wanted> = {}) =>
+const filesOf = (name: string, issuer = authority, wanted: Partial<CertificateOptions> = {}) =>
   Effect.map(temporaryDirectory, (directory) => issuer.issue(directory, { name, ...wanted }))
 
 /** Starts the node with these files, or without TLS. Returns its address and the queue of its log lines. */
@@ -73,9 +73,9 @@ const connect = (
   RaftClientTransport.use((transport) =>
     transport.connect({
       endpoint: address,
-      clusterName: welcome.clusterName,
+      clusterName: nodeHandshake.clusterName,
       clusterId: null,
-      groupId: welcome.groupId,
+      groupId: nodeHandshake.groupId,
       machineName,
       handler: { onAnswers: () => undefined, onLost: () => undefined }
     })
@@ -99,7 +99,7 @@ describe("a client", () => {
       // refuses.
       const error = yield* Effect.flip(connect(address, { ...untrusted, caFile: trusted.caFile }))
       assert.match(error.message, /refuses this client: .*authority that this end does not trust/)
-      yield* logged(lines, /Closed a client's connection.*authority that this end does not trust/)
+      yield* awaitLogLine(lines, /Closed a client's connection.*authority that this end does not trust/)
     })
   )
 
@@ -176,7 +176,7 @@ describe("a client", () => {
       const { address, lines } = yield* serve(yield* filesOf("n1"))
       const error = yield* Effect.flip(connect(address, undefined))
       assert.match(error.message, /refuses this client: it does not use TLS/)
-      yield* logged(lines, /Closed a client's connection.*does not use TLS/)
+      yield* awaitLogLine(lines, /Closed a client's connection.*does not use TLS/)
     })
   )
 
@@ -185,7 +185,7 @@ describe("a client", () => {
       const { address, lines } = yield* serve(undefined)
       const error = yield* Effect.flip(connect(address, yield* filesOf("me")))
       assert.strictEqual(error._tag, "ConnectFailed")
-      yield* logged(lines, /the beginning of a TLS connection, but this end does not use TLS/)
+      yield* awaitLogLine(lines, /the beginning of a TLS connection, but this end does not use TLS/)
     })
   )
 

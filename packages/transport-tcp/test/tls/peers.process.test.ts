@@ -3,9 +3,9 @@
  * refusal.
  *
  * The certificates, transports and sockets are real, but no Raft runs on them. `Sites.start` opens a node
- * that records the messages that it receives and the lines that it logs, and `logged` waits for such a line.
- * Where a real node would not start with a certificate, the caller is a bare TLS client (`dialTls`). It sends
- * `hello()`, the opening of the peer protocol, in which it claims to be node b.
+ * that records the messages that it receives and the lines that it logs, and `awaitLogLine` waits for such a
+ * line. Where a real node would not start with a certificate, the caller is a bare TLS client (`dialTls`). It
+ * sends `encodeHello()`, the opening of the peer protocol, in which it claims to be node b.
  *
  * `Authority` is a CA for tests. A node trusts only the root CA of its own certificate, unless a test appends
  * another to its `caFile`.
@@ -26,9 +26,9 @@ import {
   b,
   captureLog,
   dialRaw,
-  hello,
-  logged,
-  message,
+  encodeHello,
+  awaitLogLine,
+  numberedMessage,
   openNode,
   serveRaw
 } from "../support/Peers.ts"
@@ -65,10 +65,10 @@ describe("two nodes with certificates", () => {
         tls: authority.issue(directory, { name: "b" }),
         peers: { a: nodeA.address }
       })
-      nodeB.send(a, message(1))
-      assert.deepStrictEqual(yield* Queue.take(nodeA.received), message(1))
-      nodeA.send(b, message(2))
-      assert.deepStrictEqual(yield* Queue.take(nodeB.received), message(2))
+      nodeB.send(a, numberedMessage(1))
+      assert.deepStrictEqual(yield* Queue.take(nodeA.received), numberedMessage(1))
+      nodeA.send(b, numberedMessage(2))
+      assert.deepStrictEqual(yield* Queue.take(nodeB.received), numberedMessage(2))
 
       // A node does not expose its sockets, so we ask a connection of our own for the version.
       const caller = yield* dialTls(nodeA.address, tls)
@@ -88,8 +88,8 @@ describe("two nodes with certificates", () => {
           tls: authority.issue(directory, names),
           peers: { a: nodeA.address }
         })
-        nodeB.send(a, message(1))
-        assert.deepStrictEqual(yield* Queue.take(nodeA.received), message(1))
+        nodeB.send(a, numberedMessage(1))
+        assert.deepStrictEqual(yield* Queue.take(nodeA.received), numberedMessage(1))
         // Disconnect this node b, because the next round starts another with the same id.
         yield* nodeB.setPeers(new Map())
       }
@@ -146,9 +146,9 @@ describe("a caller", () => {
         const { directory, tls } = yield* makeFilesOfA
         const nodeA = yield* Sites.start("a", { tls })
         const nodeB = yield* Sites.start("b", { tls: issue(directory), peers: { a: nodeA.address } })
-        const lineOfA = yield* logged(nodeA.lines, /^Warn: Refused a connection from 127/)
+        const lineOfA = yield* awaitLogLine(nodeA.lines, /^Warn: Refused a connection from 127/)
         assert.match(lineOfA, reason)
-        const lineOfB = yield* logged(
+        const lineOfB = yield* awaitLogLine(
           nodeB.lines,
           /^Warn: a at 127\.0\.0\.1:\d+ refuses this node: the dialling node is not trusted/
         )
@@ -163,9 +163,9 @@ describe("a caller", () => {
       const { tls } = yield* makeFilesOfA
       const nodeA = yield* Sites.start("a", { tls })
       const caller = yield* dialTls(nodeA.address)
-      caller.socket.write(hello())
+      caller.socket.write(encodeHello())
       assert.match((yield* caller.closed).toString("latin1"), /is not trusted: it presented no certificate/)
-      yield* logged(nodeA.lines, /Warn: Refused .*it presented no certificate/)
+      yield* awaitLogLine(nodeA.lines, /Warn: Refused .*it presented no certificate/)
     })
   )
 
@@ -175,7 +175,7 @@ describe("a caller", () => {
       const nodeA = yield* Sites.start("a", { tls })
       const forServers = authority.issue(directory, { name: "b", usages: ["serverAuth"] })
       const caller = yield* dialTls(nodeA.address, forServers)
-      caller.socket.write(hello())
+      caller.socket.write(encodeHello())
       assert.match((yield* caller.closed).toString("latin1"), /it needs both clientAuth and serverAuth/)
     })
   )
@@ -185,10 +185,10 @@ describe("a caller", () => {
       const { directory, tls } = yield* makeFilesOfA
       const nodeA = yield* Sites.start("a", { tls })
       const caller = yield* dialTls(nodeA.address, authority.issue(directory, { name: "c" }))
-      caller.socket.write(hello())
+      caller.socket.write(encodeHello())
       const reason = /claims to be node b, but its certificate is not for node b: it names CN=c, DNS:c/
       assert.match((yield* caller.closed).toString("latin1"), reason)
-      assert.match(yield* logged(nodeA.lines, /Warn: Refused/), reason)
+      assert.match(yield* awaitLogLine(nodeA.lines, /Warn: Refused/), reason)
     })
   )
 
@@ -197,9 +197,9 @@ describe("a caller", () => {
       const { directory, tls } = yield* makeFilesOfA
       const nodeA = yield* Sites.start("a", { tls })
       const caller = yield* dialTls(nodeA.address, authority.issue(directory, { name: "B" }))
-      caller.socket.write(hello())
+      caller.socket.write(encodeHello())
       yield* caller.closed
-      yield* logged(nodeA.lines, /Warn: Refused .*not for node b: it names CN=B/)
+      yield* awaitLogLine(nodeA.lines, /Warn: Refused .*not for node b: it names CN=B/)
     })
   )
 
@@ -209,9 +209,9 @@ describe("a caller", () => {
       const nodeA = yield* Sites.start("a", { tls })
       const files = authority.issue(directory, { name: "wild", dnsNames: ["*.example"] })
       const caller = yield* dialTls(nodeA.address, files)
-      caller.socket.write(hello({ from: NodeId.make("b.example") }))
+      caller.socket.write(encodeHello({ from: NodeId.make("b.example") }))
       yield* caller.closed
-      yield* logged(nodeA.lines, /Warn: Refused .*not for node b\.example/)
+      yield* awaitLogLine(nodeA.lines, /Warn: Refused .*not for node b\.example/)
     })
   )
 })
@@ -228,11 +228,11 @@ describe("a node that is dialled", () => {
       })
       const reason = /its certificate is not for node c: it names CN=a/
       assert.match(
-        yield* logged(nodeB.lines, /^Warn: The node that answers for c at 127.* is not trusted/),
+        yield* awaitLogLine(nodeB.lines, /^Warn: The node that answers for c at 127.* is not trusted/),
         reason
       )
       assert.match(
-        yield* logged(nodeA.lines, /^Warn: Refused .*node b dialled node c and does not trust/),
+        yield* awaitLogLine(nodeA.lines, /^Warn: Refused .*node b dialled node c and does not trust/),
         reason
       )
     })
@@ -250,10 +250,10 @@ describe("a node that is dialled", () => {
       })
       const reason = /is signed by an authority that this end does not trust: CN=test authority/
       assert.match(
-        yield* logged(nodeB.lines, /^Warn: The node that answers for a at .* is not trusted/),
+        yield* awaitLogLine(nodeB.lines, /^Warn: The node that answers for a at .* is not trusted/),
         reason
       )
-      assert.match(yield* logged(nodeA.lines, /^Warn: Refused /), reason)
+      assert.match(yield* awaitLogLine(nodeA.lines, /^Warn: Refused /), reason)
     })
   )
 })
@@ -265,8 +265,8 @@ describe("one end with TLS and one without", () => {
       const nodeA = yield* Sites.start("a", { tls })
       const nodeB = yield* Sites.start("b", { peers: { a: nodeA.address } })
       const reason = /it does not use TLS, but this end requires it/
-      assert.match(yield* logged(nodeA.lines, /^Warn: Refused a connection from 127/), reason)
-      assert.match(yield* logged(nodeB.lines, /^Warn: a at .* refuses this node/), reason)
+      assert.match(yield* awaitLogLine(nodeA.lines, /^Warn: Refused a connection from 127/), reason)
+      assert.match(yield* awaitLogLine(nodeB.lines, /^Warn: a at .* refuses this node/), reason)
     })
   )
 
@@ -277,11 +277,11 @@ describe("one end with TLS and one without", () => {
       const { layer, lines } = yield* captureLog
       const transport = yield* TcpTransport.make({ ...anyPort, tls, ...warnSoon }).pipe(Effect.provide(layer))
       yield* openNode(transport, a, { b: nodeB.address }).pipe(Effect.provide(layer))
-      yield* logged(
+      yield* awaitLogLine(
         nodeB.lines,
         /^Warn: Closed a connection .*the beginning of a TLS connection, but this end does not use TLS/
       )
-      yield* logged(lines, /^Warn: No connection with b at .*: the other end does not use TLS/)
+      yield* awaitLogLine(lines, /^Warn: No connection with b at .*: the other end does not use TLS/)
     })
   )
 
@@ -294,7 +294,7 @@ describe("one end with TLS and one without", () => {
         const caller = yield* dialRaw(nodeA.address, Buffer.from("GET / HTTP/1.1\r\n\r\n"))
         // The preamble is what each end sends first: the name of the peer protocol, and its version.
         assert.strictEqual((yield* caller.closed).toString("latin1"), "ERAFT\0\x02")
-        yield* logged(nodeA.lines, /^Warn: Closed .*"GET .*as its first bytes/)
+        yield* awaitLogLine(nodeA.lines, /^Warn: Closed .*"GET .*as its first bytes/)
       })
   )
 })
@@ -313,7 +313,7 @@ describe("a node without TLS", () => {
       const { layer, lines } = yield* captureLog
       const transport = yield* TcpTransport.make({ ...anyPort, ...warnSoon }).pipe(Effect.provide(layer))
       yield* openNode(transport, a, { b: "db-1.example:7001" }).pipe(Effect.provide(layer))
-      yield* logged(
+      yield* awaitLogLine(
         lines,
         /^Warn: No connection with b at db-1\.example:7001: db-1\.example is outside this host/
       )
@@ -331,11 +331,14 @@ describe("a TLS handshake that stalls", () => {
       const callers = yield* Effect.forEach(beginnings, (bytes) => dialRaw(nodeA.address, bytes))
       // Connections are accepted in order. So once a fourth caller has been refused, for not using TLS, the
       // timeouts of the first three are running.
-      yield* Effect.flatMap(dialRaw(nodeA.address, hello()), ({ closed }) => closed)
+      yield* Effect.flatMap(dialRaw(nodeA.address, encodeHello()), ({ closed }) => closed)
 
       yield* TestClock.adjust(handshakeTimeoutMillis)
       yield* Effect.forEach(callers, ({ closed }) => closed)
-      yield* logged(nodeA.lines, /Warn: No TLS connection with .*did not complete the handshake in 5000 ms/)
+      yield* awaitLogLine(
+        nodeA.lines,
+        /Warn: No TLS connection with .*did not complete the handshake in 5000 ms/
+      )
     })
   )
 
@@ -380,9 +383,9 @@ describe("closing a node", () => {
             peers: { a: nodeA.address, c: nodeA.address }
           })
           // Wait until b is connected to a, and has rejected a's certificate as that of c.
-          nodeB.send(a, message(1))
+          nodeB.send(a, numberedMessage(1))
           yield* Queue.take(nodeA.received)
-          yield* logged(nodeB.lines, /not trusted/)
+          yield* awaitLogLine(nodeB.lines, /not trusted/)
           // One more caller stalls in the middle of its TLS handshake.
           yield* dialRaw(nodeA.address, Buffer.from(tlsRecordHeader))
           assert.isAbove(sockets().length, 0)

@@ -36,7 +36,7 @@ const threeVoters = votersOf(3)
 /** Three voters, of which `nodeId` has lost its data and runs with a new store. */
 const withNewStoreAt = (nodeId: NodeId) => ({
   ...threeVoters,
-  stores: new Map([[nodeId, Build.storeOf(nodeId, 1)]])
+  stores: new Map([[nodeId, Build.storeIdOf(nodeId, 1)]])
 })
 
 const logIndex = (index: number) => LogIndex.plus(LogIndex.zero, index)

@@ -10,7 +10,7 @@ import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
-import { clusterTestOf, virtually } from "../../../../../tests/support/ClusterTest.ts"
+import { clusterTestOf, onVirtualTime } from "../../../../../tests/support/ClusterTest.ts"
 import { specificOf } from "../../../src/RaftError.ts"
 
 /** How many states have been created in this file. The nodes of the first test get the numbers 1 to 3. */
@@ -104,8 +104,8 @@ it.effect("a test cluster fails if two nodes reply differently to the same comma
       yield* cluster.at().Add({ by: 1 })
       yield* cluster.advance("1 second")
     })
-    // `virtually` runs the program in virtual time, with the given seed.
-    const exit = yield* Effect.exit(virtually("1", program))
+    // `onVirtualTime` runs the program in virtual time, with the given seed.
+    const exit = yield* Effect.exit(onVirtualTime("1", program))
     assert.match(
       String(Exit.isFailure(exit) ? Cause.squash(exit.cause) : exit),
       /test\/Copy diverged at index \d+: the reply is \d on n\d and \d on n\d/

@@ -28,7 +28,7 @@ import { NodeId } from "../../../src/Identity.ts"
 import { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
 import { DatabaseFiles } from "../../../src/internal/machines/database/DatabaseFiles.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
-import { virtually } from "../../../../../tests/support/ClusterTest.ts"
+import { onVirtualTime } from "../../../../../tests/support/ClusterTest.ts"
 import { specificOf } from "../../../src/RaftError.ts"
 
 /** A _binary_: the same version of a bank account, with `deposit` as the handler of its only command. */
@@ -116,7 +116,7 @@ const test = <E>(
   body: (bank: BankCluster) => Effect.Effect<void, E, Scope.Scope>
 ) =>
   it.effect(name, () =>
-    virtually(
+    onVirtualTime(
       name,
       Effect.flatMap(
         Effect.suspend(() => setUp(options())),
@@ -477,7 +477,7 @@ describe.each([
 })
 
 it.effect("a rollback repairs a rejected node whose early snapshot was never completed", () =>
-  virtually(
+  onVirtualTime(
     "never completed",
     Effect.gen(function* () {
       // While `isStuck` is true, n3 gets a store on which no snapshot is ever written.

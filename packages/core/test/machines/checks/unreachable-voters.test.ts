@@ -10,7 +10,7 @@ import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { NodeId } from "../../../src/Identity.ts"
-import { virtually } from "../../../../../tests/support/ClusterTest.ts"
+import { onVirtualTime } from "../../../../../tests/support/ClusterTest.ts"
 import { Journal } from "../../../../../tests/support/fixtures/Journal.ts"
 import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 
@@ -53,6 +53,6 @@ it.effect(
       yield* cluster.advance("2 seconds")
       assert.strictEqual(health(), "Healthy")
     })
-    return Effect.provide(virtually("1", test), logs.layer)
+    return Effect.provide(onVirtualTime("1", test), logs.layer)
   }
 )

@@ -14,7 +14,7 @@ import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
-import { virtually } from "../../../../../tests/support/ClusterTest.ts"
+import { onVirtualTime } from "../../../../../tests/support/ClusterTest.ts"
 import { KeyTable } from "../../../src/internal/machines/sessions/KeyTable.ts"
 import { SessionTable } from "../../../src/internal/machines/sessions/SessionTable.ts"
 import type { ApplyMeta } from "../../../src/internal/machines/model/ApplyMeta.ts"
@@ -46,7 +46,7 @@ it.effect.each([
   ["rewords an error keeps running", "Sorry, we have sold out", "Follower"],
   ["succeeds where the others fail is stopped", undefined, "Shutdown"]
 ] as const)("a node that %s", ([title, editedMessage, expectedRole]) =>
-  virtually(
+  onVirtualTime(
     title,
     Effect.gen(function* () {
       const Shop = shopWith("Sold out")

@@ -6,7 +6,7 @@ import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
-import { virtually } from "../../../../../tests/support/ClusterTest.ts"
+import { onVirtualTime } from "../../../../../tests/support/ClusterTest.ts"
 import { Journal } from "../../../../../tests/support/fixtures/Journal.ts"
 
 /** The test machine `Journal` with another name. The test cluster reads only the `internals` of a class. */
@@ -17,8 +17,8 @@ const Renamed = {
 const seed = "refused"
 
 it.effect("a bootstrap member with another state machine is refused, and no cluster is created", () =>
-  // `virtually` provides a virtual clock, and random numbers from the seed.
-  virtually(
+  // `onVirtualTime` provides a virtual clock, and random numbers from the seed.
+  onVirtualTime(
     seed,
     Effect.gen(function* () {
       // The nodes must create the cluster themselves, which they do once all three have accepted each other.

@@ -14,7 +14,7 @@ import type * as Scope from "effect/Scope"
 import * as StateMachine from "../../../src/StateMachine.ts"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
-import { virtually } from "../../../../../tests/support/ClusterTest.ts"
+import { onVirtualTime } from "../../../../../tests/support/ClusterTest.ts"
 import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import * as ReplicaStatus from "../../../src/internal/machines/replica/ReplicaStatus.ts"
 import { specificOf } from "../../../src/RaftError.ts"
@@ -72,7 +72,7 @@ const rollingTest = (
   body: (rolling: Rolling) => Effect.Effect<void, unknown, Scope.Scope>
 ) =>
   it.effect(name, () =>
-    virtually(
+    onVirtualTime(
       name,
       Effect.gen(function* () {
         const programs = new Map<NodeId, Program>()
@@ -374,6 +374,6 @@ it.effect(
       assert.lengthOf(waits, 2)
       assert.include(waits[0], "Version 1 of the state machine test/Versioned is waiting for n3.")
     })
-    return virtually("1", Effect.provide(test, logs.layer))
+    return onVirtualTime("1", Effect.provide(test, logs.layer))
   }
 )

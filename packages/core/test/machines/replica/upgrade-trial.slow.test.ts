@@ -14,7 +14,7 @@ import { identity } from "effect/Function"
 import * as HashSet from "effect/HashSet"
 import * as Queue from "effect/Queue"
 import * as Schema from "effect/Schema"
-import { virtually } from "../../../../../tests/support/ClusterTest.ts"
+import { onVirtualTime } from "../../../../../tests/support/ClusterTest.ts"
 import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import { Heap } from "../../../src/RaftNode.ts"
 import * as Versions from "../../../src/internal/machines/definition/Versions.ts"
@@ -401,8 +401,8 @@ describe("a version that keeps the state", () => {
 it.effect.each([3, 5])(
   "if migrate is so slow that it deposes the leader, each of %i nodes tries it at most once, and the group switches",
   (size) =>
-    // `virtually` gives the test a virtual clock of its own, and takes the seed.
-    virtually(
+    // `onVirtualTime` gives the test a virtual clock of its own, and takes the seed.
+    onVirtualTime(
       `slow migrate ${size}`,
       Effect.gen(function* () {
         // Virtual time can't pass inside `migrate`. Instead, its node is cut off for as long as it would

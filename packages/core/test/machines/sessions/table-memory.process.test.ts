@@ -20,7 +20,7 @@ const sessionCount = 40
 /** The limits on each session's replies are so high that only the limit of the whole table is reached. */
 const limits = { timeoutMillis: 1000, maxReplies: 1_000_000, maxReplyBytes: 1024 * mebibyte }
 
-const open = (driver: TableDriver, atMillis = 0) => driver.opened(atMillis, { limits, maxSessions: 100 })
+const open = (driver: TableDriver, atMillis = 0) => driver.openOrThrow(atMillis, { limits, maxSessions: 100 })
 
 /** A table in which each session has had its command 0 applied, and has not acknowledged the large reply. */
 const fillWithLargeReplies = () => {
@@ -62,8 +62,8 @@ it.each([
   // previous entry, so it removes them only at the second.
   const stepMillis = event === "expire" ? 5 * limits.timeoutMillis : 0
   const nowMillis = 2 * stepMillis
-  driver.plain(stepMillis)
-  driver.plain(nowMillis)
+  driver.applyPlainCommand(stepMillis)
+  driver.applyPlainCommand(nowMillis)
 
   // A retry gets the reply only if the table had space to keep it.
   const session = open(driver, nowMillis)

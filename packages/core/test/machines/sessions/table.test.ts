@@ -9,11 +9,11 @@
  * The table is real. `TableDriver` applies entries to it without a node, and counts in `driver.applied` how
  * many commands have run. The first argument of its methods is the entry's time, the table's only clock:
  *
- *     driver.opened(atMillis)                                         opens a session, and returns its id
+ *     driver.openOrThrow(atMillis)                                    opens a session, and returns its id
  *     driver.command(atMillis, session, sequence, acknowledgedBelow)  acknowledges nothing by default
  *     driver.keepAlive(atMillis, session, acknowledgedBelow)
- *     driver.plain(atMillis)                                          an entry that only lets time pass
- *     driver.newTerm(atMillis)                                        a new leader's first entry
+ *     driver.applyPlainCommand(atMillis)                              an entry that only lets time pass
+ *     driver.beginTerm(atMillis)                                      a new leader's first entry
  *     driver.restart()                                                restores the table from its snapshot
  *
  * A session has the driver's `limits`: it expires after 1,000 ms without a record, and may keep 3 replies or
@@ -49,7 +49,7 @@ const firstCommandOf = (session: SessionId): SessionRecord.Command => ({
 describe("a command of a session", () => {
   it("is applied once, and a duplicate gets the first answer", () => {
     const driver = new TableDriver()
-    const session = driver.opened(0)
+    const session = driver.openOrThrow(0)
     const first = driver.command(1, session, 1)
     const second = driver.command(2, session, 1)
     assert.strictEqual(driver.applied, 1)
@@ -60,8 +60,8 @@ describe("a command of a session", () => {
 
   it("is identified by its number within its session", () => {
     const driver = new TableDriver()
-    const one = driver.opened(0)
-    const other = driver.opened(0)
+    const one = driver.openOrThrow(0)
+    const other = driver.openOrThrow(0)
     driver.command(1, one, 1)
     assertFields(driver.command(1, other, 1), { isRepeated: false })
     assert.strictEqual(driver.applied, 2)
@@ -69,7 +69,7 @@ describe("a command of a session", () => {
 
   it("may arrive before a command with a lower number", () => {
     const driver = new TableDriver()
-    const session = driver.opened(0)
+    const session = driver.openOrThrow(0)
     driver.command(1, session, 2)
     assertFields(driver.command(1, session, 1), { _tag: "Applied", isRepeated: false })
     assertFields(driver.command(1, session, 2), { isRepeated: true })
@@ -77,7 +77,7 @@ describe("a command of a session", () => {
 
   it("is not applied if it arrives after its acknowledgement", () => {
     const driver = new TableDriver()
-    const session = driver.opened(0)
+    const session = driver.openOrThrow(0)
     // Command 2 acknowledges command 1, which the client has given up.
     driver.command(1, session, 2, 2)
     assert.deepStrictEqual(driver.command(2, session, 1, 1), { _tag: "Acknowledged", acknowledgedBelow: 2 })
@@ -86,7 +86,7 @@ describe("a command of a session", () => {
 
   it("is refused if its session's id has the index of an open session, but another term", () => {
     const driver = new TableDriver()
-    const session = driver.opened(0)
+    const session = driver.openOrThrow(0)
     // After an operator has forced a cluster to begin a new log, an index can be used a second time.
     const foreign = { ...session, term: 7 as Term }
     assert.strictEqual(tagOf(driver.command(1, foreign, 1)), "Expired")
@@ -95,16 +95,16 @@ describe("a command of a session", () => {
 
   it("keeps its reply when only earlier commands are acknowledged, although those never arrived", () => {
     const driver = new TableDriver()
-    const session = driver.opened(0)
+    const session = driver.openOrThrow(0)
     driver.command(1, session, 5)
     assertFields(driver.command(2, session, 5, 5), { _tag: "Applied", isRepeated: true })
   })
 
   it("whose handler has thrown fails in the same way when it is repeated after a restart", () => {
     const driver = new TableDriver()
-    const record = firstCommandOf(driver.opened(0))
+    const record = firstCommandOf(driver.openOrThrow(0))
     // The driver's commands never fail, so the test records the failure in the table itself.
-    const entry = driver.entry(1, record)
+    const entry = driver.nextEntry(1, record)
     const failure = { index: entry.index, isApplied: false, isOverLimit: true }
     driver.table.recordReply(record, entry, new CommandFailed({ ...failure, detail: "too much work" }))
     driver.restart()
@@ -113,7 +113,7 @@ describe("a command of a session", () => {
 
   it("with a fencing token is applied only in the token's term", () => {
     const driver = new TableDriver()
-    const record = firstCommandOf(driver.opened(0))
+    const record = firstCommandOf(driver.openOrThrow(0))
     // All of the driver's entries have term 1.
     assert.strictEqual(tagOf(driver.apply(1, { ...record, token: 2 })), "StaleToken")
     assert.strictEqual(tagOf(driver.apply(1, { ...record, token: 1 })), "Applied")
@@ -124,7 +124,7 @@ describe("a command of a session", () => {
     const { table } = driver
     // The test calls the table directly, with the index and time of one empty entry. Ann opens a session, and
     // the table keeps the reply to her command.
-    const meta = driver.passTo(driver.entry(0, undefined))
+    const meta = driver.passTo(driver.nextEntry(0, undefined))
     const opened = table.applyRecord({ _tag: "Open", limits, maxSessions: 1, owner: "ann" }, meta)
     assert(opened._tag === "Opened")
     const record = firstCommandOf(opened.session)
@@ -136,7 +136,7 @@ describe("a command of a session", () => {
 
   it("is refused after its session was closed", () => {
     const driver = new TableDriver()
-    const session = driver.opened(0)
+    const session = driver.openOrThrow(0)
     assert.strictEqual(tagOf(driver.apply(1, { _tag: "Close", session })), "Done")
     assert.strictEqual(tagOf(driver.command(1, session, 1)), "Expired")
     assert.strictEqual(driver.applied, 0)
@@ -146,7 +146,7 @@ describe("a command of a session", () => {
 describe("the expiry of a session", () => {
   it("happens when the time in the log reaches the timeout, not before", () => {
     const driver = new TableDriver()
-    const session = driver.opened(100)
+    const session = driver.openOrThrow(100)
     // The first command comes after 999 ms, and renews the session. The second comes 1,000 ms later.
     assert.strictEqual(tagOf(driver.command(1_099, session, 1)), "Applied")
     assert.strictEqual(tagOf(driver.command(2_099, session, 2)), "Expired")
@@ -155,7 +155,7 @@ describe("the expiry of a session", () => {
 
   it("is postponed by commands, duplicates of commands and KeepAlive", () => {
     const driver = new TableDriver()
-    const session = driver.opened(0)
+    const session = driver.openOrThrow(0)
     // The records are 900 ms apart, so the session would expire if any of them did not renew it.
     driver.command(900, session, 1)
     driver.command(1_800, session, 1)
@@ -165,37 +165,37 @@ describe("the expiry of a session", () => {
 
   it("is final: an expired session does not come back", () => {
     const driver = new TableDriver()
-    const session = driver.opened(0)
+    const session = driver.openOrThrow(0)
     assert.strictEqual(tagOf(driver.command(1_000, session, 1)), "Expired")
     assert.strictEqual(tagOf(driver.command(1_000, session, 1)), "Expired")
   })
 
   it("does not count the time before a new leader's first entry, when clients had no leader to reach", () => {
     const driver = new TableDriver()
-    const session = driver.opened(0)
+    const session = driver.openOrThrow(0)
     // Only the time since the leader's first entry counts: 999 ms in this term, and 1,000 ms in the next.
-    driver.newTerm(50_000)
+    driver.beginTerm(50_000)
     assert.strictEqual(tagOf(driver.command(50_999, session, 1)), "Applied")
-    driver.newTerm(99_000)
+    driver.beginTerm(99_000)
     assert.strictEqual(tagOf(driver.command(100_000, session, 2)), "Expired")
   })
 
   it("is not undone by a leader's first entry", () => {
     const driver = new TableDriver()
-    const session = driver.opened(0)
+    const session = driver.openOrThrow(0)
     // The table looks for expired sessions once a second, with the time of the previous entry. So the search
     // at 1,000 ms leaves this session in the table, although it expires at that moment.
-    driver.plain(999)
-    driver.plain(1_000)
-    driver.newTerm(1_001)
+    driver.applyPlainCommand(999)
+    driver.applyPlainCommand(1_000)
+    driver.beginTerm(1_001)
     assert.strictEqual(tagOf(driver.command(1_002, session, 1)), "Expired")
   })
 
   it("removes it from the table, even if its client never sends another record", () => {
     const driver = new TableDriver()
-    for (let i = 0; i < 5; i++) driver.opened(i)
+    for (let i = 0; i < 5; i++) driver.openOrThrow(i)
     assert.strictEqual(driver.table.size, 5)
-    for (let atMillis = 0; atMillis < 3_000; atMillis += 100) driver.plain(atMillis)
+    for (let atMillis = 0; atMillis < 3_000; atMillis += 100) driver.applyPlainCommand(atMillis)
     assert.strictEqual(driver.table.size, 0)
     assert.isUndefined(driver.table.toSection(), "an empty table takes no space in a snapshot")
   })
@@ -207,7 +207,7 @@ describe("the limits of the table", () => {
 
   it("refuse a new session beyond maxSessions, and leave the open sessions alone", () => {
     const driver = new TableDriver()
-    const session = driver.opened(0, { maxSessions: 1 })
+    const session = driver.openOrThrow(0, { maxSessions: 1 })
     assert.deepStrictEqual(driver.open(500, { maxSessions: 1 }), {
       _tag: "Full",
       bound: "maxSessions",
@@ -218,14 +218,14 @@ describe("the limits of the table", () => {
 
   it("let a new session replace an expired one", () => {
     const driver = new TableDriver()
-    driver.opened(0, { maxSessions: 1 })
-    driver.plain(999)
+    driver.openOrThrow(0, { maxSessions: 1 })
+    driver.applyPlainCommand(999)
     assert.strictEqual(tagOf(driver.open(1_000, { maxSessions: 1 })), "Opened")
   })
 
   it("refuse a command beyond maxReplies until answers are acknowledged", () => {
     const driver = new TableDriver()
-    const session = driver.opened(0)
+    const session = driver.openOrThrow(0)
     for (const sequence of [1, 2, 3]) driver.command(1, session, sequence)
     const full = { _tag: "Full", bound: "maxSessionReplies", limit: 3 } as const
     assert.deepStrictEqual(driver.command(1, session, 4), full)
@@ -236,7 +236,7 @@ describe("the limits of the table", () => {
 
   it("refuse a command beyond maxReplyBytes until answers are acknowledged", () => {
     const driver = new TableDriver(largeReplyBytes)
-    const session = driver.opened(0)
+    const session = driver.openOrThrow(0)
     for (const sequence of [1, 2]) driver.command(1, session, sequence)
     const full = { _tag: "Full", bound: "maxSessionReplyBytes", limit: 100 } as const
     assert.deepStrictEqual(driver.command(1, session, 3), full)
@@ -247,7 +247,7 @@ describe("the limits of the table", () => {
 
   it("never refuse the lowest pending command because of the replies to later ones", () => {
     const driver = new TableDriver(largeReplyBytes)
-    const session = driver.opened(0)
+    const session = driver.openOrThrow(0)
     // The replies to the commands 3 and 4 use up the bytes, and cannot be acknowledged before command 1 has
     // ended. If command 1 were refused, the session would be blocked forever.
     for (const sequence of [3, 4]) driver.command(1, session, sequence, 1)
@@ -279,7 +279,7 @@ describe("the limits of the table", () => {
 describe("an acknowledgement", () => {
   it("of a very large number is applied without a loop over all the numbers below it", () => {
     const driver = new TableDriver()
-    const session = driver.opened(0)
+    const session = driver.openOrThrow(0)
     driver.command(1, session, 1)
     // With such a loop, this call would not return.
     driver.keepAlive(1, session, Number.MAX_SAFE_INTEGER)
@@ -290,7 +290,7 @@ describe("an acknowledgement", () => {
 describe("a snapshot of the table", () => {
   it("contains the answers, the acknowledgements, the limits and the times", () => {
     const driver = new TableDriver()
-    const session = driver.opened(0)
+    const session = driver.openOrThrow(0)
     driver.command(10, session, 1)
     const second = driver.command(20, session, 2, 2)
 
@@ -304,14 +304,14 @@ describe("a snapshot of the table", () => {
     assert.strictEqual(tagOf(driver.command(1_030, session, 3)), "Expired")
 
     // The time of the last record survives: a session does not expire any sooner.
-    const later = driver.opened(2_000)
+    const later = driver.openOrThrow(2_000)
     driver.restart()
     assert.strictEqual(tagOf(driver.command(2_999, later, 1)), "Applied")
   })
 
   it("that is truncated is refused", () => {
     const driver = new TableDriver()
-    const session = driver.opened(0)
+    const session = driver.openOrThrow(0)
     driver.command(1, session, 1)
     const section = driver.table.toSection()!
     for (let length = 0; length < section.byteLength; length++) {
@@ -372,21 +372,21 @@ describe("the table and the naive model", () => {
 
         // An entry without a record only lets time pass, and has no answer.
         if (record === undefined) {
-          const entry = driver.entry(nowMillis, undefined, step.what === "NewTerm" ? "NoOp" : "Command")
+          const entry = driver.nextEntry(nowMillis, undefined, step.what === "NewTerm" ? "NoOp" : "Command")
           model.apply(entry)
           driver.passTo(entry)
-          restarting.passTo(restarting.entry(nowMillis, undefined, entry.kind))
+          restarting.passTo(restarting.nextEntry(nowMillis, undefined, entry.kind))
           continue
         }
 
-        const entry = driver.entry(nowMillis, record)
+        const entry = driver.nextEntry(nowMillis, record)
         const expected = model.apply(entry)
         const answer = driver.applyEntry(entry)
         // The model has no state machine, so it is told each new reply, and `toExpected` leaves the reply out
         // of the comparison.
         if (answer._tag === "Applied" && !answer.isRepeated) model.recordReply(entry.index, answer.reply)
         assert.deepStrictEqual(toExpected(answer), expected)
-        assert.deepStrictEqual(restarting.applyEntry(restarting.entry(nowMillis, record)), answer)
+        assert.deepStrictEqual(restarting.applyEntry(restarting.nextEntry(nowMillis, record)), answer)
       }
       assert.deepStrictEqual(restarting.table.toSection(), driver.table.toSection())
     },
@@ -427,7 +427,7 @@ describe("the encodings", () => {
 
   it("answers are the same after encoding and decoding", () => {
     const driver = new TableDriver()
-    const session = driver.opened(0)
+    const session = driver.openOrThrow(0)
     const answers = [
       driver.open(0), // Opened
       driver.open(0, { maxSessions: 1 }), // Full
@@ -450,7 +450,7 @@ describe("the encodings", () => {
   it("an answer that is cut off or has an unknown code is not decoded", () => {
     const driver = new TableDriver()
     const { decode, encode } = SessionRecord.answerCodec
-    const applied = encode(driver.command(1, driver.opened(0), 1))
+    const applied = encode(driver.command(1, driver.openOrThrow(0), 1))
     // An `Applied` answer has 17 bytes before its reply. The first is its code, and only 0 to 2 are in use.
     const cutOff = applied.subarray(0, 16)
     const withUnknownCode = applied.with(0, 3)

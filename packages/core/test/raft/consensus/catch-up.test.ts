@@ -15,7 +15,7 @@ import * as LogEntry from "../../../src/internal/raft/model/LogEntry.ts"
 import type { ResolvedConfig } from "../../../src/internal/raft/model/ResolvedConfig.ts"
 import * as Build from "../../support/consensus/Build.ts"
 import { follower, index, leader, type Subject, term } from "../../support/consensus/Harness.ts"
-import { at, noWindow } from "../../support/consensus/Snapshots.ts"
+import { at, noTrailingEntries } from "../../support/consensus/Snapshots.ts"
 
 const MiB = 2 ** 20
 
@@ -25,7 +25,7 @@ const MiB = 2 ** 20
  */
 const leaderWithLaggingPeer = (config: Partial<ResolvedConfig> = {}): Subject => {
   const node = leader({ term: 3, snapshot: at(10, 1), config })
-  node.replicatesTo("n2")
+  node.takeAppendsTo("n2")
   return node.receives("n2", Build.rejected({ term: 3, prev: 10, conflict: at(3, 0) }))
 }
 
@@ -43,14 +43,14 @@ const acknowledge = (node: Subject, peer: string, match: number): Subject =>
 
 /** Sends the appends that are due for n2. Describes each as "3-6", or as "after 2" if it has no entries. */
 const sendAppends = (node: Subject): ReadonlyArray<string> =>
-  node.replicatesTo("n2").flatMap((message) => {
+  node.takeAppendsTo("n2").flatMap((message) => {
     if (message._tag !== "AppendEntries") return []
     const last = message.blocks.at(-1)
     return last ? `${message.prevLogIndex + 1}-${LogEntry.lastIndex(last)}` : `after ${message.prevLogIndex}`
   })
 
 /** Whether n2's next entry is neither in the leader's log nor in the page that was read for n2. */
-const needsPageOrSnapshot = (node: Subject): boolean => node.needsSnapshot("n2")
+const needsPageOrSnapshot = (node: Subject): boolean => node.needsPageOrSnapshot("n2")
 
 describe("a leader that serves a peer from pages", () => {
   it("sends one page after the other, and then continues with its log in memory", () => {
@@ -65,7 +65,7 @@ describe("a leader that serves a peer from pages", () => {
     // Until the next page is read, heartbeats continue from the end of the first.
     acknowledge(node, "n2", 6)
     expect(needsPageOrSnapshot(node)).toBe(true)
-    expect(sendAppends(node.heartbeatDue())).toEqual(["after 6"])
+    expect(sendAppends(node.firesHeartbeatTimer())).toEqual(["after 6"])
 
     // The last page and the no-op are sent without waiting for a reply in between. Then the page is released.
     readPage(node, 7, 10)
@@ -78,14 +78,14 @@ describe("a leader that serves a peer from pages", () => {
     const node = readPage(leaderWithLaggingPeer(), 4, 6)
     expect(needsPageOrSnapshot(node)).toBe(true)
     // Without a usable page, the leader doesn't know the term of the peer's last entry, so it names index 0.
-    expect(sendAppends(node.heartbeatDue())).toEqual(["after 0"])
+    expect(sendAppends(node.firesHeartbeatTimer())).toEqual(["after 0"])
   })
 
   it("does not use a page once the peer's next entry is obsolete", () => {
     const node = readPage(leaderWithLaggingPeer(), 3, 6)
     // With n3's help the no-op is committed, and the leader takes a new snapshot. That alone changes nothing.
     acknowledge(node, "n3", 11)
-    node.hasTaken(at(11, 3))
+    node.takesSnapshot(at(11, 3))
     expect(needsPageOrSnapshot(node)).toBe(false)
 
     const withObsolete = { ...node.state, snapshot: { ...node.state.snapshot!, obsoleteIndex: index(3) } }
@@ -98,7 +98,7 @@ describe("a leader that serves a peer from pages", () => {
     node.happens({ _tag: "PeerLost", peer: "n2" })
 
     // The page is gone, so the heartbeat names index 0. Every log matches that, so the reply proves nothing.
-    expect(sendAppends(node.heartbeatDue())).toEqual(["after 0"])
+    expect(sendAppends(node.firesHeartbeatTimer())).toEqual(["after 0"])
     acknowledge(node, "n2", 0)
 
     // n2 rejects the next page, because its log ends at index 2 again. The leader goes back to there.
@@ -132,14 +132,14 @@ describe("the limit on bytes in flight", () => {
   })
 
   it("counts entries that were compacted after they were sent", () => {
-    // With `noWindow`, a snapshot removes all the entries that it covers from memory.
-    const node = leader({ term: 3, config: { ...noWindow, maxInflightBytes: 1 } })
+    // With `noTrailingEntries`, a snapshot removes all the entries that it covers from memory.
+    const node = leader({ term: 3, config: { ...noTrailingEntries, maxInflightBytes: 1 } })
     acknowledge(node, "n2", 1)
     expect(sendAppends(node.proposes("a"))).toEqual(["2-2"])
 
     // Entry 2 is committed with n3's help, and is compacted while it is still in flight to n2.
     acknowledge(node, "n3", 2)
-    node.hasTaken(at(2, 3))
+    node.takesSnapshot(at(2, 3))
     expect(sendAppends(node.proposes("b"))).toEqual([])
     acknowledge(node, "n2", 2)
     expect(sendAppends(node)).toEqual(["3-3"])
@@ -207,7 +207,7 @@ describe("of its compacted entries, a node retains", () => {
     const maxSilenceMillis = 60 * 100
 
     expect(retainedMiB(serving())).toBe(Infinity)
-    expect(retainedMiB(serving(noWindow))).toBe(Infinity)
+    expect(retainedMiB(serving(noTrailingEntries))).toBe(Infinity)
     expect(retainedMiB(serving().waits(maxSilenceMillis))).toBe(Infinity)
 
     expect(retainedMiB(serving().waits(maxSilenceMillis + 1))).toBe(2 * usualStateMiB)

@@ -4,9 +4,9 @@
  *
  * The tests run the consensus rules of one node, n1, and script its peers, its disk and its clock (see
  * `Harness`). The election timeout is 100 ms, and the heartbeat interval 20 ms. `waits` only moves the clock;
- * the leader checks its quorum and its disk at `heartbeatDue`. `pauses` is a time in which the process did
- * not run, for example because of garbage collection. After `withSlowDisk`, a write finishes only when the
- * test calls `persists`.
+ * the leader checks its quorum and its disk at `firesHeartbeatTimer`. `pauses` is a time in which the process
+ * did not run, for example because of garbage collection. After `withSlowDisk`, a write finishes only when
+ * the test calls `persists`.
  */
 import { describe, expect, it } from "vitest"
 import * as StepDown from "../../../src/internal/raft/consensus/StepDown.ts"
@@ -18,22 +18,22 @@ const heartbeatMillis = 20
 
 /** Lets `count` heartbeat intervals pass, in which no peer answers. */
 const sendUnansweredHeartbeats = (node: Subject, count: number): void => {
-  for (let beat = 0; beat < count; beat++) node.waits(heartbeatMillis).heartbeatDue()
+  for (let beat = 0; beat < count; beat++) node.waits(heartbeatMillis).firesHeartbeatTimer()
 }
 
 describe("check quorum (thesis, section 6.2)", () => {
   it("a leader steps down without a new term when no quorum has answered for an election timeout", () => {
     const node = leader({ term: 4 })
       .waits(electionTimeoutMillis - 1)
-      .heartbeatDue()
+      .firesHeartbeatTimer()
     expect(node.role).toBe("Leader")
-    node.waits(1).heartbeatDue()
+    node.waits(1).firesHeartbeatTimer()
     expect(node.state.role).toMatchObject({ _tag: "Follower", leader: null })
     expect([node.state.currentTerm, node.state.votedFor]).toEqual([4, "n1"])
   })
 
   it("a leader that steps down refuses waiting reads and the next command", () => {
-    const node = leader({ term: 4 }).reads(1).waits(electionTimeoutMillis).heartbeatDue()
+    const node = leader({ term: 4 }).reads(1).waits(electionTimeoutMillis).firesHeartbeatTimer()
     expect(node.actionsOf("ReadsRefused")).toEqual([{ _tag: "ReadsRefused", readIds: [1] }])
     node.proposes("a")
     expect(node.actions).toEqual([{ _tag: "ProposalsRefused", reason: "NotLeader" }])
@@ -52,7 +52,7 @@ describe("check quorum (thesis, section 6.2)", () => {
       // The learner answers too, but must not count.
       const learner = `n${voters + 1}`
       for (const peer of [...answering, learner]) node.receives(peer, Build.accepted({ term: 4, match: 0 }))
-      node.waits(40).heartbeatDue()
+      node.waits(40).firesHeartbeatTimer()
       expect(node.role).toBe(leads ? "Leader" : "Follower")
     }
   )
@@ -60,23 +60,23 @@ describe("check quorum (thesis, section 6.2)", () => {
   it("a rejected append counts as an answer", () => {
     const node = leader({ term: 4, log: [1] }).waits(60)
     node.receives("n2", Build.rejected({ term: 4, prev: 1, conflict: { index: 1, term: 0 } }))
-    expect(node.waits(40).heartbeatDue().role).toBe("Leader")
+    expect(node.waits(40).firesHeartbeatTimer().role).toBe("Leader")
   })
 
   it("an answer of an earlier term does not count", () => {
     const node = leader({ term: 4 })
       .waits(60)
       .receives("n2", Build.accepted({ term: 3, match: 1 }))
-    expect(node.waits(40).heartbeatDue().role).toBe("Follower")
+    expect(node.waits(40).firesHeartbeatTimer().role).toBe("Follower")
   })
 
   it("a leader does not count a pause of its own process as silence of its followers", () => {
     const node = leader({ term: 4 })
       .waits(heartbeatMillis)
-      .heartbeatDue()
+      .firesHeartbeatTimer()
       .waits(heartbeatMillis)
       .pauses(5000)
-      .heartbeatDue()
+      .firesHeartbeatTimer()
     expect(node.role).toBe("Leader")
     // If no answers arrive after the pause, the leader steps down as usual.
     sendUnansweredHeartbeats(node, 5)
@@ -88,15 +88,19 @@ describe("check quorum (thesis, section 6.2)", () => {
     // The silence lasts 80 ms before the pause, and one more heartbeat interval after it completes the
     // timeout.
     sendUnansweredHeartbeats(node, 3)
-    expect(node.waits(heartbeatMillis).pauses(1000).heartbeatDue().role).toBe("Leader")
-    expect(node.waits(heartbeatMillis).heartbeatDue().role).toBe("Follower")
+    expect(node.waits(heartbeatMillis).pauses(1000).firesHeartbeatTimer().role).toBe("Leader")
+    expect(node.waits(heartbeatMillis).firesHeartbeatTimer().role).toBe("Follower")
   })
 
   it("a heartbeat that is due after the leader stepped down changes nothing", () => {
-    const node = leader({ term: 4 }).withSlowDisk().proposes("a").waits(electionTimeoutMillis).heartbeatDue()
+    const node = leader({ term: 4 })
+      .withSlowDisk()
+      .proposes("a")
+      .waits(electionTimeoutMillis)
+      .firesHeartbeatTimer()
     const { state } = node
     expect(state.role._tag).toBe("Follower")
-    expect(node.waits(heartbeatMillis).heartbeatDue().state).toBe(state)
+    expect(node.waits(heartbeatMillis).firesHeartbeatTimer().state).toBe(state)
   })
 
   it("a node's last contact is when a quorum last answered it, or, once it follows, its leader's last message", () => {
@@ -113,7 +117,7 @@ describe("check quorum (thesis, section 6.2)", () => {
     expect(lastContactAt(electedMillis + 40)).toBe(electedMillis + 30)
 
     // n2 takes over in term 5.
-    node.waits(20).receives("n2", Build.appendEntries({ term: 5, prev: Build.start }))
+    node.waits(20).receives("n2", Build.appendEntries({ term: 5, prev: Build.beforeFirstEntry }))
     node.waits(50)
     expect(lastContactAt(electedMillis + 100)).toBe(electedMillis + 50)
   })
@@ -123,21 +127,21 @@ describe("check quorum (thesis, section 6.2)", () => {
   })
 
   it("a leader that is the only voter never steps down", () => {
-    const node = leader({ term: 4, voters: 1, learners: 1 }).waits(10_000).heartbeatDue()
+    const node = leader({ term: 4, voters: 1, learners: 1 }).waits(10_000).firesHeartbeatTimer()
     expect(node.role).toBe("Leader")
   })
 
   it("without CheckQuorum a leader keeps its role although no follower answers", () => {
     const node = leader({ term: 4, config: { checkQuorum: false } })
       .waits(10_000)
-      .heartbeatDue()
+      .firesHeartbeatTimer()
     expect(node.role).toBe("Leader")
   })
 
   it("a leader that has stepped down grants a pre-vote to another node", () => {
     const node = leader({ term: 4, config: { preVote: true } })
       .waits(electionTimeoutMillis)
-      .heartbeatDue()
+      .firesHeartbeatTimer()
     node.receives("n2", Build.preVote({ term: 5, last: { index: 1, term: 4 } }))
     expect(node.sent).toEqual([["n2", Build.preVoteReply({ term: 4, requestedTerm: 5, granted: true })]])
   })
@@ -146,7 +150,7 @@ describe("check quorum (thesis, section 6.2)", () => {
     const node = leader({ term: 4 })
     sendUnansweredHeartbeats(node, 5)
     expect(node.role).toBe("Follower")
-    expect(node.replicatesTo("n2")).toEqual([])
+    expect(node.takeAppendsTo("n2")).toEqual([])
   })
 })
 
@@ -165,19 +169,19 @@ describe("a leader whose own disk hangs", () => {
     for (let passed = 0; passed < millis && node.role === "Leader"; passed += heartbeatMillis) {
       node.waits(heartbeatMillis)
       for (const peer of ["n2", "n3"]) node.receives(peer, Build.accepted({ term: 4, match }))
-      node.heartbeatDue()
+      node.firesHeartbeatTimer()
     }
     return node
   }
 
   it("steps down after an election timeout, although a quorum answers its heartbeats", () => {
-    const node = leader({ term: 4 }).withSlowDisk().heartbeatDue().proposes("a")
+    const node = leader({ term: 4 }).withSlowDisk().firesHeartbeatTimer().proposes("a")
     expect(leadsFor(node, almostTimeoutMillis).role).toBe("Leader")
     expect(leadsFor(node, heartbeatMillis).role).toBe("Follower")
   })
 
   it("sends TimeoutNow to a peer with all committed entries at the moment when it steps down", () => {
-    const node = leader({ term: 4 }).withSlowDisk().heartbeatDue().proposes("a")
+    const node = leader({ term: 4 }).withSlowDisk().firesHeartbeatTimer().proposes("a")
     leadsFor(node, almostTimeoutMillis)
     expect(node.sent.filter(([, message]) => message._tag === "TimeoutNow")).toEqual([])
     leadsFor(node, heartbeatMillis)
@@ -221,8 +225,8 @@ describe("a leader whose own disk hangs", () => {
     ({ limit, writes }) => {
       const node = leader({ term: 4 })
         .withSlowDisk()
-        .hasWrittenIn(...writes)
-        .heartbeatDue()
+        .reportsWriteTimes(...writes)
+        .firesHeartbeatTimer()
         .proposes("a")
       expect(leadsFor(node, limit - heartbeatMillis).role).toBe("Leader")
       expect(leadsFor(node, heartbeatMillis).sent).toEqual([["n2", { _tag: "TimeoutNow", term: 4 }]])
@@ -230,21 +234,21 @@ describe("a leader whose own disk hangs", () => {
   )
 
   it("does not count a pause of the process, but counts the time before it", () => {
-    const node = leader({ term: 4 }).withSlowDisk().heartbeatDue().proposes("a")
+    const node = leader({ term: 4 }).withSlowDisk().firesHeartbeatTimer().proposes("a")
     // The write has hung for 80 ms when the pause begins.
-    expect(leadsFor(node, 60).waits(heartbeatMillis).pauses(1000).heartbeatDue().role).toBe("Leader")
+    expect(leadsFor(node, 60).waits(heartbeatMillis).pauses(1000).firesHeartbeatTimer().role).toBe("Leader")
     expect(leadsFor(node, heartbeatMillis).role).toBe("Follower")
   })
 
   it("does not count the time in which slow queries block its event loop, but still notices a disk that hangs", () => {
-    const node = leader({ term: 4 }).withSlowDisk().heartbeatDue().proposes("a")
+    const node = leader({ term: 4 }).withSlowDisk().firesHeartbeatTimer().proposes("a")
     // Each round takes 70 ms, of which a query blocks 50. So only the fifth completes the election timeout.
     const roleAfterRound = () =>
       node
         .waits(heartbeatMillis)
         .pauses(50)
         .receives("n2", Build.accepted({ term: 4, match: 2 }))
-        .heartbeatDue().role
+        .firesHeartbeatTimer().role
     const roles = Array.from({ length: 5 }, roleAfterRound)
     expect(roles).toEqual(["Leader", "Leader", "Leader", "Leader", "Follower"])
   })
@@ -260,7 +264,7 @@ describe("a leader whose own disk hangs", () => {
 
   it("does not step down if it is the only voter", () => {
     const node = leader({ term: 4, voters: 1, learners: 1 }).withSlowDisk().proposes("a")
-    expect(node.waits(10_000).heartbeatDue().waits(10_000).heartbeatDue().role).toBe("Leader")
+    expect(node.waits(10_000).firesHeartbeatTimer().waits(10_000).firesHeartbeatTimer().role).toBe("Leader")
   })
 
   it("after stepping down, requests no votes until its disk has stored its own vote", () => {
@@ -269,7 +273,7 @@ describe("a leader whose own disk hangs", () => {
       2 * electionTimeoutMillis
     ).timesOut()
     node.receives("n2", Build.preVoteReply({ term: 4, requestedTerm: 5, granted: true }))
-    expect([node.role, node.requestsTo("n2")]).toEqual(["Candidate", undefined])
-    expect(node.persists().requestsTo("n2")).toMatchObject({ _tag: "RequestVote", term: 5 })
+    expect([node.role, node.voteRequestFor("n2")]).toEqual(["Candidate", undefined])
+    expect(node.persists().voteRequestFor("n2")).toMatchObject({ _tag: "RequestVote", term: 5 })
   })
 })

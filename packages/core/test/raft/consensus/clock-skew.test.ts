@@ -50,7 +50,7 @@ describe.each([
 
   it("is granted if the time in the voter's log is as far ahead as the candidate's clock", () => {
     // The voter installs a snapshot whose last entry has that time.
-    const node = follower(voter).hasReceived("n2", { index: 5, term: 3 }, { timestampMillis: year })
+    const node = follower(voter).receivesSnapshot("n2", { index: 5, term: 3 }, { timestampMillis: year })
     expect(ask(node, year)).toBe(true)
   })
 
@@ -65,7 +65,7 @@ describe.each([
     const node = follower(voter)
     // This refusal starts the wait after which the voter would give in.
     ask(node, year)
-    node.waits(1).receives("n2", Build.appendEntries({ term: 9, prev: Build.start }))
+    node.waits(1).receives("n2", Build.appendEntries({ term: 9, prev: Build.beforeFirstEntry }))
     expect(ask(node.waits(2 * giveInMillis), year, { term: 10 })).toBe(false)
   })
 
@@ -94,7 +94,7 @@ it("a voter reports once that it refuses, and once that it gives in", () => {
 
 it.each([true, false])("a candidate sends its wall clock with its requests (preVote: %s)", (preVote) => {
   const node = candidate({ term: 4, config: { preVote } }).setsClock(year).timesOut()
-  expect(node.requestsTo("n2")).toMatchObject({ wallMillis: year + node.nowMillis })
+  expect(node.voteRequestFor("n2")).toMatchObject({ wallMillis: year + node.nowMillis })
 })
 
 describe("a leader", () => {
@@ -132,7 +132,7 @@ describe("a leader", () => {
   it("transfers leadership back to the preferred leader as soon as its clock is corrected", () => {
     const node = leader({ term: 4, preferredLeader: "n2" })
     const transfersAtNextHeartbeat = (offsetOfN2: number) =>
-      hearClocks(node.waits(20), { n2: offsetOfN2, n3: 0 }).heartbeatDue().actionsOf("TransferBegun")
+      hearClocks(node.waits(20), { n2: offsetOfN2, n3: 0 }).firesHeartbeatTimer().actionsOf("TransferBegun")
     // 40 heartbeats are longer than the five election timeouts for which a preferred leader must keep up.
     for (let beat = 0; beat < 40; beat++) expect(transfersAtNextHeartbeat(year)).toEqual([])
     expect(transfersAtNextHeartbeat(0)).toMatchObject([{ to: "n2" }])
@@ -144,9 +144,9 @@ describe("a leader", () => {
   })
 
   it("whose clock is behind the majority's attributes the skew to itself, and can still transfer leadership", () => {
-    const node = hearClocks(leader({ term: 4 }), { n2: year, n3: year }).heartbeatDue()
+    const node = hearClocks(leader({ term: 4 }), { n2: year, n3: year }).firesHeartbeatTimer()
     expect(node.state.clockSkewSeconds).toBe(-year / 1000)
-    expect(node.replicatesTo("n2")).toMatchObject([{ clockSkewSeconds: 0 }])
+    expect(node.takeAppendsTo("n2")).toMatchObject([{ clockSkewSeconds: 0 }])
     expect(requestTransfer(node, "n2").sent).toMatchObject([["n2", { _tag: "TimeoutNow" }]])
   })
 
@@ -155,8 +155,8 @@ describe("a leader", () => {
     // Messages encode the skew in 32 bits.
     [100 * year, 2 ** 31 - 1]
   ])("tells a peer that is %i ms ahead that its skew is %i s", (offsetOfN2, clockSkewSeconds) => {
-    const node = hearClocks(leader({ term: 4 }), { n2: offsetOfN2, n3: 0 }).heartbeatDue()
-    expect(node.replicatesTo("n2")).toMatchObject([{ clockSkewSeconds }])
+    const node = hearClocks(leader({ term: 4 }), { n2: offsetOfN2, n3: 0 }).firesHeartbeatTimer()
+    expect(node.takeAppendsTo("n2")).toMatchObject([{ clockSkewSeconds }])
     expect(node.state.clockSkewSeconds).toBe(0)
   })
 })

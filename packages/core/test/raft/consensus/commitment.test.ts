@@ -8,7 +8,7 @@
  */
 import { describe, expect, it } from "vitest"
 import * as Build from "../../support/consensus/Build.ts"
-import { remove, settled } from "../../support/consensus/Changes.ts"
+import { remove, settledLeader } from "../../support/consensus/Changes.ts"
 import { candidate, leader } from "../../support/consensus/Harness.ts"
 
 /** A follower's acknowledgement of all entries up to `match`. */
@@ -54,8 +54,8 @@ describe("an entry is committed when a majority has it (section 5.3)", () => {
   })
 
   it("a removed voter does not count", () => {
-    // `settled` has committed its no-op. The removal of n4 is entry 2, and needs two of n1, n2 and n3.
-    const node = settled({ voters: 4 }).changes(remove("n4"))
+    // `settledLeader` has committed its no-op. The removal of n4 is entry 2, and needs two of n1, n2 and n3.
+    const node = settledLeader({ voters: 4 }).changes(remove("n4"))
     node.receives("n4", accepted({ term: 2, match: 2 }))
     expect(node.state.commitIndex).toBe(1)
     node.receives("n2", accepted({ term: 2, match: 2 }))

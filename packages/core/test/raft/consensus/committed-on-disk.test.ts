@@ -15,7 +15,7 @@ import { follower, followerOf, index, leader, term } from "../../support/consens
 import { at } from "../../support/consensus/Snapshots.ts"
 
 /** An append of the leader of term 3. `entries` are the terms of the entries after `prev`. */
-const append = (options: { prev: Build.Place; entries: ReadonlyArray<number>; commit: number }) =>
+const append = (options: { prev: Build.IndexAndTerm; entries: ReadonlyArray<number>; commit: number }) =>
   Build.appendEntries({ term: 3, ...options })
 
 describe("a write of entries", () => {
@@ -49,7 +49,7 @@ describe("a write of entries", () => {
 describe("a restarted node", () => {
   it("has the commit index that its last write contains, not a later one", () => {
     const node = followerOf("n2", { term: 3 })
-      .receives("n2", append({ prev: Build.start, entries: [3, 3], commit: 2 }))
+      .receives("n2", append({ prev: Build.beforeFirstEntry, entries: [3, 3], commit: 2 }))
       .receives("n2", append({ prev: at(2, 3), entries: [3], commit: 3 }))
     // The second write stored the commit index from before its append, which was 2.
     expect(node.state.commitIndex).toBe(3)
@@ -59,7 +59,7 @@ describe("a restarted node", () => {
   it("does not have the commit index of a write that did not reach the disk", () => {
     const node = followerOf("n2", { term: 3 }).receives(
       "n2",
-      append({ prev: Build.start, entries: [3, 3], commit: 2 })
+      append({ prev: Build.beforeFirstEntry, entries: [3, 3], commit: 2 })
     )
     node.withSlowDisk().receives("n2", append({ prev: at(2, 3), entries: [3], commit: 3 }))
     expect(node.crashesAndRestarts(0).state.commitIndex).toBe(0)
@@ -77,11 +77,11 @@ describe("a restarted node", () => {
   const startWith = (stored: Partial<Parameters<typeof NodeState.initial>[0]>) => {
     const recovered = NodeState.initial({
       self: Build.id("n1"),
-      storeId: Build.storeOf(Build.id("n1")),
+      storeId: Build.storeIdOf(Build.id("n1")),
       config: Build.config(),
       membership: Build.membership({ voters: 3 }),
       hardState: { currentTerm: term(3), votedFor: null },
-      base: Build.logBase(Build.start),
+      base: Build.logBase(Build.beforeFirstEntry),
       blocks: Build.blocks([1, 1, 1, 1]),
       committed: index(0),
       snapshot: undefined,
@@ -128,7 +128,10 @@ describe("a restarted node", () => {
     const removal = Build.configuration(at(1, 3), withoutN1)
     const roleAfterRestartAndTimeout = ({ commit }: { commit: number }) => {
       const node = followerOf("n2", { term: 3 })
-      node.receives("n2", Build.appendEntries({ term: 3, prev: Build.start, blocks: [removal], commit }))
+      node.receives(
+        "n2",
+        Build.appendEntries({ term: 3, prev: Build.beforeFirstEntry, blocks: [removal], commit })
+      )
       // The commit index reaches the disk only with the next entry.
       node.receives("n2", append({ prev: at(1, 3), entries: [3], commit }))
       return node.crashesAndRestarts().timesOut().role

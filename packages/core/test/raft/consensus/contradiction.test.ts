@@ -6,19 +6,19 @@
  *
  * The tests run the consensus rules of one node, n1, and script its peers, its disk and its clock (see
  * `Harness`). A log is written as the list of its entries' terms. `at(2, 1)` is the entry with index 2 and
- * term 1. `committed` is a follower of n2 that knows its whole log to be committed. The contradicting leader
- * is n3, in term 3.
+ * term 1. `committedFollower` is a follower of n2 that knows its whole log to be committed. The contradicting
+ * leader is n3, in term 3.
  */
 import { describe, expect, it } from "vitest"
 import * as Build from "../../support/consensus/Build.ts"
 import { follower, index } from "../../support/consensus/Harness.ts"
-import { at, committed } from "../../support/consensus/Snapshots.ts"
+import { at, committedFollower } from "../../support/consensus/Snapshots.ts"
 
 /** An append that would replace entry 2 and all later ones with an entry of term 3. */
 const replacing = Build.appendEntries({ term: 3, prev: at(1, 1), entries: [3] })
 
 /** A node that has recorded a contradiction of its three committed entries. */
-const contradicted = () => committed({ term: 2, log: [1, 2, 2] }).receives("n3", replacing)
+const contradicted = () => committedFollower({ term: 2, log: [1, 2, 2] }).receives("n3", replacing)
 
 describe("a node records a contradiction", () => {
   it.each([
@@ -32,7 +32,7 @@ describe("a node records a contradiction", () => {
       Build.installSnapshot({ term: 3, last: at(3, 3) })
     ]
   ])("and changes nothing else when it receives %s", (_, message) => {
-    const node = committed({ term: 2, log: [1, 2, 2] })
+    const node = committedFollower({ term: 2, log: [1, 2, 2] })
     const before = node.state
     expect(node.receives("n3", message).actions).toEqual([
       { _tag: "MessageDropped", from: "n3", message: message._tag, reason: "Contradicted" }
@@ -56,7 +56,7 @@ describe("a node records a contradiction", () => {
   )
 
   it("only up to its last durable entry, because a restart treats the recorded index as committed", () => {
-    const node = committed({ term: 2, log: [1, 2] }).withSlowDisk()
+    const node = committedFollower({ term: 2, log: [1, 2] }).withSlowDisk()
     // Entry 3 is committed, but has not reached this node's disk.
     node.receives("n2", Build.appendEntries({ term: 2, prev: at(2, 2), entries: [2], commit: 3 }))
     expect(node.receives("n3", replacing).state).toMatchObject({
@@ -80,7 +80,7 @@ describe("a contradicted node", () => {
     ["a snapshot", Build.installSnapshot({ term: 3, last: at(9, 3) })],
     [
       "a heartbeat that names index 0, as a leader sends during a snapshot transfer",
-      Build.appendEntries({ term: 3, prev: Build.start, commit: 9 })
+      Build.appendEntries({ term: 3, prev: Build.beforeFirstEntry, commit: 9 })
     ],
     [
       "a read index",

@@ -15,7 +15,7 @@
 import { describe, expect, it } from "vitest"
 import * as Build from "../../support/consensus/Build.ts"
 import { candidate, follower, followerOf, index, leader } from "../../support/consensus/Harness.ts"
-import { at, noWindow } from "../../support/consensus/Snapshots.ts"
+import { at, noTrailingEntries } from "../../support/consensus/Snapshots.ts"
 
 /** The request of a candidate in term 4, whose log is empty. */
 const voteRequest = Build.requestVote({ term: 4, last: at(0, 0) })
@@ -58,7 +58,7 @@ describe("votes", () => {
     const node = follower({ term: 3, config: { preVote: false } })
       .withSlowDisk()
       .timesOut()
-    expect(node.requestsTo("n2")).toBe(undefined)
+    expect(node.voteRequestFor("n2")).toBe(undefined)
     node.receives("n2", Build.voteReply({ term: 4, granted: true }))
     expect(node.role).toBe("Candidate")
     node.persists()
@@ -67,10 +67,10 @@ describe("votes", () => {
 
   it("a candidate does not treat its vote as durable when only an earlier write has finished", () => {
     const node = followerOf("n2", { term: 3, config: { preVote: false } }).withSlowDisk()
-    node.receives("n2", Build.appendEntries({ term: 3, prev: Build.start, entries: [3] }))
+    node.receives("n2", Build.appendEntries({ term: 3, prev: Build.beforeFirstEntry, entries: [3] }))
     // The write of the entry finishes, but the vote that follows it is still pending.
     node.timesOut().persists(1)
-    expect(node.requestsTo("n2")).toBe(undefined)
+    expect(node.voteRequestFor("n2")).toBe(undefined)
     node.receives("n2", Build.voteReply({ term: 4, granted: true }))
     expect(node.role).toBe("Candidate")
   })
@@ -92,7 +92,7 @@ describe("votes", () => {
       .receives("n2", Build.accepted({ term: 4, match: 0 }))
     node.receives("n2", Build.preVote({ term: 5, last: at(0, 0) }))
     expect(node.sent).toEqual([])
-    node.receives("n3", Build.appendEntries({ term: 3, prev: Build.start }))
+    node.receives("n3", Build.appendEntries({ term: 3, prev: Build.beforeFirstEntry }))
     expect(node.sent).toEqual([])
     node.persists()
     expect(node.sent.map(([to, message]) => [to, message._tag, message.term])).toEqual([
@@ -103,7 +103,7 @@ describe("votes", () => {
 })
 
 describe("acknowledgements", () => {
-  const append = Build.appendEntries({ term: 3, prev: Build.start, entries: [3, 3] })
+  const append = Build.appendEntries({ term: 3, prev: Build.beforeFirstEntry, entries: [3, 3] })
 
   it("a follower acknowledges entries only after they are on its disk", () => {
     const node = follower({ term: 3 }).withSlowDisk().receives("n2", append)
@@ -189,7 +189,7 @@ describe("a follower whose log changes while writes are pending", () => {
 
   it("ignores the completion of a write that is not newer than the last completed one", () => {
     const node = followerOf("n2", { term: 3 }).withSlowDisk()
-    for (const prev of [Build.start, at(1, 3), at(2, 3)])
+    for (const prev of [Build.beforeFirstEntry, at(1, 3), at(2, 3)])
       node.receives("n2", Build.appendEntries({ term: 3, prev, entries: [3] }))
     const { state } = node.persists()
     for (const writeSeq of [state.durability.durableSeq, state.durability.durableSeq - 1])
@@ -197,10 +197,10 @@ describe("a follower whose log changes while writes are pending", () => {
   })
 
   it("keeps its durable index when it compacts its log", () => {
-    // With `noWindow`, a snapshot removes all the entries that it covers from the log.
-    const node = followerOf("n2", { term: 3, log: [3, 3, 3], config: noWindow })
+    // With `noTrailingEntries`, a snapshot removes all the entries that it covers from the log.
+    const node = followerOf("n2", { term: 3, log: [3, 3, 3], config: noTrailingEntries })
     node.receives("n2", Build.appendEntries({ term: 3, prev: at(3, 3), commit: 2 })).withSlowDisk()
-    expect(node.hasTaken(at(2, 3)).base).toEqual(at(2, 3))
+    expect(node.takesSnapshot(at(2, 3)).base).toEqual(at(2, 3))
     expect(node.state.durability.durableIndex).toBe(3)
   })
 
@@ -216,7 +216,7 @@ describe("no success is reported before the entry is durable", () => {
       .receives("n2", Build.accepted({ term: 4, match: 1 }))
       .withSlowDisk()
       .proposes("a")
-    expect(node.replicatesTo("n2")).toMatchObject([{ prevLogIndex: 1, blocks: [{ firstIndex: 2 }] }])
+    expect(node.takeAppendsTo("n2")).toMatchObject([{ prevLogIndex: 1, blocks: [{ firstIndex: 2 }] }])
     // Only the no-op is on the leader's disk.
     expect(node.storedLog).toEqual([4])
     node.receives("n2", Build.accepted({ term: 4, match: 2 }))

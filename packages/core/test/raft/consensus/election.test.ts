@@ -55,7 +55,7 @@ describe("terms (section 5.1)", () => {
     const node = follower({ term: 5, log: [1] })
     node.receives("n2", Build.requestVote({ term: 4, last: { index: 9, term: 4 } }))
     expect(node.sent).toEqual([["n2", Build.staleTerm(5)]])
-    node.receives("n2", Build.appendEntries({ term: 4, prev: Build.start, entries: [4, 4] }))
+    node.receives("n2", Build.appendEntries({ term: 4, prev: Build.beforeFirstEntry, entries: [4, 4] }))
     expect(node.sent).toEqual([["n2", Build.staleTerm(5)]])
     // The append has neither changed the log nor postponed the election.
     expect(node.log).toEqual([1])
@@ -78,8 +78,8 @@ describe("candidates (section 5.2)", () => {
     expect(node.state.votedFor).toBe("n1")
     // The request carries the candidate's wall clock, and one election timeout has passed.
     const request = { ...Build.requestVote({ term: 4, last: { index: 2, term: 3 } }), wallMillis: 100 }
-    expect(node.requestsTo("n2")).toEqual(request)
-    expect(node.requestsTo("n3")).toEqual(request)
+    expect(node.voteRequestFor("n2")).toEqual(request)
+    expect(node.voteRequestFor("n3")).toEqual(request)
   })
 
   it("a node without a leader draws a new election timeout from [t, 2t) each time", () => {
@@ -110,7 +110,7 @@ describe("candidates (section 5.2)", () => {
         { jitter: 0.99, millisIntoSlot: 4 }
       ]) {
         node.jitter = jitter
-        node.receives(leaderId, Build.appendEntries({ term: 3, prev: Build.start }))
+        node.receives(leaderId, Build.appendEntries({ term: 3, prev: Build.beforeFirstEntry }))
         expect(node.electionDeadlineMillis, leaderId).toBe(100 + slotsBefore * slotMillis + millisIntoSlot)
       }
     }
@@ -121,7 +121,7 @@ describe("candidates (section 5.2)", () => {
     const voters = Array.from({ length: 40 }, (_, position) => `m${10 + position}`)
     const node = follower({ term: 3, membership: withVoters([...voters, "n1"]) })
     node.jitter = 0.99
-    node.receives("m10", Build.appendEntries({ term: 3, prev: Build.start }))
+    node.receives("m10", Build.appendEntries({ term: 3, prev: Build.beforeFirstEntry }))
     expect(node.electionDeadlineMillis).toBeGreaterThan(190)
     expect(node.electionDeadlineMillis).toBeLessThan(200)
   })
@@ -134,9 +134,9 @@ describe("candidates (section 5.2)", () => {
 
   it("a heartbeat of the leader postpones the election timeout, but one of an old term does not", () => {
     const node = followerOf("n2", { term: 3 }).waits(50)
-    node.receives("n2", Build.appendEntries({ term: 3, prev: Build.start }))
+    node.receives("n2", Build.appendEntries({ term: 3, prev: Build.beforeFirstEntry }))
     expect(node.electionDeadlineMillis).toBe(150)
-    node.waits(50).receives("n3", Build.appendEntries({ term: 2, prev: Build.start }))
+    node.waits(50).receives("n3", Build.appendEntries({ term: 2, prev: Build.beforeFirstEntry }))
     expect(node.electionDeadlineMillis).toBe(150)
   })
 
@@ -244,7 +244,7 @@ describe("candidates (section 5.2)", () => {
       expect(node.actionsOf("ReadsRefused")).toHaveLength(1)
 
       // The leader's next heartbeat makes it known again.
-      node.receives("n2", Build.appendEntries({ term: 3, prev: Build.start }))
+      node.receives("n2", Build.appendEntries({ term: 3, prev: Build.beforeFirstEntry }))
       expect(NodeState.leaderOf(node.state)).toBe("n2")
     }
   )
@@ -262,7 +262,7 @@ describe("candidates (section 5.2)", () => {
   it("a candidate that receives an append from the leader of its term becomes a follower", () => {
     const node = candidate({ term: 4 }).receives(
       "n3",
-      Build.appendEntries({ term: 4, prev: Build.start, entries: [4] })
+      Build.appendEntries({ term: 4, prev: Build.beforeFirstEntry, entries: [4] })
     )
     expect(node.state.role).toMatchObject({ _tag: "Follower", leader: "n3" })
     expect(node.state.votedFor).toBe("n1")
@@ -272,7 +272,7 @@ describe("candidates (section 5.2)", () => {
 
   it("a leader drops an append from another node that claims to lead its term (Election Safety)", () => {
     const node = leader({ term: 4 })
-    node.receives("n2", Build.appendEntries({ term: 4, prev: Build.start }))
+    node.receives("n2", Build.appendEntries({ term: 4, prev: Build.beforeFirstEntry }))
     expect(node.role).toBe("Leader")
     expect(node.actionsOf("MessageDropped")).toMatchObject([{ reason: "Impossible" }])
   })

@@ -36,7 +36,7 @@ const started = (given: Partial<Given>, ...peers: ReadonlyArray<string>) => {
   return node
 }
 
-const heartbeat = Build.appendEntries({ term: 3, prev: Build.start })
+const heartbeat = Build.appendEntries({ term: 3, prev: Build.beforeFirstEntry })
 
 describe("a node that has just started and is connected with a majority", () => {
   it("waits a fifth of a heartbeat interval for a message of a leader, and then requests pre-votes (thesis, section 9.6)", () => {
@@ -172,7 +172,7 @@ describe("a node that connects to peers after its start keeps its ordinary elect
   it("if it has voted since its start, so that the candidate can win (paper, section 5.2)", () => {
     const voteMillis = 10
     const node = started({}).waits(voteMillis)
-    node.receives("n2", Build.requestVote({ term: 4, last: Build.start }))
+    node.receives("n2", Build.requestVote({ term: 4, last: Build.beforeFirstEntry }))
     expect(node.state.votedFor).toBe("n2")
     node.happens(peersFound("n2", "n3"))
     expect(node.electionDeadlineMillis).toBe(voteMillis + electionTimeoutMillis)
@@ -218,7 +218,7 @@ describe("a member that has just created its cluster", () => {
 
   it("with leases, starts no election when it loses its first leader, whom it has promised not to vote (thesis, section 6.4.1)", () => {
     const node = created(withLeases, ["n2"])
-    node.receives("n2", Build.appendEntries({ term: 1, prev: Build.start }))
+    node.receives("n2", Build.appendEntries({ term: 1, prev: Build.beforeFirstEntry }))
     expect(node.happens({ _tag: "PeerLost", peer: Build.id("n2") }).role).toBe("Follower")
   })
 

@@ -99,7 +99,7 @@ describe("members that send plausible but contradictory messages", () => {
       Build.appendEntries({ term: leaderTerm, prev, entries }),
       Build.commitNotice({ term: leaderTerm, commit: drawIndex() }),
       Build.preVoteReply({ term: currentTerm, requestedTerm: currentTerm + 1, granted: true }),
-      { ...Build.voteReply({ term: currentTerm, granted: true }), voterStoreId: Build.storeOf("n2") },
+      { ...Build.voteReply({ term: currentTerm, granted: true }), voterStoreId: Build.storeIdOf("n2") },
       Build.accepted({ term: currentTerm, match: someIndex }),
       Build.rejected({
         term: currentTerm,

@@ -47,7 +47,7 @@ const runHeartbeats = (
   { count, match }: { readonly count: number; readonly match: number }
 ) => {
   for (let beat = 0; beat < count; beat++)
-    acknowledge(node.waits(heartbeatMillis), match, "n2").heartbeatDue()
+    acknowledge(node.waits(heartbeatMillis), match, "n2").firesHeartbeatTimer()
 }
 
 describe("a leader that transfers its leadership", () => {
@@ -87,7 +87,7 @@ describe("a leader that transfers its leadership", () => {
   it("repeats TimeoutNow at the next heartbeat and no sooner, because the message may be lost", () => {
     const node = transfer(leading(), "n3")
     expect(acknowledge(node, noOp, "n2").sent).toEqual([])
-    expect(node.waits(heartbeatMillis).heartbeatDue().sent).toEqual([["n3", timeoutNow(4)]])
+    expect(node.waits(heartbeatMillis).firesHeartbeatTimer().sent).toEqual([["n3", timeoutNow(4)]])
   })
 
   it("refuses commands", () => {
@@ -147,7 +147,7 @@ describe("a leader abandons a transfer", () => {
     [40, 4 * 40],
     [400, 2 * electionTimeoutMillis]
   ])("later if its writes take %i ms, but after at most two election timeouts", (writeMillis, waitMillis) => {
-    const node = leading().proposes("a").hasWrittenIn(writeMillis, writeMillis)
+    const node = leading().proposes("a").reportsWriteTimes(writeMillis, writeMillis)
     expect(measureWaitAfterCatchUp(transfer(node, "n3"))).toBe(waitMillis)
   })
 
@@ -203,12 +203,12 @@ describe("a node that receives TimeoutNow", () => {
   it("becomes a candidate immediately, without a pre-vote, and marks its requests as a transfer", () => {
     const node = followerOf("n2", { term: 4, log: [4] }).receives("n2", timeoutNow(4))
     expect([node.role, node.state.currentTerm]).toEqual(["Candidate", 5])
-    expect(node.requestsTo("n3")).toMatchObject({ _tag: "RequestVote", leadershipTransfer: true })
+    expect(node.voteRequestFor("n3")).toMatchObject({ _tag: "RequestVote", leadershipTransfer: true })
   })
 
   it("requests no votes while its own vote is not durable", () => {
     const node = followerOf("n2", { term: 4 }).withSlowDisk().receives("n2", timeoutNow(4))
-    expect([node.role, node.requestsTo("n3")]).toEqual(["Candidate", undefined])
+    expect([node.role, node.voteRequestFor("n3")]).toEqual(["Candidate", undefined])
   })
 
   it("ignores the message if it is not from the leader of its term", () => {
@@ -231,7 +231,7 @@ describe("a node that receives TimeoutNow", () => {
 
   it("does not mark the requests of its next election as a transfer", () => {
     const node = followerOf("n2", { term: 4, config: { preVote: false } }).receives("n2", timeoutNow(4))
-    expect(node.timesOut().requestsTo("n3")).toMatchObject({ leadershipTransfer: false })
+    expect(node.timesOut().voteRequestFor("n3")).toMatchObject({ leadershipTransfer: false })
   })
 })
 

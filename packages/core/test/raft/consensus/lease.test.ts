@@ -42,7 +42,7 @@ const leaderWithLease = (given: Partial<Given> = {}): Subject =>
   leader({ term: 4, config: leases, ...given })
     .receives("n2", answerTo(0))
     .waits(heartbeatMillis)
-    .heartbeatDue()
+    .firesHeartbeatTimer()
     .receives("n2", answerTo(1))
 
 describe("a leader's lease (thesis, section 6.4.1)", () => {
@@ -61,7 +61,7 @@ describe("a leader's lease (thesis, section 6.4.1)", () => {
   })
 
   it("is not renewed by an answer that has waited during a pause of the leader's process", () => {
-    const node = leaderWithLease().waits(heartbeatMillis).heartbeatDue().pauses(leaseMillis)
+    const node = leaderWithLease().waits(heartbeatMillis).firesHeartbeatTimer().pauses(leaseMillis)
     node.receives("n2", answerTo(2))
     expect(confirmsByLease(node)).toBe(false)
   })
@@ -69,7 +69,7 @@ describe("a leader's lease (thesis, section 6.4.1)", () => {
   it("starts when the round begins, not when the round is answered", () => {
     const answerDelayMillis = 60
     const node = leader({ term: 4, config: leases }).receives("n2", answerTo(0))
-    node.waits(heartbeatMillis).heartbeatDue()
+    node.waits(heartbeatMillis).firesHeartbeatTimer()
     node.waits(answerDelayMillis).receives("n2", answerTo(1))
     node.waits(leaseMillis - answerDelayMillis)
     expect(confirmsByLease(node)).toBe(false)
@@ -85,14 +85,14 @@ describe("a leader's lease (thesis, section 6.4.1)", () => {
   })
 
   it("does not start before the first commit of the term (paper, section 8)", () => {
-    const node = leader({ term: 4, config: leases }).waits(heartbeatMillis).heartbeatDue()
+    const node = leader({ term: 4, config: leases }).waits(heartbeatMillis).firesHeartbeatTimer()
     node.receives("n2", Build.accepted({ term: 4, match: 0, round: 1 }))
     expect(confirmsByLease(node)).toBe(false)
   })
 
   it("is not used after its end, so a read waits until a quorum has answered a new round", () => {
     const node = readByLease(leaderWithLease().waits(leaseMillis))
-    expect(node.replicatesTo("n2").at(-1)).toMatchObject({ round: 2 })
+    expect(node.takeAppendsTo("n2").at(-1)).toMatchObject({ round: 2 })
     node.receives("n2", answerTo(2))
     expect(node.actions).toEqual([{ _tag: "ReadsConfirmed", readIds: [readId], readIndex: 1 }])
   })
@@ -103,7 +103,7 @@ describe("a leader's lease (thesis, section 6.4.1)", () => {
 
   it("is not used unless leaseReads is on", () => {
     const node = leader({ term: 4 }).receives("n2", answerTo(0))
-    node.waits(heartbeatMillis).heartbeatDue()
+    node.waits(heartbeatMillis).firesHeartbeatTimer()
     expect(confirmsByLease(node)).toBe(false)
     // With `leaseReads`, this answer would start the lease.
     node.receives("n2", answerTo(1))
@@ -121,7 +121,7 @@ describe("a leader's lease (thesis, section 6.4.1)", () => {
 
     // Ten more rounds take two election timeouts, so the transfer is abandoned in between.
     for (let round = 2; round <= 11; round++)
-      node.waits(heartbeatMillis).heartbeatDue().receives("n2", answerTo(round))
+      node.waits(heartbeatMillis).firesHeartbeatTimer().receives("n2", answerTo(round))
     expect(confirmsByLease(node, readId + 1)).toBe(false)
   })
 
@@ -148,11 +148,11 @@ describe("a follower with leases enabled", () => {
   it("grants no vote within an election timeout of a heartbeat, even after a pause of its process", () => {
     // The promise that the node makes at its start is over before the heartbeat arrives.
     const node = followerOf("n2", { term: 4, config: leases }).waits(2 * electionTimeoutMillis)
-    node.receives("n2", Build.appendEntries({ term: 4, prev: Build.start }))
+    node.receives("n2", Build.appendEntries({ term: 4, prev: Build.beforeFirstEntry }))
     node.pauses(electionTimeoutMillis - 1)
     // Without its connection to the leader, the promise is the only reason to refuse.
     node.happens({ _tag: "PeerLost", peer: Build.id("n2") })
-    node.receives("n3", Build.requestVote({ term: 4, last: Build.start }))
+    node.receives("n3", Build.requestVote({ term: 4, last: Build.beforeFirstEntry }))
     expect(node.sent).toEqual([["n3", Build.voteReply({ term: 4, granted: false })]])
   })
 

@@ -4,8 +4,8 @@
  * membership.
  *
  * The real rules run on the single node n1 of `Harness.ts`. The test delivers its peers' messages and moves
- * its clock. Most tests start from `settled()`: the leader of n1, n2 and n3 in term 2, whose no-op at index 1
- * is committed, so that its first change gets index 2. In `acknowledgedBy(node, ...peers)`, the peers
+ * its clock. Most tests start from `settledLeader()`: the leader of n1, n2 and n3 in term 2, whose no-op at
+ * index 1 is committed, so that its first change gets index 2. In `acknowledgedBy(node, ...peers)`, the peers
  * acknowledge its whole log. `node.members` lists the voters, and after a "|" the learners.
  */
 import { describe, expect, it } from "vitest"
@@ -20,7 +20,7 @@ import {
   move,
   remove,
   replace,
-  settled
+  settledLeader
 } from "../../support/consensus/Changes.ts"
 import { follower, followerOf, index, type Subject } from "../../support/consensus/Harness.ts"
 
@@ -37,7 +37,7 @@ const threeVoters = Build.membership({ voters: 3 })
 /** An append with one entry, at index 1, which removes n1 from the three voters. */
 const appendRemoval = ({ commit }: { readonly commit: number }) => {
   const removal = Build.configuration({ index: 1, term: 2 }, withoutN1(threeVoters))
-  return Build.appendEntries({ term: 2, prev: Build.start, blocks: [removal], commit })
+  return Build.appendEntries({ term: 2, prev: Build.beforeFirstEntry, blocks: [removal], commit })
 }
 
 /** A new node that waits to be added to a cluster, and so knows no members. */
@@ -45,14 +45,14 @@ const joiningNode = () => follower({ term: 0, membership: { _tag: "Simple", vote
 
 describe("a leader that removes itself (thesis, section 4.2.2)", () => {
   it("does not count itself for the majority", () => {
-    const node = settled()
+    const node = settledLeader()
       .changes(remove("n1"))
       .receives("n2", Build.accepted({ term: 2, match: 2 }))
     expect([node.role, node.state.commitIndex]).toEqual(["Leader", 1])
   })
 
   it("leads until its removal is committed, and then steps down", () => {
-    const node = acknowledgedBy(settled().changes(remove("n1")), "n2")
+    const node = acknowledgedBy(settledLeader().changes(remove("n1")), "n2")
     expect(node.role).toBe("Leader")
     acknowledgedBy(node, "n3")
     expect([node.role, node.state.currentTerm]).toEqual(["Follower", 2])
@@ -62,18 +62,18 @@ describe("a leader that removes itself (thesis, section 4.2.2)", () => {
     ["removal", remove],
     ["demotion", demote]
   ])("refuses commands after its %s is appended, because it might not learn their outcome", (_, change) => {
-    const node = settled().changes(change("n1")).proposes("too late")
+    const node = settledLeader().changes(change("n1")).proposes("too late")
     expect(node.actionsOf("ProposalsRefused")).toHaveLength(1)
     expect(node.state.log.lastIndex).toBe(2)
   })
 
   it("also steps down if it only makes itself a learner", () => {
-    const node = acknowledgedBy(settled().changes(demote("n1")), "n2", "n3")
+    const node = acknowledgedBy(settledLeader().changes(demote("n1")), "n2", "n3")
     expect([node.role, node.members]).toEqual(["Follower", "n2 n3 | n1"])
   })
 
   it("leads through a joint membership until the configuration of the new voters is committed", () => {
-    const node = settled({ voters: 1, learners: 3 }).changes(replace("n2", "n3", "n4"))
+    const node = settledLeader({ voters: 1, learners: 3 }).changes(replace("n2", "n3", "n4"))
     // The joint membership is committed, so the leader appends the final one.
     acknowledgedBy(node, "n2", "n3")
     expect([node.role, node.members]).toEqual(["Leader", "n2 n3 n4"])
@@ -82,12 +82,12 @@ describe("a leader that removes itself (thesis, section 4.2.2)", () => {
   })
 
   it("starts no election after its removal is committed", () => {
-    const node = acknowledgedBy(settled().changes(remove("n1")), "n2", "n3").timesOut()
+    const node = acknowledgedBy(settledLeader().changes(remove("n1")), "n2", "n3").timesOut()
     expect(node.role).toBe("Follower")
   })
 
   it("may become a candidate if it was deposed before its removal was committed, because the others may lack that entry (thesis, figure 4.6)", () => {
-    const node = settled().changes(remove("n1"))
+    const node = settledLeader().changes(remove("n1"))
     node.receives("n2", Build.appendEntries({ term: 3, prev: { index: 1, term: 2 } })).timesOut()
     expect([node.members, node.role]).toEqual(["n2 n3", "PreCandidate"])
     // Its own pre-vote does not count, so it needs those of both other voters.
@@ -105,7 +105,7 @@ describe("a leader that removes itself (thesis, section 4.2.2)", () => {
       Build.configuration({ index: 2, term: 2 }, withoutN1(fourVoters))
     ]
     const node = joiningNode()
-    const append = Build.appendEntries({ term: 2, prev: Build.start, blocks, commit: 1 })
+    const append = Build.appendEntries({ term: 2, prev: Build.beforeFirstEntry, blocks, commit: 1 })
     node.receives("n2", { ...append, configuration: { index: index(1), membership: fourVoters } })
 
     // The restart loses the commit index, so no configuration in which it is a voter is known as committed.
@@ -117,24 +117,24 @@ describe("a leader that removes itself (thesis, section 4.2.2)", () => {
 
 describe("a removed node", () => {
   it("receives the log up to its removal, and then nothing", () => {
-    const node = settled().changes(remove("n3"))
-    expect(node.replicatesTo("n3")).toMatchObject([{ prevLogIndex: 1, blocks: [{ firstIndex: 2 }] }])
+    const node = settledLeader().changes(remove("n3"))
+    expect(node.takeAppendsTo("n3")).toMatchObject([{ prevLogIndex: 1, blocks: [{ firstIndex: 2 }] }])
     // The first heartbeat announces that the removal is committed. At the second, the leader forgets n3.
-    acknowledgedBy(node, "n2", "n3").heartbeatDue().heartbeatDue()
-    expect(node.replicatesTo("n3")).toEqual([])
+    acknowledgedBy(node, "n2", "n3").firesHeartbeatTimer().firesHeartbeatTimer()
+    expect(node.takeAppendsTo("n3")).toEqual([])
   })
 
   it("receives the commit index of its removal", () => {
-    const node = settled().changes(remove("n3"))
-    node.replicatesTo("n3")
-    acknowledgedBy(node, "n3", "n2").heartbeatDue()
-    expect(node.replicatesTo("n3").at(-1)).toMatchObject({ leaderCommit: 2 })
+    const node = settledLeader().changes(remove("n3"))
+    node.takeAppendsTo("n3")
+    acknowledgedBy(node, "n3", "n2").firesHeartbeatTimer()
+    expect(node.takeAppendsTo("n3").at(-1)).toMatchObject({ leaderCommit: 2 })
   })
 
   it("receives nothing more if it does not answer for an election timeout", () => {
-    const node = settled().changes(remove("n3")).waits(electionTimeoutMillis)
-    acknowledgedBy(node, "n2").heartbeatDue()
-    expect(node.replicatesTo("n3")).toEqual([])
+    const node = settledLeader().changes(remove("n3")).waits(electionTimeoutMillis)
+    acknowledgedBy(node, "n2").firesHeartbeatTimer()
+    expect(node.takeAppendsTo("n3")).toEqual([])
   })
 
   it("does not become a candidate if it knows of its removal", () => {
@@ -184,21 +184,21 @@ describe("a node that receives its own removal", () => {
 describe("a node that was removed, emptied and added again", () => {
   it("receives the log from the beginning, although a late answer from before its removal arrives", () => {
     // n3 is removed, and after two heartbeats the leader has forgotten it.
-    const node = acknowledgedBy(settled().changes(remove("n3")), "n2", "n3")
-    node.heartbeatDue().heartbeatDue()
+    const node = acknowledgedBy(settledLeader().changes(remove("n3")), "n2", "n3")
+    node.firesHeartbeatTimer().firesHeartbeatTimer()
     // Appends carry the number of the leader's round of heartbeats, which the answers echo.
-    const { round: oldRound } = node.replicatesTo("n2").at(-1) as AppendEntries
+    const { round: oldRound } = node.takeAppendsTo("n2").at(-1) as AppendEntries
 
     // n3 is added again, which begins a new round. The leader must not believe an answer to the old one.
     acknowledgedBy(node.changes(add("n3")), "n2")
-    node.replicatesTo("n3")
+    node.takeAppendsTo("n3")
     node.receives("n3", Build.accepted({ term: 2, match: 2, round: oldRound }))
     expect(node.progress("n3").matchIndex).toBe(0)
 
     // n3 reports its empty log, and gets three blocks: the no-op, its removal and its addition.
     const logIsEmpty = { index: 1, term: 0 }
     node.receives("n3", Build.rejected({ term: 2, prev: 3, conflict: logIsEmpty, round: oldRound + 1 }))
-    expect(node.replicatesTo("n3")).toMatchObject([{ prevLogIndex: 0, blocks: [{}, {}, {}] }])
+    expect(node.takeAppendsTo("n3")).toMatchObject([{ prevLogIndex: 0, blocks: [{}, {}, {}] }])
   })
 })
 
@@ -210,7 +210,7 @@ describe("a joining node, which knows no members,", () => {
   it("accepts an append only if the leader attaches a configuration, and learns the members from the log", () => {
     const membership = Build.membership({ voters: 3, learners: 1 })
     const entry = Build.configuration({ index: 1, term: 2 }, membership)
-    const append = Build.appendEntries({ term: 2, prev: Build.start, blocks: [entry] })
+    const append = Build.appendEntries({ term: 2, prev: Build.beforeFirstEntry, blocks: [entry] })
     const node = joiningNode()
     expect(node.receives("n2", append).sent).toEqual([])
     node.receives("n2", { ...append, configuration: { index: index(1), membership } })
@@ -221,7 +221,7 @@ describe("a joining node, which knows no members,", () => {
 
 describe("a member that moves to another address", () => {
   it("remains a voter or a learner, and the leader remembers how much of the log it has", () => {
-    const node = settled({ learners: 1 }).changes(move("n2", "memory:elsewhere"))
+    const node = settledLeader({ learners: 1 }).changes(move("n2", "memory:elsewhere"))
     acknowledgedBy(node, "n2", "n3").changes(move("n4", "memory:nowhere"))
     const { voters, learners } = node.state.membership
     expect(voters[1]).toEqual({ ...Build.voter("n2"), address: "memory:elsewhere" })

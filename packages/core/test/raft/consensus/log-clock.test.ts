@@ -22,7 +22,7 @@ const timeOfCommand = (node: Subject): number => node.proposes("x").lastTimestam
 /** Lets a second pass for the leader of term 4. n2 answers each heartbeat, so that it does not step down. */
 const leadsForASecond = (node: Subject): Subject => {
   for (let passedMillis = 0; passedMillis < 1000; passedMillis += heartbeatMillis) {
-    node.waits(heartbeatMillis).heartbeatDue()
+    node.waits(heartbeatMillis).firesHeartbeatTimer()
     node.receives("n2", Build.accepted({ term: 4, match: 1 }))
   }
   return node
@@ -97,7 +97,7 @@ describe("the log's time", () => {
     const first = { firstIndex: index(1), term: term(3), timestampMillis: hourMillis }
     const blocks = [LogEntry.encodeBlock([Build.command("x")], first)]
     const node = follower({ term: 3 })
-    node.receives("n2", Build.appendEntries({ term: 3, prev: Build.start, blocks }))
+    node.receives("n2", Build.appendEntries({ term: 3, prev: Build.beforeFirstEntry, blocks }))
     expect(winsElection(node).lastTimestampMillis).toBe(hourMillis)
     // From there, it goes half as fast as the monotonic clock.
     expect(timeOfCommand(node.waits(100))).toBe(hourMillis + 50)
@@ -105,7 +105,7 @@ describe("the log's time", () => {
 
   it("continues from the snapshot under a new leader whose log is empty and whose clock is behind", () => {
     const node = follower({ term: 3, config: { snapshotTrailingEntries: 0 } })
-    node.hasReceived("n2", { index: 3, term: 1 }, { timestampMillis: hourMillis })
+    node.receivesSnapshot("n2", { index: 3, term: 1 }, { timestampMillis: hourMillis })
     expect(winsElection(node).lastTimestampMillis).toBe(hourMillis)
   })
 

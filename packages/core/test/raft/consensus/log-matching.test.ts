@@ -11,7 +11,7 @@ import * as Build from "../../support/consensus/Build.ts"
 import { follower, followerOf, leader, type Subject } from "../../support/consensus/Harness.ts"
 
 /** `at(5, 2)` is the entry with index 5 and term 2. */
-const at = (index: number, term: number): Build.Place => ({ index, term })
+const at = (index: number, term: number): Build.IndexAndTerm => ({ index, term })
 
 /** The number of a round of heartbeats. It is arbitrary, and a reply must echo it. */
 const round = 7
@@ -42,7 +42,7 @@ describe("the consistency check (section 5.3)", () => {
   it("a follower with an empty log appends the first entries", () => {
     const node = follower({ term: 1 }).receives(
       "n2",
-      Build.appendEntries({ term: 1, prev: Build.start, entries: [1] })
+      Build.appendEntries({ term: 1, prev: Build.beforeFirstEntry, entries: [1] })
     )
     expect(node.log).toEqual([1])
     expect(node.sent).toEqual([["n2", Build.accepted({ term: 1, match: 1 })]])
@@ -60,7 +60,10 @@ describe("conflicts (section 5.3)", () => {
 
   it("matching entries before the conflict stay", () => {
     const node = follower({ term: 4, log: [1, 1, 2, 2] })
-    node.receives("n2", Build.appendEntries({ term: 4, prev: Build.start, entries: [1, 1, 2, 4, 4] }))
+    node.receives(
+      "n2",
+      Build.appendEntries({ term: 4, prev: Build.beforeFirstEntry, entries: [1, 1, 2, 4, 4] })
+    )
     expect(node.log).toEqual([1, 1, 2, 4, 4])
     expect(node.actionsOf("Persist")).toMatchObject([{ truncateFrom: 4, lastIndex: 5 }])
   })
@@ -100,7 +103,7 @@ describe("invalid appends", () => {
     const entriesOneAndThree = [...Build.blocks([1], 1), ...Build.blocks([2], 3)]
     node.receives(
       "n2",
-      Build.appendEntries({ term: 2, prev: Build.start, blocks: entriesOneAndThree, commit: 3 })
+      Build.appendEntries({ term: 2, prev: Build.beforeFirstEntry, blocks: entriesOneAndThree, commit: 3 })
     )
     expect(node.log).toEqual([])
     expect(node.state.commitIndex).toBe(0)
@@ -110,7 +113,7 @@ describe("invalid appends", () => {
   it("an append with a gap before its first block is dropped", () => {
     const node = follower({ term: 2 })
     const entryTwo = Build.blocks([2], 2)
-    node.receives("n2", Build.appendEntries({ term: 2, prev: Build.start, blocks: entryTwo }))
+    node.receives("n2", Build.appendEntries({ term: 2, prev: Build.beforeFirstEntry, blocks: entryTwo }))
     expect(node.log).toEqual([])
     expect(node.sent).toEqual([])
   })
@@ -129,7 +132,10 @@ describe("invalid appends", () => {
 describe("learning the commit index (figure 2, receiver step 5)", () => {
   it("a follower commits up to the leader's commit index", () => {
     const node = follower({ term: 1 })
-    node.receives("n2", Build.appendEntries({ term: 1, prev: Build.start, entries: [1, 1, 1], commit: 2 }))
+    node.receives(
+      "n2",
+      Build.appendEntries({ term: 1, prev: Build.beforeFirstEntry, entries: [1, 1, 1], commit: 2 })
+    )
     expect(node.state.commitIndex).toBe(2)
   })
 
@@ -162,7 +168,7 @@ describe("learning the commit index (figure 2, receiver step 5)", () => {
 describe("a CommitNotice, which carries only the leader's commit index,", () => {
   it("raises the commit index and is not answered", () => {
     const node = follower({ term: 1 })
-    node.receives("n2", Build.appendEntries({ term: 1, prev: Build.start, entries: [1, 1] }))
+    node.receives("n2", Build.appendEntries({ term: 1, prev: Build.beforeFirstEntry, entries: [1, 1] }))
     node.receives("n2", Build.commitNotice({ term: 1, commit: 2 }))
     expect(node.state.commitIndex).toBe(2)
     expect(node.sent).toEqual([])
@@ -179,8 +185,8 @@ describe("a CommitNotice, which carries only the leader's commit index,", () => 
 
   it("commits up to the longest verified append, although an older and shorter one arrived later", () => {
     const node = follower({ term: 1 })
-    node.receives("n2", Build.appendEntries({ term: 1, prev: Build.start, entries: [1, 1] }))
-    node.receives("n2", Build.appendEntries({ term: 1, prev: Build.start, entries: [1] }))
+    node.receives("n2", Build.appendEntries({ term: 1, prev: Build.beforeFirstEntry, entries: [1, 1] }))
+    node.receives("n2", Build.appendEntries({ term: 1, prev: Build.beforeFirstEntry, entries: [1] }))
     node.receives("n2", Build.commitNotice({ term: 1, commit: 2 }))
     expect(node.state.commitIndex).toBe(2)
   })
@@ -226,14 +232,14 @@ describe("figure 7: a new leader makes each follower's log equal to its own", ()
    */
   const replicateAll = (leading: Subject, following: Subject): number => {
     let sentCount = 0
-    let messages = leading.replicatesTo("n2")
+    let messages = leading.takeAppendsTo("n2")
     while (messages.length > 0) {
       for (const message of messages) {
         sentCount++
         following.receives("n2", message)
         for (const [, reply] of following.sent) leading.receives("n2", reply)
       }
-      messages = leading.replicatesTo("n2")
+      messages = leading.takeAppendsTo("n2")
     }
     return sentCount
   }

@@ -3,8 +3,8 @@
  * it appends (paper, section 6; thesis, chapter 4; `raft/consensus/Reconfiguration`).
  *
  * The real rules run on the single node n1 of `Harness.ts`. The test delivers its peers' messages and moves
- * its clock. Most tests start from `settled()`: the leader of n1, n2 and n3 in term 2, whose no-op at index 1
- * is committed, so that its first change gets index 2. In `acknowledgedBy(node, ...peers)`, the peers
+ * its clock. Most tests start from `settledLeader()`: the leader of n1, n2 and n3 in term 2, whose no-op at
+ * index 1 is committed, so that its first change gets index 2. In `acknowledgedBy(node, ...peers)`, the peers
  * acknowledge its whole log. `add` adds a learner, and `replace` names the new set of voters.
  *
  * `node.members` shows the membership as text. "n1 n2 | n3" has the voters n1 and n2, and the learner n3. "n1
@@ -21,7 +21,7 @@ import {
   promote,
   remove,
   replace,
-  settled
+  settledLeader
 } from "../../support/consensus/Changes.ts"
 import { candidate, followerOf, leader } from "../../support/consensus/Harness.ts"
 
@@ -30,7 +30,7 @@ const electionTimeoutMillis = 100
 
 describe("when a change may begin", () => {
   it("a change is refused while the previous change is not committed", () => {
-    const node = settled().changes(add("n4")).changes(add("n5"), 2)
+    const node = settledLeader().changes(add("n4")).changes(add("n5"), 2)
     expect(node.rejection).toEqual({ _tag: "ChangeInFlight", index: 2 })
     expect(acknowledgedBy(node, "n2").changes(add("n5"), 3).rejection).toBeUndefined()
   })
@@ -48,7 +48,7 @@ describe("when a change may begin", () => {
   })
 
   it("a change is refused while the membership is joint", () => {
-    const node = settled({ voters: 3, learners: 2 }).changes(replace("n1", "n4", "n5"))
+    const node = settledLeader({ voters: 3, learners: 2 }).changes(replace("n1", "n4", "n5"))
     expect(node.changes(add("n6")).rejection).toEqual({ _tag: "ChangeInFlight", index: 2 })
   })
 })
@@ -86,7 +86,7 @@ describe("an impossible change is refused with the reason", () => {
     ["moving a member to its own address", move("n2", "memory:n2"), { _tag: "NothingToChange" }],
     ["moving a member to the address of another", move("n2", "memory:n4"), { _tag: "AddressTaken", by: "n4" }]
   ])("%s", (_, change, rejection) => {
-    const node = settled({ voters: 3, learners: 1 }).changes(change)
+    const node = settledLeader({ voters: 3, learners: 1 }).changes(change)
     expect(node.rejection).toMatchObject(rejection)
     expect([node.members, node.state.log.lastIndex]).toEqual(["n1 n2 n3 | n4", 1])
   })
@@ -95,13 +95,13 @@ describe("an impossible change is refused with the reason", () => {
     ["demoting", demote("n1")],
     ["removing", remove("n1")]
   ])("%s the last voter", (_, change) => {
-    expect(settled({ voters: 1 }).changes(change).rejection).toEqual({ _tag: "NoVoterLeft" })
+    expect(settledLeader({ voters: 1 }).changes(change).rejection).toEqual({ _tag: "NoVoterLeft" })
   })
 })
 
 describe("a learner becomes a voter only after it has caught up (thesis, section 4.2.1)", () => {
   /** A leader that has just added the learner n4, at index 2. A learner may lack 60 bytes of entries. */
-  const leaderAddingN4 = () => settled({ config: { maxPromotionLagBytes: 60 } }).changes(add("n4"))
+  const leaderAddingN4 = () => settledLeader({ config: { maxPromotionLagBytes: 60 } }).changes(add("n4"))
 
   /** The same leader after n2 and n4 have acknowledged that addition. */
   const leaderWithN4 = () => acknowledgedBy(leaderAddingN4(), "n2", "n4")
@@ -140,7 +140,7 @@ describe("a learner becomes a voter only after it has caught up (thesis, section
   ])(
     "under load, a learner that has $match of the 4 entries that the leader had $millis ms ago $outcome",
     ({ match, members, millis }) => {
-      const node = leaderWithN4().proposes("a").proposes("b").heartbeatDue()
+      const node = leaderWithN4().proposes("a").proposes("b").firesHeartbeatTimer()
       // Entry 5 is committed without the learner, and is larger than maxPromotionLagBytes.
       node.proposes("c".repeat(100)).waits(millis)
       acknowledgedBy(node, "n2")
@@ -159,7 +159,7 @@ describe("a learner becomes a voter only after it has caught up (thesis, section
   })
 
   it("a new set of voters is refused if one of its learners lags", () => {
-    const node = settled({ learners: 2, config: { maxPromotionLagBytes: 0 } }).proposes("a")
+    const node = settledLeader({ learners: 2, config: { maxPromotionLagBytes: 0 } }).proposes("a")
     acknowledgedBy(node, "n2", "n4").changes(replace("n1", "n4", "n5"))
     expect(node.rejection).toMatchObject({ _tag: "LearnerLags", nodeId: "n5" })
   })
@@ -167,9 +167,9 @@ describe("a learner becomes a voter only after it has caught up (thesis, section
   const addWithAutoPromote = (name: string) => add(name, true)
 
   it("with autoPromote a learner becomes a voter when it has caught up", () => {
-    const node = acknowledgedBy(settled().changes(addWithAutoPromote("n4")), "n2").heartbeatDue()
+    const node = acknowledgedBy(settledLeader().changes(addWithAutoPromote("n4")), "n2").firesHeartbeatTimer()
     expect(node.members).toBe("n1 n2 n3 | n4")
-    acknowledgedBy(node, "n4").heartbeatDue()
+    acknowledgedBy(node, "n4").firesHeartbeatTimer()
     expect(node.members).toBe("n1 n2 n3 n4")
     // A voter's record names its data directory (`storeId`), and no longer has `autoPromote`.
     expect(node.state.membership.voters.at(-1)).toEqual({
@@ -180,20 +180,20 @@ describe("a learner becomes a voter only after it has caught up (thesis, section
   })
 
   it("with autoPromote a learner becomes a voter although a learner that was added earlier cannot be reached", () => {
-    const node = acknowledgedBy(settled().changes(addWithAutoPromote("n4")), "n2")
-    acknowledgedBy(node.changes(addWithAutoPromote("n5")), "n2", "n5").heartbeatDue()
+    const node = acknowledgedBy(settledLeader().changes(addWithAutoPromote("n4")), "n2")
+    acknowledgedBy(node.changes(addWithAutoPromote("n5")), "n2", "n5").firesHeartbeatTimer()
     expect(node.members).toBe("n1 n2 n3 n5 | n4")
   })
 
   it("with autoPromote a learner becomes a voter only after its addition is committed", () => {
-    const node = acknowledgedBy(settled().changes(addWithAutoPromote("n4")), "n4").heartbeatDue()
+    const node = acknowledgedBy(settledLeader().changes(addWithAutoPromote("n4")), "n4").firesHeartbeatTimer()
     expect(node.members).toBe("n1 n2 n3 | n4")
   })
 })
 
 describe("a change must leave a quorum that answers", () => {
   /** A leader that has just heard from n2, but not from n3 for an election timeout. */
-  const leaderWithN3Down = () => acknowledgedBy(settled().waits(electionTimeoutMillis), "n2")
+  const leaderWithN3Down = () => acknowledgedBy(settledLeader().waits(electionTimeoutMillis), "n2")
 
   it("with one of three voters down, a running voter cannot be removed", () => {
     const node = leaderWithN3Down()
@@ -226,11 +226,11 @@ describe("a change of one voter takes one step, and a larger change goes through
     ["removing a voter", "n1 n3 | n4 n5", remove("n2")],
     ["demoting a voter", "n1 n3 | n4 n5 n2", demote("n2")]
   ])("%s appends %s", (_, members, change) => {
-    expect(settled({ learners: 2 }).changes(change).members).toBe(members)
+    expect(settledLeader({ learners: 2 }).changes(change).members).toBe(members)
   })
 
   it("a joint membership needs a majority of both sets, and then the leader ends it by itself", () => {
-    const node = settled({ learners: 2 }).changes(replace("n1", "n4", "n5"))
+    const node = settledLeader({ learners: 2 }).changes(replace("n1", "n4", "n5"))
     // The old voters alone commit nothing.
     acknowledgedBy(node, "n2", "n3")
     expect([node.state.commitIndex, node.members]).toEqual([1, "n1 n2 n3 -> n1 n4 n5"])
@@ -246,7 +246,7 @@ describe("a change of one voter takes one step, and a larger change goes through
   })
 
   it("a majority of the new set alone commits nothing", () => {
-    const node = settled({ learners: 2 }).changes(replace("n1", "n4", "n5"))
+    const node = settledLeader({ learners: 2 }).changes(replace("n1", "n4", "n5"))
     expect(acknowledgedBy(node, "n4", "n5").state.commitIndex).toBe(1)
   })
 

@@ -8,7 +8,7 @@
  *
  * The real rules run on the single node n1 of `Harness.ts`, and the test delivers the messages. Unless a test
  * says otherwise, the voters are n1, n2 and n3. A log is written as the list of its entries' terms.
- * `settled()` is a leader whose no-op is committed, and in `acknowledgedBy(node, ...peers)`, the peers
+ * `settledLeader()` is a leader whose no-op is committed, and in `acknowledgedBy(node, ...peers)`, the peers
  * acknowledge its whole log.
  */
 import { makeRng, type Rng } from "@effect-raft/testing/Faults"
@@ -20,7 +20,7 @@ import type { RaftMessage, ReadIndex } from "../../../src/internal/raft/model/Ra
 import type { SnapshotMeta } from "../../../src/internal/raft/model/Snapshot.ts"
 import * as FaultyPeer from "@effect-raft/testing/internal/simulation/FaultyPeer"
 import * as Build from "../../support/consensus/Build.ts"
-import { add, acknowledgedBy, promote, remove, settled } from "../../support/consensus/Changes.ts"
+import { add, acknowledgedBy, promote, remove, settledLeader } from "../../support/consensus/Changes.ts"
 import {
   candidate,
   follower,
@@ -59,7 +59,7 @@ const expectDropped = (node: Subject, from: string, message: RaftMessage, reason
 }
 
 describe("a message of a non-member is dropped", () => {
-  const append = Build.appendEntries({ term: 9, prev: Build.start, entries: [9] })
+  const append = Build.appendEntries({ term: 9, prev: Build.beforeFirstEntry, entries: [9] })
 
   it.each([
     ["follower", () => follower({ term: 2, log: [1] })],
@@ -87,10 +87,10 @@ describe("a message of a non-member is dropped", () => {
   })
 
   it("even if the sender was a member until its removal was committed", () => {
-    const node = acknowledgedBy(settled({ voters: 4 }).changes(remove("n4")), "n2", "n3", "n4")
+    const node = acknowledgedBy(settledLeader({ voters: 4 }).changes(remove("n4")), "n2", "n3", "n4")
     const vote = Build.requestVote({ term: 9, last: { index: 9, term: 8 }, leadershipTransfer: true })
     // The first heartbeat announces that the removal is committed. At the second, the leader forgets n4.
-    node.heartbeatDue().heartbeatDue()
+    node.firesHeartbeatTimer().firesHeartbeatTimer()
     expectDropped(node, "n4", vote, "NotAMember")
   })
 })
@@ -120,7 +120,7 @@ describe("a node that was away while {n1, n2, n3} became {n1, n4, n5}", () => {
     const node = leader({ term: 2, log: [1, 1, 1, 1, 1, 1] })
     acknowledgedBy(node, "n2").changes(add("n9"))
     node.receives("n4", {
-      ...Build.appendEntries({ term: 5, prev: Build.start }),
+      ...Build.appendEntries({ term: 5, prev: Build.beforeFirstEntry }),
       ...attachedConfiguration(8, "n1", "n4")
     })
     expect(node.state.role).toMatchObject({ leader: "n4" })
@@ -129,29 +129,29 @@ describe("a node that was away while {n1, n2, n3} became {n1, n4, n5}", () => {
 
 describe("a node attaches a configuration, so that peers that are behind accept its messages", () => {
   it("a leader attaches it for a peer until the peer has acknowledged that entry", () => {
-    const node = acknowledgedBy(settled().changes(add("n4")), "n2")
-    expect(node.replicatesTo("n4")).toMatchObject([{ configuration: { index: 2 } }])
+    const node = acknowledgedBy(settledLeader().changes(add("n4")), "n2")
+    expect(node.takeAppendsTo("n4")).toMatchObject([{ configuration: { index: 2 } }])
     acknowledgedBy(node, "n4").proposes("a")
-    expect(node.replicatesTo("n4").at(-1)).not.toHaveProperty("configuration")
+    expect(node.takeAppendsTo("n4").at(-1)).not.toHaveProperty("configuration")
   })
 
   it("a leader that removes a peer attaches the last configuration that contains both nodes", () => {
     // n4 is added at index 2, and removed at index 3.
-    const node = settled().changes(add("n4"))
+    const node = settledLeader().changes(add("n4"))
     acknowledgedBy(node, "n2").changes(remove("n4"))
-    expect(node.replicatesTo("n4")).toMatchObject([{ configuration: { index: 2 } }])
+    expect(node.takeAppendsTo("n4")).toMatchObject([{ configuration: { index: 2 } }])
   })
 
   it("a pre-candidate attaches it for each voter", () => {
     // The node appends the promotion of n4 at index 3, is deposed, and times out.
-    const node = acknowledgedBy(settled().changes(add("n4")), "n2", "n4").changes(promote("n4"))
+    const node = acknowledgedBy(settledLeader().changes(add("n4")), "n2", "n4").changes(promote("n4"))
     node.receives("n2", Build.appendEntries({ term: 3, prev: { index: 3, term: 2 } })).timesOut()
     for (const voter of ["n2", "n3", "n4"])
-      expect(node.requestsTo(voter)).toMatchObject({ _tag: "PreVote", configuration: { index: 3 } })
+      expect(node.voteRequestFor(voter)).toMatchObject({ _tag: "PreVote", configuration: { index: 3 } })
   })
 
   it("a leader does not attach the cluster's initial membership, which all initial members know", () => {
-    expect(leader({ term: 2 }).replicatesTo("n2").at(0)).not.toHaveProperty("configuration")
+    expect(leader({ term: 2 }).takeAppendsTo("n2").at(0)).not.toHaveProperty("configuration")
   })
 })
 
@@ -185,7 +185,7 @@ describe("a message that no correct member sends is dropped", () => {
 
   const appendWithoutVoters = Build.appendEntries({
     term: 3,
-    prev: Build.start,
+    prev: Build.beforeFirstEntry,
     blocks: [Build.configuration({ index: 1, term: 3 }, noMembers)]
   })
 
@@ -211,7 +211,7 @@ describe("a message that no correct member sends is dropped", () => {
   })
 
   it.each<[string, RaftMessage]>([
-    ["an append of the leader's term", Build.appendEntries({ term: 3, prev: Build.start })],
+    ["an append of the leader's term", Build.appendEntries({ term: 3, prev: Build.beforeFirstEntry })],
     ["a CommitNotice of the leader's term", Build.commitNotice({ term: 3, commit: 1 })],
     [
       "a snapshot chunk of the leader's term",
@@ -230,7 +230,10 @@ describe("a message that no correct member sends is dropped", () => {
       "a conflict index after the rejected entry",
       Build.rejected({ term: 3, prev: 1, conflict: { index: 2, term: 0 } })
     ],
-    ["a conflict index before the first entry", Build.rejected({ term: 3, prev: 1, conflict: Build.start })],
+    [
+      "a conflict index before the first entry",
+      Build.rejected({ term: 3, prev: 1, conflict: Build.beforeFirstEntry })
+    ],
     [
       "an installed snapshot that ends after the leader's log",
       Build.installReply({ term: 3, snapshotId: "n1-1", match: 2 })
@@ -266,7 +269,7 @@ describe("random messages", () => {
     ["follower without a leader", () => follower(given)],
     ["pre-candidate", () => preCandidate(given)],
     ["candidate", () => candidate(given)],
-    ["leader", () => settled(given)],
+    ["leader", () => settledLeader(given)],
     ["node that is to join", () => follower({ term: 0, membership: noMembers })],
     ["node with a snapshot", () => follower({ term: 4, snapshot: { index: 3, term: 2 }, log: [2, 3] })]
   ]
@@ -278,9 +281,9 @@ describe("random messages", () => {
   /** What a node does on its own between messages: heartbeats, election timeouts and replication. */
   const runTimers = (node: Subject, rng: Rng): void => {
     const heartbeatMillis = 20
-    if (rng.happens(1 / 10)) node.waits(heartbeatMillis).heartbeatDue()
+    if (rng.happens(1 / 10)) node.waits(heartbeatMillis).firesHeartbeatTimer()
     if (rng.happens(1 / 50)) node.timesOut()
-    for (const peer of ["n2", "n3"]) node.replicatesTo(peer)
+    for (const peer of ["n2", "n3"]) node.takeAppendsTo(peer)
   }
 
   it.each(receivers)("from a non-member change nothing at a %s, and get no answer", (_, makeNode) => {

@@ -23,13 +23,13 @@ const termsSentAfterPage = (options: {
 }) => {
   // The leader's snapshot ends with entry 3, of term 3. n2 reports that it lacks everything from entry 2 on.
   const node = leader({ term: 4, snapshot: at(3, 3) })
-  node.replicatesTo("n2")
+  node.takeAppendsTo("n2")
   node.receives("n2", Build.rejected({ term: 4, prev: 3, conflict: at(2, 0) }))
 
   const page = RaftLog.fromBlocks(Build.blocks(options.entryTerms, 2), Build.logBase(at(1, 1)))
   node.happens({ _tag: "PageRead", term: term(options.readInTerm), peer: Build.id("n2"), page })
   return node
-    .replicatesTo("n2")
+    .takeAppendsTo("n2")
     .flatMap((message) => (message._tag === "AppendEntries" ? message.blocks : []))
     .map(({ lastTerm }) => lastTerm)
 }

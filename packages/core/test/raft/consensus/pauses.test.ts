@@ -47,7 +47,7 @@ describe("after a pause of its process", () => {
   it("a follower that has a leader refuses pre-votes for the rest of the election timeout", () => {
     const node = followerOf("n2", { term: 4, config }).waits(beforePauseMillis).pauses(pauseMillis)
     const restMillis = electionTimeoutMillis - beforePauseMillis
-    const preVote = Build.preVote({ term: 5, last: Build.start })
+    const preVote = Build.preVote({ term: 5, last: Build.beforeFirstEntry })
     expect(node.waits(restMillis - 1).receives("n3", preVote).sent).toMatchObject([
       ["n3", { granted: false }]
     ])
@@ -64,7 +64,7 @@ describe("after a pause of its process", () => {
 
   it("a leader still confirms a read that was waiting", () => {
     const node = leader({ term: 4 }).receives("n2", Build.accepted({ term: 4, match: 1 }))
-    node.reads(readId).pauses(longPauseMillis).heartbeatDue()
+    node.reads(readId).pauses(longPauseMillis).firesHeartbeatTimer()
     node.receives("n2", Build.accepted({ term: 4, match: 1, round: 1 }))
     expect(node.actionsOf("ReadsConfirmed")).toMatchObject([{ readIds: [readId] }])
   })
@@ -81,6 +81,6 @@ describe("after a pause of its process", () => {
       kind: "Manual",
       to: Build.id("n2")
     })
-    expect(node.pauses(pauseMillis).heartbeatDue().actionsOf("TransferAbandoned")).toEqual([])
+    expect(node.pauses(pauseMillis).firesHeartbeatTimer().actionsOf("TransferAbandoned")).toEqual([])
   })
 })

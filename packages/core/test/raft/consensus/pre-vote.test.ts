@@ -50,7 +50,7 @@ describe("a pre-vote", () => {
     expect(node.state.currentTerm).toBe(3)
     expect(node.state.votedFor).toBe("n2")
     expect(node.actionsOf("Persist")).toEqual([])
-    expect(node.requestsTo("n2")).toEqual({ ...preVoteFor(4), wallMillis: node.nowMillis })
+    expect(node.voteRequestFor("n2")).toEqual({ ...preVoteFor(4), wallMillis: node.nowMillis })
   })
 
   it.each([
@@ -165,7 +165,7 @@ describe("a pre-candidate", () => {
 
   it("repeats its request after a refusal, because the peer may just not have noticed yet that the leader is gone", () => {
     const node = preCandidate({ term: 3 }).receives("n2", refusedFor4)
-    expect(node.requestsTo("n2")).toEqual({ ...preVoteFor(4), wallMillis: node.nowMillis })
+    expect(node.voteRequestFor("n2")).toEqual({ ...preVoteFor(4), wallMillis: node.nowMillis })
     node.receives("n3", grantedFor4)
     expect(node.role).toBe("Candidate")
   })
@@ -185,7 +185,7 @@ describe("a pre-candidate", () => {
   it("counts the pre-vote of a voter with a lower term", () => {
     // n1 won pre-votes and began term 6, but its requests for votes were lost: n2 and n3 are still in term 5.
     const node = candidate({ term: 6 }).timesOut()
-    expect(node.requestsTo("n2")).toEqual({ ...preVoteFor(7), wallMillis: node.nowMillis })
+    expect(node.voteRequestFor("n2")).toEqual({ ...preVoteFor(7), wallMillis: node.nowMillis })
     node.receives("n2", granted({ voterTerm: 5, requestedTerm: 7 }))
     expect([node.role, node.state.currentTerm]).toEqual(["Candidate", 7])
   })
@@ -209,7 +209,7 @@ describe("a pre-candidate", () => {
 
   it("becomes a follower when it votes, and gives the candidate an election timeout to win (section 5.2)", () => {
     const node = preCandidate({ term: 3, config: { electionTimeoutMillis } }).waits(50)
-    node.receives("n2", Build.requestVote({ term: 3, last: Build.start }))
+    node.receives("n2", Build.requestVote({ term: 3, last: Build.beforeFirstEntry }))
     expect([node.role, node.state.votedFor]).toEqual(["Follower", "n2"])
     expect(node.electionDeadlineMillis).toBe(node.nowMillis + electionTimeoutMillis)
   })

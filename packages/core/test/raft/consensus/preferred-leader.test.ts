@@ -59,7 +59,7 @@ const transferTimes = (
   for (let beatMillis = heartbeatMillis; beatMillis <= millis; beatMillis += heartbeatMillis) {
     acknowledge(node, "n2")
     answerAsN3()
-    node.waits(heartbeatMillis).heartbeatDue()
+    node.waits(heartbeatMillis).firesHeartbeatTimer()
     if (node.actionsOf("TransferBegun").length > 0) times.push(beatMillis)
   }
   return times
@@ -104,7 +104,7 @@ describe("a leader transfers its leadership to the preferred leader", () => {
       acknowledge(node, "n3", { applied: Math.max(0, node.state.commitIndex - 1) })
       node.proposes("a")
       acknowledge(node, "n2")
-      node.waits(heartbeatIntervalMillis).heartbeatDue()
+      node.waits(heartbeatIntervalMillis).firesHeartbeatTimer()
     }
     expect(node.state.transfersBack.attempts).toBe(1)
   })
@@ -179,7 +179,7 @@ describe("a leader does not transfer its leadership to the preferred leader", ()
     const node = leaderPreferringN3({ learners: 1 })
     runHeartbeats(node, firstWaitMillis - heartbeatMillis)
     acknowledge(node, "n3").changes({ _tag: "Remove", nodeId: Build.id("n4") })
-    expect(node.waits(heartbeatMillis).heartbeatDue().actionsOf("TransferBegun")).toEqual([])
+    expect(node.waits(heartbeatMillis).firesHeartbeatTimer().actionsOf("TransferBegun")).toEqual([])
 
     // The next acknowledgements commit the change.
     expect(transferTimes(node, 2 * heartbeatMillis)).toHaveLength(1)
@@ -281,7 +281,7 @@ describe("with five voters and the preferred leaders n5, n4, n1 and n3", () => {
     for (let passedMillis = 0; passedMillis < millis; passedMillis += heartbeatMillis) {
       for (const peer of peers) if (!silent.includes(peer)) acknowledge(node, peer)
       expect(node.role).toBe("Leader")
-      node.waits(heartbeatMillis).heartbeatDue()
+      node.waits(heartbeatMillis).firesHeartbeatTimer()
       for (const { to } of node.actionsOf("TransferBegun")) targets.push(to)
     }
     return targets
@@ -490,7 +490,7 @@ describe("the order of successors", () => {
   it("makes a pre-candidate grant a rival's pre-vote only if the rival comes first", () => {
     const replyToN2 = (preferredLeader: string) => {
       const node = preCandidate({ term: 4, preferredLeader })
-      node.receives("n2", Build.preVote({ term: 5, last: Build.start }))
+      node.receives("n2", Build.preVote({ term: 5, last: Build.beforeFirstEntry }))
       return node.sent[0]?.[1]
     }
     expect(replyToN2("n1")).toMatchObject({ granted: false })

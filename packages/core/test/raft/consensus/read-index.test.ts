@@ -43,7 +43,7 @@ describe("at the leader (thesis, section 6.4)", () => {
   it("a read waits for one round with a quorum, and runs at the commit index from before that round", () => {
     const node = settledLeader({ term: 4 }).reads(1, 2)
     expect(node.actions).toEqual([])
-    expect(node.replicatesTo("n2")).toMatchObject([{ _tag: "AppendEntries", round: 1 }])
+    expect(node.takeAppendsTo("n2")).toMatchObject([{ _tag: "AppendEntries", round: 1 }])
     node.receives("n2", roundReply({ round: 1 }))
     expect(node.actions).toEqual([confirmed({ readIds: [1, 2], readIndex: 1 })])
   })
@@ -110,7 +110,7 @@ describe("at the leader (thesis, section 6.4)", () => {
     // The sender of an old message may have become the leader of the current term since. If the refusal
     // echoed the old round, that leader could take it for the answer to a round of its own.
     for (const stale of [
-      Build.appendEntries({ term: 3, prev: Build.start, round: 7 }),
+      Build.appendEntries({ term: 3, prev: Build.beforeFirstEntry, round: 7 }),
       Build.requestVote({ term: 3, last: { index: 9, term: 3 } }),
       Build.installSnapshot({ term: 3, last: { index: 3, term: 3 } })
     ]) {
@@ -145,7 +145,7 @@ describe("at a new leader, before its first commit (section 8)", () => {
     node.receives("n2", Build.accepted({ term: 4, match: 3, round: 0 }))
     expect(node.state.commitIndex).toBe(3)
     expect(node.actions).toEqual([])
-    expect(node.replicatesTo("n2")).toMatchObject([{ round: 1 }])
+    expect(node.takeAppendsTo("n2")).toMatchObject([{ round: 1 }])
 
     // The answer to that round confirms the read.
     node.receives("n2", Build.accepted({ term: 4, match: 3, round: 1 }))
@@ -188,9 +188,9 @@ describe("a deposed leader never answers", () => {
 
   it("an isolated leader answers no read, and refuses its waiting reads when it steps down", () => {
     // The last reply came at 0 ms, so the leader steps down at 100 ms.
-    const node = settledLeader({ term: 4 }).waits(50).reads(1).waits(49).heartbeatDue()
+    const node = settledLeader({ term: 4 }).waits(50).reads(1).waits(49).firesHeartbeatTimer()
     expect(node.actions).toEqual([])
-    node.waits(1).heartbeatDue()
+    node.waits(1).firesHeartbeatTimer()
     expect(node.actionsOf("ReadsRefused")).toEqual([{ _tag: "ReadsRefused", readIds: [1] }])
   })
 })
@@ -247,7 +247,7 @@ describe("at a follower (thesis, section 6.4)", () => {
 
   it("a reply to a request from before a restart confirms no read from after the restart", () => {
     const node = followerOf("n2", { term: 4 }).reads(1).crashesAndRestarts()
-    node.receives("n2", Build.appendEntries({ term: 4, prev: Build.start })).reads(2)
+    node.receives("n2", Build.appendEntries({ term: 4, prev: Build.beforeFirstEntry })).reads(2)
     node.receives("n2", Build.readIndexReply({ term: 4, requestId: 0, readIndex: 0 }))
     expect(node.actions).toEqual([])
   })
@@ -286,10 +286,10 @@ describe("at a leader that gets a follower's read request (thesis, section 6.4)"
   it("a read request counts as an answer of its sender, so that a leader of three voters replies immediately", () => {
     const node = settledLeader({ term: 4 })
     // Send what is due anyway, so that the last assertion shows that no round has begun.
-    node.replicatesTo("n2")
+    node.takeAppendsTo("n2")
     node.receives("n3", Build.readIndex({ term: 4, requestId: 7 }))
     expect(node.sent).toEqual([["n3", Build.readIndexReply({ term: 4, requestId: 7, readIndex: 1 })]])
-    expect(node.replicatesTo("n2")).toEqual([])
+    expect(node.takeAppendsTo("n2")).toEqual([])
   })
 
   it("a new leader replies to a read request only after its first commit", () => {
@@ -341,9 +341,9 @@ describe("a read that cannot be confirmed", () => {
       .waits(30)
       .reads(2)
       .waits(29)
-      .heartbeatDue()
+      .firesHeartbeatTimer()
     expect(node.actions).toEqual([])
-    node.waits(1).heartbeatDue()
+    node.waits(1).firesHeartbeatTimer()
     expect(node.actions).toEqual([{ _tag: "ReadsRefused", readIds: [1] }])
     node.receives("n2", roundReply({ round: 2 }))
     expect(node.actions).toEqual([confirmed({ readIds: [2], readIndex: 1 })])

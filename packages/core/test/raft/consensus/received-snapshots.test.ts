@@ -3,8 +3,8 @@
  * appends that overlap it. The steps in the titles are those of figure 13 in the paper.
  *
  * Each test drives the real consensus rules of one node, n1, by hand (see `Harness.ts`). The rules don't
- * store chunks themselves, but ask for that with the action `KeepSnapshotChunk`. `hasReceived` tells them
- * that a whole snapshot is durable.
+ * store chunks themselves, but ask for that with the action `KeepSnapshotChunk`. `receivesSnapshot` tells
+ * them that a whole snapshot is durable.
  *
  * - `at(5, 2)` is the entry with index 5 and term 2. A snapshot of n2 that ends there has the id "n2-5".
  * - A log is written as the list of its entries' terms. It begins after its _base_, the last compacted entry.
@@ -15,7 +15,7 @@ import * as Snapshotting from "../../../src/internal/raft/consensus/Snapshotting
 import * as Build from "../../support/consensus/Build.ts"
 import type { Subject } from "../../support/consensus/Harness.ts"
 import { candidate, follower, followerOf, leader } from "../../support/consensus/Harness.ts"
-import { at, committed } from "../../support/consensus/Snapshots.ts"
+import { at, committedFollower } from "../../support/consensus/Snapshots.ts"
 
 /** The kinds of the messages that the last event has made the node send. */
 const sentTags = (node: Subject) => node.sent.map(([, message]) => message._tag)
@@ -83,8 +83,8 @@ describe("a chunk of the leader's snapshot (figure 13)", () => {
   })
 
   it("is not stored if its entries are already committed here, and is answered as installed", () => {
-    // `committed` makes a follower of n2 whose whole log is committed.
-    const node = committed({ term: 2, log: [1, 1, 2, 2] })
+    // `committedFollower` makes a follower of n2 whose whole log is committed.
+    const node = committedFollower({ term: 2, log: [1, 1, 2, 2] })
     node.receives("n2", Build.installSnapshot({ term: 2, last: at(3, 2), sizeBytes: 500, bytes: 10 }))
     expect(node.actionsOf("KeepSnapshotChunk")).toEqual([])
     const installed = { term: 2, snapshotId: "n2-3", offset: 500, match: 3 }
@@ -92,7 +92,7 @@ describe("a chunk of the leader's snapshot (figure 13)", () => {
   })
 
   it("is not answered as installed while its entries are committed here but not yet on the disk", () => {
-    const node = committed({ term: 2, log: [1] }).withSlowDisk()
+    const node = committedFollower({ term: 2, log: [1] }).withSlowDisk()
     node.receives("n2", Build.appendEntries({ term: 2, prev: at(1, 1), entries: [2, 2], commit: 3 }))
     const chunk = Build.installSnapshot({ term: 2, last: at(3, 2) })
     expect(node.receives("n2", chunk).sent).toEqual([])
@@ -101,7 +101,7 @@ describe("a chunk of the leader's snapshot (figure 13)", () => {
   })
 
   it("is not answered as installed until the new term that it has brought is on the disk", () => {
-    const node = committed({ term: 2, log: [1, 2] }).withSlowDisk()
+    const node = committedFollower({ term: 2, log: [1, 2] }).withSlowDisk()
     node.receives("n3", Build.installSnapshot({ term: 3, last: at(2, 2) }))
     expect(node.sent).toEqual([])
     expect(sentTags(node.persists())).toEqual(["InstallSnapshotReply"])
@@ -110,7 +110,7 @@ describe("a chunk of the leader's snapshot (figure 13)", () => {
 
 describe("a complete snapshot of a leader (figure 13)", () => {
   it("replaces a shorter log, and restores the state machine (steps 7 and 8)", () => {
-    const node = followerOf("n2", { term: 3, log: [1, 1, 1] }).hasReceived("n2", at(5, 2))
+    const node = followerOf("n2", { term: 3, log: [1, 1, 1] }).receivesSnapshot("n2", at(5, 2))
     expect(logAndCommitOf(node)).toEqual({ base: at(5, 2), log: [], commitIndex: 5 })
     expect([node.storedBase, node.storedLog]).toEqual([at(5, 2), []])
     expect(node.actionsOf("Persist")).toMatchObject([{ truncateFrom: 1, base: at(5, 2), lastIndex: 5 }])
@@ -119,13 +119,13 @@ describe("a complete snapshot of a leader (figure 13)", () => {
   })
 
   it("replaces a longer log that has a different term at the snapshot's last index (step 7)", () => {
-    const node = followerOf("n2", { term: 3, log: [1, 1, 1, 1, 1, 1] }).hasReceived("n2", at(3, 2))
+    const node = followerOf("n2", { term: 3, log: [1, 1, 1, 1, 1, 1] }).receivesSnapshot("n2", at(3, 2))
     expect(logAndCommitOf(node)).toEqual({ base: at(3, 2), log: [], commitIndex: 3 })
     expect([node.storedBase, node.storedLog]).toEqual([at(3, 2), []])
   })
 
   it("commits its entries at a receiver that has been elected meanwhile, which stays the leader", () => {
-    const node = leader({ term: 3, log: [1, 1, 2] }).hasReceived("n2", at(2, 1))
+    const node = leader({ term: 3, log: [1, 1, 2] }).receivesSnapshot("n2", at(2, 1))
     expect([node.role, node.state.commitIndex, node.base]).toEqual(["Leader", 2, at(2, 1)])
     expect(node.log).toEqual([2, 3])
   })
@@ -133,14 +133,14 @@ describe("a complete snapshot of a leader (figure 13)", () => {
   it.each([at(2, 2), at(9, 2)])(
     "makes a receiver that has been elected meanwhile step down if its log lacks the last entry, %o",
     (last) => {
-      const node = leader({ term: 3, log: [1, 1, 2] }).hasReceived("n2", last)
+      const node = leader({ term: 3, log: [1, 1, 2] }).receivesSnapshot("n2", last)
       expect([node.role, node.state.currentTerm, node.base]).toEqual(["Follower", 3, last])
       expect(node.actionsOf("SteppedDown")).toMatchObject([{ reason: { _tag: "SnapshotConflict" } }])
     }
   )
 
   it("keeps the later entries of a log that has the snapshot's last entry (step 6)", () => {
-    const node = followerOf("n2", { term: 3, log: [1, 1, 2, 2, 2] }).hasReceived("n2", at(3, 2))
+    const node = followerOf("n2", { term: 3, log: [1, 1, 2, 2, 2] }).receivesSnapshot("n2", at(3, 2))
     expect(logAndCommitOf(node)).toEqual({ base: at(3, 2), log: [2, 2], commitIndex: 3 })
     expect([node.storedBase, node.storedLog]).toEqual([at(3, 2), [2, 2]])
     expect(node.actionsOf("Persist")[0]).not.toHaveProperty("truncateFrom")
@@ -148,24 +148,24 @@ describe("a complete snapshot of a leader (figure 13)", () => {
   })
 
   it("changes neither log nor state machine if it ends before the commit index", () => {
-    const node = committed({ term: 3, log: [1, 1, 2, 2, 2], commit: 4 })
+    const node = committedFollower({ term: 3, log: [1, 1, 2, 2, 2], commit: 4 })
     const { log, commitIndex } = node.state
-    node.hasReceived("n2", at(3, 2))
+    node.receivesSnapshot("n2", at(3, 2))
     expect(node.state).toMatchObject({ log, commitIndex })
     expect([node.actionsOf("Persist"), node.actionsOf("RestoreMachine")]).toEqual([[], []])
   })
 
   it("changes neither log nor state machine if it ends at the commit index", () => {
-    const node = committed({ term: 3, log: [1, 1, 3] })
+    const node = committedFollower({ term: 3, log: [1, 1, 3] })
     const { log } = node.state
-    expect(node.hasReceived("n2", at(3, 3)).state).toMatchObject({ log, snapshot: { lastIndex: 3 } })
+    expect(node.receivesSnapshot("n2", at(3, 3)).state).toMatchObject({ log, snapshot: { lastIndex: 3 } })
     expect(node.actions).toEqual([])
   })
 
   it("is ignored if the receiver already has a newer snapshot", () => {
-    const node = followerOf("n2", { term: 3, log: [1] }).hasReceived("n2", at(8, 2))
+    const node = followerOf("n2", { term: 3, log: [1] }).receivesSnapshot("n2", at(8, 2))
     const before = node.state
-    expect(node.hasReceived("n2", at(5, 2)).state).toBe(before)
+    expect(node.receivesSnapshot("n2", at(5, 2)).state).toBe(before)
     expect(node.actions).toEqual([])
   })
 
@@ -175,7 +175,7 @@ describe("a complete snapshot of a leader (figure 13)", () => {
       [8, 5]
     ] as const) {
       const node = followerOf("n2", { term: 3, log: [1, 1] }).withSlowDisk()
-      for (const lastIndex of order) node.hasReceived("n2", at(lastIndex, 2))
+      for (const lastIndex of order) node.receivesSnapshot("n2", at(lastIndex, 2))
       node.persists()
       expect(logAndCommitOf(node)).toEqual({ base: at(8, 2), log: [], commitIndex: 8 })
       expect(node.storedBase).toEqual(at(8, 2))
@@ -185,7 +185,7 @@ describe("a complete snapshot of a leader (figure 13)", () => {
 
   it("is acknowledged only after the compacted log is on the disk", () => {
     const node = followerOf("n2", { term: 3, log: [1, 1] }).withSlowDisk()
-    expect(node.hasReceived("n2", at(5, 2)).sent).toEqual([])
+    expect(node.receivesSnapshot("n2", at(5, 2)).sent).toEqual([])
     expect(sentTags(node.persists())).toEqual(["InstallSnapshotReply"])
   })
 
@@ -193,14 +193,14 @@ describe("a complete snapshot of a leader (figure 13)", () => {
     const node = followerOf("n2", { term: 3, log: [1, 1] }).withSlowDisk()
     // The write of entries 3 to 5 is still in progress when a snapshot up to entry 4 is complete.
     node.receives("n2", Build.appendEntries({ term: 3, prev: at(2, 1), entries: [1, 1, 3] }))
-    node.hasReceived("n2", at(4, 1))
+    node.receivesSnapshot("n2", at(4, 1))
     expect([node.log, node.state.durability.durableIndex]).toEqual([[3], 4])
     node.persists(1)
     expect(node.state.durability.durableIndex).toBe(5)
   })
 
   it("lowers the durable index if it replaces durable entries, so that new ones are not acknowledged too early", () => {
-    const node = followerOf("n2", { term: 5, log: [1, 1, 1, 1, 1] }).hasReceived("n2", at(3, 4))
+    const node = followerOf("n2", { term: 5, log: [1, 1, 1, 1, 1] }).receivesSnapshot("n2", at(3, 4))
     expect([node.base, node.log, node.state.durability.durableIndex]).toEqual([at(3, 4), [], 3])
 
     // The old log was durable up to index 5. The new entries 4 and 5 are not, so a heartbeat is answered with
@@ -217,30 +217,30 @@ describe("a complete snapshot of a leader (figure 13)", () => {
     const node = followerOf("n2", { term: 3, log: [1] }).withSlowDisk()
     // The write of entries 2 to 6 ends only after the snapshot has discarded them.
     node.receives("n2", Build.appendEntries({ term: 3, prev: at(1, 1), entries: [1, 1, 1, 1, 1] }))
-    node.hasReceived("n2", at(3, 2))
+    node.receivesSnapshot("n2", at(3, 2))
     node.persists(1)
     expect(node.state.durability.durableIndex).toBe(3)
   })
 
   it("brings the membership of its last entry into force", () => {
     const membership = Build.membership({ voters: 5 })
-    const node = followerOf("n2", { term: 3 }).hasReceived("n2", at(5, 2), { membership })
+    const node = followerOf("n2", { term: 3 }).receivesSnapshot("n2", at(5, 2), { membership })
     expect(node.state.membership).toEqual(membership)
   })
 
   it("lets the follower append and commit the entries that come after it", () => {
-    const node = followerOf("n2", { term: 3, log: [1] }).hasReceived("n2", at(5, 2))
+    const node = followerOf("n2", { term: 3, log: [1] }).receivesSnapshot("n2", at(5, 2))
     node.receives("n2", Build.appendEntries({ term: 3, prev: at(5, 2), entries: [2, 3], commit: 7 }))
     expect([node.log, node.state.commitIndex]).toEqual([[2, 3], 7])
   })
 
   it("counts like its last entry when a voter compares logs (section 5.4.1)", () => {
-    const node = followerOf("n2", { term: 3, log: [1] }).hasReceived("n2", at(5, 2))
+    const node = followerOf("n2", { term: 3, log: [1] }).receivesSnapshot("n2", at(5, 2))
     /**
      * Whether each reply grants the vote to a candidate whose log ends with `last`. The wait is needed
      * because a node that has just heard from its leader grants no vote.
      */
-    const grants = (last: Build.Place) => {
+    const grants = (last: Build.IndexAndTerm) => {
       node.waits(1000).receives("n3", Build.requestVote({ term: node.state.currentTerm + 1, last }))
       return node.sent.map(([, message]) => message._tag === "RequestVoteReply" && message.granted)
     }
@@ -264,7 +264,7 @@ describe("appends to a log that begins after a snapshot", () => {
 
   it("are acknowledged up to the end of the snapshot even if they end before it, because it is committed", () => {
     const node = follower(given)
-    for (const prev of [Build.start, at(1, 1), at(2, 1)]) {
+    for (const prev of [Build.beforeFirstEntry, at(1, 1), at(2, 1)]) {
       node.receives("n2", Build.appendEntries({ term: 3, prev }))
       expect(node.sent).toEqual([["n2", Build.accepted({ term: 3, match: 3, applied: 3 })]])
     }

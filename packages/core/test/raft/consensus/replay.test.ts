@@ -66,7 +66,7 @@ describe("a leader", () => {
   /** The peer acknowledges the whole log of `elected`, and says up to which index it has applied it. */
   const reportsApplied = (node: Subject, peer: string, applied: number) =>
     node.receives(peer, Build.accepted({ term: 4, match: noOpIndex, applied }))
-  const nextHeartbeat = (node: Subject) => node.waits(heartbeatMillis).heartbeatDue()
+  const nextHeartbeat = (node: Subject) => node.waits(heartbeatMillis).firesHeartbeatTimer()
   /** The peers to which the last event has begun a leadership transfer. */
   const transferTargets = (node: Subject) => node.actionsOf("TransferBegun").map(({ to }) => to)
 
@@ -135,7 +135,7 @@ describe("a leader whose state machine has fallen behind the others", () => {
   /** A leader whose peer n2 has applied entry 1, the no-op. */
   const leaderWithPeerAhead = () => {
     const node = leader({ term: 1 })
-    node.replicatesTo("n2")
+    node.takeAppendsTo("n2")
     return node.receives("n2", {
       ...Build.accepted({ term: 1, match: 1 }),
       appliedIndex: index(1),

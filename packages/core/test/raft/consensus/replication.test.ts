@@ -9,7 +9,7 @@
  *
  * Each test drives the real consensus rules of one node, n1, by hand (see `Harness.ts`), and scripts the
  * replies of its peers. A log is written as the list of its entries' terms, and `leader` adds a no-op to the
- * given log. A leader sends appends only when the test calls `replicatesTo`, which returns them.
+ * given log. A leader sends appends only when the test calls `takeAppendsTo`, which returns them.
  *
  * In a rejection, `prev` is that of the rejected append, and `conflict` is the peer's first entry of the
  * conflicting term. If the peer's log is too short, `conflict` has term 0 and the first index that the peer
@@ -22,7 +22,7 @@ import * as Build from "../../support/consensus/Build.ts"
 import { candidate, follower, leader, type Subject } from "../../support/consensus/Harness.ts"
 
 /** `at(5, 2)` is the entry with index 5 and term 2. */
-const at = (index: number, term: number): Build.Place => ({ index, term })
+const at = (index: number, term: number): Build.IndexAndTerm => ({ index, term })
 
 /**
  * Summarizes the appends among some messages: the index after which each appends, the terms of its entries,
@@ -39,10 +39,10 @@ const appends = (messages: ReadonlyArray<RaftMessage>) =>
 
 /** Lets the peer acknowledge the whole log, and sends it the commit index, so that nothing more is due. */
 const withPeerCaughtUp = (node: Subject, peer: string): Subject => {
-  node.replicatesTo(peer)
+  node.takeAppendsTo(peer)
   const { lastIndex } = node.state.log
   node.receives(peer, Build.accepted({ term: node.state.currentTerm, match: lastIndex }))
-  node.replicatesTo(peer)
+  node.takeAppendsTo(peer)
   return node
 }
 
@@ -56,14 +56,14 @@ describe("a new leader (sections 5.3, 8)", () => {
   it("immediately sends its no-op to all peers", () => {
     const node = leader({ term: 4, log: [1, 3] })
     for (const peer of ["n2", "n3"])
-      expect(appends(node.replicatesTo(peer))).toEqual([{ prev: 2, entries: [4], commit: 0 }])
+      expect(appends(node.takeAppendsTo(peer))).toEqual([{ prev: 2, entries: [4], commit: 0 }])
   })
 
   it("sends a heartbeat to a peer as soon as it connects, before that peer would start an election", () => {
     const node = withPeerCaughtUp(leader({ term: 4 }), "n2")
-    expect(node.replicatesTo("n2")).toEqual([])
+    expect(node.takeAppendsTo("n2")).toEqual([])
     node.happens({ _tag: "PeersFound", peers: [Build.id("n2")] })
-    expect(appends(node.replicatesTo("n2"))).toEqual([{ prev: 1, entries: [], commit: 1 }])
+    expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 1, entries: [], commit: 1 }])
   })
 
   it("appends commands that are proposed together in their order, with a single write", () => {
@@ -108,25 +108,25 @@ describe("a new leader (sections 5.3, 8)", () => {
 describe("probing (section 5.3, end)", () => {
   it("the leader sends one probe at a time, and repeats it without its entries until it is answered", () => {
     const node = leader({ term: 4 })
-    expect(node.replicatesTo("n2")).toHaveLength(1)
+    expect(node.takeAppendsTo("n2")).toHaveLength(1)
     node.proposes("a")
-    expect(node.replicatesTo("n2")).toEqual([])
-    node.heartbeatDue()
-    expect(appends(node.replicatesTo("n2"))).toEqual([{ prev: 0, entries: [], commit: 0 }])
+    expect(node.takeAppendsTo("n2")).toEqual([])
+    node.firesHeartbeatTimer()
+    expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 0, entries: [], commit: 0 }])
     node.receives("n2", Build.accepted({ term: 4, match: 0 }))
-    expect(appends(node.replicatesTo("n2"))).toEqual([{ prev: 0, entries: [4, 4], commit: 0 }])
+    expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 0, entries: [4, 4], commit: 0 }])
   })
 
   it("after a rejection by a short log, the next probe is at the end of that log", () => {
     const node = leader({ term: 4, log: [1, 1, 1, 1] })
-    node.replicatesTo("n2")
+    node.takeAppendsTo("n2")
     node.receives("n2", Build.rejected({ term: 4, prev: 4, conflict: at(2, 0) }))
-    expect(appends(node.replicatesTo("n2"))).toEqual([{ prev: 1, entries: [1, 1, 1, 4], commit: 0 }])
+    expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 1, entries: [1, 1, 1, 4], commit: 0 }])
   })
 
   it("after a conflict in a term that the leader has, the next probe is at the leader's last entry of that term", () => {
     const node = leader({ term: 6, log: [1, 4, 4, 5, 5] })
-    node.replicatesTo("n2")
+    node.takeAppendsTo("n2")
     node.receives("n2", Build.rejected({ term: 6, prev: 5, conflict: at(2, 4) }))
     // The leader's last entry of term 4 has index 3, and a probe appends after `nextIndex - 1`.
     expect(node.progress("n2").nextIndex).toBe(4)
@@ -134,7 +134,7 @@ describe("probing (section 5.3, end)", () => {
 
   it("after a conflict in a term that the leader does not have, the next probe is before that term", () => {
     const node = leader({ term: 6, log: [1, 5, 5, 5, 5] })
-    node.replicatesTo("n2")
+    node.takeAppendsTo("n2")
     node.receives("n2", Build.rejected({ term: 6, prev: 5, conflict: at(3, 2) }))
     expect(node.progress("n2").nextIndex).toBeLessThanOrEqual(3)
   })
@@ -146,7 +146,7 @@ describe("probing (section 5.3, end)", () => {
       node.receives("n2", Build.rejected({ term: 9, prev, conflict: at(prev, 8) }))
       expect(node.progress("n2").nextIndex).toBeLessThanOrEqual(prev)
     }
-    expect(appends(node.replicatesTo("n2"))).toMatchObject([
+    expect(appends(node.takeAppendsTo("n2"))).toMatchObject([
       { prev: 0, entries: [1, 2, 3, 4, 5, 6, 7, 8, 9], commit: 0 }
     ])
   })
@@ -155,9 +155,9 @@ describe("probing (section 5.3, end)", () => {
     const node = withPeerCaughtUp(leader({ term: 4 }), "n2")
     expect(node.progress("n2")).toMatchObject({ mode: "Replicate", matchIndex: 1 })
     node.proposes("a")
-    expect(appends(node.replicatesTo("n2"))).toEqual([{ prev: 1, entries: [4], commit: 1 }])
+    expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 1, entries: [4], commit: 1 }])
     node.proposes("b")
-    expect(appends(node.replicatesTo("n2"))).toEqual([{ prev: 2, entries: [4], commit: 1 }])
+    expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 2, entries: [4], commit: 1 }])
   })
 
   it("an acknowledgement below the probed index does not end the probing", () => {
@@ -188,8 +188,8 @@ describe("replies that arrive late or twice", () => {
     expect(node.receives("n2", rejection).progress("n2")).toMatchObject({ nextIndex })
 
     // Nor does a further duplicate make the leader send its new probe again.
-    expect(node.replicatesTo("n2")).toHaveLength(1)
-    expect(node.receives("n2", rejection).replicatesTo("n2")).toEqual([])
+    expect(node.takeAppendsTo("n2")).toHaveLength(1)
+    expect(node.receives("n2", rejection).takeAppendsTo("n2")).toEqual([])
   })
 
   it("replies from an earlier term of the same leader change nothing", () => {
@@ -204,7 +204,7 @@ describe("replies that arrive late or twice", () => {
     // The leader steps down, because no peer has answered for an election timeout.
     const node = leader({ term: 6, log: [1, 4] })
       .waits(100)
-      .heartbeatDue()
+      .firesHeartbeatTimer()
     expect([node.role, node.state.currentTerm]).toEqual(["Follower", 6])
     const before = node.state
     node.receives("n2", Build.accepted({ term: 6, match: 3 }))
@@ -232,54 +232,56 @@ describe("pipelining", () => {
 
   it("after a lost append the follower's rejection makes the leader probe from matchIndex again", () => {
     const node = withPeerCaughtUp(leader({ term: 4 }), "n2").proposes("a")
-    node.replicatesTo("n2")
+    node.takeAppendsTo("n2")
     node.proposes("b")
-    node.replicatesTo("n2")
+    node.takeAppendsTo("n2")
     // The append with "a", at index 2, is lost, so the follower rejects the one with "b".
     node.receives("n2", Build.rejected({ term: 4, prev: 2, conflict: at(2, 0) }))
     expect(node.progress("n2")).toMatchObject({ mode: "Probe", nextIndex: 2, matchIndex: 1 })
-    expect(appends(node.replicatesTo("n2"))).toEqual([{ prev: 1, entries: [4, 4], commit: 1 }])
+    expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 1, entries: [4, 4], commit: 1 }])
   })
 
   it("after a lost append with many bytes in flight, only an answer to a new round ends the probe", () => {
     const node = withPeerCaughtUp(leader({ term: 4 }), "n2").proposes(longCommand, "b")
-    node.replicatesTo("n2")
+    node.takeAppendsTo("n2")
 
     // A rejection begins a probe in round 1.
     const rejection = Build.rejected({ term: 4, prev: 2, conflict: at(2, 0) })
-    expect(node.receives("n2", rejection).replicatesTo("n2")).toMatchObject([{ prevLogIndex: 1, round: 1 }])
+    expect(node.receives("n2", rejection).takeAppendsTo("n2")).toMatchObject([{ prevLogIndex: 1, round: 1 }])
 
     // Late replies to round 0 neither end the probe nor begin another one.
-    expect(node.receives("n2", Build.accepted({ term: 4, match: 1 })).replicatesTo("n2")).toEqual([])
-    expect(node.receives("n2", rejection).replicatesTo("n2")).toEqual([])
+    expect(node.receives("n2", Build.accepted({ term: 4, match: 1 })).takeAppendsTo("n2")).toEqual([])
+    expect(node.receives("n2", rejection).takeAppendsTo("n2")).toEqual([])
 
     // The answer to round 1 ends it, and the entries are sent again.
     node.receives("n2", Build.accepted({ term: 4, match: 1, round: 1 }))
-    expect(appends(node.replicatesTo("n2"))).toEqual([{ prev: 1, entries: [4, 4], commit: 1 }])
+    expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 1, entries: [4, 4], commit: 1 }])
   })
 
   it("after a lost first append, an empty follower's repeated acknowledgement of index 0 does not end the probe", () => {
     // The follower accepts the first probe, at index 0, and is sent all three entries.
     const node = leader({ term: 4 }).proposes(longCommand, "b")
-    node.replicatesTo("n2")
+    node.takeAppendsTo("n2")
     const acceptedInRound0 = Build.accepted({ term: 4, match: 0 })
-    expect(appends(node.receives("n2", acceptedInRound0).replicatesTo("n2"))).toEqual([
+    expect(appends(node.receives("n2", acceptedInRound0).takeAppendsTo("n2"))).toEqual([
       { prev: 0, entries: [4, 4, 4], commit: 0 }
     ])
 
     // They are lost, and a rejection begins a second probe at index 0. The old answer does not end it.
-    node.receives("n2", Build.rejected({ term: 4, prev: 2, conflict: at(1, 0) })).replicatesTo("n2")
-    expect(node.receives("n2", acceptedInRound0).replicatesTo("n2")).toEqual([])
+    node.receives("n2", Build.rejected({ term: 4, prev: 2, conflict: at(1, 0) })).takeAppendsTo("n2")
+    expect(node.receives("n2", acceptedInRound0).takeAppendsTo("n2")).toEqual([])
 
     // The answer to the new round does.
     node.receives("n2", Build.accepted({ term: 4, match: 0, round: 1 }))
-    expect(appends(node.replicatesTo("n2"))).toEqual([{ prev: 0, entries: [4, 4, 4], commit: 0 }])
+    expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 0, entries: [4, 4, 4], commit: 0 }])
   })
 
   it("a heartbeat appends after the last entry that was sent, so a follower that has missed it will reject it", () => {
     const node = withPeerCaughtUp(leader({ term: 4 }), "n2").proposes("a")
-    node.replicatesTo("n2")
-    expect(appends(node.heartbeatDue().replicatesTo("n2"))).toEqual([{ prev: 2, entries: [], commit: 1 }])
+    node.takeAppendsTo("n2")
+    expect(appends(node.firesHeartbeatTimer().takeAppendsTo("n2"))).toEqual([
+      { prev: 2, entries: [], commit: 1 }
+    ])
   })
 
   it("at most maxInflightEntries entries are in flight", () => {
@@ -288,21 +290,21 @@ describe("pipelining", () => {
       "b",
       "c"
     )
-    expect(appends(node.replicatesTo("n2"))).toEqual([{ prev: 1, entries: [4, 4], commit: 1 }])
+    expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 1, entries: [4, 4], commit: 1 }])
     node.receives("n2", Build.accepted({ term: 4, match: 2 }))
-    expect(appends(node.replicatesTo("n2"))).toEqual([{ prev: 3, entries: [4], commit: 2 }])
+    expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 3, entries: [4], commit: 2 }])
   })
 
   it("at most maxInflightBytes are in flight, exceeded by at most one append", () => {
     // Each entry has 25 bytes, so an append holds one, and the window two.
     const settings = { maxInflightBytes: 50, maxAppendBytes: 25 }
     const node = withPeerCaughtUp(leader({ term: 4, config: settings }), "n2").proposes("a", "b", "c")
-    expect(appends(node.replicatesTo("n2"))).toEqual([
+    expect(appends(node.takeAppendsTo("n2"))).toEqual([
       { prev: 1, entries: [4], commit: 1 },
       { prev: 2, entries: [4], commit: 1 }
     ])
     node.receives("n2", Build.accepted({ term: 4, match: 2 }))
-    expect(appends(node.replicatesTo("n2"))).toEqual([{ prev: 3, entries: [4], commit: 2 }])
+    expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 3, entries: [4], commit: 2 }])
   })
 
   it("the leader also sends heartbeats while the window is full", () => {
@@ -310,13 +312,15 @@ describe("pipelining", () => {
       "a",
       "b"
     )
-    node.replicatesTo("n2")
-    expect(appends(node.heartbeatDue().replicatesTo("n2"))).toEqual([{ prev: 2, entries: [], commit: 1 }])
+    node.takeAppendsTo("n2")
+    expect(appends(node.firesHeartbeatTimer().takeAppendsTo("n2"))).toEqual([
+      { prev: 2, entries: [], commit: 1 }
+    ])
   })
 
   it("an append has at most maxAppendBytes, but at least one entry", () => {
     const node = withPeerCaughtUp(leader({ term: 4, config: { maxAppendBytes: 1 } }), "n2").proposes("a", "b")
-    expect(appends(node.replicatesTo("n2"))).toEqual([
+    expect(appends(node.takeAppendsTo("n2"))).toEqual([
       { prev: 1, entries: [4], commit: 1 },
       { prev: 2, entries: [4], commit: 1 }
     ])
@@ -324,33 +328,33 @@ describe("pipelining", () => {
 
   it("a new commit index is sent immediately, once, to the peers that need it", () => {
     const node = withPeerCaughtUp(withPeerCaughtUp(leader({ term: 4 }), "n2"), "n3").proposes("a")
-    for (const peer of ["n2", "n3"]) node.replicatesTo(peer)
+    for (const peer of ["n2", "n3"]) node.takeAppendsTo(peer)
     node.receives("n2", Build.accepted({ term: 4, match: 2 }))
     const notice = Build.commitNotice({ term: 4, commit: 2 })
-    expect(node.replicatesTo("n2")).toEqual([notice])
-    expect(node.replicatesTo("n2")).toEqual([])
+    expect(node.takeAppendsTo("n2")).toEqual([notice])
+    expect(node.takeAppendsTo("n2")).toEqual([])
     // n3 has not acknowledged the entry yet, so it cannot use the commit index.
-    expect(node.replicatesTo("n3")).toEqual([])
+    expect(node.takeAppendsTo("n3")).toEqual([])
     node.receives("n3", Build.accepted({ term: 4, match: 2 }))
-    expect(node.replicatesTo("n3")).toEqual([notice])
+    expect(node.takeAppendsTo("n3")).toEqual([notice])
   })
 
   it("a new commit index is sent with an append if one is due anyway", () => {
     const node = withPeerCaughtUp(leader({ term: 4 }), "n2").proposes("a")
-    node.replicatesTo("n2")
+    node.takeAppendsTo("n2")
     // First with a new entry, and then with a heartbeat.
     node.receives("n2", Build.accepted({ term: 4, match: 2 })).proposes("b")
-    expect(appends(node.replicatesTo("n2"))).toEqual([{ prev: 2, entries: [4], commit: 2 }])
-    node.receives("n2", Build.accepted({ term: 4, match: 3 })).heartbeatDue()
-    expect(appends(node.replicatesTo("n2"))).toEqual([{ prev: 3, entries: [], commit: 3 }])
-    expect(node.replicatesTo("n2")).toEqual([])
+    expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 2, entries: [4], commit: 2 }])
+    node.receives("n2", Build.accepted({ term: 4, match: 3 })).firesHeartbeatTimer()
+    expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 3, entries: [], commit: 3 }])
+    expect(node.takeAppendsTo("n2")).toEqual([])
   })
 
   it("a heartbeat is sent to all members, learners too", () => {
     const node = leader({ term: 4, learners: 1 })
-    for (const peer of ["n2", "n3", "n4"]) expect(node.replicatesTo(peer)).toHaveLength(1)
-    node.heartbeatDue()
-    for (const peer of ["n2", "n3", "n4"]) expect(node.replicatesTo(peer)).toHaveLength(1)
+    for (const peer of ["n2", "n3", "n4"]) expect(node.takeAppendsTo(peer)).toHaveLength(1)
+    node.firesHeartbeatTimer()
+    for (const peer of ["n2", "n3", "n4"]) expect(node.takeAppendsTo(peer)).toHaveLength(1)
   })
 })
 
@@ -362,19 +366,19 @@ describe("a peer that may come back with an emptied disk, or with an old copy of
     const node = losesConnection(withPeerCaughtUp(leader({ term: 4, log: [1, 3] }), "n2"), "n2")
     expect(node.progress("n2")).toMatchObject({ mode: "Probe", matchIndex: 3, nextIndex: 4 })
     node.proposes("a")
-    expect(appends(node.replicatesTo("n2"))).toEqual([{ prev: 3, entries: [4], commit: 3 }])
-    expect(node.replicatesTo("n2")).toEqual([])
+    expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 3, entries: [4], commit: 3 }])
+    expect(node.takeAppendsTo("n2")).toEqual([])
   })
 
   it("loses its matchIndex if it rejects an entry that it had acknowledged, and receives the whole log", () => {
     const node = losesConnection(withPeerCaughtUp(leader({ term: 4, log: [1, 3] }), "n2"), "n2")
-    node.replicatesTo("n2")
+    node.takeAppendsTo("n2")
     node.receives("n2", Build.rejected({ term: 4, prev: 3, conflict: at(1, 0) }))
     expect(node.actionsOf("PeerLostEntries")).toEqual([
       { _tag: "PeerLostEntries", peer: "n2", acknowledged: 3 }
     ])
     expect(node.progress("n2")).toMatchObject({ mode: "Probe", matchIndex: 0, nextIndex: 1 })
-    expect(appends(node.replicatesTo("n2"))).toEqual([{ prev: 0, entries: [1, 3, 4], commit: 3 }])
+    expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 0, entries: [1, 3, 4], commit: 3 }])
     node.receives("n2", Build.accepted({ term: 4, match: 3 }))
     expect(node.progress("n2")).toMatchObject({ mode: "Replicate", matchIndex: 3 })
   })
@@ -383,7 +387,7 @@ describe("a peer that may come back with an emptied disk, or with an old copy of
     const node = leader({ term: 4, voters: 5 })
     node.proposes("a")
     withPeerCaughtUp(node, "n2")
-    losesConnection(node, "n2").replicatesTo("n2")
+    losesConnection(node, "n2").takeAppendsTo("n2")
     node.receives("n2", Build.rejected({ term: 4, prev: 2, conflict: at(1, 0) }))
     // If n2 still counted, n1, n2 and n3 would be a majority for entry 2.
     node.receives("n3", Build.accepted({ term: 4, match: 2 }))
@@ -399,7 +403,7 @@ describe("a peer that may come back with an emptied disk, or with an old copy of
 
   it("keeps its progress if it has accepted an append since its connection broke", () => {
     const node = losesConnection(withPeerCaughtUp(leader({ term: 4, log: [1, 3] }), "n2"), "n2")
-    node.replicatesTo("n2")
+    node.takeAppendsTo("n2")
     node.receives("n2", Build.accepted({ term: 4, match: 3 }))
     node.receives("n2", Build.rejected({ term: 4, prev: 3, conflict: at(1, 0) }))
     expect(node.progress("n2")).toMatchObject({ mode: "Replicate", matchIndex: 3 })
@@ -424,8 +428,8 @@ describe("a heartbeat that is due together with new entries (thesis, section 6.2
    */
   const appendsAfterSilence = (intervals: number) => {
     const node = withPeerCaughtUp(leader({ term: 4 }), "n2")
-    node.waits(intervals * node.state.config.heartbeatIntervalMillis).heartbeatDue()
-    return appends(node.proposes("a").replicatesTo("n2"))
+    node.waits(intervals * node.state.config.heartbeatIntervalMillis).firesHeartbeatTimer()
+    return appends(node.proposes("a").takeAppendsTo("n2"))
   }
 
   it("carries the entries if the peer has answered since the previous heartbeat", () => {

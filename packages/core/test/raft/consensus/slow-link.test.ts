@@ -27,7 +27,7 @@ const term = 4
 /** A part of a long message from `peer` arrives. */
 const receivesPart = (node: Subject, peer = "n2") => node.happens({ _tag: "Receiving", peer })
 
-const heartbeat = (round: number) => Build.appendEntries({ term, prev: Build.start, round })
+const heartbeat = (round: number) => Build.appendEntries({ term, prev: Build.beforeFirstEntry, round })
 
 /** Whether the node grants a pre-vote to n3, whose log is longer than its own. */
 const grantsPreVote = (node: Subject): boolean =>
@@ -101,13 +101,13 @@ describe("a follower that receives a part of its leader's message", () => {
     // This test has two nodes, and each knows the other as n2. The follower connects with a new data
     // directory, so the leader ignores all replies to rounds before `firstRound`.
     const leaderNode = leader({ term, log: [3, 3] })
-      .meets("n2", 1)
-      .meets("n2", 2)
+      .peerConnects("n2", 1)
+      .peerConnects("n2", 2)
     const { firstRound } = leaderNode.progress("n2")
     expect(firstRound).toBeGreaterThan(0)
 
     // The follower rejects the probe, but must remember its round for the reply to a part.
-    const node = follower({ term, log: [1] }).receives("n2", leaderNode.replicatesTo("n2")[0]!)
+    const node = follower({ term, log: [1] }).receives("n2", leaderNode.takeAppendsTo("n2")[0]!)
     expect(node.sent).toMatchObject([["n2", { _tag: "AppendEntriesRejected" }]])
     expect(receivesPart(node.waits(90)).sent).toMatchObject(
       acknowledgement({ matchIndex: 0, round: firstRound })
@@ -123,13 +123,13 @@ describe("a follower that receives a part of its leader's message", () => {
 describe("a leader that receives a part of a follower's message", () => {
   it("stays in office for another election timeout", () => {
     const node = receivesPart(leading().waits(90))
-    expect(node.waits(99).heartbeatDue().role).toBe("Leader")
-    expect(node.waits(1).heartbeatDue().role).toBe("Follower")
+    expect(node.waits(99).firesHeartbeatTimer().role).toBe("Leader")
+    expect(node.waits(1).firesHeartbeatTimer().role).toBe("Follower")
   })
 
   it("steps down if it does not form a majority with that follower", () => {
     const node = receivesPart(leading({ voters: 5 }).waits(90))
-    expect(node.waits(10).heartbeatDue().role).toBe("Follower")
+    expect(node.waits(10).firesHeartbeatTimer().role).toBe("Follower")
   })
 
   it("refuses pre-votes for another election timeout", () => {
@@ -141,8 +141,8 @@ describe("a leader that receives a part of a follower's message", () => {
   it("does not count its own pause as silence since that part", () => {
     // 60 ms of silence come before the pause, so the election timeout is over 40 ms after it.
     const node = receivesPart(leading().waits(90)).waits(60).pauses(5000)
-    expect(node.waits(39).heartbeatDue().role).toBe("Leader")
-    expect(node.waits(1).heartbeatDue().role).toBe("Follower")
+    expect(node.waits(39).firesHeartbeatTimer().role).toBe("Leader")
+    expect(node.waits(1).firesHeartbeatTimer().role).toBe("Follower")
   })
 
   it("confirms a read only when the follower has answered its round", () => {
@@ -158,7 +158,7 @@ describe("a leader that receives a part of a follower's message", () => {
     const read = { _tag: "ReadsRequested", readIds: [7], byLease: true } as const
     const node = leading({ config: { leaseReads: true, maxClockDriftPercent: 10 } })
     // The answered heartbeat at 0 ms gives a lease until 90 ms: the election timeout, less 10% for drift.
-    node.heartbeatDue().receives("n2", reply).waits(80).heartbeatDue()
+    node.firesHeartbeatTimer().receives("n2", reply).waits(80).firesHeartbeatTimer()
     // The part and the repeated acknowledgement arrive at 80 ms.
     receivesPart(node).receives("n2", reply)
     expect(node.waits(9).happens(read).actionsOf("ReadsConfirmed")).toHaveLength(1)
@@ -204,7 +204,7 @@ describe("a probe", () => {
   /** Sends the appends that are due for n2, and returns the number of entries in each. */
   const entriesPerAppend = (node: Subject) =>
     node
-      .replicatesTo("n2")
+      .takeAppendsTo("n2")
       .flatMap((message) => (message._tag === "AppendEntries" ? [Build.termsOf(message.blocks).length] : []))
 
   it("carries its entries if they have less than 32 KiB", () => {
@@ -215,7 +215,7 @@ describe("a probe", () => {
   it("leaves out entries of more than 32 KiB in total, which follow when it is accepted", () => {
     const node = probing(contactBytes / 2, contactBytes / 2)
     expect(entriesPerAppend(node)).toEqual([0])
-    expect(entriesPerAppend(node.heartbeatDue())).toEqual([0])
+    expect(entriesPerAppend(node.firesHeartbeatTimer())).toEqual([0])
     expect(entriesPerAppend(node.receives("n2", Build.accepted({ term, match: 1 })))).toEqual([2])
   })
 })
@@ -234,8 +234,13 @@ describe("the delivered index", () => {
 
   it("is the commit index until a heartbeat is answered, and then the last entry before that heartbeat", () => {
     // The heartbeat of round 1 follows "a", at index 2, and that of round 2 follows "b", at index 3.
-    const node = leading().proposes("a").heartbeatDue().proposes("b").heartbeatDue().proposes("c")
-    node.replicatesTo("n2")
+    const node = leading()
+      .proposes("a")
+      .firesHeartbeatTimer()
+      .proposes("b")
+      .firesHeartbeatTimer()
+      .proposes("c")
+    node.takeAppendsTo("n2")
     expect(deliveredIndex(node)).toBe(1)
     expect(deliveredIndex(answersRound(node, "n2", 1))).toBe(2)
     expect(deliveredIndex(answersRound(node, "n2", 2))).toBe(3)
@@ -245,16 +250,16 @@ describe("the delivered index", () => {
     // n3 acknowledges the no-op too, so that both n2 and n3 are past probing.
     const node = answersRound(leading({ voters: 5 }), "n3", 0)
       .proposes("a")
-      .heartbeatDue()
-    for (const peer of ["n2", "n3"]) node.replicatesTo(peer)
+      .firesHeartbeatTimer()
+    for (const peer of ["n2", "n3"]) node.takeAppendsTo(peer)
     expect(deliveredIndex(answersRound(node, "n2", 1))).toBe(1)
     expect(deliveredIndex(answersRound(node, "n3", 1))).toBe(2)
   })
 
   it("excludes entries that a full window has held back", () => {
     const node = leading({ config: { maxInflightEntries: 1 } })
-    node.proposes("a").replicatesTo("n2")
-    node.proposes("b").heartbeatDue().replicatesTo("n2")
+    node.proposes("a").takeAppendsTo("n2")
+    node.proposes("b").firesHeartbeatTimer().takeAppendsTo("n2")
     expect(deliveredIndex(answersRound(node, "n2", 1))).toBe(2)
   })
 

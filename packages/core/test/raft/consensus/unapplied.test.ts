@@ -48,7 +48,7 @@ describe("a follower", () => {
   })
 
   it("does not count the entries that its snapshot covers, even before it has restored that snapshot", () => {
-    const node = followerOf("n2", { ...given, committed: 5 }).hasTaken({ index: 3, term: 3 })
+    const node = followerOf("n2", { ...given, committed: 5 }).takesSnapshot({ index: 3, term: 3 })
     // The base of 0 shows that the log still has those entries.
     expect([node.base.index, isFullAfterApplying(node, 0)]).toEqual([0, false])
   })
@@ -66,7 +66,7 @@ describe("a leader with a full follower", () => {
   const describeSent = (message: RaftMessage): string =>
     message._tag === "AppendEntries" ? `${Build.termsOf(message.blocks).length} entries` : message._tag
   /** Sends what is due for `peer`, and describes each message. A heartbeat is "0 entries". */
-  const sentTo = (node: Subject, peer: string) => node.replicatesTo(peer).map(describeSent)
+  const sentTo = (node: Subject, peer: string) => node.takeAppendsTo(peer).map(describeSent)
   /** The peer acknowledges the entries up to `match`, and says whether it is full. */
   const reports = (
     node: Subject,
@@ -76,8 +76,8 @@ describe("a leader with a full follower", () => {
 
   /** A leader of term 2 whose no-op, at index 1, is on all nodes. n2 is full, and no message is due. */
   const withFullPeer = () => {
-    const node = reports(Changes.settled(), "n2", { match: 1, isFull: true })
-    for (const peer of ["n2", "n3"]) node.replicatesTo(peer)
+    const node = reports(Changes.settledLeader(), "n2", { match: 1, isFull: true })
+    for (const peer of ["n2", "n3"]) node.takeAppendsTo(peer)
     return node
   }
 
@@ -85,19 +85,19 @@ describe("a leader with a full follower", () => {
     const node = withFullPeer().proposes("a", "b")
     expect([sentTo(node, "n2"), sentTo(node, "n3")]).toEqual([[], ["2 entries"]])
     expect(reports(node, "n3", { match: 3, isFull: false }).state.commitIndex).toBe(3)
-    expect(sentTo(node.waits(20).heartbeatDue(), "n2")).toEqual(["0 entries"])
+    expect(sentTo(node.waits(20).firesHeartbeatTimer(), "n2")).toEqual(["0 entries"])
   })
 
   it("keeps sending heartbeats if their replies are lost, and sends the entries once a reply reports capacity", () => {
     const node = withFullPeer().proposes("a", "b")
     for (let lost = 0; lost < 3; lost++)
-      expect(sentTo(node.waits(20).heartbeatDue(), "n2")).toEqual(["0 entries"])
+      expect(sentTo(node.waits(20).firesHeartbeatTimer(), "n2")).toEqual(["0 entries"])
     expect(sentTo(reports(node, "n2", { match: 1, isFull: false }), "n2")).toEqual(["2 entries"])
   })
 
   it("still tells that follower the commit index", () => {
-    const node = Changes.settled().proposes("a")
-    node.replicatesTo("n2")
+    const node = Changes.settledLeader().proposes("a")
+    node.takeAppendsTo("n2")
     expect(sentTo(reports(node, "n2", { match: 2, isFull: true }).proposes("b"), "n2")).toEqual([
       "CommitNotice"
     ])
@@ -106,7 +106,7 @@ describe("a leader with a full follower", () => {
   it("sends that follower no entries after a broken connection either", () => {
     const node = withFullPeer().proposes("a")
     node.happens({ _tag: "PeerLost", peer: Build.id("n2") })
-    expect(sentTo(node.waits(20).heartbeatDue(), "n2")).toEqual(["0 entries"])
+    expect(sentTo(node.waits(20).firesHeartbeatTimer(), "n2")).toEqual(["0 entries"])
   })
 
   it("commits the first entry of its term once that follower has capacity, if the majority needs it", () => {
@@ -122,12 +122,12 @@ describe("a leader with a full follower", () => {
     node.happens({ _tag: "TransferRequested", requestId: 1, kind: "Manual", to: Build.id("n2") })
     expect([node.sent, sentTo(node, "n2")]).toEqual([[], []])
     // A transfer may take an election timeout, and is given up at the last heartbeat before that.
-    expect(node.waits(90).heartbeatDue().actionsOf("TransferAbandoned")).toHaveLength(1)
+    expect(node.waits(90).firesHeartbeatTimer().actionsOf("TransferAbandoned")).toHaveLength(1)
     expect(node.proposes("b").actionsOf("ProposalsAppended")).toHaveLength(1)
   })
 
   it("does not promote a learner while it is full", () => {
-    const node = reports(Changes.settled({ learners: 1 }), "n4", { match: 1, isFull: true })
+    const node = reports(Changes.settledLeader({ learners: 1 }), "n4", { match: 1, isFull: true })
     expect(node.changes(Changes.promote("n4")).rejection).toMatchObject({ _tag: "LearnerLags" })
     expect(
       reports(node, "n4", { match: 1, isFull: false }).changes(Changes.promote("n4")).rejection

@@ -9,7 +9,7 @@
  * - `startAtLeader` only appends a command to the leader's log, and does not wait for the commit.
  * - `checkOneLeader` waits for a leader among the connected servers, and returns it.
  * - `nCommitted` tells how many servers have applied the command at an index.
- * - `placeOf` counts the applied commands up to an index, which leaves out the leaders' no-ops.
+ * - `commandCountUpTo` counts the applied commands up to an index, which leaves out the leaders' no-ops.
  * - `after(server, n)` is the server that comes n steps later in a ring, so it just names another one.
  *
  * Commands such as "101" are arbitrary texts.
@@ -46,12 +46,12 @@ lab("three commands are committed in order, and none before it is proposed", { s
   Effect.gen(function* () {
     // The delay leaves time for the first election.
     let last = yield* lab.one("1", { expectedServers: 3, retry: false }).pipe(Effect.delay("2 seconds"))
-    assert.strictEqual(lab.placeOf(last), 1)
+    assert.strictEqual(lab.commandCountUpTo(last), 1)
     for (const place of [2, 3]) {
       assert.strictEqual(lab.nCommitted(next(last)).count, 0)
       const index = yield* lab.one(`${place}`, { expectedServers: 3, retry: false })
       assert.strictEqual(index, next(last))
-      assert.strictEqual(lab.placeOf(index), place)
+      assert.strictEqual(lab.commandCountUpTo(index), place)
       last = index
     }
   })
@@ -100,7 +100,7 @@ lab("commands are committed with one of two followers disconnected, but not with
     lab.disconnect(lab.after(leader, 2))
     const { index } = yield* lab.startAtLeader(leader, "104")
     // Only the three earlier commands have been applied.
-    assert.strictEqual(lab.placeOf(index), 3)
+    assert.strictEqual(lab.commandCountUpTo(index), 3)
     yield* Effect.sleep(2 * labElectionTimeoutMillis)
     assert.strictEqual(lab.nCommitted(index).count, 0)
   })

@@ -61,8 +61,8 @@ const assertEqualStates = (lab: Lab) =>
   Effect.gen(function* () {
     const index = yield* lab.one(lab.newCommand(), onAllServers)
     const [first, ...others] = lab.servers.map(lab.commands)
-    // `placeOf` counts the commands up to an index.
-    assert.strictEqual(first?.length, lab.placeOf(index))
+    // `commandCountUpTo` counts the commands up to an index.
+    assert.strictEqual(first?.length, lab.commandCountUpTo(index))
     for (const other of others) assert.deepStrictEqual(other, first)
   })
 

@@ -4,8 +4,8 @@
  * `startCluster` runs three real nodes on a simulated network and simulated disks, in virtual time.
  * `local(nodeId)` is a node's `Raft`, and `drive` lets time pass until an effect ends. The test itself plays
  * the _service_, the user's code that reads a node's `applyCh`. `takeUpTo` takes the messages up to an index,
- * and `readUpTo` returns them as texts: "1" is a leader's no-op at index 1, "2 a" is the command "a" at index
- * 2, and "3 snapshot ab" is a snapshot up to index 3 with the contents "ab".
+ * and `takeDescribedUpTo` returns them as texts: "1" is a leader's no-op at index 1, "2 a" is the command "a"
+ * at index 2, and "3 snapshot ab" is a snapshot up to index 3 with the contents "ab".
  */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -23,7 +23,7 @@ const withFourCommands = Effect.fnUntraced(function* (options: Parameters<typeof
   const cluster = yield* startCluster({ config, ...options })
   const { advance, leader, local } = cluster
   yield* cluster.propose(leader, "a", "b", "c", "d")
-  yield* cluster.readUpTo(leader, 5)
+  yield* cluster.takeDescribedUpTo(leader, 5)
   /** Gives the nodes time for what they do in the background, such as writing a snapshot. */
   const settle = advance(200)
   /** Lets the cluster settle, and returns the last index that a node has compacted, or 0. */
@@ -41,17 +41,19 @@ it.effect(
     Effect.gen(function* () {
       // With these settings, a node with state machines would take a snapshot.
       const eager = { ...config, snapshotEveryEntries: 2, snapshotAtLeastBytes: 1 }
-      const { advance, baseOf, leader, readUpTo, restart } = yield* withFourCommands({ config: eager })
+      const { advance, baseOf, leader, takeDescribedUpTo, restart } = yield* withFourCommands({
+        config: eager
+      })
       yield* advance("5 seconds")
       assert.strictEqual(yield* baseOf(leader), 0)
       yield* restart(leader)
-      assert.deepEqual(yield* readUpTo(leader, 5), ["1", "2 a", "3 b", "4 c", "5 d"])
+      assert.deepEqual(yield* takeDescribedUpTo(leader, 5), ["1", "2 a", "3 b", "4 c", "5 d"])
     })
 )
 
 it.effect("after a restart, applyCh delivers the snapshot and then the entries after it", () =>
   Effect.gen(function* () {
-    const { baseOf, kill, leader, local, readUpTo, start } = yield* withFourCommands()
+    const { baseOf, kill, leader, local, takeDescribedUpTo, start } = yield* withFourCommands()
     const state = Buffer.from("ab")
     yield* local(leader).snapshot(3, state)
     // The service may reuse its buffer as soon as the call has returned.
@@ -60,7 +62,7 @@ it.effect("after a restart, applyCh delivers the snapshot and then the entries a
 
     yield* kill(leader)
     yield* start(leader)
-    assert.deepEqual(yield* readUpTo(leader, 5), ["3 snapshot ab", "4 c", "5 d"])
+    assert.deepEqual(yield* takeDescribedUpTo(leader, 5), ["3 snapshot ab", "4 c", "5 d"])
   })
 )
 
@@ -69,14 +71,14 @@ it.effect.each([0, 1_300_000])(
   "a follower that is far behind gets the leader's snapshot of %d bytes",
   (sizeBytes) =>
     Effect.gen(function* () {
-      const { advance, follower, leader, local, network, propose, readUpTo, restart, takeUpTo } =
+      const { advance, follower, leader, local, network, propose, takeDescribedUpTo, restart, takeUpTo } =
         yield* startCluster({ config })
-      yield* readUpTo(follower, 1)
+      yield* takeDescribedUpTo(follower, 1)
 
       // The follower misses two commands, which the leader then compacts.
       network.isolate(follower)
       const { index, term } = yield* propose(leader, "a", "b")
-      yield* readUpTo(leader, index)
+      yield* takeDescribedUpTo(leader, index)
       // 251 is prime, so the pattern does not repeat with each chunk, and a misplaced chunk would be noticed.
       const snapshot = new Uint8Array(sizeBytes).map((_, offset) => offset % 251)
       yield* advance("1 second")
@@ -104,7 +106,8 @@ it.effect(
   "a snapshot at or below the newest one is ignored, also while that one is still being written",
   () =>
     Effect.gen(function* () {
-      const { baseOf, disk, leader, local, ownerOf, readUpTo, restart, settle } = yield* withFourCommands()
+      const { baseOf, disk, leader, local, ownerOf, takeDescribedUpTo, restart, settle } =
+        yield* withFourCommands()
       const { snapshot } = local(leader)
 
       // The snapshot at 3 comes while the one at 4 still waits for the disk.
@@ -117,7 +120,7 @@ it.effect(
       yield* Effect.all([snapshot(4, bytes("again")), snapshot(0, bytes("empty"))])
       yield* settle
       yield* restart(leader)
-      assert.deepEqual(yield* readUpTo(leader, 5), ["4 snapshot abc", "5 d"])
+      assert.deepEqual(yield* takeDescribedUpTo(leader, 5), ["4 snapshot abc", "5 d"])
     })
 )
 
@@ -125,9 +128,9 @@ it.effect(
   "a snapshot is refused if applyCh has not delivered its index or an argument is invalid, and the log stays",
   () =>
     Effect.gen(function* () {
-      const { baseOf, follower, local, readUpTo, settle } = yield* withFourCommands()
+      const { baseOf, follower, local, takeDescribedUpTo, settle } = yield* withFourCommands()
       const { snapshot } = local(follower)
-      assert.deepEqual(yield* readUpTo(follower, 2), ["1", "2 a"])
+      assert.deepEqual(yield* takeDescribedUpTo(follower, 2), ["1", "2 a"])
       yield* settle
 
       // The indexes 3 and 5 are committed, and 6 does not exist.
@@ -143,7 +146,7 @@ it.effect(
       for (const call of invalidCalls) assert.strictEqual((yield* reasonOf(call))._tag, "InvalidInput")
 
       assert.strictEqual(yield* baseOf(follower), 0)
-      assert.deepEqual(yield* readUpTo(follower, 5), ["3 b", "4 c", "5 d"])
+      assert.deepEqual(yield* takeDescribedUpTo(follower, 5), ["3 b", "4 c", "5 d"])
     })
 )
 
@@ -183,14 +186,16 @@ it.effect(
   "a new member can take a snapshot at an index before the entry that added it, and restart from that",
   () =>
     Effect.gen(function* () {
-      const { baseOf, drive, leader, local, readUpTo, restart } = yield* withFourCommands({ spares: 1 })
+      const { baseOf, drive, leader, local, takeDescribedUpTo, restart } = yield* withFourCommands({
+        spares: 1
+      })
       // n4 is the spare node, which runs outside the cluster until entry 6 adds it.
       yield* drive(local(leader).changeMembership({ _tag: "AddLearner", nodeId: "n4", address: "memory:n4" }))
-      assert.deepEqual(yield* readUpTo("n4", 6), ["1", "2 a", "3 b", "4 c", "5 d", "6"])
+      assert.deepEqual(yield* takeDescribedUpTo("n4", 6), ["1", "2 a", "3 b", "4 c", "5 d", "6"])
       yield* local("n4").snapshot(5, bytes("abcd"))
       assert.strictEqual(yield* baseOf("n4"), 5)
       yield* restart("n4")
-      assert.deepEqual(yield* readUpTo("n4", 6), ["5 snapshot abcd", "6"])
+      assert.deepEqual(yield* takeDescribedUpTo("n4", 6), ["5 snapshot abcd", "6"])
       assert.lengthOf((yield* local("n4").status).membership.voters, 3)
     })
 )

@@ -4,8 +4,8 @@
  * `startCluster` runs three real nodes on a simulated network and simulated disks, in virtual time.
  * `local(nodeId)` is a node's `Raft`, and `drive` lets time pass until an effect ends. The test itself plays
  * the _service_, the user's code that reads a node's `applyCh`. `takeUpTo` takes the messages up to an index,
- * and `readUpTo` returns them as texts: "1" is a leader's no-op at index 1, and "2 a" is the command "a" at
- * index 2. `propose` calls `start` for each command, and returns the last one's index and term.
+ * and `takeDescribedUpTo` returns them as texts: "1" is a leader's no-op at index 1, and "2 a" is the command
+ * "a" at index 2. `propose` calls `start` for each command, and returns the last one's index and term.
  */
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -71,7 +71,7 @@ it.effect(
   "the log is unaffected if a service changes the bytes that it has passed to start, or read from applyCh",
   () =>
     Effect.gen(function* () {
-      const { advance, follower, leader, local, network, readUpTo, takeUpTo } = yield* startCluster()
+      const { advance, follower, leader, local, network, takeDescribedUpTo, takeUpTo } = yield* startCluster()
       // The follower gets the entry only at the end, so it shows what the leader's log has by then.
       network.isolate(follower)
 
@@ -88,7 +88,7 @@ it.effect(
 
       network.heal()
       yield* advance("1 second")
-      assert.deepEqual(yield* readUpTo(follower, 2), ["1", "2 a"])
+      assert.deepEqual(yield* takeDescribedUpTo(follower, 2), ["1", "2 a"])
     })
 )
 
@@ -111,13 +111,14 @@ it.effect(
 
 it.effect("after a power failure of all nodes, applyCh begins again at index 1", () =>
   Effect.gen(function* () {
-    const { kill, leader, nodeIds, propose, readUpTo, start } = yield* startCluster()
+    const { kill, leader, nodeIds, propose, takeDescribedUpTo, start } = yield* startCluster()
     yield* propose(leader, "a", "b")
-    yield* readUpTo(leader, 3)
+    yield* takeDescribedUpTo(leader, 3)
     yield* Effect.forEach(nodeIds, (nodeId) => kill(nodeId))
     yield* Effect.forEach(nodeIds, start)
     // Index 4 is the new leader's no-op.
-    for (const nodeId of nodeIds) assert.deepEqual(yield* readUpTo(nodeId, 4), ["1", "2 a", "3 b", "4"])
+    for (const nodeId of nodeIds)
+      assert.deepEqual(yield* takeDescribedUpTo(nodeId, 4), ["1", "2 a", "3 b", "4"])
   })
 )
 
@@ -220,7 +221,8 @@ it.effect(
   "when a node stops, a waiting reader of applyCh and all later calls fail with the reason for the stop",
   () =>
     Effect.gen(function* () {
-      const { disk, drive, follower, leader, local, ownerOf, propose, readUpTo, stop } = yield* startCluster()
+      const { disk, drive, follower, leader, local, ownerOf, propose, takeDescribedUpTo, stop } =
+        yield* startCluster()
       /**
        * Makes each of the four calls of `Raft` at a node, and returns the tags of the reasons why they fail.
        */
@@ -237,7 +239,7 @@ it.effect(
       assert.deepEqual(yield* failuresOfAllCalls(follower), Array(4).fill("ShuttingDown"))
 
       // The leader stops because its disk fails, while its service waits for a message.
-      yield* readUpTo(leader, 1)
+      yield* takeDescribedUpTo(leader, 1)
       const waiting = yield* Effect.forkChild(reasonOf(Queue.take(local(leader).applyCh)))
       yield* disk.failNextWrite(ownerOf(leader))
       yield* propose(leader, "a")

@@ -8,7 +8,7 @@
  * whose `Append` returns the number of earlier commands. A call through `cluster.at` lets time pass until it
  * ends. One through `cluster.methods` does not, so a test forks it, or passes it to `cluster.drive`.
  */
-import { storeOf } from "@effect-raft/scripted/Build"
+import { storeIdOf } from "@effect-raft/scripted/Build"
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -74,7 +74,7 @@ for (const fate of ["Lost", "Kept"] satisfies ReadonlyArray<Fate>) {
         const fake = yield* FakeNode.start(cluster, other)
         fake.send(voter, {
           _tag: "RequestVote",
-          candidateStoreId: storeOf("n9"),
+          candidateStoreId: storeIdOf("n9"),
           term: currentTerm,
           wallMillis: 0,
           lastLogIndex: LogIndex.plus(LogIndex.zero, 9),
@@ -89,7 +89,7 @@ for (const fate of ["Lost", "Kept"] satisfies ReadonlyArray<Fate>) {
         assert.deepStrictEqual(replies, [
           {
             _tag: "RequestVoteReply",
-            candidateStoreId: storeOf("n9"),
+            candidateStoreId: storeIdOf("n9"),
             voterStoreId: cluster.state(voter).storeId,
             term: currentTerm,
             granted: fate === "Lost"

@@ -7,7 +7,7 @@
  * `Journal`, a list of texts, whose `Append` returns the number of earlier commands. A `FakeNode` lets a test
  * send any message in the name of a stopped node.
  */
-import { storeOf } from "@effect-raft/scripted/Build"
+import { storeIdOf } from "@effect-raft/scripted/Build"
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { sample, scaled } from "../../../../../tools/vitest/Scale.ts"
@@ -77,7 +77,7 @@ clusterTest("a very high term does not depose a healthy leader", { size: 3 }, (c
       fake.send(to, { _tag: "PreVote", term: 1_000_000 as Term, wallMillis: 0, ...newerLog })
       fake.send(to, {
         _tag: "RequestVote",
-        candidateStoreId: storeOf("n9"),
+        candidateStoreId: storeIdOf("n9"),
         term: 1_000_000 as Term,
         wallMillis: 0,
         ...newerLog,

@@ -1,16 +1,16 @@
 /**
  * Tests how a cluster behaves when more calls arrive than it can serve (docs/concepts/overload.md).
  *
- * `run` starts three real nodes on virtual time. Their state machine, `Mill`, has handlers that take as much
- * of that time as the caller asks for. Most commands here take 10 ms, so the cluster's _capacity_ is almost
- * 100 commands a second. The load comes from three helpers of `support/LoadSpike.ts`:
+ * `run` starts three real nodes on virtual time. Their state machine, `CostlyMachine`, has handlers that take
+ * as much of that time as the caller asks for. Most commands here take 10 ms, so the cluster's _capacity_ is
+ * almost 100 commands a second. The load comes from three helpers of `support/LoadSpike.ts`:
  *
- * - `arrive` starts calls at a fixed rate. A rate above the capacity is a _load spike_.
- * - `takeTurns(call, callers, rounds)` runs _patient_ callers, who have no timeout. Each makes `rounds` calls,
+ * - `startAtRate` starts calls at a fixed rate. A rate above the capacity is a _load spike_.
+ * - `runCallers(call, callers, rounds)` runs _patient_ callers, who have no timeout. Each makes `rounds` calls,
  *   one after the other.
  * - `timed(call, timeoutMillis)` makes a single call.
  *
- * The `end` of a call is "Answered", "GaveUp" or the reason of its error, and `tally` counts these ends.
+ * The `end` of a call is "Answered", "GaveUp" or the reason of its error, and `countByEnd` counts these ends.
  *
  * The leader keeps only about 150 ms of unapplied work in its log, which is the log's _window_. Other
  * commands wait in a queue, where they can still be dropped. A _renewal_ is a command that renews a lease,
@@ -22,10 +22,19 @@ import * as Metric from "effect/Metric"
 import type * as Scope from "effect/Scope"
 import { describe, expect, it } from "vitest"
 import * as Session from "../../../src/internal/machines/sessions/Session.ts"
-import { arrive, type Call, Mill, run, takeTurns, tally, timed, type World } from "../../support/LoadSpike.ts"
+import {
+  startAtRate,
+  type Call,
+  CostlyMachine,
+  run,
+  runCallers,
+  countByEnd,
+  timed,
+  type World
+} from "../../support/LoadSpike.ts"
 
 /** A way for callers to reach the cluster. It returns the methods that they call. */
-type Route = (world: World) => Effect.Effect<Mill["Service"], unknown, Scope.Scope>
+type Route = (world: World) => Effect.Effect<CostlyMachine["Service"], unknown, Scope.Scope>
 
 /** A session retries commands. It also has a queue of its own, in the caller's process. */
 const withSession = {
@@ -33,7 +42,7 @@ const withSession = {
   "a follower": ({ cluster, follower }) => cluster.connect(follower),
   "a remote client": ({ remote }) =>
     Effect.flatMap(remote.client(), ({ channel }) =>
-      Effect.map(Session.make(channel), Mill.internals.makeMethods)
+      Effect.map(Session.make(channel), CostlyMachine.internals.makeMethods)
     )
 } satisfies Record<string, Route>
 
@@ -56,7 +65,7 @@ const routesNamed = (...names: ReadonlyArray<keyof typeof routesByName>) =>
 
 /** An ordinary command, whose handler takes `millis`. */
 const work =
-  (mill: Mill["Service"], millis = 10, replyBytes = 0): Call =>
+  (mill: CostlyMachine["Service"], millis = 10, replyBytes = 0): Call =>
   (id) =>
     mill.Work({ id, millis, replyBytes })
 
@@ -69,9 +78,9 @@ const work =
 const runSpike = Effect.fnUntraced(function* (world: World, call: Call) {
   const timeoutMillis = 2000
   const termBefore = world.cluster.state(world.leader).currentTerm
-  const spike = yield* arrive(call, { perSecond: 300, seconds: 8, timeoutMillis })
-  const recovery = yield* arrive(call, { perSecond: 10, seconds: 3, timeoutMillis })
-  const afterRecovery = yield* arrive(call, { perSecond: 10, seconds: 1, timeoutMillis })
+  const spike = yield* startAtRate(call, { perSecond: 300, seconds: 8, timeoutMillis })
+  const recovery = yield* startAtRate(call, { perSecond: 10, seconds: 3, timeoutMillis })
+  const afterRecovery = yield* startAtRate(call, { perSecond: 10, seconds: 1, timeoutMillis })
 
   const results = [...(yield* spike.results), ...(yield* recovery.results)]
   expect(results.filter(({ hadNoEffect, id }) => hadNoEffect && world.applied.has(id))).toEqual([])
@@ -82,7 +91,7 @@ const runSpike = Effect.fnUntraced(function* (world: World, call: Call) {
     answered: results.filter(({ end }) => end === "Answered").length,
     /** The calls whose handlers ran, but whose callers got no answer. */
     wasted: results.filter(({ end, id }) => end !== "Answered" && world.applied.has(id)).length,
-    endsAfterRecovery: tally(resultsAfter),
+    endsAfterRecovery: countByEnd(resultsAfter),
     slowestAfterRecoveryMillis: Math.max(...resultsAfter.map(({ tookMillis }) => tookMillis))
   }
 })
@@ -116,7 +125,7 @@ describe("a load spike whose callers give up after 2 s", () => {
   it("is served at capacity although commands of its kind have cost nothing until then", () => {
     const scenario = Effect.fnUntraced(function* (world: World) {
       const mill = yield* world.cluster.connect(world.leader)
-      yield* takeTurns(work(mill, 0), 200, 10)
+      yield* runCallers(work(mill, 0), 200, 10)
       return yield* runSpike(world, work(mill))
     })
     expectServedAndRecovered(run(scenario))
@@ -126,7 +135,7 @@ describe("a load spike whose callers give up after 2 s", () => {
     "is served at capacity if it consists of queries through %s",
     (_, open) => {
       const query =
-        (mill: Mill["Service"]): Call =>
+        (mill: CostlyMachine["Service"]): Call =>
         (id) =>
           mill.Count({ id, millis: 10, replyBytes: 0 })
       expectServedAndRecovered(
@@ -137,7 +146,7 @@ describe("a load spike whose callers give up after 2 s", () => {
 
   it("has its dropped calls counted, and causes a single warning, which names the command", () => {
     const scenario = Effect.fnUntraced(function* (world: World) {
-      const { results } = yield* arrive(work(world.cluster.methods(world.leader)), {
+      const { results } = yield* startAtRate(work(world.cluster.methods(world.leader)), {
         perSecond: 300,
         seconds: 8,
         timeoutMillis: 2000
@@ -170,10 +179,10 @@ it("a load spike whose callers never give up is served at capacity, and the exce
     const capacityPerSecond = 20
     const seconds = 20
     const call = work(world.cluster.methods(world.leader), 50)
-    const spike = yield* arrive(call, { perSecond: 60, seconds })
+    const spike = yield* startAtRate(call, { perSecond: 60, seconds })
     const results = yield* spike.results
 
-    const { Answered = 0, Overloaded = 0, ...otherEnds } = tally(results)
+    const { Answered = 0, Overloaded = 0, ...otherEnds } = countByEnd(results)
     expect(otherEnds).toEqual({})
     expect(Answered).toBeGreaterThan(capacityPerSecond * seconds)
     expect(Overloaded).toBeGreaterThan(0)
@@ -190,15 +199,15 @@ it.each(routesNamed("the leader", "the leader, without a session"))(
     const scenario = Effect.fnUntraced(function* (world: World) {
       const call = work(yield* open(world), 2)
       // This is twelve times the capacity.
-      const flood = yield* arrive(call, { perSecond: 6000, seconds: 1.2, timeoutMillis: 500 })
+      const flood = yield* startAtRate(call, { perSecond: 6000, seconds: 1.2, timeoutMillis: 500 })
       const results = yield* flood.results
       const refused = results.filter(({ end }) => end === "Overloaded")
       expect(refused.length).toBeGreaterThan(2000)
       expect(refused.filter(({ id, tookMillis }) => tookMillis > 50 || world.applied.has(id))).toEqual([])
       expect(world.warnings).toContainEqual(expect.stringContaining("refused during a flood"))
 
-      const resultsAfterFlood = yield* Effect.delay(takeTurns(call, 500, 1), 1000)
-      return tally(resultsAfterFlood)
+      const resultsAfterFlood = yield* Effect.delay(runCallers(call, 500, 1), 1000)
+      return countByEnd(resultsAfterFlood)
     })
     expect(run(scenario)).toEqual({ Answered: 500 })
   }
@@ -210,14 +219,14 @@ describe("the log's window", () => {
    * all are answered.
    */
   const peakUnappliedEntries = Effect.fnUntraced(function* ({ cluster, leader }: World, call: Call) {
-    const burst = yield* Effect.forkChild(takeTurns(call, 100, 1))
+    const burst = yield* Effect.forkChild(runCallers(call, 100, 1))
     let peak = 0
     while (burst.pollUnsafe() === undefined) {
       const unapplied = cluster.state(leader).log.lastIndex - cluster.appliedIndex(leader)
       peak = Math.max(peak, unapplied)
       yield* Effect.sleep(1)
     }
-    expect(tally(yield* Fiber.join(burst))).toEqual({ Answered: 100 })
+    expect(countByEnd(yield* Fiber.join(burst))).toEqual({ Answered: 100 })
     return peak
   })
 
@@ -226,7 +235,7 @@ describe("the log's window", () => {
       const mill = world.cluster.methods(world.leader)
       const cheap: Call = (id) => mill.Store({ id, millis: 0, replyBytes: 0, text: "" })
       // The leader learns from these calls that `Store` is cheap. That must not make `Work` look cheap too.
-      yield* takeTurns(cheap, 200, 10)
+      yield* runCallers(cheap, 200, 10)
       expect(yield* peakUnappliedEntries(world, cheap)).toBe(100)
       // Three commands of 50 ms fill the window.
       expect(yield* peakUnappliedEntries(world, work(mill, 50))).toBeLessThan(10)
@@ -253,7 +262,7 @@ describe("the log's window", () => {
     const scenario = Effect.fnUntraced(function* (world: World) {
       const mill = world.cluster.methods(world.leader)
       const store = (text: string) => (id: number) => mill.Store({ id, millis: 0, replyBytes: 0, text })
-      yield* takeTurns(store(""), 200, 10)
+      yield* runCallers(store(""), 200, 10)
       // The leader estimates 1 ms for every 20 kB, so 15 of these commands fill the window.
       expect(yield* peakUnappliedEntries(world, store("x".repeat(200_000)))).toBeLessThan(20)
     })
@@ -265,10 +274,12 @@ describe("patient callers are not refused", () => {
   /** Runs nothing but patient callers on a new cluster, and counts how their calls have ended. */
   const runPatientCallers = (
     open: Route,
-    makeCall: (mill: Mill["Service"]) => Call,
+    makeCall: (mill: CostlyMachine["Service"]) => Call,
     { callers, rounds }: { readonly callers: number; readonly rounds: number }
   ) =>
-    tally(run((world) => Effect.flatMap(open(world), (mill) => takeTurns(makeCall(mill), callers, rounds))))
+    countByEnd(
+      run((world) => Effect.flatMap(open(world), (mill) => runCallers(makeCall(mill), callers, rounds)))
+    )
 
   // Each of 256 callers waits for about 2.6 s, which is just below the request timeout.
   it.each(allRoutes)("if 256 of them call through %s", (_, open) => {
@@ -290,7 +301,7 @@ describe("patient callers are not refused", () => {
   it("if one of them, at a follower, waits behind others for longer than the request timeout", () => {
     const scenario = Effect.fnUntraced(function* ({ cluster, follower, leader }: World) {
       // These 150 commands are 7.5 s of work.
-      yield* Effect.forkChild(takeTurns(work(cluster.methods(leader), 50), 150, 1))
+      yield* Effect.forkChild(runCallers(work(cluster.methods(leader), 50), 150, 1))
       return yield* Effect.delay(timed(work(cluster.methods(follower))), 100)
     })
     const { end, tookMillis } = run(scenario)
@@ -301,8 +312,8 @@ describe("patient callers are not refused", () => {
   it.each(allRoutes)("if 50 of them begin in the middle of a load spike through %s", (_, open) => {
     const scenario = Effect.fnUntraced(function* (world: World) {
       const call = work(yield* open(world), 20)
-      yield* Effect.forkChild(arrive(call, { perSecond: 150, seconds: 8, timeoutMillis: 1000 }))
-      return tally(yield* Effect.delay(takeTurns(call, 50, 2), 2000))
+      yield* Effect.forkChild(startAtRate(call, { perSecond: 150, seconds: 8, timeoutMillis: 1000 }))
+      return countByEnd(yield* Effect.delay(runCallers(call, 50, 2), 2000))
     })
     expect(run(scenario)).toEqual({ Answered: 50 * 2 })
   })
@@ -310,16 +321,16 @@ describe("patient callers are not refused", () => {
   it("at a follower, in a load spike whose other callers give up only after the request timeout", () => {
     const scenario = Effect.fnUntraced(function* ({ cluster, follower }: World) {
       const call = work(cluster.methods(follower), 20)
-      yield* Effect.forkChild(arrive(call, { perSecond: 150, seconds: 16, timeoutMillis: 4000 }))
+      yield* Effect.forkChild(startAtRate(call, { perSecond: 150, seconds: 16, timeoutMillis: 4000 }))
       // These ten callers have no timeout.
-      const { results } = yield* Effect.delay(arrive(call, { perSecond: 2, seconds: 5 }), 3000)
-      return tally(yield* results)
+      const { results } = yield* Effect.delay(startAtRate(call, { perSecond: 2, seconds: 5 }), 3000)
+      return countByEnd(yield* results)
     })
     expect(run(scenario)).toEqual({ Answered: 10 })
   })
 
   it("if 10,000 of them send a cheap command at once", () => {
-    const cheap = (mill: Mill["Service"]) => work(mill, 0.1)
+    const cheap = (mill: CostlyMachine["Service"]) => work(mill, 0.1)
     const ends = runPatientCallers(withSession["the leader"], cheap, { callers: 10_000, rounds: 1 })
     expect(ends).toEqual({ Answered: 10_000 })
   })
@@ -330,7 +341,7 @@ describe("patient callers are not refused", () => {
       // The spike is 10 s of work, and its callers give up after 5 s.
       yield* Effect.replicateEffect(timed(work(mill, 20), 5000), 500, { concurrency: "unbounded" })
       yield* Effect.sleep(3000)
-      return tally(yield* takeTurns(work(mill, 0.1), 1000, 1))
+      return countByEnd(yield* runCallers(work(mill, 0.1), 1000, 1))
     })
     expect(run(scenario)).toEqual({ Answered: 1000 })
   })
@@ -338,11 +349,11 @@ describe("patient callers are not refused", () => {
   it("if a few other callers give up together near the front of the queue", () => {
     const scenario = Effect.fnUntraced(function* ({ cluster, leader }: World) {
       const call = work(cluster.methods(leader))
-      const patient = yield* Effect.forkChild(takeTurns(call, 256, 4))
+      const patient = yield* Effect.forkChild(runCallers(call, 256, 4))
       yield* Effect.sleep(3000)
       // A call has to wait for about 2.6 s, so these 30 callers give up shortly before their turn.
       yield* Effect.replicateEffect(timed(call, 2000), 30, { concurrency: "unbounded" })
-      return tally(yield* Fiber.join(patient))
+      return countByEnd(yield* Fiber.join(patient))
     })
     expect(run(scenario)).toEqual({ Answered: 256 * 4 })
   })
@@ -350,10 +361,10 @@ describe("patient callers are not refused", () => {
   it("if many other callers give up long before their turn", () => {
     const scenario = Effect.fnUntraced(function* ({ cluster, leader }: World) {
       const call = work(cluster.methods(leader))
-      const patient = yield* Effect.forkChild(takeTurns(call, 256, 3))
+      const patient = yield* Effect.forkChild(runCallers(call, 256, 3))
       yield* Effect.sleep(1000)
-      yield* arrive(call, { perSecond: 200, seconds: 5, timeoutMillis: 200 })
-      return tally(yield* Fiber.join(patient))
+      yield* startAtRate(call, { perSecond: 200, seconds: 5, timeoutMillis: 200 })
+      return countByEnd(yield* Fiber.join(patient))
     })
     expect(run(scenario)).toEqual({ Answered: 256 * 3 })
   })
@@ -365,8 +376,8 @@ it.each(allRoutes)(
     const scenario = Effect.fnUntraced(function* (world: World) {
       const call = work(yield* open(world))
       // Let the leader learn what a command costs, and then queue one second of work.
-      yield* takeTurns(call, 1, 5)
-      const ahead = yield* Effect.forkChild(takeTurns(call, 100, 1))
+      yield* runCallers(call, 1, 5)
+      const ahead = yield* Effect.forkChild(runCallers(call, 100, 1))
       yield* Effect.sleep(10)
 
       // The command at the end of that queue is abandoned after 200 ms.
@@ -374,8 +385,8 @@ it.each(allRoutes)(
       expect(end).toBe("GaveUp")
 
       // Once a later command has been answered, the abandoned one would have had its turn.
-      expect(tally(yield* Fiber.join(ahead))).toEqual({ Answered: 100 })
-      yield* takeTurns(call, 1, 1)
+      expect(countByEnd(yield* Fiber.join(ahead))).toEqual({ Answered: 100 })
+      yield* runCallers(call, 1, 1)
       expect(world.applied.has(id)).toBe(false)
       expect(world.cluster.local(world.leader).running.waiting()).toMatchObject({ queued: 0, proposals: 0 })
     })
@@ -390,8 +401,8 @@ describe("work that must go on under overload", () => {
    */
   const fillQueue = Effect.fnUntraced(function* ({ cluster, leader }: World) {
     const call = work(cluster.methods(leader))
-    yield* takeTurns(call, 1, 5)
-    const callers = yield* Effect.forkScoped(takeTurns(call, 200, 3))
+    yield* runCallers(call, 1, 5)
+    const callers = yield* Effect.forkScoped(runCallers(call, 200, 3))
     yield* Effect.sleep(100)
     return callers
   })
@@ -423,10 +434,10 @@ describe("work that must go on under overload", () => {
       const mill = cluster.methods(leader)
       const { channel } = cluster.hosted(leader)
       const { id: session } = yield* Session.open(channel)
-      yield* Effect.forkScoped(takeTurns((id) => mill.Renew({ id, millis: 20, replyBytes: 0 }), 200, 20))
+      yield* Effect.forkScoped(runCallers((id) => mill.Renew({ id, millis: 20, replyBytes: 0 }), 200, 20))
 
       // 500 commands of 2 ms take twice their own time if they get half of it. The factor 2.5 adds a margin.
-      const others = yield* Effect.delay(takeTurns(work(mill, 2), 500, 1), 1000)
+      const others = yield* Effect.delay(runCallers(work(mill, 2), 500, 1), 1000)
       expect(Math.max(...others.map(({ tookMillis }) => tookMillis))).toBeLessThan(2.5 * 500 * 2)
 
       // A keep-alive is another kind of renewal, so it has a queue of its own.
@@ -441,8 +452,8 @@ describe("work that must go on under overload", () => {
     (_, open) => {
       const scenario = Effect.fnUntraced(function* (world: World) {
         const mill = yield* open(world)
-        yield* takeTurns(work(mill), 1, 5)
-        yield* Effect.forkScoped(takeTurns(work(mill), 200, 1))
+        yield* runCallers(work(mill), 1, 5)
+        yield* Effect.forkScoped(runCallers(work(mill), 200, 1))
         const renewal = yield* Effect.forkScoped(
           timed((id) => mill.Renew({ id, millis: 0, replyBytes: 0 }), 300)
         )
@@ -456,7 +467,7 @@ describe("work that must go on under overload", () => {
     const scenario = Effect.fnUntraced(function* (world: World) {
       const mill = yield* world.cluster.connect(world.leader)
       // The renewals go on for 8 s. The command is sent after 2 s, and its caller waits for 3 s.
-      yield* Effect.forkScoped(takeTurns((id) => mill.Renew({ id, millis: 2, replyBytes: 0 }), 400, 10))
+      yield* Effect.forkScoped(runCallers((id) => mill.Renew({ id, millis: 2, replyBytes: 0 }), 400, 10))
       return (yield* Effect.delay(timed(work(mill), 3000), 2000)).end
     })
     expect(run(scenario)).toBe("Answered")
@@ -465,7 +476,7 @@ describe("work that must go on under overload", () => {
   it("large commands get their share of the time in a load spike of small ones, if the network is fast", () => {
     const scenario = Effect.fnUntraced(function* (world: World) {
       const mill = world.cluster.methods(world.leader)
-      yield* Effect.forkScoped(arrive(work(mill), { perSecond: 300, seconds: 6, timeoutMillis: 2000 }))
+      yield* Effect.forkScoped(startAtRate(work(mill), { perSecond: 300, seconds: 6, timeoutMillis: 2000 }))
       const store = (id: number) => mill.Store({ id, millis: 1, replyBytes: 0, text: "x".repeat(900_000) })
       // Four commands, one after the other, must end within 1.5 s. The leader estimates about 45 ms for each.
       // Their ids are negative, to differ from those of the spike.
@@ -478,7 +489,7 @@ describe("work that must go on under overload", () => {
   it("timers get half of the time in a load spike", () => {
     const scenario = Effect.fnUntraced(function* (world: World) {
       const mill = world.cluster.methods(world.leader)
-      yield* Effect.forkScoped(arrive(work(mill), { perSecond: 300, seconds: 6, timeoutMillis: 2000 }))
+      yield* Effect.forkScoped(startAtRate(work(mill), { perSecond: 300, seconds: 6, timeoutMillis: 2000 }))
       yield* Effect.delay(
         mill.Schedule({ id: -100, count: 50, millis: 10, replyBytes: 0, command: "Work" }),
         500
@@ -500,7 +511,7 @@ describe("work that must go on under overload", () => {
       // None of the 600 calls is refused. A few may end with an unknown outcome, but far fewer than the 200
       // that were waiting.
       expect(results.filter(({ hadNoEffect }) => hadNoEffect)).toEqual([])
-      expect(tally(results).Answered).toBeGreaterThan(580)
+      expect(countByEnd(results).Answered).toBeGreaterThan(580)
     })
     run(scenario)
   })
@@ -510,7 +521,7 @@ describe("the queue of a session, in the caller's process", () => {
   it("holds back most of a burst of commands, and lets a renewal overtake them", () => {
     const scenario = Effect.fnUntraced(function* ({ cluster, follower, leader }: World) {
       const mill = yield* cluster.connect(follower)
-      const burst = yield* Effect.forkChild(takeTurns(work(mill), 1000, 1))
+      const burst = yield* Effect.forkChild(runCallers(work(mill), 1000, 1))
       yield* Effect.sleep(3000)
 
       // A process has 64 commands on their way, plus as many as were answered in the last 300 ms, here 30.
@@ -520,7 +531,7 @@ describe("the queue of a session, in the caller's process", () => {
       const renewal = yield* timed((id) => mill.Renew({ id, millis: 0, replyBytes: 0 }))
       expect(renewal.end).toBe("Answered")
       expect(renewal.tookMillis).toBeLessThan(500)
-      expect(tally(yield* Fiber.join(burst))).toEqual({ Answered: 1000 })
+      expect(countByEnd(yield* Fiber.join(burst))).toEqual({ Answered: 1000 })
     })
     run(scenario)
   })
@@ -533,8 +544,8 @@ describe("the queue of a session, in the caller's process", () => {
       for (const nodeId of cluster.nodeIds) if (nodeId !== follower) yield* cluster.kill(nodeId)
       yield* Effect.sleep(2000)
 
-      const results = yield* takeTurns(call, 500, 1)
-      expect(tally(results)).toEqual({ NoLeader: 500 })
+      const results = yield* runCallers(call, 500, 1)
+      expect(countByEnd(results)).toEqual({ NoLeader: 500 })
       // A session allows a call 30 s. The first and the last attempt may each add a request timeout.
       expect(Math.max(...results.map(({ tookMillis }) => tookMillis))).toBeLessThanOrEqual(36_000)
     })

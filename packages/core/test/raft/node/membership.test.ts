@@ -10,7 +10,7 @@
  * `cluster.drive` lets time pass until an effect ends. `cluster.until` fails the test if its condition does
  * not come true, so it is also an assertion.
  */
-import { storeOf } from "@effect-raft/scripted/Build"
+import { storeIdOf } from "@effect-raft/scripted/Build"
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -374,7 +374,7 @@ clusterTest(
         // `leadershipTransfer` makes a node consider the request although it has a leader.
         const voteRequest: RaftMessage = {
           _tag: "RequestVote",
-          candidateStoreId: storeOf("n9"),
+          candidateStoreId: storeIdOf("n9"),
           term: hugeTerm,
           wallMillis: 0,
           lastLogIndex: LogIndex.plus(LogIndex.zero, 9),

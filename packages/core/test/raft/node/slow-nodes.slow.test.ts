@@ -15,7 +15,7 @@ import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import type { NodeId } from "../../../src/Identity.ts"
 import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
-import { virtually } from "../../../../../tests/support/ClusterTest.ts"
+import { onVirtualTime } from "../../../../../tests/support/ClusterTest.ts"
 import { Journal } from "../../../../../tests/support/fixtures/Journal.ts"
 import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 
@@ -90,7 +90,7 @@ const test = <E>(
         Effect.forEach(nodes.nodeIds, (id) => nodes.disk.repair(nodes.ownerOf(id)))
       )
     })
-    return Effect.provide(virtually(name, run), logs.layer)
+    return Effect.provide(onVirtualTime(name, run), logs.layer)
   })
 
 describe("pauses", () => {

@@ -15,7 +15,7 @@ import type { Stop } from "../../../src/internal/raft/errors/Reason.ts"
 import { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import * as Supervisor from "../../../src/internal/raft/node/Supervisor.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
-import { virtually } from "../../../../../tests/support/ClusterTest.ts"
+import { onVirtualTime } from "../../../../../tests/support/ClusterTest.ts"
 import { Journal } from "../../../../../tests/support/fixtures/Journal.ts"
 import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import { sample } from "../../../../../tools/vitest/Scale.ts"
@@ -76,7 +76,7 @@ const runWithDefectIn = (victim: string | undefined) => {
       reasons.push(reason)
     }
   })
-  return virtually(
+  return onVirtualTime(
     "defects",
     Effect.flatMap(TestCluster.make(Journal, { size: 3, seed: "defects", observe }), (cluster) =>
       cluster.advance("3 seconds")

@@ -33,7 +33,7 @@ const cluster = { id: ClusterIdentity.ClusterId.make("c".repeat(32)), isCreated:
  * n2's introduction from before the cluster was created. The tests override the fields that matter to them.
  */
 const introduction: ClusterIdentity.Introduction = {
-  storeId: Build.storeOf(n2),
+  storeId: Build.storeIdOf(n2),
   runId: 2,
   location: "",
   machines: [{ name: "test", signatureHashes: [] }],

@@ -3,7 +3,7 @@
  * The peers are the members of the last configuration in the log, and those of the previous one for as long
  * as it may come back into force. No node runs: the tests build the states of n1 by hand.
  */
-import { storeOf } from "@effect-raft/scripted/Build"
+import { storeIdOf } from "@effect-raft/scripted/Build"
 import { ResolvedConfig } from "../../../src/internal/raft/model/ResolvedConfig.ts"
 import * as Configurations from "../../../src/internal/raft/consensus/Configurations.ts"
 import * as NodeState from "../../../src/internal/raft/consensus/NodeState.ts"
@@ -28,7 +28,7 @@ const changes = [voters("n1", "n2", "n3"), voters("n1", "n2", "n4"), voters("n1"
 /** The state of n1 after a restart, when it does not know yet which entries are committed. */
 const restarted = NodeState.initial({
   self: NodeId.make("n1"),
-  storeId: storeOf(NodeId.make("n1")),
+  storeId: storeIdOf(NodeId.make("n1")),
   config: ResolvedConfig.make({}),
   membership: initialMembership,
   hardState: { currentTerm: Term.Term.make(1), votedFor: null },

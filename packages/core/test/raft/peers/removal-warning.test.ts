@@ -11,7 +11,7 @@ import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { NodeId } from "../../../src/Identity.ts"
-import { type JournalCluster, virtually } from "../../../../../tests/support/ClusterTest.ts"
+import { type JournalCluster, onVirtualTime } from "../../../../../tests/support/ClusterTest.ts"
 import { Journal } from "../../../../../tests/support/fixtures/Journal.ts"
 import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 
@@ -50,7 +50,7 @@ const test = <E>(
       const warnings = logs.lines.filter((line) => line.includes("removed while it was away"))
       assert.lengthOf(warnings, expected.warnings)
     })
-    return Effect.provide(virtually("1", body), logs.layer)
+    return Effect.provide(onVirtualTime("1", body), logs.layer)
   })
 
 test(

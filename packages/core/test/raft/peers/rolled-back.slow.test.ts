@@ -19,7 +19,7 @@ import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
 import * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
-import { virtually } from "../../../../../tests/support/ClusterTest.ts"
+import { onVirtualTime } from "../../../../../tests/support/ClusterTest.ts"
 import { Journal } from "../../../../../tests/support/fixtures/Journal.ts"
 import * as RaftMetrics from "../../../src/internal/raft/trace/RaftMetrics.ts"
 import { RaftNode } from "../../../src/RaftNode.ts"
@@ -76,7 +76,7 @@ const makeCluster = Effect.gen(function* () {
 it.effect(
   "a node keeps a committed write that the new leader lacks, even after a restart and when offered a snapshot",
   () =>
-    virtually(
+    onVirtualTime(
       "rolled back",
       Effect.gen(function* () {
         const { copyVolume, disk, start } = yield* makeCluster

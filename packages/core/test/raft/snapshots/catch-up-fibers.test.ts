@@ -30,7 +30,7 @@ import * as PeerLag from "../../../src/internal/raft/snapshots/PeerLag.ts"
 import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import * as Build from "../../support/consensus/Build.ts"
 import { leader } from "../../support/consensus/Harness.ts"
-import { at, noWindow } from "../../support/consensus/Snapshots.ts"
+import { at, noTrailingEntries } from "../../support/consensus/Snapshots.ts"
 
 const n2 = Build.id("n2")
 
@@ -45,9 +45,9 @@ const logTooShort = (prev: number) => Build.rejected({ term: 3, prev, conflict: 
  * log has the entries 6 to 8, of which the last is its no-op. Its election timeout is 100 ms. With the
  * default `config`, it sends no entries that its snapshot covers.
  */
-const makeLeader = (config: object = noWindow) => {
+const makeLeader = (config: object = noTrailingEntries) => {
   const node = leader({ term: 3, snapshot: at(5, 1), log: [2, 2], config })
-  node.replicatesTo("n2")
+  node.takeAppendsTo("n2")
   return node.receives("n2", logTooShort(7))
 }
 
@@ -57,7 +57,7 @@ type Leader = ReturnType<typeof makeLeader>
 const stateBytes = 4
 
 /** Reads a snapshot that ends with the entry `last`. Its id is "n1-" followed by that entry's index. */
-const readerOf = (last: Build.Place): SnapshotReader => ({
+const readerOf = (last: Build.IndexAndTerm): SnapshotReader => ({
   meta: Build.snapshot(last),
   sizeBytes: stateBytes,
   read: () => Effect.succeed(new Uint8Array(stateBytes))
@@ -139,7 +139,7 @@ it.effect(
       node.receives("n2", Build.installReply({ term: 3, snapshotId: "n1-5", match: 5 }))
       fibers.onTurn()
       yield* settle
-      node.receives("n3", Build.accepted({ term: 3, match: 8 })).hasTaken(at(8, 3))
+      node.receives("n3", Build.accepted({ term: 3, match: 8 })).takesSnapshot(at(8, 3))
       newestSnapshot = at(8, 3)
       fibers.onTurn()
       yield* settle
@@ -195,7 +195,7 @@ it.effect("a peer that reports more bytes than the snapshot has receives the sna
     for (const round of [1, 2]) {
       node
         .waits(50)
-        .heartbeatDue()
+        .firesHeartbeatTimer()
         .receives("n2", Build.accepted({ term: 3, match: 0, round }))
       fibers.onTurn()
       yield* settle

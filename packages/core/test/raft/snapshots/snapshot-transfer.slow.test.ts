@@ -20,12 +20,12 @@ import { clusterTest, clusterTestOf, type JournalCluster } from "../../../../../
 import * as FakeNode from "../../support/FakeNode.ts"
 import {
   baseOf,
-  catchesUp,
+  assertCatchesUp,
   disksWithoutSpace,
-  elect,
+  awaitLeaderAndFollowers,
   isCaughtUp,
   journalOf,
-  often,
+  frequentSnapshots,
   proposeMany
 } from "../../support/SnapshotKit.ts"
 
@@ -35,7 +35,7 @@ clusterTest(
   (cluster) =>
     Effect.gen(function* () {
       // The follower applies the log up to index 9, and is then left alone.
-      const { leader, followers } = yield* elect(cluster)
+      const { leader, followers } = yield* awaitLeaderAndFollowers(cluster)
       const [follower, otherFollower] = followers
       yield* proposeMany(cluster, 8, leader)
       yield* cluster.until(
@@ -100,7 +100,7 @@ const slowTransfer = {
  */
 const leaveBehind = (cluster: JournalCluster, kilobytes: number) =>
   Effect.gen(function* () {
-    const { leader, followers } = yield* elect(cluster)
+    const { leader, followers } = yield* awaitLeaderAndFollowers(cluster)
     const [behind, other] = followers
     yield* cluster.kill(behind)
     const text = "x".repeat((kilobytes * 1000) / 20)
@@ -142,7 +142,7 @@ clusterTest(
       // Free the disk, and wait for the follower's backoff after its failed writes to end.
       nodesWithFullDisk.clear()
       yield* cluster.advance("30 seconds")
-      yield* catchesUp(cluster, behind, leader)
+      yield* assertCatchesUp(cluster, behind, leader)
     })
 )
 
@@ -182,7 +182,7 @@ for (const { fate, maxTimesSent, result } of [
 
         // It restarts and catches up. The bound allows for 40 chunks that were sent in vain.
         yield* cluster.start(behind)
-        yield* catchesUp(cluster, behind, leader)
+        yield* assertCatchesUp(cluster, behind, leader)
         assert.isBelow(sentSnapshotBytes(cluster), maxTimesSent * snapshotBytes + 40 * chunkMessageBytes)
       })
   )
@@ -276,7 +276,7 @@ for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
     (cluster) =>
       Effect.gen(function* () {
         // A follower misses 40 commands, which make a snapshot of up to 32 MB.
-        const { leader, followers } = yield* elect(cluster)
+        const { leader, followers } = yield* awaitLeaderAndFollowers(cluster)
         const [behind] = followers
         yield* cluster.kill(behind)
         const textBytes = Math.min(800_000, scaled(800_000, 100_000))
@@ -325,7 +325,7 @@ class Echo extends StateMachine.Service<Echo>()("test/Echo", {
 
 clusterTestOf(Echo)(
   "a follower catches up from a snapshot of zero bytes, although messages get lost",
-  { size: 3, config: often, network: { ...LinkFaults.reliable, requestLoss: 0.3 } },
+  { size: 3, config: frequentSnapshots, network: { ...LinkFaults.reliable, requestLoss: 0.3 } },
   (cluster) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
@@ -366,7 +366,7 @@ clusterTestOf(Echo)(
           () => cluster.state(leader).snapshot!.lastIndex > firstSnapshotIndex
         )
         assert.isBelow(cluster.appliedIndex(behind), firstSnapshotIndex)
-        yield* catchesUp(cluster, behind, leader)
+        yield* assertCatchesUp(cluster, behind, leader)
         assert.strictEqual(sentSnapshotIds.size, 1)
 
         // The follower no longer needs the entries after the first snapshot, so the leader compacts them.
@@ -414,7 +414,7 @@ clusterTestOf(Echo)(
 
         sent.clear()
         yield* cluster.start(behind)
-        yield* catchesUp(cluster, behind, leader)
+        yield* assertCatchesUp(cluster, behind, leader)
         assert.deepStrictEqual([...sent], [`${behind} ${cluster.state(leader).snapshot!.lastIndex}`])
       })
   )

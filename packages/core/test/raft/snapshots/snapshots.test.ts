@@ -5,8 +5,8 @@
  * The nodes are real, but their network, disks and clock are simulated. Their state machine is `Journal`, a
  * list of texts. The leader's no-op has index 1, so the nth command has index n + 1.
  *
- * With the config `often`, a node takes a snapshot every five entries, so 12 commands lead to one that covers
- * at least index 10. `baseOf` is the index up to which a node has compacted its log.
+ * With the config `frequentSnapshots`, a node takes a snapshot every five entries, so 12 commands lead to one
+ * that covers at least index 10. `baseOf` is the index up to which a node has compacted its log.
  */
 import { assert } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -16,12 +16,12 @@ import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
 import { clusterTest } from "../../../../../tests/support/ClusterTest.ts"
 import {
   baseOf,
-  catchesUp,
+  assertCatchesUp,
   disksWithoutSpace,
-  elect,
+  awaitLeaderAndFollowers,
   isCaughtUp,
   journalOf,
-  often,
+  frequentSnapshots,
   proposeMany
 } from "../../support/SnapshotKit.ts"
 import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
@@ -31,7 +31,7 @@ clusterTest(
   { size: 1 },
   (cluster) =>
     Effect.gen(function* () {
-      const { leader } = yield* elect(cluster)
+      const { leader } = yield* awaitLeaderAndFollowers(cluster)
       yield* proposeMany(cluster, 3, leader)
       yield* cluster.kill(leader)
       yield* cluster.start(leader)
@@ -42,11 +42,11 @@ clusterTest(
 
 clusterTest(
   "a node that restarts serves the state of its snapshot before a leader is elected",
-  { size: 3, config: often, startDown: true },
+  { size: 3, config: frequentSnapshots, startDown: true },
   (cluster) =>
     Effect.gen(function* () {
       for (const nodeId of cluster.nodeIds) yield* cluster.start(nodeId)
-      const { leader, followers } = yield* elect(cluster)
+      const { leader, followers } = yield* awaitLeaderAndFollowers(cluster)
       yield* proposeMany(cluster, 12, leader)
       yield* cluster.until("all have a snapshot", () =>
         cluster.nodeIds.every((nodeId) => baseOf(cluster, nodeId) >= 10)
@@ -72,10 +72,10 @@ clusterTest(
 
 clusterTest(
   "a log and a snapshot are unchanged after all nodes restart",
-  { size: 3, config: often },
+  { size: 3, config: frequentSnapshots },
   (cluster) =>
     Effect.gen(function* () {
-      const { leader } = yield* elect(cluster)
+      const { leader } = yield* awaitLeaderAndFollowers(cluster)
       yield* proposeMany(cluster, 13, leader)
       yield* cluster.advance("1 second")
       const journalBefore = yield* journalOf(cluster, leader)
@@ -96,7 +96,7 @@ clusterTest(
       cluster.network.heal()
       yield* cluster.at().Append({ text: "after" })
       for (const nodeId of cluster.nodeIds) {
-        yield* catchesUp(cluster, nodeId, yield* cluster.awaitLeader())
+        yield* assertCatchesUp(cluster, nodeId, yield* cluster.awaitLeader())
         assert.deepStrictEqual(yield* journalOf(cluster, nodeId), [...journalBefore, "after"])
       }
     })
@@ -104,10 +104,10 @@ clusterTest(
 
 clusterTest(
   "the stream of committed entries fails with Compacted if it starts before the log, and can start at its first entry",
-  { size: 1, config: often },
+  { size: 1, config: frequentSnapshots },
   (cluster) =>
     Effect.gen(function* () {
-      const { leader } = yield* elect(cluster)
+      const { leader } = yield* awaitLeaderAndFollowers(cluster)
       yield* proposeMany(cluster, 12, leader)
       yield* cluster.until("it has compacted its log", () => baseOf(cluster, leader) >= 10)
       const firstHeld = baseOf(cluster, leader) + 1
@@ -133,13 +133,13 @@ const nodesWithFullDisk = new Set<string>()
 if (includesSlow)
   clusterTest(
     "nodes without space for a snapshot continue, also after a restart, and take one when there is space",
-    { size: 3, config: often, disk: disksWithoutSpace(nodesWithFullDisk) },
+    { size: 3, config: frequentSnapshots, disk: disksWithoutSpace(nodesWithFullDisk) },
     (cluster) =>
       Effect.gen(function* () {
         // Every snapshot fails, and so does its retry ten seconds later. Commands succeed, but no log
         // shrinks.
         for (const nodeId of cluster.nodeIds) nodesWithFullDisk.add(nodeId)
-        const { leader } = yield* elect(cluster)
+        const { leader } = yield* awaitLeaderAndFollowers(cluster)
         yield* proposeMany(cluster, 12, leader)
         yield* cluster.advance("15 seconds")
         for (const nodeId of cluster.nodeIds) yield* cluster.restart(nodeId)
@@ -157,7 +157,7 @@ if (includesSlow)
 
 clusterTest("a leader whose disk hangs is replaced, and clients continue", { size: 3 }, (cluster) =>
   Effect.gen(function* () {
-    const { leader, followers } = yield* elect(cluster)
+    const { leader, followers } = yield* awaitLeaderAndFollowers(cluster)
     yield* cluster.at(leader).Append({ text: "before" })
     yield* cluster.disk.hang(cluster.ownerOf(leader))
     const stuckCall = yield* Effect.forkChild(
@@ -176,16 +176,16 @@ clusterTest("a leader whose disk hangs is replaced, and clients continue", { siz
     // When its disk works again, the old leader catches up.
     yield* cluster.disk.release(cluster.ownerOf(leader))
     yield* cluster.advance("1 second")
-    yield* catchesUp(cluster, leader, yield* cluster.awaitLeader())
+    yield* assertCatchesUp(cluster, leader, yield* cluster.awaitLeader())
   })
 )
 
 clusterTest(
   "a read at a follower that needs a snapshot is answered after the snapshot is installed",
-  { size: 3, config: often },
+  { size: 3, config: frequentSnapshots },
   (cluster) =>
     Effect.gen(function* () {
-      const { leader, followers } = yield* elect(cluster)
+      const { leader, followers } = yield* awaitLeaderAndFollowers(cluster)
       const [behind] = followers
       yield* cluster.kill(behind)
       yield* proposeMany(cluster, 12, leader)
@@ -198,10 +198,10 @@ clusterTest(
 
 clusterTest(
   "a call that a follower has forwarded ends, although the follower gets its entry only as part of a snapshot",
-  { size: 3, config: { ...often, requestTimeoutMillis: 2000 } },
+  { size: 3, config: { ...frequentSnapshots, requestTimeoutMillis: 2000 } },
   (cluster) =>
     Effect.gen(function* () {
-      const { leader, followers } = yield* elect(cluster)
+      const { leader, followers } = yield* awaitLeaderAndFollowers(cluster)
       const [behind] = followers
       yield* cluster.until("it knows its leader", () => isCaughtUp(cluster, behind, leader))
 
@@ -229,10 +229,10 @@ clusterTest(
 clusterTest(
   "commands and reads that wait at a deposed leader end when the new leader's snapshot replaces its log",
   // With these options, an isolated leader does not notice that it is cut off, so its calls keep waiting.
-  { size: 3, notifyLost: false, config: { ...often, checkQuorum: false } },
+  { size: 3, notifyLost: false, config: { ...frequentSnapshots, checkQuorum: false } },
   (cluster) =>
     Effect.gen(function* () {
-      const { leader: oldLeader, followers } = yield* elect(cluster)
+      const { leader: oldLeader, followers } = yield* awaitLeaderAndFollowers(cluster)
       yield* cluster.at(oldLeader).Append({ text: "before" })
 
       // The leader is cut off, and then gets three commands and a read.
@@ -259,7 +259,7 @@ clusterTest(
         assert.strictEqual(error.reason._tag, "OutcomeUnknown")
       }
       yield* cluster.drive(Fiber.join(reading))
-      yield* catchesUp(cluster, oldLeader, leader)
+      yield* assertCatchesUp(cluster, oldLeader, leader)
       assert.isAtLeast(baseOf(cluster, oldLeader), 10)
     })
 )
@@ -269,7 +269,7 @@ clusterTest(
   { size: 3, config: { snapshotAtLeastBytes: 500, snapshotTrailingEntries: 0 } },
   (cluster) =>
     Effect.gen(function* () {
-      const { leader } = yield* elect(cluster)
+      const { leader } = yield* awaitLeaderAndFollowers(cluster)
       // These commands cause a first snapshot, but not a second one, for which a busy node waits until its
       // log is six times as large as the state.
       yield* proposeMany(cluster, 24, leader)

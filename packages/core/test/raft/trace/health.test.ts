@@ -17,7 +17,7 @@ import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import { Backlog } from "../../../src/internal/raft/trace/Backlog.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { Bank } from "../../support/Bank.ts"
-import { clusterTest, type JournalCluster, virtually } from "../../../../../tests/support/ClusterTest.ts"
+import { clusterTest, type JournalCluster, onVirtualTime } from "../../../../../tests/support/ClusterTest.ts"
 import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import { includesSlow, scaled } from "../../../../../tools/vitest/Scale.ts"
 
@@ -42,7 +42,7 @@ const forkUntilFailure = (stream: Stream.Stream<unknown, AnyRaftError>) =>
 
 describe("a follower that hears from the leader, but falls behind because its disk hangs", () => {
   it.effect("ends its live queries, and serves them again when it has caught up", () =>
-    virtually(
+    onVirtualTime(
       "changes",
       Effect.gen(function* () {
         const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "changes", config })
@@ -161,7 +161,7 @@ it.effect(
   "a disk that hangs on a single write shows in the status, and its failure and recovery are each logged once",
   () => {
     const logs = LogCapture.make()
-    return virtually(
+    return onVirtualTime(
       "disk",
       Effect.gen(function* () {
         const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "disk" })

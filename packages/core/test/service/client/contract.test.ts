@@ -11,7 +11,7 @@ import * as RaftClientTransportContract from "../../../../../tests/support/RaftC
 describe("MemoryClientTransport", () => {
   const makeSite = Effect.map(
     MemoryClientTransport.make,
-    ({ listen, transport }): RaftClientTransportContract.Site => ({
+    ({ listen, transport }): RaftClientTransportContract.TransportUnderTest => ({
       transport,
       listen: (clientService) => Effect.as(listen("here", clientService), "here"),
       nowhere: "nowhere"

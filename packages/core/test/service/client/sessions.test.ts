@@ -17,7 +17,7 @@ import { openSession } from "../../support/LocalSessions.ts"
 import { addressOf, clientTest, remoteAccessTo, whileLeaderCrashes } from "../../support/ClientTest.ts"
 import { Tally } from "../../support/Tally.ts"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
-import { virtually } from "../../../../../tests/support/ClusterTest.ts"
+import { onVirtualTime } from "../../../../../tests/support/ClusterTest.ts"
 import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import { includesSlow } from "../../../../../tools/vitest/Scale.ts"
 
@@ -50,7 +50,7 @@ clientTest(
 )
 
 it.effect("clients that fill the session table leave capacity for the nodes, and the node warns", () =>
-  virtually(
+  onVirtualTime(
     "full",
     Effect.gen(function* () {
       const logs = LogCapture.make()

@@ -126,8 +126,8 @@ feedTest("the node asks an idle subscription for an item every ten seconds", { s
     yield* fork(Stream.runDrain(subscribe(cluster)))
     // The node also asks when it opens the subscription, which must not be counted.
     yield* cluster.advance("1 second")
-    Feed.counts.askedInVain = 0
+    Feed.counts.emptyPolls = 0
     yield* cluster.advance("30 seconds")
-    assert.strictEqual(Feed.counts.askedInVain, 3)
+    assert.strictEqual(Feed.counts.emptyPolls, 3)
   })
 )

@@ -4,16 +4,16 @@
  * about. `RaftMessage.ts` explains each field.
  *
  * This module also exports everything from `@effect-raft/scripted/Build`, which constructs logs, snapshots
- * and settings, and it follows the same notation. A `Place` is the index and the term of an entry. A list of
- * entries is written as the list of their terms, so `[1, 1, 2]` has three entries. A node's _store_ is its
- * data directory, and `storeOf` gives that store's id.
+ * and settings, and it follows the same notation. A `IndexAndTerm` is the index and the term of an entry. A
+ * list of entries is written as the list of their terms, so `[1, 1, 2]` has three entries. A node's _store_
+ * is its data directory, and `storeIdOf` gives that store's id.
  */
 import * as LogEntry from "../../../src/internal/raft/model/LogEntry.ts"
 import type { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
 import type * as Membership from "../../../src/internal/raft/model/Membership.ts"
 import type * as RaftMessage from "../../../src/internal/raft/model/RaftMessage.ts"
 import type { Term } from "../../../src/internal/raft/model/Term.ts"
-import { blocks, type Place, snapshot, storeOf, voter } from "@effect-raft/scripted/Build"
+import { blocks, type IndexAndTerm, snapshot, storeIdOf, voter } from "@effect-raft/scripted/Build"
 
 export * from "@effect-raft/scripted/Build"
 
@@ -33,7 +33,10 @@ export const termsOf = (entryBlocks: ReadonlyArray<LogEntry.EntryBlock>): Array<
   entryBlocks.flatMap((block) => LogEntry.entries(block).map((entry): number => entry.term))
 
 /** `term` is the term that the sender would begin, and `last` is the last entry of its log. */
-export const preVote = (options: { readonly term: number; readonly last: Place }): RaftMessage.PreVote => ({
+export const preVote = (options: {
+  readonly term: number
+  readonly last: IndexAndTerm
+}): RaftMessage.PreVote => ({
   _tag: "PreVote",
   term: options.term as Term,
   wallMillis: 0,
@@ -56,12 +59,12 @@ export const preVoteReply = (options: {
 /** `last` is the last entry of the candidate's log. The store id is always that of n1, whoever sends it. */
 export const requestVote = (options: {
   readonly term: number
-  readonly last: Place
+  readonly last: IndexAndTerm
   readonly leadershipTransfer?: boolean
 }): RaftMessage.RequestVote => ({
   _tag: "RequestVote",
   term: options.term as Term,
-  candidateStoreId: storeOf("n1"),
+  candidateStoreId: storeIdOf("n1"),
   wallMillis: 0,
   lastLogIndex: options.last.index as LogIndex,
   lastLogTerm: options.last.term as Term,
@@ -78,15 +81,15 @@ export const voteReply = (options: {
 }): RaftMessage.RequestVoteReply => ({
   _tag: "RequestVoteReply",
   term: options.term as Term,
-  candidateStoreId: storeOf("n1"),
-  voterStoreId: storeOf("n1"),
+  candidateStoreId: storeIdOf("n1"),
+  voterStoreId: storeIdOf("n1"),
   granted: options.granted
 })
 
 /** Appends entries after the entry `prev`. Without entries, it is a heartbeat. */
 export const appendEntries = (options: {
   readonly term: number
-  readonly prev: Place
+  readonly prev: IndexAndTerm
   /** The term of each new entry. The entries are commands. */
   readonly entries?: ReadonlyArray<number>
   /** Encoded entries to send instead of `entries`, for example a configuration. */
@@ -143,7 +146,7 @@ export const rejected = (options: {
    * The follower's term at `prev`, with the first uncommitted index that has this term. If its log is too
    * short, the term is 0, and the index is the one after its last entry.
    */
-  readonly conflict: Place
+  readonly conflict: IndexAndTerm
   readonly round?: number
 }): RaftMessage.AppendEntriesRejected => ({
   _tag: "AppendEntriesRejected",
@@ -184,7 +187,7 @@ export const readIndexReply = (options: {
  */
 export const installSnapshot = (options: {
   readonly term: number
-  readonly last: Place
+  readonly last: IndexAndTerm
   /** The size of the whole snapshot. */
   readonly sizeBytes?: number
   readonly offset?: number

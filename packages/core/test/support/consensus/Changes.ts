@@ -1,7 +1,7 @@
 /**
  * Helpers for the tests of membership changes that use the single node of `Harness.ts`: short constructors
- * for the changes, and a leader that is ready to accept one. For example, `settled().changes(add("n4"))` asks
- * the leader of three voters to add a learner.
+ * for the changes, and a leader that is ready to accept one. For example,
+ * `settledLeader().changes(add("n4"))` asks the leader of three voters to add a learner.
  */
 import type { MembershipChange } from "../../../src/internal/raft/model/Membership.ts"
 import * as Build from "./Build.ts"
@@ -56,7 +56,7 @@ export const acknowledgedBy = (node: Subject, ...peers: ReadonlyArray<string>): 
  * A leader whose whole log is committed and acknowledged by all members. By default it leads term 2, and its
  * log has only its no-op, at index 1. A leader refuses membership changes until it has committed that no-op.
  */
-export const settled = (given: Partial<Given> = {}): Subject => {
+export const settledLeader = (given: Partial<Given> = {}): Subject => {
   const node = leader({ term: 2, ...given })
   const memberCount = (given.voters ?? 3) + (given.learners ?? 0)
   const members = Array.from({ length: memberCount }, (_, index) => `n${index + 1}`)

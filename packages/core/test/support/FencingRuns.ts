@@ -58,7 +58,7 @@ export interface Seen {
   /** The turns that were applied. */
   turns: number
   /** How often the leader's task was started. */
-  leaders: number
+  taskStarts: number
   /** The `Take` commands that were refused because their token was stale. */
   refusedTokens: number
   /** The answers that the subscribers have received. */
@@ -96,7 +96,7 @@ const takeTurns = (machine: Turns["Service"], token: number, runScope: Scope.Sco
       Effect.forkIn(runScope)
     )
   return Effect.gen(function* () {
-    seen.leaders += 1
+    seen.taskStarts += 1
     while (true) {
       const state = yield* machine.state({ consistency: "stale" })
       yield* forkTake(state.turns.length)
@@ -158,7 +158,7 @@ const startTasksAndSubscribers =
 
 /** Runs one simulation for each seed, and throws if a property does not hold. */
 export const run = (seeds: { readonly first: number; readonly last: number }): Seen => {
-  const seen: Seen = { turns: 0, leaders: 0, refusedTokens: 0, answers: 0 }
+  const seen: Seen = { turns: 0, taskStarts: 0, refusedTokens: 0, answers: 0 }
   for (let seed = seeds.first; seed <= seeds.last; seed++) {
     const plan = DrawPlan.draw(String(seed), { durationMillis: 4_000 })
     const { failure } = Simulation.run(Turns, workload, plan, {}, startTasksAndSubscribers(seen))
