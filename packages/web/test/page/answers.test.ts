@@ -31,6 +31,7 @@ describe("the atom for a payload", () => {
     const payload = { room: "a" }
     const atom = chat.live("Count", payload)
     payload.room = "b"
+    assert.strictEqual(atom, countIn("a"))
     assert.strictEqual(chat.live("Count", payload), countIn("b"))
     await watch(makeRegistry(), atom)
     assert.deepEqual(listOpen("Count"), [{ room: "a" }])
@@ -236,6 +237,10 @@ describe("a one-time query", () => {
     const { leave } = await watch(registry, chat.once("Count", { room: "left" }))
     leave()
     await watch(registry, chat.once("Count", { room: "a" }))
+    assert.deepEqual(listOpen(countOnce), [{ room: "a" }])
+
+    // The next socket does not get the cancelled query either.
+    await dropSocket()
     assert.deepEqual(listOpen(countOnce), [{ room: "a" }])
   })
 

@@ -212,6 +212,9 @@ const findWrongResult = ({ states, versions }: History, { id, result, to }: Post
       if (wasApplied && result.outcome === "none") return "was applied"
       // No outage lasts as long as a page retries, so only a ban (403) may make it give up a command.
       return result.status === 403 ? undefined : "should have been retried"
+    // `Page.ts` records whatever a command has failed with, even if its type does not allow that.
+    default:
+      return "has ended with a defect or an unknown error"
   }
 }
 
