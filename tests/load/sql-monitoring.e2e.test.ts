@@ -103,7 +103,7 @@ it.live(
 )
 
 it.live(
-  "queries that use 80 % of maxQueryRows or exceed it are logged with their statement, at a bounded rate",
+  "queries that use 80 % of a limit or exceed it are logged with their statement, at a bounded rate for each limit",
   () =>
     Effect.gen(function* () {
       const { ledger, logged, readMetric } = yield* start()
@@ -124,14 +124,9 @@ it.live(
       // A call that exceeds the limit is logged nevertheless.
       yield* Effect.flip(visitRows(13_000))
       expect(logged(/Read exceeded its limit maxQueryRows.*id <= \?$/)).toHaveLength(1)
-    })
-)
 
-it.live(
-  "a result that comes close to the limit of 100,000 rows is logged, and so is one that exceeds it",
-  () =>
-    Effect.gen(function* () {
-      const { ledger, logged } = yield* start()
+      // Each limit has its own rate of warnings, so the same method still gets those about a result's size,
+      // which may be 100,000 rows.
       const fetchRows = (rows: number) =>
         ledger.Read({ texts: [`SELECT 1 FROM accounts a, accounts b LIMIT ${rows}`] })
       yield* fetchRows(90_000)
