@@ -7,11 +7,11 @@
  */
 import * as Caller from "@effect-raft/core/Caller"
 import { MachineAtoms, MachineWeb, WebServer } from "@effect-raft/web"
-import { assert, it } from "@effect/vitest"
+import { assert, describe, it } from "@effect/vitest"
 import { Context, Effect, Exit, Layer, Stream } from "effect"
 import { FetchHttpClient, HttpRouter, HttpServer, HttpServerResponse } from "effect/http"
 import { AsyncResult, AtomRegistry } from "effect/reactivity"
-import { createHmac, createSign, generateKeyPairSync } from "node:crypto"
+import { createHmac, createSign, generateKeyPairSync, type KeyObject } from "node:crypto"
 import { afterEach, vi } from "vitest"
 import { contract } from "../../docs/snippets/login/contract.ts"
 import { Keys } from "../../docs/snippets/login/Login.ts"
@@ -40,13 +40,21 @@ const validClaims = { iss: "https://id.example", aud: "your-client-id", sub: "an
 
 const toBase64Url = (part: object) => Buffer.from(JSON.stringify(part)).toString("base64url")
 
-/** The part of a JWT that gets signed: the valid header and claims, with these changes. */
-const encodeUnsigned = (headerChanges: object, claimChanges = {}) =>
-  `${toBase64Url({ ...validHeader, ...headerChanges })}.${toBase64Url({ ...validClaims, ...claimChanges })}`
+/** How a token differs from a valid one of the user "ann". */
+interface Changes {
+  readonly header?: object
+  readonly claims?: object
+  /** The key that signs it. Default: the provider's. */
+  readonly key?: KeyObject
+}
 
-/** A signed JWT. Without changes, it is a valid token of the user "ann". */
-const sign = (claimChanges: object, key = providerKeys.privateKey, headerChanges = {}) => {
-  const unsigned = encodeUnsigned(headerChanges, claimChanges)
+/** The part of a JWT that gets signed: its header and its claims. */
+const encodeUnsigned = ({ claims, header }: Changes) =>
+  `${toBase64Url({ ...validHeader, ...header })}.${toBase64Url({ ...validClaims, ...claims })}`
+
+/** A signed JWT. */
+const sign = ({ key = providerKeys.privateKey, ...changes }: Changes = {}) => {
+  const unsigned = encodeUnsigned(changes)
   return `${unsigned}.${createSign("sha256").update(unsigned).sign(key, "base64url")}`
 }
 
@@ -54,24 +62,24 @@ const sign = (claimChanges: object, key = providerKeys.privateKey, headerChanges
  * A known attack: the token names a symmetric algorithm, and uses the provider's public key as its secret.
  */
 const signWithPublicKey = () => {
-  const unsigned = encodeUnsigned({ alg: "HS256" })
+  const unsigned = encodeUnsigned({ header: { alg: "HS256" } })
   const secret = providerKeys.publicKey.export({ format: "pem", type: "spki" })
   return `${unsigned}.${createHmac("sha256", secret).update(unsigned).digest("base64url")}`
 }
 
-const tokens = { ann: sign({}), bob: sign({ sub: "bob" }) }
+const tokens = { ann: sign(), bob: sign({ claims: { sub: "bob" } }) }
 const badTokens = {
   missing: "",
   malformed: "ann",
-  expired: sign({ exp: 1 }),
-  endless: sign({ exp: undefined }),
-  withoutUser: sign({ sub: undefined }),
-  otherAudience: sign({ aud: "another-client" }),
-  otherIssuer: sign({ iss: "https://evil.example" }),
-  forged: sign({}, attackerKeys.privateKey),
-  unknownKey: sign({}, attackerKeys.privateKey, { kid: "2" }),
-  withoutKeyId: sign({}, attackerKeys.privateKey, { kid: undefined }),
-  unsigned: `${encodeUnsigned({ alg: "none" })}.`,
+  expired: sign({ claims: { exp: 1 } }),
+  endless: sign({ claims: { exp: undefined } }),
+  withoutUser: sign({ claims: { sub: undefined } }),
+  otherAudience: sign({ claims: { aud: "another-client" } }),
+  otherIssuer: sign({ claims: { iss: "https://evil.example" } }),
+  forged: sign({ key: attackerKeys.privateKey }),
+  unknownKey: sign({ key: attackerKeys.privateKey, header: { kid: "2" } }),
+  withoutKeyId: sign({ key: attackerKeys.privateKey, header: { kid: undefined } }),
+  unsigned: `${encodeUnsigned({ header: { alg: "none" } })}.`,
   publicKeyAsSecret: signWithPublicKey()
 }
 
@@ -94,13 +102,17 @@ const startShop = Effect.gen(function* () {
   )
   const url = HttpServer.formatAddress(Context.get(context, HttpServer.HttpServer).address)
   const request = (path: string, init: RequestInit) => Effect.promise(() => realFetch(url + path, init))
+  const logIn = (token: string) =>
+    request("/session", { method: "PUT", headers: { authorization: `Bearer ${token}` } })
   return {
     url,
     request,
     /** Calls the state machine directly, as the server's own code does. */
     machine: Context.get(context, LoginShop),
-    logIn: (token: string) =>
-      request("/session", { method: "PUT", headers: { authorization: `Bearer ${token}` } }),
+    logIn,
+    /** Logs in, and returns the headers that the user's browser sends from then on. */
+    openSession: (token: string) =>
+      Effect.map(logIn(token), (response) => ({ cookie: readCookie(response) })),
     /** Sends a command for the seat "a1", and returns the HTTP status. A success is 204. */
     post: (command: string, headers: Record<string, string>) =>
       request(`/shop/${command}`, {
@@ -111,114 +123,120 @@ const startShop = Effect.gen(function* () {
   }
 })
 
-it.live(
-  "while the provider is down, a valid cookie gets 500, and not a 401 that would log the user out",
-  () =>
-    Effect.gen(function* () {
-      const { post } = yield* startShop
-      vi.stubGlobal("fetch", () => Promise.resolve(new Response(null, { status: 502 })))
-      assert.equal(yield* post("Hold", { cookie: `__Host-token=${tokens.ann}` }), 500)
-    })
-)
-
-it.live("an invalid token neither logs in nor works as a cookie", () =>
-  Effect.gen(function* () {
-    const { logIn, post } = yield* startShop
-    for (const [name, token] of Object.entries(badTokens)) {
-      assert.equal((yield* logIn(token)).status, 401, name)
-      assert.equal(yield* post("Hold", { cookie: `__Host-token=${token}` }), 401, name)
-    }
-  })
-)
-
-it.live("a login sets a cookie that is hidden from scripts and sent only over HTTPS", () =>
-  Effect.gen(function* () {
-    const { logIn } = yield* startShop
-    const login = yield* logIn(tokens.ann)
-    assert.includeMembers(login.headers.get("set-cookie")!.split("; "), ["HttpOnly", "Secure", "Path=/"])
-  })
-)
-
-it.live("a customer's idempotency key replays their own reply, but not for another customer", () =>
-  Effect.gen(function* () {
-    const { logIn, post } = yield* startShop
-    const ann = { cookie: readCookie(yield* logIn(tokens.ann)) }
-    const bob = { cookie: readCookie(yield* logIn(tokens.bob)) }
-    const key = { "idempotency-key": "first" }
-    assert.equal(yield* post("Hold", { ...ann, ...key }), 204)
-    assert.equal(yield* post("Hold", { ...ann, ...key }), 204)
-    // Bob's command runs, and finds that the seat is taken.
-    assert.equal(yield* post("Hold", { ...bob, ...key }), 409)
-  })
-)
-
-it.live("a customer cannot call Ban, which is not in the contract and so has no route", () =>
-  Effect.gen(function* () {
-    const { logIn, post } = yield* startShop
-    const bob = { cookie: readCookie(yield* logIn(tokens.bob)) }
-    assert.equal(yield* post("Ban", bob), 404)
-  })
-)
-
-it.live("customers see and release only their own seats, until they log out", () =>
-  Effect.gen(function* () {
-    const { logIn, post, request } = yield* startShop
-    const ann = { cookie: readCookie(yield* logIn(tokens.ann)) }
-    const bob = { cookie: readCookie(yield* logIn(tokens.bob)) }
-    const getSeats = (headers: Record<string, string>) =>
-      Effect.flatMap(request("/shop/MySeats", { headers }), (response) =>
-        Effect.promise(() => response.text())
-      )
-
-    // Only Ann sees the seat that she holds.
-    assert.equal(yield* post("Hold", ann), 204)
-    assert.equal(yield* getSeats(ann), '["a1"]')
-    assert.equal(yield* getSeats(bob), "[]")
-
-    // Only she can release it. Another site that is open in her browser cannot.
-    assert.equal(yield* post("Release", bob), 403)
-    assert.equal(yield* post("Release", { ...ann, origin: "https://evil.example" }), 403)
-    assert.equal(yield* post("Release", ann), 204)
-
-    // A logout replaces the cookie with one that is refused.
-    const logout = yield* request("/session", { method: "DELETE" })
-    assert.equal(yield* post("Hold", { cookie: readCookie(logout) }), 401)
-  })
-)
-
-// Routes that the application writes itself
-
-/** With `layerCaller`, this route calls the state machine as the user who has sent the request. */
-const Tickets = HttpRouter.add(
-  "GET",
-  "/tickets.txt",
-  Effect.gen(function* () {
-    const caller = yield* Caller.Current
-    const seats = yield* LoginShop.use((shop) => shop.MySeats())
-    return HttpServerResponse.text(`Tickets of ${caller?.id}: ${seats.join(", ")}`)
-  })
-).pipe(Layer.provide(MachineWeb.layerCaller(options)))
-
-/** This route calls the state machine only when its body is streamed, after its handler has returned. */
-const Streamed = HttpRouter.add(
-  "GET",
-  "/streamed",
-  LoginShop.useSync((shop) =>
-    HttpServerResponse.stream(Stream.encodeText(Stream.fromIterableEffect(shop.MySeats())))
+describe("logging in", () => {
+  it.live(
+    "while the provider is down, a valid cookie gets 500, and not a 401 that would log the user out",
+    () =>
+      Effect.gen(function* () {
+        const { post } = yield* startShop
+        vi.stubGlobal("fetch", () => Promise.resolve(new Response(null, { status: 502 })))
+        assert.equal(yield* post("Hold", { cookie: `__Host-token=${tokens.ann}` }), 500)
+      })
   )
-).pipe(Layer.provide(MachineWeb.layerCaller(options)))
 
-/** This route has no `layerCaller`. It answers with the kind of its caller, or "undefined" if it has none. */
-const Operator = HttpRouter.add(
-  "GET",
-  "/operator",
-  Effect.map(Caller.Current, (caller) => HttpServerResponse.text(`${caller?.kind}`))
-)
+  it.live("an invalid token neither logs in nor works as a cookie", () =>
+    Effect.gen(function* () {
+      const { logIn, post } = yield* startShop
+      for (const [name, token] of Object.entries(badTokens)) {
+        assert.equal((yield* logIn(token)).status, 401, name)
+        assert.equal(yield* post("Hold", { cookie: `__Host-token=${token}` }), 401, name)
+      }
+    })
+  )
 
-it.live("only the routes with `layerCaller` call as the logged-in user, also from a streamed body", () =>
-  Effect.gen(function* () {
-    // A second server has the three routes above, and shares the shop's state machine.
-    const { logIn, machine } = yield* startShop
+  it.live("a login sets a cookie that is hidden from scripts and sent only over HTTPS", () =>
+    Effect.gen(function* () {
+      const { logIn } = yield* startShop
+      const login = yield* logIn(tokens.ann)
+      assert.includeMembers(login.headers.get("set-cookie")!.split("; "), ["HttpOnly", "Secure", "Path=/"])
+    })
+  )
+})
+
+describe("a logged-in customer", () => {
+  it.live("a customer's idempotency key replays their own reply, but not for another customer", () =>
+    Effect.gen(function* () {
+      const { openSession, post } = yield* startShop
+      const ann = yield* openSession(tokens.ann)
+      const bob = yield* openSession(tokens.bob)
+      const key = { "idempotency-key": "first" }
+      assert.equal(yield* post("Hold", { ...ann, ...key }), 204)
+      assert.equal(yield* post("Hold", { ...ann, ...key }), 204)
+      // Bob's command runs, and finds that the seat is taken.
+      assert.equal(yield* post("Hold", { ...bob, ...key }), 409)
+    })
+  )
+
+  it.live("a customer cannot call Ban, which is not in the contract and so has no route", () =>
+    Effect.gen(function* () {
+      const { openSession, post } = yield* startShop
+      const bob = yield* openSession(tokens.bob)
+      assert.equal(yield* post("Ban", bob), 404)
+    })
+  )
+
+  it.live("customers see and release only their own seats, until they log out", () =>
+    Effect.gen(function* () {
+      const { openSession, post, request } = yield* startShop
+      const ann = yield* openSession(tokens.ann)
+      const bob = yield* openSession(tokens.bob)
+      const getSeats = (headers: Record<string, string>) =>
+        Effect.flatMap(request("/shop/MySeats", { headers }), (response) =>
+          Effect.promise(() => response.text())
+        )
+
+      // Only Ann sees the seat that she holds.
+      assert.equal(yield* post("Hold", ann), 204)
+      assert.equal(yield* getSeats(ann), '["a1"]')
+      assert.equal(yield* getSeats(bob), "[]")
+
+      // Only she can release it. Another site that is open in her browser cannot.
+      assert.equal(yield* post("Release", bob), 403)
+      assert.equal(yield* post("Release", { ...ann, origin: "https://evil.example" }), 403)
+      assert.equal(yield* post("Release", ann), 204)
+
+      // A logout replaces the cookie with one that is refused.
+      const logout = yield* request("/session", { method: "DELETE" })
+      assert.equal(yield* post("Hold", { cookie: readCookie(logout) }), 401)
+    })
+  )
+})
+
+describe("routes that the application writes itself", () => {
+  /** With `layerCaller`, this route calls the state machine as the user who has sent the request. */
+  const Tickets = HttpRouter.add(
+    "GET",
+    "/tickets.txt",
+    Effect.gen(function* () {
+      const caller = yield* Caller.Current
+      const seats = yield* LoginShop.use((shop) => shop.MySeats())
+      return HttpServerResponse.text(`Tickets of ${caller?.id}: ${seats.join(", ")}`)
+    })
+  ).pipe(Layer.provide(MachineWeb.layerCaller(options)))
+
+  /** This route calls the state machine only when its body is streamed, after its handler has returned. */
+  const Streamed = HttpRouter.add(
+    "GET",
+    "/streamed",
+    LoginShop.useSync((shop) =>
+      HttpServerResponse.stream(Stream.encodeText(Stream.fromIterableEffect(shop.MySeats())))
+    )
+  ).pipe(Layer.provide(MachineWeb.layerCaller(options)))
+
+  /**
+   * This route has no `layerCaller`. It answers with the kind of its caller, or "undefined" if it has none.
+   */
+  const Operator = HttpRouter.add(
+    "GET",
+    "/operator",
+    Effect.map(Caller.Current, (caller) => HttpServerResponse.text(`${caller?.kind}`))
+  )
+
+  /**
+   * Starts a second server with the three routes above, which shares the shop's state machine. Its `get`
+   * returns the body of a success, and otherwise the status.
+   */
+  const serveRoutes = Effect.fnUntraced(function* (machine: LoginShop["Service"]) {
     const context = yield* HttpRouter.serve(Layer.mergeAll(Tickets, Streamed, Operator), {
       disableLogger: true
     }).pipe(
@@ -227,65 +245,76 @@ it.live("only the routes with `layerCaller` call as the logged-in user, also fro
       Layer.build
     )
     const url = HttpServer.formatAddress(Context.get(context, HttpServer.HttpServer).address)
-    /** Returns the body of a success, and otherwise the status. */
     const get = (path: string, headers: Record<string, string>) =>
       Effect.promise(async () => {
         const response = await realFetch(url + path, { headers })
         return response.ok ? response.text() : response.status
       })
-
-    // Ann logs in, holds a seat, and requests each route.
-    const ann = { cookie: readCookie(yield* logIn(tokens.ann)) }
-    yield* Effect.provideService(machine.Hold({ seat: "a1" }), Caller.Current, Caller.web("ann"))
-    assert.equal(yield* get("/tickets.txt", ann), "Tickets of ann: a1")
-    assert.equal(yield* get("/streamed", ann), "a1")
-    assert.equal(yield* get("/operator", ann), "undefined")
-
-    // The shop's rules apply: they refuse an anonymous caller, another site, and a banned user.
-    assert.equal(yield* get("/tickets.txt", {}), 401)
-    assert.equal(yield* get("/tickets.txt", { ...ann, origin: "https://evil.example" }), 403)
-    yield* machine.Ban({ id: "ann" })
-    assert.equal(yield* get("/tickets.txt", ann), 403)
+    return { get }
   })
-)
 
-// A page of the shop
+  it.live("only the routes with `layerCaller` call as the logged-in user, also from a streamed body", () =>
+    Effect.gen(function* () {
+      const { machine, openSession } = yield* startShop
+      const { get } = yield* serveRoutes(machine)
 
-// The relative URL "/shop" needs the location of a page.
-vi.stubGlobal("location", new URL("https://tickets.example"))
-const atoms = MachineAtoms.make(contract, { urls: ["/shop"] })
-const mySeats = atoms.live("MySeats", {})
-/** Holds a seat, and adds it to `mySeats` without waiting for the server. */
-const hold = atoms.command("Hold", ({ seat }, update) => update("MySeats", {}, (all) => [...all, seat]))
-vi.unstubAllGlobals()
+      // Ann logs in, holds a seat, and requests each route.
+      const ann = yield* openSession(tokens.ann)
+      yield* Effect.provideService(machine.Hold({ seat: "a1" }), Caller.Current, Caller.web("ann"))
+      assert.equal(yield* get("/tickets.txt", ann), "Tickets of ann: a1")
+      assert.equal(yield* get("/streamed", ann), "a1")
+      assert.equal(yield* get("/operator", ann), "undefined")
 
-it.live("a logged-in page shows a held seat before the server replies, and a ban ends its live query", () =>
-  Effect.gen(function* () {
-    const { logIn, machine, url } = yield* startShop
-    const headers = { cookie: readCookie(yield* logIn(tokens.ann)), origin: "https://tickets.example" }
-    /** Connects to the test's server, with the headers that Ann's browser would add. */
+      // The shop's rules apply: they refuse an anonymous caller, another site, and a banned user.
+      assert.equal(yield* get("/tickets.txt", {}), 401)
+      assert.equal(yield* get("/tickets.txt", { ...ann, origin: "https://evil.example" }), 403)
+      yield* machine.Ban({ id: "ann" })
+      assert.equal(yield* get("/tickets.txt", ann), 403)
+    })
+  )
+})
+
+describe("a page of the shop", () => {
+  // The relative URL "/shop" needs the location of a page.
+  vi.stubGlobal("location", new URL("https://tickets.example"))
+  const atoms = MachineAtoms.make(contract, { urls: ["/shop"] })
+  const mySeats = atoms.live("MySeats", {})
+  /** Holds a seat, and adds it to `mySeats` without waiting for the server. */
+  const hold = atoms.command("Hold", ({ seat }, update) => update("MySeats", {}, (all) => [...all, seat]))
+  vi.unstubAllGlobals()
+
+  /** Makes the page's WebSockets connect to the test's server, with the headers that a browser would add. */
+  const redirectWebSockets = (serverUrl: string, headers: Record<string, string>) => {
     class BrowserSocket extends WebSocket {
       constructor(address: string) {
-        // Only Node's WebSocket takes headers.
-        super(address.replace("wss://tickets.example", url), { headers } as never)
+        // Node's WebSocket takes headers here, but the standard's type does not allow them.
+        super(address.replace("wss://tickets.example", serverUrl), { headers } as never)
       }
     }
     vi.stubGlobal("WebSocket", BrowserSocket)
+  }
 
-    // The page opens.
-    const registry = Context.get(yield* Layer.build(AtomRegistry.layer), AtomRegistry.AtomRegistry)
-    registry.mount(mySeats)
-    assert.deepEqual(yield* AtomRegistry.getResult(registry, mySeats), [])
+  it.live("a logged-in page shows a held seat before the server replies, and a ban ends its live query", () =>
+    Effect.gen(function* () {
+      const { machine, openSession, url } = yield* startShop
+      const headers = { ...(yield* openSession(tokens.ann)), origin: "https://tickets.example" }
+      redirectWebSockets(url, headers)
 
-    // The seat appears at once, and stays when the server has confirmed it.
-    const reply = registry.get(hold)({ seat: "a1" })
-    assert.deepEqual(AsyncResult.getOrThrow(registry.get(mySeats)), ["a1"])
-    assert.deepEqual(yield* Effect.promise(() => reply), Exit.void)
-    assert.deepEqual(yield* AtomRegistry.getResult(registry, mySeats, { suspendOnWaiting: true }), ["a1"])
+      // The page opens.
+      const registry = Context.get(yield* Layer.build(AtomRegistry.layer), AtomRegistry.AtomRegistry)
+      registry.mount(mySeats)
+      assert.deepEqual(yield* AtomRegistry.getResult(registry, mySeats), [])
 
-    // Ann is banned while the page is open.
-    yield* machine.Ban({ id: "ann" })
-    const error = yield* Effect.flip(Stream.runDrain(AtomRegistry.toStreamResult(registry, mySeats)))
-    assert.equal(error.status, 403)
-  })
-)
+      // The seat appears at once, and stays when the server has confirmed it.
+      const reply = registry.get(hold)({ seat: "a1" })
+      assert.deepEqual(AsyncResult.getOrThrow(registry.get(mySeats)), ["a1"])
+      assert.deepEqual(yield* Effect.promise(() => reply), Exit.void)
+      assert.deepEqual(yield* AtomRegistry.getResult(registry, mySeats, { suspendOnWaiting: true }), ["a1"])
+
+      // Ann is banned while the page is open.
+      yield* machine.Ban({ id: "ann" })
+      const error = yield* Effect.flip(Stream.runDrain(AtomRegistry.toStreamResult(registry, mySeats)))
+      assert.equal(error.status, 403)
+    })
+  )
+})

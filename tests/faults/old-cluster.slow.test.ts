@@ -91,17 +91,20 @@ const runFrom = <E>(
 
 /** Polls until the condition holds. Fails the test after 30 seconds of virtual time. */
 const until = Effect.fnUntraced(function* <E>(what: string, holds: Effect.Effect<boolean, E>) {
-  for (let waitedMillis = 0; !(yield* holds); waitedMillis += 10) {
+  const pollMillis = 10
+  let waitedMillis = 0
+  while (!(yield* holds)) {
     assert.isBelow(waitedMillis, 30_000, `waiting until ${what}`)
-    yield* Effect.sleep(10)
+    yield* Effect.sleep(pollMillis)
+    waitedMillis += pollMillis
   }
 })
 
-/**
- * Starts three nodes of the key-value store with an autopilot, and a remote client that writes one key and
- * watches it. `disks` has the disk of each node. A node that is missing from it gets an empty one.
- */
-const makeCluster = Effect.fnUntraced(function* (disks: Map<string, MemoryFiles.MemoryLogFileSystem>) {
+/** The disk of each node, by the node's id. A node that is missing here gets an empty disk when it starts. */
+type Disks = Map<string, MemoryFiles.MemoryLogFileSystem>
+
+/** Returns functions that start, stop and inspect nodes of the key-value store, each with an autopilot. */
+const makeNodes = Effect.fnUntraced(function* (disks: Disks) {
   const testScope = yield* Effect.scope
   const services = yield* Effect.context<Layer.Success<typeof network>>()
   const running = new Map<string, { scope: Scope.Closeable; node: RaftNode["Service"] }>()
@@ -145,8 +148,11 @@ const makeCluster = Effect.fnUntraced(function* (disks: Map<string, MemoryFiles.
     Effect.map(findLeader, Option.getOrThrow)
   )
 
-  yield* startVoters
-  yield* awaitLeader
+  return { awaitLeader, node, start, startVoters, stop, untilHealthy }
+})
+
+/** Starts a remote client that watches one key. `write` writes that key. */
+const startClient = Effect.gen(function* () {
   const client = Layer.provide(Kv.layer, StateMachine.layerClient(KvMachine, { ...group, endpoints: voters }))
   const kv = Context.get(yield* Layer.build(client), Kv)
   /** The revisions of the acknowledged writes. */
@@ -163,16 +169,30 @@ const makeCluster = Effect.fnUntraced(function* (disks: Map<string, MemoryFiles.
   const write = Effect.map(kv.put("key", value), (revision) => {
     written.push(revision)
   })
+  return { kv, watched, write, written }
+})
+
+/** Starts the three voters and the client. `checkRoutine` puts them through the routine events. */
+const makeCluster = Effect.fnUntraced(function* (disks: Disks = new Map()) {
+  const { awaitLeader, node, start, startVoters, stop, untilHealthy } = yield* makeNodes(disks)
+  yield* startVoters
+  yield* awaitLeader
+  const { kv, watched, write, written } = yield* startClient
 
   /** The routine events, in the order in which they run. Each gets the id of the current leader. */
   const events = {
     // Nothing happens here, apart from the write that follows each event.
     "a write": () => Effect.void,
     "a transfer of the leadership": (leader: string) => Effect.asVoid(node(leader).transferLeadership()),
-    "a restart of the leader": (leader: string) => Effect.all([stop(leader), write, start(leader)]),
+    "a restart of the leader": Effect.fnUntraced(function* (leader: string) {
+      yield* stop(leader)
+      yield* write
+      yield* start(leader)
+    }),
     "a restart of a follower": Effect.fnUntraced(function* (leader: string) {
       const follower = voters.find((id) => id !== leader)!
-      yield* Effect.all([stop(follower), start(follower)])
+      yield* stop(follower)
+      yield* start(follower)
       yield* untilHealthy(follower)
     }),
     "a restart of all nodes": () => Effect.andThen(Effect.forEach(voters, stop), startVoters),
@@ -202,7 +222,7 @@ const makeCluster = Effect.fnUntraced(function* (disks: Map<string, MemoryFiles.
    * Runs each routine event, with `beforeEach` before it and a write after it. The event and the write
    * together must take less than five seconds, and the watch must see each write exactly once.
    */
-  const checkRoutine = Effect.fnUntraced(function* (beforeEach: Effect.Effect<void>) {
+  const checkRoutine = Effect.fnUntraced(function* ({ beforeEach }: { beforeEach: Effect.Effect<void> }) {
     for (const [name, event] of Object.entries(events)) {
       yield* beforeEach
       const beganMillis = yield* Clock.currentTimeMillis
@@ -229,15 +249,15 @@ it.effect("routine events and leases work after 400 idle days each, before and a
   runFrom(
     Date.UTC(2033, 0),
     Effect.fnUntraced(function* (skip) {
-      const { checkRoutine, kv } = yield* makeCluster(new Map())
+      const { checkRoutine, kv } = yield* makeCluster()
       // 400 days pass in 20 leaps. The nodes run between the leaps, so that they don't just see one long
       // pause.
       const leap20Days = Effect.suspend(() => {
         skip(20 * dayMillis)
-        return Effect.sleep(500)
+        return Effect.sleep("500 millis")
       })
       const idle400Days = Effect.replicateEffect(leap20Days, 20, { discard: true })
-      yield* checkRoutine(idle400Days)
+      yield* checkRoutine({ beforeEach: idle400Days })
 
       // A lease of 600 days still exists after 400 days, and has ended after 800.
       yield* kv.put("leased", value, { lease: yield* kv.leases.grant("600 days") })
@@ -290,7 +310,7 @@ it.effect.each([31, 32])("no write is lost or repeated when indexes and terms cr
         assert.isAbove(written.at(-1)!, limit)
 
         // The elections of the routine events take the term past the limit.
-        yield* checkRoutine(Effect.sleep(500))
+        yield* checkRoutine({ beforeEach: Effect.sleep("500 millis") })
         assert.isAbove(yield* term, limit)
         // A key's version counts its writes.
         assert.strictEqual(Option.getOrThrow(yield* kv.get("key")).version, written.length)

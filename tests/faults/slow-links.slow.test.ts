@@ -19,7 +19,7 @@ import * as OnDiskCluster from "@effect-raft/testing/internal/cluster/OnDiskClus
 import * as ServiceCluster from "@effect-raft/testing/internal/cluster/ServiceCluster"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
-import { describe, expect, it } from "@effect/vitest"
+import { assert, describe, expect, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -54,17 +54,24 @@ class Texts extends SqlMachine.Service<Texts>()("test/Texts", {
 const bytesPerSecond = 1_250_000
 /** A command of this size takes 720 ms on such a link, which is longer than the election timeout. */
 const largeBytes = 900_000
-const largeValue = new Uint8Array(largeBytes).fill(120)
+const largeValue = new Uint8Array(largeBytes).fill("x".charCodeAt(0))
 
 /** Links that lose nothing, deliver in order, and have no limit on their bandwidth. */
-const linksOf = (roundTripMillis: number): LinkFaults.LinkSettings => {
+const linksOf = ({ roundTripMillis }: { roundTripMillis: number }): LinkFaults.LinkSettings => {
   const delay = [roundTripMillis / 2, roundTripMillis / 2] as const
   return { ...LinkFaults.reliable, requestDelayMillis: delay, replyDelayMillis: delay, inOrder: true }
 }
 
 /** The library's default timeouts. */
 const config = { electionTimeoutMillis: 500, heartbeatIntervalMillis: 100, requestTimeoutMillis: 3000 }
-const options = { size: 3, seed: "slow", trace: false, config, network: { ...linksOf(20), bytesPerSecond } }
+const unlimitedLinks = linksOf({ roundTripMillis: 20 })
+const options = {
+  size: 3,
+  seed: "slow",
+  trace: false,
+  config,
+  network: { ...unlimitedLinks, bytesPerSecond }
+}
 
 /**
  * Declares a test on a virtual clock, in which SQL statements take no time. Its title is the seed of
@@ -100,7 +107,7 @@ const settle = Effect.fnUntraced(function* (cluster: AnyNodes<unknown>) {
  */
 const start = Effect.fnUntraced(function* (overrides: Partial<TestCluster.Options> = {}) {
   const cluster = yield* TestCluster.make(Latest, { ...options, isDeterministic: false, ...overrides })
-  const put = (nodeId: string, bytes: number) =>
+  const put = (nodeId: string, { bytes }: { bytes: number }) =>
     Effect.suspend(() => cluster.methods(nodeId).Put({ value: largeValue.subarray(0, bytes) }))
   const drive = <A, E>(effect: Effect.Effect<A, E>) => cluster.drive(effect, { within: "1 minute" })
   return { cluster, put, drive, ...(yield* settle(cluster)) }
@@ -109,7 +116,10 @@ const start = Effect.fnUntraced(function* (overrides: Partial<TestCluster.Option
 /**
  * Lets each caller repeat `call` for eight seconds, and returns the calls per second. Fails if a call fails.
  */
-const measureRate = Effect.fnUntraced(function* <E>(callers: number, call: Effect.Effect<unknown, E>) {
+const measureRate = Effect.fnUntraced(function* <E>(
+  call: Effect.Effect<unknown, E>,
+  { callers }: { callers: number }
+) {
   const seconds = 8
   const endMillis = (yield* Clock.currentTimeMillis) + seconds * 1000
   let calls = 0
@@ -159,6 +169,7 @@ describe.each(["leader", "follower"] as const)(
     })
 
     test("with OnDiskRaft", function* () {
+      // `ListEngine` is a fake storage engine that keeps the commands in a list.
       const stateMachine = Layer.sync(OnDiskRaft.OnDiskStateMachine, () => new ListEngine().machine)
       const cluster = yield* OnDiskCluster.make({ ...options, stateMachine })
       yield* checkLargeWrite(cluster, (nodeId) => cluster.local(nodeId).propose(largeValue))
@@ -167,6 +178,7 @@ describe.each(["leader", "follower"] as const)(
     // The `Raft` service accepts commands only at the leader.
     if (role === "leader")
       test("with the low-level Raft service", function* () {
+        // `drainApplyCh` is an application that discards the committed entries.
         const cluster = yield* ServiceCluster.make({ ...options, app: drainApplyCh })
         yield* checkLargeWrite(cluster, (nodeId) => cluster.local(nodeId).start(largeValue))
       })
@@ -177,27 +189,27 @@ describe("a burst of writes", () => {
   test("that waits at a follower goes to the next leader if the leader dies", function* () {
     const { cluster, drive, leader, other, put } = yield* start()
     const calls = yield* Effect.forkChild(
-      Effect.replicateEffect(Effect.isSuccess(put(other, 200_000)), 10, allAtOnce)
+      Effect.replicateEffect(Effect.isSuccess(put(other, { bytes: 200_000 })), 10, allAtOnce)
     )
     yield* cluster.advance("50 millis")
     yield* cluster.kill(leader)
-    // Two commands of 200 KB fill the initial window. Those were on the link when the leader died, and fail.
-    // The other eight had not been sent yet.
+    // Two of the ten commands fill the initial window of 256 KiB. Those were on the link when the leader
+    // died, and fail. The other eight had not been sent yet.
     const successes = (yield* drive(Fiber.join(calls))).filter(Boolean)
     expect(successes).toHaveLength(8)
   })
 
-  for (const [role, bytes] of [
-    ["leader", 200_000],
-    ["leader", 4000],
-    ["follower", 200_000]
+  for (const { bytes, role } of [
+    { role: "leader", bytes: 200_000 },
+    { role: "leader", bytes: 4000 },
+    { role: "follower", bytes: 200_000 }
   ] as const)
     test(`of ${bytes} bytes each makes the overloaded ${role} blame the network, and not the CPU`, function* () {
       const logs = LogCapture.make()
       const nodes = yield* Effect.provide(start(), logs.layer)
       // The link needs over three seconds for the burst, but the callers wait for only one.
       const burstBytes = 4_000_000
-      const call = Effect.timeoutOption(nodes.put(nodes[role], bytes), "1 second")
+      const call = Effect.timeoutOption(nodes.put(nodes[role], { bytes }), "1 second")
       yield* nodes.drive(Effect.replicateEffect(call, burstBytes / bytes, allAtOnce))
       const warnings = logs.lines.filter((line) => line.startsWith("Overloaded")).join("\n")
       expect(warnings).toMatch(/network/)
@@ -205,65 +217,71 @@ describe("a burst of writes", () => {
     })
 })
 
-test("a follower that has lost its data stays in contact with its leader while it catches up", function* () {
-  const { cluster, drive, expectNoElection, follower, leader, put } = yield* start()
-  yield* drive(Effect.replicateEffect(put(leader, largeBytes), 4))
-  yield* cluster.kill(follower)
-  yield* cluster.wipe(follower)
-  yield* cluster.start(follower)
+describe("contact that prevents an election", () => {
+  test("a follower that has lost its data stays in contact with its leader while it catches up", function* () {
+    const { cluster, drive, expectNoElection, follower, leader, put } = yield* start()
+    // The follower will need almost three seconds to receive these four entries again.
+    yield* drive(Effect.replicateEffect(put(leader, { bytes: largeBytes }), 4))
+    yield* cluster.kill(follower)
+    yield* cluster.wipe(follower)
+    yield* cluster.start(follower)
 
-  // Until it has caught up, the follower knows its leader, and the leader has heard from it within half an
-  // election timeout.
-  while (cluster.appliedIndex(follower) < cluster.appliedIndex(leader)) {
-    yield* cluster.advance("50 millis")
-    const { role } = cluster.state(leader)
-    const contactMillis = role._tag === "Leader" ? role.progress.get(follower)!.contactMillis : 0
-    expect((yield* Clock.currentTimeMillis) - contactMillis).toBeLessThan(250)
+    // Until it has caught up, the follower knows its leader, and the leader has heard from it within half an
+    // election timeout.
+    while (cluster.appliedIndex(follower) < cluster.appliedIndex(leader)) {
+      yield* cluster.advance("50 millis")
+      const { role } = cluster.state(leader)
+      assert(role._tag === "Leader", "the leader has stepped down")
+      const silentMillis = (yield* Clock.currentTimeMillis) - role.progress.get(follower)!.contactMillis
+      expect(silentMillis).toBeLessThan(config.electionTimeoutMillis / 2)
+      expect(cluster.state(follower).role).toMatchObject({ leader })
+    }
+    expectNoElection()
+  })
+
+  test("while a long message arrives, a follower keeps its leader, but reports that it lags", function* () {
+    const { cluster, drive, follower, leader, put } = yield* start()
+    // The command takes nine seconds on this link. The leader commits it with the other follower.
+    cluster.network.configureLink({ from: leader, to: follower }, { bytesPerSecond: 100_000 })
+    yield* drive(put(leader, { bytes: largeBytes }))
+    yield* cluster.advance("6 seconds")
     expect(cluster.state(follower).role).toMatchObject({ leader })
-  }
-  expectNoElection()
+    const { health } = yield* cluster.raftNode(follower).status
+    expect(health.state).not.toBe("Healthy")
+    expect(health.lagMillis).toBeGreaterThan(6000)
+  })
 })
 
-test("while a long message arrives, a follower keeps its leader, but reports that it lags", function* () {
-  const { cluster, drive, follower, leader, put } = yield* start()
-  // The command takes nine seconds on this link. The leader commits it with the other follower.
-  cluster.network.configureLink({ from: leader, to: follower }, { bytesPerSecond: 100_000 })
-  yield* drive(put(leader, largeBytes))
-  yield* cluster.advance("6 seconds")
-  expect(cluster.state(follower).role).toMatchObject({ leader })
-  const { health } = yield* cluster.raftNode(follower).status
-  expect(health.state).not.toBe("Healthy")
-  expect(health.lagMillis).toBeGreaterThan(6000)
-})
+describe("traffic that must not prevent an election", () => {
+  test("a former leader that refuses its follower's commands does not keep that follower from an election", function* () {
+    const { cluster, drive, follower, leader, other, put } = yield* start({ network: unlimitedLinks })
 
-test("a former leader that refuses its follower's commands does not keep that follower from an election", function* () {
-  const { cluster, drive, follower, leader, other, put } = yield* start({ network: linksOf(20) })
+    // The leader loses its quorum and steps down. The follower has heard from it all along.
+    yield* cluster.kill(other)
+    cluster.network.cut({ from: follower, to: leader })
+    yield* cluster.until("the leader has stepped down", () => cluster.leaders().length === 0)
 
-  // The leader loses its quorum and steps down. The follower has heard from it all along.
-  yield* cluster.kill(other)
-  cluster.network.cut({ from: follower, to: leader })
-  yield* cluster.until("the leader has stepped down", () => cluster.leaders().length === 0)
+    // The follower forwards many commands, and gets a refusal for each. If those counted as contact with a
+    // leader, they would postpone the election, and the calls would fail.
+    cluster.network.heal()
+    yield* drive(Effect.replicateEffect(put(follower, { bytes: 1 }), 500, allAtOnce))
+    expect(cluster.leaders()).toHaveLength(1)
+  })
 
-  // The follower forwards many commands, and gets a refusal for each. If those counted as contact with a
-  // leader, they would postpone the election, and the calls would fail.
-  cluster.network.heal()
-  yield* drive(Effect.replicateEffect(put(follower, 1), 500, allAtOnce))
-  expect(cluster.leaders()).toHaveLength(1)
-})
+  test("a leader whose links carry only 10 KB/s is replaced when a large write blocks them", function* () {
+    const { cluster, drive, follower, leader, other, put } = yield* start()
+    // At this rate, 32 KiB take over three seconds, so the arriving bytes count as contact too rarely.
+    for (const peer of [follower, other]) {
+      cluster.network.configureLink({ from: leader, to: peer }, { bytesPerSecond: 10_000 })
+      cluster.network.configureLink({ from: peer, to: leader }, { bytesPerSecond: 10_000 })
+    }
+    yield* Effect.forkChild(Effect.exit(put(leader, { bytes: largeBytes })))
 
-test("a leader whose links carry only 10 KB/s is replaced when a large write blocks them", function* () {
-  const { cluster, drive, follower, leader, other, put } = yield* start()
-  // At this rate, 32 KiB take over three seconds, so the arriving bytes count as contact too rarely.
-  for (const peer of [follower, other]) {
-    cluster.network.configureLink({ from: leader, to: peer }, { bytesPerSecond: 10_000 })
-    cluster.network.configureLink({ from: peer, to: leader }, { bytesPerSecond: 10_000 })
-  }
-  yield* Effect.forkChild(Effect.exit(put(leader, largeBytes)))
-
-  // One of the others must take over within a second, and be able to commit a large write.
-  const newLeader = yield* cluster.awaitLeader({ among: [follower, other], within: "1 second" })
-  yield* drive(put(newLeader, largeBytes))
-  yield* cluster.kill(leader)
+    // One of the others must take over within a second, and be able to commit a large write.
+    const newLeader = yield* cluster.awaitLeader({ among: [follower, other], within: "1 second" })
+    yield* drive(put(newLeader, { bytes: largeBytes }))
+    yield* cluster.kill(leader)
+  })
 })
 
 describe.each(["leader", "follower"] as const)(
@@ -294,17 +312,17 @@ describe.each(["leader", "follower"] as const)(
     for (const { baseline, name, roundTripMillis, slowDisks } of cases)
       test(`with ${name}`, function* () {
         // The default timeout suits round trips of up to 150 ms. An operator would raise it for longer ones.
-        const electionTimeoutMillis = roundTripMillis > 150 ? 1400 : 500
+        const electionTimeoutMillis = roundTripMillis > 150 ? 1400 : config.electionTimeoutMillis
         const { cluster, drive, put, ...nodes } = yield* start({
-          network: linksOf(roundTripMillis),
+          network: linksOf({ roundTripMillis }),
           config: { ...config, electionTimeoutMillis }
         })
         for (const slowNode of slowDisks)
           yield* cluster.disk.setWriteLatency(cluster.ownerOf(nodes[slowNode]), 300)
-        const write = put(nodes[role], 32 * 1024)
+        const write = put(nodes[role], { bytes: 32 * 1024 })
         // As in TCP, the window needs a few round trips to open.
         yield* drive(Effect.replicateEffect(write, 32, allAtOnce))
-        const perSecond = yield* drive(measureRate(64, write))
+        const perSecond = yield* drive(measureRate(write, { callers: 64 }))
         expect(perSecond).toBeGreaterThan(0.85 * baseline[role])
       })
   }

@@ -133,10 +133,14 @@ const start = Effect.fnUntraced(function* ({ hasTls, listen }: (typeof ports)[nu
 
 describe.each(ports)("the $name", (port) => {
   it.effect.each([
-    ["an ordinary request", hostHeader, 200],
-    ["a request without a host", "", 400],
-    ["a request with an unknown expectation", `${hostHeader}Expect: more\r\n`, 417]
-  ] as const)("answers %s, and closes a connection that pipelines too many of them", ([, headers, status]) =>
+    { request: "an ordinary request", headers: hostHeader, status: 200 },
+    { request: "a request without a host", headers: "", status: 400 },
+    {
+      request: "a request with an unknown expectation",
+      headers: `${hostHeader}Expect: more\r\n`,
+      status: 417
+    }
+  ])("answers $request, and closes a connection that pipelines too many of them", ({ headers, status }) =>
     Effect.gen(function* () {
       const { ask, warnings } = yield* start(port)
       expect(yield* ask(get(`${headers}Connection: close\r\n`))).toEqual([status])
@@ -162,7 +166,7 @@ describe.each(ports)("the $name", (port) => {
       const withPadding = (bytes: number) => get(`${closingHeaders}Padding: ${"x".repeat(bytes)}\r\n`)
       expect(yield* ask(withPadding(15 * 1024))).toEqual([200])
       // Node closes the connection at once, so its answer may be lost.
-      expect([[431], []]).toContainEqual(yield* ask(withPadding(16 * 1024)))
+      expect(yield* ask(withPadding(16 * 1024))).toBeOneOf([[431], []])
     })
   )
 
@@ -177,7 +181,8 @@ describe.each(ports)("the $name", (port) => {
         const steps = 4
         const slowBytesPerStep = 6000
         // A fast beginning must not earn a longer pause.
-        const stalled = yield* connect(unfinishedPost(100_001) + " ".repeat(100_000))
+        const burstBytes = 100_000
+        const stalled = yield* connect(unfinishedPost(burstBytes + 1) + " ".repeat(burstBytes))
         // Asking for an upgrade must not exempt a request from the limit.
         const upgrading = yield* connect(
           unfinishedPost(1, `${hostHeader}Connection: upgrade, close\r\nUpgrade: h2c\r\n`)
@@ -194,10 +199,11 @@ describe.each(ports)("the $name", (port) => {
         }
 
         // Each body lacks one more byte, so a connection that is still open gets its answer.
-        const statuses = yield* Effect.forEach([stalled, upgrading, trickling, slow], ({ statuses, write }) =>
-          Effect.andThen(write(" "), statuses)
-        )
-        expect(statuses).toEqual([[], [], [], [200]])
+        const sendLastByte = ({ statuses, write }: typeof slow) => Effect.andThen(write(" "), statuses)
+        expect(yield* sendLastByte(stalled)).toEqual([])
+        expect(yield* sendLastByte(upgrading)).toEqual([])
+        expect(yield* sendLastByte(trickling)).toEqual([])
+        expect(yield* sendLastByte(slow)).toEqual([200])
         expect(warnings()).toEqual([expect.stringContaining("body was arriving too slowly")])
       })
   )

@@ -55,7 +55,7 @@ const plain: Connect = (port) => Net.connect(port, "127.0.0.1")
 
 /** Connects with TLS, presents the certificate in `files` if there is one, and trusts any server. */
 const encrypted =
-  (files?: Files, protocol = "http/1.1"): Connect =>
+  ({ files, protocol = "http/1.1" }: { files?: Files; protocol?: string } = {}): Connect =>
   (port) =>
     Tls.connect(port, "127.0.0.1", {
       rejectUnauthorized: false,
@@ -133,8 +133,9 @@ const callGrpc = (port: number) =>
     Effect.match({ onSuccess: () => "answered", onFailure: ({ message }) => message })
   )
 
+const noTls = undefined
 /** Calls an entity at the workflow runner, which answers "gold". */
-const callRunner = (port: number) => openVault(port, undefined)
+const callRunner = (port: number) => openVault(port, noTls)
 
 const portsFrom = (base: number) => ({
   peers: base,
@@ -171,6 +172,15 @@ const start = Effect.gen(function* () {
   return { node, ports, writer: authority.issue(directory, { name: "app", role: "writer" }) }
 })
 
+/**
+ * The two ways to call without a certificate. `reason` is what our own protocols answer, and `httpRefusal` is
+ * what an HTTP port answers: nothing in plain text, and 401 or 403 with TLS.
+ */
+const callersWithoutCertificate = [
+  { connect: plain, reason: "does not use TLS", httpRefusal: /^$/ },
+  { connect: encrypted(), reason: "presented no certificate", httpRefusal: /^HTTP\/1.1 40[13]/ }
+]
+
 describe.skipIf(process.platform !== "linux")("a process with every feature and TLS", () => {
   Command.scenario("serves a caller without a certificate only at its web port", () =>
     Effect.gen(function* () {
@@ -179,18 +189,18 @@ describe.skipIf(process.platform !== "linux")("a process with every feature and 
       const postRange = httpRequest("POST /v3/kv/range", '{"key":"aw=="}')
 
       // With a certificate these requests succeed, so nothing else is wrong with them.
-      expect(yield* tunnel(encrypted(writer), ports.runner, callRunner)).toContain("gold")
-      expect(yield* tunnel(encrypted(writer, "h2"), ports.etcd, callGrpc)).toBe("answered")
-      expect(yield* send(encrypted(writer), ports.etcd, postRange)).toMatch(/^HTTP\/1.1 200/)
-      expect(yield* send(encrypted(writer), ports.admin, getStatus)).toMatch(/^HTTP\/1.1 200/)
+      expect(yield* tunnel(encrypted({ files: writer }), ports.runner, callRunner)).toContain("gold")
+      expect(yield* tunnel(encrypted({ files: writer, protocol: "h2" }), ports.etcd, callGrpc)).toBe(
+        "answered"
+      )
+      expect(yield* send(encrypted({ files: writer }), ports.etcd, postRange)).toMatch(/^HTTP\/1.1 200/)
+      expect(yield* send(encrypted({ files: writer }), ports.admin, getStatus)).toMatch(/^HTTP\/1.1 200/)
 
       // The process listens on no port that this test does not know.
       expect(new Set(listListeningPorts(node.pid))).toEqual(new Set(Object.values(ports)))
 
       // Each private port refuses plain text, and TLS without a certificate.
-      for (const connect of [plain, encrypted()]) {
-        const reason = connect === plain ? "does not use TLS" : "presented no certificate"
-        const httpRefusal = connect === plain ? /^$/ : /^HTTP\/1.1 40[13]/
+      for (const { connect, httpRefusal, reason } of callersWithoutCertificate) {
         // `Peers.encodeHello` returns the bytes with which a node opens a connection to a peer.
         expect(yield* send(connect, ports.peers, Peers.encodeHello())).toContain(reason)
         expect(yield* tunnel(connect, ports.clients, callNative)).toContain(reason)
@@ -198,7 +208,7 @@ describe.skipIf(process.platform !== "linux")("a process with every feature and 
         expect(yield* send(connect, ports.etcd, postRange)).toMatch(httpRefusal)
         expect(yield* tunnel(connect, ports.runner, callRunner)).toBe("")
       }
-      for (const connect of [plain, encrypted(undefined, "h2")])
+      for (const connect of [plain, encrypted({ protocol: "h2" })])
         expect(yield* tunnel(connect, ports.etcd, callGrpc)).not.toBe("answered")
 
       // The web port is public. It serves the application's `/servers`, but has none of the node's routes.

@@ -7,7 +7,7 @@
  * whose result it then waits for.
  */
 import { fromReason, CommandTooLarge, type RaftError } from "@effect-raft/core/RaftError"
-import { assert, it } from "@effect/vitest"
+import { assert, describe, it } from "@effect/vitest"
 import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -61,8 +61,17 @@ const sizeLimitedMachine = Layer.effect(
   }))
 ).pipe(Layer.provide(ClusterMachine.layerMemory))
 
+/** A state machine that refuses every queue element, as if its queues were full. */
+const machineWithFullQueues = Layer.effect(
+  ClusterMachine,
+  Effect.map(ClusterMachine, (service) => ({
+    ...service,
+    OfferElement: () => Effect.fail(new QueuesFull())
+  }))
+).pipe(Layer.provide(ClusterMachine.layerMemory))
+
 /** A runner with the workflow engine and queues. The log is off, because the tests provoke errors. */
-const engine = (options: RaftMessageStorage.Options = {}, machine = sizeLimitedMachine) =>
+const engine = (options: RaftMessageStorage.Options, machine = sizeLimitedMachine) =>
   Layer.merge(
     ClusterWorkflowEngine.layer,
     Layer.provide(PersistedQueue.layer, RaftPersistedQueue.layer)
@@ -80,6 +89,9 @@ const awaitRunner = passSeconds(10)
 /** Each test gives this workflow its own body. */
 const Order = Workflow.make("Order", { payload: { id: Schema.Int }, idempotencyKey: ({ id }) => `${id}` })
 
+/** A sleep that stores a timer. It keeps workflows unfinished while a test fills the message storage. */
+const nap = DurableClock.sleep({ name: "nap", duration: "30 seconds", inMemoryThreshold: 0 })
+
 /** Starts a workflow without waiting for its result. Returns whether it was accepted. */
 const start = (id: number) => Effect.isSuccess(Effect.sandbox(Order.execute({ id }, { discard: true })))
 
@@ -91,9 +103,9 @@ const startUntilFull = Effect.gen(function* () {
 })
 
 /** Interrupts a workflow. The test clock advances concurrently, in case the call has to wait. */
-const interruptAndPassSeconds = Effect.fnUntraced(function* (id: number, seconds: number) {
+const interrupt = Effect.fnUntraced(function* (id: number, { passingSeconds }: { passingSeconds: number }) {
   const executionId = yield* Order.executionId({ id })
-  yield* Effect.all([Order.interrupt(executionId), passSeconds(seconds)], { concurrency: 2 })
+  yield* Effect.all([Order.interrupt(executionId), passSeconds(passingSeconds)], { concurrency: 2 })
 })
 
 /**
@@ -105,61 +117,7 @@ const stateOf = Effect.fnUntraced(function* (id: number) {
   return Exit.isSuccess(result.exit) ? "Succeeded" : Cause.pretty(result.exit.cause)
 })
 
-it.effect(
-  "a full message storage refuses new workflows, and the accepted ones end or can be interrupted",
-  () => {
-    const order = Order.toLayer(
-      Effect.fnUntraced(function* () {
-        yield* DurableClock.sleep({ name: "nap", duration: "30 seconds", inMemoryThreshold: 0 })
-        for (const name of ["a", "b", "c"]) yield* Activity.make({ name, execute: Effect.void })
-      })
-    )
-    return Effect.gen(function* () {
-      yield* awaitRunner
-      const accepted = yield* startUntilFull
-      assert.isAbove(accepted, 3)
-
-      // The interrupt of the first workflow, and the steps of the others, must be saved above the limit.
-      yield* interruptAndPassSeconds(0, 120)
-      assert.match(yield* stateOf(0), /interrupt/i)
-      for (let id = 1; id < accepted; id++) assert.strictEqual(yield* stateOf(id), "Succeeded")
-    }).pipe(Effect.provide(Layer.provideMerge(order, engine({ maxBytes: "10 KiB" }))))
-  }
-)
-
-// In the next test, a workflow calls a `Shelf`, which in turn calls a `Stock`.
-const calls = [Rpc.make("Call", { payload: { id: Schema.Int } }).annotate(ClusterSchema.Persisted, true)]
-const Shelf = Entity.make("Shelf", calls)
-const Stock = Entity.make("Stock", calls)
-
-it.effect(
-  "a full message storage accepts the calls of a running workflow and of the entities that it calls",
-  () => {
-    const call = (entity: typeof Shelf | typeof Stock, id: number) =>
-      Effect.flatMap(entity.client, (client) => Effect.orDie(client("bread").Call({ id })))
-    const layer = Layer.mergeAll(
-      Order.toLayer(({ id }) =>
-        Effect.andThen(
-          DurableClock.sleep({ name: "nap", duration: "30 seconds", inMemoryThreshold: 0 }),
-          Activity.make({ name: "pack", execute: call(Shelf, id) })
-        )
-      ),
-      Shelf.toLayer({ Call: ({ payload }) => call(Stock, payload.id) }),
-      Stock.toLayer({ Call: () => Effect.void })
-    )
-    return Effect.gen(function* () {
-      yield* awaitRunner
-      const accepted = yield* startUntilFull
-      yield* passSeconds(60)
-      for (let id = 0; id < accepted; id++) assert.strictEqual(yield* stateOf(id), "Succeeded")
-
-      // The same call is refused if no workflow waits for it.
-      const refusal = yield* Effect.flip(Effect.sandbox(call(Shelf, -1)))
-      assert.match(Cause.pretty(refusal), /new requests are refused/)
-    }).pipe(Effect.provide(Layer.provideMerge(layer, engine({ maxBytes: "10 KiB" }))))
-  }
-)
-
+/** A queue for the jobs of `Order`. */
 const Jobs = DurableQueue.make({
   name: "jobs",
   payload: { text: Schema.String },
@@ -169,9 +127,10 @@ const Jobs = DurableQueue.make({
 
 /**
  * A runner whose workflow consists of one job with the payload `text`, and a worker that answers with
- * `result`. `job.runs` counts how often the worker has run the job.
+ * `result`. `job.runs` counts how often the worker has run the job. Finished workflows are kept for 5
+ * minutes.
  */
-const withJob = ({ result, text }: { readonly text: string; readonly result: string }) => {
+const withJob = ({ result = "", text = "" }: { readonly text?: string; readonly result?: string } = {}) => {
   const job = { runs: 0 }
   const work = Effect.sync(() => {
     job.runs += 1
@@ -184,96 +143,145 @@ const withJob = ({ result, text }: { readonly text: string; readonly result: str
   return { job, layer }
 }
 
-it.effect("a workflow that runs again after keepFinished runs its job again, once for each run", () => {
-  const { job, layer } = withJob({ text: "", result: "" })
-  return Effect.gen(function* () {
-    for (const runs of [1, 2]) {
+describe("a full message storage", () => {
+  it.effect("refuses new workflows, and the accepted ones end or can be interrupted", () => {
+    const order = Order.toLayer(
+      Effect.fnUntraced(function* () {
+        yield* nap
+        for (const name of ["a", "b", "c"]) yield* Activity.make({ name, execute: Effect.void })
+      })
+    )
+    return Effect.gen(function* () {
+      yield* awaitRunner
+      const accepted = yield* startUntilFull
+      assert.isAbove(accepted, 3, "several workflows fit into the storage")
+
+      // The interrupt of the first workflow, and the steps of the others, must be saved above the limit.
+      yield* interrupt(0, { passingSeconds: 120 })
+      assert.match(yield* stateOf(0), /interrupt/i)
+      for (let id = 1; id < accepted; id++) assert.strictEqual(yield* stateOf(id), "Succeeded")
+    }).pipe(Effect.provide(Layer.provideMerge(order, engine({ maxBytes: "10 KiB" }))))
+  })
+
+  // In the next test, a workflow calls a `Shelf`, which in turn calls a `Stock`.
+  const calls = [Rpc.make("Call", { payload: { id: Schema.Int } }).annotate(ClusterSchema.Persisted, true)]
+  const Shelf = Entity.make("Shelf", calls)
+  const Stock = Entity.make("Stock", calls)
+
+  it.effect("accepts the calls of a running workflow and of the entities that it calls", () => {
+    const call = (entity: typeof Shelf | typeof Stock, id: number) =>
+      Effect.flatMap(entity.client, (client) => Effect.orDie(client("bread").Call({ id })))
+    const layer = Layer.mergeAll(
+      Order.toLayer(({ id }) =>
+        Effect.andThen(nap, Activity.make({ name: "pack", execute: call(Shelf, id) }))
+      ),
+      Shelf.toLayer({ Call: ({ payload }) => call(Stock, payload.id) }),
+      Stock.toLayer({ Call: () => Effect.void })
+    )
+    return Effect.gen(function* () {
+      yield* awaitRunner
+      const accepted = yield* startUntilFull
+      yield* passSeconds(60)
+      for (let id = 0; id < accepted; id++) assert.strictEqual(yield* stateOf(id), "Succeeded")
+
+      // The same call is refused if no workflow waits for it.
+      const unusedId = -1
+      const refusal = yield* Effect.flip(Effect.sandbox(call(Shelf, unusedId)))
+      assert.match(Cause.pretty(refusal), /new requests are refused/)
+    }).pipe(Effect.provide(Layer.provideMerge(layer, engine({ maxBytes: "10 KiB" }))))
+  })
+
+  it.effect("accepts the result of a job whose workflow was interrupted", () => {
+    let runs = 0
+    const countRun = Effect.sync(() => {
+      runs += 1
+    })
+    const work = countRun.pipe(Effect.andThen(Effect.sleep("20 seconds")), Effect.as(""))
+    const layer = Layer.merge(
+      Order.toLayer(() => Effect.asVoid(DurableQueue.process(Jobs, { text: "" }))),
+      DurableQueue.worker(Jobs, () => work)
+    )
+    return Effect.gen(function* () {
+      // Two workflows fill the storage. The only worker takes the job of the first one.
       yield* awaitRunner
       yield* start(1)
-      // This is longer than `keepFinished`, so the next start with this id runs the workflow anew.
-      yield* passSeconds(310)
-      assert.deepStrictEqual([yield* stateOf(1), job.runs], ["Succeeded", runs])
-    }
-  }).pipe(Effect.provide(layer))
-})
+      yield* passSeconds(5)
+      yield* start(2)
+      yield* passSeconds(5)
 
-it.effect("a job runs once although its workflow is replayed, and nothing of it stays in the queue", () => {
-  // The workflow is suspended while it waits for the job. The result replays it, and it offers the job again.
-  const { job, layer } = withJob({ text: "", result: "" })
-  return Effect.gen(function* () {
-    yield* awaitRunner
-    yield* start(1)
-    yield* passSeconds(30)
-    assert.deepStrictEqual([yield* stateOf(1), job.runs], ["Succeeded", 1])
+      // The first workflow is interrupted before its job ends. A third one shows that the storage is full.
+      yield* interrupt(1, { passingSeconds: 60 })
+      assert.isFalse(yield* start(3))
 
-    // Offer an invalid element with the job's id. If the queue still knew that id, it would ignore the offer
-    // as a duplicate. Instead, the worker takes the element, can't decode it, and reports it as failed.
-    const { id, queue } = offers.at(-1)!
-    const element = { queue, id, element: "null", isCustomId: true, delayMillis: 0, untilExecuted: false }
-    const machine = yield* ClusterMachine
-    yield* machine.OfferElement(element)
-    yield* passSeconds(5)
-    assert.lengthOf(yield* machine.FailedElements({ queue }), 1)
-  }).pipe(Effect.provide(layer))
-})
-
-it.effect("a workflow can be interrupted while its queue is full", () => {
-  const machineWithFullQueues = Layer.effect(
-    ClusterMachine,
-    Effect.map(ClusterMachine, (service) => ({
-      ...service,
-      OfferElement: () => Effect.fail(new QueuesFull())
-    }))
-  ).pipe(Layer.provide(ClusterMachine.layerMemory))
-  const order = Order.toLayer(() => Effect.asVoid(DurableQueue.process(Jobs, { text: "" })))
-  return Effect.gen(function* () {
-    yield* awaitRunner
-    yield* start(1)
-    yield* passSeconds(10)
-    yield* interruptAndPassSeconds(1, 30)
-    assert.match(yield* stateOf(1), /interrupt/i)
-  }).pipe(Effect.provide(Layer.provideMerge(order, engine({}, machineWithFullQueues))))
-})
-
-it.effect("a full message storage accepts the result of a job whose workflow was interrupted", () => {
-  let runs = 0
-  const countRun = Effect.sync(() => {
-    runs += 1
+      // If the first result were refused, the worker would retry it forever, and never get to the second job.
+      assert.deepStrictEqual([yield* stateOf(2), runs], ["Succeeded", 2])
+    }).pipe(Effect.provide(Layer.provideMerge(layer, engine({ maxBytes: "1500 B" }))))
   })
-  const work = countRun.pipe(Effect.andThen(Effect.sleep("20 seconds")), Effect.as(""))
-  const layer = Layer.merge(
-    Order.toLayer(() => Effect.asVoid(DurableQueue.process(Jobs, { text: "" }))),
-    DurableQueue.worker(Jobs, () => work)
-  )
-  return Effect.gen(function* () {
-    // Two workflows fill the storage. The only worker takes the job of the first one.
-    yield* awaitRunner
-    yield* start(1)
-    yield* passSeconds(5)
-    yield* start(2)
-    yield* passSeconds(5)
-
-    // The first workflow is interrupted before its job ends. A third one shows that the storage is full.
-    yield* interruptAndPassSeconds(1, 60)
-    assert.isFalse(yield* start(3))
-
-    // If the first result were refused, the worker would retry it forever, and never get to the second job.
-    assert.deepStrictEqual([yield* stateOf(2), runs], ["Succeeded", 2])
-  }).pipe(Effect.provide(Layer.provideMerge(layer, engine({ maxBytes: "1500 B" }))))
 })
 
-const tooLarge = "x".repeat(maxCommandBytes)
+describe("a job that is offered again", () => {
+  it.effect("a workflow that runs again after keepFinished runs its job again, once for each run", () => {
+    const { job, layer } = withJob()
+    return Effect.gen(function* () {
+      for (const runs of [1, 2]) {
+        yield* awaitRunner
+        yield* start(1)
+        // This is longer than the 5 minutes of `keepFinished`, so the next start with this id runs the
+        // workflow anew.
+        yield* passSeconds(310)
+        assert.deepStrictEqual([yield* stateOf(1), job.runs], ["Succeeded", runs])
+      }
+    }).pipe(Effect.provide(layer))
+  })
 
-it.effect.each([
-  { what: "payload", text: tooLarge, result: "", runs: 0 },
-  { what: "result", text: "", result: tooLarge, runs: 1 }
-])("a workflow fails if the $what of its job is too large for the log", ({ result, runs, text }) => {
-  const { job, layer } = withJob({ text, result })
-  return Effect.gen(function* () {
-    yield* awaitRunner
-    yield* start(1)
-    yield* passSeconds(60)
-    assert.match(yield* stateOf(1), /takes \d+ bytes, and the limit is 10000/)
-    assert.strictEqual(job.runs, runs)
-  }).pipe(Effect.provide(layer))
+  it.effect("a job runs once although its workflow is replayed, and nothing of it stays in the queue", () => {
+    // The workflow is suspended while it waits for the job. The result replays it, and it offers the job
+    // again.
+    const { job, layer } = withJob()
+    return Effect.gen(function* () {
+      yield* awaitRunner
+      yield* start(1)
+      yield* passSeconds(30)
+      assert.deepStrictEqual([yield* stateOf(1), job.runs], ["Succeeded", 1])
+
+      // Offer an invalid element with the job's id. If the queue still knew that id, it would ignore the
+      // offer as a duplicate. Instead, the worker takes the element, can't decode it, and reports it as
+      // failed.
+      const { id, queue } = offers.at(-1)!
+      const element = { queue, id, element: "null", isCustomId: true, delayMillis: 0, untilExecuted: false }
+      const machine = yield* ClusterMachine
+      yield* machine.OfferElement(element)
+      yield* passSeconds(5)
+      assert.lengthOf(yield* machine.FailedElements({ queue }), 1)
+    }).pipe(Effect.provide(layer))
+  })
+})
+
+describe("a job that the state machine refuses", () => {
+  it.effect("a workflow can be interrupted while its queue is full", () => {
+    const order = Order.toLayer(() => Effect.asVoid(DurableQueue.process(Jobs, { text: "" })))
+    return Effect.gen(function* () {
+      yield* awaitRunner
+      yield* start(1)
+      yield* passSeconds(10)
+      yield* interrupt(1, { passingSeconds: 30 })
+      assert.match(yield* stateOf(1), /interrupt/i)
+    }).pipe(Effect.provide(Layer.provideMerge(order, engine({}, machineWithFullQueues))))
+  })
+
+  const tooLarge = "x".repeat(maxCommandBytes)
+
+  it.effect.each([
+    { what: "payload", text: tooLarge, result: "", runs: 0 },
+    { what: "result", text: "", result: tooLarge, runs: 1 }
+  ])("a workflow fails if the $what of its job is too large for the log", ({ result, runs, text }) => {
+    const { job, layer } = withJob({ text, result })
+    return Effect.gen(function* () {
+      yield* awaitRunner
+      yield* start(1)
+      yield* passSeconds(60)
+      assert.match(yield* stateOf(1), /takes \d+ bytes, and the limit is 10000/)
+      assert.strictEqual(job.runs, runs)
+    }).pipe(Effect.provide(layer))
+  })
 })
