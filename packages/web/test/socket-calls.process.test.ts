@@ -35,6 +35,12 @@ const mineOnce = Rpcs.toOnce("Mine")
 /** The frame that cancels a request. */
 const toInterrupt = (requestId: number) => JSON.stringify({ _tag: "Interrupt", requestId })
 
+/** The bytes that the heap holds after a garbage collection, which `queryObjects` forces. */
+const measureHeap = () => {
+  queryObjects(WeakRef)
+  return process.memoryUsage().heapUsed
+}
+
 // The web server either runs in a node, or calls the cluster as a remote client.
 describe.each(["node", "client"] as const)("through a %s", (via) => {
   /** Starts a server, and opens a socket as Ann. */
@@ -139,97 +145,96 @@ describe.each(["node", "client"] as const)("through a %s", (via) => {
   )
 })
 
-it.effect("a socket may have only so many pending commands, and its queries do not share that limit", () =>
-  Effect.gen(function* () {
-    const { connect, heldBack } = yield* serve()
-    const { next, request, startQuery, startRequest } = yield* connect(ann)
-
-    // Add more live queries than `SocketQueue.maxCalls`.
-    const queryIds = Array.from({ length: 300 }, () => startQuery("Mine"))
-    for (const id of queryIds) expect(yield* next(id)).toEqual({ id, value: [] })
-
-    // Fill the limit with a chain of commands. One more is refused, but a one-time query is still answered.
-    const addToChain = (index: number) =>
-      startRequest("Add", {
-        key: `${index}`,
-        ...(index > 0 && { follows: `${index - 1}` }),
-        input: { text: heldBack.text }
-      })
-    const [firstId] = Array.from({ length: SocketQueue.maxCalls }, (_, index) => addToChain(index))
-    expect(yield* next(addToChain(SocketQueue.maxCalls))).toMatchObject(overLimit)
-    expect(yield* request(mineOnce, { input: {} })).toMatchObject(success([]))
-
-    yield* heldBack.released.open
-    expect(yield* next(firstId!)).toMatchObject(success(1))
-  })
-)
-
-it.effect.each(["run", "are cancelled", "lose their socket"] as const)(
-  "waiting commands count towards their user's byte limit on all sockets, until they %s",
-  (ending) =>
-    Effect.gen(function* () {
-      const limitBytes = 20_000
-      const { connect, heldBack } = yield* serve({ limits: { uploadBytesPerCaller: limitBytes } })
-      const annsFirst = yield* connect(ann)
-      const annsSecond = yield* connect(ann)
-      const bobs = yield* connect({ user: "bob" })
-      const readNotes = ({ request }: typeof annsFirst) => request(mineOnce, { input: {} })
-
-      // Two commands wait behind one that is held back, and together use up Ann's limit.
-      const input = { text: "padded", padding: "x".repeat(limitBytes / 2) }
-      annsFirst.startRequest("Add", { key: "a", input: { text: heldBack.text } })
-      yield* heldBack.arrived.await
-      const firstWaiting = annsFirst.startRequest("Add", { key: "b", follows: "a", input })
-      const lastWaiting = annsFirst.startRequest("Add", { key: "c", follows: "b", input })
-      expect(yield* readNotes(annsFirst)).toMatchObject(overLimit)
-      expect(yield* readNotes(annsSecond)).toMatchObject(overLimit)
-      expect(yield* readNotes(bobs)).toMatchObject(success([]))
-
-      // When they have stopped waiting, Ann is served again.
-      switch (ending) {
-        case "run":
-          yield* heldBack.released.open
-          yield* annsFirst.next(lastWaiting)
-          break
-        case "are cancelled":
-          annsFirst.socket.send(toInterrupt(firstWaiting))
-          yield* annsFirst.next(lastWaiting)
-          break
-        case "lose their socket":
-          annsFirst.socket.close()
-          // The server may notice the close later than the next request.
-          yield* Effect.repeat(readNotes(annsSecond), {
-            until: (reply) => JSON.stringify(reply).includes("Success")
-          })
-          break
-      }
-      expect(yield* readNotes(annsSecond)).toMatchObject(success(expect.any(Array)))
-    })
-)
-
-it.effect(
-  "waiting commands take about as much memory as their frames, even if their JSON has many objects",
-  () =>
+describe("the limits on waiting commands", () => {
+  it.effect("a socket may have only so many pending commands, and its queries do not share that limit", () =>
     Effect.gen(function* () {
       const { connect, heldBack } = yield* serve()
-      const { request, startRequest } = yield* connect(ann)
-      const measureHeap = () => {
-        // This collects the garbage first.
-        queryObjects(WeakRef)
-        return process.memoryUsage().heapUsed
-      }
-      // As text, the padding takes 15 kB, a little less than `Rpcs.maxWaitingBytes`. Parsed, it takes many
-      // times more.
-      const input = { text: heldBack.text, padding: Array.from({ length: 5000 }, () => ({})) }
-      const heapBefore = measureHeap()
+      const { next, request, startQuery, startRequest } = yield* connect(ann)
 
-      startRequest("Add", { key: "0", input })
-      for (let index = 1; index < SocketQueue.maxCalls; index++)
-        startRequest("Add", { key: `${index}`, follows: `${index - 1}`, input })
-      // The reply to this query shows that the server has read all the commands before it.
+      // Add more live queries than the socket may have pending commands.
+      const queryCount = 300
+      expect(queryCount).toBeGreaterThan(SocketQueue.maxCalls)
+      const queryIds = Array.from({ length: queryCount }, () => startQuery("Mine"))
+      for (const id of queryIds) expect(yield* next(id)).toEqual({ id, value: [] })
+
+      // Fill the limit with a chain of commands. One more is refused, but a one-time query is still answered.
+      const addToChain = (index: number) =>
+        startRequest("Add", {
+          key: `${index}`,
+          ...(index > 0 && { follows: `${index - 1}` }),
+          input: { text: heldBack.text }
+        })
+      const [firstId] = Array.from({ length: SocketQueue.maxCalls }, (_, index) => addToChain(index))
+      expect(yield* next(addToChain(SocketQueue.maxCalls))).toMatchObject(overLimit)
       expect(yield* request(mineOnce, { input: {} })).toMatchObject(success([]))
 
-      const allFramesBytes = SocketQueue.maxCalls * Rpcs.maxWaitingBytes
-      expect(measureHeap() - heapBefore).toBeLessThan(3 * allFramesBytes)
+      yield* heldBack.released.open
+      expect(yield* next(firstId!)).toMatchObject(success(1))
     })
-)
+  )
+
+  it.effect.each(["run", "are cancelled", "lose their socket"] as const)(
+    "waiting commands count towards their user's byte limit on all sockets, until they %s",
+    (ending) =>
+      Effect.gen(function* () {
+        const limitBytes = 20_000
+        const { connect, heldBack } = yield* serve({ limits: { uploadBytesPerCaller: limitBytes } })
+        const annsFirst = yield* connect(ann)
+        const annsSecond = yield* connect(ann)
+        const bobs = yield* connect({ user: "bob" })
+        const readNotes = ({ request }: typeof annsFirst) => request(mineOnce, { input: {} })
+
+        // Two commands wait behind one that is held back, and together use up Ann's limit.
+        const input = { text: "padded", padding: "x".repeat(limitBytes / 2) }
+        annsFirst.startRequest("Add", { key: "a", input: { text: heldBack.text } })
+        yield* heldBack.arrived.await
+        const firstWaiting = annsFirst.startRequest("Add", { key: "b", follows: "a", input })
+        const lastWaiting = annsFirst.startRequest("Add", { key: "c", follows: "b", input })
+        expect(yield* readNotes(annsFirst)).toMatchObject(overLimit)
+        expect(yield* readNotes(annsSecond)).toMatchObject(overLimit)
+        expect(yield* readNotes(bobs)).toMatchObject(success([]))
+
+        // When they have stopped waiting, Ann is served again.
+        switch (ending) {
+          case "run":
+            yield* heldBack.released.open
+            yield* annsFirst.next(lastWaiting)
+            break
+          case "are cancelled":
+            annsFirst.socket.send(toInterrupt(firstWaiting))
+            yield* annsFirst.next(lastWaiting)
+            break
+          case "lose their socket":
+            annsFirst.socket.close()
+            // The server may notice the close later than the next request.
+            yield* Effect.repeat(readNotes(annsSecond), {
+              until: (reply) => JSON.stringify(reply).includes("Success")
+            })
+            break
+        }
+        expect(yield* readNotes(annsSecond)).toMatchObject(success(expect.any(Array)))
+      })
+  )
+
+  it.effect(
+    "waiting commands take less than three times the memory of their frames, even if their JSON has many objects",
+    () =>
+      Effect.gen(function* () {
+        const { connect, heldBack } = yield* serve()
+        const { request, startRequest } = yield* connect(ann)
+        // As text, the padding takes 15 kB, a little less than `Rpcs.maxWaitingBytes`. Parsed, it takes many
+        // times more.
+        const input = { text: heldBack.text, padding: Array.from({ length: 5000 }, () => ({})) }
+        const heapBefore = measureHeap()
+
+        startRequest("Add", { key: "0", input })
+        for (let index = 1; index < SocketQueue.maxCalls; index++)
+          startRequest("Add", { key: `${index}`, follows: `${index - 1}`, input })
+        // The reply to this query shows that the server has read all the commands before it.
+        expect(yield* request(mineOnce, { input: {} })).toMatchObject(success([]))
+
+        const allFramesBytes = SocketQueue.maxCalls * Rpcs.maxWaitingBytes
+        expect(measureHeap() - heapBefore).toBeLessThan(3 * allFramesBytes)
+      })
+  )
+})

@@ -8,14 +8,16 @@
  *
  * The page's client is real, and time is virtual. The test plays the servers through `socket()`, the page's
  * latest `ScriptedSocket`. Its `state` sends a state, and `answer` one with a single result. Their option
- * `includes` names all commands that were sent on that socket, or the first so many. `dropSocket()` makes the
- * page reconnect.
+ * `includes` names all commands that were sent on that socket, or the first so many. `reply` answers a
+ * pending command, `refuse` fails a request with an HTTP status, and `failWith` fails it with a cause.
+ * `dropSocket()` closes the socket and lets a second pass, in which the page reconnects.
  *
  * `openPage` (in `support/Board.ts`) opens a page whose live query `Cards` has the one card "x":
  *
  * - `shown` has each text that the page has displayed. In "x a?", the card "a" is an optimistic update.
  * - `add` calls the command `Add`. It resolves with the `count` in the reply, or with an error. "409 none" is
  *   an error's status and outcome.
+ * - `listAddAttempts()` returns each `Add` that the page has sent, on any socket.
  */
 import { AsyncResult, Atom } from "effect/reactivity"
 import { assert, describe, it } from "vitest"
@@ -34,6 +36,15 @@ useScriptedSockets()
 
 /** The `readyState` of a WebSocket that has closed. */
 const closed = 3
+
+/** How long a live query stays subscribed after its last listener has left. */
+const idleQueryMillis = 10_000
+
+/** How long a page waits, after a command's reply, for its state before it first changes servers. */
+const stateTimeoutMillis = 5_000
+
+/** Longer than the pause after which a page reopens a socket or a stream that has failed. */
+const reopenMillis = 1_000
 
 /** A query's result as text. Cards are joined by commas. */
 const show = AsyncResult.match<unknown, unknown, string, string, string>({
@@ -199,9 +210,9 @@ describe("optimistic updates", () => {
 
   it("a query that is added while a command is pending shows that command's optimistic update", async () => {
     const { add, registry, unsubscribe } = await openPage()
-    // End the page's query. Without a listener, it stays live for ten seconds.
+    // End the page's query.
     unsubscribe()
-    await advance(10_000)
+    await advance(idleQueryMillis)
     void add("a")
     registry.mount(cards)
     await advance()
@@ -240,7 +251,7 @@ describe("optimistic updates", () => {
     const closing = socket()
     void closing.answer("Cards", ["x", "a"], { includes: true })
     await closing.failWith("Cards", { _tag: "Interrupt", fiberId: 1 })
-    await advance(1_000)
+    await advance(reopenMillis)
     await socket().answer("Cards", ["x", "a"], { includes: true })
     assert.deepEqual(shown, ["x", "x a?", "x a"])
   })
@@ -265,8 +276,10 @@ describe("waiting for the state that includes a command", () => {
     const result = track(add("a"))
     await advance()
     await socket().reply("Add", { count: 1 })
-    await advance(4_900)
+    await advance(stateTimeoutMillis - 100)
     assert.lengthOf(ScriptedSocket.all, 1)
+
+    // Pass the timeout, and give the page time to connect again.
     await advance(500)
     // The first state of a new stream is linearizable, so it includes the command even if it does not name
     // the key.
@@ -301,6 +314,7 @@ describe("waiting for the state that includes a command", () => {
     await advance(119_000)
     assert.equal(result.value, 1)
 
+    // The servers return, and the page's next attempt to connect succeeds.
     ScriptedSocket.isDown = false
     await advance(2_500)
     await socket().answer("Cards", ["x", "a"])
@@ -338,7 +352,7 @@ describe("a stream that fails", () => {
     assert.equal(result.value, 1)
 
     // After a pause, the page opens a new stream, and recovers.
-    await advance(1_000)
+    await advance(reopenMillis)
     await socket().state({ Cards: { value: ["x", "a"] }, Count: { value: 2 } })
     assert.deepEqual(seen, ["500 none | 500 none", "x,a | 2"])
   })
@@ -346,7 +360,7 @@ describe("a stream that fails", () => {
   it("once the page has reopened a failed stream, a command waits for its state again", async () => {
     const { add } = await openPage()
     await socket().refuse("~states", 500)
-    await advance(1_000)
+    await advance(reopenMillis)
     const result = track(add("a"))
     await advance()
     await socket().reply("Add", { count: 1 })
@@ -366,7 +380,7 @@ describe("a stream that fails", () => {
       // count.
       await socket().state({}, { includes: true })
       await socket().refuse("~states", 503)
-      await advance(1_000)
+      await advance(reopenMillis)
     }
     assert.lengthOf(ScriptedSocket.all, 2)
   })

@@ -1,6 +1,7 @@
 /**
- * The rules of `ClusterState`, the replicated state behind Effect's cluster. The tests call its methods
- * directly, as the commands of `ClusterMachine` would, without a Raft node and without Effect's cluster.
+ * The rules for messages in `ClusterState`, the replicated state behind Effect's cluster. The tests call its
+ * methods directly, as the commands of `ClusterMachine` would, without a Raft node and without Effect's
+ * cluster. `runner-rules.test.ts` has the rules for runners.
  *
  * - A _runner_ is a process that executes the entities of the _shards_ whose locks it holds.
  * - A client sends a _request_ to an entity. The runner answers with a final reply, which may be preceded by
@@ -23,17 +24,29 @@ import { generousLimits, metaAt } from "../support/Meta.ts"
 
 type TestRequest = ReturnType<typeof request>
 
-/** How long the registrations and the shard locks of the runners last, unless a test says otherwise. */
+interface SaveOptions {
+  /** The primary key. A later request with the same one is a duplicate. */
+  readonly key?: string
+  /** The time before which the request is not delivered. */
+  readonly dueMillis?: number
+  /** The limits that the sender puts into its command. */
+  readonly limits?: typeof generousLimits
+}
+
+/** The time until a test sets another. */
+const startMillis = 0
+
+/** How long a runner's shard lock lasts. */
 const ttlMillis = 1000
 
 /** An answer takes no further message once it exceeds 4 MiB, so it has room for two of this size. */
 const largeBodyBytes = 3 * 1024 * 1024
 
-/** An empty state, and shortcuts for its commands and queries. The time is 0 until the test sets it. */
+/** An empty state, and shortcuts for its commands and queries. */
 const setUp = () => {
   const state = new ClusterState()
   let index = 0
-  let nowMillis = 0
+  let nowMillis = startMillis
   /** The metadata of the next command: a new log index, and the current time. */
   const nextMeta = () => {
     index += 1
@@ -48,14 +61,18 @@ const setUp = () => {
     /**
      * Returns `undefined` if the request was saved, the stored original if it is a duplicate, or an error.
      */
-    save: (message = request(), primaryKey: string | null = null, senderLimits = generousLimits) =>
-      state.messages.save(EncodedMessage.toRequest(message, primaryKey, null), senderLimits, nextMeta()),
+    save: (message = request(), { dueMillis, key, limits = generousLimits }: SaveOptions = {}) =>
+      state.messages.save(
+        EncodedMessage.toRequest(message, key ?? null, dueMillis ?? null),
+        limits,
+        nextMeta()
+      ),
     /**
      * Saves a final reply. Returns `undefined`, or why it was refused. Without a `runner`, the shard's lock
      * is not checked.
      */
-    reply: (message: TestRequest, runner: string | null = null, value: unknown = 1) =>
-      state.messages.reply([EncodedMessage.toReply(finalReply(message, value))], runner, nextMeta()),
+    reply: (message: TestRequest, { runner, value = 1 }: { runner?: string; value?: unknown } = {}) =>
+      state.messages.reply([EncodedMessage.toReply(finalReply(message, value))], runner ?? null, nextMeta()),
     saveInterrupt: (message: TestRequest) => {
       const signal = interrupt(message)
       // This check only narrows the type.
@@ -75,149 +92,6 @@ const setUp = () => {
   }
 }
 
-describe("the shard lock of a dead runner", () => {
-  // If each new leader restarted the lock's time, frequent elections would keep the shard locked forever.
-  it("expires on time although a new Raft term has begun meanwhile", () => {
-    const { locks } = new ClusterState()
-    const lockMillis = 35_000
-    const termMillis = 30_000
-    const at = (millis: number) => ({ ...metaAt(millis, 1), termStartMillis: millis - (millis % termMillis) })
-    locks.acquire("dead", ["s"], lockMillis, at(0))
-    assert.deepStrictEqual(locks.acquire("alive", ["s"], lockMillis, at(lockMillis - 1)), [])
-    assert.deepStrictEqual(locks.acquire("alive", ["s"], lockMillis, at(lockMillis)), ["s"])
-  })
-})
-
-// Effect puts a process's machine id into the ids of its messages. If two processes that send messages had
-// the same machine id, their message ids could collide. Even a runner that has left may still be sending.
-describe("machine ids", () => {
-  /** Effect's message ids have 10 bits for the machine id. */
-  const machineIdCount = 1024
-
-  /** Registers a runner whose address is the number `host`, and returns its machine id. */
-  const register = ({ nextMeta, state }: ReturnType<typeof setUp>, host: number) =>
-    state.runners.register({ address: `${host}`, runner: `${host}`, isHealthy: true, ttlMillis }, nextMeta())
-
-  it("stay reserved for a runner that has left, while unused ones remain", () => {
-    const cluster = setUp()
-    assert.strictEqual(register(cluster, 0), 0)
-    cluster.state.runners.unregister({ address: "0" })
-    assert.strictEqual(register(cluster, 1), 1)
-    assert.strictEqual(register(cluster, 0), 0)
-  })
-
-  it("are taken from runners that have left once all are used, starting with the longest silent one", () => {
-    const cluster = setUp()
-    for (let host = 0; host < machineIdCount; host++) assert.strictEqual(register(cluster, host), host)
-
-    // The runners 7 and 9 leave, but 7 has renewed its registration more recently.
-    cluster.setTime(10)
-    cluster.state.runners.renew({ address: "7" }, cluster.nextMeta())
-    cluster.state.runners.unregister({ address: "7" })
-    cluster.state.runners.unregister({ address: "9" })
-
-    // Two new runners get their ids.
-    assert.strictEqual(register(cluster, 2000), 9)
-    assert.strictEqual(register(cluster, 2001), 7)
-    assert.lengthOf(cluster.state.runners.current(), machineIdCount)
-  })
-
-  it("differ for two processes with the same address, and stay the same when those register again", () => {
-    const { nextMeta, state } = setUp()
-    const registration = { address: "a", runner: "a", isHealthy: true, ttlMillis }
-    const registerProcess = (process: string) =>
-      state.runners.register({ ...registration, process }, nextMeta())
-    assert.deepStrictEqual(["a/1", "a/2", "a/1", "a/2"].map(registerProcess), [0, 1, 0, 1])
-  })
-})
-
-// Several processes can have one address, after a restart or because of a wrong configuration. Only one of
-// them is on the list of runners. Here the address is "a", and the process "1" has the full name "a/1".
-describe("a runner address that several processes use", () => {
-  const setUpAddress = () => {
-    const cluster = setUp()
-    const { nextMeta, state } = cluster
-    const sender = (process: string) => ({ address: "a", process: `a/${process}` })
-    return {
-      ...cluster,
-      sender,
-      /** `node` is the Raft node that runs in the process, and `previous` names its earlier processes. */
-      register: (process: string, node?: string, previous: ReadonlyArray<string> = []) =>
-        state.runners.register(
-          {
-            ...sender(process),
-            ...(node !== undefined && { node }),
-            previous,
-            runner: process,
-            isHealthy: true,
-            ttlMillis
-          },
-          nextMeta()
-        ),
-      /** The processes on the list of runners. */
-      listed: () => state.runners.current().map(({ runner }) => runner)
-    }
-  }
-
-  it("belongs to the first process until that unregisters, and the second does not inherit its locks", () => {
-    const { listed, nextMeta, register, sender, state } = setUpAddress()
-    register("1")
-    state.locks.acquire("a/1", ["default:1"], ttlMillis, nextMeta())
-    register("2")
-    assert.deepStrictEqual(listed(), ["1"])
-    assert.isTrue(state.runners.isTaken(sender("2"), nextMeta()))
-    assert.isFalse(state.runners.isTaken(sender("1"), nextMeta()))
-
-    // When the second process leaves, it does not take the first one off the list.
-    state.runners.unregister(sender("2"))
-    assert.deepStrictEqual(listed(), ["1"])
-
-    // When the first one leaves, the address is free. It keeps its lock, because it may still be working.
-    state.runners.unregister(sender("1"))
-    register("2")
-    assert.deepStrictEqual(listed(), ["2"])
-    assert.strictEqual(state.locks.holderOf("default:1"), "a/1")
-  })
-
-  it("passes to the second process when the first one's registration expires, and does not pass back", () => {
-    const { listed, nextMeta, register, sender, setTime, state } = setUpAddress()
-    register("1")
-    register("2")
-
-    setTime(ttlMillis)
-    assert.isFalse(state.runners.isTaken(sender("2"), nextMeta()))
-    register("2")
-    register("1")
-    assert.deepStrictEqual(listed(), ["2"])
-  })
-
-  it("passes at once to the next process of a crashed node, and the old process's locks are released", () => {
-    const { listed, nextMeta, register, state } = setUpAddress()
-    register("1", "n1")
-    state.locks.acquire("a/1", ["default:1"], ttlMillis, nextMeta())
-
-    // The process of another node does not get the address.
-    register("2", "n2")
-    assert.deepStrictEqual(listed(), ["1"])
-
-    // n1 restarts as the process "3", looks up its earlier processes, and names them when it registers.
-    const previous = state.runners.processesOf("n1", "a")
-    assert.deepStrictEqual(previous, ["a/1"])
-    register("3", "n1", previous)
-    assert.deepStrictEqual(listed(), ["3"])
-    assert.isUndefined(state.locks.holderOf("default:1"))
-  })
-
-  it("stays with a node's current process when the registration of its crashed predecessor arrives late", () => {
-    const { listed, nextMeta, register, state } = setUpAddress()
-    register("2", "n1")
-    state.locks.acquire("a/2", ["default:1"], ttlMillis, nextMeta())
-    register("1", "n1")
-    assert.deepStrictEqual(listed(), ["2"])
-    assert.strictEqual(state.locks.holderOf("default:1"), "a/2")
-  })
-})
-
 describe("a request with the id of a stored one", () => {
   it("is a duplicate if it is identical, and is refused with IdTaken if it differs", () => {
     const { nextMeta, save, state } = setUp()
@@ -229,7 +103,7 @@ describe("a request with the id of a stored one", () => {
     assert.instanceOf(save({ ...original, payload: { by: 2 } }), IdTaken)
     assert.instanceOf(save({ ...original, tag: "Subtract" }), IdTaken)
     assert.instanceOf(save({ ...original, address: address("b") }), IdTaken)
-    assert.instanceOf(save(original, "key"), IdTaken)
+    assert.instanceOf(save(original, { key: "key" }), IdTaken)
     const fromOtherSender = { ...EncodedMessage.toRequest(original, null, null), sender: "another process" }
     assert.instanceOf(state.messages.save(fromOtherSender, generousLimits, nextMeta()), IdTaken)
     assert.lengthOf(Array.from(state.messages.records()), 1)
@@ -262,10 +136,10 @@ describe("a runner that reads messages", () => {
   })
 
   it("gets a delayed message once it is due, although its shard has many other messages", () => {
-    const { nextMeta, read, save, setTime, state } = setUp()
+    const { read, save, setTime } = setUp()
     const delayed = request()
     const dueMillis = 50
-    state.messages.save(EncodedMessage.toRequest(delayed, null, dueMillis), generousLimits, nextMeta())
+    save(delayed, { dueMillis })
     for (let i = 0; i < 100; i++) save(request())
 
     const getsDelayed = () => read({ limit: 10 }).some(({ id }) => id === delayed.requestId)
@@ -324,7 +198,7 @@ describe("a runner that reads messages", () => {
     )
 
     // The request can also be read by its id, until it has its final reply.
-    const readById = () => state.messages.unprocessedWithIds([streaming.requestId], 0)
+    const readById = () => state.messages.unprocessedWithIds([streaming.requestId], startMillis)
     assert.lengthOf(readById(), 1)
     reply(streaming)
     assert.lengthOf(readById(), 0)
@@ -336,7 +210,7 @@ describe("a runner that reads messages", () => {
     for (const message of requests) save(message)
     const ids = requests.map(({ requestId }) => requestId)
     assert.deepStrictEqual(
-      state.messages.unprocessedWithIds(ids.toReversed(), 0).map(({ id }) => id),
+      state.messages.unprocessedWithIds(ids.toReversed(), startMillis).map(({ id }) => id),
       ids.slice(0, 2)
     )
   })
@@ -348,9 +222,9 @@ describe("a reply", () => {
     const message = request()
     save(message)
     state.locks.acquire("one", ["default:1"], ttlMillis, nextMeta())
-    assert.strictEqual(reply(message, "two")?._tag, "ShardLost")
-    assert.isUndefined(reply(message, "one"))
-    assert.strictEqual(reply(message, "one")?._tag, "AlreadyAnswered")
+    assert.strictEqual(reply(message, { runner: "two" })?._tag, "ShardLost")
+    assert.isUndefined(reply(message, { runner: "one" }))
+    assert.strictEqual(reply(message, { runner: "one" })?._tag, "AlreadyAnswered")
   })
 
   it("is not saved if another reply in the same command is refused", () => {
@@ -371,12 +245,13 @@ describe("a reply", () => {
     const requests = [request(), request(), request()]
     for (const message of requests) {
       save(message)
-      reply(message, null, "y".repeat(largeBodyBytes))
+      reply(message, { value: "y".repeat(largeBodyBytes) })
     }
     const ids = requests.map(({ requestId }) => requestId)
+    const includeAcknowledged = false
     // `checked` says how many of the ids the answer covers.
-    assert.strictEqual(state.messages.repliesTo(ids, false).checked, 2)
-    assert.strictEqual(state.messages.repliesTo(ids.slice(2), false).checked, 1)
+    assert.strictEqual(state.messages.repliesTo(ids, includeAcknowledged).checked, 2)
+    assert.strictEqual(state.messages.repliesTo(ids.slice(2), includeAcknowledged).checked, 1)
   })
 })
 
@@ -387,44 +262,48 @@ describe("at the memory limit of the messages", () => {
     const { reply, save, state } = setUp()
     const first = request()
     const roomForOne = { ...generousLimits, maxBytes: 500 }
-    assert.isUndefined(save(first, "key", roomForOne))
+    assert.isUndefined(save(first, { key: "key", limits: roomForOne }))
 
-    assert.instanceOf(save(request(), null, roomForOne), MessagesFull)
+    assert.instanceOf(save(request(), { limits: roomForOne }), MessagesFull)
     // The same primary key makes this request a duplicate of the first.
-    assert.notInstanceOf(save(request(), "key", roomForOne), MessagesFull)
+    assert.notInstanceOf(save(request(), { key: "key", limits: roomForOne }), MessagesFull)
     assert.isUndefined(reply(first))
 
     state.messages.deleteEntity("Counter", "a")
-    assert.isUndefined(save(request(), null, roomForOne))
+    assert.isUndefined(save(request(), { limits: roomForOne }))
   })
 
   it("the activities of a running workflow, timers and cron jobs are accepted, but new work is refused", () => {
     const { save } = setUp()
     const roomForTwo = { ...generousLimits, maxBytes: 700 }
     const toRunningWorkflow = (tag: string) => request(address("1", "Workflow/Trip"), tag)
-    assert.isUndefined(save(toRunningWorkflow("run"), "Workflow/Trip/1/run/", roomForTwo))
+    assert.isUndefined(save(toRunningWorkflow("run"), { key: "Workflow/Trip/1/run/", limits: roomForTwo }))
 
     // Work that has already been accepted continues, far beyond the limit.
-    for (let i = 0; i < 10; i++) assert.isUndefined(save(toRunningWorkflow("activity"), null, roomForTwo))
+    for (let i = 0; i < 10; i++)
+      assert.isUndefined(save(toRunningWorkflow("activity"), { limits: roomForTwo }))
     for (const entityType of ["Workflow/-/DurableClock", "ClusterCron/report"])
-      assert.isUndefined(save(request(address("1", entityType), "run"), null, roomForTwo))
+      assert.isUndefined(save(request(address("1", entityType), "run"), { limits: roomForTwo }))
 
     // A new workflow, a result for a workflow that is not stored, and a request to an entity are new work.
     for (const tag of ["run", "deferred"])
-      assert.instanceOf(save(request(address("2", "Workflow/Trip"), tag), null, roomForTwo), MessagesFull)
-    assert.instanceOf(save(request(), null, roomForTwo), MessagesFull)
+      assert.instanceOf(
+        save(request(address("2", "Workflow/Trip"), tag), { limits: roomForTwo }),
+        MessagesFull
+      )
+    assert.instanceOf(save(request(), { limits: roomForTwo }), MessagesFull)
   })
 
   it("a request to an entity is still accepted when new workflows have just begun to be refused", () => {
     const { save } = setUp()
     // Ten requests exceed this limit, but by less than an eighth.
     const roomForTen = { ...generousLimits, maxBytes: 5500 }
-    const startWorkflow = () => save(request(address("1", "Workflow/Trip"), "run"), null, roomForTen)
+    const startWorkflow = () => save(request(address("1", "Workflow/Trip"), "run"), { limits: roomForTen })
     let refusal = startWorkflow()
     while (refusal === undefined) refusal = startWorkflow()
     assert.instanceOf(refusal, MessagesFull)
 
-    assert.isUndefined(save(request(), null, roomForTen))
+    assert.isUndefined(save(request(), { limits: roomForTen }))
   })
 })
 
@@ -456,8 +335,8 @@ describe("with finished workflows kept for a week", () => {
     // These two must stay: the timer of another workflow, and a request to an entity that also has the id
     // "1".
     const unrelated = [request(address("2", "Workflow/-/DurableClock"), "run"), request(address("1"))]
-    save(trip, runKey("1"))
-    save(run("2"), runKey("2"))
+    save(trip, { key: runKey("1") })
+    save(run("2"), { key: runKey("2") })
     for (const message of [activity, timer, ...unrelated]) {
       save(message)
       reply(message)
@@ -469,11 +348,11 @@ describe("with finished workflows kept for a week", () => {
     const storedCount = () => state.messages.withIds(allIds).length
 
     setTime(8 * day - 1)
-    save(request(), null, keepForWeek)
+    save(request(), { limits: keepForWeek })
     assert.strictEqual(storedCount(), allIds.length)
 
     setTime(8 * day)
-    save(request(), null, keepForWeek)
+    save(request(), { limits: keepForWeek })
     assert.strictEqual(storedCount(), unrelated.length)
   })
 
@@ -481,18 +360,18 @@ describe("with finished workflows kept for a week", () => {
     const { reply, save, setTime, state } = setUp()
     for (const id of ["1", "2", "3", "4"]) {
       const trip = run(id)
-      save(trip, runKey(id))
+      save(trip, { key: runKey(id) })
       reply(trip)
     }
 
     // Within the week, a second start is a duplicate, and is not saved.
     setTime(7 * day - 1)
-    assert.notStrictEqual(save(run("4"), runKey("4"), keepForWeek), undefined)
+    assert.notStrictEqual(save(run("4"), { key: runKey("4"), limits: keepForWeek }), undefined)
 
     // Now all four have expired, but the regular check reaches only "1" and "2".
     setTime(7 * day)
     const again = run("4")
-    assert.isUndefined(save(again, runKey("4"), keepForWeek))
+    assert.isUndefined(save(again, { key: runKey("4"), limits: keepForWeek }))
     assert.strictEqual(state.messages.withKey(runKey("4"))?.id, again.requestId)
   })
 
@@ -511,7 +390,7 @@ describe("with finished workflows kept for a week", () => {
     save(forNewRun)
     reply(forNewRun)
 
-    save(run("1"), runKey("1"), keepForWeek)
+    save(run("1"), { key: runKey("1"), limits: keepForWeek })
     const stored = state.messages.withIds([forEarlierRun.requestId, forNewRun.requestId])
     assert.deepStrictEqual(
       stored.map(({ id }) => id),
@@ -524,27 +403,28 @@ describe("with finished workflows kept for a week", () => {
     const { nextMeta, reply, save, setTime, state } = setUp()
     const parent = run("parent")
     const child = run("child", "parent")
-    save(parent, runKey("parent"))
-    save(child, runKey("child"))
+    save(parent, { key: runKey("parent") })
+    save(child, { key: runKey("child") })
     reply(child)
-    reply(parent, null, suspended)
+    reply(parent, { value: suspended })
     const isKept = ({ requestId }: TestRequest) => state.messages.withIds([requestId]).length === 1
-    const checkExpiry = () => save(request(), null, keepForWeek)
+    /** Saves an unrelated request, which deletes the expired workflows that it checks. */
+    const deleteExpired = () => save(request(), { limits: keepForWeek })
 
     // The parent is still suspended, long after the week.
     setTime(100 * day)
-    for (let i = 0; i < 5; i++) checkExpiry()
+    for (let i = 0; i < 5; i++) deleteExpired()
     assert.isTrue(isKept(child))
     assert.isTrue(isKept(parent))
 
     // The parent resumes.
     state.messages.reset(parent.requestId, null, nextMeta())
-    checkExpiry()
+    deleteExpired()
     assert.isTrue(isKept(child))
 
     // The parent ends. The child is no longer needed, and the parent's own week begins.
     reply(parent)
-    checkExpiry()
+    deleteExpired()
     assert.isFalse(isKept(child))
     assert.isTrue(isKept(parent))
   })

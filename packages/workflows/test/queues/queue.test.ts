@@ -40,6 +40,9 @@ const takeOne = (queue: Numbers) => queue.take((value, { attempts }) => Effect.s
 /** Lets the other fibers run, and lets a store that polls for elements poll again. */
 const passSecond = TestClock.adjust("1 second")
 
+/** Lets several seconds pass one by one, so that the other fibers run in between. */
+const passSeconds = (seconds: number) => Effect.replicateEffect(passSecond, seconds, { discard: true })
+
 /**
  * Like `takeOne`, for an element that is already in the queue. It advances the clock for a store that polls.
  */
@@ -77,8 +80,7 @@ describe.each(Object.entries(queueStores))("the queue store %s", (_name, { hasTe
         for (const value of [1, 2, 3]) yield* queue.offer(value)
         // This fiber takes three elements, and then has to wait for the other two.
         const taken = yield* Effect.forkChild(Effect.replicateEffect(takeOne(queue), 5))
-        yield* passSecond
-        yield* passSecond
+        yield* passSeconds(2)
         yield* queue.offer(4)
         yield* queue.offer(5)
         yield* passSecond
@@ -99,8 +101,7 @@ describe.each(Object.entries(queueStores))("the queue store %s", (_name, { hasTe
         )
         yield* passSecond
         yield* Effect.forEach(values, (value) => queue.offer(value), { concurrency: "unbounded" })
-        yield* passSecond
-        yield* passSecond
+        yield* passSeconds(2)
         const found = yield* Fiber.join(taken)
         assert.deepStrictEqual(
           found.map(({ value }) => value).toSorted((a, b) => a - b),
@@ -251,177 +252,176 @@ const raftQueues = PersistedQueue.layer.pipe(Layer.provide(RaftPersistedQueue.la
 /** The same on a node in memory, whose state machine the test can also call directly. */
 const raftQueuesAndMachine = Layer.provideMerge(raftQueues, ClusterMachine.layerMemory)
 
-// The limit is sent in a command, where numbers must be finite.
-it.effect("a queue whose maxAttempts is Infinity delivers elements", () =>
-  Effect.gen(function* () {
-    const queue = yield* PersistedQueue.make({ name: "endless", schema: Schema.Int, maxAttempts: Infinity })
-    yield* queue.offer(1)
-    assert.deepStrictEqual(yield* takeNow(queue), { value: 1, attempts: 1 })
-  }).pipe(Effect.provide(PersistedQueue.layer.pipe(Layer.provide(queueStores.RaftPersistedQueue.layer))))
-)
-
-it.effect("fibers that wait for an element send no commands until one is offered", () =>
-  Effect.gen(function* () {
-    const machine = yield* ClusterMachine
-    /**
-     * Sends a command that claims nothing, to learn its log index. So each probe adds one entry to the log.
-     */
-    const probeLogIndex = Effect.map(
-      machine.ClaimElements({
-        queue: "other",
-        consumer: "test",
-        claim: 0,
-        count: 0,
-        maxAttempts: 1,
-        ttlMillis: 1
-      }),
-      ({ index }) => index
-    )
-    const queue = yield* openNumbers
-    const taken = yield* Effect.forkChild(Effect.all([takeOne(queue), takeOne(queue)], { concurrency: 2 }))
-    yield* passSecond
-    yield* passSecond
-    yield* passSecond
-
-    // In an hour of waiting, the log grows only by the probe.
-    const startIndex = yield* probeLogIndex
-    yield* TestClock.adjust("1 hour")
-    const idleIndex = yield* probeLogIndex
-    assert.strictEqual(idleIndex, startIndex + 1)
-
-    // One element costs three commands: its offer, its claim and its completion. The fourth is the probe.
-    yield* queue.offer(1)
-    yield* passSecond
-    yield* passSecond
-    assert.strictEqual(yield* probeLogIndex, idleIndex + 4)
-
-    // Let the other fiber end too.
-    yield* queue.offer(2)
-    yield* Fiber.join(taken)
-  }).pipe(Effect.provide(raftQueuesAndMachine))
-)
-
-it.effect(
-  "a waiting fiber takes over the element of a dead process, even if it never saw the element as pending",
-  () =>
-    Effect.gen(function* () {
-      const machine = yield* ClusterMachine
-      const queue = yield* openNumbers
-      const taken = yield* Effect.forkChild(takeOne(queue))
-      yield* passSecond
-
-      // The test plays the other process, which claims the element and then never renews or settles the
-      // claim.
-      const claim = {
-        queue: "numbers",
-        consumer: "dead",
-        claim: 1,
-        count: 1,
-        maxAttempts: 3,
-        ttlMillis: 30_000
-      }
-      const offer = {
-        queue: "numbers",
-        id: "1",
-        element: "1",
-        isCustomId: false,
-        delayMillis: 0,
-        untilExecuted: false
-      }
-      // The two commands are applied together, so the waiting process never sees the element as pending.
-      const [, claimed] = yield* Effect.all([machine.OfferElement(offer), machine.ClaimElements(claim)], {
-        concurrency: 2
-      })
-      assert.lengthOf(claimed.elements, 1)
-
-      // The claim expires, and counts as the first attempt.
-      yield* TestClock.adjust("1 minute")
-      assert.deepStrictEqual(taken.pollUnsafe(), Exit.succeed({ value: 1, attempts: 2 }))
-    }).pipe(Effect.provide(raftQueuesAndMachine))
-)
-
-// A process renews all of its claims on a queue together. So while it works on a second element, its claim on
-// the first does not expire. If it gave up reporting the first one's failure, that element would be stuck.
-it.effect(
-  "an element whose failure could not be reported for a minute is retried, although its process still holds another",
-  () => {
-    let isSettlingLost = false
-    const machine = Layer.effect(
-      ClusterMachine,
-      Effect.map(ClusterMachine, (service) => ({
-        ...service,
-        SettleElement: (...args: Parameters<typeof service.SettleElement>) =>
-          Effect.suspend(() => (isSettlingLost ? Effect.never : service.SettleElement(...args)))
-      }))
-    ).pipe(Layer.provide(ClusterMachine.layerMemory))
-    return Effect.gen(function* () {
-      const queue = yield* openNumbers
-      yield* queue.offer(1)
-      yield* queue.offer(2)
-      const first = yield* takeAndHold(queue)
-      const second = yield* takeAndHold(queue)
-
-      // The first handler fails. Its `take` ends, although the report does not reach the state machine.
-      isSettlingLost = true
-      yield* Deferred.fail(first.end, "broken")
-      yield* TestClock.adjust("1 minute")
-      assert.deepStrictEqual(yield* Fiber.await(first.fiber), Exit.fail("broken"))
-
-      // Reports get through again.
-      isSettlingLost = false
-      const taken = yield* Effect.forkChild(takeOne(queue))
-      yield* TestClock.adjust("5 minutes")
-      assert.deepStrictEqual(taken.pollUnsafe(), Exit.succeed({ value: 1, attempts: 2 }))
-      yield* Fiber.interrupt(second.fiber)
-    }).pipe(Effect.provide(Layer.provide(raftQueues, machine)))
+/** A `ClusterMachine` in memory that loses messages while the test sets one of the `faults`. */
+const makeLossyMachine = () => {
+  const faults = {
+    /** A settlement never reaches the state machine. */
+    losesSettlements: false,
+    /** A claim takes effect, but its answer never arrives. */
+    losesClaimAnswers: false
   }
-)
-
-it.effect(
-  "a process that stops while its claim is unanswered returns the element at once, without using up an attempt",
-  () => {
-    /** While this is set, a claim takes effect, but its answer never arrives. */
-    let isAnswerLost = false
-    const machine = Layer.effect(
-      ClusterMachine,
-      Effect.map(ClusterMachine, (service) => ({
-        ...service,
-        ClaimElements: (...args: Parameters<typeof service.ClaimElements>) =>
-          Effect.tap(service.ClaimElements(...args), () => (isAnswerLost ? Effect.never : Effect.void))
-      }))
-    ).pipe(Layer.provide(ClusterMachine.layerMemory))
-    return Effect.gen(function* () {
-      const services = yield* Effect.context<ClusterMachine>()
-      /**
-       * Opens the queue in a new instance of the store, which stands for a process and stops with `scope`.
-       */
-      const startProcess = (scope: Scope.Scope) =>
-        Layer.buildWithScope(Layer.fresh(raftQueues), scope).pipe(
-          Effect.provideContext(services),
-          Effect.flatMap((context) => Effect.provideContext(openNumbers, context))
+  const machine = Layer.effect(
+    ClusterMachine,
+    Effect.map(ClusterMachine, (service) => ({
+      ...service,
+      SettleElement: (...args: Parameters<typeof service.SettleElement>) =>
+        Effect.suspend(() => (faults.losesSettlements ? Effect.never : service.SettleElement(...args))),
+      ClaimElements: (...args: Parameters<typeof service.ClaimElements>) =>
+        Effect.tap(service.ClaimElements(...args), () =>
+          faults.losesClaimAnswers ? Effect.never : Effect.void
         )
+    }))
+  ).pipe(Layer.provide(ClusterMachine.layerMemory))
+  return { faults, machine }
+}
 
-      // The first process claims the element, but does not learn that it has got it.
-      const firstScope = yield* Scope.make()
-      const firstQueue = yield* startProcess(firstScope)
-      const waiting = yield* Effect.forkChild(takeOne(firstQueue))
-      yield* passSecond
-      isAnswerLost = true
-      yield* firstQueue.offer(1)
-      yield* passSecond
-      isAnswerLost = false
+/** Opens the queue in a new instance of the store, which stands for a process and stops with `scope`. */
+const startProcess = (scope: Scope.Scope) =>
+  Effect.flatMap(Layer.buildWithScope(Layer.fresh(raftQueues), scope), (context) =>
+    Effect.provideContext(openNumbers, context)
+  )
 
-      // It stops, which ends its waiting fiber.
-      yield* Scope.close(firstScope, Exit.void)
-      assert.isTrue(Exit.isFailure(yield* Fiber.await(waiting)))
+/** Appends a command that claims nothing to the log, and returns its log index. */
+const appendProbe = ClusterMachine.use((machine) =>
+  machine.ClaimElements({
+    queue: "other",
+    consumer: "test",
+    claim: 0,
+    count: 0,
+    maxAttempts: 1,
+    ttlMillis: 1
+  })
+).pipe(Effect.map(({ index }) => index))
 
-      // The second process gets the element within three seconds, long before the claim would have expired.
-      const secondQueue = yield* Effect.flatMap(Effect.scope, startProcess)
-      const taken = yield* Effect.forkChild(takeOne(secondQueue))
-      yield* passSecond
-      yield* passSecond
-      yield* passSecond
-      assert.deepStrictEqual(taken.pollUnsafe(), Exit.succeed({ value: 1, attempts: 1 }))
-    }).pipe(Effect.scoped, Effect.provide(machine))
-  }
-)
+describe("RaftPersistedQueue without faults", () => {
+  // The limit is sent in a command, where numbers must be finite.
+  it.effect("a queue whose maxAttempts is Infinity delivers elements", () =>
+    Effect.gen(function* () {
+      const queue = yield* PersistedQueue.make({ name: "endless", schema: Schema.Int, maxAttempts: Infinity })
+      yield* queue.offer(1)
+      assert.deepStrictEqual(yield* takeNow(queue), { value: 1, attempts: 1 })
+    }).pipe(Effect.provide(PersistedQueue.layer.pipe(Layer.provide(queueStores.RaftPersistedQueue.layer))))
+  )
+
+  it.effect("fibers that wait for an element send no commands until one is offered", () =>
+    Effect.gen(function* () {
+      const queue = yield* openNumbers
+      const taken = yield* Effect.forkChild(Effect.all([takeOne(queue), takeOne(queue)], { concurrency: 2 }))
+      yield* passSeconds(3)
+
+      // In an hour of waiting, the log grows only by the probe.
+      const startIndex = yield* appendProbe
+      yield* TestClock.adjust("1 hour")
+      const idleIndex = yield* appendProbe
+      assert.strictEqual(idleIndex, startIndex + 1)
+
+      // One element costs three commands: its offer, its claim and its completion. The fourth is the probe.
+      yield* queue.offer(1)
+      yield* passSeconds(2)
+      assert.strictEqual(yield* appendProbe, idleIndex + 4)
+
+      // Let the other fiber end too.
+      yield* queue.offer(2)
+      yield* Fiber.join(taken)
+    }).pipe(Effect.provide(raftQueuesAndMachine))
+  )
+})
+
+describe("RaftPersistedQueue when a process dies or messages are lost", () => {
+  it.effect(
+    "a waiting fiber takes over the element of a dead process, even if it never saw the element as pending",
+    () =>
+      Effect.gen(function* () {
+        const machine = yield* ClusterMachine
+        const queue = yield* openNumbers
+        const taken = yield* Effect.forkChild(takeOne(queue))
+        yield* passSecond
+
+        // The test plays the other process, which claims the element and then never renews or settles the
+        // claim.
+        const claim = {
+          queue: "numbers",
+          consumer: "dead",
+          claim: 1,
+          count: 1,
+          maxAttempts: 3,
+          ttlMillis: 30_000
+        }
+        const offer = {
+          queue: "numbers",
+          id: "1",
+          element: "1",
+          isCustomId: false,
+          delayMillis: 0,
+          untilExecuted: false
+        }
+        // The two commands are applied together, so the waiting process never sees the element as pending.
+        const [, claimed] = yield* Effect.all([machine.OfferElement(offer), machine.ClaimElements(claim)], {
+          concurrency: 2
+        })
+        assert.lengthOf(claimed.elements, 1)
+
+        // The claim expires, and counts as the first attempt.
+        yield* TestClock.adjust("1 minute")
+        assert.deepStrictEqual(taken.pollUnsafe(), Exit.succeed({ value: 1, attempts: 2 }))
+      }).pipe(Effect.provide(raftQueuesAndMachine))
+  )
+
+  // A process renews all of its claims on a queue together. So while it works on a second element, its claim
+  // on the first does not expire. If it gave up reporting the first one's failure, that element would be
+  // stuck.
+  it.effect(
+    "an element whose failure could not be reported for a minute is retried, although its process still holds another",
+    () => {
+      const { faults, machine } = makeLossyMachine()
+      return Effect.gen(function* () {
+        const queue = yield* openNumbers
+        yield* queue.offer(1)
+        yield* queue.offer(2)
+        const first = yield* takeAndHold(queue)
+        const second = yield* takeAndHold(queue)
+
+        // The first handler fails. Its `take` ends, although the report does not reach the state machine.
+        faults.losesSettlements = true
+        yield* Deferred.fail(first.end, "broken")
+        yield* TestClock.adjust("1 minute")
+        assert.deepStrictEqual(yield* Fiber.await(first.fiber), Exit.fail("broken"))
+
+        // Reports get through again.
+        faults.losesSettlements = false
+        const taken = yield* Effect.forkChild(takeOne(queue))
+        yield* TestClock.adjust("5 minutes")
+        assert.deepStrictEqual(taken.pollUnsafe(), Exit.succeed({ value: 1, attempts: 2 }))
+        yield* Fiber.interrupt(second.fiber)
+      }).pipe(Effect.provide(Layer.provide(raftQueues, machine)))
+    }
+  )
+
+  it.effect(
+    "a process that stops while its claim is unanswered returns the element at once, without using up an attempt",
+    () => {
+      const { faults, machine } = makeLossyMachine()
+      return Effect.gen(function* () {
+        // The first process claims the element, but does not learn that it has got it.
+        const firstScope = yield* Scope.make()
+        const firstQueue = yield* startProcess(firstScope)
+        const waiting = yield* Effect.forkChild(takeOne(firstQueue))
+        yield* passSecond
+        faults.losesClaimAnswers = true
+        yield* firstQueue.offer(1)
+        yield* passSecond
+        faults.losesClaimAnswers = false
+
+        // It stops, which ends its waiting fiber.
+        yield* Scope.close(firstScope, Exit.void)
+        assert.isTrue(Exit.isFailure(yield* Fiber.await(waiting)))
+
+        // The second process gets the element within three seconds, long before the claim would have expired.
+        const secondQueue = yield* Effect.flatMap(Effect.scope, startProcess)
+        const taken = yield* Effect.forkChild(takeOne(secondQueue))
+        yield* passSeconds(3)
+        assert.deepStrictEqual(taken.pollUnsafe(), Exit.succeed({ value: 1, attempts: 1 }))
+      }).pipe(Effect.scoped, Effect.provide(machine))
+    }
+  )
+})

@@ -66,21 +66,55 @@ const startUpMillis = 12_000
 /** How late a message may be handled. `WakeUps` waits 50 ms before it requests the read of a new message. */
 const toleranceMillis = 100
 
-/**
- * Saves a `Ring` that is due at `deliverAtMillis`, or at once if that is `null`. Returns the bell's shard.
- */
-const saveRing = Effect.fnUntraced(function* (
-  entityId: string,
-  number: number,
-  deliverAtMillis: number | null
-) {
+/** Saves a `Ring` for a bell. Without `dueMillis`, it is due at once. Returns the bell's shard. */
+const saveRing = Effect.fnUntraced(function* (ring: { bell: string; number: number; dueMillis?: number }) {
+  const { bell: entityId, dueMillis, number } = ring
   const cluster = yield* ClusterMachine
   const { group, id } = (yield* Sharding).getShardId(EntityId.make(entityId), "default")
   const address = { shardId: { group, id }, entityType: "Bell", entityId }
-  const message = EncodedMessage.toRequest(request(address, "Ring", { number }), null, deliverAtMillis)
+  const message = EncodedMessage.toRequest(request(address, "Ring", { number }), null, dueMillis ?? null)
   yield* cluster.SaveRequest({ request: message, ...generousLimits })
   return message.shard
 })
+
+/** Returns the name of a bell that is not on this shard. */
+const findBellOutside = Effect.fnUntraced(function* (shard: string) {
+  const { getShardId } = yield* Sharding
+  const names = Array.from({ length: 20 }, (_, i) => `b${i}`)
+  return names.find((name) => ShardId.toString(getShardId(EntityId.make(name), "default")) !== shard)!
+})
+
+type Methods = ClusterMachine["Service"]
+
+/** The in-memory state machine, with some of its methods replaced. */
+const machineWith = (overrides: (original: Methods) => Partial<Methods>) =>
+  Layer.effect(
+    ClusterMachine,
+    Effect.map(ClusterMachine, (original) => ({ ...original, ...overrides(original) }))
+  ).pipe(Layer.provide(ClusterMachine.layerMemory))
+
+/** A state machine whose next read of messages fails if `fault.failsNextRead` is set. That read clears it. */
+const makeMachineWithFailingRead = () => {
+  const fault = { failsNextRead: false }
+  const machine = machineWith(({ Unprocessed }) => {
+    const read = (...args: Parameters<typeof Unprocessed>) =>
+      Effect.suspend(() => {
+        if (!fault.failsNextRead) return Unprocessed(...args)
+        fault.failsNextRead = false
+        return Effect.fail(fromReason(new NoLeader({ waitedMillis: 1000 })))
+      })
+    // A query method has properties, such as `changes`, which the wrapper needs too.
+    return { Unprocessed: Object.assign(read, Unprocessed) }
+  })
+  return { fault, machine }
+}
+
+/** A state machine that fails each watch of `LastPosition`, by which a runner learns of new messages. */
+const machineWithFailingWatch = (error: ReturnType<typeof fromReason>) =>
+  machineWith(({ LastPosition }) => {
+    const copy = Object.assign(LastPosition.bind(undefined), LastPosition)
+    return { LastPosition: Object.assign(copy, { changes: () => Stream.fail(error) }) }
+  })
 
 it.effect(
   "a runner that is not notified handles a new message at once, and a delayed one when it is due",
@@ -88,10 +122,10 @@ it.effect(
     Effect.gen(function* () {
       yield* pass(startUpMillis)
       const sinceMillis = yield* Clock.currentTimeMillis
-      yield* saveRing("a", 1, null)
-      yield* saveRing("a", 2, sinceMillis + 1000)
+      yield* saveRing({ bell: "a", number: 1 })
+      yield* saveRing({ bell: "a", number: 2, dueMillis: sinceMillis + 1000 })
       // This one is due so soon after the second that it could be missed while the runner handles that.
-      yield* saveRing("a", 3, sinceMillis + 1020)
+      yield* saveRing({ bell: "a", number: 3, dueMillis: sinceMillis + 1020 })
       yield* pass(1500)
       assert.deepStrictEqual(
         rung.map(({ number }) => number),
@@ -106,33 +140,17 @@ it.effect(
 )
 
 it.effect("when the read of a due message fails, the runner reads again a second later", () => {
-  /** Makes the next read of messages fail, and is cleared by that read. */
-  let failsNextRead = false
-  const machine = Layer.effect(
-    ClusterMachine,
-    Effect.map(ClusterMachine, (service) => ({
-      ...service,
-      Unprocessed: Object.assign(
-        (...args: Parameters<typeof service.Unprocessed>) =>
-          Effect.suspend(() => {
-            if (!failsNextRead) return service.Unprocessed(...args)
-            failsNextRead = false
-            return Effect.fail(fromReason(new NoLeader({ waitedMillis: 1000 })))
-          }),
-        service.Unprocessed
-      )
-    }))
-  ).pipe(Layer.provide(ClusterMachine.layerMemory))
+  const { fault, machine } = makeMachineWithFailingRead()
   return Effect.gen(function* () {
     yield* pass(startUpMillis)
     const dueMillis = (yield* Clock.currentTimeMillis) + 2000
-    yield* saveRing("a", 1, dueMillis)
+    yield* saveRing({ bell: "a", number: 1, dueMillis })
     yield* pass(1000)
 
     // The message is due in a second, and that read fails. The retry comes after another second.
-    failsNextRead = true
+    fault.failsNextRead = true
     yield* pass(2200)
-    assert.isFalse(failsNextRead)
+    assert.isFalse(fault.failsNextRead)
     assert.lengthOf(rung, 1)
   }).pipe(Effect.provide(runnerOn(machine)))
 })
@@ -144,7 +162,7 @@ it.effect("a runner handles a delayed message on time after it has lost the shar
     const runnerProcess = (yield* cluster.Runners())[0]!.process
     const sinceMillis = yield* Clock.currentTimeMillis
     const dueMillis = sinceMillis + 45_000
-    const shard = yield* saveRing("a", 1, dueMillis)
+    const shard = yield* saveRing({ bell: "a", number: 1, dueMillis })
 
     // Another runner takes the shard, and lets the lock expire after 20 seconds, before the message is due.
     yield* cluster.ReleaseShard({ address: runnerProcess, shard })
@@ -152,12 +170,8 @@ it.effect("a runner handles a delayed message on time after it has lost the shar
 
     // Save a newer message on another shard. The log index of the runner's latest message then stays the same
     // when it gets the shard back, so a change of that index can't be what tells it of the delayed message.
-    const names = Array.from({ length: 20 }, (_, i) => `b${i}`)
-    const { getShardId } = yield* Sharding
-    const bellOnOtherShard = names.find(
-      (name) => ShardId.toString(getShardId(EntityId.make(name), "default")) !== shard
-    )!
-    yield* saveRing(bellOnOtherShard, 2, null)
+    const bellOnOtherShard = yield* findBellOutside(shard)
+    yield* saveRing({ bell: bellOnOtherShard, number: 2 })
 
     // Wait until 11 seconds after the due time, so that even a regular read would have found the message.
     yield* pass(56_000)
@@ -183,7 +197,7 @@ it.effect("a runner handles a delayed message on time after its wall clock was s
     yield* pass(62_000)
 
     const dueMillis = clock.currentTimeMillisUnsafe() + 3000
-    yield* Effect.provideContext(saveRing("a", 1, dueMillis), services)
+    yield* Effect.provideContext(saveRing({ bell: "a", number: 1, dueMillis }), services)
     yield* pass(5000)
     assert.lengthOf(rung, 1)
     assert.isAtMost(rung[0]!.atMillis - dueMillis, toleranceMillis)
@@ -193,16 +207,7 @@ it.effect("a runner handles a delayed message on time after its wall clock was s
 it.effect("a runner that cannot watch for new messages logs the reason", () => {
   const logs = LogCapture.make()
   const refused = fromReason(new Unreachable({ waitedMillis: 0, detail: "another cluster" }))
-  // The runner learns of new messages by watching the query `LastPosition`. Here, each such watch fails.
-  const machine = Layer.effect(
-    ClusterMachine,
-    Effect.map(ClusterMachine, (service) => ({
-      ...service,
-      LastPosition: Object.assign(service.LastPosition.bind(undefined), service.LastPosition, {
-        changes: () => Stream.fail(refused)
-      })
-    }))
-  ).pipe(Layer.provide(ClusterMachine.layerMemory))
+  const machine = machineWithFailingWatch(refused)
   return Effect.gen(function* () {
     yield* pass(3000)
     assert.match(logs.lines.join("\n"), /Cannot watch for this runner's new messages.*another cluster/)

@@ -6,7 +6,8 @@
  * size limit and its faults. The first group of tests runs a whole runner of Effect's cluster on a test
  * clock, and the second calls the storage directly.
  *
- * A _chunk_ is a reply that carries a part of a stream. The client acknowledges each chunk.
+ * `VirtualRunner.layer` is that runner, which has no sockets. A _chunk_ is a reply that carries a part of a
+ * stream. The client acknowledges each chunk.
  */
 import { fromReason, CommandTooLarge, OutcomeUnknown } from "@effect-raft/core/RaftError"
 import { assert, describe, it } from "@effect/vitest"
@@ -168,10 +169,11 @@ describe("with a whole runner", () => {
   ] as const)(
     "a stream delivers each chunk once although saving one has an unknown outcome, and then takes $delay",
     ({ config, delay }) => {
-      // The faults are used from last to first. Each hits one call, after that call has saved its replies.
-      const faults = [Effect.sleep(delay), Effect.fail(fromReason(new OutcomeUnknown({ detail: "test" })))]
+      // Each fault in turn hits one call, after that call has saved its replies.
+      const faults = [Effect.fail(fromReason(new OutcomeUnknown({ detail: "test" }))), Effect.sleep(delay)]
       const unreliableMachine = machineWith((original) => ({
-        SaveReplies: (...args) => Effect.tap(original.SaveReplies(...args), () => faults.pop() ?? Effect.void)
+        SaveReplies: (...args) =>
+          Effect.tap(original.SaveReplies(...args), () => faults.shift() ?? Effect.void)
       }))
       const library = Library.toLayer({
         Read: () => Effect.succeed("text"),
@@ -230,6 +232,15 @@ const makeStorage = (options: RaftMessageStorage.Options, machine = sizeLimitedM
     Effect.provide(RaftMessageStorage.makeEncoded(options), context)
   )
 
+type Storage = Effect.Success<ReturnType<typeof makeStorage>>
+
+/** Saves a message that has no primary key, and is due at once. */
+const save = (storage: Storage, envelope: Parameters<Storage["saveEnvelope"]>[0]["envelope"]) =>
+  storage.saveEnvelope({ envelope, primaryKey: null, deliverAt: null })
+
+/** The time of each read. No message here is delayed, so its value does not matter. */
+const nowMillis = 0
+
 /** A state machine that records in `queries` the payload of each query for replies or for unread messages. */
 const makeRecordingMachine = () => {
   const queries: Array<object> = []
@@ -260,7 +271,7 @@ describe("with the storage alone", () => {
       Effect.gen(function* () {
         const storage = yield* makeStorage({})
         const envelope = request()
-        yield* storage.saveEnvelope({ envelope, primaryKey: null, deliverAt: null })
+        yield* save(storage, envelope)
         const saving = storage.withTransaction(
           storage.saveReply(finalReply(envelope, "x".repeat(maxCommandBytes)))
         )
@@ -277,7 +288,7 @@ describe("with the storage alone", () => {
     return Effect.gen(function* () {
       const storage = yield* makeStorage({}, machine)
       const envelope = request(address("entity 29999"))
-      yield* storage.saveEnvelope({ envelope, primaryKey: null, deliverAt: null })
+      yield* save(storage, envelope)
 
       // Read the messages of 30,000 entities.
       const addresses = Array.from({ length: 30_000 }, (_, i) =>
@@ -287,7 +298,7 @@ describe("with the storage alone", () => {
           entityId: EntityId.make(`entity ${i}`)
         })
       )
-      const found = yield* storage.unprocessedMessages(["default:1"], 0, { addresses })
+      const found = yield* storage.unprocessedMessages(["default:1"], nowMillis, { addresses })
       assert.deepStrictEqual(
         found.map((message) => message.envelope),
         [envelope]
@@ -309,13 +320,13 @@ describe("with the storage alone", () => {
       const savedIds: Array<Snowflake.Snowflake> = []
       for (let i = 0; i < 12; i++) {
         const envelope = request(address(), "Add", "x".repeat(900 * 1024))
-        yield* storage.saveEnvelope({ envelope, primaryKey: null, deliverAt: null })
+        yield* save(storage, envelope)
         savedIds.push(Snowflake.Snowflake(envelope.requestId))
       }
       // The read must also end although one of the ids is never found.
       const unknownId = Snowflake.Snowflake(newId())
       const [first, ...rest] = [...savedIds, unknownId]
-      const found = yield* storage.unprocessedMessagesById([first, ...rest], 0)
+      const found = yield* storage.unprocessedMessagesById([first, ...rest], nowMillis)
       assert.deepStrictEqual(
         found.map(({ envelope }) => (envelope._tag === "Request" ? envelope.requestId : "")),
         savedIds.map(String)
@@ -330,17 +341,20 @@ describe("with the storage alone", () => {
     const { machine, queries } = makeRecordingMachine()
     return Effect.gen(function* () {
       const storage = yield* makeStorage({}, machine)
-      const readAndCount = Effect.map(storage.unprocessedMessages(["default:1"], 0), (found) => found.length)
+      const readAndCount = Effect.map(
+        storage.unprocessedMessages(["default:1"], nowMillis),
+        (found) => found.length
+      )
 
       // The runner reads the request, and then the acknowledgement of each of ten chunks.
       const envelope = request()
-      yield* storage.saveEnvelope({ envelope, primaryKey: null, deliverAt: null })
+      yield* save(storage, envelope)
       assert.strictEqual(yield* readAndCount, 1)
       for (let i = 0; i < 10; i++) {
         const reply = chunk(envelope, i)
         yield* storage.saveReply(reply)
         const acknowledgement = acknowledge(envelope, reply.id)
-        yield* storage.saveEnvelope({ envelope: acknowledgement, primaryKey: null, deliverAt: null })
+        yield* save(storage, acknowledgement)
         assert.strictEqual(yield* readAndCount, 1)
       }
 
@@ -358,7 +372,7 @@ describe("with the storage alone", () => {
       runner: "one",
       shards: ["default:1"],
       entities: null,
-      nowMillis: 0,
+      nowMillis,
       // Every fifth index of a log with over ten million entries. As JSON, they would take 2.7 MB.
       known: Array.from({ length: 300_000 }, (_, i) => 1e7 + 5 * i),
       limit: 1
@@ -371,7 +385,7 @@ describe("with the storage alone", () => {
   it.effect("with an infinite keepFinished, requests can be saved, and a finished workflow is kept", () =>
     Effect.gen(function* () {
       const storage = yield* makeStorage({ keepFinished: Duration.infinity })
-      const saved = yield* storage.saveEnvelope({ envelope: request(), primaryKey: null, deliverAt: null })
+      const saved = yield* save(storage, request())
       assert.strictEqual(saved._tag, "Success")
 
       // A year after a workflow has ended, a request to run it is still a duplicate.
