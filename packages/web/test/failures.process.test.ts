@@ -9,7 +9,7 @@ import * as Caller from "@effect-raft/core/Caller"
 import * as RaftError from "@effect-raft/core/RaftError"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
-import { expect, it } from "@effect/vitest"
+import { describe, expect, it } from "@effect/vitest"
 import { Context, Effect, Layer, Metric, References, Schema } from "effect"
 import { HttpRouter, HttpServer } from "effect/http"
 import * as LogCapture from "../../../tests/support/LogCapture.ts"
@@ -24,12 +24,14 @@ const throwText = (_: unknown, { text }: { readonly text: string }) => {
   throw new Error(text)
 }
 
+const echoRepeats = 6
+
 /** `Throw` and `Broken` throw an error that quotes their input. `Echo` returns its input six times. */
 class Texts extends SqlMachine.Service<Texts>()("test/Texts", {
   migrations: ["CREATE TABLE t (a)"],
   ...SqlMachine.implement(contract, {
     Throw: { allow, apply: throwText },
-    Echo: { allow, apply: (_, { text }) => ({ success: text.repeat(6) }) },
+    Echo: { allow, apply: (_, { text }) => ({ success: text.repeat(echoRepeats) }) },
     Broken: { allow, read: throwText }
   })
 }) {}
@@ -38,15 +40,16 @@ class Texts extends SqlMachine.Service<Texts>()("test/Texts", {
  * Serves `Texts` through a remote client, and captures the warnings, errors and metrics. All requests come
  * from one user, but the option `caller`, which authenticates them, dies for a URL that ends with `?die`.
  *
- * If a `reason` is given, `Echo` fails with it, without reaching the node. So does `/own`, which stands for a
+ * If `refusal` is given, `Echo` fails with it, without reaching the node. So does `/own`, which stands for a
  * route that the application has written itself.
  */
-const start = (reason?: RaftError.SpecificReason) => {
+const start = ({ refusal }: { readonly refusal?: RaftError.SpecificReason } = {}) => {
   const logs = LogCapture.make()
   return Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Texts, { size: 1 })
     const texts = cluster.remote(Texts, yield* cluster.awaitLeader())
-    const failure = reason && Effect.fail(RaftError.fromReason(reason))
+    const failure = refusal === undefined ? undefined : Effect.fail(RaftError.fromReason(refusal))
+    const service = failure === undefined ? texts : { ...texts, Echo: () => failure }
     const routes = Layer.merge(
       MachineWeb.layer("texts", contract, Texts, {
         caller: ({ url }) => (url.endsWith("?die") ? Effect.die("bad") : Effect.succeed(Caller.web("eve")))
@@ -55,7 +58,7 @@ const start = (reason?: RaftError.SpecificReason) => {
     )
     const context = yield* HttpRouter.serve(routes, { disableLogger: true }).pipe(
       Layer.provideMerge(WebServer.layer({ port: 0, drainDelay: 0 })),
-      Layer.provide(Layer.succeed(Texts, { ...texts, ...(failure && { Echo: () => failure }) })),
+      Layer.provide(Layer.succeed(Texts, service)),
       Layer.build
     )
     const url = HttpServer.formatAddress(Context.get(context, HttpServer.HttpServer).address)
@@ -76,97 +79,132 @@ const start = (reason?: RaftError.SpecificReason) => {
   )
 }
 
-// The log escapes each NUL with several characters, so these inputs would make very long messages.
-const throwingCalls = [
-  // Both the node that applies a command and the web server log its exception.
-  { thrower: "a command", path: "/texts/Throw", text: "\0".repeat(5000), linesPerFailure: 2 },
-  { thrower: "a query", path: `/texts/Broken?text=${"%00".repeat(5000)}`, linesPerFailure: 1 },
-  { thrower: "the option `caller`", path: "/texts/Broken?die", linesPerFailure: 1 }
-]
+describe("an exception in the application's code", () => {
+  /** How many similar errors are logged in a minute. */
+  const loggedPerMinute = 5
+  /** A line that is shorter than this cannot quote a whole input. */
+  const inputLength = 5000
 
-for (const { linesPerFailure, path, text, thrower } of throwingCalls)
-  it.effect(
-    `if ${thrower} throws 50 times, five errors are logged, shortened, and the rest are counted`,
-    () =>
-      Effect.gen(function* () {
-        const { cluster, logs, send } = yield* start()
-        const answers = yield* Effect.replicateEffect(send(path, text), 50)
-        for (const answer of answers) expect(answer).toMatch(/^500/)
-        expect(logs.lines.length).toBe(5 * linesPerFailure)
-        for (const line of logs.lines) expect(line.length).toBeLessThan(5000)
+  // The log escapes each NUL with several characters, so these inputs would make very long messages.
+  const throwingCalls = [
+    // Both the node that applies a command and the web server log its exception.
+    { thrower: "a command", path: "/texts/Throw", text: "\0".repeat(inputLength), linesPerFailure: 2 },
+    { thrower: "a query", path: `/texts/Broken?text=${"%00".repeat(inputLength)}`, linesPerFailure: 1 },
+    { thrower: "the option `caller`", path: "/texts/Broken?die", linesPerFailure: 1 }
+  ]
 
-        // The limit of five applies to each minute. The first message after that says how many were omitted.
-        logs.clear()
-        yield* Effect.andThen(cluster.advance("1 minute"), send(path, text))
-        expect(logs.lines.filter((line) => line.includes("(45 similar"))).toHaveLength(linesPerFailure)
-      })
-  )
+  for (const { linesPerFailure, path, text, thrower } of throwingCalls)
+    it.effect(
+      `if ${thrower} throws 50 times, five errors are logged, shortened, and the rest are counted`,
+      () =>
+        Effect.gen(function* () {
+          const { cluster, logs, send } = yield* start()
+          const failures = 50
+          const answers = yield* Effect.replicateEffect(send(path, text), failures)
+          for (const answer of answers) expect(answer).toMatch(/^500/)
+          expect(logs.lines.length).toBe(loggedPerMinute * linesPerFailure)
+          for (const line of logs.lines) expect(line.length).toBeLessThan(inputLength)
 
-// Each row has the node's reason for a refusal, the HTTP status, and the name of the limit in the log and in
-// the metric.
-for (const [reason, status, limit] of [
-  [new RaftError.Overloaded({ bound: "maxQueuedRequests", limit: 1 }), 503, "maxQueuedRequests"],
-  [
-    new RaftError.Overloaded({ kind: "CallerQuota", bound: "idempotencyKeys", limit: 1 }),
-    429,
-    "idempotencyKeys"
-  ],
-  [new RaftError.QueryTooExpensive({ bound: "maxQueryRows", limit: 1 }), 400, "maxQueryRows"],
-  [new RaftError.QuotaExceeded({ resource: "disk" }), 507, "quota"],
-  [new RaftError.AnswerTooLarge({ bytes: 2, maxBytes: 1, isApplied: false }), 400, "maxAnswerBytes"],
-  [new RaftError.AnswerTooLarge({ bytes: 2, maxBytes: 1, isApplied: true }), 410, "maxAnswerBytes"]
-] as const)
-  it.effect(
-    `the node's limit ${limit} gives a ${status}, a metric and one warning, also in an application's route`,
-    () =>
-      Effect.gen(function* () {
-        const { logs, metrics, send } = yield* start(reason)
-        const warning: unknown = expect.stringContaining(limit)
+          // The first message of the next minute says how many were omitted.
+          logs.clear()
+          yield* cluster.advance("1 minute")
+          yield* send(path, text)
+          const omitted = failures - loggedPerMinute
+          expect(logs.lines.filter((line) => line.includes(`(${omitted} similar`))).toHaveLength(
+            linesPerFailure
+          )
+        })
+    )
+})
 
-        const answers = yield* Effect.replicateEffect(send("/texts/Echo", ""), 3)
-        expect(logs.lines).toEqual([warning])
+describe("a limit of the node", () => {
+  /** `refusal` is the node's reason, and `limit` is the name of the limit in the log and in the metric. */
+  const refusedCalls = [
+    {
+      refusal: new RaftError.Overloaded({ bound: "maxQueuedRequests", limit: 1 }),
+      status: 503,
+      limit: "maxQueuedRequests"
+    },
+    {
+      refusal: new RaftError.Overloaded({ kind: "CallerQuota", bound: "idempotencyKeys", limit: 1 }),
+      status: 429,
+      limit: "idempotencyKeys"
+    },
+    {
+      refusal: new RaftError.QueryTooExpensive({ bound: "maxQueryRows", limit: 1 }),
+      status: 400,
+      limit: "maxQueryRows"
+    },
+    { refusal: new RaftError.QuotaExceeded({ resource: "disk" }), status: 507, limit: "quota" },
+    {
+      refusal: new RaftError.AnswerTooLarge({ bytes: 2, maxBytes: 1, isApplied: false }),
+      status: 400,
+      limit: "maxAnswerBytes"
+    },
+    {
+      refusal: new RaftError.AnswerTooLarge({ bytes: 2, maxBytes: 1, isApplied: true }),
+      status: 410,
+      limit: "maxAnswerBytes"
+    }
+  ]
 
-        // The application's routes are throttled separately from those of the contract.
-        const ownAnswer = yield* send("/own")
-        expect(logs.lines).toEqual([warning, warning])
+  for (const { limit, refusal, status } of refusedCalls)
+    it.effect(
+      `the node's limit ${limit} gives a ${status}, a metric and one warning, also in an application's route`,
+      () =>
+        Effect.gen(function* () {
+          const { logs, metrics, send } = yield* start({ refusal })
+          const warning: unknown = expect.stringContaining(limit)
 
-        for (const answer of [...answers, ownAnswer]) expect(answer).toContain(`${status} {"_tag":"ApiError"`)
-        const refusals = (yield* metrics).find(
-          ({ attributes, type }) => type === "Counter" && attributes?.["limit"] === limit
-        )
-        expect(refusals?.state).toMatchObject({ count: 4 })
-      })
-  )
+          const answers = yield* Effect.replicateEffect(send("/texts/Echo", ""), 3)
+          expect(logs.lines).toEqual([warning])
 
-it.effect(
-  "input with half of a surrogate pair gets 400 at any depth, but other unusual text is accepted",
-  () =>
+          // The application's routes are throttled separately from those of the contract.
+          const ownAnswer = yield* send("/own")
+          expect(logs.lines).toEqual([warning, warning])
+
+          const allAnswers = [...answers, ownAnswer]
+          for (const answer of allAnswers) expect(answer).toContain(`${status} {"_tag":"ApiError"`)
+          const counter = (yield* metrics).find(
+            ({ attributes, type }) => type === "Counter" && attributes?.["limit"] === limit
+          )
+          expect(counter?.state).toMatchObject({ count: allAnswers.length })
+        })
+    )
+
+  it.effect("a retry gets 410 if the reply to the first attempt was too large to keep", () =>
     Effect.gen(function* () {
-      // `serve` starts a server for private notes. `add` posts a note, and `connect` opens a WebSocket.
-      const { add, connect } = yield* serve()
-      const ann = { user: "ann" }
-      expect((yield* add("😀\0\uffff", ann)).status).toBe(200)
-      expect(yield* add("\ud83d", ann)).toMatchObject({ status: 400, body: { field: "text" } })
+      const { send } = yield* start()
+      const echo = (key: string) => send("/texts/Echo", "x".repeat(500_000), { "idempotency-key": key })
+      // The cluster keeps the reply for each idempotency key, but only five of these fit into a caller's
+      // share. The reply for "f" is therefore sent, but not kept.
+      for (const key of ["a", "b", "c", "d", "e", "f"]) expect((yield* echo(key)).slice(0, 3)).toBe("200")
 
-      // The field `extra` takes any JSON. Here the half is in a nested value, and then in a nested key.
-      const { request } = yield* connect(ann)
-      for (const extra of [{ a: ["\udc00"] }, [{ "\ud83d": 1 }]]) {
-        const answer = yield* request("Add", { key: "a", input: { text: "", extra } })
-        expect(JSON.stringify(answer)).toContain("extra: Expected well-formed Unicode")
-        expect(answer).toMatchObject({ exit: { cause: [{ error: { status: 400 } }] } })
-      }
+      expect((yield* echo("e")).slice(0, 3)).toBe("200")
+      expect(yield* echo("f")).toMatch(/^410.*"outcome":"unknown"/)
     })
-)
+  )
+})
 
-it.effect("a retry gets 410 if the reply to the first attempt was too large to keep", () =>
-  Effect.gen(function* () {
-    const { send } = yield* start()
-    const echo = (key: string) => send("/texts/Echo", "x".repeat(500_000), { "idempotency-key": key })
-    // The cluster keeps the reply for each idempotency key, but only five of these fit into a caller's share.
-    // The reply for "f" is therefore sent, but not kept.
-    for (const key of ["a", "b", "c", "d", "e", "f"]) expect((yield* echo(key)).slice(0, 3)).toBe("200")
+describe("malformed input", () => {
+  it.effect(
+    "input with half of a surrogate pair gets 400 at any depth, but other unusual text is accepted",
+    () =>
+      Effect.gen(function* () {
+        // This test needs a WebSocket, so it uses another server than `start`: `serve` starts one for private
+        // notes. `add` posts a note, and `connect` opens the socket.
+        const { add, connect } = yield* serve()
+        const ann = { user: "ann" }
+        expect((yield* add("😀\0\uffff", ann)).status).toBe(200)
+        expect(yield* add("\ud83d", ann)).toMatchObject({ status: 400, body: { field: "text" } })
 
-    expect((yield* echo("e")).slice(0, 3)).toBe("200")
-    expect(yield* echo("f")).toMatch(/^410.*"outcome":"unknown"/)
-  })
-)
+        // The field `extra` takes any JSON. Here the half is in a nested value, and then in a nested key.
+        const { request } = yield* connect(ann)
+        for (const extra of [{ a: ["\udc00"] }, [{ "\ud83d": 1 }]]) {
+          const answer = yield* request("Add", { key: "a", input: { text: "", extra } })
+          expect(JSON.stringify(answer)).toContain("extra: Expected well-formed Unicode")
+          expect(answer).toMatchObject({ exit: { cause: [{ error: { status: 400 } }] } })
+        }
+      })
+  )
+})

@@ -32,10 +32,12 @@ const countCodecRuns = Schema.makeFilter(() => {
 })
 const Total = { success: Schema.Int.check(countCodecRuns) }
 
-/** The total starts at 700, so that it can be told from the ids and indexes in a message. */
+/** The total starts this high so that it can be told from the ids and indexes in a message. */
+const initialTotal = 700
+
 class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   state: Schema.Int,
-  initial: 700,
+  initial: initialTotal,
   commands: { Add: { apply: (total) => ({ state: total + 1 }) } },
   queries: { Total: { ...Total, allow: () => true, read: (total) => total } }
 }) {}
@@ -52,11 +54,14 @@ const withSteps = Effect.updateService(Clock.Clock, (clock): Clock.Clock =>
   })
 )
 
+/** Without time slices, all subscribers would take their step at once. With them, at most a third may. */
+const maxStepsAtOnce = subscriberCount / 3
+
 /**
- * Runs `trigger`, which makes each subscriber take one step, and returns its result. Meanwhile, this fiber
- * must get its turn again before more than a third of the subscribers have taken their step.
+ * Runs `trigger`, which makes each subscriber take one step. Returns its result, and the most steps that were
+ * taken between two turns of this fiber.
  */
-const expectSlices = Effect.fnUntraced(function* <A, E, R>(trigger: Effect.Effect<A, E, R>) {
+const measureSlices = Effect.fnUntraced(function* <A, E, R>(trigger: Effect.Effect<A, E, R>) {
   const finalSteps = steps + subscriberCount
   const fiber = yield* Effect.forkChild(trigger)
   let mostStepsAtOnce = 0
@@ -65,15 +70,15 @@ const expectSlices = Effect.fnUntraced(function* <A, E, R>(trigger: Effect.Effec
     yield* Effect.yieldNow
     mostStepsAtOnce = Math.max(mostStepsAtOnce, steps - stepsBefore)
   }
-  expect(mostStepsAtOnce).toBeLessThanOrEqual(subscriberCount / 3)
-  return yield* Fiber.join(fiber)
+  return { mostStepsAtOnce, result: yield* Fiber.join(fiber) }
 })
 
 /**
- * Starts a cluster of one node, and brings the total to 701. Returns the `Counter` of the node itself, or
- * that of a remote client.
+ * Starts a cluster of one node, and calls `Add` once. Returns the `Counter` of the node itself, or that of a
+ * remote client.
  */
 const start = Effect.fnUntraced(function* (via: "node" | "client") {
+  // `addresses` gives free local addresses. The second serves as the node's port for clients.
   const { n1, n2: clients } = yield* addresses
   const directory = yield* temporaryDirectory
   const node = yield* Layer.build(
@@ -123,12 +128,11 @@ const transports: Record<string, Subscribe> = {
 }
 
 /**
- * Starts a web server for `counter`, connects all subscribers, checks that they are accepted in time slices,
- * and waits for their first answers. In the result, `nextAnswers` waits for as many further answers.
+ * Starts a web server for `counter`, and returns its URL. A subscriber takes one step when its request
+ * begins, and another when it ends.
  */
-const subscribeAll = Effect.fnUntraced(function* (counter: Counter["Service"], transport: string) {
+const serve = Effect.fnUntraced(function* (counter: Counter["Service"]) {
   const routes = MachineWeb.layer("counter", { queries: { Total } }, Counter, {
-    // A subscriber takes one step when its request begins, and another when it ends.
     caller: () =>
       Effect.as(
         Effect.acquireRelease(step, () => step),
@@ -141,7 +145,14 @@ const subscribeAll = Effect.fnUntraced(function* (counter: Counter["Service"], t
     Layer.build,
     withSteps
   )
-  const url = `${HttpServer.formatAddress(Context.get(context, HttpServer.HttpServer).address)}/counter`
+  return `${HttpServer.formatAddress(Context.get(context, HttpServer.HttpServer).address)}/counter`
+})
+
+/**
+ * Opens a TCP connection for each subscriber. In the result, `subscribeAll` subscribes on each of them, and
+ * returns the functions that disconnect. `nextAnswers` waits for as many answers as there are subscribers.
+ */
+const connectAll = Effect.fnUntraced(function* (url: string, transport: string) {
   const answers = yield* Queue.unbounded<string>()
   const connections = Array.from({ length: subscriberCount }, () =>
     connect(Number(new URL(url).port), "127.0.0.1")
@@ -151,10 +162,10 @@ const subscribeAll = Effect.fnUntraced(function* (counter: Counter["Service"], t
   yield* Effect.promise(async () => (await fetch(new URL("/readyz", url))).text())
   const subscribe = (connection: Socket) =>
     transports[transport]!(url, connection, (text) => Queue.offerUnsafe(answers, text))
-  const disconnects = yield* expectSlices(Effect.sync(() => connections.map(subscribe)))
-  const nextAnswers = Effect.replicateEffect(Queue.take(answers), subscriberCount)
-  yield* nextAnswers
-  return { nextAnswers, closeAll: Effect.sync(() => disconnects.forEach((disconnect) => disconnect())) }
+  return {
+    subscribeAll: Effect.sync(() => connections.map(subscribe)),
+    nextAnswers: Effect.replicateEffect(Queue.take(answers), subscriberCount)
+  }
 })
 
 describe.each(["node", "client"] as const)("60 subscribers to a live query of a %s", (via) => {
@@ -163,15 +174,22 @@ describe.each(["node", "client"] as const)("60 subscribers to a live query of a 
     (transport) =>
       Effect.gen(function* () {
         const counter = yield* start(via)
-        const { closeAll, nextAnswers } = yield* subscribeAll(counter, transport)
+        const { nextAnswers, subscribeAll } = yield* connectAll(yield* serve(counter), transport)
 
+        const opening = yield* measureSlices(subscribeAll)
+        expect(opening.mostStepsAtOnce).toBeLessThanOrEqual(maxStepsAtOnce)
+        yield* nextAnswers
+
+        // This is the second `Add`, after that of `start`.
         codecRuns = 0
         yield* counter.Add()
-        for (const answer of yield* nextAnswers) expect(answer).toContain("702")
+        for (const answer of yield* nextAnswers) expect(answer).toContain(`${initialTotal + 2}`)
         // The node encodes the answer as bytes. The web server decodes it, and encodes it as JSON.
         expect(codecRuns).toBe(3)
 
-        yield* expectSlices(closeAll)
+        const closeAll = Effect.sync(() => opening.result.forEach((disconnect) => disconnect()))
+        const closing = yield* measureSlices(closeAll)
+        expect(closing.mostStepsAtOnce).toBeLessThanOrEqual(maxStepsAtOnce)
       })
   )
 
@@ -182,11 +200,18 @@ describe.each(["node", "client"] as const)("60 subscribers to a live query of a 
         Stream.runForEach(() => step),
         Effect.ensuring(step)
       )
-      const fibers = yield* expectSlices(
+
+      const firstAnswers = yield* measureSlices(
         Effect.replicateEffect(Effect.forkScoped(subscriber), subscriberCount)
       )
-      yield* expectSlices(counter.Add())
-      yield* expectSlices(Fiber.interruptAll(fibers))
+      expect(firstAnswers.mostStepsAtOnce).toBeLessThanOrEqual(maxStepsAtOnce)
+
+      const laterAnswers = yield* measureSlices(counter.Add())
+      expect(laterAnswers.mostStepsAtOnce).toBeLessThanOrEqual(maxStepsAtOnce)
+
+      const fibers = firstAnswers.result
+      const ending = yield* measureSlices(Fiber.interruptAll(fibers))
+      expect(ending.mostStepsAtOnce).toBeLessThanOrEqual(maxStepsAtOnce)
     }).pipe(withSteps)
   )
 })

@@ -11,7 +11,7 @@ import * as MachineHttp from "@effect-raft/web/MachineHttp"
 import * as MachineWeb from "@effect-raft/web/MachineWeb"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
-import { assert, expect, it } from "@effect/vitest"
+import { assert, describe, expect, it } from "@effect/vitest"
 import { Context, Effect, Fiber, Layer, Logger, Schema, Stream } from "effect"
 import { HttpEffect, HttpRouter, HttpServer } from "effect/http"
 import { HttpApi, HttpApiBuilder, HttpApiTest, OpenApi } from "effect/http-api"
@@ -141,238 +141,268 @@ const makeFetch = Effect.fnUntraced(function* (service: Names["Service"]) {
 /** The methods of a test cluster that call a node: `at` in its process, and `remote` as a remote client. */
 const waysToCall = ["at", "remote"] as const
 
-it.effect("successes and declared errors are sent as JSON, each with its HTTP status", () =>
-  Effect.gen(function* () {
-    const fetch = yield* makeFetch(yield* Names)
-    expect(yield* fetch("Add", { name: "ann" })).toEqual({ status: 200, body: 0 })
-    // A command's error has the status 409, unless its Schema names another.
-    expect(yield* fetch("Add", { name: "ann" })).toEqual({ status: 409, body: { _tag: "Taken" } })
-    expect(yield* fetch("Add", { name: "closed" })).toEqual({ status: 423, body: { _tag: "Closed" } })
-    expect(yield* fetch("Keep", { from: 0, to: 1 })).toEqual({ status: 204 })
-    expect(yield* fetch("At?index=0")).toEqual({ status: 200, body: "ann" })
-    // A query's error has the status 404, also when it is followed as a live query.
-    for (const path of ["At?index=1", "At/changes?index=1"])
-      expect(yield* fetch(path)).toEqual({ status: 404, body: { _tag: "Missing" } })
-  }).pipe(Effect.provide(Names.layerMemory))
-)
-
-it.effect("there is no route for a method outside the contract, nor for the changes of a command", () =>
-  Effect.gen(function* () {
-    const fetch = yield* makeFetch(yield* Names)
-    expect(yield* fetch("Clear", {})).toEqual({ status: 404 })
-    expect(yield* fetch("Add/changes")).toEqual({ status: 404 })
-  }).pipe(Effect.provide(Names.layerMemory))
-)
-
-// Internally, a call is its payload plus the method's name in `_tag`. A Struct without fields lets every key
-// pass, so `All` and `Touch` are the most at risk.
-it.effect("a `_tag` in the input does not select another method", () =>
-  Effect.gen(function* () {
-    const names = yield* Names
-    const fetch = yield* makeFetch(names)
-    yield* names.Add({ name: "ann" })
-    expect(yield* fetch("All?_tag=At")).toEqual({ status: 200, body: ["ann"] })
-    expect(yield* fetch("Touch", { _tag: "Clear" })).toEqual({ status: 204 })
-    expect(yield* fetch("Keep", { from: 0, to: 1, _tag: "Clear" })).toEqual({ status: 204 })
-
-    // The application may also pass on such input itself.
-    const untrusted: object = { _tag: "Clear" }
-    yield* names.Touch(untrusted)
-    expect(yield* names.All()).toEqual(["ann"])
-  }).pipe(Effect.provide(Names.layerMemory))
-)
-
-it.effect("a URL parameter needs no quotes if its field is a string in JSON", () =>
-  Effect.gen(function* () {
-    const fetch = yield* makeFetch(yield* Names)
-    const texts = { name: "12", since: "5", until: "2026-01-31T12:00:00.000Z", cursor: "+/8=", order: "up" }
-    const parameters = new URLSearchParams({ ...texts, limit: "3", ranges: "[]" })
-    expect(yield* fetch(`Echo?${parameters.toString()}`)).toEqual({
-      status: 200,
-      body: { ...texts, limit: 3, ranges: [] }
-    })
-  }).pipe(Effect.provide(Names.layerMemory))
-)
-
-it.effect("the typed client sends query fields of many types, and they arrive unchanged", () =>
-  Effect.gen(function* () {
-    const client = yield* makeClient(yield* Names)
-    const required = { name: "12", limit: 3, ranges: [] }
-    for (const payload of [
-      required,
-      { ...required, prefix: "a&b", since: 2n ** 70n, ranges: [{ from: 1, to: 2 }] },
-      // In Base64 these bytes are "+/8=", which must be escaped in a URL.
-      { ...required, until: new Date(5), cursor: Uint8Array.of(251, 255), order: "down" as const }
-    ])
-      expect(yield* client.Echo({ payload })).toEqual(payload)
-  }).pipe(Effect.provide(Names.layerMemory))
-)
-
-it.effect("the typed client may omit a field with a default, and decodes results and declared errors", () =>
-  Effect.gen(function* () {
-    const client = yield* makeClient(yield* Names)
-    // The payload lacks `suffix`. The annotation checks the type of the result.
-    const index: number = yield* client.Add({ headers: {}, payload: { name: "ann" } })
-    expect(yield* client.At({ payload: { index } })).toBe("ann")
-    expect(yield* Effect.flip(client.Add({ headers: {}, payload: { name: "ann" } }))).toBeInstanceOf(Taken)
-  }).pipe(Effect.provide(Names.layerMemory))
-)
-
-it.effect("the typed client lacks the methods outside the contract", () =>
-  Effect.gen(function* () {
-    const client = yield* makeClient(yield* Names)
-    // @ts-expect-error -- it is not exposed
-    expect(client.Clear).toBeUndefined()
-  }).pipe(Effect.provide(Names.layerMemory))
-)
-
-it.effect(
-  "invalid or oversized input is refused before it reaches the Raft log, and an invalid field is named",
-  () =>
+describe("routes and statuses", () => {
+  it.effect("successes and declared errors are sent as JSON, each with its HTTP status", () =>
     Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(Names, { size: 1, config: { maxCommandBytes: "4 KiB" } })
-      const leader = yield* cluster.awaitLeader()
-      // Commit one command first, so that the leader's own first entries are not counted below.
-      yield* cluster.at(Names, leader).Clear()
-      const fetch = yield* makeFetch(cluster.at(Names, leader))
-      const commitIndexBefore = (yield* cluster.node(leader).status).commitIndex
+      const fetch = yield* makeFetch(yield* Names)
+      expect(yield* fetch("Add", { name: "ann" })).toEqual({ status: 200, body: 0 })
+      // A command's error has the status 409, unless its Schema names another.
+      expect(yield* fetch("Add", { name: "ann" })).toEqual({ status: 409, body: { _tag: "Taken" } })
+      expect(yield* fetch("Add", { name: "closed" })).toEqual({ status: 423, body: { _tag: "Closed" } })
+      expect(yield* fetch("Keep", { from: 0, to: 1 })).toEqual({ status: 204 })
+      expect(yield* fetch("At?index=0")).toEqual({ status: 200, body: "ann" })
+      // A query's error has the status 404, also when it is followed as a live query.
+      for (const path of ["At?index=1", "At/changes?index=1"])
+        expect(yield* fetch(path)).toEqual({ status: 404, body: { _tag: "Missing" } })
+    }).pipe(Effect.provide(Names.layerMemory))
+  )
 
-      for (const [path, body, status, field] of [
-        ["Add", {}, 400, "name"],
-        ["Add", { name: "ann", tags: [{ count: 1 }, { count: 1.5 }] }, 400, "tags.1.count"],
-        ["Add", "{", 400, undefined],
-        ["Keep", { from: 2, to: 1 }, 400, "to"],
-        ["At?index=one", undefined, 400, "index"],
-        ["At/changes", undefined, 400, "index"],
-        // This exceeds the node's `maxCommandBytes`.
-        ["Add", { name: "ann", suffix: "x".repeat(5000) }, 413, undefined],
-        // This exceeds the web server's limit of 1 MiB for a body.
-        ["Add", { name: "x".repeat(700_000), suffix: "x".repeat(2_000_000) }, 413, undefined]
-      ] as const) {
-        const response = yield* fetch(path, body)
-        expect(response).toMatchObject({ status, body: { _tag: "ApiError", status, outcome: "none" } })
-        expect((response.body as ApiError).field).toBe(field)
-      }
-      expect((yield* fetch("Add", { name: "ann" }, "text/plain")).status).toBe(415)
-      expect((yield* cluster.node(leader).status).commitIndex).toBe(commitIndexBefore)
-    })
-)
+  it.effect("an exception in a command is logged, and the caller gets a 500 without its text", () => {
+    const logs = LogCapture.make()
+    return Effect.gen(function* () {
+      const fetch = yield* makeFetch(yield* Names)
+      const response = yield* fetch("Add", { name: "bug" })
+      expect(response).toMatchObject({ status: 500, body: { outcome: "none" } })
+      expect(JSON.stringify(response)).not.toContain("a secret")
+      expect(logs.lines.join()).toContain("a secret")
+    }).pipe(Effect.provide([Names.layerMemory, logs.layer]))
+  })
 
-it.effect("an exception in a command is logged, and the caller gets a 500 without its text", () => {
-  const logs = LogCapture.make()
-  return Effect.gen(function* () {
-    const fetch = yield* makeFetch(yield* Names)
-    const response = yield* fetch("Add", { name: "bug" })
-    expect(response).toMatchObject({ status: 500, body: { outcome: "none" } })
-    expect(JSON.stringify(response)).not.toContain("a secret")
-    expect(logs.lines.join()).toContain("a secret")
-  }).pipe(Effect.provide([Names.layerMemory, logs.layer]))
+  it.effect("there is no route for a method outside the contract, nor for the changes of a command", () =>
+    Effect.gen(function* () {
+      const fetch = yield* makeFetch(yield* Names)
+      expect(yield* fetch("Clear", {})).toEqual({ status: 404 })
+      expect(yield* fetch("Add/changes")).toEqual({ status: 404 })
+    }).pipe(Effect.provide(Names.layerMemory))
+  )
+
+  it("the OpenAPI document has the methods of the contract, with their parameters and statuses", () => {
+    const { paths } = OpenApi.fromApi(Api)
+    // There are three commands and three queries, and each query also has a path for its changes.
+    expect(Object.keys(paths)).toHaveLength(9)
+    // 200 is the success, and 423 is `Closed`. The others are those of `ApiError`; `Taken` shares its 409.
+    expect(Object.keys(paths["/names/Add"]!.post!.responses).join(" ")).toBe(
+      "200 400 401 403 409 410 413 415 422 423 429 500 503 504 507"
+    )
+    expect(paths["/names/At"]!.get!.parameters).toMatchObject([
+      { name: "index", in: "query", required: true }
+    ])
+    expect(paths["/names/All/changes"]!.get!.responses[200]!.content).toHaveProperty(["text/event-stream"])
+  })
 })
 
-it.effect("without a quorum, a command that is already in the Raft log gets 504, and a later one 503", () =>
-  Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Names)
-    const leader = yield* cluster.awaitLeader()
-    const client = yield* makeClient(cluster.at(Names, leader))
-    yield* client.Add({ headers: {}, payload: { name: "ann" } })
-    yield* cluster.isolate(leader)
-    // `drive` advances the virtual time until the call has ended.
-    const add = cluster.drive(Effect.flip(client.Add({ headers: {}, payload: { name: "bob" } })), {
-      within: "1 minute"
-    })
-    // The isolated node is still the leader, so it appends the first command, but cannot commit it.
-    assert.include(yield* add, { status: 504, outcome: "unknown" })
-    // By now it has stepped down, so it refuses the second.
-    assert.include(yield* add, { status: 503, outcome: "none" })
-  })
-)
-
-it.effect.each(waysToCall)(
-  "the calls of a removed state machine get 500, not a 503, which pages would retry (cluster.%s)",
-  (via) =>
+describe("the input of a request", () => {
+  // Internally, a call is its payload plus the method's name in `_tag`. A Struct without fields lets every
+  // key pass, so `All` and `Touch` are the most at risk.
+  it.effect("a `_tag` in the input does not select another method", () =>
     Effect.gen(function* () {
-      /** The state machine that the cluster still has after `Names` is removed. */
-      class Other extends StateMachine.Service<Other>()("test/Other", {
-        state: Schema.Null,
-        initial: null,
-        commands: {}
-      }) {}
-      const cluster = yield* RaftTest.make([Names, Other])
+      const names = yield* Names
+      const fetch = yield* makeFetch(names)
+      yield* names.Add({ name: "ann" })
+      expect(yield* fetch("All?_tag=At")).toEqual({ status: 200, body: ["ann"] })
+      expect(yield* fetch("Touch", { _tag: "Clear" })).toEqual({ status: 204 })
+      expect(yield* fetch("Keep", { from: 0, to: 1, _tag: "Clear" })).toEqual({ status: 204 })
+
+      // The application may also pass on such input itself.
+      const untrusted: object = { _tag: "Clear" }
+      yield* names.Touch(untrusted)
+      expect(yield* names.All()).toEqual(["ann"])
+    }).pipe(Effect.provide(Names.layerMemory))
+  )
+
+  it.effect("a URL parameter needs no quotes if its field is a string in JSON", () =>
+    Effect.gen(function* () {
+      const fetch = yield* makeFetch(yield* Names)
+      const texts = { name: "12", since: "5", until: "2026-01-31T12:00:00.000Z", cursor: "+/8=", order: "up" }
+      const parameters = new URLSearchParams({ ...texts, limit: "3", ranges: "[]" })
+      expect(yield* fetch(`Echo?${parameters.toString()}`)).toEqual({
+        status: 200,
+        body: { ...texts, limit: 3, ranges: [] }
+      })
+    }).pipe(Effect.provide(Names.layerMemory))
+  )
+
+  it.effect(
+    "invalid or oversized input is refused before it reaches the Raft log, and an invalid field is named",
+    () =>
+      Effect.gen(function* () {
+        const cluster = yield* RaftTest.make(Names, { size: 1, config: { maxCommandBytes: "4 KiB" } })
+        const leader = yield* cluster.awaitLeader()
+        // Commit one command first, so that the leader's own first entries are not counted below.
+        yield* cluster.at(Names, leader).Clear()
+        const fetch = yield* makeFetch(cluster.at(Names, leader))
+        const commitIndexBefore = (yield* cluster.node(leader).status).commitIndex
+
+        const invalidRequests = [
+          { path: "Add", body: {}, status: 400, field: "name" },
+          {
+            path: "Add",
+            body: { name: "ann", tags: [{ count: 1 }, { count: 1.5 }] },
+            status: 400,
+            field: "tags.1.count"
+          },
+          { path: "Add", body: "{", status: 400 },
+          { path: "Keep", body: { from: 2, to: 1 }, status: 400, field: "to" },
+          { path: "At?index=one", status: 400, field: "index" },
+          { path: "At/changes", status: 400, field: "index" },
+          // This exceeds the node's `maxCommandBytes`.
+          { path: "Add", body: { name: "ann", suffix: "x".repeat(5000) }, status: 413 },
+          // This exceeds the web server's limit of 1 MiB for a body.
+          { path: "Add", body: { name: "x".repeat(700_000), suffix: "x".repeat(2_000_000) }, status: 413 }
+        ]
+        for (const { body, field, path, status } of invalidRequests) {
+          const response = yield* fetch(path, body)
+          expect(response).toMatchObject({ status, body: { _tag: "ApiError", status, outcome: "none" } })
+          expect((response.body as ApiError).field).toBe(field)
+        }
+        expect((yield* fetch("Add", { name: "ann" }, "text/plain")).status).toBe(415)
+        expect((yield* cluster.node(leader).status).commitIndex).toBe(commitIndexBefore)
+      })
+  )
+})
+
+describe("the typed client", () => {
+  it.effect("sends query fields of many types, and they arrive unchanged", () =>
+    Effect.gen(function* () {
+      const client = yield* makeClient(yield* Names)
+      const required = { name: "12", limit: 3, ranges: [] }
+      for (const payload of [
+        required,
+        { ...required, prefix: "a&b", since: 2n ** 70n, ranges: [{ from: 1, to: 2 }] },
+        // In Base64 these bytes are "+/8=", which must be escaped in a URL.
+        { ...required, until: new Date(5), cursor: Uint8Array.of(251, 255), order: "down" as const }
+      ])
+        expect(yield* client.Echo({ payload })).toEqual(payload)
+    }).pipe(Effect.provide(Names.layerMemory))
+  )
+
+  it.effect("may omit a field with a default, and decodes results and declared errors", () =>
+    Effect.gen(function* () {
+      const client = yield* makeClient(yield* Names)
+      // The payload lacks `suffix`. The annotation checks the type of the result.
+      const index: number = yield* client.Add({ headers: {}, payload: { name: "ann" } })
+      expect(yield* client.At({ payload: { index } })).toBe("ann")
+      expect(yield* Effect.flip(client.Add({ headers: {}, payload: { name: "ann" } }))).toBeInstanceOf(Taken)
+    }).pipe(Effect.provide(Names.layerMemory))
+  )
+
+  it.effect("lacks the methods outside the contract", () =>
+    Effect.gen(function* () {
+      const client = yield* makeClient(yield* Names)
+      // @ts-expect-error -- it is not exposed
+      expect(client.Clear).toBeUndefined()
+    }).pipe(Effect.provide(Names.layerMemory))
+  )
+})
+
+describe("when the cluster cannot serve a call", () => {
+  it.effect("without a quorum, a command that is already in the Raft log gets 504, and a later one 503", () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Names)
       const leader = yield* cluster.awaitLeader()
-      const client = yield* makeClient(
-        via === "at" ? cluster.at(Names, leader) : cluster.remote(Names, leader)
-      )
-      const add = client.Add({ headers: {}, payload: { name: "ann" } })
-      yield* cluster.drive(add)
-      yield* cluster.drive(cluster.node(leader).removeMachine(Names.key))
-
-      const calls: ReadonlyArray<Effect.Effect<unknown, unknown>> = [
-        add,
-        client.All(),
-        Effect.flatMap(client["All.changes"](), Stream.runDrain)
-      ]
-      for (const call of calls)
-        expect(yield* cluster.drive(Effect.flip(call))).toMatchObject({ status: 500, outcome: "none" })
+      const client = yield* makeClient(cluster.at(Names, leader))
+      yield* client.Add({ headers: {}, payload: { name: "ann" } })
+      yield* cluster.isolate(leader)
+      // `drive` advances the virtual time until the call has ended.
+      const add = cluster.drive(Effect.flip(client.Add({ headers: {}, payload: { name: "bob" } })), {
+        within: "1 minute"
+      })
+      // The isolated node is still the leader, so it appends the first command, but cannot commit it.
+      assert.include(yield* add, { status: 504, outcome: "unknown" })
+      // By now it has stepped down, so it refuses the second.
+      assert.include(yield* add, { status: 503, outcome: "none" })
     })
-)
+  )
 
-if (includesSlow)
   it.effect.each(waysToCall)(
-    "a live query survives six seconds without a leader, but fails with 503 if the outage lasts (cluster.%s)",
+    "the calls of a removed state machine get 500, not a 503, which pages would retry (cluster.%s)",
     (via) =>
       Effect.gen(function* () {
-        const cluster = yield* RaftTest.make(Names)
+        /** The state machine that the cluster still has after `Names` is removed. */
+        class Other extends StateMachine.Service<Other>()("test/Other", {
+          state: Schema.Null,
+          initial: null,
+          commands: {}
+        }) {}
+        const cluster = yield* RaftTest.make([Names, Other])
         const leader = yield* cluster.awaitLeader()
-        const [follower = "", other = ""] = cluster.nodeIds.filter((id) => id !== leader)
         const client = yield* makeClient(
-          via === "at" ? cluster.at(Names, follower) : cluster.remote(Names, follower)
+          via === "at" ? cluster.at(Names, leader) : cluster.remote(Names, leader)
         )
-        const seen: Array<ReadonlyArray<string>> = []
-        const following = yield* (yield* cluster.drive(client["All.changes"]())).pipe(
-          Stream.runForEach((names) => Effect.sync(() => seen.push(names))),
-          Effect.flip,
-          Effect.forkChild
-        )
+        const add = client.Add({ headers: {}, payload: { name: "ann" } })
+        yield* cluster.drive(add)
+        yield* cluster.drive(cluster.node(leader).removeMachine(Names.key))
 
-        // There is no leader for less than the ten seconds for which an event stream keeps subscribing again.
-        yield* cluster.kill(leader)
-        yield* cluster.isolate(other)
-        yield* cluster.advance("6 seconds")
-        yield* cluster.heal
-        yield* cluster.awaitLeader()
-        yield* cluster.drive(client.Add({ headers: {}, payload: { name: "ann" } }))
-        yield* cluster.until("the name arrives", () => seen.at(-1)?.length === 1)
-
-        // The query's node is cut off for good.
-        yield* cluster.isolate(follower)
-        assert.include(yield* cluster.drive(Fiber.join(following), { within: "1 minute" }), { status: 503 })
+        const calls: ReadonlyArray<Effect.Effect<unknown, unknown>> = [
+          add,
+          client.All(),
+          Effect.flatMap(client["All.changes"](), Stream.runDrain)
+        ]
+        for (const call of calls)
+          expect(yield* cluster.drive(Effect.flip(call))).toMatchObject({ status: 500, outcome: "none" })
       })
   )
 
-it("the OpenAPI document has the methods of the contract, with their parameters and statuses", () => {
-  const { paths } = OpenApi.fromApi(Api)
-  // There are three commands and three queries, and each query also has a path for its changes.
-  expect(Object.keys(paths)).toHaveLength(9)
-  // 200 is the success, and 423 is `Closed`. The others are those of `ApiError`; `Taken` shares its 409.
-  expect(Object.keys(paths["/names/Add"]!.post!.responses).join(" ")).toBe(
-    "200 400 401 403 409 410 413 415 422 423 429 500 503 504 507"
-  )
-  expect(paths["/names/At"]!.get!.parameters).toMatchObject([{ name: "index", in: "query", required: true }])
-  expect(paths["/names/All/changes"]!.get!.responses[200]!.content).toHaveProperty(["text/event-stream"])
+  if (includesSlow)
+    it.effect.each(waysToCall)(
+      "a live query survives six seconds without a leader, but fails with 503 if the outage lasts (cluster.%s)",
+      (via) =>
+        Effect.gen(function* () {
+          const cluster = yield* RaftTest.make(Names)
+          const leader = yield* cluster.awaitLeader()
+          const [follower = "", otherFollower = ""] = cluster.nodeIds.filter((id) => id !== leader)
+          const client = yield* makeClient(
+            via === "at" ? cluster.at(Names, follower) : cluster.remote(Names, follower)
+          )
+          const seen: Array<ReadonlyArray<string>> = []
+          const changes = yield* cluster.drive(client["All.changes"]())
+          const failureOfStream = yield* changes.pipe(
+            Stream.runForEach((names) => Effect.sync(() => seen.push(names))),
+            Effect.flip,
+            Effect.forkChild
+          )
+
+          // There is no leader for less than the ten seconds for which an event stream keeps subscribing
+          // again.
+          yield* cluster.kill(leader)
+          yield* cluster.isolate(otherFollower)
+          yield* cluster.advance("6 seconds")
+          yield* cluster.heal
+          yield* cluster.awaitLeader()
+          yield* cluster.drive(client.Add({ headers: {}, payload: { name: "ann" } }))
+          yield* cluster.until("the name arrives", () => seen.at(-1)?.length === 1)
+
+          // The query's node is cut off for good.
+          yield* cluster.isolate(follower)
+          assert.include(yield* cluster.drive(Fiber.join(failureOfStream), { within: "1 minute" }), {
+            status: 503
+          })
+        })
+    )
 })
 
-// Each row has a contract, further options, and a part of the expected message.
-it.effect.each([
-  [{ commands: { Clear: {} } }, {}, "Clear of test/Names has no `allow`"],
-  [{ commands: { Wipe: {} } }, {}, "Wipe of test/Names needs the role operator"],
-  [{ commands: { All: {} } }, {}, "expected one of: Add, Keep, Touch, Clear"],
-  [{ queries: { state: {} } }, {}, "expected one of: All, At, Echo"],
-  [{}, { origins: ["https://example.com/"] }, "without a path"],
-  [{}, { limits: { calls: NaN } }, "limits.calls: invalid value NaN: expected an integer of at least 1"],
-  [{}, { maxConnectionAge: "1 hour" }, 'maxConnectionAge: invalid value "1 hour": expected']
-] as const)(
-  "an invalid contract or option fails at startup, with an explanation: %j",
-  ([methods, options, message]) =>
+/** A contract and further options, both empty by default, and a part of the message that they must cause. */
+interface InvalidSetup {
+  readonly methods?: object
+  readonly options?: object
+  readonly message: string
+}
+const invalidSetups: ReadonlyArray<InvalidSetup> = [
+  { methods: { commands: { Clear: {} } }, message: "Clear of test/Names has no `allow`" },
+  { methods: { commands: { Wipe: {} } }, message: "Wipe of test/Names needs the role operator" },
+  { methods: { commands: { All: {} } }, message: "expected one of: Add, Keep, Touch, Clear" },
+  { methods: { queries: { state: {} } }, message: "expected one of: All, At, Echo" },
+  { options: { origins: ["https://example.com/"] }, message: "without a path" },
+  {
+    options: { limits: { calls: NaN } },
+    message: "limits.calls: invalid value NaN: expected an integer of at least 1"
+  },
+  { options: { maxConnectionAge: "1 hour" }, message: 'maxConnectionAge: invalid value "1 hour": expected' }
+]
+
+it.effect.each(invalidSetups)(
+  "an invalid contract or option fails at startup, with an explanation: $message",
+  ({ message, methods = {}, options = {} }) =>
     Effect.gen(function* () {
       const routes = MachineWeb.layer("names", methods, Names, {
         ...options,

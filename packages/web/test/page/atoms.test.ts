@@ -9,7 +9,7 @@
  * - `shown` has each text that the page has displayed. In "x a?", the card "a" is an optimistic update.
  * - `add` calls the command `Add`. It resolves with the `count` in the reply, or with an error's status and
  *   outcome: "504 unknown" may have had an effect, and "504 none" has had none.
- * - `sent()` lists all attempts of `Add`, on all sockets.
+ * - `listAddAttempts()` lists all attempts of `Add`, on all sockets.
  * - `dropSocket()` closes the socket, and gives the page a second to connect to the next server.
  */
 import { Atom, AtomRegistry } from "effect/reactivity"
@@ -176,7 +176,8 @@ describe("failing servers", () => {
       // The longest backoff is two seconds.
       await advance(2_100)
     }
-    assert.lengthOf(ScriptedSocket.all, 1 + 3)
+    const serverChanges = ScriptedSocket.all.length - 1
+    assert.strictEqual(serverChanges, 3)
   })
 })
 
@@ -202,6 +203,7 @@ describe("logouts and denials", () => {
     assert.strictEqual(otherTab.shown.at(-1), "loading")
     const queriesPerSocket = ScriptedSocket.all.map((each) => each.requests("Cards").length)
     assert.deepEqual(queriesPerSocket, [1, 1, 1, 1])
+    // These are the first attempts of "a" and "c".
     assert.lengthOf(listAddAttempts(), 2)
   })
 
