@@ -15,18 +15,13 @@ import { createHash } from "node:crypto"
 import type { LogStore, WriteBatch } from "@effect-raft/core/RaftStorage"
 import { expectEntries } from "@effect-raft/testing/internal/contracts/CatchUpContract"
 import { type Snapshot, snapshotOf } from "@effect-raft/testing/internal/contracts/StorageContractKit"
-import {
-  append,
-  beginAfter,
-  block,
-  truncate,
-  vote
-} from "@effect-raft/testing/internal/contracts/StorageScripts"
+import { append, truncate, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import { sample } from "../../../../tools/vitest/Scale.ts"
 import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSystem.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
+import { compactUpTo, entries, entry } from "../support/Entries.ts"
 import { fates, isPowerOff } from "../support/Fates.ts"
 import { overriding, retain, retainedIn } from "../support/Retaining.ts"
 import {
@@ -43,55 +38,52 @@ type Files = MemoryLogFileSystem.MemoryLogFileSystem
 const options = { directory, segmentBytes: 4096, snapshotChunkBytes: 512 }
 
 /** The size of a snapshot of three chunks. */
-const large = { sizeBytes: 1300 }
+const threeChunks = { sizeBytes: 1300 }
 
-/**
- * In the steps below, `block(firstIndex, term, count, payloadBytes)` makes entries, `snapshotOf(lastIndex)`
- * is a snapshot, and `beginAfter(index, term)` compacts the log up to that entry.
- */
+/** A step is a batch to write or a snapshot to store. `snapshotOf` takes the snapshot's last index. */
 type Steps = ReadonlyArray<WriteBatch | Snapshot>
 
 /** Votes, appends and truncations over several segments. Entry 7 is larger than a usual segment. */
 const onlyBatches: Steps = [
   vote(1, "n1"),
-  append(block(1, 1, 3)),
-  append(block(4, 1, 2, 900)),
-  truncate(5, block(5, 2)),
-  vote(3, "n2", block(6, 3, 1, 1500)),
-  append(block(7, 3, 1, 5000)),
+  append(entries({ from: 1, to: 3, term: 1 })),
+  append(entries({ from: 4, to: 5, term: 1, payloadBytes: 900 })),
+  truncate(5, entry({ index: 5, term: 2 })),
+  vote(3, "n2", entry({ index: 6, term: 3, payloadBytes: 1500 })),
+  append(entry({ index: 7, term: 3, payloadBytes: 5000 })),
   truncate(6),
-  append(block(6, 4, 2, 300)),
-  append(block(8, 4, 1, 1500)),
-  append(block(9, 4, 1, 1500))
+  append(entries({ from: 6, to: 7, term: 4, payloadBytes: 300 })),
+  append(entry({ index: 8, term: 4, payloadBytes: 1500 })),
+  append(entry({ index: 9, term: 4, payloadBytes: 1500 }))
 ]
 
 /**
  * Snapshots and compactions. One snapshot is ahead of the whole log, as if from a leader, and one is empty.
  */
 const withSnapshots: Steps = [
-  vote(1, "n1", block(1, 1, 2, 1400)),
-  append(block(3, 1, 2, 1400)),
-  snapshotOf(3, large),
-  beginAfter(2, 1, block(5, 1, 1, 1400)),
-  truncate(5, block(5, 2, 2, 1300)),
+  vote(1, "n1", entries({ from: 1, to: 2, term: 1, payloadBytes: 1400 })),
+  append(entries({ from: 3, to: 4, term: 1, payloadBytes: 1400 })),
+  snapshotOf(3, threeChunks),
+  compactUpTo({ index: 2, term: 1 }, entry({ index: 5, term: 1, payloadBytes: 1400 })),
+  truncate(5, entries({ from: 5, to: 6, term: 2, payloadBytes: 1300 })),
   vote(3, "n2"),
-  snapshotOf(6, { ...large, term: 2 }),
-  beginAfter(6, 2, block(7, 3, 2, 900)),
+  snapshotOf(6, { ...threeChunks, term: 2 }),
+  compactUpTo({ index: 6, term: 2 }, entries({ from: 7, to: 8, term: 3, payloadBytes: 900 })),
   snapshotOf(40, { sizeBytes: 20, term: 4, id: "received" }),
-  beginAfter(40, 4),
-  append(block(41, 4, 3, 800)),
-  truncate(42, block(42, 5)),
+  compactUpTo({ index: 40, term: 4 }),
+  append(entries({ from: 41, to: 43, term: 4, payloadBytes: 800 })),
+  truncate(42, entry({ index: 42, term: 5 })),
   snapshotOf(42, { sizeBytes: 0, term: 5 }),
-  beginAfter(42, 5)
+  compactUpTo({ index: 42, term: 5 })
 ]
 
 /**
  * Compacts after every fourth entry, so that files are reused. All entries have the same size, so that the
  * new records of a reused file are at the same positions as the old ones.
  */
-const overReused: Steps = Array.from({ length: 17 }, (_, position) => position + 1).flatMap((index) => {
-  const entry = append(block(index, 1, 1, 1300))
-  return index % 4 === 0 ? [entry, snapshotOf(index), beginAfter(index - 1, 1)] : [entry]
+const withReuse: Steps = Array.from({ length: 17 }, (_, position) => position + 1).flatMap((index) => {
+  const batch = append(entry({ index, term: 1, payloadBytes: 1300 }))
+  return index % 4 === 0 ? [batch, snapshotOf(index), compactUpTo({ index: index - 1, term: 1 })] : [batch]
 })
 
 /**
@@ -99,19 +91,19 @@ const overReused: Steps = Array.from({ length: 17 }, (_, position) => position +
  * than usual, to hold the second batch, so its file is deleted instead.
  */
 const withRetained: Steps = [
-  append(block(1, 1, 2, 1300)),
-  truncate(2, block(2, 2, 3, 1500)),
-  truncate(4, block(4, 3, 2, 1300)),
+  append(entries({ from: 1, to: 2, term: 1, payloadBytes: 1300 })),
+  truncate(2, entries({ from: 2, to: 4, term: 2, payloadBytes: 1500 })),
+  truncate(4, entries({ from: 4, to: 5, term: 3, payloadBytes: 1300 })),
   snapshotOf(4, { term: 3 }),
-  beginAfter(4, 3),
-  truncate(5, block(5, 4, 2, 1300)),
-  append(block(7, 4, 2, 1300)),
+  compactUpTo({ index: 4, term: 3 }),
+  truncate(5, entries({ from: 5, to: 6, term: 4, payloadBytes: 1300 })),
+  append(entries({ from: 7, to: 8, term: 4, payloadBytes: 1300 })),
   snapshotOf(7, { term: 4 }),
-  beginAfter(7, 4),
-  append(block(9, 4, 2, 1300)),
+  compactUpTo({ index: 7, term: 4 }),
+  append(entries({ from: 9, to: 10, term: 4, payloadBytes: 1300 })),
   snapshotOf(9, { term: 4 }),
-  beginAfter(9, 4),
-  append(block(11, 4, 2, 1300))
+  compactUpTo({ index: 9, term: 4 }),
+  append(entries({ from: 11, to: 12, term: 4, payloadBytes: 1300 }))
 ]
 
 const isBatch = (step: WriteBatch | Snapshot): step is WriteBatch => "blocks" in step
@@ -127,7 +119,7 @@ interface Script {
   readonly snapshots: ReadonlyArray<Snapshot>
 }
 
-const scriptOf = (name: string, steps: Steps, retainedBytes = 0): Script => ({
+const scriptOf = (name: string, steps: Steps, { retainedBytes = 0 } = {}): Script => ({
   retainedBytes,
   name,
   steps,
@@ -135,8 +127,10 @@ const scriptOf = (name: string, steps: Steps, retainedBytes = 0): Script => ({
   snapshots: steps.flatMap((step) => (isBatch(step) ? [] : [step]))
 })
 
-const reusingScript = scriptOf("with reused files", overReused)
-const retainingScript = scriptOf("with retained segments", withRetained, 2 * options.segmentBytes)
+const reusingScript = scriptOf("with reused files", withReuse)
+const retainingScript = scriptOf("with retained segments", withRetained, {
+  retainedBytes: 2 * options.segmentBytes
+})
 const scripts = [
   scriptOf("with only batches", onlyBatches),
   scriptOf("with snapshots", withSnapshots),
@@ -191,6 +185,9 @@ const expectNoUnneededFiles = (script: Script, files: Files, label?: string): vo
   if (script.snapshots.length > 0) assert.isAtMost(count(".wal"), 2, label)
 }
 
+/** Seeds for the store's random numbers. Runs with the same seed write the same bytes. */
+const seeds = { firstStart: "life 1", secondStart: "life 2", lastStart: "life 3" }
+
 /** Stores a snapshot in pieces, as a follower does. It resumes from what an earlier attempt has left. */
 const receiveSnapshot = (store: LogStore, { bytes, meta }: Snapshot) =>
   Effect.scoped(
@@ -207,10 +204,8 @@ const receiveSnapshot = (store: LogStore, { bytes, meta }: Snapshot) =>
 /**
  * Opens the store, expects it to have at least `progress`, and executes the steps that it still lacks. It
  * updates `progress` after each step, so that the caller knows what was acknowledged if the power fails.
- *
- * `startNumber` seeds the store's random numbers. Runs with the same number write the same bytes.
  */
-const run = (script: Script, files: Files, progress: Progress, startNumber: number) =>
+const run = (script: Script, files: Files, progress: Progress, seed: string) =>
   withStore(
     files.layer,
     (store) =>
@@ -236,17 +231,17 @@ const run = (script: Script, files: Files, progress: Progress, startNumber: numb
         }
       }),
     options
-  ).pipe(Random.withSeed(`life ${startNumber}`))
+  ).pipe(Random.withSeed(seed))
 
 /** Like `run`, but the power fails during the disk operation with this number, counted from 0. */
 const runUntilPowerFails = (
   script: Script,
   files: Files,
   progress: Progress,
-  { operation, startNumber }: { readonly operation: number; readonly startNumber: number }
+  { operation, seed }: { readonly operation: number; readonly seed: string }
 ) => {
   files.powerOffAfter(operation)
-  return Effect.catchIf(run(script, files, progress, startNumber), isPowerOff, () => Effect.void)
+  return Effect.catchIf(run(script, files, progress, seed), isPowerOff, () => Effect.void)
 }
 
 /** A hash of the names and the contents of all files. */
@@ -264,11 +259,38 @@ const hashOfDisk = (files: Files): string => {
  * fsynced. The next start must have the whole script, and must leave no file that it does not need.
  */
 const expectToFinish = Effect.fnUntraced(function* (script: Script, files: Files, label: string) {
-  yield* run(script, files, noProgress(), 3)
+  yield* run(script, files, noProgress(), seeds.lastStart)
   files.restart({ bytes: { firstBytes: 0 }, names: "Lost" })
   const found = yield* openAndCheck(script, files)
   assert.deepStrictEqual(found, { batches: script.batches.length, snapshots: script.snapshots.length }, label)
   expectNoUnneededFiles(script, files, label)
+})
+
+/** What a power failure has left. */
+interface PowerFailure {
+  readonly files: Files
+  /** What the store had acknowledged before the power failed. */
+  readonly acknowledged: Progress
+  readonly fate: MemoryLogFileSystem.RestartOptions
+  readonly label: string
+}
+
+/** What was recovered from each disk, by its hash. Many failures leave the same disk. */
+type RecoveredByDisk = Map<string, Progress>
+
+/** Expects the disk to have all that was acknowledged. `isNew` is false if the disk has been seen before. */
+const expectNothingLost = Effect.fnUntraced(function* (
+  script: Script,
+  recoveredByDisk: RecoveredByDisk,
+  { acknowledged, files, label }: PowerFailure
+) {
+  const hash = hashOfDisk(files)
+  const known = recoveredByDisk.get(hash)
+  // Opening a store repairs its files, so this opens a copy.
+  const found = known ?? (yield* openAndCheck(script, files.copy()))
+  expectAtLeast(found, acknowledged, label)
+  recoveredByDisk.set(hash, found)
+  return { isNew: known === undefined }
 })
 
 /** Recoveries are much alike, so a second power failure follows only every fifth of the first ones. */
@@ -277,48 +299,34 @@ const getsSecondFailure = (firstOperation: number) => firstOperation % 5 === 3
 /** The second power failure is tried at each of this many operations after the restart. */
 const secondFailureOperations = 8
 
+/** Cuts the power again, at each of the first operations of the restart that follows `first`. */
+const expectToSurviveSecondFailures = Effect.fnUntraced(function* (
+  script: Script,
+  recoveredByDisk: RecoveredByDisk,
+  first: PowerFailure
+) {
+  const { fate } = first
+  for (let operation = 0; operation < secondFailureOperations; operation++) {
+    const files = first.files.copy()
+    const acknowledged = { ...first.acknowledged }
+    yield* runUntilPowerFails(script, files, acknowledged, { operation, seed: seeds.secondStart })
+    files.restart(fate)
+    const label = `${first.label}, then operation ${operation}`
+    const { isNew } = yield* expectNothingLost(script, recoveredByDisk, { files, acknowledged, fate, label })
+    if (isNew) yield* expectToFinish(script, files, label)
+  }
+})
+
 describe.each(scripts)("the script $name", (script) => {
   it.effect(
     "loses no acknowledged write if the power fails at any operation, or again during the recovery",
     () =>
       Effect.gen(function* () {
-        /** What was recovered from each disk, by its hash. Many failures leave the same disk. */
-        const recoveredByDisk = new Map<string, Progress>()
-
-        /**
-         * Expects the disk to have all that was acknowledged. `isNew` is false if it has been seen before.
-         */
-        const checkDisk = Effect.fnUntraced(function* (files: Files, acknowledged: Progress, label: string) {
-          const hash = hashOfDisk(files)
-          const known = recoveredByDisk.get(hash)
-          // Opening a store repairs its files, so this opens a copy.
-          const found = known ?? (yield* openAndCheck(script, files.copy()))
-          expectAtLeast(found, acknowledged, label)
-          recoveredByDisk.set(hash, found)
-          return { isNew: known === undefined }
-        })
-
-        /** Cuts the power again, at each of the first operations after a restart from `afterFirstFailure`. */
-        const trySecondFailures = Effect.fnUntraced(function* (
-          afterFirstFailure: Files,
-          acknowledgedBefore: Progress,
-          fate: MemoryLogFileSystem.RestartOptions,
-          firstLabel: string
-        ) {
-          for (let operation = 0; operation < secondFailureOperations; operation++) {
-            const files = afterFirstFailure.copy()
-            const acknowledged = { ...acknowledgedBefore }
-            yield* runUntilPowerFails(script, files, acknowledged, { operation, startNumber: 2 })
-            files.restart(fate)
-            const label = `${firstLabel}, then operation ${operation}`
-            const { isNew } = yield* checkDisk(files, acknowledged, label)
-            if (isNew) yield* expectToFinish(script, files, label)
-          }
-        })
+        const recoveredByDisk: RecoveredByDisk = new Map()
 
         // Count the operations of a run without a failure. With few of them, the test would prove little.
         const undisturbed = MemoryLogFileSystem.make()
-        yield* run(script, undisturbed, noProgress(), 1)
+        yield* run(script, undisturbed, noProgress(), seeds.firstStart)
         const operationCount = undisturbed.operations()
         assert.isAtLeast(operationCount, 40)
 
@@ -327,14 +335,16 @@ describe.each(scripts)("the script $name", (script) => {
         for (const operation of sample(operations)) {
           const poweredOff = MemoryLogFileSystem.make()
           const acknowledged = noProgress()
-          yield* runUntilPowerFails(script, poweredOff, acknowledged, { operation, startNumber: 1 })
+          yield* runUntilPowerFails(script, poweredOff, acknowledged, { operation, seed: seeds.firstStart })
           for (const [fateName, fate] of fates) {
             const label = `operation ${operation}, ${fateName}`
             const files = poweredOff.copy()
             files.restart(fate)
-            const { isNew } = yield* checkDisk(files, acknowledged, label)
+            const failure = { files, acknowledged, fate, label }
+            const { isNew } = yield* expectNothingLost(script, recoveredByDisk, failure)
             if (!isNew) continue
-            if (getsSecondFailure(operation)) yield* trySecondFailures(files, acknowledged, fate, label)
+            if (getsSecondFailure(operation))
+              yield* expectToSurviveSecondFailures(script, recoveredByDisk, failure)
             yield* expectToFinish(script, files, label)
           }
         }
@@ -344,12 +354,29 @@ describe.each(scripts)("the script $name", (script) => {
   it.effect("leaves no unneeded file after a run without a failure and a restart", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
-      yield* run(script, files, noProgress(), 1)
+      yield* run(script, files, noProgress(), seeds.firstStart)
       yield* withStore(files.layer, () => Effect.void, options)
       expectNoUnneededFiles(script, files)
     })
   )
 })
+
+/** Wraps the files in a layer that records each rename and each removal. */
+const recordingNameChanges = (files: Files) => {
+  const renames: Array<string> = []
+  const removals: Array<string> = []
+  const layer = overriding(files.layer, ({ remove, rename }) => ({
+    rename: (from, to) => {
+      renames.push(`${from} to ${to}`)
+      return rename(from, to)
+    },
+    remove: (name) => {
+      removals.push(name)
+      return remove(name)
+    }
+  }))
+  return { layer, removals, renames }
+}
 
 // These tests make sure that the scripts reach the situations for which they were written.
 describe("without a power failure", () => {
@@ -358,19 +385,8 @@ describe("without a power failure", () => {
     () =>
       Effect.gen(function* () {
         const files = MemoryLogFileSystem.make()
-        const renames: Array<string> = []
-        const removals: Array<string> = []
-        const layer = overriding(files.layer, ({ remove, rename }) => ({
-          rename: (from, to) => {
-            renames.push(`${from} to ${to}`)
-            return rename(from, to)
-          },
-          remove: (name) => {
-            removals.push(name)
-            return remove(name)
-          }
-        }))
-        yield* run(retainingScript, { ...files, layer }, noProgress(), 1)
+        const { layer, removals, renames } = recordingNameChanges(files)
+        yield* run(retainingScript, { ...files, layer }, noProgress(), seeds.firstStart)
 
         // A file ends with ".old" while it waits for reuse, with ".new" while a segment is created in it, and
         // with ".kept" while it is retained.
@@ -384,7 +400,7 @@ describe("without a power failure", () => {
   it.effect("the script with reused files has its last segment in a reused file", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
-      yield* run(reusingScript, files, noProgress(), 1)
+      yield* run(reusingScript, files, noProgress(), seeds.firstStart)
       assert.isTrue(isInReusedFile(files))
     })
   )

@@ -13,7 +13,7 @@
 import { join } from "node:path"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
 import { writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"
-import { append, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import { append, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import { sample } from "../../../../tools/vitest/Scale.ts"
 import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSystem.ts"
 import * as Record from "../../src/internal/log/Record.ts"
@@ -21,6 +21,7 @@ import * as SectorFormat from "../../src/internal/log/SectorFormat.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
+import { entry, oneBatchPerEntry } from "../support/Entries.ts"
 import {
   bytesToTry,
   directory,
@@ -44,6 +45,15 @@ import {
 
 /** `kind.write` ends its log with this many batches. They are numbered from 0 in `log.boundaries`. */
 const batchCount = 4
+
+/** A record begins with its start mark and the checksum of its header, which together have this length. */
+const recordStartBytes = 8
+
+/** Cutting this much off a record removes its end mark. */
+const recordEndBytes = 8
+
+/** The bit that a test flips if it does not vary it. Any of the eight would do. */
+const someBit = 3
 
 const roundUpToSector = (offset: number) =>
   Math.ceil(offset / SectorFormat.sectorBytes) * SectorFormat.sectorBytes
@@ -84,6 +94,7 @@ const expectNoSilentLoss = (kind: SegmentKind, end: End) =>
       }
     }
     assert.isAtMost(harmlessFlips, maxHarmlessFlips)
+    // The fixture is valid only if all its records are in this one segment.
     assert.isAtMost(usedBytes, segmentBytes)
   })
 
@@ -100,8 +111,8 @@ describe.each(segmentKinds)("$name", (kind) => {
         const { boundaries, bytes, files, segment } = log
         for (let batch = 0; batch < batchCount - 1; batch++) {
           const start = boundaries[batch]!
-          // Only the first 8 bytes remain, which are the record's start mark and the checksum of its header.
-          const damaged = withZeros(bytes, start + 8, boundaries[batch + 1]!)
+          // Only the start of the record remains.
+          const damaged = withZeros(bytes, start + recordStartBytes, boundaries[batch + 1]!)
           const reason = expectDamaged(yield* openWithLastSegment(log, damaged))
           assert.deepInclude(reason, { location: join(directory, segment), offset: start })
           assert.deepStrictEqual(files.bytesOf(directory, segment), damaged)
@@ -155,7 +166,7 @@ describe.each(segmentKinds)("$name", (kind) => {
       const [first, second] = scan.records.slice(-batchCount)
       const wholeCopy = records.slice(first!.at, second!.at)
       // This one lacks its end mark, as a torn write would.
-      const partialCopy = records.slice(first!.at, second!.at - 8)
+      const partialCopy = records.slice(first!.at, second!.at - recordEndBytes)
       for (const copy of [wholeCopy, partialCopy]) {
         // Append the copy as the log itself would, in sectors with stamps.
         const damaged = log.bytes.slice()
@@ -176,14 +187,15 @@ describe("at the end of the log", () => {
       const { bytes, name } = lastSegment(files)
       const start = recordsEndOf(name, bytes)
       const end = SectorFormat.endOf(2)
-      const overheadBytes = Record.sizeOf(append(block(1, 1, 1, 0)))
-      yield* store.write(append(block(1, 1, 1, end - start - overheadBytes)))
+      const overheadBytes = Record.sizeOf(append(entry({ index: 1, payloadBytes: 0 })))
+      yield* store.write(append(entry({ index: 1, payloadBytes: end - start - overheadBytes })))
       files.kill()
       const written = files.bytesOf(directory, name)
       assert.strictEqual(recordsEndOf(name, written), end)
 
       const offsetInPayload = end - 100
-      files.replace(directory, name, flipped(written, offsetInPayload, 0))
+      const lowestBit = 0
+      files.replace(directory, name, flipped(written, offsetInPayload, lowestBit))
       expectDamaged(yield* Effect.result(openStore(files.layer)))
     })
   )
@@ -198,7 +210,11 @@ describe("at the end of the log", () => {
       files.kill()
 
       // Without its start mark, the first vote looks unwritten. Only the second shows that it was fsynced.
-      files.replace(directory, name, withZeros(files.bytesOf(directory, name), start, start + 8))
+      files.replace(
+        directory,
+        name,
+        withZeros(files.bytesOf(directory, name), start, start + recordStartBytes)
+      )
       expectDamaged(yield* Effect.result(openStore(files.layer)))
     })
   )
@@ -208,7 +224,7 @@ describe("in a full segment", () => {
   const segment = "00000001.wal"
 
   /** Enough entries for three segments. */
-  const batches = Array.from({ length: 40 }, (_, position) => append(block(position + 1, 1, 1, 1000)))
+  const batches = oneBatchPerEntry({ from: 1, to: 40, payloadBytes: 1000 })
 
   /** Writes `batches`. Returns the bytes of the first segment, and the offsets at which to damage them. */
   const writeLog = Effect.gen(function* () {
@@ -231,7 +247,7 @@ describe("in a full segment", () => {
       )
       assert.strictEqual(yield* countRecovered, batches.length)
       for (const offset of offsets) {
-        files.replace(directory, segment, flipped(bytes, offset, 3))
+        files.replace(directory, segment, flipped(bytes, offset, someBit))
         const opened = yield* Effect.result(countRecovered)
         if (Result.isSuccess(opened)) assert.strictEqual(opened.success, batches.length, `byte ${offset}`)
         else expectDamaged(opened, `byte ${offset}`)
@@ -242,20 +258,12 @@ describe("in a full segment", () => {
   it.effect("a flipped bit does not hide that the later segments are missing", () =>
     Effect.gen(function* () {
       const { bytes, files, offsets } = yield* writeLog
-      // `openWithLastSegment` removes the segments after this one. It does not use `previous`, `boundaries`
-      // or `writtenEnd`.
-      const log = {
-        files,
-        segment,
-        bytes,
-        previous: bytes,
-        boundaries: [],
-        writtenEnd: 0,
-        written: batches,
-        prepared: 0
-      }
+      const laterSegments = files.namesOf(directory).filter((name) => name.endsWith(".wal") && name > segment)
+      for (const name of laterSegments) files.remove(directory, name)
       for (const offset of offsets) {
-        expectDamaged(yield* openWithLastSegment(log, flipped(bytes, offset, 3)), `byte ${offset}`)
+        files.replace(directory, segment, flipped(bytes, offset, someBit))
+        const opened = yield* Effect.result(withStore(files.layer, () => Effect.void))
+        expectDamaged(opened, `byte ${offset}`)
       }
     })
   )

@@ -9,7 +9,7 @@
 import { join } from "node:path"
 import type { WriteBatch } from "@effect-raft/core/RaftStorage"
 import { writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"
-import { append, beginAfter, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import { append, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import { type LogFile, LogFileSystem } from "../../src/internal/fs/LogFileSystem.ts"
 import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSystem.ts"
 import { assert, describe, it } from "@effect/vitest"
@@ -18,15 +18,19 @@ import * as Fiber from "effect/Fiber"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
 import * as TestClock from "effect/testing/TestClock"
+import { compactUpTo, entry, oneBatchPerEntry } from "../support/Entries.ts"
 import { directory, openStore, countRecoveredBatches, segmentBytes, withStore } from "../support/Stores.ts"
 
 type Files = MemoryLogFileSystem.MemoryLogFileSystem
 
 /** Small batches, which all fit into the first segment. */
-const batches = [vote(1, "n1"), append(block(1, 1)), append(block(2, 1))]
+const batches = [vote(1, "n1"), append(entry({ index: 1 })), append(entry({ index: 2 }))]
 
 /** A batch that fits into its segment takes two disk operations. These are their numbers for `failAfter`. */
 const operationOfBatch = { write: 0, fsync: 1 }
+
+/** Simulates a power failure that loses everything that was not fsynced. */
+const cutPower = (files: Files) => files.restart({ bytes: { firstBytes: 0 }, names: "Lost" })
 
 /** Opens the store, and returns how many of these batches it has recovered. */
 const countRecovered = (files: Files, written: ReadonlyArray<WriteBatch> = batches) =>
@@ -83,8 +87,8 @@ describe("a store on a failing disk", () => {
       yield* failSecondBatch(files, "fsync", "EIO")
       const recovered = yield* withStore(files.layer, (store) =>
         Effect.sync(() => {
-          // The power fails right after the start, and everything that was not fsynced is lost.
-          files.restart({ bytes: { firstBytes: 0 }, names: "Lost" })
+          // The power fails right after the start.
+          cutPower(files)
           return countRecoveredBatches(batches, store)
         })
       )
@@ -96,8 +100,8 @@ describe("a store on a failing disk", () => {
 
   it.effect("accepts no more writes if any operation of a batch that needs a new segment fails", () =>
     Effect.gen(function* () {
-      const small = vote(1, "n1", block(1, 1))
-      const largerThanSegment = append(block(2, 1, 1, 20_000))
+      const small = vote(1, "n1", entry({ index: 1 }))
+      const largerThanSegment = append(entry({ index: 2, payloadBytes: 20_000 }))
       const operations = [
         "create the file",
         "write the header",
@@ -125,11 +129,14 @@ describe("a store on a failing disk", () => {
   )
 })
 
-/** Wraps the files, so that the fsyncs of those whose names end with `ending` wait until `latch` is open. */
-const withSlowFsync = ({ files }: Files, latch: Latch.Latch, ending = ".wal") => {
+/**
+ * Wraps the files whose names end with `ending`. After `holdFsyncs`, their fsyncs hang until `releaseFsyncs`.
+ */
+const makeSlowDisk = ({ files }: Files, ending: string) => {
+  const latch = Latch.makeUnsafe(true)
   const slowDown = (name: string) => (file: LogFile) =>
     name.endsWith(ending) ? { ...file, sync: Effect.andThen(latch.await, file.sync) } : file
-  return Layer.succeed(LogFileSystem, {
+  const layer = Layer.succeed(LogFileSystem, {
     ...files,
     openDirectory: (path) =>
       Effect.map(files.openDirectory(path), (opened) => ({
@@ -138,20 +145,22 @@ const withSlowFsync = ({ files }: Files, latch: Latch.Latch, ending = ".wal") =>
         create: (name, bytes) => Effect.map(opened.create(name, bytes), slowDown(name))
       }))
   })
+  return { layer, holdFsyncs: latch.close, releaseFsyncs: latch.open }
 }
 
 describe("a store on a slow disk", () => {
   /** Each of these batches takes three quarters of a segment, so no two share one. */
-  const large = [1, 2, 3].map((index) => append(block(index, 1, 1, 0.75 * segmentBytes)))
+  const large = oneBatchPerEntry({ from: 1, to: 3, payloadBytes: 0.75 * segmentBytes })
 
   it.effect("writes a compaction without waiting for the next segment, which is still being created", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
       // The first batch starts the creation of segment 2, whose fsync never ends. The second compacts the
       // whole log, and would move on to that segment if it were ready.
-      const written = [large[0]!, beginAfter(1, 1)]
-      const neverOpened = Latch.makeUnsafe(false)
-      yield* withStore(withSlowFsync(files, neverOpened, "2.wal.new"), (store) => writeAll(store, written))
+      const written = [large[0]!, compactUpTo({ index: 1 })]
+      const disk = makeSlowDisk(files, "2.wal.new")
+      yield* disk.holdFsyncs
+      yield* withStore(disk.layer, (store) => writeAll(store, written))
       assert.strictEqual(countRecoveredBatches(written, yield* openStore(files.layer)), 2)
     })
   )
@@ -159,19 +168,20 @@ describe("a store on a slow disk", () => {
   // A start repairs only the last missing seal, and compaction expects the segments to be closed in order.
   it.effect("does not begin a third segment until the first one is sealed", () =>
     Effect.gen(function* () {
-      const latch = Latch.makeUnsafe(true)
-      const store = yield* openStore(withSlowFsync(MemoryLogFileSystem.make(), latch, "1.wal"))
+      const disk = makeSlowDisk(MemoryLogFileSystem.make(), "1.wal")
+      const store = yield* openStore(disk.layer)
       yield* store.write(large[0]!)
 
       // The second batch begins segment 2. It does not wait for the seal of segment 1, whose fsync hangs.
-      latch.closeUnsafe()
+      yield* disk.holdFsyncs
       yield* store.write(large[1]!)
 
       // The third batch has to wait until that fsync ends.
       const writing = yield* Effect.forkChild(store.write(large[2]!), { startImmediately: true })
       yield* TestClock.adjust("1 second")
       assert.isUndefined(writing.pollUnsafe())
-      yield* Effect.andThen(latch.open, Fiber.join(writing))
+      yield* disk.releaseFsyncs
+      yield* Fiber.join(writing)
     })
   )
 })
@@ -180,15 +190,15 @@ describe("an interrupted write", () => {
   it.effect("makes later writes fail, and its batch is dropped if a power failure then tears it", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
-      const latch = Latch.makeUnsafe(true)
-      yield* withStore(withSlowFsync(files, latch), (store) =>
+      const disk = makeSlowDisk(files, ".wal")
+      yield* withStore(disk.layer, (store) =>
         Effect.gen(function* () {
           yield* store.write(batches[0]!)
           // Interrupt the second batch while it waits for its fsync.
-          latch.closeUnsafe()
+          yield* disk.holdFsyncs
           const writing = yield* Effect.forkChild(store.write(batches[1]!), { startImmediately: true })
           yield* Fiber.interrupt(writing)
-          latch.openUnsafe()
+          yield* disk.releaseFsyncs
           const { reason } = yield* Effect.flip(store.write(batches[1]!))
           assert.strictEqual(reason._tag, "IoFailed")
         })

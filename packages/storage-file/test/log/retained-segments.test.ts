@@ -12,17 +12,18 @@
  * covers the first eight segments. `expectEntries(store, batches, index)` checks a read at every index, and
  * allows only the entries up to `index` to be missing.
  */
-import type { LogStore } from "@effect-raft/core/RaftStorage"
+import type { LogStore, WriteBatch } from "@effect-raft/core/RaftStorage"
 import { LogIndex } from "@effect-raft/core/internal/raft/model/LogIndex"
 import { checkRead, expectEntries } from "@effect-raft/testing/internal/contracts/CatchUpContract"
 import { writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import { toHistory } from "@effect-raft/testing/internal/contracts/StorageModel"
-import { append, beginAfter, block, truncate } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import { append, truncate } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import { assert, describe, it } from "@effect/vitest"
 import { Effect, Fiber, Latch, Logger } from "effect"
 import * as TestClock from "effect/testing/TestClock"
 import * as SectorFormat from "../../src/internal/log/SectorFormat.ts"
 import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSystem.ts"
+import { compactUpTo, entries, entry, oneBatchPerEntry } from "../support/Entries.ts"
 import {
   eightCovered,
   mebibyte,
@@ -37,10 +38,14 @@ import { directory, openStore, scanOf, withStore } from "../support/Stores.ts"
 
 const { segmentBytes } = smallSegments
 
+type Files = MemoryLogFileSystem.MemoryLogFileSystem
+
 const entriesPerSegment = 3
 
+const lastIndexOfSegment = (segment: number) => segment * entriesPerSegment
+
 /** The last index that is gone when only the newest `retainedCount` of the eight segments are left. */
-const lastDeletedIndex = (retainedCount: number) => (8 - retainedCount) * entriesPerSegment
+const lastDeletedIndex = (retainedCount: number) => lastIndexOfSegment(8 - retainedCount)
 
 /** A large volume, of which the store leaves 1000 MiB free. */
 const volumeBytes = 8000 * mebibyte
@@ -54,27 +59,59 @@ const filesWithEightRetained = Effect.suspend(() => {
 /** Lets the store make its next check for surplus files and free space. It makes one every 500 ms. */
 const nextCheck = Effect.andThen(Effect.yieldNow, TestClock.adjust(500))
 
-const read = (store: LogStore, from: number) => store.entries.read(LogIndex.make(from))
+const read = (store: LogStore, { from }: { readonly from: number }) => store.entries.read(LogIndex.make(from))
+
+/** Wraps the files in a layer that records the name of each file that is opened or read. */
+const recordingOpens = (files: Files) => {
+  const openedNames: Array<string> = []
+  const recordingName =
+    <A>(open: (name: string) => A) =>
+    (name: string) => {
+      openedNames.push(name)
+      return open(name)
+    }
+  const layer = overriding(files.layer, (given) => ({
+    open: recordingName(given.open),
+    openToRead: recordingName(given.openToRead),
+    read: recordingName(given.read)
+  }))
+  return { layer, openedNames }
+}
+
+/** Wraps the files. After `holdReads`, a read of a retained file opens it, and hangs until `releaseReads`. */
+const withSlowRetainedFiles = (files: Files) => {
+  const latch = Latch.makeUnsafe(true)
+  const layer = overriding(files.layer, ({ openToRead }) => ({
+    openToRead: (name) => Effect.tap(openToRead(name), name.endsWith(".kept") ? latch.await : Effect.void)
+  }))
+  return { layer, holdReads: latch.close, releaseReads: latch.open }
+}
+
+/**
+ * Wraps the files, so that the disk operation with this number fails. Number 0 is the rename that retains the
+ * first segment. `onFailure` gets the name of the failed operation.
+ */
+const failingWhileRetaining = (files: Files, operation: number, onFailure: (name: string) => void) => {
+  let isFailurePlanned = false
+  return overriding(files.layer, ({ rename }) => ({
+    rename: (from, to) => {
+      if (!isFailurePlanned && to.endsWith(".kept")) {
+        isFailurePlanned = true
+        files.failAfter(operation, "EIO", onFailure)
+      }
+      return rename(from, to)
+    }
+  }))
+}
 
 describe("a start", () => {
   it.effect("opens no retained file, and deletes none until it is told how much to retain", () =>
     Effect.gen(function* () {
       const files = yield* filesWithEightRetained
-      const openedNames: Array<string> = []
-      const recordingName =
-        <A>(open: (name: string) => A) =>
-        (name: string) => {
-          openedNames.push(name)
-          return open(name)
-        }
-      const watched = overriding(files.layer, (given) => ({
-        open: recordingName(given.open),
-        openToRead: recordingName(given.openToRead),
-        read: recordingName(given.read)
-      }))
+      const { layer, openedNames } = recordingOpens(files)
 
       // The names of the files are enough to estimate the size of the 30 entries, of a little over 1 kB each.
-      const store = yield* openStore(watched, smallSegments)
+      const store = yield* openStore(layer, smallSegments)
       yield* Effect.replicateEffect(nextCheck, 3)
       assert.closeTo(store.entries.bytesFrom(LogIndex.make(1))!, 35_000, 5000)
       assert.notInclude(openedNames.join(), ".kept")
@@ -117,7 +154,7 @@ describe("a start", () => {
   )
 })
 
-describe("a store", () => {
+describe("a store with a limit on what it retains", () => {
   /** Limits are in segments here. The volume has the size of 40 segments, and never runs low. */
   const limitCases = [
     { title: "rounds the wanted amount up to whole files", wanted: 2.5, cap: undefined, retainedCount: 3 },
@@ -165,7 +202,9 @@ describe("a store", () => {
       assert.deepStrictEqual(yield* Effect.replicateEffect(countAfterNextCheck, 4), [6, 4, 2, 0])
     })
   )
+})
 
+describe("a store whose volume runs low", () => {
   /** A node wants `Infinity` while a peer is catching up. The disk reserve is 64 MiB. */
   const freeSpaceCases = [
     { share: "an eighth of the volume", volumeMiB: 8000, minFreeMiB: 1000, wantedBytes: 1e9 },
@@ -183,7 +222,7 @@ describe("a store", () => {
     }
   ]
   for (const { minFreeMiB, share, volumeMiB, wantedBytes } of freeSpaceCases) {
-    it.effect(`that is idle deletes its oldest files to leave free ${share}`, () =>
+    it.effect(`deletes its oldest files, even when idle, to leave free ${share}`, () =>
       Effect.gen(function* () {
         const files = MemoryLogFileSystem.make()
         /** With this many retained files, exactly the minimum is free. It falls as others fill the volume. */
@@ -243,7 +282,9 @@ describe("a store", () => {
       assert.isEmpty(retainedIn(files))
     })
   )
+})
 
+describe("a store whose retained files are missing, slow or failing", () => {
   // A peer cannot use entries that are followed by a gap.
   it.effect("deletes the older files when a read finds that someone has deleted a retained file", () =>
     Effect.gen(function* () {
@@ -251,7 +292,7 @@ describe("a store", () => {
       const store = yield* openStore(files.layer, smallSegments)
       // The third file has the entries 7 to 9.
       files.remove(directory, retainedIn(files)[2]!)
-      yield* Effect.flip(read(store, 8))
+      yield* Effect.flip(read(store, { from: 8 }))
       yield* nextCheck
       assert.lengthOf(retainedIn(files), 5)
       yield* expectEntries(store, eightCovered, lastDeletedIndex(5))
@@ -263,16 +304,12 @@ describe("a store", () => {
     () =>
       Effect.gen(function* () {
         const files = yield* filesWithEightRetained
-        const latch = Latch.makeUnsafe(true)
-        const slowFiles = overriding(files.layer, ({ openToRead }) => ({
-          openToRead: (name) =>
-            Effect.tap(openToRead(name), name.endsWith(".kept") ? latch.await : Effect.void)
-        }))
-        const store = yield* openStore(slowFiles, smallSegments)
+        const { holdReads, layer, releaseReads } = withSlowRetainedFiles(files)
+        const store = yield* openStore(layer, smallSegments)
 
         // A read from index 1 opens its file, and then waits. `checkRead` fails if it gets wrong entries, and
         // returns whether it got any.
-        latch.closeUnsafe()
+        yield* holdReads
         const reading = yield* Effect.forkChild(checkRead(store, toHistory(eightCovered), 1), {
           startImmediately: true
         })
@@ -280,9 +317,9 @@ describe("a store", () => {
         // The file becomes surplus, and the log needs several new segments, for which it could be reused.
         retain(store, 0)
         for (let index = 30; index < 50; index++)
-          yield* writeAll(store, [beginAfter(index, 1, block(index + 1, 1, 1, 1000))])
+          yield* writeAll(store, [compactUpTo({ index }, entry({ index: index + 1, payloadBytes: 1000 }))])
 
-        latch.openUnsafe()
+        yield* releaseReads
         assert.isTrue(yield* Fiber.join(reading))
       })
   )
@@ -291,27 +328,21 @@ describe("a store", () => {
     Effect.gen(function* () {
       // The first compaction covers eight segments, of which only two are wanted. The second covers two more,
       // and gives the store a chance to make up for the failure.
-      const firstCompaction = beginAfter(24, 1)
-      const secondCompaction = beginAfter(30, 1, block(31, 1, 9, 1000))
-      const batches = [...eightCovered.slice(0, 30), firstCompaction, secondCompaction]
+      const firstCompaction = compactUpTo({ index: 24 })
+      const secondCompaction = compactUpTo({ index: 30 }, entries({ from: 31, to: 39, payloadBytes: 1000 }))
+      const batches = [
+        ...oneBatchPerEntry({ from: 1, to: 30, payloadBytes: 1000 }),
+        firstCompaction,
+        secondCompaction
+      ]
 
       // Each round makes the next operation of the first compaction fail. Its last one is the directory's
       // "sync".
       const failedOperations: Array<string> = []
       for (let operation = 0; !failedOperations.includes("sync"); operation++) {
         const files = MemoryLogFileSystem.make()
-        // Operation 0 is the rename that retains the first segment.
-        let isFailurePlanned = false
-        const failingFiles = overriding(files.layer, ({ rename }) => ({
-          rename: (from, to) => {
-            if (!isFailurePlanned && to.endsWith(".kept")) {
-              isFailurePlanned = true
-              files.failAfter(operation, "EIO", (name) => failedOperations.push(name))
-            }
-            return rename(from, to)
-          }
-        }))
-        const openWriteAndCheck = (toWrite: typeof batches) =>
+        const failingFiles = failingWhileRetaining(files, operation, (name) => failedOperations.push(name))
+        const openWriteAndCheck = (toWrite: ReadonlyArray<WriteBatch>) =>
           Effect.scoped(
             Effect.gen(function* () {
               const store = yield* openStore(failingFiles, smallSegments)
@@ -319,7 +350,7 @@ describe("a store", () => {
               yield* writeAll(store, toWrite)
               yield* nextCheck
               // The log must be readable, and so must the newest retained segment, with the entries 28 to 30.
-              yield* expectEntries(store, batches, 27)
+              yield* expectEntries(store, batches, lastIndexOfSegment(9))
             })
           )
 
@@ -341,11 +372,12 @@ describe("a retained segment in which the record of a truncation is damaged", ()
       const files = MemoryLogFileSystem.make()
       // The first segment gets the entries 1 to 3, and the truncation that replaces 2 and 3. The large entry
       // 4 goes to the next segment, so the compaction retains the first one.
+      const compactedIndex = 3
       const batches = [
-        append(block(1, 1, 3)),
-        truncate(2, block(2, 2, 2)),
-        append(block(4, 2, 1, 5000)),
-        beginAfter(3, 2)
+        append(entries({ from: 1, to: 3 })),
+        truncate(2, entries({ from: 2, to: 3, term: 2 })),
+        append(entry({ index: 4, term: 2, payloadBytes: 5000 })),
+        compactUpTo({ index: compactedIndex, term: 2 })
       ]
       const writeAndRetain = (store: LogStore) => {
         retain(store, Infinity)
@@ -360,12 +392,13 @@ describe("a retained segment in which the record of a truncation is damaged", ()
       const name = retainedIn(files)[0]!
       const bytes = files.bytesOf(directory, name)
       const truncationRecord = scanOf(name, bytes).records[1]!
-      bytes[SectorFormat.offsetOf(truncationRecord.at + 10)]! ^= 1
+      const offsetInHeader = SectorFormat.offsetOf(truncationRecord.at + 10)
+      bytes[offsetInHeader]! ^= 1
 
-      const { reason } = yield* Effect.flip(read(store, 2))
+      const { reason } = yield* Effect.flip(read(store, { from: 2 }))
       assert.strictEqual(reason._tag, "DamagedStore")
-      yield* expectEntries(store, batches, 3)
-      yield* store.write(append(block(5, 2)))
+      yield* expectEntries(store, batches, compactedIndex)
+      yield* store.write(append(entry({ index: 5, term: 2 })))
     })
   )
 })

@@ -5,17 +5,17 @@
  * the store may _retire_ it: the file is renamed to `00000007.wal.old`, and later reused for a new segment. A
  * new segment is called `….wal.new` until it is ready, whether its file was created or reused.
  *
- * `beginAfter(index, term)` is a batch that compacts the log up to `index`. `writeAll` takes a snapshot for
- * it.
+ * Before a batch that compacts the log, `writeAll` takes the snapshot that the compaction needs.
  */
 import type { WriteBatch } from "@effect-raft/core/RaftStorage"
 import { sumOf, writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import * as StorageModel from "@effect-raft/testing/internal/contracts/StorageModel"
-import { append, beginAfter, block } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import { append } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSystem.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { ioFailed } from "../../src/internal/fs/FileErrors.ts"
+import { compactUpTo, entries, entry, oneBatchPerEntry } from "../support/Entries.ts"
 import { overriding } from "../support/Retaining.ts"
 import { directory, withStore } from "../support/Stores.ts"
 import { watched } from "../support/WatchedFiles.ts"
@@ -28,15 +28,14 @@ const options = { directory, segmentBytes: 4096 }
 /** The largest number of retired files that a store keeps (`RetainedSegments.maxRetired`). */
 const maxRetired = 4
 
-/** Batches that append one entry of 1000 bytes each, beginning at `firstIndex`. */
-const appends = (firstIndex: number, count: number) =>
-  Array.from({ length: count }, (_, position) => append(block(firstIndex + position, 1, 1, 1000)))
-
 /** Fills ten segments, and then compacts the log, so that it no longer needs the first six. */
-const retiringBatches = [...appends(1, 30), beginAfter(20, 1)]
+const retiringBatches = [
+  ...oneBatchPerEntry({ from: 1, to: 30, payloadBytes: 1000 }),
+  compactUpTo({ index: 20 })
+]
 
 /** Continues `retiringBatches`, and fills four more segments, one for each retired file. */
-const laterBatches = appends(31, 12)
+const laterBatches = oneBatchPerEntry({ from: 31, to: 42, payloadBytes: 1000 })
 
 const retiredIn = (files: Files) => files.namesOf(directory).filter((name) => name.endsWith(".old"))
 
@@ -82,8 +81,8 @@ describe("a segment that is no longer needed", () => {
       // About 40 segments, with a compaction after every tenth entry.
       const written: Array<WriteBatch> = []
       for (let index = 1; index <= 120; index++) {
-        written.push(append(block(index, 1, 1, 1000)))
-        if (index % 10 === 0) written.push(beginAfter(index - 3, 1))
+        written.push(append(entry({ index, payloadBytes: 1000 })))
+        if (index % 10 === 0) written.push(compactUpTo({ index: index - 3 }))
       }
       const { created, reused } = yield* writeAndCountFiles(files, written)
       // Most of the segments must be in reused files.
@@ -97,8 +96,13 @@ describe("a segment that is no longer needed", () => {
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
       // This entry does not fit into segment 1, so it gets segment 2, which is made large enough for it.
-      const large = append(block(1, 1, 1, 9000))
-      const batches = [large, append(block(2, 1, 1, 3000)), append(block(3, 1, 1, 3000)), beginAfter(2, 1)]
+      const large = append(entry({ index: 1, payloadBytes: 9000 }))
+      const batches = [
+        large,
+        append(entry({ index: 2, payloadBytes: 3000 })),
+        append(entry({ index: 3, payloadBytes: 3000 })),
+        compactUpTo({ index: 2 })
+      ]
       yield* withStore(files.layer, (store) => writeAll(store, batches), options)
       assert.deepStrictEqual(
         files.namesOf(directory).filter((name) => name.startsWith("00000002")),
@@ -112,8 +116,9 @@ describe("a segment that is no longer needed", () => {
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
       const operations: Array<string> = []
-      const batches = [...retiringBatches, append(block(31, 1, 2, 1000))]
+      const batches = [...retiringBatches, append(entries({ from: 31, to: 32, payloadBytes: 1000 }))]
       yield* withStore(watched(files, operations), (store) => writeAll(store, batches), options)
+      // `watched` records a rename as the old and the new ending, and the directory's fsync as "sync names".
       // A segment that leaves the log is first renamed to `….kept`, and then retired from there.
       const lastRetirement = operations.findLastIndex((operation) => operation.endsWith(".kept .wal.old"))
       assert.isAbove(lastRetirement, 0)
@@ -162,13 +167,19 @@ describe("a retired file that the store finds after a restart", () => {
   )
 
   /** Each function returns the damaged contents for the retired file with this name. */
-  const damages: ReadonlyArray<readonly [string, (files: Files, name: string) => Uint8Array]> = [
-    ["its header is damaged", (files, name) => files.bytesOf(directory, name).slice().fill(7, 20, 30)],
-    ["it holds another segment", (files) => files.bytesOf(directory, "00000008.wal").slice()],
-    ["it is shorter than a header", () => new Uint8Array(100)]
-  ]
+  const damages: Record<string, (files: Files, name: string) => Uint8Array> = {
+    "its header is damaged": (files, name) => {
+      const bytes = files.bytesOf(directory, name).slice()
+      const junk = new Uint8Array(10).fill(7)
+      const offsetInHeader = 20
+      bytes.set(junk, offsetInHeader)
+      return bytes
+    },
+    "it holds another segment": (files) => files.bytesOf(directory, "00000008.wal").slice(),
+    "it is shorter than a header": () => new Uint8Array(100)
+  }
 
-  for (const [problem, damagedContents] of damages)
+  for (const [problem, damagedContents] of Object.entries(damages))
     it.effect(`is removed instead of reused if ${problem}`, () =>
       Effect.gen(function* () {
         const files = yield* makeFilesWithRetired()

@@ -6,9 +6,8 @@
  * A _segment_ is one file of the log, and holds a _record_ for each batch. It is _retained_ if it is kept for
  * peers after a snapshot has covered it. A _slice_ is a run of records that is read at once (`Slices`).
  *
- * The log's _base_ is the last entry that compaction has removed, and `beginAfter(index, term)` is a batch
- * that moves it. A leader's snapshot can move the base past the log's end, which leaves a _gap_ in the
- * entries.
+ * The log's _base_ is the last entry that compaction has removed, and `compactUpTo` makes a batch that moves
+ * it. A leader's snapshot can move the base past the log's end, which leaves a _gap_ in the entries.
  */
 import type { LogStore, WriteBatch } from "@effect-raft/core/RaftStorage"
 import { LogEntry, LogIndex, MemoryStorage } from "@effect-raft/core/unstable"
@@ -16,12 +15,13 @@ import { makeRng, type Rng } from "@effect-raft/testing/Faults"
 import { checkRead, expectEntries } from "@effect-raft/testing/internal/contracts/CatchUpContract"
 import { expectStored, sumOf, writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import { toHistory } from "@effect-raft/testing/internal/contracts/StorageModel"
-import { append, beginAfter, block, truncate } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import { append, truncate } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import { assert, describe, it } from "@effect/vitest"
 import { Effect, Logger, Random } from "effect"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
 import { sectorBytes } from "../../src/internal/log/SectorFormat.ts"
 import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSystem.ts"
+import { compactUpTo, entries, entry, oneBatchPerEntry } from "../support/Entries.ts"
 import { mebibyte, retain, retainedIn, smallSegments } from "../support/Retaining.ts"
 import { directory, openStore, owner, withStore } from "../support/Stores.ts"
 
@@ -48,18 +48,21 @@ const drawBatches = (rng: Rng, count: number): ReadonlyArray<WriteBatch> => {
       // Install a leader's snapshot, which ends up to three entries after the log.
       terms.push(...Array<number>(rng.within([1, 3])).fill(term))
       baseIndex = terms.length - 1
-      batch = { ...batch, ...beginAfter(baseIndex, term) }
+      batch = { ...batch, ...compactUpTo({ index: baseIndex, term }) }
     } else if (rng.happens(0.2) && terms.length > baseIndex + 1) {
       // Compact the log up to one of its entries.
       baseIndex = rng.within([baseIndex + 1, terms.length - 1])
-      batch = { ...batch, ...beginAfter(baseIndex, terms[baseIndex]!) }
+      batch = { ...batch, ...compactUpTo({ index: baseIndex, term: terms[baseIndex]! }) }
     }
 
     // Append up to four entries. Their sizes vary, so that some batches don't fit into a usual segment.
     const entryCount = rng.below(5)
     if (entryCount > 0) {
       const payloadBytes = rng.below(rng.oneOf([50, 400, 400, 1500]))
-      batch = { ...batch, blocks: [block(terms.length, term, entryCount, payloadBytes)] }
+      batch = {
+        ...batch,
+        blocks: [entries({ from: terms.length, to: terms.length + entryCount - 1, term, payloadBytes })]
+      }
       terms.push(...Array<number>(entryCount).fill(term))
     }
     batches.push(batch)
@@ -75,7 +78,8 @@ const damageRetainedFile = (files: MemoryLogFileSystem.MemoryLogFileSystem, rng:
   // These are the file's own bytes, so changing them changes the file.
   const bytes = files.bytesOf(directory, name)
   const at = rng.below(bytes.byteLength)
-  const changeOneByte = () => bytes.fill(7, at, at + 1)
+  const junkByte = 7
+  const changeOneByte = () => bytes.fill(junkByte, at, at + 1)
   const zeroFromSectorOn = () => bytes.fill(0, at - (at % sectorBytes))
   const cutShort = () => files.replace(directory, name, bytes.slice(0, at))
   const mixUp = () => files.replace(directory, name, files.bytesOf(directory, rng.oneOf(names)).slice())
@@ -83,6 +87,27 @@ const damageRetainedFile = (files: MemoryLogFileSystem.MemoryLogFileSystem, rng:
   const damage = rng.oneOf<() => unknown>([changeOneByte, zeroFromSectorOn, cutShort, mixUp, remove])
   damage()
 }
+
+/**
+ * Reads from one of the last 50 entries of `written` on, and fails the test if it gets a wrong entry. Returns
+ * whether the entry was "found" or "missing" or the read has "failed", and whether it is after the log's
+ * base.
+ */
+const readRandomEntry = Effect.fnUntraced(function* (
+  store: LogStore,
+  rng: Rng,
+  written: ReadonlyArray<WriteBatch>,
+  baseIndex: number
+) {
+  const allEntries = toHistory(written)
+  const lastIndex = allEntries.at(-1)?.index ?? baseIndex
+  const from = Math.max(1, lastIndex - rng.below(50))
+  const outcome = yield* checkRead(store, allEntries, from).pipe(
+    Effect.map((hasEntry) => (hasEntry ? "found" : "missing")),
+    Effect.catchTag("StorageError", () => Effect.succeed("failed"))
+  )
+  return { outcome, isInLog: from > baseIndex && allEntries.length > 0 }
+})
 
 describe("random batches and restarts", () => {
   /** A _session_ lasts from opening the store to closing it. */
@@ -123,24 +148,6 @@ describe("random batches and restarts", () => {
           const batches = drawBatches(rng, sessionCount * batchesPerSession)
           const written: Array<WriteBatch> = []
 
-          /**
-           * Reads from one of the last 50 entries on. `checkRead` fails the test if it gets a wrong entry.
-           */
-          const checkRandomRead = Effect.fnUntraced(function* (store: LogStore, baseIndex: number) {
-            const entries = toHistory(written)
-            const lastIndex = entries.at(-1)?.index ?? baseIndex
-            const from = Math.max(1, lastIndex - rng.below(50))
-            const outcome = yield* checkRead(store, entries, from).pipe(
-              Effect.map((hasEntry) => (hasEntry ? "found" : "missing")),
-              Effect.catchTag("StorageError", () => Effect.succeed("failed"))
-            )
-            if (outcome === "failed") reads.failed++
-            // A compacted entry may be missing or unreadable, but an entry of the log itself must be found.
-            const isInLog = from > baseIndex && entries.length > 0
-            if (isInLog) assert.strictEqual(outcome, "found", `seed ${seed}`)
-            else if (outcome === "found") reads.ofCompactedEntries++
-          })
-
           const runSession = Effect.fnUntraced(function* (store: LogStore) {
             yield* expectStored(sumOf(written), store, `seed ${seed}`)
             // Retain one segment, a few, or all.
@@ -151,7 +158,12 @@ describe("random batches and restarts", () => {
               written.push(batch)
               base = batch.base ?? base
               if (rng.happens(0.1)) damageRetainedFile(files, rng)
-              yield* checkRandomRead(store, base.index)
+
+              // A compacted entry may be missing or unreadable, but an entry of the log itself must be found.
+              const { isInLog, outcome } = yield* readRandomEntry(store, rng, written, base.index)
+              if (isInLog) assert.strictEqual(outcome, "found", `seed ${seed}`)
+              else if (outcome === "found") reads.ofCompactedEntries++
+              if (outcome === "failed") reads.failed++
             }
             // Half of the sessions end with a power failure, which loses all bytes that were not fsynced.
             if (rng.happens(0.5))
@@ -172,16 +184,16 @@ describe("random batches and restarts", () => {
 
 // A slice has at most 2048 records and 4 MiB. A record that is larger gets a slice of its own.
 describe("a large retained segment is read in slices, also after a restart", () => {
-  /** Batches that append one entry each, beginning at `firstIndex`. */
-  const appends = (firstIndex: number, count: number, term: number, payloadBytes: number) =>
-    Array.from({ length: count }, (_, at) => append(block(firstIndex + at, term, 1, payloadBytes)))
-
   // In each case, the batches go into one segment, and `sliceEnds` has the last index of each of its slices.
   it.effect.each([
     {
       name: "with many small records",
       segmentBytes: mebibyte,
-      makeBatches: () => [...appends(1, 4200, 1, 8), truncate(4000), ...appends(4000, 300, 2, 8)],
+      makeBatches: () => [
+        ...oneBatchPerEntry({ from: 1, to: 4200, term: 1, payloadBytes: 8 }),
+        truncate(4000),
+        ...oneBatchPerEntry({ from: 4000, to: 4299, term: 2, payloadBytes: 8 })
+      ],
       // The first two slices are full, but the truncation has removed the last entries of the second.
       sliceEnds: [2048, 3999, 4299]
     },
@@ -189,10 +201,10 @@ describe("a large retained segment is read in slices, also after a restart", () 
       name: "with a record larger than 4 MiB",
       segmentBytes: 16 * mebibyte,
       makeBatches: () => [
-        ...appends(1, 3, 1, 1.5 * mebibyte),
+        ...oneBatchPerEntry({ from: 1, to: 3, term: 1, payloadBytes: 1.5 * mebibyte }),
         truncate(2),
-        ...appends(2, 1, 2, 5 * mebibyte),
-        ...appends(3, 2, 2, 8)
+        ...oneBatchPerEntry({ from: 2, to: 2, term: 2, payloadBytes: 5 * mebibyte }),
+        ...oneBatchPerEntry({ from: 3, to: 4, term: 2, payloadBytes: 8 })
       ],
       // Entry 2, with its 5 MiB, is alone in its slice.
       sliceEnds: [1, 2, 4]
@@ -202,9 +214,9 @@ describe("a large retained segment is read in slices, also after a restart", () 
       const files = MemoryLogFileSystem.make()
       const lastIndex = sliceEnds.at(-1)!
       // The filler does not fit into the first segment. So the log moves on, and can retain that one.
-      const filler = append(block(lastIndex + 1, 2, 1, segmentBytes / 1.5))
-      const batches = [...makeBatches(), filler, beginAfter(lastIndex, 2)]
-      const entries = toHistory(batches)
+      const filler = append(entry({ index: lastIndex + 1, term: 2, payloadBytes: segmentBytes / 1.5 }))
+      const batches = [...makeBatches(), filler, compactUpTo({ index: lastIndex, term: 2 })]
+      const allEntries = toHistory(batches)
 
       const writeAndCheckSlices = Effect.fnUntraced(function* (toWrite: ReadonlyArray<WriteBatch>) {
         const store = yield* openStore(files.layer, { directory, segmentBytes })
@@ -213,7 +225,7 @@ describe("a large retained segment is read in slices, also after a restart", () 
         // A read from the first index of a slice must return right entries, and stop at the slice's end.
         let sliceStart = 1
         for (const sliceEnd of sliceEnds) {
-          assert.isTrue(yield* checkRead(store, entries, sliceStart))
+          assert.isTrue(yield* checkRead(store, allEntries, sliceStart))
           const blocks = yield* store.entries.read(LogIndex.LogIndex.make(sliceStart))
           assert.strictEqual<number>(LogEntry.lastIndex(blocks.at(-1)!), sliceEnd)
           sliceStart = sliceEnd + 1

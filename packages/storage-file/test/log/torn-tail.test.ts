@@ -11,13 +11,14 @@
  * how many of the four batches were recovered.
  */
 import type { WriteBatch } from "@effect-raft/core/RaftStorage"
-import { append, block } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import { append } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSystem.ts"
 import { offsetOf, sectorBytes } from "../../src/internal/log/SectorFormat.ts"
 import * as SegmentHeader from "../../src/internal/log/SegmentHeader.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
+import { entry } from "../support/Entries.ts"
 import { bytesToTry, directory, recordsEndOf, countRecoveredBatches, withStore } from "../support/Stores.ts"
 import {
   segmentKinds,
@@ -61,6 +62,13 @@ const mayRemain = (log: WrittenLog, at: number, cut: number): boolean => {
   return sectorAt(at) === sectorAt(cut)
 }
 
+/** Every subset of `sectors` that lacks at least one of them, including the empty one. */
+const incompleteSubsetsOf = (sectors: ReadonlyArray<number>) => {
+  let subsets: Array<Array<number>> = [[]]
+  for (const sector of sectors) subsets = [...subsets, ...subsets.map((subset) => [...subset, sector])]
+  return subsets.filter((subset) => subset.length < sectors.length)
+}
+
 /** Asserts that the store opens with these bytes as its last segment, and lacks exactly the last batch. */
 const expectLastBatchRemoved = Effect.fnUntraced(function* (
   log: WrittenLog,
@@ -74,7 +82,7 @@ const expectLastBatchRemoved = Effect.fnUntraced(function* (
 })
 
 describe.each(segmentKinds)("a torn last record $name", (kind) => {
-  it.effect("is removed and reported wherever it was torn, and the next write replaces it", () =>
+  it.effect("is removed and reported if its end is lost, and the next write replaces it", () =>
     Effect.gen(function* () {
       const log = yield* kind.write("Killed")
       const { files, segment, writtenEnd, written } = log
@@ -110,17 +118,16 @@ describe.each(segmentKinds)("a torn last record $name", (kind) => {
       const firstSector = sectorAt(start)
       const sectorCount = Math.ceil(writtenEnd / sectorBytes) - firstSector
       assert.isAtLeast(sectorCount, 4)
-      // Bit `n` of `subset` is set if the record's sector `n` was written. Try all subsets but the full one.
-      for (let subset = 0; subset < 2 ** sectorCount - 1; subset++) {
+      const sectors = Array.from({ length: sectorCount }, (_, position) => firstSector + position)
+      for (const writtenSectors of incompleteSubsetsOf(sectors)) {
         const torn = bytes.slice()
-        for (let sector = 0; sector < sectorCount; sector++) {
-          const wasWritten = (subset & (1 << sector)) !== 0
-          if (wasWritten) continue
-          const from = Math.max(start, (firstSector + sector) * sectorBytes)
-          const to = Math.min(writtenEnd, (firstSector + sector + 1) * sectorBytes)
+        for (const sector of sectors) {
+          if (writtenSectors.includes(sector)) continue
+          const from = Math.max(start, sector * sectorBytes)
+          const to = Math.min(writtenEnd, (sector + 1) * sectorBytes)
           torn.set(previous.subarray(from, to), from)
         }
-        yield* expectLastBatchRemoved(log, torn, `sectors ${subset.toString(2)}`)
+        yield* expectLastBatchRemoved(log, torn, `written sectors: ${writtenSectors.join()}`)
       }
     })
   )
@@ -156,9 +163,8 @@ describe.each(segmentKinds)("a torn last record $name", (kind) => {
   )
 })
 
-it.effect(
-  "a record whose header spans two sectors is removed as torn if the second only has remains of an earlier torn write",
-  () =>
+describe("a last record whose header spans two sectors", () => {
+  it.effect("is removed as torn if the second sector only has remains of an earlier torn write", () =>
     Effect.gen(function* () {
       const segment = SegmentHeader.nameOf(1)
       let testedCount = 0
@@ -167,9 +173,9 @@ it.effect(
         const files = MemoryLogFileSystem.make()
         const writeAndKill = (batch: WriteBatch) =>
           withStore(files.layer, (store) => Effect.andThen(store.write(batch), Effect.sync(files.kill)))
-        yield* writeAndKill(append(block(1, 1, 1, payloadBytes)))
+        yield* writeAndKill(append(entry({ index: 1, payloadBytes })))
         const start = offsetOf(recordsEndOf(segment, files.bytesOf(directory, segment)))
-        yield* writeAndKill(append(block(2, 1, 1, 8)))
+        yield* writeAndKill(append(entry({ index: 2, payloadBytes: 8 })))
 
         const nextSector = roundUpToSector(start)
         const headerSpansSectors = nextSector > start && nextSector - start < recordHeaderBytes
@@ -197,12 +203,12 @@ it.effect(
       // Several of the sizes must have made the header span two sectors.
       assert.isAbove(testedCount, 3)
     })
-)
+  )
+})
 
 // This is a known limit (see `TornWrite`): such a loss looks like a write that never reached the disk.
-it.effect(
-  "if fsynced sectors at the log's end later read as zeros, the store opens without their records",
-  () =>
+describe("fsynced sectors at the log's end that later read as zeros", () => {
+  it.effect("go unnoticed, and the store opens without their records", () =>
     Effect.gen(function* () {
       const inNewFile = segmentKinds[0]!
       const log = yield* inNewFile.write("Killed")
@@ -211,4 +217,5 @@ it.effect(
       const opened = yield* openWithLastSegment(log, withZeros(log.bytes, lostFrom, log.writtenEnd))
       assert.strictEqual(Result.getOrThrow(opened).prefix, 1)
     })
-)
+  )
+})

@@ -10,13 +10,15 @@ import { join } from "node:path"
 import type { LogStore, StorageError } from "@effect-raft/core/RaftStorage"
 import { snapshotOf, sumOf, writeAll } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import * as StorageModel from "@effect-raft/testing/internal/contracts/StorageModel"
-import { append, beginAfter, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import { append, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import { includesSlow, sample } from "../../../../tools/vitest/Scale.ts"
 import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSystem.ts"
+import { headerBytes as segmentHeaderBytes } from "../../src/internal/log/SegmentHeader.ts"
 import * as SnapshotFormat from "../../src/internal/snapshots/SnapshotFormat.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
+import { compactUpTo, entries } from "../support/Entries.ts"
 import {
   chunkBytes,
   makeFilesWithSnapshot,
@@ -43,8 +45,9 @@ const offsetsToDamage = (length: number, edges: ReadonlyArray<number>) =>
     (at) => edges.includes(at) || edges.includes(at + 1)
   )
 
+// `makeFilesWithSnapshot` makes a closed store with `snapshot`: three full chunks, and a short fourth one.
 describe("a finished snapshot", () => {
-  it.effect("with a flipped bit in any byte is reported as damaged, with the name of its file", () =>
+  it.effect("with a flipped bit is reported as damaged, with the name of its file", () =>
     Effect.gen(function* () {
       const files = yield* makeFilesWithSnapshot
       const bytes = files.bytesOf(directory, snapshotName).slice()
@@ -112,66 +115,67 @@ describe("an unfinished snapshot", () => {
     })
   )
 
-  it.effect(
-    "with a flipped bit in any byte keeps only the chunks before that byte, and the result is intact",
-    () =>
-      Effect.gen(function* () {
-        const files = yield* makeFilesWithUnfinished
-        const bytes = files.bytesOf(directory, unfinishedName).slice()
-        const headerBytes = bytes.byteLength - fullChunks * storedChunkBytes
-        for (const at of offsetsToDamage(bytes.byteLength, [headerBytes, headerBytes + storedChunkBytes])) {
-          files.replace(directory, unfinishedName, flipped(bytes, at, at % 8))
-          const intactChunks = at < headerBytes ? 0 : Math.floor((at - headerBytes) / storedChunkBytes)
-          assert.strictEqual(yield* receiveRest(files), intactChunks * chunkBytes, `byte ${at}`)
-          yield* withStoreIn(files, (store) => expectSnapshot(store, snapshot))
-        }
-      })
+  it.effect("with a flipped bit keeps only the chunks before that bit, and the result is intact", () =>
+    Effect.gen(function* () {
+      const files = yield* makeFilesWithUnfinished
+      const bytes = files.bytesOf(directory, unfinishedName).slice()
+      const headerBytes = bytes.byteLength - fullChunks * storedChunkBytes
+      for (const at of offsetsToDamage(bytes.byteLength, [headerBytes, headerBytes + storedChunkBytes])) {
+        files.replace(directory, unfinishedName, flipped(bytes, at, at % 8))
+        const intactChunks = at < headerBytes ? 0 : Math.floor((at - headerBytes) / storedChunkBytes)
+        assert.strictEqual(yield* receiveRest(files), intactChunks * chunkBytes, `byte ${at}`)
+        yield* withStoreIn(files, (store) => expectSnapshot(store, snapshot))
+      }
+    })
   )
 })
 
 if (includesSlow)
-  it.effect(
-    "a flipped bit in any file of a compacted store is detected, or changes nothing that is read",
-    () =>
-      Effect.gen(function* () {
-        // Write a store that has a snapshot up to index 11 and several log files, but no longer the first
-        // one.
-        const batches = [
-          vote(1, "n1", block(1, 1, 9, 150)),
-          append(block(10, 1, 9, 200)),
-          beginAfter(11, 1),
-          append(block(19, 1, 9, 200)),
-          vote(2, null, block(28, 2, 9, 150))
-        ]
-        const files = MemoryLogFileSystem.make()
-        yield* withStoreIn(files, (store) => writeAll(store, batches))
-        const names = files.namesOf(directory)
-        assert.isFalse(names.includes("00000001.wal"))
-        assert.isAtLeast(names.length, 3)
+  describe("a compacted store", () => {
+    it.effect(
+      "with a flipped bit in one of its files is reported as damaged, or returns the right data",
+      () =>
+        Effect.gen(function* () {
+          // Write a store that has a snapshot and several log files, but no longer the first one.
+          const snapshotIndex = 11
+          const batches = [
+            vote(1, "n1", entries({ from: 1, to: 9, payloadBytes: 150 })),
+            append(entries({ from: 10, to: 18, payloadBytes: 200 })),
+            compactUpTo({ index: snapshotIndex }),
+            append(entries({ from: 19, to: 27, payloadBytes: 200 })),
+            vote(2, null, entries({ from: 28, to: 36, term: 2, payloadBytes: 150 }))
+          ]
+          const files = MemoryLogFileSystem.make()
+          yield* withStoreIn(files, (store) => writeAll(store, batches))
+          const names = files.namesOf(directory)
+          assert.isFalse(names.includes("00000001.wal"))
+          assert.isAtLeast(names.length, 3)
 
-        /**
-         * Checks the snapshot that `writeAll` has taken, and returns how the recovered log is wrong, if it
-         * is.
-         */
-        const findWrongData = (store: LogStore) =>
-          Effect.as(
-            expectSnapshot(store, snapshotOf(11)),
-            StorageModel.difference(sumOf(batches), StorageModel.ofRecovered(store.recovered))
-          )
-        const isDamage = ({ reason }: StorageError) => reason._tag === "DamagedStore"
-
-        const originals = names.map((name) => ({ name, bytes: files.bytesOf(directory, name).slice() }))
-        for (const { bytes, name } of originals) {
-          // A file's header begins at offset 0, and a log file's first record at offset 512.
-          for (const at of bytesToTry({ edges: [0, 512], to: bytes.byteLength })) {
-            // Restore all files, because opening the store may have changed any of them.
-            for (const original of originals) files.replace(directory, original.name, original.bytes.slice())
-            files.replace(directory, name, flipped(bytes, at, at % 8))
-            const problem = yield* withStoreIn(files, findWrongData).pipe(
-              Effect.catchIf(isDamage, () => Effect.undefined)
+          /**
+           * Checks the snapshot that `writeAll` has taken, and returns how the recovered log is wrong, if it
+           * is.
+           */
+          const findWrongData = (store: LogStore) =>
+            Effect.as(
+              expectSnapshot(store, snapshotOf(snapshotIndex)),
+              StorageModel.difference(sumOf(batches), StorageModel.ofRecovered(store.recovered))
             )
-            assert.isUndefined(problem, `${name}, byte ${at}`)
+          const isDamage = ({ reason }: StorageError) => reason._tag === "DamagedStore"
+
+          const originals = names.map((name) => ({ name, bytes: files.bytesOf(directory, name).slice() }))
+          for (const { bytes, name } of originals) {
+            // A file's header begins at offset 0, and a log file's first record follows its header.
+            for (const at of bytesToTry({ edges: [0, segmentHeaderBytes], to: bytes.byteLength })) {
+              // Restore all files, because opening the store may have changed any of them.
+              for (const original of originals)
+                files.replace(directory, original.name, original.bytes.slice())
+              files.replace(directory, name, flipped(bytes, at, at % 8))
+              const problem = yield* withStoreIn(files, findWrongData).pipe(
+                Effect.catchIf(isDamage, () => Effect.undefined)
+              )
+              assert.isUndefined(problem, `${name}, byte ${at}`)
+            }
           }
-        }
-      })
-  )
+        })
+    )
+  })

@@ -8,13 +8,14 @@
 import { join } from "node:path"
 import type { LogStore } from "@effect-raft/core/RaftStorage"
 import { snapshotOf, takeSnapshot } from "@effect-raft/testing/internal/contracts/StorageContractKit"
-import { append, block } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import { append } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSystem.ts"
 import * as SnapshotFormat from "../../src/internal/snapshots/SnapshotFormat.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
-import { makeFilesWithSnapshot, snapshotName, withStoreIn } from "../support/StoredSnapshot.ts"
+import { entries, entry } from "../support/Entries.ts"
+import { makeFilesWithSnapshot, receiveUpTo, snapshotName, withStoreIn } from "../support/StoredSnapshot.ts"
 import { directory, expectSnapshot } from "../support/Stores.ts"
 
 /** Simulates a power failure that loses everything that was not fsynced. */
@@ -32,9 +33,28 @@ const newer = snapshotOf(8, { sizeBytes: 300 })
 const operationsToCommit = 8
 const operationsBeforeRename = 6
 
+/** More than twice `operationsToCommit`, so that the later planned failures come only after the commit. */
+const operationsToTry = 20
+
+/** Receives and commits `newer`, and continues an unfinished copy if there is one. */
+const receiveNewer = (store: LogStore) => receiveUpTo(store, newer, newer.bytes.byteLength)
+
+/** Receives `newer` while the disk operation with this number fails, and tries again after that failure. */
+const receiveWithFailureAt = (files: MemoryLogFileSystem.MemoryLogFileSystem, operation: number) =>
+  withStoreIn(files, (store) =>
+    Effect.gen(function* () {
+      files.failAfter(operation, "EIO")
+      const firstAttempt = yield* Effect.result(receiveNewer(store))
+      const neededSecondAttempt = Result.isFailure(firstAttempt)
+      if (neededSecondAttempt) yield* receiveNewer(store)
+      return { neededSecondAttempt }
+    })
+  )
+
 describe("a power failure after a snapshot has replaced another one", () => {
   it.effect("may restore the older snapshot, which is ignored and removed when the store opens", () =>
     Effect.gen(function* () {
+      // This store has an older snapshot, in the file `snapshotName`.
       const files = yield* makeFilesWithSnapshot
       const snapshotFiles = () => files.namesOf(directory).filter(SnapshotFormat.isSnapshotName)
       const newerName = SnapshotFormat.nameOf(newer.meta)
@@ -56,11 +76,11 @@ describe("a disk error while a snapshot is written and committed", () => {
       let failedCount = 0
       let committedCount = 0
       // Fail each operation in turn, and continue well past the last one that the snapshot needs.
-      for (let operation = 0; operation < 20; operation++) {
+      for (let operation = 0; operation < operationsToTry; operation++) {
         const files = MemoryLogFileSystem.make()
         const isCommitted = yield* withStoreIn(files, (store) =>
           Effect.gen(function* () {
-            yield* store.write(append(block(1, 1, 9)))
+            yield* store.write(append(entries({ from: 1, to: 9 })))
             yield* takeSnapshot(store, previous)
 
             files.failAfter(operation, "EIO")
@@ -70,7 +90,7 @@ describe("a disk error while a snapshot is written and committed", () => {
 
             // The store that is still open has the snapshot that it has reported, and its log still works.
             yield* expectSnapshot(store, Result.isSuccess(taken) ? newer : previous)
-            yield* store.write(append(block(10, 1)))
+            yield* store.write(append(entry({ index: 10 })))
             return Result.isSuccess(taken)
           })
         )
@@ -122,11 +142,12 @@ describe("a disk error while a snapshot is written and committed", () => {
             const writer = yield* store.snapshots.writer({ meta: newer.meta, purpose: "Take" })
             yield* writer.write(newer.bytes)
             // The commit writes the last chunk and the footer, and then its fsync fails.
-            files.failAfter(2, "EIO")
+            const writesBeforeFsync = 2
+            files.failAfter(writesBeforeFsync, "EIO")
             const failure = yield* Effect.flip(writer.commit)
             assert.strictEqual(
               failure.message,
-              `fsync failed on ${join("/store", "take.part")}: the disk reports an error (EIO); check the disk`
+              `fsync failed on ${join(directory, "take.part")}: the disk reports an error (EIO); check the disk`
             )
 
             const operationsSoFar = files.operations()
@@ -143,28 +164,13 @@ describe("a disk error while a snapshot is written and committed", () => {
   // writer that continued after those bytes would commit a snapshot that a power failure destroys.
   it.effect("does not harm a second attempt, whose snapshot survives a power failure", () =>
     Effect.gen(function* () {
-      /** Receives and commits `newer`, and continues an unfinished copy if there is one. */
-      const receive = Effect.fnUntraced(function* (store: LogStore) {
-        const writer = yield* store.snapshots.writer({ meta: newer.meta, purpose: "Receive", resume: true })
-        yield* writer.write(newer.bytes.subarray(writer.offset()))
-        yield* writer.commit
-      }, Effect.scoped)
-
       // Fail each operation in turn, until the first attempt ends before it reaches the planned failure.
       let operation = 0
       while (true) {
         const files = MemoryLogFileSystem.make()
-        const hasFailed = yield* withStoreIn(files, (store) =>
-          Effect.gen(function* () {
-            files.failAfter(operation, "EIO")
-            const firstAttempt = yield* Effect.result(receive(store))
-            if (Result.isSuccess(firstAttempt)) return false
-            yield* receive(store)
-            return true
-          })
-        )
+        const { neededSecondAttempt } = yield* receiveWithFailureAt(files, operation)
         cutPower(files)
-        if (!hasFailed) break
+        if (!neededSecondAttempt) break
         yield* withStoreIn(files, (store) => expectSnapshot(store, newer))
         operation++
       }

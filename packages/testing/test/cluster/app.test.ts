@@ -102,17 +102,20 @@ describe("a cluster with an app", () => {
           })
         )
         const cluster = yield* RaftTest.make(machines, { app })
-        assert.sameMembers([...(yield* cluster.client(Notes).state())], ["+n1", "+n2", "+n3"])
+        const afterStart = yield* cluster.client(Notes).state()
+        assert.sameMembers([...afterStart], ["+n1", "+n2", "+n3"])
 
         // A graceful restart adds two notes to the first three.
         yield* cluster.restart("n2")
-        assert.deepStrictEqual((yield* cluster.client(Notes).state()).slice(3), ["-n2", "+n2"])
+        const afterRestart = yield* cluster.client(Notes).state()
+        assert.deepStrictEqual(afterRestart.slice(afterStart.length), ["-n2", "+n2"])
         assert.strictEqual(Context.get(cluster.app("n2"), Signature), "n2")
 
         // The finalizers of killed apps add nothing to those five, but the new apps do.
         for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId)
         for (const nodeId of cluster.nodeIds) yield* cluster.start(nodeId)
-        assert.sameMembers((yield* cluster.client(Notes).state()).slice(5), ["+n1", "+n2", "+n3"])
+        const afterKills = yield* cluster.client(Notes).state()
+        assert.sameMembers(afterKills.slice(afterRestart.length), ["+n1", "+n2", "+n3"])
       })
   )
 
@@ -130,7 +133,7 @@ describe("a cluster with an app", () => {
       })
       const app = Layer.effectDiscard(
         Effect.gen(function* () {
-          yield* Effect.forkScoped(Effect.forever(Effect.delay(countTick, 10)))
+          yield* Effect.forkScoped(Effect.forever(Effect.delay(countTick, "10 millis")))
           yield* Effect.addFinalizer(() => finalizer)
         })
       )
@@ -168,14 +171,17 @@ describe("a cluster with a list of state machines", () => {
       const cluster = yield* RaftTest.make(machines, { startWith: Holds })
       yield* cluster.client(Holds).Hold()
       for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, machines)
+      // Give the cluster time to notice that all nodes have the new state machine.
       yield* cluster.advance("2 seconds")
       yield* cluster.client(Notes).Add({ text: "new" })
       assert.deepStrictEqual(yield* cluster.client(Notes).state(), ["new"])
       assert.strictEqual(yield* cluster.client(Holds).state(), 1)
     })
   )
+})
 
-  it.effect("an invariant of the second state machine is checked, even after the command of a timer", () =>
+describe("an invariant", () => {
+  it.effect("of the second state machine is checked, even after the command of a timer", () =>
     Effect.gen(function* () {
       // This holds after `Hold`, and is broken by `Release` ten minutes later.
       const invariants = [RaftTest.invariant(Holds, (held) => held > 0)]
@@ -191,7 +197,7 @@ describe("a cluster with a list of state machines", () => {
     })
   )
 
-  it.effect("a node that breaks an invariant stops, and its log line states the violation only once", () =>
+  it.effect("that is broken stops the node, whose log line states the violation only once", () =>
     Effect.gen(function* () {
       const logged: Array<string> = []
       const logger = Logger.map(Logger.formatSimple, (line) => logged.push(line))
@@ -208,28 +214,31 @@ describe("a cluster with a list of state machines", () => {
   )
 })
 
-it.effect("with a large timeoutScale, a call waits for an election that takes longer than a minute", () =>
-  Effect.gen(function* () {
-    // This scale makes the election timeout 20 minutes. Without a scale, `client` gives up after one minute.
-    const cluster = yield* RaftTest.make(Notes, { size: 1, timeoutScale: 2400 })
-    const beforeMillis = yield* Clock.currentTimeMillis
-    yield* cluster.client(Notes).Add({ text: "late" })
-    assert.isAbove((yield* Clock.currentTimeMillis) - beforeMillis, 60_000)
-    assert.deepStrictEqual(yield* cluster.client(Notes).state(), ["late"])
-  })
-)
+describe("a call while there is no leader", () => {
+  it.effect("with a large timeoutScale waits for an election that takes longer than a minute", () =>
+    Effect.gen(function* () {
+      // This scale makes the election timeout 20 minutes. Without a scale, `client` gives up after one
+      // minute.
+      const cluster = yield* RaftTest.make(Notes, { size: 1, timeoutScale: 2400 })
+      const beforeMillis = yield* Clock.currentTimeMillis
+      yield* cluster.client(Notes).Add({ text: "late" })
+      assert.isAbove((yield* Clock.currentTimeMillis) - beforeMillis, 60_000)
+      assert.deepStrictEqual(yield* cluster.client(Notes).state(), ["late"])
+    })
+  )
 
-it.effect("a command with failFast fails at once at a node that has lost the other voters", () =>
-  Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Notes)
-    const leader = yield* cluster.awaitLeader()
-    for (const other of cluster.nodeIds) if (other !== leader) yield* cluster.kill(other)
-    // The leader steps down, because no majority answers it.
-    yield* cluster.advance("5 seconds")
+  it.effect("with failFast fails at once at a node that has lost the other voters", () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Notes)
+      const leader = yield* cluster.awaitLeader()
+      for (const other of cluster.nodeIds) if (other !== leader) yield* cluster.kill(other)
+      // The leader steps down, because no majority answers it.
+      yield* cluster.advance("5 seconds")
 
-    const beforeMillis = yield* Clock.currentTimeMillis
-    const { reason } = yield* Effect.flip(cluster.at(Notes, leader).Add({ text: "a" }, { failFast: true }))
-    assert.strictEqual(reason._tag, "NoLeader")
-    assert.strictEqual(yield* Clock.currentTimeMillis, beforeMillis)
-  })
-)
+      const beforeMillis = yield* Clock.currentTimeMillis
+      const { reason } = yield* Effect.flip(cluster.at(Notes, leader).Add({ text: "a" }, { failFast: true }))
+      assert.strictEqual(reason._tag, "NoLeader")
+      assert.strictEqual(yield* Clock.currentTimeMillis, beforeMillis)
+    })
+  )
+})

@@ -25,6 +25,7 @@ import * as Notebook from "../support/Notebook.ts"
 import { outcomeOf } from "../support/Notebook.ts"
 import { specificOf } from "@effect-raft/core/RaftError"
 
+/** A defect in the user's code. */
 const bug = Effect.suspend(() => Effect.die(new Error("my own bug")))
 
 const commandsThatAdd = (by: number) => ({ Add: { apply: (count: number) => ({ state: count + by }) } })
@@ -43,6 +44,7 @@ class CounterV1 extends StateMachine.Service<CounterV1>()("Counter", {
 }) {}
 
 describe("a node that stops by itself", () => {
+  /** Recurses until the stack overflows. */
   const descend = (depth: number): number => descend(depth + 1) + 1
 
   /** The handler of `Descend` overflows the stack, which stops each node that applies it. */
@@ -95,19 +97,19 @@ describe("a node that stops by itself", () => {
     )
   )
 
-  // Each row has the two arguments of `expectFailure`, and the outcome. Without a node id, any node matches.
+  // If `expectFailure` gets no node id, any node matches.
   it.effect.each([
-    ["MachineFailure", "n1", /^passes$/],
-    [/handler of Descend/g, undefined, /^passes$/],
-    ["MachineFailure", "n2", /n1 stopped on its own/],
-    ["BinaryTooOld", "n1", /n1 stopped on its own/]
+    { matching: "MachineFailure", nodeId: "n1", expected: /^passes$/ },
+    { matching: /handler of Descend/g, nodeId: undefined, expected: /^passes$/ },
+    { matching: "MachineFailure", nodeId: "n2", expected: /n1 stopped on its own/ },
+    { matching: "BinaryTooOld", nodeId: "n1", expected: /n1 stopped on its own/ }
   ] as const)(
-    "is accepted only if `expectFailure` matches its message and node: $0 at $1",
-    ([matching, nodeId, expected]) =>
-      Effect.map(
-        outcomeWhenN1Stops((cluster) => cluster.expectFailure(matching, nodeId)),
-        (outcome) => assert.match(outcome, expected)
-      )
+    "is accepted only if `expectFailure` matches its message and node: $matching at $nodeId",
+    ({ expected, matching, nodeId }) =>
+      Effect.gen(function* () {
+        const outcome = yield* outcomeWhenN1Stops((cluster) => cluster.expectFailure(matching, nodeId))
+        assert.match(outcome, expected)
+      })
   )
 
   it.effect("is required by `expectFailure`, so the test fails if no node stops", () =>
@@ -146,7 +148,7 @@ describe("a fiber of an app", () => {
       const cluster = yield* RaftTest.make(CounterV0, { app: Layer.effectDiscard(onN2) })
       yield* cluster.advance("1 second")
     })
-  const delayedBug = Effect.delay(bug, 100)
+  const delayedBug = Effect.delay(bug, "100 millis")
   /** Keeps a fiber running after it has forked another, so that it could still join that one. */
   const andKeepRunning = Effect.andThen(Effect.never)
 
@@ -161,24 +163,23 @@ describe("a fiber of an app", () => {
       "it dies in a FiberSet that nobody joins",
       andKeepRunning(Effect.flatMap(FiberSet.make(), (set) => FiberSet.run(set, bug)))
     ],
-    ["it dies in a race, which drops the defect", Effect.race(delayedBug, Effect.sleep(500))],
-    ["it dies of a defect that `Effect.timeout` passes on", Effect.timeout(delayedBug, 500)]
+    ["it dies in a race, which drops the defect", Effect.race(delayedBug, Effect.sleep("500 millis"))],
+    ["it dies of a defect that `Effect.timeout` passes on", Effect.timeout(delayedBug, "500 millis")]
   ])("fails the test if $0", ([, program]) =>
     Effect.map(outcomeOf(runOnN2(program)), (outcome) =>
       assert.match(outcome, /The app of n2 has a fiber that died: Error: my own bug/)
     )
   )
 
-  // `Effect.exit` handles each defect that reaches the program. These cases need no assertion, because a
-  // false alarm of the kit would fail them.
+  // `Effect.exit` handles each defect that reaches the program.
   it.effect.each<readonly [string, Program]>([
     ["it dies and is joined", Effect.flatMap(Effect.forkChild(delayedBug), Fiber.join)],
     ["it dies and is awaited", Effect.flatMap(Effect.forkChild(delayedBug), Fiber.await)],
     [
       "it dies and is joined later",
-      Effect.flatMap(Effect.forkChild(delayedBug), (fiber) => Effect.delay(Fiber.join(fiber), 500))
+      Effect.flatMap(Effect.forkChild(delayedBug), (fiber) => Effect.delay(Fiber.join(fiber), "500 millis"))
     ],
-    ["it dies at once in an `Effect.timeout` whose defect is handled", Effect.timeout(bug, 500)],
+    ["it dies at once in an `Effect.timeout` whose defect is handled", Effect.timeout(bug, "500 millis")],
     [
       "it dies at once in an `Effect.all` whose defect is handled",
       Effect.all([bug, delayedBug], { concurrency: 2 })
@@ -190,7 +191,9 @@ describe("a fiber of an app", () => {
       )
     ],
     ["it fails with an ordinary error", andKeepRunning(Effect.forkChild(Effect.fail("no leader")))]
-  ])("does not fail the test if $0", ([, program]) => runOnN2(Effect.exit(program)))
+  ])("does not fail the test if $0", ([, program]) =>
+    Effect.map(outcomeOf(runOnN2(Effect.exit(program))), (outcome) => assert.strictEqual(outcome, "passes"))
+  )
 })
 
 describe("the layer of an app", () => {
@@ -208,7 +211,7 @@ describe("the layer of an app", () => {
     Effect.gen(function* () {
       let isBroken = false
       const app = Layer.effectDiscard(
-        Effect.suspend(() => (isBroken ? Effect.delay(Effect.fail("late"), 10) : Effect.void))
+        Effect.suspend(() => (isBroken ? Effect.delay(Effect.fail("late"), "10 millis") : Effect.void))
       )
       const test = Effect.gen(function* () {
         const cluster = yield* RaftTest.make(CounterV0, { app })
@@ -232,11 +235,14 @@ describe("the apply loop of a service", () => {
    * The outcome of a test that sends one command to a `Notebook` with these options, and waits for a minute.
    * With `expectedOnN3`, that test declares that it expects such a failure on n3.
    */
-  const outcomeWith = (
-    options: Notebook.Options,
-    checks: RaftTest.ServiceChecks<Raft> = {},
-    expectedOnN3?: string
-  ) =>
+  const outcomeWith = ({
+    checks = {},
+    expectedOnN3,
+    ...options
+  }: Notebook.Options & {
+    readonly checks?: RaftTest.ServiceChecks<Raft>
+    readonly expectedOnN3?: string
+  }) =>
     Effect.gen(function* () {
       // The service also provides `Raft`, so that `checks.failure` can ask on which node it runs.
       const service = Layer.merge(Notebook.layer(options), Layer.effect(Raft, Raft))
@@ -256,7 +262,7 @@ describe("the apply loop of a service", () => {
         yield* outcomeWith({ onCommand: onN3(bug) }),
         /app of n3 has a fiber that died: Error: my own bug/
       )
-      assert.strictEqual(yield* outcomeWith({ onCommand: onN3(bug) }, {}, "my own bug"), "passes")
+      assert.strictEqual(yield* outcomeWith({ onCommand: onN3(bug), expectedOnN3: "my own bug" }), "passes")
     })
   )
 
@@ -266,46 +272,52 @@ describe("the apply loop of a service", () => {
     )
   )
 
-  it.effect(
-    "fails the test even if it catches its own defect, and the option `failure` reveals that defect",
-    () =>
-      Effect.gen(function* () {
-        /**
-         * A service whose loop dies on n3, catches the defect, and puts it into a Deferred. The `checks` pass
-         * it on to the kit. Each run needs a new Deferred.
-         */
-        const makeCatchingService = () => {
-          const stopped = Deferred.makeUnsafe<never, unknown>()
-          const around: Around = (loop) =>
-            Effect.catchCause(loop, (cause) => Deferred.failCause(stopped, cause))
-          const failure = Raft.use(({ nodeId }) => (nodeId === "n3" ? Deferred.await(stopped) : Effect.never))
-          return { options: { onCommand: onN3(bug), around }, checks: { failure } }
-        }
+  describe("that catches its own defect", () => {
+    /**
+     * The `options` of a service whose loop dies on n3, catches the defect, and puts it into a Deferred. Its
+     * `checks` pass the defect on to the kit, with the option `failure`.
+     */
+    const makeCatchingService = () => {
+      const stopped = Deferred.makeUnsafe<never, unknown>()
+      const around: Around = (loop) => Effect.catchCause(loop, (cause) => Deferred.failCause(stopped, cause))
+      const failure = Raft.use(({ nodeId }) => (nodeId === "n3" ? Deferred.await(stopped) : Effect.never))
+      return { options: { onCommand: onN3(bug), around }, checks: { failure } }
+    }
 
-        // Without `failure`, the kit sees only that the loop has ended, and recommends the option.
-        const hidden = makeCatchingService()
+    it.effect("fails the test because it has ended, and the kit recommends the option `failure`", () =>
+      Effect.gen(function* () {
+        const { options } = makeCatchingService()
         assert.match(
-          yield* outcomeWith(hidden.options),
+          yield* outcomeWith(options),
           /no fiber left that reads applyCh.\n.* the `failure` option/
         )
+      })
+    )
 
-        // With it, the kit reports the defect, and a test can expect that defect.
-        const revealed = makeCatchingService()
+    it.effect("fails the test with that defect if the option `failure` reveals it", () =>
+      Effect.gen(function* () {
+        const { checks, options } = makeCatchingService()
         assert.match(
-          yield* outcomeWith(revealed.options, revealed.checks),
+          yield* outcomeWith({ ...options, checks }),
           /app of n3 has a fiber that died: Error: my own bug/
         )
-        const expected = makeCatchingService()
-        assert.strictEqual(yield* outcomeWith(expected.options, expected.checks, "my own bug"), "passes")
       })
-  )
+    )
+
+    it.effect("does not fail a test that expects the defect which `failure` reveals", () =>
+      Effect.gen(function* () {
+        const { checks, options } = makeCatchingService()
+        assert.strictEqual(yield* outcomeWith({ ...options, checks, expectedOnN3: "my own bug" }), "passes")
+      })
+    )
+  })
 
   // In the first two rows, the loop runs in a child fiber. In the last, it need not block on `applyCh` at
   // first.
   it.effect.each<readonly [string, Around]>([
     ["within `Effect.timeout`", (loop) => Effect.timeout(loop, "1 hour")],
     ["within `Effect.all`", (loop) => Effect.all([loop, Effect.never], { concurrency: 2 })],
-    ["after it has found its first message waiting", (loop) => Effect.delay(loop, 100)]
+    ["after it has found its first message waiting", (loop) => Effect.delay(loop, "100 millis")]
   ])("fails the test if it ends with an error $0", ([, around]) =>
     Effect.map(outcomeWith({ onCommand: onN3(Effect.fail("undecodable")), around }), (outcome) =>
       assert.match(outcome, /app of n3 has no fiber left that reads applyCh: .*undecodable/)
@@ -324,7 +336,7 @@ describe("the apply loop of a service", () => {
     Effect.gen(function* () {
       const interruptSoon: Around = (loop) =>
         Effect.flatMap(Effect.forkChild(loop), (fiber) =>
-          Effect.andThen(Effect.delay(Fiber.interrupt(fiber), 10), Effect.never)
+          Effect.andThen(Effect.delay(Fiber.interrupt(fiber), "10 millis"), Effect.never)
         )
       assert.strictEqual(yield* outcomeWith({ around: interruptSoon }), "passes")
     })
