@@ -38,6 +38,26 @@ const addRandomNumber = ({ rng }: { readonly rng: Faults.Rng }) => ({
 const defectOf = (exit: Exit.Exit<unknown, unknown>): unknown =>
   Exit.isFailure(exit) ? Cause.squash(exit.cause) : undefined
 
+/**
+ * Follows a live query in the background, and subscribes again 100 ms after its stream has ended or failed.
+ * Returns a function that gives the last list that has arrived.
+ */
+const followLatest = Effect.fnUntraced(function* <E, R>(lists: Stream.Stream<ReadonlyArray<number>, E, R>) {
+  let latest: ReadonlyArray<number> = []
+  const subscribe = Stream.runForEach(lists, (list) =>
+    Effect.sync(() => {
+      latest = list
+    })
+  )
+  yield* subscribe.pipe(
+    Effect.ignore,
+    Effect.andThen(Effect.sleep("100 millis")),
+    Effect.forever,
+    Effect.forkScoped
+  )
+  return () => latest
+})
+
 describe("RaftTest.make", () => {
   it.effect("during a partition, only the side with the majority commits commands", () =>
     Effect.gen(function* () {
@@ -69,8 +89,10 @@ describe("RaftTest.make", () => {
 
       const startMillis = yield* Clock.currentTimeMillis
       yield* cluster.at(Evens, leader).Add({ number: 2 })
-      // The link takes 40 ms and the disk 30 ms. Anything from 70 to 80 ms is accepted.
-      assert.closeTo((yield* Clock.currentTimeMillis) - startMillis, 75, 5)
+      const elapsedMillis = (yield* Clock.currentTimeMillis) - startMillis
+      // The link takes 40 ms and the disk 30 ms. All other steps together may add up to 10 ms.
+      assert.isAtLeast(elapsedMillis, 40 + 30)
+      assert.isAtMost(elapsedMillis, 40 + 30 + 10)
     })
   )
 
@@ -84,6 +106,7 @@ describe("RaftTest.make", () => {
       // The members are n1 to n3, so the spare is n4.
       yield* cluster.drive(node.changeMembership({ _tag: "AddLearner", nodeId: "n4", address: "memory:n4" }))
       yield* cluster.until("n4 has the list", () => cluster.stateOf(Evens, "n4").length === 1)
+      assert.deepStrictEqual(cluster.stateOf(Evens, "n4"), [2])
     })
   )
 
@@ -175,26 +198,13 @@ describe("RaftTest.simulate", () => {
             next: addRandomNumber,
             subscribers: ({ at, nodeIds }) =>
               Effect.gen(function* () {
-                // During the run, follow the list at one node, and subscribe again whenever the stream ends.
-                let latest: ReadonlyArray<number> = []
-                yield* at(nodeIds[0]!)
-                  .All.changes()
-                  .pipe(
-                    Stream.runForEach((list) =>
-                      Effect.sync(() => {
-                        latest = list
-                      })
-                    ),
-                    Effect.ignore,
-                    Effect.andThen(Effect.sleep("100 millis")),
-                    Effect.forever,
-                    Effect.forkScoped
-                  )
+                const latestList = yield* followLatest(at(nodeIds[0]!).All.changes())
 
                 // After the run, the last list that was received must be a prefix of the final list. The
                 // streams of `expected` emit the whole run without interruptions, and then end.
                 return (expected) =>
                   Effect.map(Effect.orDie(Stream.runCollect(expected.All.changes())), (answers) => {
+                    const latest = latestList()
                     comparedNumbers += latest.length
                     const finalList = answers.at(-1)!
                     const isPrefix = latest.every((number, index) => finalList[index] === number)

@@ -21,6 +21,9 @@ import * as Linearizability from "../../src/Linearizability.ts"
 import * as RaftTest from "../../src/RaftTest.ts"
 import { bytes, layer, Notebook, type Options, outcomeOf, text } from "../support/Notebook.ts"
 
+/** The argument of an `echo` whose result does not matter. */
+const anyValue = 1
+
 /** Drives a call, and returns how it ends: with "ok", or with the tag of its error's reason. */
 const endOf = <A>(cluster: RaftTest.ClusterControl, call: Effect.Effect<A, RaftError>) =>
   cluster.drive(Effect.match(call, { onFailure: ({ reason }) => reason._tag, onSuccess: () => "ok" }))
@@ -95,7 +98,7 @@ describe("a client's call", () => {
         const { at, cluster } = yield* startCluster
         /** How the calls of a client to n1, n2 and n3 end. */
         const callEachNode = (client: string) =>
-          Effect.forEach(cluster.nodeIds, (nodeId) => endOf(cluster, at(nodeId, client).echo(1)))
+          Effect.forEach(cluster.nodeIds, (nodeId) => endOf(cluster, at(nodeId, client).echo(anyValue)))
 
         yield* cluster.isolate("n1")
         assert.deepEqual(yield* callEachNode("bob"), ["OutcomeUnknown", "ok", "ok"])
@@ -112,21 +115,22 @@ describe("a client's call", () => {
     () =>
       Effect.gen(function* () {
         const { at, cluster } = yield* startCluster
-        // The node would answer after five seconds, but the call ends long before that.
-        const waiting = yield* Effect.forkChild(endOf(cluster, at("n1").echo(1, 5000)))
+        const answerAfterMillis = 5000
+        const waiting = yield* Effect.forkChild(endOf(cluster, at("n1").echo(anyValue, answerAfterMillis)))
         yield* cluster.advance(100)
         yield* cluster.kill("n1")
         assert.strictEqual(yield* Fiber.join(waiting), "OutcomeUnknown")
+        // The call has ended long before the node would have answered.
         assert.isBelow(yield* Clock.currentTimeMillis, 1000)
 
-        assert.strictEqual(yield* endOf(cluster, at("n1").echo(1)), "Unreachable")
+        assert.strictEqual(yield* endOf(cluster, at("n1").echo(anyValue)), "Unreachable")
       })
   )
 
   it.effect("fails with a list of the addresses if its node does not exist", () =>
     Effect.gen(function* () {
       const { at, cluster } = yield* startCluster
-      const { message } = yield* cluster.drive(Effect.flip(at("n9").echo(1)))
+      const { message } = yield* cluster.drive(Effect.flip(at("n9").echo(anyValue)))
       assert.include(message, "no node has the address n9; the addresses are n1, n2, n3")
     })
   )
@@ -201,66 +205,77 @@ describe("two clusters that are joined with the option `beside`", () => {
       return { a, b, relayTo }
     })
 
-  it.effect("can call each other's nodes, unless the caller or the target is isolated", () =>
-    Effect.gen(function* () {
-      const { a, b, relayTo } = yield* startBoth()
-      assert.strictEqual(yield* relayTo("a/n2"), "ok")
+  describe("the network between them", () => {
+    it.effect("lets their nodes call each other, unless the caller or the target is isolated", () =>
+      Effect.gen(function* () {
+        const { a, b, relayTo } = yield* startBoth()
+        assert.strictEqual(yield* relayTo("a/n2"), "ok")
 
-      // An isolated target cannot be reached, but the other nodes of its cluster can.
-      yield* a.isolate("n2")
-      assert.deepEqual([yield* relayTo("a/n2"), yield* relayTo("a/n1")], ["OutcomeUnknown", "ok"])
+        // An isolated target cannot be reached, but the other nodes of its cluster can.
+        yield* a.isolate("n2")
+        assert.deepEqual([yield* relayTo("a/n2"), yield* relayTo("a/n1")], ["OutcomeUnknown", "ok"])
 
-      // A partition separates the caller, b/n1, only from the nodes of its own cluster.
-      yield* Effect.andThen(a.heal, b.partition(["n1"]))
-      assert.deepEqual([yield* relayTo("a/n2"), yield* relayTo("b/n2")], ["ok", "OutcomeUnknown"])
+        // A partition separates the caller, b/n1, only from the nodes of its own cluster.
+        yield* a.heal
+        yield* b.partition(["n1"])
+        assert.deepEqual([yield* relayTo("a/n2"), yield* relayTo("b/n2")], ["ok", "OutcomeUnknown"])
 
-      // An isolated caller reaches only itself.
-      yield* b.isolate("n1")
-      assert.deepEqual([yield* relayTo("a/n2"), yield* relayTo("b/n1")], ["OutcomeUnknown", "ok"])
-    })
-  )
+        // An isolated caller reaches only itself.
+        yield* b.isolate("n1")
+        assert.deepEqual([yield* relayTo("a/n2"), yield* relayTo("b/n1")], ["OutcomeUnknown", "ok"])
+      })
+    )
 
-  it.effect("refuse a network fault that would have no effect, and say why", () =>
-    Effect.gen(function* () {
-      const { a, relayTo } = yield* startBoth()
-      // Faults accept the name of a client only after this call.
-      a.client("ann")
-      for (const [fault, expected] of [
+    it.effect("refuses a fault that would have no effect, and says why", () =>
+      Effect.gen(function* () {
+        const { a, relayTo } = yield* startBoth()
+        // Asking for a client registers its name. Until then, faults would refuse "ann" as unknown.
+        a.client("ann")
+
         // These two concern the link between b/n1 and Ann, but neither of them is a node of the cluster a.
-        [a.cut({ from: "b/n1", to: "ann" }), "use the cluster of a node at one of its ends"],
-        [a.partition(["ann"], ["n1", "b/n1"]), "use the cluster of a node at one of its ends"],
+        assert.include(
+          yield* outcomeOf(a.cut({ from: "b/n1", to: "ann" })),
+          "use the cluster of a node at one of its ends"
+        )
+        assert.include(
+          yield* outcomeOf(a.partition(["ann"], ["n1", "b/n1"])),
+          "use the cluster of a node at one of its ends"
+        )
         // The id and the address of one node are on different sides.
-        [a.partition(["n1"], ["a/n1"]), "names n1 twice"],
+        assert.include(yield* outcomeOf(a.partition(["n1"], ["a/n1"])), "names n1 twice")
         // The node belongs to the other cluster.
-        [a.isolate("b/n1"), "expected one of n1, n2, n3"],
+        assert.include(yield* outcomeOf(a.isolate("b/n1")), "expected one of n1, n2, n3")
         // The client's name is misspelled.
-        [a.cut({ from: "n1", to: "an" }), "expected one of n1, n2, n3, ann, b/n1"]
-      ] as const)
-        assert.include(yield* outcomeOf(fault), expected)
+        assert.include(
+          yield* outcomeOf(a.cut({ from: "n1", to: "an" })),
+          "expected one of n1, n2, n3, ann, b/n1"
+        )
 
-      // None of the refused faults has cut b/n1 off from a/n1.
-      assert.strictEqual(yield* relayTo("a/n1"), "ok")
-    })
-  )
+        // None of the refused faults has cut b/n1 off from a/n1.
+        assert.strictEqual(yield* relayTo("a/n1"), "ok")
+      })
+    )
 
-  it.effect("apply the settings that the caller's cluster has for a link between them", () =>
-    Effect.gen(function* () {
-      const { b, relayTo } = yield* startBoth()
-      yield* b.setLinks({ requestLoss: 1 }, { from: "n1", to: "a/n2" })
-      assert.deepEqual([yield* relayTo("a/n2"), yield* relayTo("a/n1")], ["OutcomeUnknown", "ok"])
-    })
-  )
+    it.effect("applies the settings that the caller's cluster has for a link between them", () =>
+      Effect.gen(function* () {
+        const { b, relayTo } = yield* startBoth()
+        yield* b.setLinks({ requestLoss: 1 }, { from: "n1", to: "a/n2" })
+        assert.deepEqual([yield* relayTo("a/n2"), yield* relayTo("a/n1")], ["OutcomeUnknown", "ok"])
+      })
+    )
 
-  it.effect("get a call from the finalizer of a stopped node, but not from that of a killed one", () =>
-    Effect.gen(function* () {
-      const { b } = yield* startBoth()
-      yield* Effect.andThen(b.kill("n1"), b.stop("n2"))
-      const farewells = b.trace().filter((line) => line.includes(`>> a/n1 echo("farewell")`))
-      // A line of the trace begins with the time and the sender.
-      const senders = farewells.map((line) => line.trim().split(/ +/)[1])
-      assert.deepEqual(senders, ["b/n2"])
-    })
-  )
+    it.effect("carries a call from the finalizer of a stopped node, but not from that of a killed one", () =>
+      Effect.gen(function* () {
+        const { b } = yield* startBoth()
+        yield* b.kill("n1")
+        yield* b.stop("n2")
+        const farewells = b.trace().filter((line) => line.includes(`>> a/n1 echo("farewell")`))
+        // A line of the trace begins with the time and the sender.
+        const senders = farewells.map((line) => line.trim().split(/ +/)[1])
+        assert.deepEqual(senders, ["b/n2"])
+      })
+    )
+  })
 
   it.effect(
     "share one trace of faults, notes, logs, calls and commands, whose times match those in a counterexample",
@@ -272,7 +287,8 @@ describe("two clusters that are joined with the option `beside`", () => {
         const recorder = yield* Linearizability.makeRecorder<Linearizability.KvInput, string>()
 
         // At 1000 ms, cause a fault, a note, a command in each cluster, and a call from Ann via b/n1 to a/n1.
-        yield* Effect.andThen(b.isolate("n3"), a.note("now it counts"))
+        yield* b.isolate("n3")
+        yield* a.note("now it counts")
         yield* a.node(leader).start(bytes("milk"))
         yield* b.node(yield* b.awaitLeader()).start(bytes(`{"op":"put"}`))
         const call = a.client("ann").connect(Relay, "b/n1").relay("a/n1")
@@ -311,6 +327,7 @@ describe("two clusters that are joined with the option `beside`", () => {
   it.effect("abort a wait in one cluster at once when the other fails, and name their seed", () =>
     Effect.gen(function* () {
       const test = Effect.gen(function* () {
+        // The command kills a fiber in the cluster a, while the test waits in the cluster b.
         const { a, b } = yield* startBoth({ onCommand: () => Effect.die("broken") })
         yield* a.node(yield* a.awaitLeader()).start(bytes("x"))
         yield* b.until("never", () => false)
@@ -395,6 +412,7 @@ describe("the option compareSnapshots", () => {
 
   it.effect("fails the test if no two nodes have taken a snapshot at the same index", () =>
     Effect.gen(function* () {
+      // Only n2 takes a snapshot at index 2, only n3 at index 3, and so on.
       const snapshotAt = (index: number, nodeId: string) => (nodeId === `n${index}` ? "{}" : undefined)
       assert.include(yield* outcomeWith(snapshotAt, { compareSnapshots: true }), "had nothing to compare")
     })

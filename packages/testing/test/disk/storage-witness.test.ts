@@ -48,6 +48,21 @@ const falsifiedOnReopening = (falsify: Falsify): Storage => {
   }
 }
 
+/** Makes a storage that fails its second write. Its bug is that it then goes on accepting writes. */
+const failingOnlySecondWrite = (): Storage => {
+  let writeCount = 0
+  return {
+    open: (owner) =>
+      Effect.map(MemoryDisk.make().storage.open(owner), (store) => ({
+        ...store,
+        write: (batch) => {
+          writeCount += 1
+          return writeCount === 2 ? Effect.fail(diskFailed) : store.write(batch)
+        }
+      }))
+  }
+}
+
 /** Opens the store, runs `use`, and closes the store again. */
 const withStore = <A, E>(storage: Storage, use: (store: LogStore) => Effect.Effect<A, E>) =>
   Effect.scoped(Effect.flatMap(storage.open(owner), use))
@@ -55,12 +70,23 @@ const withStore = <A, E>(storage: Storage, use: (store: LogStore) => Effect.Effe
 /** Opens and closes the store. The witness checks a store's contents whenever it is opened. */
 const reopen = (storage: Storage) => withStore(storage, () => Effect.void)
 
-/**
- * Writes a vote for n1 in term 1, and two blocks of entries: 1 to 3, and 4 to 5. The arguments of `block` are
- * the first index, the term and the number of entries, which is 1 by default.
- */
+/** The term of all votes and entries in these tests. */
+const term = 1
+
+/** A block of the entries from index `first` to `last`. */
+const entries = ({ first, last }: { readonly first: number; readonly last: number }) => {
+  const count = last - first + 1
+  return block(first, term, count)
+}
+
+const voteForN1 = vote(term, "n1")
+
 const writeVoteAndFiveEntries = (store: LogStore) =>
-  StorageContractKit.writeAll(store, [vote(1, "n1"), append(block(1, 1, 3)), append(block(4, 1, 2))])
+  StorageContractKit.writeAll(store, [
+    voteForN1,
+    append(entries({ first: 1, last: 3 })),
+    append(entries({ first: 4, last: 5 }))
+  ])
 
 /** The message of the witness's `StorageBroken`, or `undefined` after a success. */
 const complaintOf = (exit: Exit.Exit<unknown, unknown>): string | undefined => {
@@ -121,7 +147,7 @@ describe("the storage witness", () => {
     Effect.gen(function* () {
       const message = yield* complaintOnReopening((recovered) => ({
         ...recovered,
-        blocks: [...recovered.blocks, block(6, 1)]
+        blocks: [...recovered.blocks, entries({ first: 6, last: 6 })]
       }))
       assert.match(message ?? "", /the log has 6 entries, not 5/)
     })
@@ -130,7 +156,7 @@ describe("the storage witness", () => {
   it.effect("detects that entries which were truncated have returned", () =>
     Effect.gen(function* () {
       const message = yield* complaintOnReopening(
-        (recovered) => ({ ...recovered, blocks: [...recovered.blocks, block(4, 1, 2)] }),
+        (recovered) => ({ ...recovered, blocks: [...recovered.blocks, entries({ first: 4, last: 5 })] }),
         // `truncate(4)` removes the entries from index 4 on.
         (store) => Effect.andThen(writeVoteAndFiveEntries(store), store.write(truncate(4)))
       )
@@ -147,7 +173,9 @@ describe("the storage witness", () => {
 
         // The write of a third block reports an error, and `fate` decides whether the block is on the disk.
         yield* disk.failNextWrite(owner, fate)
-        yield* withStore(witness.storage, (store) => Effect.flip(store.write(append(block(6, 1)))))
+        yield* withStore(witness.storage, (store) =>
+          Effect.flip(store.write(append(entries({ first: 6, last: 6 }))))
+        )
 
         // The witness accepts either, and from then on expects what it has found.
         yield* reopen(witness.storage)
@@ -159,25 +187,13 @@ describe("the storage witness", () => {
 
   it.effect("detects that an open store accepts a write after a failed one", () =>
     Effect.gen(function* () {
-      // This storage fails its second write. Its bug is that it then goes on accepting writes.
-      let writeCount = 0
-      const forgiving: Storage = {
-        open: (owner) =>
-          Effect.map(MemoryDisk.make().storage.open(owner), (store) => ({
-            ...store,
-            write: (batch) => {
-              writeCount += 1
-              return writeCount === 2 ? Effect.fail(diskFailed) : store.write(batch)
-            }
-          }))
-      }
-      const witness = StorageWitness.make(forgiving)
+      const witness = StorageWitness.make(failingOnlySecondWrite())
       const exit = yield* Effect.exit(
         withStore(witness.storage, (store) =>
           Effect.gen(function* () {
-            yield* store.write(vote(1, "n1"))
-            yield* Effect.flip(store.write(append(block(1, 1))))
-            yield* store.write(append(block(1, 1)))
+            yield* store.write(voteForN1)
+            yield* Effect.flip(store.write(append(entries({ first: 1, last: 1 }))))
+            yield* store.write(append(entries({ first: 1, last: 1 })))
           })
         )
       )

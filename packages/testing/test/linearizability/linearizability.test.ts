@@ -54,6 +54,7 @@ describe("on small random histories, the checker", () => {
   for (const [name, mix] of Object.entries(Generated.mixes)) {
     it(`agrees with trying every order, if a few values recur (mix: ${name})`, () => {
       const counts = compareWithAllOrders(Generated.randomHistory, mix, scaled(1_000))
+      // Each verdict must occur in more than a tenth of the histories, or the agreement would prove little.
       assert.isAbove(counts.Linearizable, scaled(100))
       assert.isAbove(counts.NotLinearizable, scaled(100))
     })
@@ -111,21 +112,30 @@ describe("on small random histories, the checker", () => {
   })
 })
 
-/** An operation that has returned `output`. The last argument has the times of its call and its return. */
-const ok = (
-  client: number,
-  input: KvInput,
-  output: KvOutput,
-  [callNanos, returnNanos]: readonly [number, number]
-): KvOperation => ({ client, input, callNanos, returnNanos, outcome: { _tag: "Ok", output } })
+/** Who has run an operation, and when. `during` has the times of its call and its return, in nanoseconds. */
+interface Call {
+  readonly client: number
+  readonly during: readonly [callNanos: number, returnNanos: number]
+}
 
-/** An operation that has ended without an output. */
-const notOk = (
-  client: number,
+const makeOperation = (
   input: KvInput,
-  _tag: "Fail" | "Unknown",
-  [callNanos, returnNanos]: readonly [number, number]
-): KvOperation => ({ client, input, callNanos, returnNanos, outcome: { _tag } })
+  { client, during }: Call,
+  outcome: KvOperation["outcome"]
+): KvOperation => {
+  const [callNanos, returnNanos] = during
+  return { client, input, callNanos, returnNanos, outcome }
+}
+
+/** An operation that has succeeded. A put or an append has no output, which is recorded as `null`. */
+const ok = (input: KvInput, { returns = null, ...call }: Call & { readonly returns?: KvOutput }) =>
+  makeOperation(input, call, { _tag: "Ok", output: returns })
+
+/** An operation that certainly had no effect. */
+const failed = (input: KvInput, call: Call) => makeOperation(input, call, { _tag: "Fail" })
+
+/** An operation whose client has given up without learning whether it had an effect. */
+const unknown = (input: KvInput, call: Call) => makeOperation(input, call, { _tag: "Unknown" })
 
 // The inputs of the hand-written histories, all for the key "x". A get of a missing key returns `null`.
 const get = { op: "get", key: "x" } as const
@@ -142,62 +152,148 @@ const verdictOf = (...operations: ReadonlyArray<KvOperation>) =>
 describe("on hand-written histories, the checker", () => {
   it("accepts the empty history, and a read that finds an unwritten key missing", () => {
     assert.strictEqual(verdictOf(), "Linearizable")
-    assert.strictEqual(verdictOf(ok(1, get, null, [0, 1])), "Linearizable")
+    assert.strictEqual(verdictOf(ok(get, { client: 1, during: [0, 1], returns: null })), "Linearizable")
   })
 
   it("rejects a read of an overwritten value, unless the read overlaps the write that replaced it", () => {
-    const writes = [ok(1, put("a"), null, [0, 1]), ok(1, put("b"), null, [2, 3])]
-    assert.strictEqual(verdictOf(...writes, ok(2, get, "b", [4, 5])), "Linearizable")
-    assert.strictEqual(verdictOf(...writes, ok(2, get, "a", [4, 5])), "NotLinearizable")
-    assert.strictEqual(verdictOf(...writes, ok(2, get, "a", [2, 5])), "Linearizable")
+    const writes = [ok(put("a"), { client: 1, during: [0, 1] }), ok(put("b"), { client: 1, during: [2, 3] })]
+    assert.strictEqual(
+      verdictOf(...writes, ok(get, { client: 2, during: [4, 5], returns: "b" })),
+      "Linearizable"
+    )
+    assert.strictEqual(
+      verdictOf(...writes, ok(get, { client: 2, during: [4, 5], returns: "a" })),
+      "NotLinearizable"
+    )
+    assert.strictEqual(
+      verdictOf(...writes, ok(get, { client: 2, during: [2, 5], returns: "a" })),
+      "Linearizable"
+    )
   })
 
   it("rejects a read of a value that was never written", () => {
-    assert.strictEqual(verdictOf(ok(1, put("a"), null, [0, 9]), ok(2, get, "b", [1, 2])), "NotLinearizable")
+    assert.strictEqual(
+      verdictOf(
+        ok(put("a"), { client: 1, during: [0, 9] }),
+        ok(get, { client: 2, during: [1, 2], returns: "b" })
+      ),
+      "NotLinearizable"
+    )
   })
 
   it("accepts concurrent appends in the opposite order of their calls, but not the loss of one", () => {
-    const first = ok(1, append("a"), null, [0, 4])
-    const second = ok(2, append("b"), null, [1, 3])
-    assert.strictEqual(verdictOf(first, second, ok(3, get, "ba", [5, 6])), "Linearizable")
-    assert.strictEqual(verdictOf(first, second, ok(3, get, "b", [5, 6])), "NotLinearizable")
+    const first = ok(append("a"), { client: 1, during: [0, 4] })
+    const second = ok(append("b"), { client: 2, during: [1, 3] })
+    assert.strictEqual(
+      verdictOf(first, second, ok(get, { client: 3, during: [5, 6], returns: "ba" })),
+      "Linearizable"
+    )
+    assert.strictEqual(
+      verdictOf(first, second, ok(get, { client: 3, during: [5, 6], returns: "b" })),
+      "NotLinearizable"
+    )
   })
 
   it("rejects two compare-and-sets that both replace the same value", () => {
     assert.strictEqual(
       verdictOf(
-        ok(1, put("0"), null, [0, 1]),
-        ok(1, cas("0", "1"), true, [2, 5]),
-        ok(2, cas("0", "2"), true, [3, 4])
+        ok(put("0"), { client: 1, during: [0, 1] }),
+        ok(cas("0", "1"), { client: 1, during: [2, 5], returns: true }),
+        ok(cas("0", "2"), { client: 2, during: [3, 4], returns: true })
       ),
       "NotLinearizable"
     )
   })
 
   it("rejects two clients that read two writes in opposite order", () => {
-    const writes = [ok(1, put("a"), null, [0, 9]), ok(2, put("b"), null, [0, 9])]
+    const writes = [ok(put("a"), { client: 1, during: [0, 9] }), ok(put("b"), { client: 2, during: [0, 9] })]
     /** Two reads in a row, while both writes are still running. */
     const reads = (client: number, first: string, second: string) => [
-      ok(client, get, first, [1, 3]),
-      ok(client, get, second, [4, 8])
+      ok(get, { client, during: [1, 3], returns: first }),
+      ok(get, { client, during: [4, 8], returns: second })
     ]
     assert.strictEqual(verdictOf(...writes, ...reads(3, "a", "b"), ...reads(4, "a", "b")), "Linearizable")
     assert.strictEqual(verdictOf(...writes, ...reads(3, "a", "b"), ...reads(4, "b", "a")), "NotLinearizable")
   })
 
-  it("accepts an unknown write that takes effect never, or long after its client has given up", () => {
-    const unknown = notOk(1, put("late"), "Unknown", [0, 1])
-    const other = ok(2, put("b"), null, [2, 3])
-    assert.strictEqual(verdictOf(unknown, other, ok(2, get, "b", [4, 5])), "Linearizable")
+  it("checks a delete's report of whether the key existed, if it makes one", () => {
+    const written = ok(put("a"), { client: 1, during: [0, 1] })
     assert.strictEqual(
-      verdictOf(unknown, other, ok(2, get, "b", [4, 5]), ok(2, get, "late", [100, 101])),
+      verdictOf(
+        written,
+        ok(remove, { client: 1, during: [2, 3], returns: true }),
+        ok(get, { client: 1, during: [4, 5], returns: null })
+      ),
+      "Linearizable"
+    )
+    assert.strictEqual(
+      verdictOf(written, ok(remove, { client: 1, during: [2, 3], returns: false })),
+      "NotLinearizable"
+    )
+    assert.strictEqual(verdictOf(ok(remove, { client: 1, during: [2, 3], returns: null })), "Linearizable")
+  })
+
+  it("treats operations as concurrent if one begins when the other returns", () => {
+    assert.strictEqual(
+      verdictOf(
+        ok(put("a"), { client: 1, during: [0, 5] }),
+        ok(get, { client: 2, during: [5, 6], returns: null })
+      ),
+      "Linearizable"
+    )
+    assert.strictEqual(
+      verdictOf(
+        ok(put("a"), { client: 1, during: [0, 5] }),
+        ok(get, { client: 2, during: [6, 7], returns: null })
+      ),
+      "NotLinearizable"
+    )
+  })
+
+  it("checks each key separately, and names the key that is not linearizable", () => {
+    const getOfY = { op: "get", key: "y" } as const
+    const verdict = Linearizability.check(KvModel, [
+      ok(put("a"), { client: 1, during: [0, 1] }),
+      ok(get, { client: 1, during: [2, 3], returns: "a" }),
+      ok(getOfY, { client: 2, during: [2, 3], returns: "a" })
+    ])
+    assert(verdict._tag === "NotLinearizable")
+    assert.strictEqual(verdict.partition, `key "y"`)
+  })
+
+  it("throws if an operation returns before its call", () => {
+    assert.throws(
+      () => verdictOf(ok(get, { client: 1, during: [5, 4], returns: null })),
+      /client 1 is called at 5 ns and returns at 4 ns/
+    )
+  })
+})
+
+describe("on hand-written histories with unknown or failed writes, the checker", () => {
+  it("accepts an unknown write that takes effect never, or long after its client has given up", () => {
+    const lateWrite = unknown(put("late"), { client: 1, during: [0, 1] })
+    const other = ok(put("b"), { client: 2, during: [2, 3] })
+    assert.strictEqual(
+      verdictOf(lateWrite, other, ok(get, { client: 2, during: [4, 5], returns: "b" })),
+      "Linearizable"
+    )
+    assert.strictEqual(
+      verdictOf(
+        lateWrite,
+        other,
+        ok(get, { client: 2, during: [4, 5], returns: "b" }),
+        ok(get, { client: 2, during: [100, 101], returns: "late" })
+      ),
       "Linearizable"
     )
   })
 
   it("rejects an unknown write that is read before its call", () => {
     assert.strictEqual(
-      verdictOf(ok(2, get, "late", [0, 1]), notOk(1, put("late"), "Unknown", [2, 3])),
+      verdictOf(
+        ok(get, { client: 2, during: [0, 1], returns: "late" }),
+        unknown(put("late"), { client: 1, during: [2, 3] })
+      ),
       "NotLinearizable"
     )
   })
@@ -205,97 +301,81 @@ describe("on hand-written histories, the checker", () => {
   it("rejects an unknown write that takes effect twice", () => {
     assert.strictEqual(
       verdictOf(
-        notOk(1, put("late"), "Unknown", [0, 1]),
-        ok(2, get, "late", [4, 5]),
-        ok(2, put("b"), null, [6, 7]),
-        ok(2, get, "late", [8, 9])
+        unknown(put("late"), { client: 1, during: [0, 1] }),
+        ok(get, { client: 2, during: [4, 5], returns: "late" }),
+        ok(put("b"), { client: 2, during: [6, 7] }),
+        ok(get, { client: 2, during: [8, 9], returns: "late" })
       ),
       "NotLinearizable"
     )
   })
 
   it("counts each unknown append at most once", () => {
-    const unknown = [notOk(1, append("a"), "Unknown", [0, 1]), notOk(2, append("a"), "Unknown", [0, 1])]
-    assert.strictEqual(verdictOf(...unknown, ok(3, get, "aa", [2, 3])), "Linearizable")
-    assert.strictEqual(verdictOf(...unknown, ok(3, get, "aaa", [2, 3])), "NotLinearizable")
+    const twoAppends = [
+      unknown(append("a"), { client: 1, during: [0, 1] }),
+      unknown(append("a"), { client: 2, during: [0, 1] })
+    ]
+    assert.strictEqual(
+      verdictOf(...twoAppends, ok(get, { client: 3, during: [2, 3], returns: "aa" })),
+      "Linearizable"
+    )
+    assert.strictEqual(
+      verdictOf(...twoAppends, ok(get, { client: 3, during: [2, 3], returns: "aaa" })),
+      "NotLinearizable"
+    )
   })
 
   it("requires that a write with the outcome Fail has no effect", () => {
     assert.strictEqual(
-      verdictOf(notOk(1, put("a"), "Fail", [0, 1]), ok(2, get, "a", [2, 3])),
+      verdictOf(
+        failed(put("a"), { client: 1, during: [0, 1] }),
+        ok(get, { client: 2, during: [2, 3], returns: "a" })
+      ),
       "NotLinearizable"
     )
     assert.strictEqual(
-      verdictOf(notOk(1, put("a"), "Fail", [0, 1]), ok(2, get, null, [2, 3])),
+      verdictOf(
+        failed(put("a"), { client: 1, during: [0, 1] }),
+        ok(get, { client: 2, during: [2, 3], returns: null })
+      ),
       "Linearizable"
     )
   })
 
   it("accepts a compare-and-set that misses the last known value only if an unknown write explains it", () => {
-    const write = ok(1, put("a"), null, [0, 1])
-    const unknownWrite = notOk(2, put("it was never read"), "Unknown", [2, 3])
-    const missedCas = ok(1, cas("a", "b"), false, [4, 5])
+    const write = ok(put("a"), { client: 1, during: [0, 1] })
+    const unknownWrite = unknown(put("it was never read"), { client: 2, during: [2, 3] })
+    const missedCas = ok(cas("a", "b"), { client: 1, during: [4, 5], returns: false })
     assert.strictEqual(verdictOf(write, unknownWrite, missedCas), "Linearizable")
     assert.strictEqual(verdictOf(write, missedCas), "NotLinearizable")
-  })
-
-  it("checks a delete's report of whether the key existed, if it makes one", () => {
-    const written = ok(1, put("a"), null, [0, 1])
-    assert.strictEqual(
-      verdictOf(written, ok(1, remove, true, [2, 3]), ok(1, get, null, [4, 5])),
-      "Linearizable"
-    )
-    assert.strictEqual(verdictOf(written, ok(1, remove, false, [2, 3])), "NotLinearizable")
-    assert.strictEqual(verdictOf(ok(1, remove, null, [2, 3])), "Linearizable")
-  })
-
-  it("treats operations as concurrent if one begins when the other returns", () => {
-    assert.strictEqual(verdictOf(ok(1, put("a"), null, [0, 5]), ok(2, get, null, [5, 6])), "Linearizable")
-    assert.strictEqual(verdictOf(ok(1, put("a"), null, [0, 5]), ok(2, get, null, [6, 7])), "NotLinearizable")
-  })
-
-  it("checks each key separately, and names the key that is not linearizable", () => {
-    const getOfY = { op: "get", key: "y" } as const
-    const verdict = Linearizability.check(KvModel, [
-      ok(1, put("a"), null, [0, 1]),
-      ok(1, get, "a", [2, 3]),
-      ok(2, getOfY, "a", [2, 3])
-    ])
-    assert(verdict._tag === "NotLinearizable")
-    assert.strictEqual(verdict.partition, `key "y"`)
-  })
-
-  it("throws if an operation returns before its call", () => {
-    assert.throws(() => verdictOf(ok(1, get, null, [5, 4])), /client 1 is called at 5 ns and returns at 4 ns/)
   })
 })
 
 describe("with the model of a single register, the checker", () => {
   /** A successful operation that takes 1 ns. The calls below are 2 ns apart, so none of them overlap. */
-  const okAt = (
+  const okInRegister = (
     input: RegisterInput,
-    output: RegisterOutput,
-    callNanos: number
+    { callNanos, returns }: { readonly callNanos: number; readonly returns: RegisterOutput }
   ): Operation<RegisterInput, RegisterOutput> => ({
     client: 1,
     input,
     callNanos,
     returnNanos: callNanos + 1,
-    outcome: { _tag: "Ok", output }
+    outcome: { _tag: "Ok", output: returns }
   })
   const swap = { op: "cas", from: 1, to: 2 } as const
 
   it("accepts a compare-and-set that succeeds only while the register has the expected value", () => {
     // These are the operations of the workload lin-kv of Maelstrom, Jepsen's workbench.
     const history = [
-      okAt({ op: "read" }, null, 0),
-      okAt(swap, false, 2),
-      okAt({ op: "write", value: 1 }, null, 4),
-      okAt(swap, true, 6),
-      okAt({ op: "read" }, 2, 8)
+      okInRegister({ op: "read" }, { callNanos: 0, returns: null }),
+      okInRegister(swap, { callNanos: 2, returns: false }),
+      okInRegister({ op: "write", value: 1 }, { callNanos: 4, returns: null }),
+      okInRegister(swap, { callNanos: 6, returns: true }),
+      okInRegister({ op: "read" }, { callNanos: 8, returns: 2 })
     ]
     assert.strictEqual(Linearizability.check(RegisterModel, history)._tag, "Linearizable")
-    const swappedTwice = [...history, okAt(swap, true, 10)]
+    const swappedTwice = [...history, okInRegister(swap, { callNanos: 10, returns: true })]
     assert.strictEqual(Linearizability.check(RegisterModel, swappedTwice)._tag, "NotLinearizable")
   })
 })
@@ -303,11 +383,11 @@ describe("with the model of a single register, the checker", () => {
 describe("the counterexample", () => {
   it("has the longest valid order and the operations that do not fit after it, also as text", () => {
     const verdict = Linearizability.check(KvModel, [
-      ok(1, put("a"), null, [0, 1]),
-      ok(1, put("b"), null, [2, 3]),
-      ok(2, get, "b", [4, 5]),
-      ok(2, get, "a", [6, 7]), // This read is stale.
-      ok(1, put("c"), null, [8, 9])
+      ok(put("a"), { client: 1, during: [0, 1] }),
+      ok(put("b"), { client: 1, during: [2, 3] }),
+      ok(get, { client: 2, during: [4, 5], returns: "b" }),
+      ok(get, { client: 2, during: [6, 7], returns: "a" }), // This read is stale.
+      ok(put("c"), { client: 1, during: [8, 9] })
     ])
     assert(verdict._tag === "NotLinearizable")
 
@@ -332,20 +412,6 @@ describe("the counterexample", () => {
     assert.include(text, `the state is then: "b"`)
     assert.include(text, `the rest begins with:\n  client 1   put "c"`)
   })
-
-  it("gives way to the verdict TooHard if maxSteps is too small, with the advice to raise it", () => {
-    const operations = Generated.longHistory({
-      seed: 1,
-      count: 200,
-      clients: 10,
-      mix: Generated.mixes.register
-    })
-    const verdict = Linearizability.check(KvModel, operations, { maxSteps: 50 })
-    assert(verdict._tag === "TooHard")
-    // The search may go a little beyond its limit, but not far.
-    assert.isAtMost(verdict.steps, 100)
-    assert.include(Linearizability.render(KvModel, verdict), "Raise maxSteps")
-  })
 })
 
 // These tests bound the cost in steps instead of seconds, because that holds on every host. A step takes well
@@ -364,6 +430,20 @@ describe("on long histories, the checker", () => {
     })
   }
 
+  it("gives the verdict TooHard if maxSteps is too small, with the advice to raise it", () => {
+    const operations = Generated.longHistory({
+      seed: 1,
+      count: 200,
+      clients: 10,
+      mix: Generated.mixes.register
+    })
+    const verdict = Linearizability.check(KvModel, operations, { maxSteps: 50 })
+    assert(verdict._tag === "TooHard")
+    // The search may go a little beyond its limit, but not far.
+    assert.isAtMost(verdict.steps, 100)
+    assert.include(Linearizability.render(KvModel, verdict), "Raise maxSteps")
+  })
+
   it("accepts 20,000 operations of one client in at most three steps each, without a stack overflow", () => {
     const operations = Generated.longHistory({
       seed: 1,
@@ -373,27 +453,33 @@ describe("on long histories, the checker", () => {
     })
     const verdict = Linearizability.check(KvModel, operations)
     assert.strictEqual(verdict._tag, "Linearizable")
-    assert.isAtMost(verdict.steps, 60_000)
+    assert.isAtMost(verdict.steps, 3 * 20_000)
   })
+
+  /** The clients with lower numbers are left for the other operations of a test. */
+  const firstWriter = 10
 
   /** 500 puts of distinct values by distinct clients, one in each nanosecond from 0 to 499. */
   const unknownWrites = Array.from({ length: 500 }, (_, index) =>
-    notOk(index + 10, put(`u${index}`), "Unknown", [index, index])
+    unknown(put(`u${index}`), { client: firstWriter + index, during: [index, index] })
   )
 
   it("finds a stale read after 500 unknown writes, without trying all their combinations", () => {
     const staleRead = [
-      ok(1, put("a"), null, [1000, 1001]),
-      ok(1, put("b"), null, [1002, 1003]),
-      ok(2, get, "a", [1004, 1005])
+      ok(put("a"), { client: 1, during: [1000, 1001] }),
+      ok(put("b"), { client: 1, during: [1002, 1003] }),
+      ok(get, { client: 2, during: [1004, 1005], returns: "a" })
     ]
     const verdict = Linearizability.check(KvModel, [...unknownWrites, ...staleRead])
     assert.strictEqual(verdict._tag, "NotLinearizable")
-    assert.isAtMost(verdict.steps, 20_000)
+    // That allows 40 steps for each unknown write, whereas they have 2^500 combinations.
+    assert.isAtMost(verdict.steps, 40 * unknownWrites.length)
   })
 
   it("accepts 500 unknown writes whose values are read much later, one after the other", () => {
-    const reads = unknownWrites.map((_, index) => ok(3, get, `u${index}`, [2000 + index, 2000 + index]))
+    const reads = unknownWrites.map((_, index) =>
+      ok(get, { client: 3, during: [2000 + index, 2000 + index], returns: `u${index}` })
+    )
     assert.strictEqual(verdictOf(...unknownWrites, ...reads), "Linearizable")
   })
 })

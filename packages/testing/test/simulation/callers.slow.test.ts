@@ -10,7 +10,7 @@
 import * as Caller from "@effect-raft/core/Caller"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
-import { assert, it } from "@effect/vitest"
+import { assert, describe, it } from "@effect/vitest"
 import * as Array from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
@@ -53,7 +53,7 @@ type History = ReadonlyArray<Call<never, unknown>>
  * The workload. Each command is sent at random as the client's own web user, such as "user 3", as the banned
  * user, or as the server, which has no caller.
  */
-const calls = {
+const mixedCallers = {
   next: ({ rng }: Pick<Turn<never, never>, "rng">): WhoAmI => ({
     _tag: "WhoAmI",
     as: rng.oneOf(["user", "banned", "server"])
@@ -84,7 +84,7 @@ const deniedReply = "banned: Denied"
 /** The cast lets both state machines share a test, although their states have different types. */
 const machines = [
   ["in memory", InMemory],
-  ["in SQL", InSql as never]
+  ["in SQL", InSql as unknown as typeof InMemory]
 ] as const
 
 it.effect.each(machines)(
@@ -97,79 +97,90 @@ it.effect.each(machines)(
         history = [...history, ...historyOfRun]
         return undefined
       }
-      const workload = RaftTest.workload(machine, { ...calls, check })
+      const workload = RaftTest.workload(machine, { ...mixedCallers, check })
       yield* RaftTest.simulate(machine, workload, { runs: 6, duration: "4 seconds", operationsPerSecond: 20 })
       assert.sameMembers(repliesOf(history), [...allowedReplies, deniedReply])
     })
 )
 
-// `at` says in which processes the spike's clients run: the leader's, the followers', or a remote client's.
-for (const [name, machine] of machines)
-  it.each([
-    ["leader", false],
-    ["followers", true],
-    ["client", true]
-  ] as const)(
-    `a state machine ${name} sees the caller of each command of a load spike (at: %s, sessions: %s)`,
-    (at, hasSessions) => {
-      const plan = DrawPlan.faultFreePlan("1", { size: 3, durationMillis: 3_000, operationsPerSecond: 5 })
-      const fault = { _tag: "LoadSpike", at, hasSessions, perSecond: 50, timeoutMillis: 1_000 } as const
-      const { failure, history } = Simulation.run(machine, calls, {
-        ...plan,
-        faults: [{ atMillis: 1_500, forMillis: 1_000, fault }]
-      })
-      assert.isUndefined(failure?.message)
-      const callsOfSpike = history.filter(({ client }) => client >= plan.clients)
-      const replies = repliesOf(callsOfSpike)
-      // A node denies the command of a remote client before it reaches the log, so that call has no reply.
-      assert.sameMembers(replies, at === "client" ? allowedReplies : [...allowedReplies, deniedReply])
-    }
-  )
+/**
+ * Each load spike lasts for one second, and begins in the middle of a run of three seconds without other
+ * faults.
+ */
+const spikeTimes = { atMillis: 1_500, forMillis: 1_000 }
+const quietRun = { size: 3, durationMillis: 3_000, operationsPerSecond: 5 }
+const seed = "1"
 
-it("a run passes although the handler throws for the commands of a load spike", () => {
-  // Such a call fails, but its command is in the log. If the simulator recorded it as having had no effect,
-  // it would then report that entry as one that no call explains.
-  class Throwing extends StateMachine.Service<Throwing>()("test/Throwing", {
-    state: Schema.Int,
-    initial: 0,
-    commands: {
-      Add: {
-        payload: { client: Schema.Int },
-        apply: (state, { client }) => {
-          if (client > 0) throw new Error("a bug in the handler")
-          return { state: state + 1 }
+/**
+ * `at` says in which processes the spike's clients run: the leader's, the followers', or a remote client's.
+ */
+const spikes = [
+  { at: "leader", hasSessions: false, expectedReplies: [...allowedReplies, deniedReply] },
+  { at: "followers", hasSessions: true, expectedReplies: [...allowedReplies, deniedReply] },
+  // A node denies the command of a remote client before it reaches the log, so that call has no reply.
+  { at: "client", hasSessions: true, expectedReplies: allowedReplies }
+] as const
+
+describe("in a load spike", () => {
+  for (const [name, machine] of machines)
+    it.each(spikes)(
+      `a state machine ${name} sees the caller of each command (at: $at, sessions: $hasSessions)`,
+      ({ at, hasSessions, expectedReplies }) => {
+        const plan = DrawPlan.faultFreePlan(seed, quietRun)
+        const fault = { _tag: "LoadSpike", at, hasSessions, perSecond: 50, timeoutMillis: 1_000 } as const
+        const { failure, history } = Simulation.run(machine, mixedCallers, {
+          ...plan,
+          faults: [{ ...spikeTimes, fault }]
+        })
+        assert.isUndefined(failure?.message)
+        const callsOfSpike = history.filter(({ client }) => client >= plan.clients)
+        assert.sameMembers(repliesOf(callsOfSpike), [...expectedReplies])
+      }
+    )
+
+  it("a run passes although the handler throws for the spike's commands", () => {
+    // Such a call fails, but its command is in the log. If the simulator recorded it as having had no effect,
+    // it would then report that entry as one that no call explains.
+    class Throwing extends StateMachine.Service<Throwing>()("test/Throwing", {
+      state: Schema.Int,
+      initial: 0,
+      commands: {
+        Add: {
+          payload: { client: Schema.Int },
+          apply: (state, { client }) => {
+            if (client > 0) throw new Error("a bug in the handler")
+            return { state: state + 1 }
+          }
         }
       }
-    }
-  }) {}
-  // The only regular client has the number 0, so just the commands of the load spike throw.
-  const plan = DrawPlan.faultFreePlan("1", {
-    size: 3,
-    clients: 1,
-    durationMillis: 3_000,
-    operationsPerSecond: 5
+    }) {}
+    // The only regular client has the number 0, so just the commands of the load spike throw.
+    const plan = DrawPlan.faultFreePlan(seed, { ...quietRun, clients: 1 })
+    const fault = {
+      _tag: "LoadSpike",
+      at: "leader",
+      hasSessions: false,
+      perSecond: 5,
+      timeoutMillis: 1_000
+    } as const
+    const { failure, history } = Simulation.run(
+      Throwing,
+      { next: ({ client }) => ({ _tag: "Add", client }) as const },
+      { ...plan, faults: [{ ...spikeTimes, fault }] }
+    )
+    assert.isUndefined(failure?.message)
+    assert.isNotEmpty(history.filter(({ client }) => client > 0))
   })
-  const fault = {
-    _tag: "LoadSpike",
-    at: "leader",
-    hasSessions: false,
-    perSecond: 5,
-    timeoutMillis: 1_000
-  } as const
-  const { failure, history } = Simulation.run(
-    Throwing,
-    { next: ({ client }) => ({ _tag: "Add", client }) as const },
-    { ...plan, faults: [{ atMillis: 1_500, forMillis: 1_000, fault }] }
-  )
-  assert.isUndefined(failure?.message)
-  assert.isNotEmpty(history.filter(({ client }) => client > 0))
 })
 
 it.effect(
   "a simulation dies with an explanation if the workload's `caller` returns one that is not a web user",
   () =>
     Effect.gen(function* () {
-      const workload = RaftTest.workload(InMemory, { ...calls, caller: () => ({ kind: "timer", id: null }) })
+      const workload = RaftTest.workload(InMemory, {
+        ...mixedCallers,
+        caller: () => ({ kind: "timer", id: null })
+      })
       const defect = yield* Effect.catchDefect(
         RaftTest.simulate(InMemory, workload, { runs: 1 }),
         Effect.succeed

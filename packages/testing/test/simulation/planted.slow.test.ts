@@ -59,64 +59,76 @@ const randomnessReport = (called: string) =>
 const mutationReport = /handler of Add changed its state in place/
 
 /** What each faulty handler does wrong, the handler, and the report that it must cause. */
-const bugs: ReadonlyArray<readonly [description: string, apply: Apply, report: RegExp]> = [
-  ["calls Math.random", (state) => add(state, Math.random()), randomnessReport("Math.random")],
-  [
-    "calls randomUUID of node:crypto",
-    (state) => add(state, randomUUID().length),
-    randomnessReport("crypto.randomUUID")
-  ],
-  [
-    "calls randomUUIDv7",
-    (state) => add(state, randomUUIDv7().length),
-    randomnessReport("crypto.randomUUIDv7")
-  ],
-  [
-    "calls getRandomValues",
-    (state) => add(state, crypto.getRandomValues(new Uint8Array(1)).length),
-    randomnessReport("crypto.getRandomValues")
-  ],
-  [
-    "stores Date.now in whole seconds",
-    (state) => add(state, Math.floor(Date.now() / 1000)),
-    clockReport("Date.now")
-  ],
-  [
-    "uses Date.now only in a condition",
-    (state, n) => (Date.now() > farDeadline ? { error: new Refused() } : add(state, n)),
-    clockReport("Date.now")
-  ],
-  ["calls new Date()", (state) => add(state, new Date().getFullYear()), clockReport("new Date")],
-  [
-    "calls performance.now",
-    (state) => add(state, Math.sign(performance.now())),
-    clockReport("performance.now")
-  ],
-  ["calls process.hrtime", (state) => add(state, process.hrtime().length), clockReport("process.hrtime")],
-  [
-    "mutates the state",
-    (state, n) => {
+const bugs: ReadonlyArray<{ readonly mistake: string; readonly apply: Apply; readonly report: RegExp }> = [
+  {
+    mistake: "calls Math.random",
+    apply: (state) => add(state, Math.random()),
+    report: randomnessReport("Math.random")
+  },
+  {
+    mistake: "calls randomUUID of node:crypto",
+    apply: (state) => add(state, randomUUID().length),
+    report: randomnessReport("crypto.randomUUID")
+  },
+  {
+    mistake: "calls randomUUIDv7",
+    apply: (state) => add(state, randomUUIDv7().length),
+    report: randomnessReport("crypto.randomUUIDv7")
+  },
+  {
+    mistake: "calls getRandomValues",
+    apply: (state) => add(state, crypto.getRandomValues(new Uint8Array(1)).length),
+    report: randomnessReport("crypto.getRandomValues")
+  },
+  {
+    mistake: "stores Date.now in whole seconds",
+    apply: (state) => add(state, Math.floor(Date.now() / 1000)),
+    report: clockReport("Date.now")
+  },
+  {
+    mistake: "uses Date.now only in a condition",
+    apply: (state, n) => (Date.now() > farDeadline ? { error: new Refused() } : add(state, n)),
+    report: clockReport("Date.now")
+  },
+  {
+    mistake: "calls new Date()",
+    apply: (state) => add(state, new Date().getFullYear()),
+    report: clockReport("new Date")
+  },
+  {
+    mistake: "calls performance.now",
+    apply: (state) => add(state, Math.sign(performance.now())),
+    report: clockReport("performance.now")
+  },
+  {
+    mistake: "calls process.hrtime",
+    apply: (state) => add(state, process.hrtime().length),
+    report: clockReport("process.hrtime")
+  },
+  {
+    mistake: "mutates the state",
+    apply: (state, n) => {
       state.items.push(n)
       return { state }
     },
-    mutationReport
-  ],
+    report: mutationReport
+  },
   // The remaining bugs affect only one of the numbers from 1 to 8 that the tests add.
-  [
-    "mutates the state and then returns an error",
-    (state, n) => {
+  {
+    mistake: "mutates the state and then returns an error",
+    apply: (state, n) => {
       if (n !== 5) return add(state, n)
       state.items.push(-1)
       return { error: new Refused() }
     },
-    mutationReport
-  ],
-  [
-    "returns a state that its Schema rejects",
-    (state, n) => add(state, n === 7 ? NaN : n),
-    /handler of Add returned a state that its Schema rejects[^]*items/
-  ],
-  ["throws", (state, n) => (n === 7 ? assert.fail("oops") : add(state, n)), /oops/]
+    report: mutationReport
+  },
+  {
+    mistake: "returns a state that its Schema rejects",
+    apply: (state, n) => add(state, n === 7 ? NaN : n),
+    report: /handler of Add returned a state that its Schema rejects[^]*items/
+  },
+  { mistake: "throws", apply: (state, n) => (n === 7 ? assert.fail("oops") : add(state, n)), report: /oops/ }
 ]
 
 /** Adds the numbers from 1 to 8 in order, and ignores the error `Refused`. */
@@ -156,81 +168,89 @@ describe.each(Object.entries(userTests))("a test with %s", (_, userTest) => {
     })
   )
 
-  for (const [description, apply, report] of bugs)
-    it.effect(`reports a handler that ${description}`, () =>
+  for (const { mistake, apply, report } of bugs)
+    it.effect(`reports a handler that ${mistake}`, () =>
       Effect.gen(function* () {
         assert.match(yield* reportOf(userTest(defineItems(apply))), report)
       })
     )
 })
 
-it.effect("a correct state machine with classes, errors, Results and Dates in its state is accepted", () => {
-  class Key extends Schema.Class<Key>("Key")({ n: Schema.Int }) {
-    next() {
-      return this.n + 1
-    }
-  }
-  class Rich extends StateMachine.Service<Rich>()("test/Rich", {
-    state: Schema.HashMap(
-      Key,
-      Schema.Struct({
-        plain: Schema.Struct({ n: Schema.Int }),
-        result: Schema.Result(Schema.Date, Refused),
-        exit: Schema.Exit(Schema.Int, Refused, Schema.Never)
-      })
-    ),
-    initial: HashMap.empty(),
-    commands: {
-      Add: {
-        payload: { n: Schema.Int },
-        success: Schema.Boolean,
-        apply: (state, { n }) => ({
-          state: HashMap.set(state, new Key({ n }), {
-            // A snapshot turns this instance into a plain object, which must not count as a difference.
-            plain: new Key({ n }),
-            result: n === 1 ? Result.succeed(new Date(n)) : Result.fail(new Refused()),
-            exit: n === 1 ? Exit.succeed(n) : Exit.fail(new Refused())
-          }),
-          // The check for `new Date()` must not change how a Date looks to the handler.
-          success: new Date(n).constructor === Date
-        })
+describe("the checks of a state", () => {
+  it.effect(
+    "a correct state machine with classes, errors, Results and Dates in its state is accepted",
+    () => {
+      class Key extends Schema.Class<Key>("Key")({ n: Schema.Int }) {
+        next() {
+          return this.n + 1
+        }
       }
+      class Rich extends StateMachine.Service<Rich>()("test/Rich", {
+        state: Schema.HashMap(
+          Key,
+          Schema.Struct({
+            plain: Schema.Struct({ n: Schema.Int }),
+            result: Schema.Result(Schema.Date, Refused),
+            exit: Schema.Exit(Schema.Int, Refused, Schema.Never)
+          })
+        ),
+        initial: HashMap.empty(),
+        commands: {
+          Add: {
+            payload: { n: Schema.Int },
+            success: Schema.Boolean,
+            apply: (state, { n }) => ({
+              state: HashMap.set(state, new Key({ n }), {
+                // A snapshot turns this instance into a plain object, which must not count as a difference.
+                plain: new Key({ n }),
+                result: n === 1 ? Result.succeed(new Date(n)) : Result.fail(new Refused()),
+                exit: n === 1 ? Exit.succeed(n) : Exit.fail(new Refused())
+              }),
+              // The check for `new Date()` must not change how a Date looks to the handler.
+              success: new Date(n).constructor === Date
+            })
+          }
+        }
+      }) {}
+      return Effect.gen(function* () {
+        const client = (yield* RaftTest.make(Rich)).client(Rich)
+        // 1 stores successes, and 2 stores failures.
+        for (const n of [1, 2]) assert.isTrue(yield* client.Add({ n }))
+      })
     }
-  }) {}
-  return Effect.gen(function* () {
-    const client = (yield* RaftTest.make(Rich)).client(Rich)
-    // 1 stores successes, and 2 stores failures.
-    for (const n of [1, 2]) assert.isTrue(yield* client.Add({ n }))
-  })
+  )
+
+  it.effect("a field that the state's Schema lacks is reported, because a snapshot would drop it", () =>
+    Effect.gen(function* () {
+      const stateWithExtraField = { name: "a", count: 1 } as { name: string }
+      class Lossy extends StateMachine.Service<Lossy>()("test/Lossy", {
+        state: Schema.Struct({ name: Schema.String }),
+        initial: { name: "" },
+        commands: { Set: { apply: () => ({ state: stateWithExtraField }) } }
+      }) {}
+      const test = Effect.flatMap(RaftTest.make(Lossy, { size: 1 }), ({ client }) => client(Lossy).Set())
+      assert.match(
+        yield* reportOf(Effect.scoped(test)),
+        /state\.count is 1 .* but undefined after a snapshot/
+      )
+    })
+  )
+
+  it.effect("a migration that mutates the previous state is reported", () =>
+    Effect.gen(function* () {
+      class Next extends StateMachine.Service<Next>()("test/Items", {
+        previous: defineItems(add),
+        migrate: (state) => {
+          state.items.push(0)
+          return state
+        },
+        commands: { Keep: { apply: (state) => ({ state }) } }
+      }) {}
+      const test = Effect.flatMap(RaftTest.make(Next, { size: 1 }), ({ client }) => client(Next).Keep())
+      assert.match(yield* reportOf(Effect.scoped(test)), /migration to version 1 changed its state in place/)
+    })
+  )
 })
-
-it.effect("a field that the state's Schema lacks is reported, because a snapshot would drop it", () =>
-  Effect.gen(function* () {
-    const stateWithExtraField = { name: "a", count: 1 } as { name: string }
-    class Lossy extends StateMachine.Service<Lossy>()("test/Lossy", {
-      state: Schema.Struct({ name: Schema.String }),
-      initial: { name: "" },
-      commands: { Set: { apply: () => ({ state: stateWithExtraField }) } }
-    }) {}
-    const test = Effect.flatMap(RaftTest.make(Lossy, { size: 1 }), ({ client }) => client(Lossy).Set())
-    assert.match(yield* reportOf(Effect.scoped(test)), /state\.count is 1 .* but undefined after a snapshot/)
-  })
-)
-
-it.effect("a migration that mutates the previous state is reported", () =>
-  Effect.gen(function* () {
-    class Next extends StateMachine.Service<Next>()("test/Items", {
-      previous: defineItems(add),
-      migrate: (state) => {
-        state.items.push(0)
-        return state
-      },
-      commands: { Keep: { apply: (state) => ({ state }) } }
-    }) {}
-    const test = Effect.flatMap(RaftTest.make(Next, { size: 1 }), ({ client }) => client(Next).Keep())
-    assert.match(yield* reportOf(Effect.scoped(test)), /migration to version 1 changed its state in place/)
-  })
-)
 
 describe("if the states of the nodes diverge", () => {
   it.effect.each(["make", "simulate"] as const)(

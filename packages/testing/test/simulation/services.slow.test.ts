@@ -9,7 +9,7 @@
  * "Liveness" if a client gets no answer after the faults have ended, and "App" if the service itself fails.
  */
 import { Raft } from "@effect-raft/core/Raft"
-import { assert, it } from "@effect/vitest"
+import { assert, describe, it } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -32,7 +32,7 @@ type Bug =
   | "takes no snapshots"
 
 /** The bug that the service has. A test selects it with `Effect.provideService`. */
-const Bug = Context.Reference<Bug>("test/Bug", { defaultValue: () => "none" })
+const SelectedBug = Context.Reference<Bug>("test/Bug", { defaultValue: () => "none" })
 
 /** The service. `id` identifies a request, and is the same in all attempts to send it. */
 class Store extends Context.Service<
@@ -43,11 +43,11 @@ class Store extends Context.Service<
 const snapshotEveryEntries = 5
 
 /** Runs the service on one node. Reads go through the log like appends, which makes them linearizable. */
-const layer = Layer.effect(
+const storeLayer = Layer.effect(
   Store,
   Effect.gen(function* () {
     const raft = yield* Raft
-    const bug = yield* Bug
+    const bug = yield* SelectedBug
     if (bug === "cannot start" && raft.nodeId === "n3") return yield* Effect.die("no port")
 
     // The replicated state: the text, and the ids of the requests that have been applied.
@@ -64,6 +64,7 @@ const layer = Layer.effect(
         appliedIds = new Set(savedIds)
       }
       if (message._tag !== "Command") return
+      // This bug strikes only once the service has worked for a few entries.
       if (bug === "throws" && message.index > 5) throw new Error("a bug in the store")
 
       const [id, input] = JSON.parse(text(message.command)) as [string, Input]
@@ -118,12 +119,12 @@ const workloadOf = (
 /** A single group has no id. The empty key is a prefix of all its addresses. */
 const singleGroupWorkload = workloadOf([""])
 
-const options = { duration: "5 seconds", runs: 20 } as const
+const defaultOptions = { duration: "5 seconds", runs: 20 } as const
 
 /** Simulates one group of a service that has this bug, and returns the failure. There must be one. */
 const failureWith = (bug: Bug, seeds: { seed?: number; runs?: number } = {}) =>
-  RaftTest.simulateService(layer, singleGroupWorkload, { ...options, ...seeds }).pipe(
-    Effect.provideService(Bug, bug),
+  RaftTest.simulateService(storeLayer, singleGroupWorkload, { ...defaultOptions, ...seeds }).pipe(
+    Effect.provideService(SelectedBug, bug),
     Effect.catchDefect(Effect.succeed),
     Effect.map((failed) =>
       failed instanceof RaftTest.SimulationFailed ? failed : assert.fail(`${bug} passes`)
@@ -146,10 +147,10 @@ it.effect(
       const background = Effect.forever(Effect.delay(countRound, "1 second"))
 
       const { counters, operations } = yield* RaftTest.simulateService(
-        { a: layer, b: layer },
+        { a: storeLayer, b: storeLayer },
         { ...workloadOf(groupIds), background },
         {
-          ...options,
+          ...defaultOptions,
           runs,
           trace: true,
           onRun: (_, { history, trace }): undefined => {
@@ -183,9 +184,8 @@ it.effect(
     })
 )
 
-it.effect(
-  "a service that applies duplicates fails with a counterexample, and its seed repeats that exactly",
-  () =>
+describe("a service with a bug", () => {
+  it.effect("fails with a counterexample if it applies duplicates, and its seed repeats that exactly", () =>
     Effect.gen(function* () {
       const { message, report } = yield* failureWith("applies duplicates")
       // The message has, in this order: the verdict, the times of the calls that contradict each other, the
@@ -198,23 +198,24 @@ it.effect(
       const again = yield* failureWith("applies duplicates", { seed: report.seed, runs: 1 })
       assert.deepEqual([again.message, again.report.trace], [message, report.trace])
     })
-)
+  )
 
-it.effect("if a service throws even without faults, the message of the failure lists no fault", () =>
-  Effect.map(failureWith("throws"), ({ message }) => {
-    assert.match(message, /^App: The app of n\d has a fiber that died: Error: a bug in the store/)
-    // Each fault that is needed for the failure would have a line such as "  at 1200 ms for 300 ms: …".
-    assert.notMatch(message, /^ {2}at \d+ ms for/m)
-  })
-)
+  it.effect("fails with a message that lists no fault if it throws even without faults", () =>
+    Effect.map(failureWith("throws"), ({ message }) => {
+      assert.match(message, /^App: The app of n\d has a fiber that died: Error: a bug in the store/)
+      // Each fault that is needed for the failure would have a line such as "  at 1200 ms for 300 ms: …".
+      assert.notMatch(message, /^ {2}at \d+ ms for/m)
+    })
+  )
 
-it.effect.each([
-  ["reads locally", "History"],
-  ["never answers", "Liveness"],
-  ["cannot start", "App"]
-] as const)("a service that $0 violates the property $1", ([bug, property]) =>
-  Effect.map(failureWith(bug), ({ report }) => assert.strictEqual(report.failure?.property, property))
-)
+  it.effect.each([
+    ["reads locally", "History"],
+    ["never answers", "Liveness"],
+    ["cannot start", "App"]
+  ] as const)("violates the property $1 if it $0", ([bug, property]) =>
+    Effect.map(failureWith(bug), ({ report }) => assert.strictEqual(report.failure?.property, property))
+  )
+})
 
 it.effect.each([
   [{ runs: 0 }, /^runs: /],
@@ -224,8 +225,8 @@ it.effect.each([
   // These options are useless only because the service of this test takes no snapshots.
   [{ runs: 1, duration: 1000, compareSnapshots: true }, /had nothing to compare/]
 ] as const)("options with which nothing would be tested are refused: $0", ([uselessOptions, expected]) =>
-  RaftTest.simulateService(layer, singleGroupWorkload, uselessOptions).pipe(
-    Effect.provideService(Bug, "takes no snapshots"),
+  RaftTest.simulateService(storeLayer, singleGroupWorkload, uselessOptions).pipe(
+    Effect.provideService(SelectedBug, "takes no snapshots"),
     Effect.catchDefect(Effect.succeed),
     Effect.map((error) => assert.match((error as Error).message, expected))
   )
