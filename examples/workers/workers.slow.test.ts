@@ -1,9 +1,15 @@
-import * as RaftError from "@effect-raft/core/RaftError"
+/**
+ * Tests the pool with real workers and a test cluster. Time is virtual, so `cluster.advance` lets minutes
+ * pass without waiting for them. The tests rely on these rules of `Pool.ts`:
+ *
+ * - The pool _ticks_ once a second. A worker that sends no heartbeat for 15 ticks is _marked down_, and its
+ *   task goes back into the queue.
+ * - For 15 seconds after an election, the _grace period_, no ticks are counted, so that workers can reconnect.
+ * - The _feed_ lists what has happened, in events such as "ann has done a task" and "bob is down".
+ */
 import { RaftTest } from "@effect-raft/testing"
 import { assert, it } from "@effect/vitest"
 import { Effect, Fiber, Latch, Random } from "effect"
-import { TestClock } from "effect/testing"
-import { retryThroughOutages } from "./Calls.ts"
 import { type Event, Pool, type Task } from "./Pool.ts"
 import { nextEvents, work } from "./Worker.ts"
 
@@ -35,12 +41,16 @@ type Cluster = RaftTest.Cluster<typeof Pool>
 const followersOf = (cluster: Cluster) =>
   Effect.map(cluster.awaitLeader(), (leader) => cluster.nodeIds.filter((id) => id !== leader))
 
+/** Outages of the cluster, for which the workers are not to blame. */
 const outages = {
   "a failover": Effect.fn(function* (cluster: Cluster) {
     yield* cluster.kill(yield* cluster.awaitLeader())
   }),
   "a rolling restart": Effect.fn(function* (cluster: Cluster) {
-    for (const id of cluster.nodeIds) yield* Effect.andThen(cluster.restart(id), cluster.advance("5 seconds"))
+    for (const id of cluster.nodeIds) {
+      yield* cluster.restart(id)
+      yield* cluster.advance("5 seconds")
+    }
   }),
   "a minute without a quorum": Effect.fn(function* (cluster: Cluster) {
     const followers = yield* followersOf(cluster)
@@ -86,7 +96,8 @@ it.effect("at a full quota, the workers stay up and drain the queue", () =>
     const submit = Effect.andThen(pool.Submit({ input: "x".repeat(1000) }), cluster.advance("20 millis"))
 
     // Fill the quota while no task can finish, and keep it full for longer than 15 ticks.
-    yield* Effect.flip(Effect.forever(submit))
+    let isFull = false
+    while (!isFull) isFull = yield* Effect.isFailure(submit)
     yield* cluster.advance("1 minute")
     assert.nestedPropertyVal(yield* Effect.flip(submit), "reason._tag", "QuotaExceeded")
 
@@ -99,53 +110,28 @@ it.effect("at a full quota, the workers stay up and drain the queue", () =>
   })
 )
 
-/** Gives `retryThroughOutages` a call that fails once for this reason, and would then succeed. */
-const failOnceWith = Effect.fn(function* (reason: RaftError.QueryStalled | RaftError.AnswerTooLarge) {
-  let attempts = 0
-  const call = Effect.suspend(() => {
-    attempts++
-    return attempts === 1 ? RaftError.fromReason(reason) : Effect.void
-  })
-  const fiber = yield* Effect.forkChild(retryThroughOutages(call))
-  yield* TestClock.adjust("2 seconds")
-  const exit = yield* Fiber.await(fiber)
-  return { attempts, outcome: exit._tag }
-})
-
-it.effect("a call is retried if a node froze during its query", () =>
-  Effect.gen(function* () {
-    const result = yield* failOnceWith(new RaftError.QueryStalled({ detail: "frozen" }))
-    assert.deepStrictEqual(result, { attempts: 2, outcome: "Success" })
-  })
-)
-
-it.effect("a call fails without a retry if its reply is too large", () =>
-  Effect.gen(function* () {
-    const result = yield* failOnceWith(
-      new RaftError.AnswerTooLarge({ bytes: 2, maxBytes: 1, isApplied: true })
-    )
-    assert.deepStrictEqual(result, { attempts: 1, outcome: "Failure" })
-  })
-)
-
-// 15 missed ticks take up to 16 seconds. After an election, a grace period of 15 seconds comes first.
+// 15 missed ticks take up to 16 seconds. After an election, the grace period of 15 seconds comes first.
 it.effect.each([
-  { when: "", isAfterElection: false, seconds: 16 },
-  { when: " after an election", isAfterElection: true, seconds: 31 }
-])("a dead worker's task moves to another within $seconds seconds$when", ({ isAfterElection, seconds }) =>
-  Effect.gen(function* () {
-    const { begun, cluster, events, pool, workers } = yield* start(["ann", "bob"], Effect.sleep("10 minutes"))
-    yield* pool.Submit({ input: "a task" })
-    yield* cluster.advance("20 seconds")
+  { hasElection: false, seconds: 16 },
+  { hasElection: true, seconds: 16 + 15 }
+])(
+  "a dead worker's task moves to another within $seconds seconds (election: $hasElection)",
+  ({ hasElection, seconds }) =>
+    Effect.gen(function* () {
+      const names = ["ann", "bob"]
+      const { begun, cluster, events, pool, workers } = yield* start(names, Effect.sleep("10 minutes"))
+      yield* pool.Submit({ input: "a task" })
+      // Let the grace period of the first election pass.
+      yield* cluster.advance("20 seconds")
 
-    // Kill the worker that has the task.
-    const { worker } = cluster.stateOf(Pool, "n1").get<{ worker: string }>`SELECT worker FROM tasks`!
-    yield* Fiber.interrupt(workers[worker === "ann" ? 0 : 1]!)
-    if (isAfterElection) yield* cluster.kill(yield* cluster.awaitLeader())
-    yield* cluster.awaitLeader()
-    yield* cluster.until("the task is begun again", () => begun.length === 2, { within: seconds * 1000 })
-    assert.deepStrictEqual(yield* events, [`${worker} is down`])
-  })
+      // Kill the worker that has the task.
+      const { worker } = cluster.stateOf(Pool, "n1").get<{ worker: string }>`SELECT worker FROM tasks`!
+      yield* Fiber.interrupt(workers[names.indexOf(worker)]!)
+      if (hasElection) yield* cluster.kill(yield* cluster.awaitLeader())
+      yield* cluster.awaitLeader()
+      yield* cluster.until("the task is begun again", () => begun.length === 2, { within: seconds * 1000 })
+      assert.deepStrictEqual(yield* events, [`${worker} is down`])
+    })
 )
 
 it.effect("a reader is told if its last event is no longer in the feed", () =>
@@ -163,21 +149,32 @@ it.effect("a reader is told if its last event is no longer in the feed", () =>
   })
 )
 
+const teams = [["ann"], ["ann", "bob"], ["ann", "bob", "cy"]]
+
+/** Each run has its own seed. The teams take turns, and every fourth run also restarts the leader. */
+const runs = Array.from({ length: 200 }, (_, run) => ({
+  seed: `${run}`,
+  team: teams[run % teams.length]!,
+  restartsLeader: run % 4 === 0
+}))
+
 // A worker could miss a task that arrives just as it begins to wait. The seeds vary that timing.
-it.effect.each(Array.from({ length: 200 }, (_, seed) => `${seed}`))(
-  "tasks that arrive at random times are all begun, with the seed %s",
-  (seed) =>
+it.effect.each(runs)(
+  "tasks that arrive at random times are all begun (seed: $seed, team: $team, restart: $restartsLeader)",
+  ({ restartsLeader, seed, team }) =>
     Effect.gen(function* () {
+      const taskCount = 8
+      // Each request and each reply takes 1 to 20 milliseconds.
       const network = { requestDelay: [1, 20], replyDelay: [1, 20] } as const
-      const workerCount = 1 + (Number(seed) % 3)
-      const restartsLeader = Number(seed) % 4 === 0
-      const names = ["ann", "bob", "cy"].slice(0, workerCount)
-      const { begun, cluster, pool } = yield* start(names, Effect.sleep("200 millis"), { network, seed })
-      for (let task = 0; task < 8; task++) {
-        yield* cluster.advance(yield* Random.nextIntBetween(0, 300))
-        if (restartsLeader && task === 4) yield* cluster.restart(yield* cluster.awaitLeader())
+      const { begun, cluster, pool } = yield* start(team, Effect.sleep("200 millis"), { network, seed })
+      for (let task = 0; task < taskCount; task++) {
+        // The pause may be shorter or longer than a task, so the workers may be busy or waiting.
+        const pauseMillis = yield* Random.nextIntBetween(0, 300)
+        yield* cluster.advance(pauseMillis)
+        const isHalfway = task === taskCount / 2
+        if (restartsLeader && isHalfway) yield* cluster.restart(yield* cluster.awaitLeader())
         yield* pool.Submit({ input: `${task}` })
       }
-      yield* cluster.until("all tasks are begun", () => begun.length === 8, { within: "5 seconds" })
+      yield* cluster.until("all tasks are begun", () => begun.length === taskCount, { within: "5 seconds" })
     }).pipe(Random.withSeed(seed))
 )

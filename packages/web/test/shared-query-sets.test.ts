@@ -17,7 +17,7 @@ import * as Stream from "effect/Stream"
 import * as Caller from "@effect-raft/core/Caller"
 import type { RaftError } from "@effect-raft/core/RaftError"
 import * as StateMachine from "@effect-raft/core/StateMachine"
-import { QuerySet } from "@effect-raft/core/unstable"
+import { type Answers, QuerySet } from "@effect-raft/core/unstable"
 import * as SharedQuerySets from "../src/internal/SharedQuerySets.ts"
 
 /** `Refuse` goes through the log, but fails and changes nothing. */
@@ -40,37 +40,68 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
 
 const asUser = (user: string) => Effect.provideService(Caller.Current, Caller.web(user))
 
+/** Each query is added with a label, which its results carry. Here that is the query's factor. */
+type Label = number
+
+/** A set whose results are rendered as strings. */
+type CounterSet = SharedQuerySets.SharedQuerySet<Label, string>
+
+/** Makes an empty set that can hold `Times` queries of this service. */
+const makeSet = (counter: Pick<Counter["Service"], "Times">): CounterSet => {
+  // A set takes queries of any state machine, so it doesn't know the type of their payloads.
+  const changes = counter.Times.changes as Answers.Changes
+  const makeEmptySet = SharedQuerySets.make({ Times: { changes, render: String } })
+  return makeEmptySet<Label>()
+}
+
+/** Adds the query for `factor` times the total, until the Scope closes. */
+const addTimes = (set: CounterSet, factor: number) => set.add("Times", { factor }, factor)
+
+/**
+ * Describes a state in one line: its results in the order of their factors, and then the keys that it
+ * reports. So "2 20 a" means that the total is now 2, and includes the command with the key "a".
+ */
+const toLine = Effect.fnUntraced(function* ({ includedKeys, results }: SharedQuerySets.State<Label, string>) {
+  const sorted = results.toSorted((a, b) => a.label - b.label)
+  const answers = yield* Effect.forEach(sorted, ({ answer }) => answer)
+  return [...answers, ...includedKeys].join(" ").trim()
+})
+
+/**
+ * Opens the set for ann, and adds a line to `seen` for each of its states. While `mayContinue` is closed, the
+ * subscriber gets stuck after it has recorded one more state.
+ */
+const subscribe = Effect.fnUntraced(function* (set: CounterSet) {
+  const mayContinue = yield* Latch.make(true)
+  const seen: Array<string> = []
+  const record = Effect.fnUntraced(function* (state: SharedQuerySets.State<Label, string>) {
+    seen.push(yield* toLine(state))
+    yield* mayContinue.await
+  })
+  const oldestAcceptedIndex = 0
+  const recordAll = Stream.runForEach(set.states(oldestAcceptedIndex), record)
+  const subscriber = yield* Effect.forkScoped(asUser("ann")(recordAll))
+  return { mayContinue, seen, subscriber }
+})
+
 describe.each(["at", "remote"] as const)("through cluster.%s", (via) => {
   /**
-   * Opens a set for ann with two queries, for the total and for ten times the total, and waits for their
-   * first results. `seen` gets a line for each later state: its results, and then the keys that it reports.
-   * So "2 20 a" means that the total is now 2, and includes the command with the key "a".
+   * Starts a cluster, and subscribes at a follower to a set with two queries: the total, and ten times the
+   * total.
    */
   const start = Effect.fnUntraced(function* (config: { readonly maxClientStreams?: number } = {}) {
     const cluster = yield* TestCluster.make(Counter, { size: 3, seed: "1", config })
     const leader = yield* cluster.awaitLeader()
     const follower = cluster.nodeIds.find((id) => id !== leader)!
-    const { changes } = (via === "remote" ? cluster.remote(Counter, follower) : cluster.at(follower)).Times
-    const set = SharedQuerySets.make({ Times: { changes: changes as never, render: String } })<number>()
-    /** While it is closed, the subscriber gets stuck after it has recorded one more state. */
-    const mayContinue = yield* Latch.make(true)
-    const seen: Array<string> = []
-    const record = Effect.fnUntraced(function* ({
-      includedKeys,
-      results
-    }: SharedQuerySets.State<number, string>) {
-      const answers = yield* Effect.forEach(
-        results.toSorted((a, b) => a.label - b.label),
-        ({ answer }) => answer
-      )
-      seen.push([...answers, ...includedKeys].join(" ").trim())
-      yield* mayContinue.await
-    })
-    // The last argument labels the results of the query, and `record` sorts by it.
-    for (const factor of [1, 10]) yield* set.add("Times", { factor }, factor)
-    const subscriber = yield* Effect.forkScoped(asUser("ann")(Stream.runForEach(set.states(0), record)))
+    const set = makeSet(via === "remote" ? cluster.remote(Counter, follower) : cluster.at(follower))
+    yield* addTimes(set, 1)
+    yield* addTimes(set, 10)
+    const { mayContinue, seen, subscriber } = yield* subscribe(set)
+
+    // Wait for the first results and discard them, so that the tests see only later states.
     yield* cluster.advance(100)
     seen.length = 0
+
     const atLeader = cluster.at(leader)
     /** Runs a command at the leader, and lets enough time pass for its state to reach the set. */
     const send = (name: "Add" | "Refuse", idempotencyKey: string, user = "ann") =>
@@ -78,7 +109,10 @@ describe.each(["at", "remote"] as const)("through cluster.%s", (via) => {
         asUser(user)(Effect.ignore(atLeader[name]({}, { idempotencyKey }))),
         cluster.advance(200)
       )
-    return { cluster, subscriber, mayContinue, seen, send, set }
+    /** Adds a query, waits for its result, and removes it again. */
+    const addTimesBriefly = (factor: number) =>
+      Effect.scoped(Effect.andThen(addTimes(set, factor), cluster.advance(100)))
+    return { addTimesBriefly, cluster, subscriber, mayContinue, seen, send, set }
   })
 
   it.effect(
@@ -124,10 +158,13 @@ describe.each(["at", "remote"] as const)("through cluster.%s", (via) => {
     () =>
       Effect.gen(function* () {
         const { cluster, mayContinue, seen, send, set } = yield* start()
-        // Watch one key too many: "displaced", then keys that no command uses, and then three more.
-        set.watchKey("displaced")
-        for (let unused = 3; unused < QuerySet.maxWatchedKeys; unused++) set.watchKey(`${unused}`)
-        for (const key of ["a", "b", "c"]) set.watchKey(key)
+        // The newer keys alone reach the limit, so they displace the oldest. No command uses the fillers.
+        const usedKeys = ["a", "b", "c"]
+        const fillers = Array.from(
+          { length: QuerySet.maxWatchedKeys - usedKeys.length },
+          (_, index) => `filler-${index}`
+        )
+        for (const key of ["displaced", ...fillers, ...usedKeys]) set.watchKey(key)
 
         yield* mayContinue.close
         for (const key of ["a", "b", "displaced", "c"]) yield* send("Add", key)
@@ -139,9 +176,9 @@ describe.each(["at", "remote"] as const)("through cluster.%s", (via) => {
 
   it.effect("adding and removing a query does not repeat the results of the others", () =>
     Effect.gen(function* () {
-      const { seen, send, set, cluster } = yield* start()
+      const { addTimesBriefly, seen, send } = yield* start()
       yield* send("Add", "a")
-      yield* Effect.scoped(Effect.andThen(set.add("Times", { factor: 5 }, 5), cluster.advance(100)))
+      yield* addTimesBriefly(5)
       yield* send("Add", "b")
       assert.deepEqual(seen, ["1 10", "5", "2 20"])
     })
@@ -151,15 +188,14 @@ describe.each(["at", "remote"] as const)("through cluster.%s", (via) => {
   if (via === "remote")
     it.effect("each query counts towards maxClientStreams until it is removed", () =>
       Effect.gen(function* () {
-        const { cluster, set, subscriber } = yield* start({ maxClientStreams: 4 })
+        const { addTimesBriefly, cluster, set, subscriber } = yield* start({ maxClientStreams: 4 })
 
         // The stream and its two queries count as three, so one more query at a time fits.
-        for (let round = 0; round < 3; round++)
-          yield* Effect.scoped(Effect.andThen(set.add("Times", { factor: 2 }, 2), cluster.advance(100)))
+        for (let round = 0; round < 3; round++) yield* addTimesBriefly(2)
         assert.isUndefined(subscriber.pollUnsafe())
 
         // Two more at once end the stream.
-        for (const factor of [2, 3]) yield* set.add("Times", { factor }, factor)
+        for (const factor of [2, 3]) yield* addTimes(set, factor)
         const error = yield* cluster.drive(Effect.flip(Fiber.join(subscriber)))
         assert.include((error as RaftError).message, "maxClientStreams (4)")
       })

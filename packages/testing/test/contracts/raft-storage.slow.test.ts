@@ -54,7 +54,7 @@ const reportsRetainedBytes =
 
 /** Loses all entries, compacted or not, when `makeRoom` asks for at least `leastBytes`. */
 const deletesAllToMakeRoom =
-  (leastBytes: number): Bug =>
+  ({ leastBytes }: { readonly leastBytes: number }): Bug =>
   ({ entries }) => {
     let isDeleted = false
     return {
@@ -98,38 +98,128 @@ const mergesIdentities: Bug = ({ recovered, saveIdentity }) => ({
   saveIdentity: (identity) => saveIdentity({ ...recovered.identity, ...identity })
 })
 
-// Each row has a description, the bug, a part of the name of the case that must fail, and that case's error.
-// The cases and their numbers are in `IdentityContract.ts` and `CatchUpContract.ts`.
-it.effect.each([
-  ["discards the identity", discardsIdentity, "has no identity", /identity is undefined/],
-  ["keeps only a part of the identity", savesOnlyKnownFields, "has no identity", /, not .*ofApplication/],
-  ["merges two identities", mergesIdentities, "has no identity", /ofApplication.*, not /],
-  ["retains nothing", overridesRetention({ bytes: 0 }), "they are compacted", /entry 1 is missing/],
-  ["retains too little", overridesRetention({ bytes: 1 }), "as is wanted", /less than 2 MiB/],
-  [
-    "ignores the cap on retained bytes",
-    overridesRetention({ maxBytes: Infinity }),
-    "beyond the cap",
-    /still retained/
-  ],
-  ["returns truncated entries", neverForgets, "that was truncated", /wrong entry 11/],
-  ["returns entries before a gap", neverForgets, "before the gap", /wrong entry 1:/],
-  ["returns entries that a snapshot has replaced", neverForgets, "snapshot has replaced", /wrong entry 1:/],
-  ["begins a read too early", readsOneEntryEarly, "while it writes and deletes", /it is at index/],
-  ["measures entries that it lacks", measuresMissingEntries, "they are compacted", /bytesFrom\(0\) is 0/],
-  ["counts uncompacted entries as retained", reportsRetainedBytes(1), "make room", /before any entry/],
-  ["never reports retained bytes", reportsRetainedBytes(0), "make room", /is 0 after/],
-  ["deletes entries when no room is needed", deletesAllToMakeRoom(0), "make room", /deleted entry 1$/],
-  ["deletes uncompacted entries to make room", deletesAllToMakeRoom(1), "make room", /not compacted/],
-  ["has one spool for all copies", sharesOneSpool, "spools two", /byte 0 of the snapshot is wrong/]
-] as const)("the suite detects a store that $0", ([, bug, partOfCaseName, expectedError]) =>
-  Effect.gen(function* () {
-    const { open } = MemoryStorage.make()
-    // "Many" says that this storage keeps a separate store for each node.
-    const { run } = Contract.cases({ homes: "Many" }).find(({ name }) => name.includes(partOfCaseName))!
-    const { message } = yield* Effect.provideService(Effect.flip(run), RaftStorage, {
-      open: (owner) => Effect.map(open(owner), (store) => ({ ...store, ...bug(store) }))
+interface BrokenStore {
+  /** Completes the title of the test. */
+  readonly flaw: string
+  readonly bug: Bug
+  /** The case of the suite that must fail. See `IdentityContract.ts` and `CatchUpContract.ts`. */
+  readonly caseName: string
+  /** That case's message. The indexes and sizes in it are those that the case uses. */
+  readonly error: RegExp
+}
+
+const brokenStores: ReadonlyArray<BrokenStore> = [
+  {
+    flaw: "discards the identity",
+    bug: discardsIdentity,
+    caseName: "has no identity when new, and then the last one that was saved",
+    error: /the identity is undefined/
+  },
+  {
+    flaw: "keeps only a part of the identity",
+    bug: savesOnlyKnownFields,
+    caseName: "has no identity when new, and then the last one that was saved",
+    // The expected identity, after "not", has the field that the store has dropped.
+    error: /the identity is .*, not .*"ofApplication"/
+  },
+  {
+    flaw: "merges two identities",
+    bug: mergesIdentities,
+    caseName: "has no identity when new, and then the last one that was saved",
+    // The recovered identity, before "not", still has a field of the one that was replaced.
+    error: /the identity is .*"ofApplication".*, not /
+  },
+  {
+    flaw: "retains nothing",
+    bug: overridesRetention({ bytes: 0 }),
+    caseName: "reads entries before and after they are compacted",
+    error: /entry 1 is missing/
+  },
+  {
+    flaw: "measures entries that it lacks",
+    bug: measuresMissingEntries,
+    caseName: "reads entries before and after they are compacted",
+    error: /bytesFrom\(0\) is 0/
+  },
+  {
+    flaw: "retains too little",
+    bug: overridesRetention({ bytes: 1 }),
+    caseName: "retains about as much as is wanted",
+    error: /less than 2 MiB are retained/
+  },
+  {
+    flaw: "ignores the cap on retained bytes",
+    bug: overridesRetention({ maxBytes: Infinity }),
+    caseName: "deletes entries beyond the cap",
+    error: /entry 1 is still retained/
+  },
+  {
+    flaw: "returns truncated entries",
+    bug: neverForgets,
+    caseName: "reads no entry that was truncated",
+    error: /has a wrong entry 11/
+  },
+  {
+    flaw: "returns entries before a gap",
+    bug: neverForgets,
+    caseName: "reads no entry before the gap that a leader's snapshot leaves",
+    error: /has a wrong entry 1:/
+  },
+  {
+    flaw: "returns entries that a snapshot has replaced",
+    bug: neverForgets,
+    caseName: "reads no entry that a leader's snapshot has replaced",
+    error: /has a wrong entry 1:/
+  },
+  {
+    flaw: "begins a read too early",
+    bug: readsOneEntryEarly,
+    caseName: "reads entries while it writes and deletes others",
+    error: /has a wrong entry .*: it is at index/
+  },
+  {
+    flaw: "counts uncompacted entries as retained",
+    bug: reportsRetainedBytes(1),
+    caseName: "measures its retained entries, and deletes no others to make room",
+    error: /retainedBytes is 1 before any entry is compacted/
+  },
+  {
+    flaw: "never reports retained bytes",
+    bug: reportsRetainedBytes(0),
+    caseName: "measures its retained entries, and deletes no others to make room",
+    error: /retainedBytes is 0 after 128 MiB were compacted/
+  },
+  {
+    flaw: "deletes entries when no room is needed",
+    bug: deletesAllToMakeRoom({ leastBytes: 0 }),
+    caseName: "measures its retained entries, and deletes no others to make room",
+    error: /makeRoom\(0\) has deleted entry 1$/
+  },
+  {
+    flaw: "deletes uncompacted entries to make room",
+    bug: deletesAllToMakeRoom({ leastBytes: 1 }),
+    caseName: "measures its retained entries, and deletes no others to make room",
+    error: /makeRoom has deleted entry \d+, which is not compacted/
+  },
+  {
+    flaw: "has one spool for all copies",
+    bug: sharesOneSpool,
+    caseName: "spools two copies beside a writer, and neither becomes the newest snapshot",
+    error: /byte 0 of the snapshot is wrong/
+  }
+]
+
+for (const { bug, caseName, error, flaw } of brokenStores)
+  it.effect(`the suite detects a store that ${flaw}`, () =>
+    Effect.gen(function* () {
+      const { open } = MemoryStorage.make()
+      // "Many" says that this storage keeps a separate store for each node.
+      const contractCase = Contract.cases({ homes: "Many" }).find(({ name }) => name === caseName)
+      assert(contractCase !== undefined, `the suite has no case "${caseName}"`)
+      const runOnBrokenStore = Effect.provideService(contractCase.run, RaftStorage, {
+        open: (owner) => Effect.map(open(owner), (store) => ({ ...store, ...bug(store) }))
+      })
+      const { message } = yield* Effect.flip(runOnBrokenStore)
+      assert.match(message, error)
     })
-    assert.match(message, expectedError)
-  })
-)
+  )

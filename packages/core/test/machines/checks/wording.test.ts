@@ -8,10 +8,11 @@
  * - Every error of up to 1 KiB counts as 256 bytes towards the limits of sessions and keys. Otherwise two
  *   releases would reach a limit at different commands.
  *
- * The first test runs a test cluster. The others call the tables of keys and sessions directly.
+ * The first two tests run a test cluster on virtual time. The others call the tables of keys and sessions
+ * directly.
  */
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
-import { assert, it } from "@effect/vitest"
+import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import { onVirtualTime } from "../../../../../tests/support/ClusterTest.ts"
@@ -19,6 +20,8 @@ import { KeyTable } from "../../../src/internal/machines/sessions/KeyTable.ts"
 import { SessionTable } from "../../../src/internal/machines/sessions/SessionTable.ts"
 import type { ApplyMeta } from "../../../src/internal/machines/model/ApplyMeta.ts"
 import { toCall } from "../../../src/internal/machines/model/IdempotencyKey.ts"
+import { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
+import { Term } from "../../../src/internal/raft/model/Term.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 
 class SoldOut extends Schema.TaggedError<SoldOut>()("SoldOut", { message: Schema.String }) {}
@@ -42,47 +45,74 @@ const shopWith = (message?: string) => {
   return Shop
 }
 
-it.effect.each([
-  ["rewords an error keeps running", "Sorry, we have sold out", "Follower"],
-  ["succeeds where the others fail is stopped", undefined, "Shutdown"]
-] as const)("a node that %s", ([title, editedMessage, expectedRole]) =>
-  onVirtualTime(
-    title,
-    Effect.gen(function* () {
-      const Shop = shopWith("Sold out")
-      const Edited = shopWith(editedMessage)
-      const options = {
-        size: 3,
-        seed: "1",
-        // The test cluster would otherwise fail the test at the first different reply.
-        isDeterministic: false,
-        config: { consistencyCheckIntervalMillis: 500 }
-      }
-      const cluster = yield* TestCluster.make(Shop, options, (nodeId) => (nodeId === "n3" ? Edited : Shop))
-      // The stop of n3 must not fail the test. This text is part of the message of `StateDiverged`.
-      cluster.testbed.failures.expect(({ detail }) => detail.includes("changed release of effect-raft"))
-      yield* cluster.advance("1 second")
+/** Starts a cluster in which `Buy` fails with "Sold out", except on the follower n3, which runs `Edited`. */
+const startWithEditedFollower = Effect.fnUntraced(function* (Edited: ReturnType<typeof shopWith>) {
+  const Shop = shopWith("Sold out")
+  const options = {
+    size: 3,
+    seed: "1",
+    // The test cluster would otherwise fail the test at the first different reply.
+    isDeterministic: false,
+    config: { consistencyCheckIntervalMillis: 500 }
+  }
+  const cluster = yield* TestCluster.make(Shop, options, (nodeId) => (nodeId === "n3" ? Edited : Shop))
+  yield* cluster.advance("1 second")
+  assert.notStrictEqual(yield* cluster.awaitLeader(), "n3", "the seed must make another node the leader")
+  return cluster
+})
 
-      // With an idempotency key, each node keeps its own reply.
-      const buy = cluster.at("n1").Buy({ item: "tea" }, { idempotencyKey: crypto.randomUUID() })
-      const error = yield* Effect.flip(buy)
-      assert.strictEqual(error.message, "Sold out")
+/** Sends one `Buy` to n1, which refuses it. The idempotency key makes each node keep its own reply. */
+const buyInVain = Effect.fnUntraced(function* (cluster: TestCluster.ClusterOf<ReturnType<typeof shopWith>>) {
+  const buy = cluster.at("n1").Buy({ item: "tea" }, { idempotencyKey: crypto.randomUUID() })
+  const error = yield* Effect.flip(buy)
+  assert.strictEqual(error.message, "Sold out")
+})
 
-      // Meanwhile the nodes compare their digests.
-      yield* cluster.advance("3 seconds")
-      assert.strictEqual((yield* cluster.node("n3").status).role, expectedRole)
-    })
+/** Long enough for the nodes to compare their digests several times. */
+const severalChecks = "3 seconds"
+
+describe("a follower with another release", () => {
+  it.effect("keeps running if it rewords an error", () =>
+    onVirtualTime(
+      "rewords an error keeps running",
+      Effect.gen(function* () {
+        const cluster = yield* startWithEditedFollower(shopWith("Sorry, we have sold out"))
+        yield* buyInVain(cluster)
+        yield* cluster.advance(severalChecks)
+        assert.strictEqual((yield* cluster.node("n3").status).role, "Follower")
+      })
+    )
   )
-)
 
-/** The log entry at which everything below is applied. It also identifies the session that it opens. */
-const entry = { index: 1, term: 1, uptimeMillis: 0, timestampMillis: 0, termStartMillis: 0 } as ApplyMeta
+  it.effect("stops if it succeeds where the others fail", () =>
+    onVirtualTime(
+      "succeeds where the others fail is stopped",
+      Effect.gen(function* () {
+        const ShopThatSucceeds = shopWith(undefined)
+        const cluster = yield* startWithEditedFollower(ShopThatSucceeds)
+        // A node that stops fails the test, unless that is expected.
+        cluster.testbed.failures.expect(({ detail }) =>
+          detail.startsWith("n3 stopped on its own with StateDiverged")
+        )
+        yield* buyInVain(cluster)
+        yield* cluster.advance(severalChecks)
+        assert.strictEqual((yield* cluster.node("n3").status).role, "Shutdown")
+      })
+    )
+  )
+})
+
+/** A session's id is the index and term of the log entry that has opened it. */
+const sessionId = { index: LogIndex.make(1), term: Term.make(1) }
+
+/** The metadata with which everything below is applied. It has only the fields that the tables read. */
+const meta = { ...sessionId, uptimeMillis: 0, timestampMillis: 0, termStartMillis: 0 } as ApplyMeta
 
 // Encoded replies of a given length. The first byte of a reply is 1 for an error, and 0 for a success.
 const errorOf = (bytes: number) => new Uint8Array(bytes).fill(1)
 const successOf = (bytes: number) => new Uint8Array(bytes)
 
-it("the length of an error decides how many keys a caller can use only if it is above 1 KiB", () => {
+describe("the table of idempotency keys", () => {
   /** Records `reply` under new keys until the table refuses one, and returns how many it has taken. */
   const countKeysUntilFull = (reply: Uint8Array) => {
     const keys = new KeyTable()
@@ -90,16 +120,22 @@ it("the length of an error decides how many keys a caller can use only if it is 
     let count = 0
     // For a new key, `findReply` returns something only if it refuses the call.
     while (keys.findReply(call(count)) === undefined) {
-      keys.recordReply(call(count), entry, reply)
+      keys.recordReply(call(count), meta, reply)
       count += 1
     }
     return count
   }
-  assert.strictEqual(countKeysUntilFull(errorOf(10)), countKeysUntilFull(errorOf(1024)))
-  assert.isBelow(countKeysUntilFull(errorOf(1025)), countKeysUntilFull(errorOf(1024)))
+
+  it("holds as many errors of 1 KiB as of 10 bytes", () => {
+    assert.strictEqual(countKeysUntilFull(errorOf(10)), countKeysUntilFull(errorOf(1024)))
+  })
+
+  it("holds fewer errors if they are longer than 1 KiB", () => {
+    assert.isBelow(countKeysUntilFull(errorOf(1025)), countKeysUntilFull(errorOf(1024)))
+  })
 })
 
-it("the length of an error of up to 1 KiB neither decides when a session is full, nor changes its digest", () => {
+describe("a session", () => {
   /**
    * Records `reply` for new commands until the session refuses one. Returns how many it has taken, and what
    * the digest covers of the session.
@@ -107,17 +143,23 @@ it("the length of an error of up to 1 KiB neither decides when a session is full
   const fillSession = (reply: Uint8Array) => {
     const sessions = new SessionTable()
     const limits = { timeoutMillis: 1000, maxReplies: 1000, maxReplyBytes: 2048 }
-    sessions.applyRecord({ _tag: "Open", limits, maxSessions: 1 }, entry)
+    sessions.applyRecord({ _tag: "Open", limits, maxSessions: 1 }, meta)
     const command = (sequence: number) =>
-      ({ _tag: "Command", session: entry, sequence, acknowledgedBelow: 0 }) as const
+      ({ _tag: "Command", session: sessionId, sequence, acknowledgedBelow: 0 }) as const
     let count = 0
-    while (sessions.findAnswer(command(count), entry) === undefined) {
-      sessions.recordReply(command(count), entry, reply)
+    while (sessions.findAnswer(command(count), meta) === undefined) {
+      sessions.recordReply(command(count), meta, reply)
       count += 1
     }
     return { count, outcomes: sessions.outcomes() }
   }
-  assert.deepStrictEqual(fillSession(errorOf(10)), fillSession(errorOf(1024)))
-  // These two replies count as the same size, so only their outcomes can make the difference.
-  assert.notDeepEqual(fillSession(errorOf(256)), fillSession(successOf(256)))
+
+  it("holds as many errors of 1 KiB as of 10 bytes, and has the same digest with both", () => {
+    assert.deepStrictEqual(fillSession(errorOf(10)), fillSession(errorOf(1024)))
+  })
+
+  it("has a different digest with errors than with successes", () => {
+    // Both replies count as 256 bytes, so only their outcomes can make the difference.
+    assert.notDeepEqual(fillSession(errorOf(256)).outcomes, fillSession(successOf(256)).outcomes)
+  })
 })

@@ -1,9 +1,11 @@
 /**
- * Tests the data structures behind a large schedule, without a node. The `ScheduleTable` holds all _items_
- * (timers and jobs). A `DueQueue` hands out those that are due, and keeps only a _window_ of 1,024 of them at
- * a time.
+ * Tests the data structures behind a large schedule, without a node.
+ *
+ * - The `ScheduleTable` holds all _items_ (timers and jobs), and is part of every snapshot.
+ * - A `DueQueue` hands out the items that are due, and keeps only a _window_ of 1,024 of them at a time.
+ * - The `Planner` implements a handler's `meta.schedule` and `meta.cancel`, and limits the table's size.
  */
-import { expect, it } from "@effect/vitest"
+import { describe, expect, it } from "@effect/vitest"
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
 import type { ApplyMeta } from "../../../src/internal/machines/model/ApplyMeta.ts"
@@ -43,77 +45,130 @@ const makeQueue = (table: ScheduleTable) => {
   return DueQueue.make(table, logMillis, accepts)
 }
 
-it.effect(
-  "a due queue returns each item once and in order, whether it was added before or after the queue was made",
-  () =>
-    Effect.gen(function* () {
-      // This queue is older than the items. One of them is taken first, and must not be returned again when
-      // the others overflow the window.
-      const table = new ScheduleTable()
-      const earlyQueue = yield* makeQueue(table)
-      table.put({ ...items[0]!, id: "running", dueMillis: 9 })
-      expect(toIds(yield* earlyQueue.take(5))).toEqual(["running"])
-      fill(table)
-      expect(toIds(yield* earlyQueue.take(Infinity))).toEqual(idsByDueTime)
+describe("a due queue", () => {
+  it.effect(
+    "returns each item once and in order, whether it was added before or after the queue was made",
+    () =>
+      Effect.gen(function* () {
+        // This queue is older than the items. One of them is taken first, and must not be returned again when
+        // the others overflow the window.
+        const table = new ScheduleTable()
+        const earlyQueue = yield* makeQueue(table)
+        table.put({ ...items[0]!, id: "running", dueMillis: 9 })
+        expect(toIds(yield* earlyQueue.take(5))).toEqual(["running"])
+        fill(table)
+        expect(toIds(yield* earlyQueue.take(Infinity))).toEqual(idsByDueTime)
 
-      // This queue finds the items in the table.
-      table.remove({ id: "running" })
-      const lateQueue = yield* makeQueue(table)
-      expect(toIds(yield* lateQueue.take(Infinity))).toEqual(idsByDueTime)
-    })
-)
+        // This queue finds the items in the table.
+        table.remove({ id: "running" })
+        const lateQueue = yield* makeQueue(table)
+        expect(toIds(yield* lateQueue.take(Infinity))).toEqual(idsByDueTime)
+      })
+  )
 
-it.effect(
-  "a due queue returns every item that is put back for a retry, even if there are more than its window holds",
-  () =>
-    Effect.gen(function* () {
-      const queue = yield* makeQueue(fill())
-      for (const item of yield* queue.take(Infinity)) queue.retry(item, 0)
-      const fromWindow = yield* queue.take(Infinity)
-      expect(fromWindow.length).toBeLessThan(items.length)
-      const fromTable = yield* queue.take(Infinity)
-      expect(toIds([...fromWindow, ...fromTable]).sort()).toEqual(idsByDueTime.toSorted())
-    })
-)
-
-it("a snapshot comes in chunks, ignores later changes, and is restored in steps with its order", () => {
-  const table = fill()
-  // "é" takes two bytes, so a size that is counted in characters would be wrong.
-  table.put({ ...items[0]!, state: "Failed", lastError: "é" })
-  const { chunks, section } = table.snapshot()
-  table.remove(items[1])
-  expect(Array.from(chunks).length).toBeGreaterThan(2)
-  const bytes = Bytes.concat(Array.from(chunks))
-  expect(bytes.byteLength).toBe(section.scheduleBytes)
-
-  // The first piece ends inside the first record. `step` decodes a part, and says that more is left.
-  const restored = new ScheduleTable()
-  const restoration = restored.restore(section)
-  restoration.add(bytes.subarray(0, 3))
-  restoration.add(bytes.subarray(3))
-  expect(restoration.step?.()).toBe(true)
-  restoration.finish()
-  restoration.install()
-  // Item 1, which was removed after the snapshot, is there. Item 0 is the failed one.
-  expect(toIds(restored.iterate({ state: "Pending" }))).toEqual(idsByDueTime.slice(1))
-  expect(restored.scan({ state: "Failed" }, 5)).toMatchObject([{ id: "0", lastError: "é" }])
+  it.effect(
+    "returns every item that is put back for a retry, even if there are more than its window holds",
+    () =>
+      Effect.gen(function* () {
+        const queue = yield* makeQueue(fill())
+        for (const item of yield* queue.take(Infinity)) queue.retry(item, 0)
+        const fromWindow = yield* queue.take(Infinity)
+        expect(fromWindow.length).toBeLessThan(items.length)
+        const fromTable = yield* queue.take(Infinity)
+        expect(toIds([...fromWindow, ...fromTable]).sort()).toEqual(idsByDueTime.toSorted())
+      })
+  )
 })
 
-if (includesSlow)
-  it("the schedule of a state machine with its own quota is full at 8 MiB, but accepts a timer that replaces another", () => {
-    const table = new ScheduleTable()
-    // The planner implements `meta.schedule` and `meta.cancel`. All calls here belong to one command.
-    const planner = new Planner({ ...Orders.internals.machine, hasMemoryQuota: false }, table)
-    const plan = (key: string) => planner.schedule("Fire", { name: "a".repeat(65_000) }, { key })
-    planner.begin({ index: 7, timestampMillis: 1000, machineVersion: 0 } as ApplyMeta, false)
-    const timersThatFit = 128
-    for (let key = 0; key < timersThatFit; key++) plan(`${key}`)
-    expect(() => plan("more")).toThrow(QuotaExceeded)
+describe("a snapshot of the table", () => {
+  /**
+   * Takes a snapshot of a table with all `items`, of which the first has failed, and then removes the second.
+   */
+  const snapshotThenRemoveItem = () => {
+    const table = fill()
+    // "é" takes two bytes, so a size that is counted in characters would be wrong.
+    table.put({ ...items[0]!, state: "Failed", lastError: "é" })
+    const { chunks, section } = table.snapshot()
+    table.remove(items[1])
+    return { chunks, section }
+  }
 
-    // There is still space for a timer with an existing key, and for a new one after a cancellation.
-    plan("0")
-    planner.cancel("1")
-    plan("more")
-    planner.end(true)
-    expect(table.size).toBe(timersThatFit)
+  /** Gives such a snapshot to a new table, in two pieces. The first piece ends inside the first record. */
+  const beginRestoration = () => {
+    const { chunks, section } = snapshotThenRemoveItem()
+    const bytes = Bytes.concat(Array.from(chunks))
+    const restored = new ScheduleTable()
+    const restoration = restored.restore(section)
+    const firstPieceBytes = 3
+    restoration.add(bytes.subarray(0, firstPieceBytes))
+    restoration.add(bytes.subarray(firstPieceBytes))
+    return { restoration, restored }
+  }
+
+  it("comes in several chunks, which add up to the size that it declares", () => {
+    const { chunks, section } = snapshotThenRemoveItem()
+    expect(Array.from(chunks).length).toBeGreaterThan(2)
+    expect(Bytes.concat(Array.from(chunks)).byteLength).toBe(section.scheduleBytes)
+  })
+
+  it("takes more than one step to decode", () => {
+    const { restoration } = beginRestoration()
+    const hasMoreSteps = restoration.step?.()
+    expect(hasMoreSteps).toBe(true)
+  })
+
+  it("restores the items as they were when it was taken, in their order", () => {
+    const { restoration, restored } = beginRestoration()
+    // `step` decodes a part, and `finish` the rest.
+    restoration.step?.()
+    restoration.finish()
+    restoration.install()
+
+    // The pending items include "1", which was removed after the snapshot.
+    const pendingIds = idsByDueTime.filter((id) => id !== "0")
+    expect(toIds(restored.iterate({ state: "Pending" }))).toEqual(pendingIds)
+    expect(restored.scan({ state: "Failed" }, items.length)).toMatchObject([{ id: "0", lastError: "é" }])
+  })
+})
+
+/**
+ * Runs `handler` as one successful command of a state machine that the node's memory quota does not cover.
+ * Only the schedule of such a state machine has a fixed limit. `Orders` supplies the command `Fire`, which
+ * takes a name, and serves as the timer.
+ */
+const runWithoutNodeQuota = (table: ScheduleTable, handler: (planner: Planner) => void) => {
+  const planner = new Planner({ ...Orders.internals.machine, hasMemoryQuota: false }, table)
+  // The planner reads only these fields, and their values don't matter here.
+  const meta = { index: 7, timestampMillis: 1000, machineVersion: 0 } as ApplyMeta
+  const bypassesQuota = false
+  planner.begin(meta, bypassesQuota)
+  handler(planner)
+  const hasSucceeded = true
+  planner.end(hasSucceeded)
+}
+
+if (includesSlow)
+  describe("a schedule that the node's memory quota does not cover", () => {
+    // A timer counts as its payload, its id, name and key, and 40 bytes (see `sizeOf`). So each of these
+    // takes between 65,040 bytes and 64 KiB: 128 fit into 8 MiB (8,388,608 bytes), and 129 need at least
+    // 8,390,160.
+    const largePayload = { name: "a".repeat(65_000) }
+    const timersThatFit = 128
+
+    it("is full at 8 MiB, and then accepts a timer only in place of another", () => {
+      const table = new ScheduleTable()
+      runWithoutNodeQuota(table, (planner) => {
+        const scheduleTimer = (key: string) => planner.schedule("Fire", largePayload, { key })
+        for (let key = 0; key < timersThatFit; key++) scheduleTimer(`${key}`)
+        expect(() => scheduleTimer("more")).toThrow(QuotaExceeded)
+
+        // A timer with an existing key replaces the old one.
+        expect(() => scheduleTimer("0")).not.toThrow()
+
+        // A cancellation makes room for a new key.
+        planner.cancel("1")
+        expect(() => scheduleTimer("more")).not.toThrow()
+      })
+      expect(table.size).toBe(timersThatFit)
+    })
   })
