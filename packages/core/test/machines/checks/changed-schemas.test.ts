@@ -47,14 +47,18 @@ const Seats = defineSeats()
 const WithPrice = defineSeats({ fields: { ...seatFields, price: Schema.optionalKey(Schema.Int) } })
 
 describe("a node that has a log but no snapshot yet", () => {
-  for (const [detail, changed] of [
-    ["state.seats[value].price was added", WithPrice],
-    ["state.seats[value].sold was removed", defineSeats({ fields: { user: Schema.String } })],
-    [
-      "commands.Hold.payload.id was String, and is now Number isInt",
-      defineSeats({ payload: { id: Schema.Int } })
-    ]
-  ] as const)
+  const changes = [
+    { changed: WithPrice, detail: "state.seats[value].price was added" },
+    {
+      changed: defineSeats({ fields: { user: Schema.String } }),
+      detail: "state.seats[value].sold was removed"
+    },
+    {
+      changed: defineSeats({ payload: { id: Schema.Int } }),
+      detail: "commands.Hold.payload.id was String, and is now Number isInt"
+    }
+  ]
+  for (const { changed, detail } of changes)
     it.effect(`does not start if ${detail}, and starts again with the previous binary`, () =>
       Effect.gen(function* () {
         const cluster = yield* RaftTest.make(Seats, { size: 1 })
@@ -70,108 +74,117 @@ describe("a node that has a log but no snapshot yet", () => {
     )
 })
 
-it.effect(
-  "a node whose Schema differs only in annotations and field order keeps running with its peers",
-  () =>
-    Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(Seats, { config: { consistencyCheckInterval: "100 millis" } })
-      yield* cluster.client(Seats).Hold({ id: "1" })
-      yield* cluster.deploy(
-        "n1",
-        defineSeats({ fields: { sold: seatFields.sold, user: seatFields.user.annotate({ title: "User" }) } })
-      )
-      // Meanwhile the nodes compare the digests (hashes) of their states. If those of n1 differed, it would
-      // stop.
-      yield* Effect.replicateEffect(
-        Effect.andThen(cluster.client(Seats).Hold({ id: "1" }), cluster.advance("200 millis")),
-        5
-      )
-      assert.strictEqual(HashMap.size((yield* cluster.at(Seats, "n1").state()).seats), 6)
-    })
-)
-
-it.effect("the Schema of a new version may change until the group has switched to that version", () =>
-  Effect.gen(function* () {
-    const version1With = (state: Schema.Codec<unknown, unknown>) =>
-      StateMachine.Service<never>()("test/Seats", {
-        previous: Seats,
-        without: ["Hold"],
-        state,
-        migrate: () => 0,
-        commands: { Nothing: { apply: (same) => ({ state: same }) } }
+describe("in a cluster of three nodes", () => {
+  it.effect(
+    "a node whose Schema differs only in annotations and field order keeps running with its peers",
+    () =>
+      Effect.gen(function* () {
+        const cluster = yield* RaftTest.make(Seats, { config: { consistencyCheckInterval: "100 millis" } })
+        yield* cluster.client(Seats).Hold({ id: "1" })
+        yield* cluster.deploy(
+          "n1",
+          defineSeats({
+            fields: { sold: seatFields.sold, user: seatFields.user.annotate({ title: "User" }) }
+          })
+        )
+        // Meanwhile the nodes compare the digests (hashes) of their states. If those of n1 differed, it would
+        // stop.
+        const laterHolds = 5
+        for (let i = 0; i < laterHolds; i++) {
+          yield* cluster.client(Seats).Hold({ id: "1" })
+          yield* cluster.advance("200 millis")
+        }
+        assert.strictEqual(HashMap.size((yield* cluster.at(Seats, "n1").state()).seats), 1 + laterHolds)
       })
-    const cluster = yield* RaftTest.make(version1With(Schema.Int), { startWith: Seats })
-    yield* cluster.awaitLeader()
+  )
 
-    // While the other nodes have only version 0, n1 may try one Schema for version 1, and then another.
-    yield* cluster.deploy("n1", version1With(Schema.Finite))
-    // Once all nodes have version 1, the group switches to it, and its command can run.
-    for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, version1With(Schema.Int))
-    yield* cluster.at(version1With(Schema.Int), "n1").Nothing()
-
-    // From now on, its Schema is fixed.
-    assert.deepInclude(yield* Effect.flip(cluster.deploy("n1", version1With(Schema.Finite))), {
-      _tag: "IncompatibleSchema",
-      version: 1
-    })
-  })
-)
-
-it.effect("if a store has no signatures, as after a restore, its snapshot reveals a changed Schema", () =>
-  Effect.gen(function* () {
-    const disk = Faults.makeMemoryDisk()
-    const cluster = yield* RaftTest.make(Seats, { size: 1, disk, config: { snapshotEveryEntries: 1 } })
-    yield* cluster.client(Seats).Hold({ id: "1" })
-    yield* cluster.advance("1 second")
-    const { clusterName, groupId, nodeId } = yield* cluster.node("n1").status
-    yield* cluster.stop("n1")
-
-    // The signatures are in the field `machines` of the store's identity record. Remove that field.
-    yield* Effect.scoped(
-      Effect.flatMap(disk.storage.open({ clusterName, groupId, nodeId }), ({ recovered, saveIdentity }) =>
-        saveIdentity({
-          storeId: recovered.identity!.storeId,
-          cluster: recovered.identity!.cluster,
-          ...Struct.omit(recovered.identity!, ["machines"])
+  it.effect("the Schema of a new version may change until the group has switched to that version", () =>
+    Effect.gen(function* () {
+      const version1With = (state: Schema.Codec<unknown, unknown>) =>
+        StateMachine.Service<never>()("test/Seats", {
+          previous: Seats,
+          without: ["Hold"],
+          state,
+          migrate: () => 0,
+          commands: { Nothing: { apply: (same) => ({ state: same }) } }
         })
+      const cluster = yield* RaftTest.make(version1With(Schema.Int), { startWith: Seats })
+      yield* cluster.awaitLeader()
+
+      // While the other nodes have only version 0, n1 may try one Schema for version 1, and then another.
+      yield* cluster.deploy("n1", version1With(Schema.Finite))
+      // Once all nodes have version 1, the group switches to it, and its command can run.
+      for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, version1With(Schema.Int))
+      yield* cluster.at(version1With(Schema.Int), "n1").Nothing()
+
+      // From now on, its Schema is fixed.
+      assert.deepInclude(yield* Effect.flip(cluster.deploy("n1", version1With(Schema.Finite))), {
+        _tag: "IncompatibleSchema",
+        version: 1
+      })
+    })
+  )
+
+  it.effect("a new node with different Schemas is refused by the leader", () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Seats, { spares: 1 })
+      const leader = cluster.node(yield* cluster.awaitLeader())
+      // The spare n4 is not a member yet, so it has no data that could keep it from starting.
+      yield* cluster.deploy("n4", WithPrice)
+      yield* cluster.drive(
+        leader.changeMembership({ _tag: "AddLearner", nodeId: "n4", address: "memory:n4" })
       )
-    )
-    const { message } = yield* Effect.flip(cluster.deploy("n1", WithPrice))
-    assert.include(message, "the snapshot or backup was written with different Schemas")
-  })
-)
+      yield* cluster.advance("1 second")
+      const [refusal] = (yield* leader.status).refusals
+      assert.match(refusal!.reason, /different Schemas for version 0 of \S+\. Start/)
+    })
+  )
+})
 
-it.effect("a store whose identity has invalid signatures is reported as damaged", () =>
-  Effect.gen(function* () {
-    const disk = Faults.makeMemoryDisk()
-    const cluster = yield* RaftTest.make(Seats, { size: 1, disk })
-    yield* cluster.client(Seats).Hold({ id: "1" })
-    const { clusterName, groupId, nodeId } = yield* cluster.node("n1").status
-    yield* cluster.stop("n1")
+describe("the signatures in a node's store", () => {
+  it.effect("if a store has no signatures, as after a restore, its snapshot reveals a changed Schema", () =>
+    Effect.gen(function* () {
+      const disk = Faults.makeMemoryDisk()
+      const cluster = yield* RaftTest.make(Seats, { size: 1, disk, config: { snapshotEveryEntries: 1 } })
+      yield* cluster.client(Seats).Hold({ id: "1" })
+      yield* cluster.advance("1 second")
+      const { clusterName, groupId, nodeId } = yield* cluster.node("n1").status
+      yield* cluster.stop("n1")
 
-    // Replace the signatures in the store's identity record with a value of the wrong type.
-    yield* Effect.scoped(
-      Effect.flatMap(disk.storage.open({ clusterName, groupId, nodeId }), ({ recovered, saveIdentity }) =>
-        saveIdentity({ ...recovered.identity!, machines: [{ name: "test/Seats", signatures: 7 }] })
+      // The signatures are in the field `machines` of the store's identity record. Remove that field.
+      yield* Effect.scoped(
+        Effect.flatMap(disk.storage.open({ clusterName, groupId, nodeId }), ({ recovered, saveIdentity }) =>
+          saveIdentity({
+            storeId: recovered.identity!.storeId,
+            cluster: recovered.identity!.cluster,
+            ...Struct.omit(recovered.identity!, ["machines"])
+          })
+        )
       )
-    )
-    const { message } = yield* Effect.flip(cluster.deploy("n1", Seats))
-    assert.match(message, /damaged[^]*signatures/i)
-  })
-)
+      const { message } = yield* Effect.flip(cluster.deploy("n1", WithPrice))
+      assert.include(message, "the snapshot or backup was written with different Schemas")
+    })
+  )
 
-it.effect("a new node with different Schemas is refused by the leader", () =>
-  Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Seats, { spares: 1 })
-    const leader = cluster.node(yield* cluster.awaitLeader())
-    // The spare n4 is not a member yet, so it has no data that could keep it from starting.
-    yield* cluster.deploy("n4", WithPrice)
-    yield* cluster.drive(leader.changeMembership({ _tag: "AddLearner", nodeId: "n4", address: "memory:n4" }))
-    yield* cluster.advance("1 second")
-    const [refusal] = (yield* leader.status).refusals
-    assert.match(refusal!.reason, /different Schemas for version 0 of \S+\. Start/)
-  })
-)
+  it.effect("a store whose identity has invalid signatures is reported as damaged", () =>
+    Effect.gen(function* () {
+      const disk = Faults.makeMemoryDisk()
+      const cluster = yield* RaftTest.make(Seats, { size: 1, disk })
+      yield* cluster.client(Seats).Hold({ id: "1" })
+      const { clusterName, groupId, nodeId } = yield* cluster.node("n1").status
+      yield* cluster.stop("n1")
+
+      // Replace the signatures in the store's identity record with a value of the wrong type.
+      yield* Effect.scoped(
+        Effect.flatMap(disk.storage.open({ clusterName, groupId, nodeId }), ({ recovered, saveIdentity }) =>
+          saveIdentity({ ...recovered.identity!, machines: [{ name: "test/Seats", signatures: 7 }] })
+        )
+      )
+      const { message } = yield* Effect.flip(cluster.deploy("n1", Seats))
+      assert.match(message, /damaged[^]*signatures/i)
+    })
+  )
+})
 
 describe("the signature of a Schema", () => {
   /**

@@ -42,12 +42,8 @@ const config = {
   maxRetainedBytes: 1
 }
 
-/**
- * Starts a cluster in which n1 leads, and n3 has restarted and taken an early snapshot. n3 cannot pass its
- * start check until the test runs `allowPassing`.
- */
-const setUp = Effect.gen(function* () {
-  // While `mayWrite` is closed, n3 cannot begin to write a snapshot.
+/** A disk on which n3 cannot begin to write a snapshot while the latch `mayWrite` is closed. */
+const makeDiskWithSnapshotLatch = () => {
   const disk = MemoryDisk.make()
   const mayWrite = Latch.makeUnsafe(true)
   const open: typeof disk.storage.open = (owner) =>
@@ -56,12 +52,43 @@ const setUp = Effect.gen(function* () {
         mayWrite.whenOpen(store.snapshots.writer(options))
       return owner.nodeId === n3 ? { ...store, snapshots: { ...store.snapshots, writer } } : store
     })
-  const cluster = yield* TestCluster.make(Tally, {
-    size: 3,
-    seed: "1",
-    config,
-    disk: { ...disk, storage: { open } }
-  })
+  return { disk: { ...disk, storage: { open } }, mayWrite }
+}
+
+/**
+ * Lets a test `drop` the digests that are sent to n3, and later `deliver` new ones again. This affects only
+ * senders that start after the call. Digests travel in an `ApplicationMessage`.
+ */
+const interceptDigestsToN3 = ({ network }: TestCluster.ClusterOf<typeof Tally>) => {
+  let isDropping = false
+  const openEndpoint = network.transport.open
+  vi.spyOn(network.transport, "open").mockImplementation((options) =>
+    Effect.map(openEndpoint(options), (endpoint) => ({
+      ...endpoint,
+      send: (to, message) => {
+        const isDropped = isDropping && to === n3 && message._tag === "ApplicationMessage"
+        // The sender is told that a dropped message was sent.
+        return isDropped || endpoint.send(to, message)
+      }
+    }))
+  )
+  return {
+    drop: Effect.sync(() => {
+      isDropping = true
+    }),
+    deliver: Effect.sync(() => {
+      isDropping = false
+    })
+  }
+}
+
+/**
+ * Starts a cluster in which n1 leads, and n3 has restarted and taken an early snapshot. n3 cannot pass its
+ * start check until the test runs `allowPassing`.
+ */
+const setUp = Effect.gen(function* () {
+  const { disk, mayWrite } = makeDiskWithSnapshotLatch()
+  const cluster = yield* TestCluster.make(Tally, { size: 3, seed: "1", config, disk })
 
   const elect = (to: NodeId) =>
     Effect.flatMap(cluster.awaitLeader(), (leader) =>
@@ -78,35 +105,21 @@ const setUp = Effect.gen(function* () {
     Effect.andThen(cluster.kill(nodeId), cluster.drive(cluster.start(nodeId)))
   const snapshotIndex = (nodeId: NodeId) => cluster.state(nodeId).snapshot?.lastIndex ?? 0
 
-  // Digests travel in an `ApplicationMessage`. Endpoints that are opened from now on can drop those for n3.
-  let dropsDigests = false
-  const allowPassing = Effect.sync(() => {
-    dropsDigests = false
-  })
-  const openEndpoint = cluster.network.transport.open
-  vi.spyOn(cluster.network.transport, "open").mockImplementation((options) =>
-    Effect.map(openEndpoint(options), (endpoint) => ({
-      ...endpoint,
-      send: (to, message) => {
-        const isDropped = dropsDigests && to === n3 && message._tag === "ApplicationMessage"
-        // The sender is told that a dropped message was sent.
-        return isDropped || endpoint.send(to, message)
-      }
-    }))
-  )
+  const digestsToN3 = interceptDigestsToN3(cluster)
 
-  // Restart n1 and n2, so that they get such endpoints, and give them time to pass their own start checks.
+  // Restart n1 and n2, so that their digests can be dropped, and give them time to pass their own start
+  // checks.
   yield* add(1)
   for (const nodeId of [n1, n2]) yield* restart(nodeId)
   yield* cluster.advance("10 seconds")
   yield* elect(n1)
 
   // Restart n3, and give it enough entries for a snapshot. A snapshot's id begins with the node that took it.
-  dropsDigests = true
+  yield* digestsToN3.drop
   yield* restart(n3)
   yield* add(8)
   assert.match(cluster.state(n3).snapshot!.id, /^n3-/)
-  return { add, cluster, elect, mayWrite, allowPassing, restart, snapshotIndex }
+  return { add, cluster, elect, mayWrite, allowPassing: digestsToN3.deliver, restart, snapshotIndex }
 })
 
 it.effect("an unchecked follower whose snapshot is slow takes no more entries until it has written it", () =>
