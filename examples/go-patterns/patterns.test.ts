@@ -111,6 +111,7 @@ describe("5 count votes", () => {
   /** The voters answer in order, after 10, 20, 30, ... ms. */
   const voters = (answers: ReadonlyArray<boolean>) =>
     answers.map((granted, peer) => Votes.voter(granted, 10 * (peer + 1)))
+  const votesNeeded = 5
   const yes = true
   const no = false
 
@@ -120,7 +121,7 @@ describe("5 count votes", () => {
       const requests = voters([yes, no, yes, yes, no, yes, yes, yes, yes, yes]).map((request) =>
         Effect.onInterrupt(request, () => Ref.update(abandoned, (count) => count + 1))
       )
-      const { millis, value } = yield* timed(Votes.countVotes(requests, 5))
+      const { millis, value } = yield* timed(Votes.countVotes(requests, votesNeeded))
       assert.deepEqual(value, { granted: 5, answered: 7 })
       assert.strictEqual(millis, 70)
       assert.strictEqual(yield* Ref.get(abandoned), 3)
@@ -130,7 +131,7 @@ describe("5 count votes", () => {
   it.effect("gives up when all ten have answered", () =>
     Effect.gen(function* () {
       const { millis, value } = yield* timed(
-        Votes.countVotes(voters([yes, no, yes, no, yes, no, yes, no, no, no]), 5)
+        Votes.countVotes(voters([yes, no, yes, no, yes, no, yes, no, no, no]), votesNeeded)
       )
       assert.deepEqual(value, { granted: 4, answered: 10 })
       assert.strictEqual(millis, 100)
@@ -139,6 +140,8 @@ describe("5 count votes", () => {
 })
 
 describe("6 channels", () => {
+  // `sendTimes` sends that many values to a receiver that takes one each second. It returns the time at which
+  // each send returned.
   it.effect("an unbuffered send returns when the value was taken", () =>
     Effect.gen(function* () {
       const channel = yield* Channels.unbuffered<number>()
@@ -157,6 +160,7 @@ describe("6 channels", () => {
 })
 
 describe("7 producers and a consumer", () => {
+  // `consume` handles that many jobs from four producers, which need 100, 200, 300 and 400 ms for a job.
   it.effect("jobs arrive at the rate of their producers", () =>
     Effect.gen(function* () {
       const { millis, value } = yield* timed(Producers.consume(3, () => Effect.void))
@@ -204,6 +208,7 @@ describe("8 two peers that ask each other", () => {
 })
 
 describe("9 stale replies", () => {
+  // `campaignTwice` begins term 2 after 100 ms. Its argument is how long the reply in term 1 takes.
   it.effect("a reply that arrives before the next term begins is not dropped", () =>
     Effect.gen(function* () {
       const { value } = yield* timed(StaleReplies.campaignTwice(50))
@@ -234,10 +239,10 @@ describe("10 kill", () => {
   it.effect("closing the Scope stops every fiber, then closes what was opened", () =>
     Effect.gen(function* () {
       const { value: lines } = yield* timed(Kill.killAfterAWhile)
-      const fromKill = lines.slice(lines.indexOf("kill"))
       assert.deepEqual(lines.slice(0, 3), ["open storage", "election timer works", "kill"])
-      assert.sameMembers(fromKill.slice(1, 4), ["vote request stops", "election timer stops", "actor stops"])
-      assert.deepEqual(fromKill.slice(4), ["close storage", "killed"])
+      // The fibers may stop in any order.
+      assert.sameMembers(lines.slice(3, 6), ["vote request stops", "election timer stops", "actor stops"])
+      assert.deepEqual(lines.slice(6), ["close storage", "killed"])
     })
   )
 
@@ -268,13 +273,18 @@ describe("11 sync.Cond as a Latch", () => {
   )
 
   it.effect("waiters that subscribe after a change still continue, if their condition holds", () =>
-    Effect.map(timed(CondAsLatch.manyWaiters), ({ value }) => assert.deepEqual(value, [1, 2]))
+    Effect.gen(function* () {
+      // Three readers wait for the indexes 1, 2 and 3, and the applied index becomes 2.
+      const { value } = yield* timed(CondAsLatch.manyWaiters)
+      assert.deepEqual(value, [1, 2])
+    })
   )
 })
 
 describe("12 sync.Cond as a Deferred", () => {
   it.effect("each caller gets the result of its own command", () =>
     Effect.gen(function* () {
+      // The callers add 1, 10 and 100 to a counter, and each command takes 10 ms.
       const { millis, value } = yield* timed(CondAsDeferred.threeCallers)
       assert.deepEqual(value, [1, 11, 111])
       assert.strictEqual(millis, 30)

@@ -1,6 +1,7 @@
 /**
  * Tests the archiver, the part of a node that uploads backups and the log to an object store. The nodes are
- * real, and run on virtual time. The object store is in memory, and the tests make it fail or hang.
+ * real, and run on virtual time. The object store is in memory, and the tests make it fail or hang. The tests
+ * under `includesSlow` are left out of a quick run.
  *
  * - A cluster's _history_ is everything that it has archived: backups, and _segments_, which hold consecutive
  *   log entries. The leader uploads a segment 750 ms after a write, unless the setting `interval` says
@@ -34,6 +35,21 @@ const compactEarly = { snapshotEveryEntries: 4, snapshotTrailingEntries: 0 }
 /** The archive status of a leader that has uploaded all writes. */
 const upToDate = { lagMillis: 0, problem: null }
 
+/** The error of a write that a stopping node has refused. */
+const shuttingDown = { reason: { _tag: "NodeStopped", cause: { _tag: "ShuttingDown" } } }
+
+/** The index of the last entry that can be restored from the only history in `store`. */
+const lastArchivedIndex = (store: ObjectStore.Service) =>
+  Effect.map(Archive.list(store), ([history]) => history!.span!.lastIndex)
+
+/** The archive metrics of a node, as pairs of a name and a state. */
+const readArchiveMetrics = Effect.fnUntraced(function* (nodeId: string) {
+  const metrics = yield* Metric.snapshot
+  return metrics
+    .filter(({ attributes, id }) => id.startsWith("raft_archive") && attributes?.["node"] === nodeId)
+    .map(({ id, state }) => [id, state])
+})
+
 interface StartOptions {
   readonly settings?: Archive.Settings
   readonly config?: RaftConfig
@@ -48,11 +64,11 @@ const start = Effect.fnUntraced(function* ({ config = {}, settings = {}, size = 
   const store = yield* ObjectStore.makeMemory
   /** The puts, listings and deletions of all nodes, such as "put KEY". */
   const requests: Array<string> = []
-  /** While `outcome` is set, it takes the place of each of those requests. */
-  const fault: { outcome?: typeof unavailable | undefined } = {}
+  /** While this is set, it takes the place of each of those requests. */
+  let fault: typeof unavailable | undefined
   const faultyStore = intercept(store, (request, name) => {
     requests.push(name)
-    return fault.outcome ?? request
+    return fault ?? request
   })
   const cluster = yield* RaftTest.make(Chain, {
     app: layerArchiver(faultyStore, settings),
@@ -69,7 +85,14 @@ const start = Effect.fnUntraced(function* ({ config = {}, settings = {}, size = 
     /** The object store without the fault, for the test's own use. */
     store,
     requests,
-    fault,
+    /** From now on, each put, listing and deletion by a node has this outcome: it fails or hangs. */
+    breakStore: (outcome: typeof unavailable) => {
+      fault = outcome
+    },
+    repairStore: () => {
+      fault = undefined
+    },
+    /** Reads the cluster's history as it is at that moment. */
     history,
     /** The last index of each range that can be restored. Two of them mean that there is a gap. */
     rangeEnds: Effect.map(history, (found) => Catalog.findRanges(found).map(({ lastIndex }) => lastIndex)),
@@ -91,7 +114,7 @@ describe("the archiver", () => {
       })
       const index = yield* write(3)
       expect((yield* status).lagMillis).toBeGreaterThan(0)
-      yield* cluster.advance(800)
+      yield* cluster.advance("800 millis")
       expect(yield* rangeEnds).toEqual([index])
       expect(yield* status).toEqual(upToDate)
 
@@ -115,31 +138,57 @@ describe("the archiver", () => {
           const index = yield* write()
           yield* cluster.advance("10 seconds")
 
-          requests.length = 0
+          const earlierRequests = requests.length
           yield* cluster.advance("1 hour")
           expect((yield* cluster.node(leader).status).appliedIndex).toBeGreaterThan(index)
-          expect(requests.filter((name) => !name.startsWith("list "))).toEqual([])
+          const idleRequests = requests.slice(earlierRequests)
+          expect(idleRequests.filter((name) => !name.startsWith("list "))).toEqual([])
           // Once a minute, the leader checks the archive with two listings, and each of the three nodes with
           // one.
           const listingsPerMinute = 2 + 3
           const listingsForRetention = 3
-          expect(requests.length).toBeLessThanOrEqual(60 * listingsPerMinute + listingsForRetention)
+          expect(idleRequests.length).toBeLessThanOrEqual(60 * listingsPerMinute + listingsForRetention)
         })
     )
 
+  it.effect("reports a problem on a follower that uses a different object store than its leader", () =>
+    Effect.gen(function* () {
+      const sharedStore = yield* ObjectStore.makeMemory
+      const storeOfN3 = yield* ObjectStore.makeMemory
+      const app = Layer.unwrap(
+        RaftNode.use(({ nodeId }) => Effect.succeed(layerArchiver(nodeId === "n3" ? storeOfN3 : sharedStore)))
+      )
+      const cluster = yield* RaftTest.make(Chain, { app })
+      yield* cluster.drive(cluster.node(yield* cluster.awaitLeader()).transferLeadership({ to: "n1" }))
+      // A follower waits 5 seconds before it looks for the marker object that a new leader has written.
+      yield* cluster.advance("6 seconds")
+      const statuses = yield* Effect.forEach(cluster.nodeIds, (nodeId) => cluster.node(nodeId).status)
+      const problems = Object.fromEntries(statuses.map(({ archive, nodeId }) => [nodeId, archive!.problem]))
+      expect(problems).toEqual({
+        n1: null,
+        n2: null,
+        n3: expect.stringContaining("cannot see the archive of the leader n1") as string
+      })
+    }).pipe(withoutLogging)
+  )
+})
+
+describe("the archiver, after a change of leader,", () => {
   it.effect(
     "continues without a gap under a new leader, even if its log has dropped the missing entries",
     () =>
       Effect.gen(function* () {
-        const { cluster, rangeEnds, fault, history, leader, write } = yield* start({ config: compactEarly })
+        const { cluster, rangeEnds, breakStore, repairStore, history, leader, write } = yield* start({
+          config: compactEarly
+        })
         yield* write(3)
         yield* cluster.advance("1 second")
 
         // The leader dies with writes that it could not upload.
-        fault.outcome = unavailable
+        breakStore(unavailable)
         const index = yield* write(20)
         yield* cluster.kill(leader)
-        fault.outcome = undefined
+        repairStore()
         yield* cluster.advance("5 seconds")
 
         // The new leader needs no second backup. Each leader's segment begins where the object before it
@@ -156,8 +205,8 @@ describe("the archiver", () => {
 
   it.effect("does not understate the lag under a new leader that cannot read the archive", () =>
     Effect.gen(function* () {
-      const { cluster, fault, leader, write } = yield* start()
-      fault.outcome = unavailable
+      const { cluster, breakStore, repairStore, leader, write } = yield* start()
+      breakStore(unavailable)
       yield* write()
       yield* cluster.advance("20 seconds")
       yield* cluster.kill(leader)
@@ -168,12 +217,14 @@ describe("the archiver", () => {
       expect(archive!.lagMillis).toBeGreaterThan(20_000)
       expect(archive!.isLagEstimated).toBe(true)
 
-      fault.outcome = undefined
+      repairStore()
       yield* cluster.advance("15 seconds")
       expect((yield* newLeader.status).archive).toEqual(upToDate)
     })
   )
+})
 
+describe("the archiver, when it stops,", () => {
   it.effect("uploads the last write when the node stops, without waiting for the interval", () =>
     Effect.gen(function* () {
       const { cluster, rangeEnds, leader, write } = yield* start({
@@ -186,42 +237,6 @@ describe("the archiver", () => {
     })
   )
 
-  if (includesSlow)
-    it.effect(
-      "holds up no write while the store hangs, reports the lag, and continues with a backup after a gap",
-      () =>
-        Effect.gen(function* () {
-          const { cluster, rangeEnds, fault, leader, status, write } = yield* start({
-            settings: { bufferBytes: 2000 },
-            config: compactEarly
-          })
-          const indexBeforeGap = yield* write()
-          yield* cluster.advance("1 second")
-
-          // The store hangs. These writes overflow the small buffer, so some of them can never be uploaded.
-          fault.outcome = Effect.never
-          const index = yield* write(30)
-          yield* cluster.advance("30 seconds")
-          const { lagMillis, problem } = yield* status
-          expect(lagMillis).toBeGreaterThanOrEqual(30_000)
-          expect(problem).toMatch(/^it cannot/)
-          const metrics = (yield* Metric.snapshot).filter(
-            ({ attributes, id }) => id.startsWith("raft_archive") && attributes?.["node"] === leader
-          )
-          expect(metrics.map(({ id, state }) => [id, state])).toEqual([
-            ["raft_archive_lag_seconds", { value: lagMillis! / 1000 }],
-            ["raft_archive_failing", { value: 1 }],
-            ["raft_archive_continued", { value: 0 }]
-          ])
-
-          // The store recovers. A request that is already hanging takes up to 20 seconds to time out.
-          fault.outcome = undefined
-          yield* cluster.advance("25 seconds")
-          expect(yield* rangeEnds).toEqual([indexBeforeGap, expect.toSatisfy((last) => last >= index)])
-          expect(yield* status).toEqual(upToDate)
-        })
-    )
-
   it.effect("uploads a write even if its caller stops the archiver as soon as it has the reply", () =>
     Effect.gen(function* () {
       const store = yield* ObjectStore.makeMemory
@@ -231,7 +246,7 @@ describe("the archiver", () => {
       // The archiver runs only as long as `write` does. `drive` advances the clock until the effect has
       // ended.
       yield* cluster.drive(write.pipe(Effect.provide(layerArchiver(store)), Effect.provideContext(services)))
-      expect((yield* Archive.list(store))[0]!.span!.lastIndex).toBe(cluster.stateOf(Chain, "n1").index)
+      expect(yield* lastArchivedIndex(store)).toBe(cluster.stateOf(Chain, "n1").index)
     })
   )
 
@@ -241,19 +256,17 @@ describe("the archiver", () => {
       const cluster = yield* RaftTest.make(Chain, { size: 1, app: Layer.empty })
       const services = cluster.app(yield* cluster.awaitLeader())
       // Writes and uploads both take time, so that they overlap.
-      yield* cluster.disk("n1").setWriteLatency(7)
+      yield* cluster.disk("n1").setWriteLatency("7 millis")
       const archiverScope = yield* Scope.make()
-      const slowArchiver = layerArchiver(intercept(store, (request) => Effect.delay(request, 50)))
+      const slowArchiver = layerArchiver(intercept(store, (request) => Effect.delay(request, "50 millis")))
       yield* cluster.drive(Effect.provideContext(Layer.buildWithScope(slowArchiver, archiverScope), services))
       const writer = yield* Effect.forkChild(Effect.forever(Context.get(services, Chain).Add({ value: 1 })))
       yield* cluster.advance("1 second")
 
       // Only the archiver stops. The node keeps running, and the writer keeps trying.
       yield* cluster.drive(Scope.close(archiverScope, Exit.void))
-      expect((yield* Archive.list(store))[0]!.span!.lastIndex).toBe(cluster.stateOf(Chain, "n1").index)
-      expect(yield* cluster.drive(Effect.flip(Fiber.join(writer)))).toMatchObject({
-        reason: { _tag: "NodeStopped", cause: { _tag: "ShuttingDown" } }
-      })
+      expect(yield* lastArchivedIndex(store)).toBe(cluster.stateOf(Chain, "n1").index)
+      expect(yield* cluster.drive(Effect.flip(Fiber.join(writer)))).toMatchObject(shuttingDown)
     })
   )
 
@@ -273,25 +286,57 @@ describe("the archiver", () => {
         const write = Context.get(cluster.app(follower), Chain).Add({ value: 1 })
         yield* cluster.drive(write)
         yield* cluster.drive(cluster.node(leader).transferLeadership({ to: follower }))
-        expect(yield* cluster.drive(Effect.flip(write))).toMatchObject({
-          reason: { _tag: "NodeStopped", cause: { _tag: "ShuttingDown" } }
-        })
+        expect(yield* cluster.drive(Effect.flip(write))).toMatchObject(shuttingDown)
       })
   )
+})
+
+describe("the archiver, when the object store fails,", () => {
+  if (includesSlow)
+    it.effect(
+      "holds up no write while the store hangs, reports the lag, and continues with a backup after a gap",
+      () =>
+        Effect.gen(function* () {
+          const { cluster, rangeEnds, breakStore, repairStore, leader, status, write } = yield* start({
+            settings: { bufferBytes: 2000 },
+            config: compactEarly
+          })
+          const indexBeforeGap = yield* write()
+          yield* cluster.advance("1 second")
+
+          // The store hangs. These writes overflow the small buffer, so some of them can never be uploaded.
+          breakStore(Effect.never)
+          const index = yield* write(30)
+          yield* cluster.advance("30 seconds")
+          const { lagMillis, problem } = yield* status
+          expect(lagMillis).toBeGreaterThanOrEqual(30_000)
+          expect(problem).toMatch(/^it cannot/)
+          expect(yield* readArchiveMetrics(leader)).toEqual([
+            ["raft_archive_lag_seconds", { value: lagMillis! / 1000 }],
+            ["raft_archive_failing", { value: 1 }],
+            ["raft_archive_continued", { value: 0 }]
+          ])
+
+          // The store recovers. A request that is already hanging takes up to 20 seconds to time out.
+          repairStore()
+          yield* cluster.advance("25 seconds")
+          expect(yield* rangeEnds).toEqual([indexBeforeGap, expect.toSatisfy((last) => last >= index)])
+          expect(yield* status).toEqual(upToDate)
+        })
+    )
 
   it.effect(
     "lets a node restart and serve with an expired access key, reports the problem, and leaves no gap",
     () =>
       Effect.gen(function* () {
-        const { cluster, rangeEnds, fault, leader, write } = yield* start({ size: 1 })
-        fault.outcome = Effect.fail(
-          new ObjectStore.ObjectStoreError({ reason: "Misconfigured", message: "expired" })
-        )
+        const { cluster, rangeEnds, breakStore, repairStore, leader, write } = yield* start({ size: 1 })
+        const expired = new ObjectStore.ObjectStoreError({ reason: "Misconfigured", message: "expired" })
+        breakStore(Effect.fail(expired))
         yield* cluster.restart(leader)
         const index = yield* write()
         expect((yield* cluster.node(leader).status).archive!.problem).toContain("use the archive")
 
-        fault.outcome = undefined
+        repairStore()
         yield* cluster.advance("5 seconds")
         expect((yield* cluster.node(leader).status).archive).toEqual(upToDate)
         expect(yield* rangeEnds).toEqual([index])
@@ -300,14 +345,16 @@ describe("the archiver", () => {
 
   it.effect("lets a node stop and start while the store hangs", () =>
     Effect.gen(function* () {
-      const { cluster, fault, leader, write } = yield* start({ size: 1 })
-      fault.outcome = Effect.never
+      const { cluster, breakStore, leader, write } = yield* start({ size: 1 })
+      breakStore(Effect.never)
       const index = yield* write()
       yield* cluster.restart(leader)
       expect(yield* write()).toBeGreaterThan(index)
     })
   )
+})
 
+describe("the archiver, when objects expire,", () => {
   if (includesSlow)
     it.effect("deletes what the retention does not need, but nothing of another history", () =>
       Effect.gen(function* () {
@@ -319,8 +366,10 @@ describe("the archiver", () => {
           Keys.toBackupKey("z-other", { lastIndex: 1, lastMillis: 0, lastHash: Keys.unknownHash }),
           Stream.empty
         )
-        for (let second = 0; second < 30; second++)
-          yield* Effect.andThen(write(), cluster.advance("1 second"))
+        for (let second = 0; second < 30; second++) {
+          yield* write()
+          yield* cluster.advance("1 second")
+        }
 
         const [range, ...laterRanges] = Catalog.findRanges(yield* history)
         const ageMillis = (yield* Clock.currentTimeMillis) - range!.firstMillis
@@ -335,6 +384,32 @@ describe("the archiver", () => {
       })
     )
 
+  it.effect("deletes nothing just after a start, when the clock may not be set yet", () =>
+    Effect.gen(function* () {
+      const { cluster, history, leader, write } = yield* start({
+        settings: { retention: "2 minutes", backupAfterSegments: 1 },
+        size: 1
+      })
+      yield* write()
+      yield* cluster.advance("2 seconds")
+      const [oldest] = (yield* history).backups
+
+      // The oldest backup expires while the node is down.
+      yield* cluster.stop(leader)
+      yield* cluster.advance("3 minutes")
+      yield* cluster.start(leader)
+      yield* cluster.awaitLeader()
+      yield* cluster.advance("2 seconds")
+      expect((yield* history).backups).toContainEqual(oldest)
+
+      // With this retention, a leader first deletes 5 seconds after its election.
+      yield* cluster.advance("5 seconds")
+      expect((yield* history).backups).not.toContainEqual(oldest)
+    })
+  )
+})
+
+describe("the archiver, when objects are lost,", () => {
   if (includesSlow)
     it.effect.each([
       // An idle leader checks the archive once a minute. It also checks after it has uploaded a segment.
@@ -345,75 +420,36 @@ describe("the archiver", () => {
       ({ within, writes }) =>
         Effect.gen(function* () {
           const { cluster, history, leader, store, write } = yield* start()
-          yield* Effect.andThen(write(), cluster.advance("20 seconds"))
+          yield* write()
+          yield* cluster.advance("20 seconds")
           for (const { key } of yield* listAll(store)) yield* store.delete(key)
-          yield* Effect.andThen(write(writes), cluster.advance(within))
+          yield* write(writes)
+          yield* cluster.advance(within)
           expect((yield* history).backups).toHaveLength(1)
 
           // The leader has also replaced its marker object, by which a follower sees that they share a store.
           const follower = cluster.nodeIds.find((id) => id !== leader)!
-          yield* Effect.andThen(cluster.restart(follower), cluster.advance("10 seconds"))
+          yield* cluster.restart(follower)
+          yield* cluster.advance("10 seconds")
           expect((yield* cluster.node(follower).status).archive!.problem).toBeNull()
         })
     )
 
-  it.effect.each([
-    ["first", 0],
-    ["second", 1]
-  ] as const)("takes a new backup when the %s of two segments has disappeared", ([, lostPosition]) =>
-    Effect.gen(function* () {
-      const { cluster, rangeEnds, history, store, write } = yield* start({
-        settings: { retention: "1 minute" }
+  it.effect.each([{ lostPosition: 0 }, { lostPosition: 1 }])(
+    "takes a new backup when segment $lostPosition of the segments 0 and 1 has disappeared",
+    ({ lostPosition }) =>
+      Effect.gen(function* () {
+        const { cluster, rangeEnds, history, store, write } = yield* start({
+          settings: { retention: "1 minute" }
+        })
+        yield* write()
+        yield* cluster.advance("1 second")
+        const index = yield* write()
+        yield* cluster.advance("1 second")
+        yield* store.delete((yield* history).segments[lostPosition]!.key)
+        // Every 15 seconds the leader looks for expired objects, and first checks that nothing is missing.
+        yield* cluster.advance("16 seconds")
+        expect((yield* rangeEnds).at(-1)).toBeGreaterThanOrEqual(index)
       })
-      yield* Effect.andThen(write(), cluster.advance("1 second"))
-      const index = yield* write()
-      yield* cluster.advance("1 second")
-      yield* store.delete((yield* history).segments[lostPosition]!.key)
-      // Every 15 seconds the leader looks for expired objects, and first checks that nothing is missing.
-      yield* cluster.advance("16 seconds")
-      expect((yield* rangeEnds).at(-1)).toBeGreaterThanOrEqual(index)
-    })
-  )
-
-  it.effect("deletes nothing just after a start, when the clock may not be set yet", () =>
-    Effect.gen(function* () {
-      const { cluster, history, leader, write } = yield* start({
-        settings: { retention: "2 minutes", backupAfterSegments: 1 },
-        size: 1
-      })
-      yield* Effect.andThen(write(), cluster.advance("2 seconds"))
-      const [oldest] = (yield* history).backups
-
-      // The oldest backup expires while the node is down.
-      yield* cluster.stop(leader)
-      yield* cluster.advance("3 minutes")
-      yield* cluster.start(leader)
-      yield* Effect.andThen(cluster.awaitLeader(), cluster.advance("2 seconds"))
-      expect((yield* history).backups).toContainEqual(oldest)
-
-      // With this retention, a leader first deletes 5 seconds after its election.
-      yield* cluster.advance("5 seconds")
-      expect((yield* history).backups).not.toContainEqual(oldest)
-    })
-  )
-
-  it.effect("reports a problem on a follower that uses a different object store than its leader", () =>
-    Effect.gen(function* () {
-      const sharedStore = yield* ObjectStore.makeMemory
-      const storeOfN3 = yield* ObjectStore.makeMemory
-      const app = Layer.unwrap(
-        RaftNode.use(({ nodeId }) => Effect.succeed(layerArchiver(nodeId === "n3" ? storeOfN3 : sharedStore)))
-      )
-      const cluster = yield* RaftTest.make(Chain, { app })
-      yield* cluster.drive(cluster.node(yield* cluster.awaitLeader()).transferLeadership({ to: "n1" }))
-      // A follower waits 5 seconds before it looks for the marker object that a new leader has written.
-      yield* cluster.advance("6 seconds")
-      const statuses = yield* Effect.forEach(cluster.nodeIds, (nodeId) => cluster.node(nodeId).status)
-      expect(statuses.map(({ archive }) => archive!.problem)).toEqual([
-        null,
-        null,
-        expect.stringContaining("cannot see the archive of the leader n1")
-      ])
-    }).pipe(withoutLogging)
   )
 })

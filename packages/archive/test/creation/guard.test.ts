@@ -8,7 +8,9 @@
  * restore leaves a _marker_ object in the archive. The setting is then _spent_, and does nothing more.
  *
  * The tests run on virtual time, with an object store in memory. Most run only the guard, on objects that
- * have real keys but dummy contents. `restore.slow.test.ts` tests the restore itself.
+ * have real keys but dummy contents. The guard writes a _probe_ object, to see whether listings show it.
+ * `Chain` is a small state machine, and `unavailable` is the error of an outage. `restore.slow.test.ts` tests
+ * the restore itself.
  */
 import { RaftStorage, RaftTransport, StateMachine } from "@effect-raft/core"
 import { ClusterName, GroupId, NodeId } from "@effect-raft/core/Identity"
@@ -38,19 +40,39 @@ import {
 /** The node whose guard is tested: n1, in the group "b" of the cluster "a". */
 const owner = { clusterName: ClusterName.make("a"), groupId: GroupId.make("b"), nodeId: NodeId.make("n1") }
 
-// Two histories of that group. A history's name is CLUSTER_GROUP_ID, where ID has 32 hex digits.
-const first = `a_b_${"1".repeat(32)}`
-const second = `a_b_${"2".repeat(32)}`
+/** A history's name is CLUSTER_GROUP_ID, where ID has 32 hex digits. Here they are all the same. */
+const toHistoryName = (clusterAndGroup: string, digit: string) => `${clusterAndGroup}_${digit.repeat(32)}`
 
-/** The key of a backup whose last entry has the time `lastMillis`. */
-const toBackupKey = (history: string, lastMillis = 1000) =>
+// Two histories of the group of `owner`.
+const first = toHistoryName("a_b", "1")
+const second = toHistoryName("a_b", "2")
+
+/** The key of a backup whose last entry has the time `lastMillis`. Its index doesn't matter. */
+const toBackupKey = (history: string, { lastMillis } = { lastMillis: 1000 }) =>
   Keys.toBackupKey(history, { lastIndex: 5, lastMillis, lastHash: Keys.unknownHash })
+
+/** The key of the marker that a restore leaves, which says that another cluster continues the history. */
+const toRestoreMarkerKey = Keys.toContinuedKey
 
 /** An object store with one byte under each of the keys. */
 const makeStore = (...keys: ReadonlyArray<string>) =>
   Effect.tap(ObjectStore.makeMemory, (store) =>
     Effect.forEach(keys, (key) => store.put(key, Stream.succeed(new Uint8Array(1))))
   )
+
+/** Wraps a store so that a listing shows the objects as they were before the latest put. */
+const withLaggingListings = (store: ObjectStore.Service): ObjectStore.Service => {
+  let staleObjects: ReadonlyArray<ObjectStore.ObjectInfo> = []
+  return {
+    ...store,
+    put: (key, content) =>
+      Effect.flatMap(listAll(store), (objects) => {
+        staleObjects = objects
+        return store.put(key, content)
+      }),
+    list: () => Stream.fromArray(staleObjects)
+  }
+}
 
 /**
  * Starts the guard of `owner`, and lets a minute pass. Returns whether it has allowed the creation of a
@@ -127,13 +149,13 @@ describe("empty nodes", () => {
   )
 
   it.effect.each([
-    ["is empty", 0],
-    ["is cut short", 1]
-  ] as const)("wait while the listing %s, and then find the history", ([, listedKeys]) =>
+    { fault: "is empty", listedKeys: 0 },
+    { fault: "is cut short", listedKeys: 1 }
+  ])("wait while the listing $fault, and then find the history", ({ listedKeys }) =>
     Effect.gen(function* () {
       // The first key belongs to the group "b_0". A listing that ends after it hides the history `first`.
-      const store = yield* makeStore(toBackupKey(`a_b_0_${"1".repeat(32)}`), toBackupKey(first))
-      let maxKeys: number = listedKeys
+      const store = yield* makeStore(toBackupKey(toHistoryName("a_b_0", "1")), toBackupKey(first))
+      let maxKeys = listedKeys
       const seen = yield* runGuard({
         ...store,
         list: (prefix) => Stream.take(store.list(prefix), maxKeys)
@@ -150,14 +172,7 @@ describe("empty nodes", () => {
   it.effect("create the cluster although listings lag behind, and leave nothing in the archive", () =>
     Effect.gen(function* () {
       const store = yield* makeStore()
-      // A listing shows the objects as they were before the latest put.
-      let staleObjects: ReadonlyArray<ObjectStore.ObjectInfo> = []
-      const put: typeof store.put = (key, content) =>
-        Effect.flatMap(listAll(store), (objects) => {
-          staleObjects = objects
-          return store.put(key, content)
-        })
-      const { mayCreate } = yield* runGuard({ ...store, put, list: () => Stream.fromArray(staleObjects) })
+      const { mayCreate } = yield* runGuard(withLaggingListings(store))
       expect(mayCreate).toBe(true)
       // The guard has deleted its probe object.
       expect(yield* listAll(store)).toEqual([])
@@ -174,14 +189,14 @@ describe("empty nodes", () => {
   it.effect("wait if the archive holds a history that has only a marker", () =>
     Effect.gen(function* () {
       // One is the marker that each running node writes, and the other is that of a restore.
-      for (const key of [Keys.toMarkerKey(first, "n2"), Keys.toContinuedKey(first)])
+      for (const key of [Keys.toMarkerKey(first, "n2"), toRestoreMarkerKey(first)])
         expect(yield* runGuard(yield* makeStore(key))).toMatchObject({ mayCreate: false, log: { length: 1 } })
     })
   )
 
   it.effect("ignore the histories of other clusters and groups, also if their names begin alike", () =>
     Effect.gen(function* () {
-      const others = ["a_b_c", "a_bc", "a_c", "b_b"].map((name) => toBackupKey(`${name}_${"1".repeat(32)}`))
+      const others = ["a_b_c", "a_bc", "a_c", "b_b"].map((name) => toBackupKey(toHistoryName(name, "1")))
       expect(yield* runGuard(yield* makeStore(...others))).toMatchObject({ mayCreate: true, log: [] })
     })
   )
@@ -216,7 +231,7 @@ describe("the setting restore", () => {
 
   it.effect("does nothing when it is spent, and the nodes offer the later history first", () =>
     Effect.gen(function* () {
-      const restoredFirst = [toBackupKey(first), Keys.toContinuedKey(first)]
+      const restoredFirst = [toBackupKey(first), toRestoreMarkerKey(first)]
       const { reason, restores } = yield* runWithSetting(first, [...restoredFirst, toBackupKey(second)])
       expect(restores).toBe(0)
       // The reason offers "SECOND (FROM to UNTIL) or FIRST (FROM to UNTIL; restored before)".
@@ -228,10 +243,14 @@ describe("the setting restore", () => {
       expect(reason).toContain(`archive: ${first}/continued.marker`)
 
       // The times of the histories decide their order, and not their names.
-      const withEarlierSecond = yield* runWithSetting(first, [...restoredFirst, toBackupKey(second, 500)])
+      const withEarlierSecond = yield* runWithSetting(first, [
+        ...restoredFirst,
+        toBackupKey(second, { lastMillis: 500 })
+      ])
       expect(withEarlierSecond.reason).toContain(`on all nodes to ${first} (`)
 
-      // If the history has a fork, the marker also covers its branches, which are named NAME~1 and NAME~2.
+      // If two clusters have uploaded to the history, the marker also covers their branches NAME~1 and
+      // NAME~2.
       const forBranch = yield* runWithSetting(`${first}~2`, restoredFirst)
       expect(forBranch.reason).toContain("the restore setting has already been used")
     })
@@ -276,7 +295,7 @@ describe("the setting restore", () => {
 
   it.effect("neither restores nor creates a cluster if it names the history of another cluster", () =>
     Effect.gen(function* () {
-      const foreign = `staging_b_${"3".repeat(32)}`
+      const foreign = toHistoryName("staging_b", "3")
       expect(yield* runWithSetting(foreign, [toBackupKey(first), toBackupKey(foreign)])).toEqual({
         restores: 0,
         reason: expect.stringMatching(`does not have for the cluster a .* on all nodes to ${first}`) as string
@@ -324,14 +343,13 @@ describe("the setting restore", () => {
 
   it.effect("is parsed as a history with an optional time or index", () =>
     Effect.gen(function* () {
-      const parsed = yield* Effect.forEach(["", "~2@17", "@1970-01-01T01:00:02+01:00"], (suffix) =>
-        RestoreSetting.parse(first + suffix)
-      )
-      expect(parsed).toEqual([
-        { history: first, at: "latest" },
-        { history: `${first}~2`, at: { index: 17 } },
-        { history: first, at: { millis: 2000 } }
-      ])
+      const { parse } = RestoreSetting
+      expect(yield* parse(first)).toEqual({ history: first, at: "latest" })
+      expect(yield* parse(`${first}~2@17`)).toEqual({ history: `${first}~2`, at: { index: 17 } })
+      expect(yield* parse(`${first}@1970-01-01T01:00:02+01:00`)).toEqual({
+        history: first,
+        at: { millis: 2000 }
+      })
     })
   )
 })

@@ -1,7 +1,7 @@
 /**
  * Tests how an empty node with the setting `restore` restores a _history_, the backups and log that a lost
  * cluster has archived. The nodes run on real files and in real time. The transport and the object store are
- * in memory.
+ * in memory. The state machine, `Chain`, hashes the numbers that are written to it.
  *
  * A restore has these steps (see `Restorer`):
  *
@@ -17,7 +17,7 @@ import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Archived from "@effect-raft/node/internal/Archived"
 import { FileStorage } from "@effect-raft/storage-file"
 import * as NodeFileSystem from "@effect/platform-node/NodeFileSystem"
-import { expect, it } from "@effect/vitest"
+import { describe, expect, it } from "@effect/vitest"
 import { Context, Deferred, Effect, Exit, Fiber, FileSystem, Layer, Schedule, Scope, Stream } from "effect"
 import * as Fsyncs from "../../../../tests/support/Fsyncs.ts"
 import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
@@ -82,17 +82,20 @@ const setUp = Effect.gen(function* () {
       chain: Context.getUnsafe(context, Chain)
     })).pipe(logTo(log))
   }
-  /** The state after each of the two writes. */
-  const states = yield* Effect.gen(function* () {
+  const { finalState, stateAfterFirstWrite } = yield* Effect.gen(function* () {
     const { chain, node } = yield* start("old")
     // Wait for the first backup, so that the writes come after it and a restore has to replay them.
     yield* until(Effect.map(node.status, ({ archive }) => archive?.lagMillis === 0))
-    return yield* Effect.forEach([1, 2], (value) => Effect.andThen(chain.Add({ value }), chain.state()))
+    yield* chain.Add({ value: 1 })
+    const stateAfterFirstWrite = yield* chain.state()
+    yield* chain.Add({ value: 2 })
+    return { stateAfterFirstWrite, finalState: yield* chain.state() }
   }).pipe(Effect.scoped)
   const history = (yield* listHistories(store))[0]!.name
   const isSpent = Effect.map(listAll(store, Keys.toContinuedKey(history)), ({ length }) => length > 0)
   const { lastIndex } = (yield* Archive.list(store))[0]!.span!
-  return { history, isSpent, lastIndex, log, root, start, states, store }
+  const hasLogged = (text: string) => Effect.sync(() => log.some((line) => line.includes(text)))
+  return { finalState, hasLogged, history, isSpent, lastIndex, log, root, start, stateAfterFirstWrite, store }
 })
 
 type Given = Effect.Success<typeof setUp>
@@ -101,24 +104,34 @@ type Given = Effect.Success<typeof setUp>
 const test = <E>(name: string, body: (given: Given) => Effect.Effect<void, E, Scope.Scope>) =>
   it.live(name, () => Effect.provide(Effect.flatMap(setUp, body), NodeFileSystem.layer))
 
-/**
- * Starts a restore whose marker the archive refuses, and ends the node at its second attempt to write it.
- * Checks that the node has not started by then.
- */
-const stopAtMarker = Effect.fnUntraced(function* (given: Given) {
+/** Whether a request, as `intercept` names it, concerns the marker of a restore. */
+const isForMarker = (requestName: string) => requestName.includes("continued.marker")
+
+/** Wraps a store so that it refuses the marker. `awaitRetry` waits for the second attempt to write it. */
+const refuseMarker = (store: ObjectStore.Service) => {
   let attempts = 0
-  const refuse = Effect.andThen(
-    Effect.sync(() => attempts++),
-    unavailable
-  )
-  const through = intercept(given.store, (request, name) =>
-    name.includes("continued.marker") ? refuse : request
-  )
-  const start = Effect.scoped(given.start("new", { restore: given.history, through }))
-  const awaitRetry = until(Effect.sync(() => attempts >= 2))
-  expect(yield* Effect.raceFirst(Effect.as(start, "started"), Effect.as(awaitRetry, "retried"))).toBe(
-    "retried"
-  )
+  const refuse = Effect.suspend(() => {
+    attempts += 1
+    return unavailable
+  })
+  return {
+    through: intercept(store, (request, name) => (isForMarker(name) ? refuse : request)),
+    awaitRetry: until(Effect.sync(() => attempts >= 2))
+  }
+}
+
+/** Wraps a store so that a node is held up just before it writes the marker, until `release` runs. */
+const holdMarker = Effect.fnUntraced(function* (store: ObjectStore.Service) {
+  const reached = yield* Deferred.make<void>()
+  const released = yield* Deferred.make<void>()
+  const hold = Effect.andThen(Deferred.succeed(reached, undefined), Deferred.await(released))
+  return {
+    through: intercept(store, (request, name) =>
+      isForMarker(name) ? Effect.andThen(hold, request) : request
+    ),
+    awaitHeld: Deferred.await(reached),
+    release: Deferred.succeed(released, undefined)
+  }
 })
 
 /** The steps of a restore into the folder "new", without a node, so that a test can stop between them. */
@@ -137,170 +150,175 @@ const makeRestorer = (given: Given, store = given.store) => {
   }
   return {
     /** `lastIndex` is where the history ended when the node decided to restore it. */
-    stage: (lastIndex = given.lastIndex) =>
+    stage: ({ lastIndex } = { lastIndex: given.lastIndex }) =>
       logTo([])(restorer.stage({ history: given.history, at: "latest" }, owner, lastIndex)),
-    /** Returns whether there was a staged restore. */
+    /** Finishes the staged restore, and returns whether there was one. */
     finish: logTo(given.log)(restorer.finish)
   }
 }
 
-test("the setting is spent before the restored node starts, and a restart does not use it again", (given) =>
-  Effect.gen(function* () {
-    // Restore the state after the first write, and make a new write on top of it.
-    const restore = `${given.history}@${given.states[0]!.index}`
-    const written = yield* Effect.gen(function* () {
-      const { chain } = yield* given.start("new", { restore })
-      expect(yield* given.isSpent).toBe(true)
-      // The marker has the index at which the history ends, whichever state was restored.
-      const marker = given.store.get(Keys.toContinuedKey(given.history))
-      expect(yield* Stream.mkString(Stream.decodeText(marker))).toBe(String(given.lastIndex))
-      expect(yield* chain.state()).toEqual(given.states[0])
-      return yield* Effect.andThen(chain.Add({ value: 3 }), chain.state())
-    }).pipe(Effect.scoped)
+describe("the setting restore", () => {
+  test("the setting is spent before the restored node starts, and a restart does not use it again", (given) =>
+    Effect.gen(function* () {
+      // Restore the state after the first write, and make a new write on top of it.
+      const restore = `${given.history}@${given.stateAfterFirstWrite.index}`
+      const written = yield* Effect.gen(function* () {
+        const { chain } = yield* given.start("new", { restore })
+        expect(yield* given.isSpent).toBe(true)
+        // The marker has the index at which the history ends, whichever state was restored.
+        const marker = given.store.get(Keys.toContinuedKey(given.history))
+        expect(yield* Stream.mkString(Stream.decodeText(marker))).toBe(String(given.lastIndex))
+        expect(yield* chain.state()).toEqual(given.stateAfterFirstWrite)
+        yield* chain.Add({ value: 3 })
+        return yield* chain.state()
+      }).pipe(Effect.scoped)
 
-    // A restart with the same setting keeps that write, and does not warn that the setting is still in force.
-    const restarted = yield* given.start("new", { restore })
-    expect(yield* restarted.chain.state()).toEqual(written)
-    expect(given.log.filter((line) => line.includes("has not restored"))).toEqual([])
-  }))
+      // A restart with the same setting keeps that write, and does not warn that the setting is still in
+      // force.
+      const restarted = yield* given.start("new", { restore })
+      expect(yield* restarted.chain.state()).toEqual(written)
+      expect(given.log.filter((line) => line.includes("has not restored"))).toEqual([])
+    }))
 
-test("a node that dies before it has written the marker finishes its restore, even without the setting", (given) =>
-  Effect.gen(function* () {
-    yield* stopAtMarker(given)
-    expect(yield* given.isSpent).toBe(false)
-    const { chain } = yield* given.start("new")
-    expect(yield* given.isSpent).toBe(true)
-    expect(yield* chain.state()).toEqual(given.states[1])
-  }))
+  test("a node with data ignores the setting, and warns that it is not spent", (given) =>
+    Effect.gen(function* () {
+      const { chain } = yield* given.start("old", {
+        restore: `${given.history}@${given.stateAfterFirstWrite.index}`
+      })
+      expect(yield* chain.state()).toEqual(given.finalState)
+      yield* until(given.hasLogged("which this running cluster has not restored"))
+      expect(yield* given.isSpent).toBe(false)
+    }))
 
-test("a node that dies after it has written the marker does not lose its restore", (given) =>
-  Effect.gen(function* () {
-    const { finish, stage } = makeRestorer(given)
-    yield* Effect.andThen(stage(), finish)
-    expect(yield* given.isSpent).toBe(true)
-    const { chain } = yield* given.start("new", { restore: given.history })
-    expect(yield* chain.state()).toEqual(given.states[1])
-  }))
+  test("only the lowest member restores, and is not ready until the other one is a voter, even after a restart", (given) =>
+    Effect.gen(function* () {
+      const options = { size: 2, restore: given.history }
+      const marker = yield* holdMarker(given.store)
 
-test("a staged restore is durable before its files are moved into place", (given) =>
-  Effect.gen(function* () {
-    // `Fsyncs` tells what a power failure could undo. The old node's folder and the lock files don't matter.
-    const disk = yield* Fsyncs.watch(given.root, /^old|store\.(lock|owner)/)
-    yield* makeRestorer(given).stage()
-    expect(disk.unsynced()).toMatchObject({ created: [], written: [] })
-  }))
-
-test("a restore is discarded if its history has grown, or was restored by others, during the replay", (given) =>
-  Effect.gen(function* () {
-    const { finish, stage } = makeRestorer(given)
-    // To a restorer that has seen an earlier end, the history seems to have grown.
-    expect((yield* Effect.flip(stage(given.lastIndex - 1))).message).toContain("grew")
-
-    // Another cluster writes the marker.
-    yield* given.store.put(Keys.toContinuedKey(given.history), Stream.empty)
-    expect((yield* Effect.flip(stage())).message).toContain("Another cluster has restored")
-
-    // Neither attempt has left a staged restore.
-    expect(yield* finish).toBe(false)
-  }))
-
-test("a restore does not finish while the archive accepts its marker without storing it", (given) =>
-  Effect.gen(function* () {
-    const { finish, stage } = makeRestorer(given, { ...given.store, put: () => Effect.void })
-    yield* stage()
-    const hasWarned = until(Effect.sync(() => given.log.some((line) => line.includes("does not list it"))))
-    expect(yield* Effect.raceFirst(finish, Effect.as(hasWarned, "waits"))).toBe("waits")
-  }))
-
-test("a node that cannot read its unfinished restore does not start", (given) =>
-  Effect.gen(function* () {
-    // A file in place of the folder cannot be listed.
-    writeFileSync(`${given.root}/old/.restored`, "")
-    expect((yield* Effect.flip(given.start("old"))).message).toContain(".restored")
-  }))
-
-test("a node with data ignores the setting, and warns that it is not spent", (given) =>
-  Effect.gen(function* () {
-    const { chain } = yield* given.start("old", { restore: `${given.history}@${given.states[0]!.index}` })
-    expect(yield* chain.state()).toEqual(given.states[1])
-    yield* until(
-      Effect.sync(() =>
-        given.log.some((line) => line.includes("which this running cluster has not restored"))
+      // A restore begins only if both members are up and empty. n2 then stops, before it could join.
+      const scopeOfN1 = yield* Scope.fork(yield* Effect.scope)
+      const scopeOfN2 = yield* Scope.fork(yield* Effect.scope)
+      const startingN1 = yield* Effect.forkChild(
+        Scope.provide(given.start("n1", { ...options, through: marker.through }), scopeOfN1)
       )
-    )
-    expect(yield* given.isSpent).toBe(false)
-  }))
+      yield* Scope.provide(given.start("n2", { ...options, nodeId: "n2" }), scopeOfN2)
+      yield* marker.awaitHeld
+      yield* Scope.close(scopeOfN2, Exit.void)
+      yield* marker.release
 
-test("only the lowest member restores, and is not ready until the other one is a voter, even after a restart", (given) =>
-  Effect.gen(function* () {
-    const options = { size: 2, restore: given.history }
-    // n1 is held up just before it writes the marker.
-    const reachedMarker = yield* Deferred.make<void>()
-    const mayWriteMarker = yield* Deferred.make<void>()
-    const through = intercept(given.store, (request, name) =>
-      name.includes("continued.marker")
-        ? Effect.andThen(
-            Deferred.succeed(reachedMarker, undefined),
-            Effect.andThen(Deferred.await(mayWriteMarker), request)
-          )
-        : request
-    )
+      // n1, whose id sorts first, has restored. As the only voter it can serve a read, but it is not ready.
+      const restored = yield* Fiber.join(startingN1)
+      yield* restored.node.catchUp
+      expect(yield* Effect.isSuccess(restored.node.ready)).toBe(false)
 
-    // A restore begins only if both members are up and empty. n2 then stops, before it could join.
-    const scopeOfN1 = yield* Scope.fork(yield* Effect.scope)
-    const scopeOfN2 = yield* Scope.fork(yield* Effect.scope)
-    const startingN1 = yield* Effect.forkChild(
-      Scope.provide(given.start("n1", { ...options, through }), scopeOfN1)
-    )
-    yield* Scope.provide(given.start("n2", { ...options, nodeId: "n2" }), scopeOfN2)
-    yield* Deferred.await(reachedMarker)
-    yield* Scope.close(scopeOfN2, Exit.void)
-    yield* Deferred.succeed(mayWriteMarker, undefined)
+      // A restart doesn't make it ready either.
+      yield* Scope.close(scopeOfN1, Exit.void)
+      const { node } = yield* given.start("n1", options)
+      yield* node.catchUp
+      expect(yield* Effect.isSuccess(node.ready)).toBe(false)
 
-    // n1, whose id sorts first, has restored. As the only voter it can serve a read, but it is not ready.
-    const restored = yield* Fiber.join(startingN1)
-    yield* restored.node.catchUp
-    expect(yield* Effect.isSuccess(restored.node.ready)).toBe(false)
+      // n2 joins and becomes a voter. n1 is then ready, and removes the hidden folders of its restore.
+      const { chain } = yield* given.start("n2", { ...options, nodeId: "n2" })
+      yield* until(Effect.isSuccess(node.ready))
+      expect((yield* node.status).membership.voters).toHaveLength(2)
+      expect(yield* chain.state()).toEqual(given.finalState)
+      yield* until(Effect.sync(() => readdirSync(`${given.root}/n1`).every((name) => !name.startsWith("."))))
+    }))
+})
 
-    // A restart doesn't make it ready either.
-    yield* Scope.close(scopeOfN1, Exit.void)
-    const { node } = yield* given.start("n1", options)
-    yield* node.catchUp
-    expect(yield* Effect.isSuccess(node.ready)).toBe(false)
+describe("a restore that is interrupted", () => {
+  test("a node that dies before it has written the marker finishes its restore, even without the setting", (given) =>
+    Effect.gen(function* () {
+      // The archive refuses the marker. The node is still starting when the race ends it.
+      const { awaitRetry, through } = refuseMarker(given.store)
+      const start = Effect.scoped(given.start("new", { restore: given.history, through }))
+      const winner = yield* Effect.raceFirst(Effect.as(start, "started"), Effect.as(awaitRetry, "retried"))
+      expect(winner).toBe("retried")
+      expect(yield* given.isSpent).toBe(false)
 
-    // n2 joins and becomes a voter. n1 is then ready, and removes the hidden folders of its restore.
-    const { chain } = yield* given.start("n2", { ...options, nodeId: "n2" })
-    yield* until(Effect.isSuccess(node.ready))
-    expect((yield* node.status).membership.voters).toHaveLength(2)
-    expect(yield* chain.state()).toEqual(given.states[1])
-    yield* until(Effect.sync(() => readdirSync(`${given.root}/n1`).every((name) => !name.startsWith("."))))
-  }))
+      const { chain } = yield* given.start("new")
+      expect(yield* given.isSpent).toBe(true)
+      expect(yield* chain.state()).toEqual(given.finalState)
+    }))
 
-test("a restore logs that its replay was not checked if the archive has no digest of the state", (given) =>
-  Effect.gen(function* () {
-    yield* given.start("new", { restore: given.history })
-    expect(given.log.join()).toMatch(/The replay after the backup at index \d+ was not checked/)
-  }))
+  test("a node that dies after it has written the marker does not lose its restore", (given) =>
+    Effect.gen(function* () {
+      const { finish, stage } = makeRestorer(given)
+      yield* stage()
+      yield* finish
+      expect(yield* given.isSpent).toBe(true)
+      const { chain } = yield* given.start("new", { restore: given.history })
+      expect(yield* chain.state()).toEqual(given.finalState)
+    }))
 
-test("a restore logs up to which index its replay was checked", (given) =>
-  Effect.gen(function* () {
-    /**
-     * The last index at which a replay of the archive can compare its state with a digest, if there is any.
-     */
-    const readCheckedIndex = Archive.export(given.store, { at: "latest", machines: [Chain] }).pipe(
-      Effect.map(({ checkedIndex }) => checkedIndex),
-      Effect.scoped,
-      Effect.provide(layerDigest)
-    )
+  test("a staged restore is durable before its files are moved into place", (given) =>
+    Effect.gen(function* () {
+      // `Fsyncs` tells what a power failure could undo. The old node's folder and the lock files don't
+      // matter.
+      const disk = yield* Fsyncs.watch(given.root, /^old|store\.(lock|owner)/)
+      yield* makeRestorer(given).stage()
+      expect(disk.unsynced()).toMatchObject({ created: [], written: [] })
+    }))
 
-    // Run the old cluster again, with frequent consistency checks, until one of their digests is archived.
-    yield* Effect.gen(function* () {
-      const { chain } = yield* given.start("old", { config: { consistencyCheckInterval: 50 } })
-      const isChecked = Effect.map(readCheckedIndex, (index) => index !== undefined)
-      yield* until(Effect.andThen(chain.Add({ value: 3 }), isChecked))
-    }).pipe(Effect.scoped)
+  test("a node that cannot read its unfinished restore does not start", (given) =>
+    Effect.gen(function* () {
+      // A file in place of the folder cannot be listed.
+      writeFileSync(`${given.root}/old/.restored`, "")
+      expect((yield* Effect.flip(given.start("old"))).message).toContain(".restored")
+    }))
+})
 
-    const checkedIndex = yield* readCheckedIndex
-    yield* given.start("new", { restore: given.history })
-    expect(given.log.join()).toContain(`hashes of the state up to index ${checkedIndex} of `)
-  }))
+describe("a restore that must not finish", () => {
+  test("a restore is discarded if its history has grown, or was restored by others, during the replay", (given) =>
+    Effect.gen(function* () {
+      const { finish, stage } = makeRestorer(given)
+      // To a restorer that has seen an earlier end, the history seems to have grown.
+      expect((yield* Effect.flip(stage({ lastIndex: given.lastIndex - 1 }))).message).toContain("grew")
+
+      // Another cluster writes the marker.
+      yield* given.store.put(Keys.toContinuedKey(given.history), Stream.empty)
+      expect((yield* Effect.flip(stage())).message).toContain("Another cluster has restored")
+
+      // Neither attempt has left a staged restore.
+      expect(yield* finish).toBe(false)
+    }))
+
+  test("a restore does not finish while the archive accepts its marker without storing it", (given) =>
+    Effect.gen(function* () {
+      const { finish, stage } = makeRestorer(given, { ...given.store, put: () => Effect.void })
+      yield* stage()
+      const hasWarned = until(given.hasLogged("does not list it"))
+      expect(yield* Effect.raceFirst(finish, Effect.as(hasWarned, "waits"))).toBe("waits")
+    }))
+})
+
+describe("the check of a restore's replay", () => {
+  test("a restore logs that its replay was not checked if the archive has no digest of the state", (given) =>
+    Effect.gen(function* () {
+      yield* given.start("new", { restore: given.history })
+      expect(given.log.join()).toMatch(/The replay after the backup at index \d+ was not checked/)
+    }))
+
+  test("a restore logs up to which index its replay was checked", (given) =>
+    Effect.gen(function* () {
+      /**
+       * The last index at which a replay of the archive can compare its state with a digest, if there is any.
+       */
+      const readCheckedIndex = Archive.export(given.store, { at: "latest", machines: [Chain] }).pipe(
+        Effect.map(({ checkedIndex }) => checkedIndex),
+        Effect.scoped,
+        Effect.provide(layerDigest)
+      )
+
+      // Run the old cluster again, with frequent consistency checks, until one of their digests is archived.
+      yield* Effect.gen(function* () {
+        const { chain } = yield* given.start("old", { config: { consistencyCheckInterval: 50 } })
+        const isChecked = Effect.map(readCheckedIndex, (index) => index !== undefined)
+        yield* until(Effect.andThen(chain.Add({ value: 3 }), isChecked))
+      }).pipe(Effect.scoped)
+
+      const checkedIndex = yield* readCheckedIndex
+      yield* given.start("new", { restore: given.history })
+      expect(given.log.join()).toContain(`hashes of the state up to index ${checkedIndex} of `)
+    }))
+})

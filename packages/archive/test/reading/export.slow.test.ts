@@ -16,7 +16,7 @@ import { SqlMachine } from "@effect-raft/sqlite"
 import type { Database } from "@effect-raft/sqlite/internal/sql/Database"
 import { RaftTest } from "@effect-raft/testing"
 import * as NodeFileSystem from "@effect/platform-node/NodeFileSystem"
-import { expect, it } from "@effect/vitest"
+import { describe, expect, it } from "@effect/vitest"
 import { Bytes, Clock, Context, Effect, FileSystem, Random, Schema, Stream } from "effect"
 import * as TestClock from "effect/testing/TestClock"
 import * as Archive from "../../src/Archive.ts"
@@ -48,7 +48,7 @@ const defineNotes = (...laterMigrations: ReadonlyArray<string>) =>
 const Notes = defineNotes("ALTER TABLE notes ADD COLUMN colour TEXT DEFAULT 'red'")
 
 /** An in-memory state machine with timers. A `factor` other than 1 stands for a handler that was edited. */
-const defineTally = (factor: number) =>
+const defineTally = ({ factor }: { readonly factor: number }) =>
   StateMachine.Service<"Tally">()("Tally", {
     state: Schema.Int,
     initial: 0,
@@ -62,7 +62,7 @@ const defineTally = (factor: number) =>
       }
     }
   })
-const Tally = defineTally(1)
+const Tally = defineTally({ factor: 1 })
 
 /** A JSON array with the rows or state of each state machine, and its pending timers. */
 const describeState = (replicas: ReadonlyArray<Replica.Replica>): string =>
@@ -75,9 +75,22 @@ const describeState = (replicas: ReadonlyArray<Replica.Replica>): string =>
     }))
   )
 
+/** The state that the cluster had at a time, as `describeState` gives it. */
+interface Observation {
+  readonly millis: number
+  readonly state: string
+}
+
+const observationCount = 20
+/**
+ * The recording goes in rounds. Each has two writes and a random pause, and usually gives one observation.
+ */
+const roundOfMigration = 10
+const roundsPerLeader = 6
+
 /**
  * Runs a cluster through a migration and the deaths of several leaders. Returns its archive, and in `seen`
- * the state that it had at 20 random times.
+ * the states that it had at random times, from the earliest to the latest.
  */
 const record = Effect.gen(function* () {
   const store = yield* ObjectStore.makeMemory
@@ -92,28 +105,34 @@ const record = Effect.gen(function* () {
       Context.get(cluster.app(leader), RaftNode.RaftNode)["~machines"].map(({ replica }) => replica)
     )
   )
-  const seen: Array<{ readonly millis: number; readonly state: string }> = []
-  for (let id = 1; seen.length < 20; id++) {
-    // About halfway, deploy the release with the second migration.
-    if (id === 10) for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, [Notes, Tally])
-    if (id % 6 === 0) {
-      const leader = yield* cluster.awaitLeader()
-      yield* cluster.kill(leader)
-      yield* cluster.awaitLeader()
-      yield* cluster.start(leader)
+  const replaceLeader = Effect.gen(function* () {
+    const leader = yield* cluster.awaitLeader()
+    yield* cluster.kill(leader)
+    yield* cluster.awaitLeader()
+    yield* cluster.start(leader)
+  })
+  const seen: Array<Observation> = []
+  for (let round = 1; seen.length < observationCount; round++) {
+    if (round === roundOfMigration) {
+      for (const nodeId of cluster.nodeIds) yield* cluster.deploy(nodeId, [Notes, Tally])
     }
-    yield* cluster.client(Notes).Add({ id })
-    yield* cluster.client(Tally).Count({ by: 10 * id })
-    yield* cluster.advance(yield* Random.nextIntBetween(id === 1 ? 1_000 : 1, 1_500))
+    if (round % roundsPerLeader === 0) yield* replaceLeader
+    yield* cluster.client(Notes).Add({ id: round })
+    yield* cluster.client(Tally).Count({ by: 10 * round })
+    // The first observation must come after the first backup, before which nothing can be exported.
+    const minPauseMillis = round === 1 ? 1_000 : 1
+    yield* cluster.advance(yield* Random.nextIntBetween(minPauseMillis, 1_500))
     const point = { state: yield* readLeaderState, millis: Math.floor(yield* Clock.currentTimeMillis) }
     // The entry of a timer may already have its timestamp without being applied yet, and an export of this
     // time would include it. So the point counts only if the state stays the same for a moment.
-    yield* cluster.advance(50)
+    yield* cluster.advance("50 millis")
     if ((yield* readLeaderState) === point.state) seen.push(point)
   }
+  // Let the last timers fire, and their entries reach the archive.
   yield* cluster.advance("10 seconds")
   // Keep only the first backup, so that an export has to replay the migrations.
-  for (const { key } of (yield* Archiving.listHistories(store))[0]!.backups.slice(1)) yield* store.delete(key)
+  const [history] = yield* Archiving.listHistories(store)
+  for (const { key } of history!.backups.slice(1)) yield* store.delete(key)
   return { store, seen }
 }).pipe(Effect.scoped, Random.withSeed("export"))
 const recorded = Effect.runSync(Effect.cached(record))
@@ -162,8 +181,8 @@ const exportState = Effect.fnUntraced(
   TestClock.withLive
 )
 
-/** Exports the state at `millis`, and puts it into the archive as a further backup. */
-const addBackup = Effect.fnUntraced(function* (store: ObjectStore.Service, millis: number) {
+/** Exports the state at the time of an observation, and puts it into the archive as a further backup. */
+const addBackup = Effect.fnUntraced(function* (store: ObjectStore.Service, { millis }: Observation) {
   const { bytes, header, history } = yield* exportState(store, { at: { millis } })
   const { lastIndex, lastTimestampMillis: lastMillis } = header.snapshot
   const key = Keys.toBackupKey(history, { lastIndex, lastMillis, lastHash: Keys.unknownHash })
@@ -171,48 +190,9 @@ const addBackup = Effect.fnUntraced(function* (store: ObjectStore.Service, milli
   return { key, index: lastIndex }
 })
 
-it.effect(
-  "at 20 random times, across a migration and changes of leader, an export has the rows, state and timers of that time",
-  () =>
-    Effect.gen(function* () {
-      const { seen, store } = yield* setUp
-      // The migration, which adds a column with the value "red", lies between the first time and the last.
-      expect(seen[0]!.state).not.toContain("red")
-      expect(seen[19]!.state).toContain("red")
-      // The last five exports start from a backup that is itself an export.
-      yield* addBackup(store, seen[15]!.millis)
-      for (const { millis, state } of seen)
-        expect((yield* exportState(store, { at: { millis } })).state).toBe(state)
-    }),
-  120_000
-)
-
-it.effect(
-  "without the code of an in-memory state machine, an export fails unless sqlOnly asks for the database alone",
-  () =>
-    Effect.gen(function* () {
-      const { seen, store } = yield* setUp
-      // This backup contains both state machines, so the export must skip one in it as well as in the log.
-      const backup = yield* addBackup(store, seen[3]!.millis)
-      const options = { at: { millis: seen[19]!.millis }, machines: [] }
-      expect(yield* Effect.flip(exportState(store, options))).toMatchObject({ reason: "MachineMissing" })
-
-      const { checkedIndex, omitted, state } = yield* exportState(store, { ...options, sqlOnly: true })
-      const [expectedNotes] = JSON.parse(seen[19]!.state) as Array<unknown>
-      expect(JSON.parse(state)).toEqual([expectedNotes])
-      expect(omitted).toEqual(["Tally"])
-      // The replay of the database is still compared with its digests.
-      expect(checkedIndex).toBeGreaterThan(backup.index)
-    })
-)
-
-it.effect("an export with an edited handler fails, because its state differs from the cluster's digest", () =>
-  Effect.gen(function* () {
-    const { store } = yield* setUp
-    const { message } = yield* Effect.flip(exportState(store, { at: "latest", machines: [defineTally(2)] }))
-    expect(message).toContain("the state of Tally differs")
-  })
-)
+/** All lines of `Archive.log`. The recording lasts much less than an hour. */
+const listWholeLog = (store: ObjectStore.Service) =>
+  Stream.runCollect(Archive.log(store, { ...machineCode, at: "latest", within: "1 hour" }))
 
 /** The error of an export that is expected to fail. */
 const exportError = (store: ObjectStore.Service, at: Archive.ReadOptions["at"]) =>
@@ -234,108 +214,167 @@ const expectNearestToWork = Effect.fnUntraced(function* (
   }
 })
 
-it.effect("an export from after or before the archive fails, and suggests the nearest time that works", () =>
-  Effect.gen(function* () {
-    const { history, store } = yield* setUp
-    const lastSegment = history.segments.at(-1)!
-    const tooLate = yield* exportError(store, { millis: lastSegment.lastMillis + 1 })
-    expect(tooLate).toMatchObject({ reason: "OutsideArchive", nearest: [{ index: lastSegment.lastIndex }] })
-    yield* expectNearestToWork(store, tooLate)
+describe("the replay of an export", () => {
+  it.effect(
+    "at 20 random times, across a migration and changes of leader, an export has the rows, state and timers of that time",
+    () =>
+      Effect.gen(function* () {
+        const { seen, store } = yield* setUp
+        // The migration, which adds a column with the value "red", lies between the first time and the last.
+        expect(seen[0]!.state).not.toContain("red")
+        expect(seen.at(-1)!.state).toContain("red")
+        // The last five exports start from a backup that is itself an export.
+        yield* addBackup(store, seen.at(-5)!)
+        for (const { millis, state } of seen)
+          expect((yield* exportState(store, { at: { millis } })).state).toBe(state)
+      }),
+    120_000
+  )
 
-    const tooEarly = yield* exportError(store, { index: 0 })
-    expect(tooEarly).toMatchObject({
-      reason: "OutsideArchive",
-      nearest: [{ index: history.backups[0]!.lastIndex }]
-    })
-    yield* expectNearestToWork(store, tooEarly)
-  })
-)
+  it.effect(
+    "without the code of an in-memory state machine, an export fails unless sqlOnly asks for the database alone",
+    () =>
+      Effect.gen(function* () {
+        const { seen, store } = yield* setUp
+        // This backup contains both state machines, so the export must skip one in it as well as in the log.
+        const backup = yield* addBackup(store, seen[3]!)
+        const options = { at: { millis: seen.at(-1)!.millis }, machines: [] }
+        expect(yield* Effect.flip(exportState(store, options))).toMatchObject({ reason: "MachineMissing" })
 
-it.effect(
-  "an export that needs a damaged or missing segment fails, and suggests the nearest times that work",
-  () =>
-    Effect.gen(function* () {
-      const { damage, history, seen, store } = yield* setUp
-      const lost = history.segments[2]!
-      const laterBackup = yield* addBackup(store, seen[10]!.millis)
-      // Nothing between these two indexes can be restored without that segment.
-      const nearest = [{ index: lost.firstIndex - 1 }, { index: laterBackup.index }]
-
-      yield* damage(lost.key)
-      expect(yield* exportError(store, { index: lost.lastIndex + 1 })).toMatchObject({
-        reason: "Damaged",
-        nearest
+        const { checkedIndex, omitted, state } = yield* exportState(store, { ...options, sqlOnly: true })
+        const [expectedNotes] = JSON.parse(seen.at(-1)!.state) as Array<unknown>
+        expect(JSON.parse(state)).toEqual([expectedNotes])
+        expect(omitted).toEqual(["Tally"])
+        // The replay of the database is still compared with its digests.
+        expect(checkedIndex).toBeGreaterThan(backup.index)
       })
+  )
 
-      yield* store.delete(lost.key)
-      const gap = yield* exportError(store, { millis: lost.lastMillis })
-      expect(gap).toMatchObject({ reason: "Gap", nearest })
-      for (const { index, millis } of gap.nearest!)
-        expect((yield* exportState(store, { at: { millis } })).header.snapshot.lastIndex).toBe(index)
+  it.effect(
+    "an export with an edited handler fails, because its state differs from the cluster's digest",
+    () =>
+      Effect.gen(function* () {
+        const { store } = yield* setUp
+        const { message } = yield* Effect.flip(
+          exportState(store, { at: "latest", machines: [defineTally({ factor: 2 })] })
+        )
+        expect(message).toContain("the state of Tally differs")
+      })
+  )
+})
 
-      // Without a backup after the gap, "latest" fails too. It must not silently mean the state before the
-      // gap.
-      yield* store.delete(laterBackup.key)
-      expect(yield* exportError(store, "latest")).toMatchObject({ reason: "Gap" })
+describe("the target of an export", () => {
+  it.effect(
+    "an export from after or before the archive fails, and suggests the nearest time that works",
+    () =>
+      Effect.gen(function* () {
+        const { history, store } = yield* setUp
+        const lastSegment = history.segments.at(-1)!
+        const tooLate = yield* exportError(store, { millis: lastSegment.lastMillis + 1 })
+        expect(tooLate).toMatchObject({
+          reason: "OutsideArchive",
+          nearest: [{ index: lastSegment.lastIndex }]
+        })
+        yield* expectNearestToWork(store, tooLate)
+
+        const tooEarly = yield* exportError(store, { index: 0 })
+        expect(tooEarly).toMatchObject({
+          reason: "OutsideArchive",
+          nearest: [{ index: history.backups[0]!.lastIndex }]
+        })
+        yield* expectNearestToWork(store, tooEarly)
+      })
+  )
+
+  it.effect("an export from an archive with several histories fails unless it names one", () =>
+    Effect.gen(function* () {
+      const { history, store } = yield* setUp
+      const [backup] = history.backups
+      yield* store.put(Keys.toBackupKey("staging", backup!), store.get(backup!.key))
+      expect((yield* Effect.flip(exportState(store, { at: "latest" }))).message).toContain(
+        `staging, ${history.name}`
+      )
+      expect((yield* exportState(store, { at: "latest", history: history.name })).history).toBe(history.name)
     })
-)
+  )
+})
 
-it.effect("an earlier backup and an overlapping segment make up for damaged objects", () =>
-  Effect.gen(function* () {
-    const { damage, history, read, seen, store } = yield* setUp
-    // The backup from which the export would start is damaged, so it has to start from the first one.
-    const backup = yield* addBackup(store, seen[10]!.millis)
-    yield* damage(backup.key)
+describe("an archive with damaged or missing objects", () => {
+  it.effect(
+    "an export that needs a damaged or missing segment fails, and suggests the nearest times that work",
+    () =>
+      Effect.gen(function* () {
+        const { damage, history, seen, store } = yield* setUp
+        // The third segment lies in the first few seconds, long before this backup from halfway through.
+        const lost = history.segments[2]!
+        const laterBackup = yield* addBackup(store, seen[10]!)
+        // Nothing between these two indexes can be restored without that segment.
+        const nearest = [{ index: lost.firstIndex - 1 }, { index: laterBackup.index }]
 
-    // Segment 2 is damaged too. But a further segment has the entries of both 1 and 2, as after a change of
-    // leader.
-    const encodedParts = yield* Effect.forEach(history.segments.slice(1, 3), ({ key }) => read(key))
-    const parts = encodedParts.map(Segment.decode)
-    const joined = { ...parts[0]!, blocks: parts.flatMap(({ blocks }) => blocks) }
-    yield* store.put(
-      Keys.toSegmentKey(history.name, Segment.toName(joined)),
-      Stream.make(Segment.encode(joined))
-    )
-    yield* damage(history.segments[2]!.key)
+        yield* damage(lost.key)
+        expect(yield* exportError(store, { index: lost.lastIndex + 1 })).toMatchObject({
+          reason: "Damaged",
+          nearest
+        })
 
-    expect((yield* exportState(store, { at: { millis: seen[12]!.millis } })).state).toBe(seen[12]!.state)
-  })
-)
+        yield* store.delete(lost.key)
+        const gap = yield* exportError(store, { millis: lost.lastMillis })
+        expect(gap).toMatchObject({ reason: "Gap", nearest })
+        for (const { index, millis } of gap.nearest!)
+          expect((yield* exportState(store, { at: { millis } })).header.snapshot.lastIndex).toBe(index)
 
-it.effect("an export from an archive with several histories fails unless it names one", () =>
-  Effect.gen(function* () {
-    const { history, store } = yield* setUp
-    const [backup] = history.backups
-    yield* store.put(Keys.toBackupKey("staging", backup!), store.get(backup!.key))
-    expect((yield* Effect.flip(exportState(store, { at: "latest" }))).message).toContain(
-      `staging, ${history.name}`
-    )
-    expect((yield* exportState(store, { at: "latest", history: history.name })).history).toBe(history.name)
-  })
-)
+        // Without a backup after the gap, "latest" fails too. It must not silently mean the state before the
+        // gap.
+        yield* store.delete(laterBackup.key)
+        expect(yield* exportError(store, "latest")).toMatchObject({ reason: "Gap" })
+      })
+  )
 
-it.effect("Archive.log names commands, callers, changed rows and migrations", () =>
-  Effect.gen(function* () {
-    const { store } = yield* setUp
-    const lines = yield* Stream.runCollect(
-      Archive.log(store, { ...machineCode, at: "latest", within: "1 hour" })
-    )
-    const removal = lines.find(({ command }) => command === "Remove")!
-    expect(removal).toMatchObject({ machine: "Notes", caller: { kind: "timer" }, changedRows: 1 })
-    expect(lines.map(({ command }) => command)).toEqual(expect.arrayContaining(["Count", "(migration 2)"]))
-  })
-)
+  it.effect("an earlier backup and an overlapping segment make up for damaged objects", () =>
+    Effect.gen(function* () {
+      const { damage, history, read, seen, store } = yield* setUp
+      const target = seen[12]!
+      // The backup from which the export would start is damaged, so it has to start from the first one.
+      const backup = yield* addBackup(store, seen[10]!)
+      yield* damage(backup.key)
 
-it.effect("Archive.log lists exactly the entries within the given time of an index", () =>
-  Effect.gen(function* () {
-    const { store } = yield* setUp
-    const lines = yield* Stream.runCollect(
-      Archive.log(store, { ...machineCode, at: "latest", within: "1 hour" })
-    )
-    const removal = lines.find(({ command }) => command === "Remove")!
-    const near = Archive.log(store, { ...machineCode, at: { index: removal.index }, within: 500 })
-    expect(yield* Stream.runCollect(near)).toEqual(
-      lines.filter(({ millis }) => Math.abs(millis - removal.millis) <= 500)
-    )
-  })
-)
+      // Segment 2 is damaged too. But a further segment has the entries of both 1 and 2, as after a change of
+      // leader.
+      const encodedParts = yield* Effect.forEach(history.segments.slice(1, 3), ({ key }) => read(key))
+      const parts = encodedParts.map(Segment.decode)
+      const joined = { ...parts[0]!, blocks: parts.flatMap(({ blocks }) => blocks) }
+      yield* store.put(
+        Keys.toSegmentKey(history.name, Segment.toName(joined)),
+        Stream.make(Segment.encode(joined))
+      )
+      yield* damage(history.segments[2]!.key)
+
+      expect((yield* exportState(store, { at: { millis: target.millis } })).state).toBe(target.state)
+    })
+  )
+})
+
+describe("Archive.log", () => {
+  it.effect("names commands, callers, changed rows and migrations", () =>
+    Effect.gen(function* () {
+      const { store } = yield* setUp
+      const lines = yield* listWholeLog(store)
+      const removal = lines.find(({ command }) => command === "Remove")!
+      expect(removal).toMatchObject({ machine: "Notes", caller: { kind: "timer" }, changedRows: 1 })
+      expect(lines.map(({ command }) => command)).toEqual(expect.arrayContaining(["Count", "(migration 2)"]))
+    })
+  )
+
+  it.effect("lists exactly the entries within the given time of an index", () =>
+    Effect.gen(function* () {
+      const { store } = yield* setUp
+      const lines = yield* listWholeLog(store)
+      const removal = lines.find(({ command }) => command === "Remove")!
+      const windowMillis = 500
+      const near = Archive.log(store, { ...machineCode, at: { index: removal.index }, within: windowMillis })
+      expect(yield* Stream.runCollect(near)).toEqual(
+        lines.filter(({ millis }) => Math.abs(millis - removal.millis) <= windowMillis)
+      )
+    })
+  )
+})

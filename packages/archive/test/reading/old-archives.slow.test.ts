@@ -10,7 +10,7 @@
  */
 import { ClusterName, GroupId, NodeId } from "@effect-raft/core/Identity"
 import { RaftTest } from "@effect-raft/testing"
-import { expect, it } from "@effect/vitest"
+import { describe, expect, it } from "@effect/vitest"
 import { Effect, Option, Stream } from "effect"
 import * as TestClock from "effect/testing/TestClock"
 import * as Archive from "../../src/Archive.ts"
@@ -54,7 +54,13 @@ const toSegmentKey = (index: number) =>
  * `usage` counts the segments that were listed, and collects the keys that were read. Every read fails with
  * the message "only names".
  */
-const makeOldArchive = Effect.fnUntraced(function* (days: number, missingIndex = 0) {
+const makeOldArchive = Effect.fnUntraced(function* ({
+  days,
+  missingIndex
+}: {
+  readonly days: number
+  readonly missingIndex?: number
+}) {
   /** Holds all objects but the segments, whose keys are computed page by page. */
   const stored = yield* ObjectStore.makeMemory
   const lastIndex = Math.round((days * dayMillis) / segmentMillis)
@@ -67,7 +73,7 @@ const makeOldArchive = Effect.fnUntraced(function* (days: number, missingIndex =
     let low = 2
     let high = lastIndex + 1
     while (low < high) {
-      const middle = (low + high) >> 1
+      const middle = Math.floor((low + high) / 2)
       if (toSegmentKey(middle) > after) high = middle
       else low = middle + 1
     }
@@ -158,35 +164,50 @@ const tasks = Object.entries<(archive: OldArchive) => Effect.Effect<unknown, unk
   })
 })
 
-it.effect.each(tasks)("%s lists at most twice as many segments after 30 days as after two", ([, task]) =>
-  Effect.gen(function* () {
-    // With these ages, both archives end about halfway between two backups.
-    const young = yield* makeOldArchive(2.04)
-    const old = yield* makeOldArchive(30)
-    yield* Effect.andThen(task(young), task(old))
-    expect(young.usage.listed).toBeGreaterThan(0)
-    expect(old.usage.listed).toBeLessThanOrEqual(2 * young.usage.listed)
-  })
-)
+/**
+ * An object store in memory. After `startBacklog`, the leader's search for expired segments takes an hour: it
+ * gets a page with one expired segment each second. `backlog` counts those pages, and the deletions of
+ * segments.
+ */
+const makeStoreWithBacklog = Effect.gen(function* () {
+  const realStore = yield* ObjectStore.makeMemory
+  let hasBacklog = false
+  const backlog = { listed: 0, deleted: 0 }
+  const listBacklog = (historyName: string) => {
+    const page = [{ key: toSegmentKey(1).replace(history, historyName), sizeBytes: 1 }]
+    const readPage = Effect.sync(() => {
+      backlog.listed += 1
+      return page
+    })
+    const pageCount = 3600
+    const chunkSize = 1
+    return Stream.range(1, pageCount, chunkSize).pipe(
+      Stream.mapEffect(() => Effect.delay(readPage, "1 second")),
+      Stream.flattenIterable
+    )
+  }
+  const store: ObjectStore.Service = {
+    ...realStore,
+    list: (prefix, after) => {
+      const historyName = prefix.split("/")[0]!
+      // The search for expired segments is the listing that begins at index 0.
+      const isFromStart = after === Keys.toSegmentPrefix(historyName, 0)
+      return hasBacklog && isFromStart ? listBacklog(historyName) : realStore.list(prefix, after)
+    },
+    delete: (key) =>
+      Effect.map(realStore.delete(key), () => {
+        if (key.endsWith(".segment")) backlog.deleted += 1
+      })
+  }
+  const startBacklog = () => {
+    hasBacklog = true
+  }
+  return { backlog, startBacklog, store }
+})
 
-it.effect("Archive.list finds one missing segment among many pages", () =>
-  Effect.gen(function* () {
-    // About 35 pages. Nothing can be restored from the missing entry until the backup at 20,001.
-    const { lastIndex, store } = yield* makeOldArchive(0.3, 15_002)
-    expect(yield* Archive.list(store)).toMatchObject([
-      {
-        // Neither the first entry nor the missing one has a segment.
-        segments: lastIndex - 2,
-        ranges: [
-          { firstIndex: 1, lastIndex: 15_001 },
-          { firstIndex: 20_001, lastIndex }
-        ]
-      }
-    ])
-  })
-)
-
-/** Starts a real node that archives to `store`. Each `write` becomes a segment. */
+/**
+ * Starts a real node that archives to `store`. Each `write` to its state machine, `Chain`, becomes a segment.
+ */
 const startNode = Effect.fnUntraced(function* (store: ObjectStore.Service, settings: Archive.Settings) {
   const cluster = yield* RaftTest.make(Chain, { size: 1, app: layerArchiver(store, settings) }).pipe(
     logTo([])
@@ -195,95 +216,106 @@ const startNode = Effect.fnUntraced(function* (store: ObjectStore.Service, setti
   return { cluster, write }
 })
 
-it.effect("an export widens its window back to the first backup if all later ones are damaged", () =>
-  Effect.gen(function* () {
-    const store = yield* ObjectStore.makeMemory
-    const { cluster, write } = yield* startNode(store, { backupAfterSegments: 2 })
-    yield* Effect.replicateEffect(write, 14)
-    const { backups } = (yield* listHistories(store))[0]!
-    // A window normally reaches back only two backups.
-    expect(backups.length).toBeGreaterThan(6)
-    for (const { key } of backups.slice(1))
-      yield* Effect.andThen(store.delete(key), store.put(key, Stream.empty))
-
-    const { header, replayedEntries } = yield* Archive.export(store, { at: "latest", machines: [Chain] })
-    expect(header.snapshot.lastIndex).toBeGreaterThanOrEqual(cluster.stateOf(Chain, "n1").index)
-    expect(header.snapshot.lastIndex - replayedEntries).toBe(backups[0]!.lastIndex)
-  }).pipe(logTo([]), Effect.provide(layerDigest))
-)
-
-it.effect(
-  "the leader deletes expired segments as it lists them, if listing them all would take an hour",
-  () =>
+describe("reading a large archive", () => {
+  it.effect.each(tasks)("%s lists at most twice as many segments after 30 days as after two", ([, task]) =>
     Effect.gen(function* () {
-      const realStore = yield* ObjectStore.makeMemory
-      let hasBacklog = false
-      const backlog = { listed: 0, deleted: 0 }
-      /** A listing that takes an hour: 3600 pages of one expired segment, each of which takes a second. */
-      const listBacklog = (historyName: string) => {
-        const page = [{ key: toSegmentKey(1).replace(history, historyName), sizeBytes: 1 }]
-        const readPage = Effect.sync(() => {
-          backlog.listed += 1
-          return page
-        })
-        return Stream.range(1, 3600, 1).pipe(
-          Stream.mapEffect(() => Effect.delay(readPage, "1 second")),
-          Stream.flattenIterable
-        )
-      }
-      const store: ObjectStore.Service = {
-        ...realStore,
-        list: (prefix, after) => {
-          const historyName = prefix.split("/")[0]!
-          // The search for expired segments is the listing that begins at index 0.
-          const isFromStart = after === Keys.toSegmentPrefix(historyName, 0)
-          return hasBacklog && isFromStart ? listBacklog(historyName) : realStore.list(prefix, after)
-        },
-        delete: (key) =>
-          Effect.map(realStore.delete(key), () => {
-            if (key.endsWith(".segment")) backlog.deleted += 1
-          })
-      }
-      const { cluster, write } = yield* startNode(store, { backupAfterSegments: 2, retention: "1 minute" })
-      yield* Effect.replicateEffect(write, 8)
-
-      hasBacklog = true
-      yield* cluster.advance("4 minutes")
-      // The listing has gone on for longer than the time limit of 120 seconds, which applies only to each
-      // page.
-      expect(backlog.listed).toBeGreaterThan(130)
-      expect(backlog.deleted).toBe(backlog.listed)
-      expect((yield* cluster.node("n1").status).archive).toMatchObject({ problem: null })
+      // With these ages, both archives end about halfway between two backups.
+      const young = yield* makeOldArchive({ days: 2.04 })
+      const old = yield* makeOldArchive({ days: 30 })
+      yield* task(young)
+      yield* task(old)
+      expect(young.usage.listed).toBeGreaterThan(0)
+      expect(old.usage.listed).toBeLessThanOrEqual(2 * young.usage.listed)
     })
-)
+  )
 
-it.effect("readers refuse a server that ends every listing after one page", () =>
-  Effect.gen(function* () {
-    // A little more than two pages of segments.
-    const { store } = yield* makeOldArchive(0.02)
-    const truncating: ObjectStore.Service = {
-      ...store,
-      list: (...range) => Stream.take(store.list(...range), pageSize)
-    }
-    const errors = [
-      yield* Effect.flip(Archive.export(truncating, { at: "latest" })),
-      yield* Effect.flip(Archive.summarize(truncating))
-    ]
-    for (const { message } of errors) expect(message).toContain("out of a listing")
-  }).pipe(Effect.provide(layerDigest))
-)
+  it.effect("Archive.list finds one missing segment among many pages", () =>
+    Effect.gen(function* () {
+      // About 35 pages. Nothing can be restored from the missing entry until the backup at 20,001.
+      const { lastIndex, store } = yield* makeOldArchive({ days: 0.3, missingIndex: 15_002 })
+      expect(yield* Archive.list(store)).toMatchObject([
+        {
+          // Neither the first entry nor the missing one has a segment.
+          segments: lastIndex - 2,
+          ranges: [
+            { firstIndex: 1, lastIndex: 15_001 },
+            { firstIndex: 20_001, lastIndex }
+          ]
+        }
+      ])
+    })
+  )
 
-it.effect("a reader does not blame the server if the history grows between any two listings", () =>
-  Effect.gen(function* () {
-    const { store } = yield* makeOldArchive(0.001)
-    // Of the 115 entries, each listing shows one more than the listing before.
-    let lastIndex = 10
-    const list: ObjectStore.Service["list"] = (...range) => {
-      lastIndex += 1
-      const lastKey = toSegmentKey(lastIndex)
-      return Stream.filter(store.list(...range), ({ key }) => key <= lastKey)
-    }
-    const [summary] = yield* Archive.summarize({ ...store, list })
-    expect(summary!.span!.lastIndex).toBe(lastIndex)
-  })
-)
+  it.effect("an export widens its window back to the first backup if all later ones are damaged", () =>
+    Effect.gen(function* () {
+      const store = yield* ObjectStore.makeMemory
+      const { cluster, write } = yield* startNode(store, { backupAfterSegments: 2 })
+      yield* Effect.replicateEffect(write, 14)
+      const { backups } = (yield* listHistories(store))[0]!
+      // A window normally reaches back only two backups.
+      expect(backups.length).toBeGreaterThan(6)
+      // Replace each later backup with an empty object.
+      for (const { key } of backups.slice(1)) {
+        yield* store.delete(key)
+        yield* store.put(key, Stream.empty)
+      }
+
+      const { header, replayedEntries } = yield* Archive.export(store, { at: "latest", machines: [Chain] })
+      expect(header.snapshot.lastIndex).toBeGreaterThanOrEqual(cluster.stateOf(Chain, "n1").index)
+      expect(header.snapshot.lastIndex - replayedEntries).toBe(backups[0]!.lastIndex)
+    }).pipe(logTo([]), Effect.provide(layerDigest))
+  )
+})
+
+describe("the retention of a large archive", () => {
+  it.effect(
+    "the leader deletes expired segments as it lists them, if listing them all would take an hour",
+    () =>
+      Effect.gen(function* () {
+        const { backlog, startBacklog, store } = yield* makeStoreWithBacklog
+        const { cluster, write } = yield* startNode(store, { backupAfterSegments: 2, retention: "1 minute" })
+        yield* Effect.replicateEffect(write, 8)
+
+        startBacklog()
+        yield* cluster.advance("4 minutes")
+        // The listing has gone on for longer than the time limit of 120 seconds, which applies only to each
+        // page.
+        expect(backlog.listed).toBeGreaterThan(130)
+        expect(backlog.deleted).toBe(backlog.listed)
+        expect((yield* cluster.node("n1").status).archive).toMatchObject({ problem: null })
+      })
+  )
+})
+
+describe("the check for listings that were cut short", () => {
+  it.effect("readers refuse a server that ends every listing after one page", () =>
+    Effect.gen(function* () {
+      // A little more than two pages of segments.
+      const { store } = yield* makeOldArchive({ days: 0.02 })
+      const truncating: ObjectStore.Service = {
+        ...store,
+        list: (...range) => Stream.take(store.list(...range), pageSize)
+      }
+      const errors = [
+        yield* Effect.flip(Archive.export(truncating, { at: "latest" })),
+        yield* Effect.flip(Archive.summarize(truncating))
+      ]
+      for (const { message } of errors) expect(message).toContain("out of a listing")
+    }).pipe(Effect.provide(layerDigest))
+  )
+
+  it.effect("a reader does not blame the server if the history grows between any two listings", () =>
+    Effect.gen(function* () {
+      const { store } = yield* makeOldArchive({ days: 0.001 })
+      // Of the 115 entries, each listing shows one more than the listing before.
+      let lastIndex = 10
+      const list: ObjectStore.Service["list"] = (...range) => {
+        lastIndex += 1
+        const lastKey = toSegmentKey(lastIndex)
+        return Stream.filter(store.list(...range), ({ key }) => key <= lastKey)
+      }
+      const [summary] = yield* Archive.summarize({ ...store, list })
+      expect(summary!.span!.lastIndex).toBe(lastIndex)
+    })
+  )
+})
