@@ -53,38 +53,53 @@ class Values extends StateMachine.Service<Values>()("test/Values", {
   queries: { Count: { success: Schema.Finite, read: ({ count }) => count } }
 }) {}
 
-type Call = readonly [
-  what: string,
-  call: (values: Values["Service"], options: StateMachine.CommandOptions) => Effect.Effect<unknown, RaftError>
-]
+interface InvalidCall {
+  readonly what: string
+  readonly call: (
+    values: Values["Service"],
+    options: StateMachine.CommandOptions
+  ) => Effect.Effect<unknown, RaftError>
+  readonly expectedReason: "InvalidCommand" | "InvalidArgument"
+}
 
-const undecodableCalls: ReadonlyArray<Call> = [
-  [
-    "a value that is nested too deeply",
-    (values, options) => values.Set({ list: nested(tooManyLevels) }, options)
-  ],
-  // UTF-8 cannot represent half of a surrogate pair, so both keys become the replacement character.
-  [
-    "different keys with the same bytes",
-    (values, options) => values.Put({ record: { "\ud83d": 1, "\ud83c": 2 } }, options)
-  ],
-  ["a field of the wrong type", (values, options) => values.Keep({ id: 1 as never }, options)]
+const undecodableCalls: ReadonlyArray<InvalidCall> = [
+  {
+    what: "a value that is nested too deeply",
+    call: (values, options) => values.Set({ list: nested(tooManyLevels) }, options),
+    expectedReason: "InvalidCommand"
+  },
+  {
+    what: "different keys with the same bytes",
+    // UTF-8 cannot represent half of a surrogate pair, so both keys become the replacement character.
+    call: (values, options) => values.Put({ record: { "\ud83d": 1, "\ud83c": 2 } }, options),
+    expectedReason: "InvalidCommand"
+  },
+  {
+    what: "a field of the wrong type",
+    // @ts-expect-error The id must be a string, but a caller in JavaScript can pass anything.
+    call: (values, options) => values.Keep({ id: 1 }, options),
+    expectedReason: "InvalidCommand"
+  }
 ]
 
 /** A fencing token is a term, so it must be a positive integer. */
-const invalidCalls: ReadonlyArray<Call> = [
-  [
-    "a fencing token that is not a whole number",
-    (values, options) => values.Add({}, { ...options, token: 1.5 })
-  ],
-  ["the fencing token 0", (values, options) => values.Add({}, { ...options, token: 0 })],
-  ...undecodableCalls
+const callsWithInvalidTokens: ReadonlyArray<InvalidCall> = [
+  {
+    what: "a fencing token that is not a whole number",
+    call: (values, options) => values.Add({}, { ...options, token: 1.5 }),
+    expectedReason: "InvalidArgument"
+  },
+  {
+    what: "the fencing token 0",
+    call: (values, options) => values.Add({}, { ...options, token: 0 }),
+    expectedReason: "InvalidArgument"
+  }
 ]
 
 describe("a command that no node could read later", () => {
-  it.effect.each(invalidCalls)(
-    "is rejected before it enters the log, however it is sent: %s",
-    ([what, call]) =>
+  it.effect.each([...callsWithInvalidTokens, ...undecodableCalls])(
+    "is rejected before it enters the log, however it is sent: $what",
+    ({ call, expectedReason }) =>
       Effect.gen(function* () {
         const cluster = yield* RaftTest.make(Values, { size: 3, seed: "1" })
         const leader = yield* cluster.awaitLeader()
@@ -101,7 +116,6 @@ describe("a command that no node could read later", () => {
         for (const values of Object.values(paths)) yield* cluster.drive(values.Add({}, { exactlyOnce: true }))
         const lastIndexBefore = yield* lastIndex
 
-        const expectedReason = what.includes("token") ? "InvalidArgument" : "InvalidCommand"
         for (const [path, values] of Object.entries(paths)) {
           for (const exactlyOnce of [true, false]) {
             const error = yield* cluster.drive(Effect.flip(call(values, { exactlyOnce })))
@@ -120,10 +134,10 @@ describe("a command that no node could read later", () => {
       })
   )
 
-  it.effect.each(undecodableCalls)("is rejected by layerMemory too: %s", ([, call]) =>
+  it.effect.each(undecodableCalls)("is rejected by layerMemory too: $what", ({ call, expectedReason }) =>
     Effect.gen(function* () {
       const error = yield* Effect.flip(call(yield* Values, {}))
-      assert.strictEqual(specificOf(error.reason)._tag, "InvalidCommand")
+      assert.strictEqual(specificOf(error.reason)._tag, expectedReason)
     }).pipe(Effect.provide(Values.layerMemory))
   )
 })
@@ -183,79 +197,80 @@ describe("a state machine", () => {
   )
 })
 
-/** Both of its handlers overflow the stack. */
-class Recursive extends StateMachine.Service<Recursive>()("test/Recursive", {
-  state: Schema.Int,
-  initial: 0,
-  commands: {
-    Descend: {
-      apply: (state) => {
-        const descend = (depth: number): number => descend(depth + 1) + 1
-        return { state: descend(state) }
-      }
-    },
-    /** Overflows inside the library's `meta.schedule`, which calls the getter. */
-    Plan: {
-      apply: (state, _, meta) => {
-        const descend = (depth: number): number => descend(depth + 1) + 1
-        const options = {
-          get after() {
-            return descend(state)
+describe("a handler with a bug", () => {
+  /** Recurses until the stack overflows. */
+  const descend = (depth: number): number => descend(depth + 1) + 1
+
+  /** Both of its handlers overflow the stack. */
+  class Recursive extends StateMachine.Service<Recursive>()("test/Recursive", {
+    state: Schema.Int,
+    initial: 0,
+    commands: {
+      Descend: {
+        apply: (state) => ({ state: descend(state) })
+      },
+      /** Overflows inside the library's `meta.schedule`, which calls the getter. */
+      Plan: {
+        apply: (state, _, meta) => {
+          const options = {
+            get after() {
+              return descend(state)
+            }
           }
+          meta.schedule("Descend", {}, options)
+          return { state }
         }
-        meta.schedule("Descend", {}, options)
-        return { state }
       }
     }
-  }
-}) {}
+  }) {}
 
-it.effect.each(["Descend", "Plan"] as const)(
-  "a handler that recurses without end (%s) stops the node, and the error says why and what to do",
-  (command) =>
-    Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(Recursive, { size: 1, seed: "1" })
-      const [nodeId] = cluster.nodeIds
-      yield* cluster.expectFailure("MachineFailure")
-      yield* Effect.ignore(cluster.at(Recursive, nodeId!)[command]())
+  it.effect.each(["Descend", "Plan"] as const)(
+    "a handler that recurses without end (%s) stops the node, and the error says why and what to do",
+    (command) =>
+      Effect.gen(function* () {
+        const cluster = yield* RaftTest.make(Recursive, { size: 1, seed: "1" })
+        const [nodeId] = cluster.nodeIds
+        yield* cluster.expectFailure("MachineFailure")
+        yield* Effect.ignore(cluster.at(Recursive, nodeId!)[command]())
 
-      const { message } = yield* Effect.flip(cluster.node(nodeId!).failure)
-      assert.match(
-        message,
-        new RegExp(`the handler of ${command} ran out of stack .* other nodes may have applied the command`)
-      )
-      assert.include(message, "start all nodes with the fixed binary")
-    })
-)
+        const { message } = yield* Effect.flip(cluster.node(nodeId!).failure)
+        assert.match(
+          message,
+          new RegExp(`the handler of ${command} ran out of stack .* other nodes may have applied the command`)
+        )
+        assert.include(message, "start all nodes with the fixed binary")
+      })
+  )
 
-class FirstVersion extends StateMachine.Service<FirstVersion>()("test/Versions", {
-  state: Schema.String,
-  initial: "old",
-  commands: {}
-}) {}
+  class FirstVersion extends StateMachine.Service<FirstVersion>()("test/Versions", {
+    state: Schema.String,
+    initial: "old",
+    commands: {}
+  }) {}
 
-class NewestVersion extends StateMachine.Service<NewestVersion>()("test/Versions", {
-  state: Schema.String,
-  previous: FirstVersion,
-  migrate: () => "new",
-  commands: {
-    Append: { apply: (text) => ({ state: `${text}!` }) },
-    Fail: {
-      apply: () => {
-        throw new Error("a mistake")
+  class NewestVersion extends StateMachine.Service<NewestVersion>()("test/Versions", {
+    state: Schema.String,
+    previous: FirstVersion,
+    migrate: () => "new",
+    commands: {
+      Append: { apply: (text) => ({ state: `${text}!` }) },
+      Fail: {
+        apply: () => {
+          throw new Error("a mistake")
+        }
       }
     }
-  }
-}) {}
+  }) {}
 
-it.effect(
-  "layerMemory runs the newest version, and fails a command whose handler throws as a node does",
-  () =>
-    Effect.gen(function* () {
-      const machine = yield* NewestVersion
-      yield* machine.Append()
-      const error = yield* Effect.flip(machine.Fail())
-      assert.strictEqual(error.reason._tag, "CommandFailed")
-      assert.strictEqual(yield* machine.state(), "new!")
-    }).pipe(Effect.provide(NewestVersion.layerMemory))
-)
+  it.effect(
+    "layerMemory runs the newest version, and fails a command whose handler throws as a node does",
+    () =>
+      Effect.gen(function* () {
+        const machine = yield* NewestVersion
+        yield* machine.Append()
+        const error = yield* Effect.flip(machine.Fail())
+        assert.strictEqual(error.reason._tag, "CommandFailed")
+        assert.strictEqual(yield* machine.state(), "new!")
+      }).pipe(Effect.provide(NewestVersion.layerMemory))
+  )
+})

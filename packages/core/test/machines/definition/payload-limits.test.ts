@@ -56,6 +56,9 @@ type Payload = typeof Payload.Type
 const maxDepth = 100
 const maxDigits = 1000
 
+/** The length of a number that is far beyond `maxDigits`, whether in digits or in the bytes of a varint. */
+const excessiveLength = 5000
+
 /** Deep enough to overflow the stack of code that recurses into the value. */
 const overflowingDepth = 20_000
 
@@ -93,6 +96,16 @@ const contract = { commands: { Put: { payload } }, queries: { Ask: { payload, su
 
 const Api = HttpApi.make("test").add(MachineHttp.group("store", contract))
 
+/** Returns a function that answers HTTP requests to the routes of `contract`, for an anonymous caller. */
+const makeHttpHandler = Effect.fnUntraced(function* (store: Store["Service"]) {
+  const handlers = Layer.provide(
+    MachineWeb.layerGroup(Api, "store", contract, Store, { caller: () => Effect.succeed(Caller.web(null)) }),
+    Layer.succeed(Store, store)
+  )
+  const routes = Layer.provide(HttpApiBuilder.layer(Api), [handlers, HttpServer.layerServices])
+  return HttpEffect.toWebHandler(yield* HttpRouter.toHttpEffect(routes))
+})
+
 /**
  * Sends a payload with one field, whose value is the JSON text `json`, on each way that takes JSON. Expects
  * each to refuse it with a message that contains `problem`.
@@ -102,12 +115,7 @@ const expectJsonRefused = Effect.fnUntraced(function* (field: string, json: stri
   const methods: object = store
 
   // The HTTP routes of the command, the query and the live query.
-  const handlers = Layer.provide(
-    MachineWeb.layerGroup(Api, "store", contract, Store, { caller: () => Effect.succeed(Caller.web(null)) }),
-    Layer.succeed(Store, store)
-  )
-  const routes = Layer.provide(HttpApiBuilder.layer(Api), [handlers, HttpServer.layerServices])
-  const handle = HttpEffect.toWebHandler(yield* HttpRouter.toHttpEffect(routes))
+  const handle = yield* makeHttpHandler(store)
   const body = `{"${field}":${json}}`
   // In a URL, a field that is always a string has no quotes.
   const valueInUrl = json.startsWith('"') ? (JSON.parse(json) as string) : json
@@ -137,27 +145,36 @@ const expectJsonRefused = Effect.fnUntraced(function* (field: string, json: stri
   }
 }, Effect.provide(Store.layerMemory))
 
-/** `make(0)` is a value of the field that is exactly at the limit, and `make(1)` is just beyond it. */
-const cases: ReadonlyArray<
-  readonly [field: keyof Payload, problem: string, make: (excess: number) => unknown]
-> = [
+interface LimitCase {
+  readonly field: keyof Payload
+  /** What the error must say about a value beyond the limit. */
+  readonly problem: string
+  /** Makes a value of the field that exceeds the limit by `excess`, which is 0 or 1. */
+  readonly make: (excess: number) => unknown
+}
+
+const cases: ReadonlyArray<LimitCase> = [
   // The surrounding object is a level too.
-  ["json", tooDeep, (excess) => ({ a: nested(maxDepth - 1 + excess) })],
-  ["unknown", tooDeep, (excess) => nested(maxDepth + excess)],
-  ["tree", tooDeep, (excess) => nested(maxDepth + excess)],
-  ["embedded", tooDeep, (excess) => nested(maxDepth + excess)],
-  ["integer", tooLong, (excess) => nines(maxDigits) + BigInt(excess)],
-  ["option", tooLong, (excess) => Option.some(-nines(maxDigits + excess))],
-  ["map", tooLong, (excess) => new Map([["a", nines(maxDigits + excess)]])],
-  ["hashMap", tooLong, (excess) => HashMap.make(["a", Chunk.of(nines(maxDigits + excess))])],
-  ["secret", tooLong, (excess) => [Redacted.make(nines(maxDigits + excess))]],
-  ["price", tooLong, (excess) => new Price({ cents: nines(maxDigits + excess) })],
+  { field: "json", problem: tooDeep, make: (excess) => ({ a: nested(maxDepth - 1 + excess) }) },
+  { field: "unknown", problem: tooDeep, make: (excess) => nested(maxDepth + excess) },
+  { field: "tree", problem: tooDeep, make: (excess) => nested(maxDepth + excess) },
+  { field: "embedded", problem: tooDeep, make: (excess) => nested(maxDepth + excess) },
+  { field: "integer", problem: tooLong, make: (excess) => nines(maxDigits) + BigInt(excess) },
+  { field: "option", problem: tooLong, make: (excess) => Option.some(-nines(maxDigits + excess)) },
+  { field: "map", problem: tooLong, make: (excess) => new Map([["a", nines(maxDigits + excess)]]) },
+  {
+    field: "hashMap",
+    problem: tooLong,
+    make: (excess) => HashMap.make(["a", Chunk.of(nines(maxDigits + excess))])
+  },
+  { field: "secret", problem: tooLong, make: (excess) => [Redacted.make(nines(maxDigits + excess))] },
+  { field: "price", problem: tooLong, make: (excess) => new Price({ cents: nines(maxDigits + excess) }) },
   // The scale counts as digits: this is 1e1000, and then 1e1001.
-  ["decimal", tooLong, (excess) => BigDecimal.make(1n, -maxDigits - excess)],
-  ["duration", tooLong, (excess) => Duration.nanos(nines(maxDigits + excess))]
+  { field: "decimal", problem: tooLong, make: (excess) => BigDecimal.make(1n, -maxDigits - excess) },
+  { field: "duration", problem: tooLong, make: (excess) => Duration.nanos(nines(maxDigits + excess)) }
 ]
 
-describe.each(cases)("the field %s", (field, problem, make) => {
+describe.each(cases)("the field $field", ({ field, make, problem }) => {
   const atLimit = { [field]: make(0) }
   const beyond = { [field]: make(1) }
   const toJson = (value: Payload) =>
@@ -176,7 +193,8 @@ describe.each(cases)("the field %s", (field, problem, make) => {
           Stream.runDrain(store.Ask.changes(beyond))
         ]) {
           const { message, outcome } = yield* Effect.flip(Effect.asVoid<unknown, RaftError, never>(call))
-          expect([message, outcome]).toEqual([expect.stringContaining(`${field}: ${problem}`), "none"])
+          expect(message).toContain(`${field}: ${problem}`)
+          expect(outcome).toBe("none")
         }
         expect(toJson(yield* store.state())).toEqual(toJson(atLimit))
       })
@@ -214,7 +232,7 @@ describe("a value that would overflow the stack", () => {
 // Each number here is malformed at its end. A decoder that read all of it would report that, and not
 // `tooLong`.
 describe("a long number is refused before it is read", () => {
-  const longFractionOverZero = `${"9".repeat(5000)}/0`
+  const longFractionOverZero = `${"9".repeat(excessiveLength)}/0`
 
   /** In a varint, each byte with the high bit set says that another byte follows. So these never end. */
   const endlessVarint = (length: number) => new Uint8Array(length).fill(0xff)
@@ -230,7 +248,7 @@ describe("a long number is refused before it is read", () => {
     )
 
   it.each(["integer", "decimal", "counts"])("as a varint in the field %s", (field) => {
-    const fieldBytes = endlessVarint(5000)
+    const fieldBytes = endlessVarint(excessiveLength)
     // `counts` is an array, which begins with the number of its items.
     if (field === "counts") fieldBytes[0] = 1
     const bytes = forgePut(Schema.Struct({ [field]: Schema.Uint8Array }), { [field]: fieldBytes })
@@ -263,48 +281,50 @@ it("text, bytes and floats that look like a long varint are decoded unchanged", 
   const put = {
     _tag: "Put",
     rows: [
-      { text: "漢".repeat(5000) },
+      { text: "漢".repeat(excessiveLength) },
       ...Array.from({ length: 500 }, (_, at) => ({ text: `漢漢漢漢漢漢${at}` }))
     ],
-    bytes: new Uint8Array(5000).fill(0xff),
+    bytes: new Uint8Array(excessiveLength).fill(0xff),
     floats: Array.from({ length: 500 }, () => -5 / 3),
     integer: -nines(maxDigits)
   }
   expect(commandCodec.decode(commandCodec.encode(put))).toEqual(put)
 })
 
-it("a small command that repeats a string is refused if it stands for too much text", () => {
-  // The encoding has the string once, and then refers to it. The limit on repeated text is 16 Mi characters,
-  // or about 1024 of these rows.
-  const row = { text: "a".repeat(16 * 1024) }
-  const encodeRows = (count: number) => {
-    const put = { _tag: "Put", rows: Array.from({ length: count }, () => row) }
-    return commandCodec.encode(put)
-  }
-  expect(commandCodec.decode(encodeRows(1000))).toHaveProperty("rows.length", 1000)
-  expect(encodeRows(1100).byteLength).toBeLessThan(32 * 1024)
-  expect(() => commandCodec.decode(encodeRows(1100))).toThrow("rows: repeated strings may have at most")
-})
+describe("a payload that takes few bytes for its size", () => {
+  it("a small command that repeats a string is refused if it stands for too much text", () => {
+    // The encoding has the string once, and then refers to it. The limit on repeated text is 16 Mi
+    // characters, or about 1024 of these rows.
+    const row = { text: "a".repeat(16 * 1024) }
+    const encodeRows = (count: number) => {
+      const put = { _tag: "Put", rows: Array.from({ length: count }, () => row) }
+      return commandCodec.encode(put)
+    }
+    expect(commandCodec.decode(encodeRows(1000))).toHaveProperty("rows.length", 1000)
+    expect(encodeRows(1100).byteLength).toBeLessThan(32 * 1024)
+    expect(() => commandCodec.decode(encodeRows(1100))).toThrow("rows: repeated strings may have at most")
+  })
 
-// Such a collection is encoded as only its length, so a few bytes could stand for millions of items.
-it.each<readonly [string, Schema.Codec<unknown, unknown>]>([
-  ["an array", Schema.Array(Schema.Null)],
-  ["a nested array", Schema.Array(Schema.NonEmptyArray(Schema.Undefined))],
-  ["a Chunk", Schema.Chunk(Schema.Void)],
-  ["a Set", Schema.ReadonlySet(Schema.Null)],
-  ["a suspended array", Schema.suspend(() => Schema.Array(Schema.Null))]
-])("%s of items that take no bytes is refused as a payload's Schema", (_, items) => {
-  expect(() => {
-    class Nulls extends StateMachine.Service<Nulls>()("test/Nulls", {
-      state: Schema.Int,
-      initial: 0,
-      commands: { Put: { payload: { items }, apply: (state) => ({ state }) } }
-    }) {}
-    // A suspended Schema is only examined when it is first used, so the definition alone may not throw.
-    const codec = Nulls.internals.machine.command
-    const put = { _tag: "Put", items: [] }
-    codec.decode(codec.encode(put))
-  }).toThrow("a collection of only Null")
+  // Such a collection is encoded as only its length, so a few bytes could stand for millions of items.
+  it.each<readonly [string, Schema.Codec<unknown, unknown>]>([
+    ["an array", Schema.Array(Schema.Null)],
+    ["a nested array", Schema.Array(Schema.NonEmptyArray(Schema.Undefined))],
+    ["a Chunk", Schema.Chunk(Schema.Void)],
+    ["a Set", Schema.ReadonlySet(Schema.Null)],
+    ["a suspended array", Schema.suspend(() => Schema.Array(Schema.Null))]
+  ])("%s of items that take no bytes is refused as a payload's Schema", (_, items) => {
+    expect(() => {
+      class Nulls extends StateMachine.Service<Nulls>()("test/Nulls", {
+        state: Schema.Int,
+        initial: 0,
+        commands: { Put: { payload: { items }, apply: (state) => ({ state }) } }
+      }) {}
+      // A suspended Schema is only examined when it is first used, so the definition alone may not throw.
+      const codec = Nulls.internals.machine.command
+      const put = { _tag: "Put", items: [] }
+      codec.decode(codec.encode(put))
+    }).toThrow("a collection of only Null")
+  })
 })
 
 it("a payload that cannot exceed any limit gets no check, and its Schema is left as it is", () => {

@@ -38,16 +38,22 @@ type Machine = StateMachine.Class<"Slips", "test/Slips", State, never, Methods>
 const define = (definition: object) =>
   StateMachine.Service()("test/Slips", definition as never) as unknown as Machine
 
-const state = Schema.Struct({ total: Schema.Int })
-const Total = { success: Schema.Int, read: ({ total }: State) => total }
+const StateSchema = Schema.Struct({ total: Schema.Int })
+const totalQuery = { success: Schema.Int, read: ({ total }: State) => total }
 
-/** A counter with an immutable state, the command `Add`, and these further commands. */
-const withSchema = (commands: object = {}, overrides: object = {}) =>
+/** Parts of a definition. `commands` are added to those of the machine, and all others replace its own. */
+interface Parts {
+  readonly commands?: object
+  readonly [part: string]: unknown
+}
+
+/** A counter with an immutable state and the command `Add`. */
+const schemaCounter = ({ commands, ...overrides }: Parts = {}) =>
   define({
-    state,
+    state: StateSchema,
     initial: { total: 0 },
     commands: { Add: { apply: ({ total }: State) => ({ state: { total: total + 1 } }) }, ...commands },
-    queries: { Total },
+    queries: { Total: totalQuery },
     ...overrides
   })
 
@@ -64,9 +70,15 @@ const structure: StateMachine.Structure<State> = {
   }
 }
 
-/** A counter whose state is a `Structure`, with only these commands. */
-const withStructure = (commands: object = {}, overrides: object = {}) =>
-  define({ state: structure, initial: () => ({ total: 0 }), commands, queries: { Total }, ...overrides })
+/** A counter whose state is a `Structure`, with no commands of its own. */
+const structureCounter = ({ commands = {}, ...overrides }: Parts) =>
+  define({
+    state: structure,
+    initial: () => ({ total: 0 }),
+    commands,
+    queries: { Total: totalQuery },
+    ...overrides
+  })
 
 /** The library must also handle the rejection of a Promise that it refuses, or else Vitest fails the run. */
 const rejectedPromise = () => Promise.reject(new Error("later"))
@@ -89,7 +101,10 @@ type Run = (machine: Machine, body: Body) => Effect.Effect<unknown, unknown>
 const runInMemory: Run = (machine, body) => Effect.provide(machine.use(body), machine.layerMemory)
 
 const runInTestCluster: Run = (machine, body) =>
-  Effect.scoped(Effect.flatMap(RaftTest.make(machine, { size: 1 }), ({ client }) => body(client(machine))))
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(machine, { size: 1 })
+    return yield* body(cluster.client(machine))
+  }).pipe(Effect.scoped)
 
 /** Unlike the other two, this node runs as in production, without additional checks of its handlers. */
 const runOnNode: Run = (machine, body) => {
@@ -105,7 +120,7 @@ describe.each([
   ["in memory", runInMemory],
   ["in a test cluster", runInTestCluster],
   ["on a node", runOnNode]
-])("%s", (_, run) => {
+])("a handler's wrong result, %s", (_, run) => {
   it.effect.each<readonly [message: string, apply: (state: State) => unknown]>([
     ['is an async function. Remove "async"', async (current) => ({ state: await Promise.resolve(current) })],
     ["returned a Promise. Return { state }", rejectedPromise],
@@ -131,7 +146,7 @@ describe.each([
         yield* methods.Add()
         assert.deepStrictEqual(yield* methods.state(), { total: 2 })
       })
-      const lines = yield* captureErrorLogs(run(withSchema({ Slip: { apply } }), body))
+      const lines = yield* captureErrorLogs(run(schemaCounter({ commands: { Slip: { apply } } }), body))
       assert.lengthOf(lines, 1)
       assert.include(lines[0], message)
     })
@@ -139,45 +154,43 @@ describe.each([
 
   // A change of a Structure cannot be undone, so the outcome may be "none" only if the handler has not run.
   // Each of these handlers adds 1 to the total, which begins at 0.
-  it.effect.each<
-    readonly [message: string, outcome: string, total: number, apply: (state: State) => unknown]
-  >([
-    [
-      "is an async function",
-      "none",
-      0,
-      async (current) => {
+  it.effect.each<{ message: string; outcome: string; total: number; apply: (state: State) => unknown }>([
+    {
+      message: "is an async function",
+      apply: async (current) => {
         current.total += await Promise.resolve(1)
         return current.total
-      }
-    ],
-    [
-      "returned undefined",
-      "unknown",
-      1,
-      (current) => {
+      },
+      outcome: "none",
+      total: 0
+    },
+    {
+      message: "returned undefined",
+      apply: (current) => {
         current.total += 1
-      }
-    ],
-    [
-      "returned { state } with a number",
-      "unknown",
-      1,
-      (current) => {
+      },
+      outcome: "unknown",
+      total: 1
+    },
+    {
+      message: "returned { state } with a number",
+      apply: (current) => {
         current.total += 1
         return { state: current.total }
-      }
-    ]
+      },
+      outcome: "unknown",
+      total: 1
+    }
   ])(
-    "a Structure stays usable, and the outcome says whether it may have changed, if its handler $0",
-    ([message, outcome, total, apply]) => {
+    "a Structure stays usable, and the outcome says whether it may have changed, if its handler $message",
+    ({ apply, message, outcome, total }) => {
       const body: Body = Effect.fnUntraced(function* (methods) {
         const error = yield* Effect.flip(methods.Slip())
         assert.include(error.message, message)
         assert.strictEqual(error.outcome, outcome)
         assert.strictEqual(yield* methods.Total(), total)
       })
-      return captureErrorLogs(run(withStructure({ Slip: { apply } }), body))
+      return captureErrorLogs(run(structureCounter({ commands: { Slip: { apply } } }), body))
     }
   )
 
@@ -186,135 +199,148 @@ describe.each([
     ["returned an Effect", () => Effect.succeed(1)],
     ["returned a bare error (Closed). Return the answer, or { error }", () => new Closed({ state: "" })]
   ])("a query fails if it $0", ([message, read]) =>
-    run(withSchema({}, { queries: { Total: { ...Total, read } } }), (methods) =>
-      Effect.map(Effect.flip(methods.Total()), (error) => assert.include(error.message, message))
-    )
-  )
-})
-
-it.effect(
-  "a node stops if the handler of a Structure returns a Promise, which could change the state later",
-  () =>
-    Effect.gen(function* () {
-      const machine = withStructure({ Slip: { apply: rejectedPromise } })
-      const exit = yield* Effect.exit(runInMemory(machine, ({ Slip }) => Slip()))
-      assert.match(String(exit), /returned a Promise.*The node is stopping/)
-    })
-)
-
-it.effect("a state and an answer may be undefined or an Exit, if their Schema says so", () => {
-  // Both values look like the mistakes above, because an Exit is an Effect. `Add` toggles between them.
-  const schema = Schema.UndefinedOr(Schema.Exit(Schema.Int, Schema.String, Schema.Defect()))
-  const machine = define({
-    state: schema,
-    initial: undefined,
-    commands: {
-      Add: { apply: (exit: unknown) => ({ state: exit === undefined ? Exit.succeed(1) : undefined }) }
-    },
-    queries: { Total: { success: schema, read: (exit: unknown) => exit } }
-  })
-  return runInMemory(
-    machine,
-    Effect.fnUntraced(function* ({ Add, Total }) {
-      assert.deepStrictEqual(yield* Effect.andThen(Add(), Total()), Exit.succeed(1))
-      assert.isUndefined(yield* Effect.andThen(Add(), Total()))
-    })
-  )
-})
-
-it.effect.each<readonly [message: string, allow: () => unknown]>([
-  ["returned undefined. Return true, false or", () => undefined],
-  ["returned a number", () => 1],
-  ["returned null", () => null],
-  ["returned a Promise", rejectedPromise],
-  ["failed: a slip", () => assert.fail("a slip")]
-])("access is denied, and the node continues, if allow $0", ([message, allow]) =>
-  Effect.gen(function* () {
-    const Add = { apply: (current: State) => ({ state: current }) }
-    const machine = withStructure({ Add }, { allow: { operate: allow } })
-    const client = (yield* RaftTest.make(machine, { size: 1 })).client(machine)
-    for (const call of [client.Add(), client.Total()]) {
-      const callAsAnn = Effect.provideService(call, Caller.Current, { kind: "client", id: "ann" })
-      const error = yield* Effect.flip(callAsAnn)
-      assert.strictEqual(specificOf(error.reason)._tag, "AccessDenied")
-      assert.include(error.message, message)
-    }
-    // A call without a `Caller` counts as the node's own, so `allow` is not asked.
-    yield* client.Add()
-  })
-)
-
-it.effect.each<readonly [message: string, migrate: () => unknown]>([
-  ["returned a Promise", rejectedPromise],
-  ["returned undefined. Return the state", () => undefined]
-])("the cluster keeps its version and state, and logs one error, if migrate $0", ([message, migrate]) =>
-  Effect.gen(function* () {
-    const machine = define({ previous: withSchema(), migrate })
-    const lines = yield* captureErrorLogs(
-      Effect.gen(function* () {
-        const cluster = yield* TestCluster.make(machine, { size: 1, seed: "1" })
-        yield* cluster.expectFailure(message)
-        const methods = yield* cluster.connect(cluster.nodeIds[0]!)
-        yield* cluster.advance("5 seconds")
-        // Version 0 still answers queries. But `state()` returns the new version's state, so it needs
-        // `migrate`.
-        assert.strictEqual(yield* cluster.drive(methods.Total()), 0)
-        assert.include((yield* cluster.drive(Effect.flip(methods.state()))).message, message)
+    run(
+      schemaCounter({ queries: { Total: { ...totalQuery, read } } }),
+      Effect.fnUntraced(function* (methods) {
+        const error = yield* Effect.flip(methods.Total())
+        assert.include(error.message, message)
       })
     )
-    assert.lengthOf(lines, 1)
-    assert.include(lines[0], `stays at version 0`)
-    assert.include(lines[0], message)
-  })
-)
+  )
+})
 
-it.effect.each<readonly [message: string, open: () => unknown]>([
-  ["returned a Promise. Return the functions { next, close }", rejectedPromise],
-  ["returned { next }. Return the functions { next, close }", () => ({ next: () => 1 })],
-  ["returned a Promise. Return an item", () => ({ next: rejectedPromise, close: () => undefined })]
-])("a stream fails if it $0", ([message, open]) => {
-  const machine = withStructure({}, { streams: { Items: { success: Schema.Int, open } } })
-  return runInMemory(
-    machine,
-    Effect.fnUntraced(function* ({ Items }) {
-      const error = yield* Effect.flip(Stream.runHead(Items(() => ({}))))
-      assert.include(error.message, message)
+describe("a result that looks like asynchronous work", () => {
+  it.effect(
+    "a node stops if the handler of a Structure returns a Promise, which could change the state later",
+    () =>
+      Effect.gen(function* () {
+        const machine = structureCounter({ commands: { Slip: { apply: rejectedPromise } } })
+        const exit = yield* Effect.exit(runInMemory(machine, ({ Slip }) => Slip()))
+        assert.match(String(exit), /returned a Promise.*The node is stopping/)
+      })
+  )
+
+  it.effect("a state and an answer may be undefined or an Exit, if their Schema says so", () => {
+    // Both values look like the mistakes above, because an Exit is an Effect. `Add` toggles between them.
+    const schema = Schema.UndefinedOr(Schema.Exit(Schema.Int, Schema.String, Schema.Defect()))
+    const machine = define({
+      state: schema,
+      initial: undefined,
+      commands: {
+        Add: { apply: (exit: unknown) => ({ state: exit === undefined ? Exit.succeed(1) : undefined }) }
+      },
+      queries: { Total: { success: schema, read: (exit: unknown) => exit } }
+    })
+    return runInMemory(
+      machine,
+      Effect.fnUntraced(function* ({ Add, Total }) {
+        assert.deepStrictEqual(yield* Effect.andThen(Add(), Total()), Exit.succeed(1))
+        assert.isUndefined(yield* Effect.andThen(Add(), Total()))
+      })
+    )
+  })
+})
+
+describe("a wrong result of a function other than a handler", () => {
+  it.effect.each<readonly [message: string, allow: () => unknown]>([
+    ["returned undefined. Return true, false or", () => undefined],
+    ["returned a number", () => 1],
+    ["returned null", () => null],
+    ["returned a Promise", rejectedPromise],
+    ["failed: a slip", () => assert.fail("a slip")]
+  ])("access is denied, and the node continues, if allow $0", ([message, allow]) =>
+    Effect.gen(function* () {
+      const Add = { apply: (current: State) => ({ state: current }) }
+      const machine = structureCounter({ commands: { Add }, allow: { operate: allow } })
+      const client = (yield* RaftTest.make(machine, { size: 1 })).client(machine)
+      for (const call of [client.Add(), client.Total()]) {
+        const callAsAnn = Effect.provideService(call, Caller.Current, { kind: "client", id: "ann" })
+        const error = yield* Effect.flip(callAsAnn)
+        assert.strictEqual(specificOf(error.reason)._tag, "AccessDenied")
+        assert.include(error.message, message)
+      }
+      // A call without a `Caller` counts as the node's own, so `allow` is not asked.
+      yield* client.Add()
     })
   )
-})
 
-it.each<readonly [message: string, parts: object]>([
-  ["Return an iterable of Uint8Array", { snapshot: () => Uint8Array.of(1) }],
-  ["returned a Promise", { snapshot: rejectedPromise }],
-  ["contains a string", { snapshot: () => ["1"] }],
-  ["Return the functions { add, finish }", { restore: () => ({ total: 0 }) }],
-  ["returned undefined. Return the state", { restore: () => ({ add: () => {}, finish: () => {} }) }],
-  ["returned a number. Return a function", { digest: () => 1 }],
-  ["a function that ended with a string", { digest: () => () => "1" }]
-])("a wrong result of a Structure's snapshot, restore or digest throws: %s", (message, parts) => {
-  // `standalone` gives the state of a machine without a node around it.
-  const instance = standalone(withStructure({}, { state: { ...structure, ...parts } }).internals.machine)
-  assert.throws(() => {
-    restoreFrom(instance, instance.snapshot())
-    const digestStep = instance.digest()
-    digestStep()
-  }, message)
-})
-
-it.effect("a command whose codec returns no bytes is rejected", () => {
-  const codecs = { payload: { encode: () => "{}", decode: () => ({}) } }
-  return runInMemory(withSchema({ Slip: { codecs, apply: () => ({}) } }), ({ Slip }) =>
-    Effect.map(Effect.flip(Slip()), ({ message }) => assert.include(message, "Return a Uint8Array"))
+  it.effect.each<readonly [message: string, migrate: () => unknown]>([
+    ["returned a Promise", rejectedPromise],
+    ["returned undefined. Return the state", () => undefined]
+  ])("the cluster keeps its version and state, and logs one error, if migrate $0", ([message, migrate]) =>
+    Effect.gen(function* () {
+      const machine = define({ previous: schemaCounter(), migrate })
+      const lines = yield* captureErrorLogs(
+        Effect.gen(function* () {
+          const cluster = yield* TestCluster.make(machine, { size: 1, seed: "1" })
+          yield* cluster.expectFailure(message)
+          const methods = yield* cluster.connect(cluster.nodeIds[0]!)
+          yield* cluster.advance("5 seconds")
+          // Version 0 still answers queries. But `state()` returns the new version's state, so it needs
+          // `migrate`.
+          assert.strictEqual(yield* cluster.drive(methods.Total()), 0)
+          assert.include((yield* cluster.drive(Effect.flip(methods.state()))).message, message)
+        })
+      )
+      assert.lengthOf(lines, 1)
+      assert.include(lines[0], `stays at version 0`)
+      assert.include(lines[0], message)
+    })
   )
+
+  it.effect.each<readonly [message: string, open: () => unknown]>([
+    ["returned a Promise. Return the functions { next, close }", rejectedPromise],
+    ["returned { next }. Return the functions { next, close }", () => ({ next: () => 1 })],
+    ["returned a Promise. Return an item", () => ({ next: rejectedPromise, close: () => undefined })]
+  ])("a stream fails if it $0", ([message, open]) => {
+    const machine = structureCounter({ streams: { Items: { success: Schema.Int, open } } })
+    return runInMemory(
+      machine,
+      Effect.fnUntraced(function* ({ Items }) {
+        const error = yield* Effect.flip(Stream.runHead(Items(() => ({}))))
+        assert.include(error.message, message)
+      })
+    )
+  })
+
+  it.each<readonly [message: string, parts: object]>([
+    ["Return an iterable of Uint8Array", { snapshot: () => Uint8Array.of(1) }],
+    ["returned a Promise", { snapshot: rejectedPromise }],
+    ["contains a string", { snapshot: () => ["1"] }],
+    ["Return the functions { add, finish }", { restore: () => ({ total: 0 }) }],
+    ["returned undefined. Return the state", { restore: () => ({ add: () => {}, finish: () => {} }) }],
+    ["returned a number. Return a function", { digest: () => 1 }],
+    ["a function that ended with a string", { digest: () => () => "1" }]
+  ])("a wrong result of a Structure's snapshot, restore or digest throws: %s", (message, parts) => {
+    // `standalone` gives the state of a machine without a node around it.
+    const instance = standalone(structureCounter({ state: { ...structure, ...parts } }).internals.machine)
+    assert.throws(() => {
+      // Each row breaks one of these three operations, and its message shows which one has thrown.
+      restoreFrom(instance, instance.snapshot())
+      const digestStep = instance.digest()
+      digestStep()
+    }, message)
+  })
+
+  it.effect("a command whose codec returns no bytes is rejected", () => {
+    const codecs = { payload: { encode: () => "{}", decode: () => ({}) } }
+    return runInMemory(
+      schemaCounter({ commands: { Slip: { codecs, apply: () => ({}) } } }),
+      Effect.fnUntraced(function* ({ Slip }) {
+        const error = yield* Effect.flip(Slip())
+        assert.include(error.message, "Return a Uint8Array")
+      })
+    )
+  })
 })
 
 it.each<readonly [message: string, make: () => unknown]>([
-  ["initial is undefined, but must be a value", () => withSchema({}, { initial: undefined })],
-  ["initial is a function, but must be a value", () => withSchema({}, { initial: () => ({ total: 0 }) })],
-  ["initial must be a function", () => withStructure({}, { initial: { total: 0 } })],
-  ["returned a Promise", () => standalone(withStructure({}, { initial: rejectedPromise }).internals.machine)],
-  ["the state is not a Schema", () => withSchema({}, { state: state.fields })],
-  ['"Slip": apply must be a function', () => withSchema({ Slip: Total })],
-  ['unknown field "authorise"', () => withSchema({}, { authorise: () => undefined })],
-  ["previous must be the class", () => withSchema({}, { previous: state })]
+  ["initial is undefined, but must be a value", () => schemaCounter({ initial: undefined })],
+  ["initial is a function, but must be a value", () => schemaCounter({ initial: () => ({ total: 0 }) })],
+  ["initial must be a function", () => structureCounter({ initial: { total: 0 } })],
+  ["returned a Promise", () => standalone(structureCounter({ initial: rejectedPromise }).internals.machine)],
+  ["the state is not a Schema", () => schemaCounter({ state: StateSchema.fields })],
+  ['"Slip": apply must be a function', () => schemaCounter({ commands: { Slip: totalQuery } })],
+  ['unknown field "authorise"', () => schemaCounter({ authorise: () => undefined })],
+  ["previous must be the class", () => schemaCounter({ previous: StateSchema })]
 ])("an invalid definition throws: %s", (message, make) => assert.throws(make, message))

@@ -95,6 +95,12 @@ const stayAtVersion0 = { maxMachineVersion: 0 }
 const versionOf = (node: Pick<RaftNode["Service"], "status">) =>
   Effect.map(node.status, ({ machines }) => machines[0]!.version)
 
+/** Applies a log entry without a node, and returns its result. It throws where a node would stop. */
+const applyEntry = (
+  replicas: Replicas,
+  entry: { index: number; kind: LogEntry["kind"]; machine: number; payload: Uint8Array }
+) => replicas.routeEntry({ term: 1, timestampMillis: 0, ...entry } as LogEntry)
+
 describe("before the switch", () => {
   it.effect(
     "a new binary runs the previous handlers, and migrates a copy of the state for the reads that need it",
@@ -162,7 +168,8 @@ describe("before the switch", () => {
         )
 
         // Upgrade each node, and then roll each back. A node misses so many writes that it needs a snapshot.
-        for (const machine of [V1, V0])
+        const binaries = [V1, V0]
+        for (const machine of binaries)
           for (const nodeId of cluster.nodeIds) {
             yield* cluster.stop(nodeId)
             yield* write
@@ -170,7 +177,7 @@ describe("before the switch", () => {
             yield* cluster.advance("1 second")
           }
 
-        const total = 2 * cluster.nodeIds.length * writesPerDeploy
+        const total = binaries.length * cluster.nodeIds.length * writesPerDeploy
         for (const nodeId of cluster.nodeIds) {
           assert.deepStrictEqual(cluster.stateOf(V1, nodeId), { total, note: "migrated" })
           assert.strictEqual(yield* versionOf(cluster.node(nodeId)), 0)
@@ -253,11 +260,14 @@ describe("after the switch", () => {
 
     // The check returns the proposal while version 0 is active, and an error after the switch.
     assert.propertyVal(check(proposal), "kind", "Command")
-    replicas.all[0]!.upgrade(replicas.clock, 1)
+    const newVersion = 1
+    replicas.all[0]!.upgrade(replicas.clock, newVersion)
     assert.propertyVal(check(proposal), "_tag", "InvalidCommand")
 
-    const entry = { index: 1, term: 1, timestampMillis: 0, ...proposal } as LogEntry
-    assert.deepInclude(replicas.routeEntry(entry), { _tag: "CommandFailed", isApplied: false })
+    assert.deepInclude(applyEntry(replicas, { index: 1, ...proposal }), {
+      _tag: "CommandFailed",
+      isApplied: false
+    })
   })
 
   it.effect("every node has logged the switch once", () => {
@@ -314,21 +324,14 @@ describe("a command whose Schema has a different filter in the next version", ()
   )
 
   it("fails without stopping the node if it follows the switch in the log, and the new filter refuses it", () => {
-    // `routeEntry` applies a log entry and returns its result. It would throw to stop the node.
+    const machine = New.internals.machine.id
     const replicas = new Replicas([New.internals.machine])
-    const apply = (index: number, kind: LogEntry["kind"], payload: Uint8Array) =>
-      replicas.routeEntry({
-        index,
-        term: 1,
-        timestampMillis: 0,
-        kind,
-        machine: New.internals.machine.id,
-        payload
-      } as LogEntry)
-    apply(1, Kind.Upgrade, UpgradeEntry.toPayload(1))
+    const switchToVersion1 = UpgradeEntry.toPayload(1)
+    applyEntry(replicas, { index: 1, kind: Kind.Upgrade, machine, payload: switchToVersion1 })
 
     const command: StateMachine.CommandOf<typeof Old> = { _tag: "Add", by: 1 }
-    assert.deepInclude(apply(2, "Command", Old.internals.machine.command.encode(command)), {
+    const payload = Old.internals.machine.command.encode(command)
+    assert.deepInclude(applyEntry(replicas, { index: 2, kind: "Command", machine, payload }), {
       _tag: "CommandFailed",
       isApplied: false
     })
@@ -336,7 +339,8 @@ describe("a command whose Schema has a different filter in the next version", ()
     // The same goes for a command that this binary does not know, because a version whose class has been
     // deleted may have had it. A command begins with four bytes that identify its method.
     const unknownCommand = new Uint8Array(4)
-    assert.propertyVal(apply(3, "Command", unknownCommand), "_tag", "CommandFailed")
+    const result = applyEntry(replicas, { index: 3, kind: "Command", machine, payload: unknownCommand })
+    assert.propertyVal(result, "_tag", "CommandFailed")
   })
 })
 
@@ -354,58 +358,63 @@ const jsonStructure = <State>(): StateMachine.Structure<State> => ({
   }
 })
 
-it.effect("a Structure is migrated, and restored from a snapshot of either version", () =>
-  Effect.gen(function* () {
-    // Both versions count the calls of `Push`: the old one with an array, and the new one with a number.
-    class Old extends StateMachine.Service<Old>()("test/Structure", {
-      state: jsonStructure<Array<number>>(),
-      initial: () => [],
-      commands: {
-        Push: {
-          success: Schema.Int,
-          apply: (state) => {
-            state.push(0)
-            return { state, success: state.length }
-          }
+describe("a state that is a Structure", () => {
+  /** Counts the calls of `Push` with an array. */
+  class OldTally extends StateMachine.Service<OldTally>()("test/Structure", {
+    state: jsonStructure<Array<number>>(),
+    initial: () => [],
+    commands: {
+      Push: {
+        success: Schema.Int,
+        apply: (state) => {
+          state.push(0)
+          return { state, success: state.length }
         }
       }
-    }) {}
-    class New extends StateMachine.Service<New>()("test/Structure", {
-      previous: Old,
-      state: jsonStructure<{ count: number }>(),
-      migrate: ({ length }) => ({ count: length }),
-      commands: {
-        Push: {
-          success: Schema.Int,
-          apply: (state) => {
-            state.count += 1
-            return { state, success: state.count }
-          }
-        }
-      }
-    }) {}
-    const config = { snapshotEveryEntries: 2, snapshotTrailingEntries: 0 }
-    const cluster = yield* RaftTest.make(New, { size: 1, config, startWith: Old })
-
-    // Each round pushes four times, which causes a snapshot, and restarts the node with the new binary.
-    for (const { count, snapshotVersion } of [
-      { count: 4, snapshotVersion: 0 },
-      { count: 8, snapshotVersion: 1 },
-      { count: 12, snapshotVersion: 1 }
-    ]) {
-      yield* Effect.replicateEffect(cluster.client(New).Push(), 4)
-      assert.deepStrictEqual(cluster.stateOf(New, "n1"), { count })
-      // `oldestVersion` is the version at which a restart begins.
-      const { machines } = yield* cluster.node("n1").status
-      assert.strictEqual(machines[0]!.oldestVersion, snapshotVersion)
-      yield* cluster.deploy("n1", New)
-      yield* cluster.advance("1 second")
     }
-    const restores = cluster.trace().filter((line) => line.includes("Restored"))
-    assert.lengthOf(restores, 3)
-    assert.strictEqual(yield* versionOf(cluster.node("n1")), 1)
-  })
-)
+  }) {}
+
+  /** The next version, which counts them with a number. */
+  class NewTally extends StateMachine.Service<NewTally>()("test/Structure", {
+    previous: OldTally,
+    state: jsonStructure<{ count: number }>(),
+    migrate: ({ length }) => ({ count: length }),
+    commands: {
+      Push: {
+        success: Schema.Int,
+        apply: (state) => {
+          state.count += 1
+          return { state, success: state.count }
+        }
+      }
+    }
+  }) {}
+
+  it.effect("is migrated, and restored from a snapshot of either version", () =>
+    Effect.gen(function* () {
+      const config = { snapshotEveryEntries: 2, snapshotTrailingEntries: 0 }
+      const cluster = yield* RaftTest.make(NewTally, { size: 1, config, startWith: OldTally })
+
+      // Each round pushes four times, which causes a snapshot, and restarts the node with the new binary.
+      for (const { count, snapshotVersion } of [
+        { count: 4, snapshotVersion: 0 },
+        { count: 8, snapshotVersion: 1 },
+        { count: 12, snapshotVersion: 1 }
+      ]) {
+        yield* Effect.replicateEffect(cluster.client(NewTally).Push(), 4)
+        assert.deepStrictEqual(cluster.stateOf(NewTally, "n1"), { count })
+        // `oldestVersion` is the version at which a restart begins.
+        const { machines } = yield* cluster.node("n1").status
+        assert.strictEqual(machines[0]!.oldestVersion, snapshotVersion)
+        yield* cluster.deploy("n1", NewTally)
+        yield* cluster.advance("1 second")
+      }
+      const restores = cluster.trace().filter((line) => line.includes("Restored"))
+      assert.lengthOf(restores, 3)
+      assert.strictEqual(yield* versionOf(cluster.node("n1")), 1)
+    })
+  )
+})
 
 if (includesSlow)
   it("a simulation runs the newest version", () => {
@@ -438,11 +447,12 @@ it("a command's header names the first version that understands it, in bytes tha
   const idOfSet = "a39eb128"
   const versionMarker = "1e4521d4"
   const version1 = "01000000"
-  const firstBytesOf = (command: StateMachine.CommandOf<typeof V1>, count: number) =>
-    Buffer.from(V1.internals.machine.command.encode(command)).toString("hex", 0, count)
+  const hexOf = (command: StateMachine.CommandOf<typeof V1>) =>
+    Buffer.from(V1.internals.machine.command.encode(command)).toString("hex")
 
   // A command that version 0 understands has only the id of its method.
-  assert.strictEqual(firstBytesOf({ _tag: "Add", by: 1 }, 4), idOfAdd)
-  assert.strictEqual(firstBytesOf({ _tag: "Set", to: 1 }, 4), idOfSet)
-  assert.strictEqual(firstBytesOf({ _tag: "Set", to: 1, note: "" }, 12), versionMarker + version1 + idOfSet)
+  assert.match(hexOf({ _tag: "Add", by: 1 }), new RegExp(`^${idOfAdd}`))
+  assert.match(hexOf({ _tag: "Set", to: 1 }), new RegExp(`^${idOfSet}`))
+  // The field `note` needs version 1.
+  assert.match(hexOf({ _tag: "Set", to: 1, note: "" }), new RegExp(`^${versionMarker}${version1}${idOfSet}`))
 })

@@ -4,6 +4,9 @@
  *
  * Most tests use real nodes in a test cluster. There, `startWith` lists the machines in the nodes' first
  * binary, and `deploy` restarts a node with a binary that has other machines.
+ *
+ * `Orders` is the machine with timers. Its command `Plan` sets one, which adds an item to its state when it
+ * fires. The query `Fired` lists those items.
  */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, describe, it } from "@effect/vitest"
@@ -43,11 +46,11 @@ describe("state machines in one log", () => {
         const leader = yield* cluster.awaitLeader()
         const behind = cluster.nodeIds.find((id) => id !== leader)!
 
-        // While one node is down, the others change all three machines and compact their logs. `Plan` sets a
-        // timer, which adds an item to the state of `Orders` when it fires.
+        // While one node is down, the others change all three machines and compact their logs.
         yield* cluster.kill(behind)
         yield* cluster.client(Orders).Plan({ name: "later", after: 60_000 })
-        for (let round = 0; round < 10; round++) {
+        const rounds = 10
+        for (let round = 0; round < rounds; round++) {
           yield* cluster.client(Apples).Add({ by: 1 })
           yield* cluster.client(Pears).Add({ by: 10 })
         }
@@ -63,8 +66,8 @@ describe("state machines in one log", () => {
         for (const nodeId of cluster.nodeIds) yield* cluster.start(nodeId)
         yield* cluster.advance("1 minute")
         for (const nodeId of cluster.nodeIds) {
-          assert.strictEqual(cluster.stateOf(Apples, nodeId), 10)
-          assert.strictEqual(cluster.stateOf(Pears, nodeId), 100)
+          assert.strictEqual(cluster.stateOf(Apples, nodeId), rounds)
+          assert.strictEqual(cluster.stateOf(Pears, nodeId), rounds * 10)
           assert.lengthOf(cluster.stateOf(Orders, nodeId), 1)
         }
       })
@@ -111,10 +114,13 @@ describe("state machines in one log", () => {
   )
 
   it.effect.each([
-    [[], "expected 1 to 32 state machines"],
-    [[Apples, Apples], "test/Apples is in the list twice"],
-    [[Apples, undefined], "expected the class of a state machine or a list of them, got undefined"]
-  ] as const)("are refused if their list is invalid: $1", ([list, expected]) =>
+    { list: [], expected: "expected 1 to 32 state machines" },
+    { list: [Apples, Apples], expected: "test/Apples is in the list twice" },
+    {
+      list: [Apples, undefined],
+      expected: "expected the class of a state machine or a list of them, got undefined"
+    }
+  ])("are refused if their list is invalid: $expected", ({ expected, list }) =>
     Effect.gen(function* () {
       const exit = yield* Effect.exit(Layer.build(StateMachine.layerMemory(list as unknown as typeof both)))
       assert.include(String(exit), expected)
@@ -184,9 +190,12 @@ describe("a state machine that is removed", () => {
       const cluster = yield* RaftTest.make(both)
       yield* cluster.client(Pears).Add({ by: 1 })
       const leader = cluster.node(yield* cluster.awaitLeader())
-      const removals = both.map(({ key }) => Effect.isSuccess(leader.removeMachine(key)))
+      const removals = {
+        apples: Effect.isSuccess(leader.removeMachine(Apples.key)),
+        pears: Effect.isSuccess(leader.removeMachine(Pears.key))
+      }
       const succeeded = yield* cluster.drive(Effect.all(removals, { concurrency: 2 }))
-      assert.deepEqual(succeeded, [true, false])
+      assert.deepEqual(succeeded, { apples: true, pears: false })
       assert.strictEqual(yield* cluster.client(Pears).state(), 1)
     })
   )
@@ -201,7 +210,8 @@ describe("a state machine that is removed", () => {
       const liveQueryError = yield* Effect.forkChild(
         Effect.flip(Stream.runDrain(cluster.client(Orders).Fired.changes()))
       )
-      yield* cluster.advance(10)
+      // Let the live query begin.
+      yield* cluster.advance("10 millis")
 
       // Removing the machine a second time is no error.
       yield* cluster.drive(leader.removeMachine(Orders.key))

@@ -8,7 +8,7 @@
  * decoded.
  */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
-import { assert, it } from "@effect/vitest"
+import { assert, describe, it } from "@effect/vitest"
 import { Clock, Effect, Fiber, HashMap, Layer, Schema, Stream } from "effect"
 import * as RaftStorage from "../../../src/RaftStorage.ts"
 import * as RaftTransport from "../../../src/RaftTransport.ts"
@@ -32,8 +32,8 @@ let workUnits = 0
 /** On a clock from `withWorkAsTime`, this many units take one millisecond. */
 const unitsPerMilli = 100
 
-/** Pretends to block the event loop. */
-const blockFor = (millis: number): void => {
+/** Moves the clocks from `withWorkAsTime` forward. A handler that does so seems to block the event loop. */
+const advanceWorkClock = (millis: number): void => {
   workUnits += unitsPerMilli * millis
 }
 
@@ -65,7 +65,7 @@ class Big extends StateMachine.Service<Big>()("test/Big", {
     Wait: {
       payload: { millis: Schema.Int },
       apply: (state, { millis }) => {
-        blockFor(millis)
+        advanceWorkClock(millis)
         return { state }
       }
     }
@@ -74,7 +74,7 @@ class Big extends StateMachine.Service<Big>()("test/Big", {
     Size: {
       success: Schema.Int,
       read: (state) => {
-        blockFor(200)
+        advanceWorkClock(200)
         return HashMap.size(state)
       }
     }
@@ -102,7 +102,7 @@ const oneNode = Big.layer({
  * Runs `effect`, which must process a whole large state. Fails if a single tick of the event loop does the
  * work for all of it.
  */
-const inSmallTicks = Effect.fnUntraced(function* <A, E, R>(effect: Effect.Effect<A, E, R>) {
+const assertRunsInSmallTicks = Effect.fnUntraced(function* <A, E, R>(effect: Effect.Effect<A, E, R>) {
   const unitsAtStart = workUnits
   const fiber = yield* Effect.forkChild(effect)
   while (fiber.pollUnsafe() === undefined) {
@@ -130,64 +130,68 @@ const remoteChannel = Effect.gen(function* () {
   )
 })
 
-it.live("state() and a backup of a large state block the event loop of neither the node nor the client", () =>
-  Effect.gen(function* () {
-    const client = Big.internals.makeMethods(yield* remoteChannel)
-    yield* client.Fill({ count: largeSize })
-    assert.strictEqual(HashMap.size(yield* inSmallTicks(client.state())), largeSize)
-    const node = yield* RaftNode
-    const backup = yield* node.backup
-    yield* inSmallTicks(Stream.runDrain(backup.bytes))
-  }).pipe(Effect.provide(oneNode), Effect.updateService(Clock.Clock, withWorkAsTime))
-)
+describe("a large state", () => {
+  it.live(
+    "state() and a backup of a large state block the event loop of neither the node nor the client",
+    () =>
+      Effect.gen(function* () {
+        const client = Big.internals.makeMethods(yield* remoteChannel)
+        yield* client.Fill({ count: largeSize })
+        assert.strictEqual(HashMap.size(yield* assertRunsInSmallTicks(client.state())), largeSize)
+        const node = yield* RaftNode
+        const backup = yield* node.backup
+        yield* assertRunsInSmallTicks(Stream.runDrain(backup.bytes))
+      }).pipe(Effect.provide(oneNode), Effect.updateService(Clock.Clock, withWorkAsTime))
+  )
 
-it.effect("a node that was down catches up from a snapshot of several steps, and the digests agree", () =>
-  Effect.gen(function* () {
-    const config = {
-      snapshotEveryEntries: 5,
-      snapshotTrailingEntries: 0,
-      consistencyCheckInterval: "1 second"
-    } as const
-    const cluster = yield* RaftTest.make(Big, { size: 3, seed: "1", config })
-
-    // While n3 is down, the others apply enough commands to take a snapshot and compact their logs.
-    yield* cluster.stop("n3")
-    yield* cluster.client(Big).Fill({ count: stepUnits })
-    for (let key = 0; key < 8; key++) yield* cluster.client(Big).Set({ key })
-    yield* cluster.advance("1 second")
-
-    yield* cluster.start("n3")
-    yield* cluster.advance("2 seconds")
-    assert.include(cluster.trace().join("\n"), "InstallSnapshot")
-
-    // n3 applies a new key on top of the restored state. The test cluster fails the test if digests differ.
-    yield* cluster.client(Big).Set({ key: -1 })
-    yield* cluster.advance("1 second")
-    const stateOfN3 = yield* cluster.at(Big, "n3").state({ consistency: "stale" })
-    assert.strictEqual(HashMap.size(stateOfN3), stepUnits + 1)
-  })
-)
-
-it.live(
-  "a client whose connection breaks in the middle of a state drops that part, and gets a whole new state",
-  () =>
+  it.effect("a node that was down catches up from a snapshot of several steps, and the digests agree", () =>
     Effect.gen(function* () {
-      const big = yield* Big
-      const channel = yield* remoteChannel
-      yield* big.Fill({ count: largeSize })
-      // Imitates a reconnection: the first subscription ends after two pieces of the state. Then the state is
-      // replaced with a smaller one, and a second subscription sends that from its beginning.
-      const subscribe: typeof channel.subscribe = (options) => {
-        const interrupted = Stream.take(channel.subscribe(options), 2)
-        const afterReconnect = Stream.unwrap(
-          Effect.as(big.Fill({ count: stepUnits }), channel.subscribe(options))
-        )
-        return Stream.concat(interrupted, afterReconnect)
-      }
-      const state = yield* Big.internals.makeMethods({ ...channel, subscribe }).state()
-      assert.strictEqual(HashMap.size(state), stepUnits)
-    }).pipe(Effect.provide(oneNode))
-)
+      const config = {
+        snapshotEveryEntries: 5,
+        snapshotTrailingEntries: 0,
+        consistencyCheckInterval: "1 second"
+      } as const
+      const cluster = yield* RaftTest.make(Big, { size: 3, seed: "1", config })
+
+      // While n3 is down, the others apply enough commands to take a snapshot and compact their logs.
+      yield* cluster.stop("n3")
+      yield* cluster.client(Big).Fill({ count: stepUnits })
+      for (let key = 0; key < config.snapshotEveryEntries + 3; key++) yield* cluster.client(Big).Set({ key })
+      yield* cluster.advance("1 second")
+
+      yield* cluster.start("n3")
+      yield* cluster.advance("2 seconds")
+      assert.include(cluster.trace().join("\n"), "InstallSnapshot")
+
+      // n3 applies a new key on top of the restored state. The test cluster fails the test if digests differ.
+      yield* cluster.client(Big).Set({ key: -1 })
+      yield* cluster.advance("1 second")
+      const stateOfN3 = yield* cluster.at(Big, "n3").state({ consistency: "stale" })
+      assert.strictEqual(HashMap.size(stateOfN3), stepUnits + 1)
+    })
+  )
+
+  it.live(
+    "a client whose connection breaks in the middle of a state drops that part, and gets a whole new state",
+    () =>
+      Effect.gen(function* () {
+        const big = yield* Big
+        const channel = yield* remoteChannel
+        yield* big.Fill({ count: largeSize })
+        // Imitates a reconnection: the first subscription ends after two pieces of the state. Then the state
+        // is replaced with a smaller one, and a second subscription sends that from its beginning.
+        const subscribe: typeof channel.subscribe = (options) => {
+          const interrupted = Stream.take(channel.subscribe(options), 2)
+          const afterReconnect = Stream.unwrap(
+            Effect.as(big.Fill({ count: stepUnits }), channel.subscribe(options))
+          )
+          return Stream.concat(interrupted, afterReconnect)
+        }
+        const state = yield* Big.internals.makeMethods({ ...channel, subscribe }).state()
+        assert.strictEqual(HashMap.size(state), stepUnits)
+      }).pipe(Effect.provide(oneNode))
+  )
+})
 
 /** Returns a state of `Big` without a node around it, which has applied one `Fill` at log index 1. */
 const makeFilledInstance = () => {
@@ -240,8 +244,8 @@ it.live("a handler that blocks for a fifth of the election timeout is logged by 
     for (const millis of [0, slowMillis, slowMillis]) yield* big.Wait({ millis })
     // Another handler has a limit of its own.
     yield* big.Size()
-    // Let a minute pass outside any handler. Then `Wait` is logged again.
-    blockFor(60_000)
+    // After a minute, `Wait` is logged again.
+    advanceWorkClock(60_000)
     yield* big.Wait({ millis: slowMillis })
 
     // Warnings are logged by a fiber of their own.

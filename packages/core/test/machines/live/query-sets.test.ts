@@ -10,7 +10,7 @@
  * The sets and their live queries are real, but there is no node. The test changes the state by hand, and
  * only the queries advance the clock, each by the cost that its payload names.
  */
-import { assert, it } from "@effect/vitest"
+import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
 import * as Schema from "effect/Schema"
@@ -29,6 +29,8 @@ import { specificOf } from "../../../src/RaftError.ts"
  * count.
  */
 const maxStepMillis = 100
+/** The library's limit on the number of queries in one set. */
+const maxQueriesPerSet = 1024
 /** In this state, the query's `allow` rule denies every caller. */
 const deniedState = 13
 /** A query with this cost throws. */
@@ -40,6 +42,13 @@ interface Options {
   readonly commitIndex?: number
   /** A query whose last run took at least this long needs a slot. By default none does. */
   readonly slowMillis?: number
+}
+
+interface SetOptions {
+  /** The set has one query for each item, whose runs take that long. */
+  readonly costsMillis: ReadonlyArray<number>
+  /** The log index of the latest state that the subscriber has seen. */
+  readonly seenIndex?: number
 }
 
 /** Sets up a state machine whose state is a number, at first 0, and whose query `Get` returns that number. */
@@ -99,21 +108,20 @@ const start = ({ cpuShare = 1, commitIndex = 0, slowMillis = Infinity }: Options
   /** Applies a log entry that sets the state, by default to a value that it has not had before. */
   const write = (state = (applied.state as number) + 1000) => applied.change(state, applied.index + 1)
 
-  /**
-   * Opens a set with one query for each cost, in milliseconds. `seenIndex` is the log index of the latest
-   * state that the subscriber has seen.
-   */
-  const open = (costs: ReadonlyArray<number>, seenIndex = 0) => {
+  /** Opens a set for a web user. */
+  const open = ({ costsMillis, seenIndex = 0 }: SetOptions) => {
     const set = openSet(seenIndex, Caller.web("ann"), constVoid)
-    for (const [id, costMillis] of costs.entries())
-      set.change({ _tag: "Add", id, query: machine.query.encode({ _tag: "Get", id, costMillis } as never) })
+    for (const [id, costMillis] of costsMillis.entries()) {
+      const query = { _tag: "Get", id, costMillis }
+      set.change({ _tag: "Add", id, query: machine.query.encode(query) })
+    }
 
     /**
      * For each query: its answer, the tag of its failure, or `undefined` if the transition has no result for
      * it. ", stays" follows the tag if the query remains in the set.
      */
     const listResults = ({ results }: Transition) =>
-      costs.map((_, id) => {
+      costsMillis.map((_, id) => {
         const result = results.get(id)
         if (result === undefined) return undefined
         if (result instanceof Uint8Array) return machine.decodeAnswer("Get", result).value
@@ -121,11 +129,8 @@ const start = ({ cpuShare = 1, commitIndex = 0, slowMillis = Infinity }: Options
         return result.hasEnded ? tag : `${tag}, stays`
       })
 
-    /**
-     * Takes steps until one returns a transition. `take(write)` simulates continuous writes, with one before
-     * each step. `longestMillis` is the duration of the longest step.
-     */
-    const take = (beforeStep = constVoid) => {
+    /** Takes steps until one returns a transition. `longestMillis` is the duration of the longest step. */
+    const stepUntilTransition = (beforeStep: () => void) => {
       let longestMillis = 0
       for (let steps = 1; steps < 1_000; steps++) {
         beforeStep()
@@ -137,146 +142,163 @@ const start = ({ cpuShare = 1, commitIndex = 0, slowMillis = Infinity }: Options
       }
       return assert.fail("the set never returns a transition")
     }
-    return { set, take }
+    const take = () => stepUntilTransition(constVoid)
+    /** Simulates continuous writes, with one before each step. */
+    const takeUnderWrites = () => stepUntilTransition(write)
+    return { set, take, takeUnderWrites }
   }
   return { applied, inSlot, liveQueries, open, statesRead, write }
 }
 
-it("queries that take several time slices come from one state, although a write falls between two slices", () => {
-  const { open, write } = start()
-  const { set, take } = open([4, 4, 4, 4, 4, 4])
-  assert.isUndefined(set.next())
-  write(1)
-  const { longestMillis, results } = take()
-  assert.deepEqual(results, [1, 1, 1, 1, 1, 1])
-  // The second query of a step ends after the time slice.
-  assert.equal(longestMillis, 8)
+describe("a set that needs several steps", () => {
+  it("queries that take several time slices come from one state, although a write falls between two slices", () => {
+    const { open, write } = start()
+    const { set, take } = open({ costsMillis: [4, 4, 4, 4, 4, 4] })
+    // The first step runs only some of the queries, on the state 0.
+    assert.isUndefined(set.next())
+    write(1)
+    const { longestMillis, results } = take()
+    assert.deepEqual(results, [1, 1, 1, 1, 1, 1])
+    // The second query of a step begins within the time slice of 5 ms, and ends after it.
+    assert.equal(longestMillis, 4 + 4)
+  })
+
+  it("without writes, queries that are too slow for one step all get their answer", () => {
+    const { longestMillis, results } = start()
+      .open({ costsMillis: [90, 90, 90, 90] })
+      .take()
+    assert.deepEqual(results, [0, 0, 0, 0])
+    assert.equal(longestMillis, 90)
+  })
+
+  it("a set that waits for a slot gets a whole state, although its slow query has meanwhile run for another set", () => {
+    const { inSlot, open, write } = start({ slowMillis: 20 })
+    // The sets have equal queries, and so share their runs.
+    const waiting = open({ costsMillis: [0, 20] })
+    const other = open({ costsMillis: [0, 20] })
+    inSlot(waiting.take)
+    inSlot(other.take)
+
+    // After a write, `waiting` needs a slot, but `other` gets one first.
+    write(1)
+    assert.isUndefined(waiting.set.next())
+    assert.deepEqual(inSlot(other.take).results, [1, 1])
+    assert.deepEqual(inSlot(waiting.take).results, [1, 1])
+  })
 })
 
-it("without writes, queries that are too slow for one step all get their answer", () => {
-  const { longestMillis, results } = start().open([90, 90, 90, 90]).take()
-  assert.deepEqual(results, [0, 0, 0, 0])
-  assert.equal(longestMillis, 90)
+describe("under continuous writes", () => {
+  it("a set that fits into one long step gets the latest state", () => {
+    const { applied, open } = start()
+    // The last query begins after 90 ms, which is within `maxStepMillis`.
+    const { takeUnderWrites } = open({ costsMillis: [30, 30, 30, 30] })
+    for (let round = 0; round < 3; round++) {
+      const { results, transition } = takeUnderWrites()
+      assert.deepEqual(results, Array(4).fill(applied.state))
+      assert.equal(transition.index, applied.index)
+    }
+  })
+
+  it("only the most expensive queries fail, and only in the set that is too slow", () => {
+    const { applied, open } = start()
+    // A long step has time to begin the queries of 10, 60 and 70 ms, but no more.
+    const { longestMillis, results, transition } = open({
+      costsMillis: [60, 90, 10, 80, 70]
+    }).takeUnderWrites()
+    const latest = applied.state
+    assert.deepEqual(results, [latest, "QueryTooExpensive", latest, "QueryTooExpensive", latest])
+    assert.isAtMost(longestMillis, maxStepMillis + 90)
+    const failureOf90Millis = transition.results.get(1)
+    assert.include(JSON.stringify(failureOf90Millis), '"bound":"liveQueriesTime","limit":100,"method":"Get"')
+
+    // The query of 90 ms is answered in a set with fewer others.
+    assert.deepEqual(open({ costsMillis: [60, 90] }).takeUnderWrites().results, [
+      applied.state,
+      applied.state
+    ])
+  })
+
+  it("a set of hundreds of expensive queries answers those that fit into one long step", () => {
+    const { open } = start()
+    const { longestMillis, results } = open({ costsMillis: Array(256).fill(20) }).takeUnderWrites()
+    // Five queries use up `maxStepMillis`, and a sixth may still begin.
+    const answers = results.filter((result) => typeof result === "number")
+    assert.lengthOf(answers, 6)
+    assert.isAtMost(longestMillis, maxStepMillis + 20)
+  })
+
+  it("a set that runs out of time for lack of CPU tries for longer, and then fails its query with a retryable error", () => {
+    const takeWithCpuShare = (cpuShare: number) => {
+      const { open } = start({ cpuShare })
+      // The first two queries exceed `maxStepMillis`, so the third must fail.
+      return open({ costsMillis: [60, 70, 80] }).takeUnderWrites()
+    }
+    const starved = takeWithCpuShare(0.1)
+    const notStarved = takeWithCpuShare(1)
+    assert.equal(starved.results[2], "Overloaded")
+    assert.equal(notStarved.results[2], "QueryTooExpensive")
+    // A starved set tries three long steps instead of one.
+    assert.equal(starved.steps, notStarved.steps + 2)
+  })
 })
 
-it("under continuous writes, a set that fits into one long step gets the latest state", () => {
-  const { applied, open, write } = start()
-  // The last query begins after 90 ms, which is within `maxStepMillis`.
-  const { take } = open([30, 30, 30, 30])
-  for (let round = 0; round < 3; round++) {
-    const { results, transition } = take(write)
-    assert.deepEqual(results, Array(4).fill(applied.state))
-    assert.equal(transition.index, applied.index)
-  }
-})
+describe("refusals and failures", () => {
+  it("a set answers 1,024 queries, and refuses only the one beyond that limit", () => {
+    const { results } = start()
+      .open({ costsMillis: Array(maxQueriesPerSet + 1).fill(0) })
+      .take()
+    assert.deepEqual(results, [...Array<number>(maxQueriesPerSet).fill(0), "Overloaded"])
+  })
 
-it("under continuous writes, only the most expensive queries fail, and only in the set that is too slow", () => {
-  const { applied, open, write } = start()
-  // A long step has time to begin the queries of 10, 60 and 70 ms, but no more.
-  const { longestMillis, results, transition } = open([60, 90, 10, 80, 70]).take(write)
-  const latest = applied.state
-  assert.deepEqual(results, [latest, "QueryTooExpensive", latest, "QueryTooExpensive", latest])
-  assert.isAtMost(longestMillis, maxStepMillis + 90)
-  assert.include(
-    JSON.stringify(transition.results.get(1)),
-    '"bound":"liveQueriesTime","limit":100,"method":"Get"'
+  it("a query that throws leaves the set, and the other query continues", () => {
+    const { open, write } = start()
+    const { take } = open({ costsMillis: [0, throwingCost] })
+    assert.deepEqual(take().results, [0, "InvalidQuery"])
+    write(1)
+    assert.deepEqual(take().results, [1, undefined])
+  })
+
+  it.effect(
+    "a denied query stays in the set without running, and is answered again when the state allows it",
+    () =>
+      Effect.gen(function* () {
+        const { liveQueries, open, statesRead, write } = start()
+        // As in a node, this fiber runs outdated queries in the background, before a set asks for them.
+        yield* Effect.forkScoped(liveQueries.run(Effect.sync))
+        const { set, take } = open({ costsMillis: [0] })
+        const letBackgroundRun = Effect.replicateEffect(Effect.yieldNow, 5)
+
+        // While the caller is allowed, a write makes the query run in the background.
+        assert.deepEqual(take().results, [0])
+        write(1)
+        yield* letBackgroundRun
+        assert.deepEqual(statesRead, [0, 1])
+        assert.deepEqual(take().results, [1])
+
+        // The denial is reported once.
+        write(deniedState)
+        yield* letBackgroundRun
+        assert.deepEqual(take().results, ["AccessDenied, stays"])
+        write(deniedState)
+        yield* letBackgroundRun
+        assert.isUndefined(set.next())
+
+        // The caller is allowed again. No run has read the denied state.
+        write(1)
+        yield* letBackgroundRun
+        assert.deepEqual(take().results, [1])
+        assert.deepEqual(statesRead, [0, 1, 1])
+      })
   )
 
-  // The query of 90 ms is answered in a set with fewer others.
-  assert.deepEqual(open([60, 90]).take(write).results, [applied.state, applied.state])
-})
-
-it("under continuous writes, a set of hundreds of expensive queries answers those that fit into one long step", () => {
-  const { open, write } = start()
-  const { longestMillis, results } = open(Array(256).fill(20)).take(write)
-  // Five queries use up `maxStepMillis`, and a sixth may still begin.
-  const answers = results.filter((result) => typeof result === "number")
-  assert.lengthOf(answers, 6)
-  assert.isAtMost(longestMillis, maxStepMillis + 20)
-})
-
-it("a set that waits for a slot gets a whole state, although its slow query has meanwhile run for another set", () => {
-  const { inSlot, open, write } = start({ slowMillis: 20 })
-  // The sets have equal queries, and so share their runs.
-  const waiting = open([0, 20])
-  const other = open([0, 20])
-  inSlot(waiting.take)
-  inSlot(other.take)
-
-  // After a write, `waiting` needs a slot, but `other` gets one first.
-  write(1)
-  assert.isUndefined(waiting.set.next())
-  assert.deepEqual(inSlot(other.take).results, [1, 1])
-  assert.deepEqual(inSlot(waiting.take).results, [1, 1])
-})
-
-it("a set answers 1,024 queries, and refuses only the one beyond that limit", () => {
-  const { results } = start().open(Array(1025).fill(0)).take()
-  assert.deepEqual(results.slice(-2), [0, "Overloaded"])
-})
-
-it("a set that runs out of time for lack of CPU tries for longer, and then fails its query with a retryable error", () => {
-  const takeWithCpuShare = (cpuShare: number) => {
-    const { open, write } = start({ cpuShare })
-    // The first two queries exceed `maxStepMillis`, so the third must fail.
-    return open([60, 70, 80]).take(write)
-  }
-  const starved = takeWithCpuShare(0.1)
-  const notStarved = takeWithCpuShare(1)
-  assert.equal(starved.results[2], "Overloaded")
-  assert.equal(notStarved.results[2], "QueryTooExpensive")
-  // A starved set tries three long steps instead of one.
-  assert.equal(starved.steps, notStarved.steps + 2)
-})
-
-it("a query that throws leaves the set, and the other query continues", () => {
-  const { open, write } = start()
-  const { take } = open([0, throwingCost])
-  assert.deepEqual(take().results, [0, "InvalidQuery"])
-  write(1)
-  assert.deepEqual(take().results, [1, undefined])
-})
-
-it.effect(
-  "a denied query stays in the set without running, and is answered again when the state allows it",
-  () =>
-    Effect.gen(function* () {
-      const { liveQueries, open, statesRead, write } = start()
-      // As in a node, this fiber runs outdated queries in the background, before a set asks for them.
-      yield* Effect.forkScoped(liveQueries.run(Effect.sync))
-      const { set, take } = open([0])
-      const writeAndYield = (state: number) =>
-        Effect.andThen(
-          Effect.sync(() => write(state)),
-          Effect.replicateEffect(Effect.yieldNow, 5)
-        )
-
-      // While the caller is allowed, a write makes the query run in the background.
-      take()
-      yield* writeAndYield(1)
-      assert.deepEqual(statesRead, [0, 1])
-      take()
-
-      // The denial is reported once.
-      yield* writeAndYield(deniedState)
-      assert.deepEqual(take().results, ["AccessDenied, stays"])
-      yield* writeAndYield(deniedState)
-      assert.isUndefined(set.next())
-
-      // The caller is allowed again. No run has read the denied state.
-      yield* writeAndYield(1)
-      assert.deepEqual(take().results, [1])
-      assert.deepEqual(statesRead, [0, 1, 1])
-    })
-)
-
-it("a node refuses a subscriber that has seen a newer state, unless that state's index is not even committed", () => {
-  // The node has committed index 2, but applied only index 1.
-  const { open, write } = start({ commitIndex: 2 })
-  write(1)
-  const takeAfterSeeing = (seenIndex: number) => open([0], seenIndex).take()
-  assert.throws(() => takeAfterSeeing(2), "it has applied index 1")
-  assert.equal(takeAfterSeeing(1).transition.index, 1)
-  // Index 3 must come from another log, such as the one before a backup was restored.
-  assert.equal(takeAfterSeeing(3).transition.index, 1)
+  it("a node refuses a subscriber that has seen a newer state, unless that state's index is not even committed", () => {
+    // The node has committed index 2, but applied only index 1.
+    const { open, write } = start({ commitIndex: 2 })
+    write(1)
+    const takeAfterSeeing = (seenIndex: number) => open({ costsMillis: [0], seenIndex }).take()
+    assert.throws(() => takeAfterSeeing(2), "it has applied index 1")
+    assert.equal(takeAfterSeeing(1).transition.index, 1)
+    // Index 3 must come from another log, such as the one before a backup was restored.
+    assert.equal(takeAfterSeeing(3).transition.index, 1)
+  })
 })

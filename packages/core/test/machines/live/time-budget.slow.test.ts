@@ -44,8 +44,17 @@ type Via = "at" | "remote"
 
 const searchMillis = 100
 
-/** Starts the node. `time` is the virtual clock, which the queries move forward. */
-const start = Effect.fnUntraced(function* (via: Via, time: { nowMillis: number }) {
+/** A query that takes no time. */
+const cheapQuery: Query = { id: 0, millis: 0 }
+
+/** The share of a node's time that slow queries may take. */
+const budgetShare = 0.25
+
+/**
+ * Defines a counter whose query `Get` moves the virtual clock `time` forward, and records that in `work`.
+ * After the command `Ban`, the query's `allow` rule denies every caller.
+ */
+const defineCounter = (time: { nowMillis: number }) => {
   const work = {
     /** The time that all queries and rules have taken. */
     spentMillis: 0,
@@ -59,7 +68,7 @@ const start = Effect.fnUntraced(function* (via: Via, time: { nowMillis: number }
     work.spentMillis += millis
   }
   const payload = { id: Schema.Int, millis: Schema.Finite, ruleMillis: Schema.optionalKey(Schema.Finite) }
-  const makeQuery = () => ({
+  const Get = {
     payload,
     success: Schema.Int,
     allow: ({ isBanned }: { readonly isBanned: boolean }, { ruleMillis = 0 }: Query) => {
@@ -76,7 +85,7 @@ const start = Effect.fnUntraced(function* (via: Via, time: { nowMillis: number }
       }
       return count
     }
-  })
+  }
   class Counter extends StateMachine.Service<Counter>()("test/Counter", {
     state: Schema.Struct({ count: Schema.Int, isBanned: Schema.Boolean }),
     initial: { count: 0, isBanned: false },
@@ -84,8 +93,14 @@ const start = Effect.fnUntraced(function* (via: Via, time: { nowMillis: number }
       Add: { apply: (state) => ({ state: { ...state, count: state.count + 1 } }) },
       Ban: { apply: (state) => ({ state: { ...state, isBanned: true } }) }
     },
-    queries: { Get: makeQuery() }
+    queries: { Get }
   }) {}
+  return { Counter, work }
+}
+
+/** Starts the node. `time` is the virtual clock, which the queries move forward. */
+const start = Effect.fnUntraced(function* (via: Via, time: { nowMillis: number }) {
+  const { Counter, work } = defineCounter(time)
   const { machine } = Counter.internals
   const cluster = yield* TestCluster.make(Counter, { size: 1, seed: "1" })
   const nodeId = yield* cluster.awaitLeader()
@@ -96,7 +111,7 @@ const start = Effect.fnUntraced(function* (via: Via, time: { nowMillis: number }
   const openPageAs = Effect.fnUntraced(function* (user: string, queries: ReadonlyArray<Query>) {
     /** The latest result of each query: the count, or the tag of its failure. */
     const shown: Array<unknown> = []
-    /** A copy of `shown` after each update of the page. Tests empty it to begin a measurement. */
+    /** A copy of `shown` after each update of the page. */
     const states: Array<ReadonlyArray<unknown>> = []
     /** For each update, whether the node has said that the page had to wait for a slot. */
     const slowFlags: Array<boolean> = []
@@ -124,7 +139,11 @@ const start = Effect.fnUntraced(function* (via: Via, time: { nowMillis: number }
     )
     /** Removes the query at this position of `queries`. */
     const removeQuery = (position: number) => sendChange({ _tag: "Remove", id: position })
-    return { fiber, shown, slowFlags, states, removeQuery }
+    /** Empties `states`, to begin a measurement. */
+    const forgetStates = (): void => {
+      states.length = 0
+    }
+    return { fiber, forgetStates, shown, slowFlags, states, removeQuery }
   })
   const openPage = (...queries: ReadonlyArray<Query>) => openPageAs("ann", queries)
 
@@ -152,7 +171,7 @@ const start = Effect.fnUntraced(function* (via: Via, time: { nowMillis: number }
       openPage({ id, millis: searchMillis })
     )
     yield* writeFor(5000)
-    for (const { states } of pages) states.length = 0
+    for (const page of pages) page.forgetStates()
     return pages
   })
 
@@ -192,175 +211,191 @@ const countSkipped = (states: ReadonlyArray<ReadonlyArray<unknown>>): number => 
 }
 
 describe.each(["at", "remote"] as const)("through cluster.%s", (via) => {
-  it(
-    "another caller's new, cheap query does not wait behind searches, and only the searches are flagged as slow",
-    simulate(via, function* (node) {
-      // Ann has ten searches that are known to be slow, and opens ten more.
-      const [search] = yield* node.openSearches
-      for (let id = 20; id < 30; id++) yield* node.openPage({ id, millis: searchMillis })
-      yield* Effect.sleep(500)
+  describe("the budget", () => {
+    it(
+      "ten searches take turns in a quarter of the time, and a cheap page sees every write",
+      simulate(via, function* (node) {
+        const searches = yield* node.openSearches
+        const cheap = yield* node.openPage(cheapQuery)
+        yield* node.writeFor(1000)
+        for (const page of [cheap, ...searches]) page.forgetStates()
 
-      // Bob's query has to wait for at most the one search that is running.
-      const bobsPage = yield* node.openPageAs("bob", [{ id: 0, millis: 4 }])
-      yield* Effect.sleep(searchMillis + 20)
-      assert.lengthOf(bobsPage.shown, 1)
-      assert.deepEqual(bobsPage.slowFlags, [false])
-      assert.isTrue(search!.slowFlags.at(-1))
-    })
-  )
-
-  it(
-    "ten searches take turns in a quarter of the time, and a cheap page sees every write",
-    simulate(via, function* (node) {
-      const searches = yield* node.openSearches
-      const cheap = yield* node.openPage({ id: 0, millis: 0 })
-      yield* node.writeFor(1000)
-      for (const { states } of [cheap, ...searches]) states.length = 0
-
-      const usedShare = yield* node.writeFor(20_000)
-      assert.closeTo(usedShare, 0.25, 0.01)
-      // A quarter of 20 seconds is enough for 50 runs, which is 5 for each search.
-      for (const { states } of searches) assert.closeTo(states.length, 5, 1)
-      // There is a write about every 10 ms, except while a search runs.
-      assert.isAbove(cheap.states.length, 1000)
-      assert.equal(countSkipped(cheap.states), 0)
-    })
-  )
-
-  it(
-    "a slow allow rule and a slow live query outside of any page share the budget equally",
-    simulate(via, function* (node) {
-      const page = yield* node.openPage({ id: 0, millis: 0, ruleMillis: 50 })
-      const answers: Array<number> = []
-      const record = (count: number) => Effect.sync(() => answers.push(count))
-      yield* Effect.forkScoped(Stream.runForEach(node.changes({ id: 1, millis: 50 }), record))
-      yield* node.writeFor(1000)
-      const usedShare = yield* node.writeFor(10_000)
-      assert.closeTo(usedShare, 0.25, 0.01)
-      // A quarter of all 11 seconds is enough for 55 runs of 50 ms, or about 28 for each subscriber.
-      for (const { length } of [page.states, answers]) assert.closeTo(length, 28, 3)
-    })
-  )
-
-  it(
-    "a search box that makes a new query at each keystroke stays within the budget",
-    simulate(via, function* (node) {
-      let id = 0
-      let page = yield* node.openPage()
-      const typeKey = Effect.gen(function* () {
-        yield* Fiber.interrupt(page.fiber)
-        id += 1
-        page = yield* node.openPage({ id, millis: searchMillis })
+        const usedShare = yield* node.writeFor(20_000)
+        assert.closeTo(usedShare, budgetShare, 0.01)
+        // A quarter of 20 seconds is enough for 50 runs, which is 5 for each search.
+        for (const { states } of searches) assert.closeTo(states.length, 5, 1)
+        // There is a write about every 10 ms, except while a search runs.
+        assert.isAbove(cheap.states.length, 1000)
+        assert.equal(countSkipped(cheap.states), 0)
       })
-      const usedShare = yield* node.repeatFor(10_000, typeKey)
-      assert.isBelow(usedShare, 0.27)
+    )
 
-      // The last search gets its answer, the count 0.
-      yield* Effect.sleep(500)
-      assert.deepEqual(page.states, [[0]])
-    })
-  )
+    it(
+      "a slow allow rule and a slow live query outside of any page share the budget equally",
+      simulate(via, function* (node) {
+        const page = yield* node.openPage({ id: 0, millis: 0, ruleMillis: 50 })
+        const answers: Array<number> = []
+        const record = (count: number) => Effect.sync(() => answers.push(count))
+        yield* Effect.forkScoped(Stream.runForEach(node.changes({ id: 1, millis: 50 }), record))
+        yield* node.writeFor(1000)
+        const usedShare = yield* node.writeFor(10_000)
+        assert.closeTo(usedShare, budgetShare, 0.01)
+        // A quarter of all 11 seconds is enough for 55 runs of 50 ms, or about 28 for each subscriber.
+        for (const { length } of [page.states, answers]) assert.closeTo(length, 28, 3)
+      })
+    )
 
-  it(
-    "a page with several slow queries and many cheap ones gets whole states under constant writes",
-    simulate(via, function* (node) {
-      yield* node.openSearches
-      const costs = [30, 30, 30, 2, 2, 2, 2]
-      const page = yield* node.openPage(...costs.map((millis, position) => ({ id: 100 + position, millis })))
-      yield* node.writeFor(20_000)
-      assert.isAbove(page.states.length, 4)
-      // In a whole state, all queries show the same count.
-      for (const state of page.states) assert.deepEqual(state, Array(costs.length).fill(Number(state[0])))
-    })
-  )
+    it(
+      "a search box that makes a new query at each keystroke stays within the budget",
+      simulate(via, function* (node) {
+        let id = 0
+        let page = yield* node.openPage()
+        const typeKey = Effect.gen(function* () {
+          yield* Fiber.interrupt(page.fiber)
+          id += 1
+          page = yield* node.openPage({ id, millis: searchMillis })
+        })
+        const usedShare = yield* node.repeatFor(10_000, typeKey)
+        assert.isBelow(usedShare, budgetShare + 0.02)
 
-  it(
-    "a page that is too slow for one slot is answered without writes, but loses queries under constant writes",
-    simulate(via, function* (node) {
-      const page = yield* node.openPage(...[60, 61, 62, 63, 64, 65].map((millis) => ({ id: 0, millis })))
-      yield* Effect.sleep(3000)
-      assert.deepEqual(page.shown, [0, 0, 0, 0, 0, 0])
+        // The last search gets its answer, the count 0.
+        yield* Effect.sleep(500)
+        assert.deepEqual(page.states, [[0]])
+      })
+    )
 
-      yield* node.writeFor(5000)
-      // A slot has time for only two of the queries. The others fail, with an error that depends on the real
-      // CPU time.
-      assert.deepEqual(page.shown.map(Number.isInteger), [true, true, false, false, false, false])
-    })
-  )
+    it(
+      "searches take turns even if writes are a minute apart",
+      simulate(via, function* (node) {
+        for (const id of [1, 2, 3]) {
+          yield* node.openPage({ id, millis: searchMillis })
+          yield* Effect.sleep("1 minute")
+        }
+        // This write causes the second long run of each search, after which it counts as slow.
+        yield* node.Add()
+        yield* Effect.sleep("1 minute")
 
-  it(
-    "pages that share a slow query all get a state from each of its runs",
-    simulate(via, function* (node) {
-      const pages = yield* Effect.replicateEffect(node.openPage({ id: 0, millis: searchMillis }), 20)
-      yield* node.writeFor(4000)
-      // If each page needed a slot of its own, it would miss most runs, and not just two.
-      for (const { states } of pages) assert.isAtLeast(states.length, node.work.runs - 2)
-    })
-  )
+        // A run and its rest take 400 ms, so only one search has run after 350 ms.
+        node.work.runs = 0
+        yield* node.Add()
+        yield* Effect.sleep(350)
+        assert.equal(node.work.runs, 1)
+      })
+    )
+  })
 
-  it(
-    "a query that is only a little slow does not wait for all searches",
-    simulate(via, function* (node) {
-      const page = yield* node.openPage({ id: 0, millis: 10 })
-      yield* node.openSearches
-      page.states.length = 0
-      yield* node.writeFor(20_000)
-      // If it simply took turns with the searches, it would get about 5 states, as each of them does.
-      assert.isAbove(page.states.length, 25)
-    })
-  )
+  describe("a page with slow queries", () => {
+    it(
+      "a page with several slow queries and many cheap ones gets whole states under constant writes",
+      simulate(via, function* (node) {
+        yield* node.openSearches
+        const costsMillis = [30, 30, 30, 2, 2, 2, 2]
+        const page = yield* node.openPage(
+          ...costsMillis.map((millis, position) => ({ id: 100 + position, millis }))
+        )
+        yield* node.writeFor(20_000)
+        // The page takes about as long as a search, so it gets about 5 turns, as each of them does.
+        assert.isAbove(page.states.length, 4)
+        // In a whole state, all queries show the same count.
+        for (const state of page.states)
+          assert.deepEqual(state, Array(costsMillis.length).fill(Number(state[0])))
+      })
+    )
 
-  it(
-    "a cheap query that is paused once does not make its page wait for a slot",
-    simulate(via, function* (node) {
-      const page = yield* node.openPage({ id: 0, millis: 0 })
-      yield* node.openSearches
-      node.work.nextPauseMillis = 200
-      page.states.length = 0
-      yield* node.writeFor(2000)
-      // The page skips only the few writes right after the pause, when the node briefly holds back all reads.
-      assert.isAtMost(countSkipped(page.states), 5)
-    })
-  )
+    it(
+      "a page that is too slow for one slot is answered without writes, but loses queries under constant writes",
+      simulate(via, function* (node) {
+        const costsMillis = [60, 61, 62, 63, 64, 65]
+        const page = yield* node.openPage(...costsMillis.map((millis) => ({ id: 0, millis })))
+        yield* Effect.sleep(3000)
+        assert.deepEqual(page.shown, [0, 0, 0, 0, 0, 0])
 
-  it(
-    "searches take turns even if writes are a minute apart",
-    simulate(via, function* (node) {
-      yield* Effect.forEach([1, 2, 3], (id) =>
-        Effect.andThen(node.openPage({ id, millis: searchMillis }), Effect.sleep(60_000))
-      )
-      // This write causes the second long run of each search, after which it counts as slow.
-      yield* Effect.andThen(node.Add(), Effect.sleep(60_000))
+        yield* node.writeFor(5000)
+        // A slot has time for only two of the queries. The others fail, with an error that depends on the
+        // real CPU time.
+        assert.deepEqual(page.shown.map(Number.isInteger), [true, true, false, false, false, false])
+      })
+    )
 
-      // A run and its rest take 400 ms, so only one search has run after 350 ms.
-      node.work.runs = 0
-      yield* Effect.andThen(node.Add(), Effect.sleep(350))
-      assert.equal(node.work.runs, 1)
-    })
-  )
+    it(
+      "pages that share a slow query all get a state from each of its runs",
+      simulate(via, function* (node) {
+        const pages = yield* Effect.replicateEffect(node.openPage({ id: 0, millis: searchMillis }), 20)
+        yield* node.writeFor(4000)
+        // If each page needed a slot of its own, it would miss most runs, and not just two.
+        for (const { states } of pages) assert.isAtLeast(states.length, node.work.runs - 2)
+      })
+    )
+  })
 
-  it(
-    "pages that wait for a slot learn at once that their caller is now denied",
-    simulate(via, function* (node) {
-      const searches = yield* node.openSearches
-      yield* node.Ban()
-      yield* Effect.sleep(5)
-      for (const { shown } of searches) assert.deepEqual(shown, ["AccessDenied"])
-    })
-  )
+  describe("what need not wait behind searches", () => {
+    it(
+      "another caller's new, cheap query does not wait behind searches, and only the searches are flagged as slow",
+      simulate(via, function* (node) {
+        // Ann has ten searches that are known to be slow, and opens ten more.
+        const [search] = yield* node.openSearches
+        for (let id = 20; id < 30; id++) yield* node.openPage({ id, millis: searchMillis })
+        yield* Effect.sleep(500)
 
-  it(
-    "a page that removes its search no longer waits for slots",
-    simulate(via, function* (node) {
-      const page = yield* node.openPage({ id: 0, millis: 0 }, { id: 0, millis: searchMillis })
-      yield* node.openSearches
-      page.removeQuery(1)
-      page.states.length = 0
-      yield* node.writeFor(500)
-      // In 500 ms there are at most two slots, but dozens of writes.
-      assert.isAbove(page.states.length, 20)
-    })
-  )
+        // Bob's query has to wait for at most the one search that is running.
+        const bobsPage = yield* node.openPageAs("bob", [{ id: 0, millis: 4 }])
+        yield* Effect.sleep(searchMillis + 20)
+        assert.lengthOf(bobsPage.shown, 1)
+        assert.deepEqual(bobsPage.slowFlags, [false])
+        assert.isTrue(search!.slowFlags.at(-1))
+      })
+    )
+
+    it(
+      "a query that is only a little slow does not wait for all searches",
+      simulate(via, function* (node) {
+        const page = yield* node.openPage({ id: 0, millis: 10 })
+        yield* node.openSearches
+        page.forgetStates()
+        yield* node.writeFor(20_000)
+        // If it simply took turns with the searches, it would get about 5 states, as each of them does.
+        assert.isAbove(page.states.length, 25)
+      })
+    )
+
+    it(
+      "a cheap query that is paused once does not make its page wait for a slot",
+      simulate(via, function* (node) {
+        const page = yield* node.openPage(cheapQuery)
+        yield* node.openSearches
+        node.work.nextPauseMillis = 200
+        page.forgetStates()
+        yield* node.writeFor(2000)
+        // The page skips only the few writes right after the pause, when the node briefly holds back all
+        // reads.
+        assert.isAtMost(countSkipped(page.states), 5)
+      })
+    )
+
+    it(
+      "pages that wait for a slot learn at once that their caller is now denied",
+      simulate(via, function* (node) {
+        const searches = yield* node.openSearches
+        yield* node.Ban()
+        yield* Effect.sleep(5)
+        for (const { shown } of searches) assert.deepEqual(shown, ["AccessDenied"])
+      })
+    )
+
+    it(
+      "a page that removes its search no longer waits for slots",
+      simulate(via, function* (node) {
+        const page = yield* node.openPage(cheapQuery, { id: 0, millis: searchMillis })
+        yield* node.openSearches
+        const positionOfSearch = 1
+        page.removeQuery(positionOfSearch)
+        page.forgetStates()
+        yield* node.writeFor(500)
+        // In 500 ms there are at most two slots, but dozens of writes.
+        assert.isAbove(page.states.length, 20)
+      })
+    )
+  })
 })
 
 it.effect("after hundreds of slow runs outside of any slot, the next slot comes within four seconds", () =>
