@@ -6,7 +6,7 @@
  * The tests run three real nodes on virtual time. They share a fake heap, whose use the test sets.
  */
 import { RaftTest } from "@effect-raft/testing"
-import { assert, it } from "@effect/vitest"
+import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import type { RaftConfig } from "../../../src/RaftConfig.ts"
@@ -47,7 +47,7 @@ class Notes extends StateMachine.Service<Notes>()("test/Notes", {
 }) {}
 
 /** A state machine with a mutable state, whose command `Touch` does nothing. */
-const defineStructure = (hasOwnQuota: boolean) => ({
+const defineStructure = ({ hasOwnQuota }: { readonly hasOwnQuota: boolean }) => ({
   state: {
     hasOwnQuota,
     snapshot: () => [],
@@ -57,9 +57,15 @@ const defineStructure = (hasOwnQuota: boolean) => ({
   commands: { Touch: { apply: (state: object) => ({ state }) } }
 })
 /** The memory quota applies to it. */
-class Unbounded extends StateMachine.Service<Unbounded>()("test/Unbounded", defineStructure(false)) {}
+class Unbounded extends StateMachine.Service<Unbounded>()(
+  "test/Unbounded",
+  defineStructure({ hasOwnQuota: false })
+) {}
 /** It claims to limit its own size, so the memory quota does not apply to it. */
-class Bounded extends StateMachine.Service<Bounded>()("test/Bounded", defineStructure(true)) {}
+class Bounded extends StateMachine.Service<Bounded>()(
+  "test/Bounded",
+  defineStructure({ hasOwnQuota: true })
+) {}
 
 /** Starts the cluster. A node has the fake heap only if it is started or restarted inside `withHeap`. */
 const start = Effect.fnUntraced(function* (config: RaftConfig) {
@@ -81,7 +87,7 @@ const start = Effect.fnUntraced(function* (config: RaftConfig) {
   const cluster = yield* withHeap(RaftTest.make([Notes, Unbounded, Bounded], { config }))
   const notes = cluster.client(Notes)
   /** Adds one note, which must succeed, and then lets the nodes find that the heap has this size. */
-  const growTo = Effect.fnUntraced(function* (bytes: number) {
+  const addNoteAndGrowTo = Effect.fnUntraced(function* (bytes: number) {
     yield* cluster.advance("1 second")
     yield* notes.Add()
     heap.usedBytes = bytes
@@ -89,7 +95,7 @@ const start = Effect.fnUntraced(function* (config: RaftConfig) {
     yield* cluster.client(Bounded).Touch()
     yield* cluster.advance("1 second")
   })
-  return { cluster, growTo, heap, notes, withHeap }
+  return { addNoteAndGrowTo, cluster, heap, notes, withHeap }
 })
 
 /** Asserts that the call fails because of the memory quota, without any effect. */
@@ -102,121 +108,129 @@ const assertRejected = (call: Effect.Effect<void, RaftError>) =>
     })
   )
 
-if (includesSlow)
+describe("reaching the quota", () => {
   it.effect(
-    "over the quota, commands fail even after a restart, while reads, timers and deletes still work",
+    "three nodes log three warnings near the quota, and at the quota only a state machine with its own quota accepts commands",
+    () => {
+      const logs = LogCapture.make()
+      return Effect.gen(function* () {
+        const { addNoteAndGrowTo, cluster } = yield* start({ memoryQuotaBytes: 100 })
+
+        // Each of the three nodes warns at 80 %, and not again at 90 %. Commands still work.
+        yield* addNoteAndGrowTo(80)
+        yield* addNoteAndGrowTo(90)
+        const warnings = logs.lines.filter((line) => line.includes("memoryQuotaBytes"))
+        assert.lengthOf(warnings, 3)
+        assert.strictEqual((yield* cluster.node("n1").status).machines[0]!.usage?.["memoryQuotaBytes"], 0.9)
+        yield* cluster.client(Unbounded).Touch()
+
+        // The quota is reached.
+        yield* addNoteAndGrowTo(100)
+        assert.include(logs.lines.join(), "has reached its quota (memoryQuotaBytes) on the leader")
+        yield* assertRejected(cluster.client(Unbounded).Touch())
+        yield* cluster.client(Bounded).Touch()
+      }).pipe(Effect.provide(logs.layer))
+    }
+  )
+
+  if (includesSlow)
+    it.effect(
+      "over the quota, commands fail even after a restart, while reads, timers and deletes still work",
+      () =>
+        Effect.gen(function* () {
+          const { addNoteAndGrowTo, cluster, heap, notes, withHeap } = yield* start({
+            snapshotEveryEntries: 2
+          })
+
+          // Schedule a timer, and reach the quota with two notes.
+          yield* notes.AddLater()
+          yield* addNoteAndGrowTo(defaultQuotaBytes - 1)
+          yield* addNoteAndGrowTo(defaultQuotaBytes)
+          yield* assertRejected(notes.Add())
+
+          // The alarm survives a restart of all nodes, and the state can still be read.
+          for (const nodeId of cluster.nodeIds) yield* withHeap(cluster.restart(nodeId))
+          for (const nodeId of cluster.nodeIds) yield* assertRejected(cluster.at(Notes, nodeId).Add())
+          assert.strictEqual(yield* notes.state(), 2)
+          assert.isTrue((yield* cluster.node("n1").status).machines[0]!.isOverQuota)
+
+          // The timer adds a third note in spite of the alarm.
+          yield* cluster.advance("30 seconds")
+          assert.strictEqual(yield* notes.state(), 3)
+
+          // A delete is accepted, and turns the notes into garbage.
+          yield* notes.Clear()
+          yield* cluster.advance("1 second")
+          // The node must request a collection and clear the alarm without waiting for another entry.
+          Object.assign(heap, { usedBytes: 0, garbageBytes: defaultQuotaBytes })
+          yield* cluster.advance("1 second")
+          yield* notes.Add()
+          assert.strictEqual(yield* notes.state(), 1)
+        })
+    )
+
+  if (includesSlow)
+    it.effect("over the quota, a timer that schedules two more timers fails", () =>
+      Effect.gen(function* () {
+        const { addNoteAndGrowTo, cluster, notes } = yield* start({})
+        yield* cluster.expectFailure("a timer may schedule only one more")
+        yield* notes.Double()
+        yield* addNoteAndGrowTo(defaultQuotaBytes)
+        yield* cluster.advance("35 seconds")
+        // Both timers of the first `Double` have become due.
+        const items = yield* cluster.node("n1").scheduled({ state: "Failed" })
+        assert.lengthOf(items, 2)
+        assert.include(items[0]!.lastError, "over its quota")
+      })
+    )
+})
+
+describe("the alarm after a restart", () => {
+  it.effect(
+    "after a restart, the leader keeps the alarm until even the upper bound of its heap is below the quota",
     () =>
       Effect.gen(function* () {
-        const { cluster, growTo, heap, notes, withHeap } = yield* start({ snapshotEveryEntries: 2 })
+        const { addNoteAndGrowTo, cluster, heap, notes, withHeap } = yield* start({})
+        yield* addNoteAndGrowTo(defaultQuotaBytes)
 
-        // Schedule a timer, and reach the quota with two notes.
-        yield* notes.AddLater()
-        yield* growTo(defaultQuotaBytes - 1)
-        yield* growTo(defaultQuotaBytes)
+        // In a new process, the last garbage collection may date from before the state was loaded.
+        Object.assign(heap, { usedBytes: 0, unmeasuredBytes: defaultQuotaBytes })
+        for (const nodeId of cluster.nodeIds) yield* withHeap(cluster.restart(nodeId))
+        yield* cluster.advance("5 seconds")
         yield* assertRejected(notes.Add())
 
-        // The alarm survives a restart of all nodes, and the state can still be read.
-        for (const nodeId of cluster.nodeIds) yield* withHeap(cluster.restart(nodeId))
-        for (const nodeId of cluster.nodeIds) yield* assertRejected(cluster.at(Notes, nodeId).Add())
-        assert.strictEqual(yield* notes.state(), 2)
-        assert.isTrue((yield* cluster.node("n1").status).machines[0]!.isOverQuota)
-
-        // The timer adds a third note in spite of the alarm.
-        yield* cluster.advance("30 seconds")
-        assert.strictEqual(yield* notes.state(), 3)
-
-        // A delete is accepted, and turns the notes into garbage.
-        yield* notes.Clear()
         yield* cluster.advance("1 second")
-        // The node must request a collection and clear the alarm without waiting for another entry.
-        Object.assign(heap, { usedBytes: 0, garbageBytes: defaultQuotaBytes })
+        heap.unmeasuredBytes = 0
         yield* cluster.advance("1 second")
         yield* notes.Add()
-        assert.strictEqual(yield* notes.state(), 1)
       })
   )
 
-if (includesSlow)
-  it.effect("over the quota, a timer that schedules two more timers fails", () =>
+  it.effect("nodes that cannot measure their heap clear the alarm that they find in their data", () =>
     Effect.gen(function* () {
-      const { cluster, growTo, notes } = yield* start({})
-      yield* cluster.expectFailure("a timer may schedule only one more")
-      yield* notes.Double()
-      yield* growTo(defaultQuotaBytes)
-      yield* cluster.advance("35 seconds")
-      // Both timers of the first `Double` have become due.
-      const items = yield* cluster.node("n1").scheduled({ state: "Failed" })
-      assert.lengthOf(items, 2)
-      assert.include(items[0]!.lastError, "over its quota")
-    })
-  )
-
-it.effect(
-  "after a restart, the leader keeps the alarm until even the upper bound of its heap is below the quota",
-  () =>
-    Effect.gen(function* () {
-      const { cluster, growTo, heap, notes, withHeap } = yield* start({})
-      yield* growTo(defaultQuotaBytes)
-
-      // In a new process, the last garbage collection may date from before the state was loaded.
-      Object.assign(heap, { usedBytes: 0, unmeasuredBytes: defaultQuotaBytes })
-      for (const nodeId of cluster.nodeIds) yield* withHeap(cluster.restart(nodeId))
-      yield* cluster.advance("5 seconds")
+      const { addNoteAndGrowTo, cluster, notes } = yield* start({})
+      yield* addNoteAndGrowTo(defaultQuotaBytes)
       yield* assertRejected(notes.Add())
-
-      yield* cluster.advance("1 second")
-      heap.unmeasuredBytes = 0
-      yield* cluster.advance("1 second")
+      // Without `withHeap`, the nodes have no `Heap` service.
+      for (const nodeId of cluster.nodeIds) yield* cluster.restart(nodeId)
+      yield* cluster.advance("5 seconds")
       yield* notes.Add()
     })
-)
+  )
+})
 
 // A signature describes a version's definition, so that a node notices when it was edited without a new
 // version.
 it("changing freesSpace changes the signature, because a replay of the log depends on that flag", () => {
-  const [before, after] = [false, true].map((freesSpace) => {
+  const signatureWith = ({ freesSpace }: { readonly freesSpace: boolean }) => {
     class Edited extends StateMachine.Service<Edited>()("test/Edited", {
       state: Schema.Int,
       initial: 0,
       commands: { Clear: { freesSpace, apply: () => ({ state: 0 }) } }
     }) {}
     return Edited.internals.machine.signatures()[0]!
-  })
-  assert.strictEqual(Signature.difference(before!, after!)?.path, "commands.Clear.freesSpace")
-})
-
-it.effect("nodes that cannot measure their heap clear the alarm that they find in their data", () =>
-  Effect.gen(function* () {
-    const { cluster, growTo, notes } = yield* start({})
-    yield* growTo(defaultQuotaBytes)
-    yield* assertRejected(notes.Add())
-    // Without `withHeap`, the nodes have no `Heap` service.
-    for (const nodeId of cluster.nodeIds) yield* cluster.restart(nodeId)
-    yield* cluster.advance("5 seconds")
-    yield* notes.Add()
-  })
-)
-
-it.effect(
-  "each node warns once near the quota, and at the quota only a state machine with its own quota accepts commands",
-  () => {
-    const logs = LogCapture.make()
-    return Effect.gen(function* () {
-      const { cluster, growTo } = yield* start({ memoryQuotaBytes: 100 })
-
-      // Each of the three nodes warns at 80 %, and not again at 90 %. Commands still work.
-      yield* growTo(80)
-      yield* growTo(90)
-      const warnings = logs.lines.filter((line) => line.includes("memoryQuotaBytes"))
-      assert.lengthOf(warnings, 3)
-      assert.strictEqual((yield* cluster.node("n1").status).machines[0]!.usage?.["memoryQuotaBytes"], 0.9)
-      yield* cluster.client(Unbounded).Touch()
-
-      // The quota is reached.
-      yield* growTo(100)
-      assert.include(logs.lines.join(), "has reached its quota (memoryQuotaBytes) on the leader")
-      yield* assertRejected(cluster.client(Unbounded).Touch())
-      yield* cluster.client(Bounded).Touch()
-    }).pipe(Effect.provide(logs.layer))
   }
-)
+  const before = signatureWith({ freesSpace: false })
+  const after = signatureWith({ freesSpace: true })
+  assert.strictEqual(Signature.difference(before, after)?.path, "commands.Clear.freesSpace")
+})

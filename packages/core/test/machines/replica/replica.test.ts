@@ -23,10 +23,16 @@ import { Kind } from "../../../src/internal/machines/model/EntryKinds.ts"
 
 const { machine } = Journal.internals
 
-/** An entry of term 1. Its timestamp equals its index. */
-const entry = (index: number, kind: LogEntry["kind"], payload: Uint8Array): LogEntry => ({
+/** Where an entry is in the log. The default term is 1. */
+interface Position {
+  readonly index: number
+  readonly term?: number
+}
+
+/** An entry whose timestamp in milliseconds equals its index. */
+const entry = ({ index, term = 1 }: Position, kind: LogEntry["kind"], payload: Uint8Array): LogEntry => ({
   index: LogIndex.plus(LogIndex.zero, index),
-  term: Term.make(1),
+  term: Term.make(term),
   kind,
   machine: kind === "Configuration" ? 0 : machine.id,
   timestampMillis: index,
@@ -34,15 +40,15 @@ const entry = (index: number, kind: LogEntry["kind"], payload: Uint8Array): LogE
 })
 
 /** The entry of an `Append` without a session. */
-const plainAppend = (index: number, text: string) => entry(index, "Command", encodeText(text))
+const plainAppend = (text: string, position: Position) => entry(position, "Command", encodeText(text))
 
 /** The id of a session is the position of the entry that opened it, which is `openSession` below. */
 const session = { index: LogIndex.plus(LogIndex.zero, 1), term: Term.make(1) }
 
 /** The entry of an `Append` in the session. An entry with an earlier one's `sequence` is a retry. */
-const sessionAppend = (index: number, sequence: number, text: string) =>
+const sessionAppend = (text: string, { index, sequence }: { index: number; sequence: number }) =>
   entry(
-    index,
+    { index },
     Kind.Session,
     SessionRecord.encode({
       _tag: "Command",
@@ -53,10 +59,15 @@ const sessionAppend = (index: number, sequence: number, text: string) =>
     })
   )
 
-const openSession = entry(1, Kind.Session, SessionRecord.encode({ _tag: "Open", limits, maxSessions: 1 }))
+/** The `limits` are those that the tests of the session table use. No test here reaches them. */
+const openSession = entry(
+  { index: 1 },
+  Kind.Session,
+  SessionRecord.encode({ _tag: "Open", limits, maxSessions: 1 })
+)
 
 /** The metadata of a snapshot at index 9, whose data begins with `sessionBytes` of sessions. */
-const makeMeta = (sessionBytes: number): SnapshotMeta => ({
+const makeMeta = ({ sessionBytes }: { readonly sessionBytes: number }): SnapshotMeta => ({
   id: "s",
   lastIndex: LogIndex.plus(LogIndex.zero, 9),
   lastTerm: Term.make(1),
@@ -85,9 +96,11 @@ const answerTo = (replicas: Replicas, sessionEntry: LogEntry) =>
   toSessionAnswer({ reply: replicas.routeEntry(sessionEntry) })
 
 describe("Replicas", () => {
-  it("the state and the sessions are restored from chunks of any size", () => {
+  it("the state and the sessions are restored from small and large chunks, and from ones that end around their boundary", () => {
     const original = new Replicas([machine])
-    for (const each of [openSession, plainAppend(2, "a"), sessionAppend(3, 1, "b")]) original.routeEntry(each)
+    original.routeEntry(openSession)
+    original.routeEntry(plainAppend("a", { index: 2 }))
+    original.routeEntry(sessionAppend("b", { index: 3, sequence: 1 }))
     const { chunks, machines } = original.snapshot()
     const { sessionBytes } = machines[0]!
     const bytes = bytesOf(chunks)
@@ -95,11 +108,11 @@ describe("Replicas", () => {
     // Three of the sizes end a chunk just before, at and just after the end of the sessions.
     for (const size of [1, 7, sessionBytes - 1, sessionBytes, sessionBytes + 1, bytes.byteLength]) {
       const restored = new Replicas([machine])
-      restore(restored, makeMeta(sessionBytes), cut(bytes, size))
+      restore(restored, makeMeta({ sessionBytes }), cut(bytes, size))
       assert.deepStrictEqual(stateOf(restored), ["a", "b"])
       // The restored session recognizes a retry of the command at index 3, and does not apply it again.
-      const again = answerTo(restored, sessionAppend(4, 1, "b"))
-      assert.deepInclude(again as object, { _tag: "Applied", index: 3, isRepeated: true })
+      const again = answerTo(restored, sessionAppend("b", { index: 4, sequence: 1 }))
+      assert.deepInclude(again, { _tag: "Applied", index: LogIndex.plus(LogIndex.zero, 3), isRepeated: true })
       assert.deepStrictEqual(stateOf(restored), ["a", "b"])
     }
   })
@@ -113,19 +126,18 @@ describe("Replicas", () => {
         return execute(command, meta)
       }
     }))
-    const inTerm = (term: number, each: LogEntry) => ({ ...each, term: Term.make(term) })
 
     const original = new Replicas([observed])
-    original.routeEntry(plainAppend(1, "a"))
-    original.routeEntry(plainAppend(2, "b"))
+    original.routeEntry(plainAppend("a", { index: 1 }))
+    original.routeEntry(plainAppend("b", { index: 2 }))
     // Term 2 begins with an entry that is no command: a configuration, as on a recovered node.
-    original.routeEntry(inTerm(2, entry(3, "Configuration", new Uint8Array(0))))
-    original.routeEntry(inTerm(2, plainAppend(4, "c")))
+    original.routeEntry(entry({ index: 3, term: 2 }, "Configuration", new Uint8Array(0)))
+    original.routeEntry(plainAppend("c", { index: 4, term: 2 }))
 
     const { chunks, clock } = original.snapshot()
     const { termStartMillis, uptimeMillis } = clock
     const meta = {
-      ...makeMeta(0),
+      ...makeMeta({ sessionBytes: 0 }),
       lastTerm: Term.make(2),
       lastTimestampMillis: 4,
       termStartMillis,
@@ -133,8 +145,8 @@ describe("Replicas", () => {
     }
     const restored = new Replicas([observed])
     restore(restored, meta, chunks)
-    restored.routeEntry(inTerm(2, plainAppend(10, "d")))
-    restored.routeEntry(inTerm(3, plainAppend(11, "e")))
+    restored.routeEntry(plainAppend("d", { index: 10, term: 2 }))
+    restored.routeEntry(plainAppend("e", { index: 11, term: 3 }))
 
     assert.deepStrictEqual(seen, [
       { termStartMillis: 1, uptimeMillis: 0 }, // "a" at 1 ms begins term 1.
@@ -147,15 +159,18 @@ describe("Replicas", () => {
 
   it("later commands do not change a snapshot", () => {
     const original = new Replicas([machine])
-    for (const each of [openSession, sessionAppend(2, 1, "a")]) original.routeEntry(each)
+    original.routeEntry(openSession)
+    original.routeEntry(sessionAppend("a", { index: 2, sequence: 1 }))
     const { chunks, machines } = original.snapshot()
     const { sessionBytes } = machines[0]!
     // The chunks have not been read yet when this command is applied.
-    original.routeEntry(sessionAppend(3, 2, "b"))
+    original.routeEntry(sessionAppend("b", { index: 3, sequence: 2 }))
     const restored = new Replicas([machine])
-    restore(restored, makeMeta(sessionBytes), chunks)
-    // Neither the restored session nor the restored state has that command.
-    assert.deepInclude(answerTo(restored, sessionAppend(3, 2, "b")), {
+    restore(restored, makeMeta({ sessionBytes }), chunks)
+
+    // Neither the restored session nor the restored state has that command, so it is applied as a new one.
+    assert.deepStrictEqual(stateOf(restored), ["a"])
+    assert.deepInclude(answerTo(restored, sessionAppend("b", { index: 3, sequence: 2 })), {
       isRepeated: false
     })
     assert.deepStrictEqual(stateOf(restored), ["a", "b"])
@@ -163,7 +178,7 @@ describe("Replicas", () => {
 
   it("a snapshot without sessions has only the machine's state", () => {
     const original = new Replicas([machine])
-    original.routeEntry(plainAppend(1, "a"))
+    original.routeEntry(plainAppend("a", { index: 1 }))
     const { chunks, machines } = original.snapshot()
     const { sessionBytes } = machines[0]!
     assert.strictEqual(sessionBytes, 0)
@@ -185,17 +200,20 @@ describe("Replicas", () => {
     })
     const replicas = new Replicas([machine])
     replicas.routeEntry(openSession)
-    restore(replicas, makeMeta(0), instance.snapshot())
+    restore(replicas, makeMeta({ sessionBytes: 0 }), instance.snapshot())
     assert.deepStrictEqual(stateOf(replicas), ["old"])
-    assert.strictEqual(answerTo(replicas, sessionAppend(3, 1, "x"))._tag, "Expired")
+    assert.strictEqual(answerTo(replicas, sessionAppend("x", { index: 3, sequence: 1 }))._tag, "Expired")
   })
 
   it("the entry of a SQL migration throws if the state machine is in memory", () => {
-    const migration = entry(1, Kind.Migration, new Uint8Array())
+    const migration = entry({ index: 1 }, Kind.Migration, new Uint8Array())
     assert.throws(() => new Replicas([machine]).routeEntry(migration), /keeps that machine in memory/)
   })
 
   it("a snapshot that is shorter than the stated size of its sessions is refused", () => {
-    assert.throws(() => restore(new Replicas([machine]), makeMeta(100), [new Uint8Array(99)]), /99 bytes/)
+    assert.throws(
+      () => restore(new Replicas([machine]), makeMeta({ sessionBytes: 100 }), [new Uint8Array(99)]),
+      /99 bytes/
+    )
   })
 })

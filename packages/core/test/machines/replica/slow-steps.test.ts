@@ -6,7 +6,7 @@
  * A slow step goes to the log, and is also reported as a _problem_, which the dashboard shows. There is no
  * node here: the clock and the list of problems are fakes.
  */
-import { assert, it } from "@effect/vitest"
+import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Logger from "effect/Logger"
@@ -41,11 +41,11 @@ interface Options {
 }
 
 /** `time(name, step)` runs and times a step. `warnings` and `problems` grow as steps are reported. */
-const make = ({ stepMillis = () => 200, withoutCpuWait = (millis) => millis }: Options = {}) => {
+const makeStepTimer = ({ stepMillis = () => 200, withoutCpuWait = (millis) => millis }: Options = {}) => {
   const logs = LogCapture.make()
   const problems: Array<Problems.Problem> = []
   /** Makes an Effect report to `logs` and `problems`. */
-  const provide = (effect: Effect.Effect<void>) =>
+  const withReports = (effect: Effect.Effect<void>) =>
     effect.pipe(
       Effect.provideService(Logger.CurrentLoggers, new Set([logs.logger])),
       Effect.provideService(Problems.Current, {
@@ -61,119 +61,131 @@ const make = ({ stepMillis = () => 200, withoutCpuWait = (millis) => millis }: O
     return nowMillis
   }
   const { time } = SlowSteps.make(electionTimeoutMillis, readClock, (effect) =>
-    Effect.runSync(provide(effect))
+    Effect.runSync(withReports(effect))
   )
   /** Runs the handler of `Get` for a caller, as one step. */
   const runQuery = (meta: { readonly caller: Caller.Caller }) =>
     time("a read", () => machine.runQuery(0, { _tag: "Get" }, meta))
   /** The annotation `caller` of each warning so far. */
   const loggedCallers = () => logs.entries.map(({ annotations }) => annotations["caller"])
-  return { loggedCallers, problems, provide, runQuery, time, warnings: logs.lines }
+  return { loggedCallers, problems, withReports, runQuery, time, warnings: logs.lines }
 }
 
-it("the warning about a slow step advises less work only if the step is the application's", () => {
-  const { time, warnings } = make()
+describe("SlowSteps", () => {
+  it("the warning about a slow step advises less work only if the step is the application's", () => {
+    const { time, warnings } = makeStepTimer()
 
-  // The library chooses the size of a digest step.
-  const backend = Replica.makeBackend(SlowSteps.timed(machine, time))
-  backend.digest()
-  assert.match(warnings[0]!, /^test.Counter: a digest step blocked .* more CPU time, .* very large Record/)
+    // The library chooses the size of a digest step.
+    const backend = Replica.makeBackend(SlowSteps.timed(machine, time))
+    backend.digest()
+    assert.match(warnings[0]!, /^test.Counter: a digest step blocked .* more CPU time, .* very large Record/)
 
-  // This step records that it has spent most of its 200 ms waiting for the disk.
-  time("a cold read", () => {
-    lastHandler.diskMillis += 150
-  })
-  assert.match(warnings[1]!, /^a cold read blocked .*: it was reading rows from the disk/)
+    // This step records that it has spent most of its 200 ms waiting for the disk.
+    time("a cold read", () => {
+      lastHandler.diskMillis += 150
+    })
+    assert.match(warnings[1]!, /^a cold read blocked .*: it was reading rows from the disk/)
 
-  time("a read", () => {})
-  assert.match(warnings[2]!, /^a read blocked .*: do less work in it, or raise electionTimeout$/)
-})
-
-it("a handler that is slow twice is logged once with its caller, and reported twice as a problem without the caller", () => {
-  const { loggedCallers, problems, runQuery, time } = make()
-  runQuery({ caller: Caller.web("alice") })
-  runQuery({ caller: Caller.web("alice") })
-  // A later step must not inherit the handler's name or caller.
-  time("a step without a handler", () => {})
-  assert.deepStrictEqual(loggedCallers(), ["web:alice", undefined])
-  assert.deepStrictEqual(
-    problems.map(({ topic }) => topic),
-    ["test/Counter: Get", "test/Counter: Get", "a step without a handler"]
-  )
-  assert.notInclude(JSON.stringify(problems), "alice")
-})
-
-it("a slow step must recur to count as a problem, unless it has lasted for an election timeout", () => {
-  const problemAfter = (millis: number) => {
-    const { problems, time } = make({ stepMillis: () => millis })
     time("a read", () => {})
-    return problems[0]!
-  }
-  assert.isTrue(problemAfter(electionTimeoutMillis - 1).mustRecur)
-  assert.isFalse(problemAfter(electionTimeoutMillis).mustRecur)
-})
+    assert.match(warnings[2]!, /^a read blocked .*: do less work in it, or raise electionTimeout$/)
+  })
 
-it("the warning about a live query that subscribers share does not read the caller", () => {
-  const { loggedCallers, runQuery } = make()
-  // In a shared run, `caller` is a getter. Reading it makes the query run separately for each caller.
-  runQuery({
-    get caller(): never {
-      return assert.fail("reading it would end the sharing")
+  it("a handler that is slow twice is logged once with its caller, and reported twice as a problem without the caller", () => {
+    const { loggedCallers, problems, runQuery, time } = makeStepTimer()
+    runQuery({ caller: Caller.web("alice") })
+    runQuery({ caller: Caller.web("alice") })
+    // A later step must not inherit the handler's name or caller.
+    time("a step without a handler", () => {})
+    assert.deepStrictEqual(loggedCallers(), ["web:alice", undefined])
+    assert.deepStrictEqual(
+      problems.map(({ topic }) => topic),
+      ["test/Counter: Get", "test/Counter: Get", "a step without a handler"]
+    )
+    assert.notInclude(JSON.stringify(problems), "alice")
+  })
+
+  it("a slow step must recur to count as a problem, unless it has lasted for an election timeout", () => {
+    const problemAfter = (millis: number) => {
+      const { problems, time } = makeStepTimer({ stepMillis: () => millis })
+      time("a read", () => {})
+      return problems[0]!
+    }
+    assert.isTrue(problemAfter(electionTimeoutMillis - 1).mustRecur)
+    assert.isFalse(problemAfter(electionTimeoutMillis).mustRecur)
+  })
+
+  it("the warning about a live query that subscribers share does not read the caller", () => {
+    const { loggedCallers, runQuery } = makeStepTimer()
+    // In a shared run, `caller` is a getter. Reading it makes the query run separately for each caller.
+    runQuery({
+      get caller(): never {
+        return assert.fail("reading it would end the sharing")
+      }
+    })
+    assert.deepStrictEqual(loggedCallers(), [undefined])
+  })
+
+  it("a step is blamed only if it would have been slow with enough CPU time", () => {
+    // Each step takes 200 ms. Of that, `ownMillis` are its own work, and the rest is waiting for a CPU.
+    for (const { ownMillis, reports } of [
+      { ownMillis: 99, reports: 0 },
+      { ownMillis: 100, reports: 1 }
+    ]) {
+      const { problems, time, warnings } = makeStepTimer({ withoutCpuWait: () => ownMillis })
+      time("a read", () => {})
+      assert.lengthOf(warnings, reports)
+      assert.lengthOf(problems, reports)
     }
   })
-  assert.deepStrictEqual(loggedCallers(), [undefined])
 })
 
-it("a step is blamed only if it would have been slow with enough CPU time", () => {
-  for (const { ownMillis, reports } of [
-    { ownMillis: 99, reports: 0 },
-    { ownMillis: 100, reports: 1 }
-  ]) {
-    const { problems, time, warnings } = make({ withoutCpuWait: () => ownMillis })
-    time("a read", () => {})
-    assert.lengthOf(warnings, reports)
-    assert.lengthOf(problems, reports)
-  }
-})
-
-it.effect("the busiest caller is the one whose calls take longest, and is measured only on demand", () =>
-  Effect.gen(function* () {
-    let millis = 50
-    const { runQuery, provide, warnings } = make({ stepMillis: () => millis })
-    // This call comes before the measurement, and must not count.
-    runQuery({ caller: Caller.web("earlier") })
-
-    // During the measured second, one caller makes ten calls of 1 ms, and another one call of 30 ms.
-    const measuring = yield* Effect.forkChild(provide(CallerLoad.logBusiest), { startImmediately: true })
-    millis = 1
-    for (let call = 0; call < 10; call++) runQuery({ caller: Caller.web("many") })
-    millis = 30
-    runQuery({ caller: Caller.web("expensive") })
-    yield* TestClock.adjust("1 second")
-    yield* Fiber.join(measuring)
-    assert.deepStrictEqual(warnings, [
-      "Calls took 40 ms of the last second. Of that, 75 % came from web:expensive, and 25 % came from web:many"
-    ])
-    assert.isFalse(CallerLoad.isMeasuring())
-  })
-)
-
-// Receiving a command is charged with 0.1 ms, and less than 25 ms in all is not considered a load.
-it.effect.each([
-  { count: 500, expectedWarning: /^Calls took 50 ms .* 100 % came from web:alice$/ },
-  { count: 10, expectedWarning: /^Calls took 1 ms of the last second, so the load has ended or is elsewhere/ }
-])(
-  "a node that receives $count commands without running them blames their caller only if that is a real load",
-  ({ count, expectedWarning }) =>
+describe("CallerLoad", () => {
+  it.effect("the busiest caller is the one whose calls take longest, and is measured only on demand", () =>
     Effect.gen(function* () {
-      const { provide, warnings } = make()
-      const measuring = yield* Effect.forkChild(provide(CallerLoad.logBusiest), { startImmediately: true })
-      const applied = Replica.make(machine).view()
-      // A node makes this check for each command that it receives.
-      for (let call = 0; call < count; call++)
-        Authorization.checkProposal(machine, applied, Caller.web("alice"), () => ({ _tag: "Get" }))
+      let millis = 50
+      const { runQuery, withReports, warnings } = makeStepTimer({ stepMillis: () => millis })
+      // This call comes before the measurement, and must not count.
+      runQuery({ caller: Caller.web("earlier") })
+
+      // During the measured second, one caller makes ten calls of 1 ms, and another one call of 30 ms.
+      const measuring = yield* Effect.forkChild(withReports(CallerLoad.logBusiest), {
+        startImmediately: true
+      })
+      millis = 1
+      for (let call = 0; call < 10; call++) runQuery({ caller: Caller.web("many") })
+      millis = 30
+      runQuery({ caller: Caller.web("expensive") })
       yield* TestClock.adjust("1 second")
       yield* Fiber.join(measuring)
-      assert.match(warnings.join(), expectedWarning)
+      assert.deepStrictEqual(warnings, [
+        "Calls took 40 ms of the last second. Of that, 75 % came from web:expensive, and 25 % came from web:many"
+      ])
+      assert.isFalse(CallerLoad.isMeasuring())
     })
-)
+  )
+
+  // Receiving a command is charged with 0.1 ms, and less than 25 ms in all is not considered a load.
+  it.effect.each([
+    { count: 500, expectedWarning: /^Calls took 50 ms .* 100 % came from web:alice$/ },
+    {
+      count: 10,
+      expectedWarning: /^Calls took 1 ms of the last second, so the load has ended or is elsewhere/
+    }
+  ])(
+    "a node that receives $count commands without running them blames their caller only if that is a real load",
+    ({ count, expectedWarning }) =>
+      Effect.gen(function* () {
+        const { withReports, warnings } = makeStepTimer()
+        const measuring = yield* Effect.forkChild(withReports(CallerLoad.logBusiest), {
+          startImmediately: true
+        })
+        const applied = Replica.make(machine).view()
+        // A node makes this check for each command that it receives.
+        for (let call = 0; call < count; call++)
+          Authorization.checkProposal(machine, applied, Caller.web("alice"), () => ({ _tag: "Get" }))
+        yield* TestClock.adjust("1 second")
+        yield* Fiber.join(measuring)
+        assert.match(warnings.join(), expectedWarning)
+      })
+  )
+})

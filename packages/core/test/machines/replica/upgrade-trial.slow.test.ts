@@ -3,8 +3,8 @@
  * leader first runs that version's `migrate` on a copy of the state. If the trial fails or the heap has no
  * space for it, the group stays at its version, and the leader checks again a minute later.
  *
- * Most tests run real nodes on virtual time, some with a fake heap. Those that use `TestCluster` deploy a
- * version by assigning it to `program`, which a node reads at each start.
+ * Most tests run real nodes on virtual time, some with a fake heap. Some use `TestCluster`, because
+ * `RaftTest` would fail the test as soon as a state is invalid.
  */
 import { RaftTest } from "@effect-raft/testing"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
@@ -50,11 +50,17 @@ const WithSameState = StateMachine.Service<"Text">()("test/Text", {
   commands: { Clear: { apply: () => ({ state: "" }) } }
 })
 
+interface HeapOptions {
+  readonly liveMegabytes: number
+  readonly garbageMegabytes?: number
+  readonly isLimitEnforced?: boolean
+}
+
 /** A heap with a limit of 100 MB. The test sets `liveBytes`, and `garbageBytes`, which a collection frees. */
-const makeHeap = (usedMegabytes: number, { isLimitEnforced = true } = {}) => {
+const makeHeap = ({ liveMegabytes, garbageMegabytes = 0, isLimitEnforced = true }: HeapOptions) => {
   const heap = {
-    liveBytes: usedMegabytes * megabyte,
-    garbageBytes: 0,
+    liveBytes: liveMegabytes * megabyte,
+    garbageBytes: garbageMegabytes * megabyte,
     limitBytes: 100 * megabyte,
     isLimitEnforced,
     usedBytes: (): number => heap.liveBytes,
@@ -75,8 +81,7 @@ const config = { memoryQuotaBytes: 100 * megabyte }
  */
 const deployOnHeap = Effect.fnUntraced(function* (
   next: typeof Migrated | typeof WithSameState,
-  stateMegabytes: number,
-  heap: Heap["Service"]
+  { heap, stateMegabytes }: { readonly heap: Heap["Service"]; readonly stateMegabytes: number }
 ) {
   const withHeap = Effect.provideService(Heap, heap)
   const cluster = yield* withHeap(RaftTest.make(Text, { config, size: 1 }))
@@ -87,6 +92,167 @@ const deployOnHeap = Effect.fnUntraced(function* (
   return { cluster, status }
 })
 
+/**
+ * Starts a `TestCluster` whose nodes run `startWith`, and whose clients have the methods of `client`.
+ * `deploy` restarts one node after the other with another version.
+ */
+const startCluster = Effect.fnUntraced(function* <Self, Name extends string, State, Command, Methods>(
+  client: StateMachine.Class<Self, Name, State, Command, Methods>,
+  { startWith, ...options }: TestCluster.Options & { readonly startWith: TestCluster.Version }
+) {
+  let program = startWith
+  const cluster = yield* TestCluster.make(client, { ...options, isDeterministic: false }, () => program)
+  const deploy = Effect.fnUntraced(function* (next: TestCluster.Version) {
+    program = next
+    for (const nodeId of cluster.nodeIds) yield* cluster.restart(nodeId)
+  })
+  return { cluster, deploy }
+})
+
+describe("when a trial runs", () => {
+  it.effect(
+    "no trial runs while a pending timer blocks the upgrade, and the trial afterwards sees the state of that time",
+    () =>
+      Effect.gen(function* () {
+        const Mails = StateMachine.Service<"Mails">()("test/Mails", {
+          state: Schema.Array(Schema.String),
+          initial: [],
+          commands: {
+            Add: {
+              payload: { mail: Schema.String },
+              apply: (mails, { mail }) => ({ state: [...mails, mail] })
+            },
+            Remind: { apply: (state) => ({ state }) },
+            Plan: {
+              apply: (state, _, meta) => {
+                meta.schedule("Remind", {}, { after: "40 seconds" })
+                return { state }
+              }
+            }
+          }
+        })
+        let migrations = 0
+        // Version 1 lacks the command of the timer, and its `migrate` throws for an address without "@".
+        const Domains = StateMachine.Service<"Mails">()("test/Mails", {
+          previous: Mails,
+          without: ["Plan", "Remind"],
+          migrate: (mails) => {
+            migrations += 1
+            return mails.map((mail) => mail.split("@")[1]!.toLowerCase())
+          }
+        })
+        // A node remembers a passed trial for 20 election timeouts. With this timeout, a trial that had run
+        // too early would still count at the next check, a minute later.
+        const { cluster, deploy } = yield* startCluster(Mails, {
+          startWith: Mails,
+          size: 1,
+          seed: "pending",
+          config: { electionTimeoutMillis: 5000 }
+        })
+        yield* cluster.awaitLeader({ within: "1 minute" })
+
+        // Version 1 is deployed while the timer is pending.
+        yield* cluster.at("n1").Plan()
+        yield* deploy(Domains)
+        yield* cluster.advance("20 seconds")
+        assert.strictEqual(migrations, 0)
+
+        // The state becomes one that `migrate` cannot handle. After the timer has run, the trial finds that.
+        yield* cluster.at("n1").Add({ mail: "no domain" })
+        yield* cluster.expectFailure("the upgrade to version 1 failed")
+        yield* cluster.advance("1 minute")
+        const { failedUpgrade, version } = (yield* cluster.node("n1").status).machines[0]!
+        assert.strictEqual(version, 0)
+        assert.include(failedUpgrade?.error, "toLowerCase")
+      })
+  )
+
+  it.effect(
+    "after a failed trial and a rollback of all nodes, a corrected version 1 with another Schema becomes active",
+    () =>
+      Effect.gen(function* () {
+        const Faulty = StateMachine.Service<"Text">()("test/Text", {
+          previous: Text,
+          state: Schema.Int,
+          migrate: () => 0.5,
+          without: ["Resize"]
+        })
+        const Corrected = StateMachine.Service<"Text">()("test/Text", {
+          previous: Text,
+          state: Schema.Struct({ length: Schema.Int }),
+          migrate: ({ length }) => ({ length }),
+          without: ["Resize"]
+        })
+        const { cluster, deploy } = yield* startCluster(Corrected, {
+          startWith: Text,
+          size: 3,
+          seed: "correction"
+        })
+        yield* cluster.awaitLeader()
+        yield* cluster.expectFailure("the upgrade to version 1 failed")
+        for (const next of [Faulty, Text, Corrected]) {
+          yield* deploy(next)
+          yield* cluster.advance("5 seconds")
+        }
+        assert.strictEqual((yield* cluster.node("n1").status).machines[0]!.version, 1)
+      })
+  )
+
+  /**
+   * Starts a cluster with `Text`. `deploySlowVersion` gives a node a version 1 whose `migrate` seems to block
+   * it for two seconds. Virtual time can't pass inside `migrate`, so the node is cut off for that long
+   * instead. `runs` counts the calls of `migrate` on each node.
+   */
+  const startForSlowMigrate = Effect.fnUntraced(function* (size: number) {
+    const blockedNodes = yield* Queue.unbounded<NodeId>()
+    const runs = new Map<NodeId, number>()
+    const programs = new Map<NodeId, TestCluster.Version>()
+    const options = { size, seed: `${size}`, isDeterministic: false }
+    const cluster = yield* TestCluster.make(Text, options, (nodeId) => programs.get(nodeId) ?? Text)
+    const resumeLater = (nodeId: NodeId) =>
+      Effect.sync(() => cluster.network.resume(cluster.addressOf(nodeId))).pipe(
+        Effect.delay("2 seconds"),
+        Effect.forkScoped
+      )
+    yield* Effect.forkScoped(Effect.forever(Effect.flatMap(Queue.take(blockedNodes), resumeLater)))
+    const deploySlowVersion = Effect.fnUntraced(function* (nodeId: NodeId) {
+      const migrate = (text: string): string => {
+        runs.set(nodeId, (runs.get(nodeId) ?? 0) + 1)
+        cluster.network.pause(cluster.addressOf(nodeId))
+        Queue.offerUnsafe(blockedNodes, nodeId)
+        return text
+      }
+      programs.set(nodeId, StateMachine.Service<"Text">()("test/Text", { previous: Text, migrate }))
+      yield* cluster.restart(nodeId)
+    })
+    return { cluster, deploySlowVersion, runs }
+  })
+
+  // A trial that outlasts the election timeout deposes the leader before it can propose the upgrade. So a
+  // node remembers that its trial has passed, and proposes at once when it leads again.
+  it.effect.each([3, 5])(
+    "if migrate is so slow that it deposes the leader, each of %i nodes tries it at most once, and the group switches",
+    (size) =>
+      // `onVirtualTime` gives the test a virtual clock of its own, and takes the seed.
+      onVirtualTime(
+        `slow migrate ${size}`,
+        Effect.gen(function* () {
+          const { cluster, deploySlowVersion, runs } = yield* startForSlowMigrate(size)
+          yield* cluster.awaitLeader()
+          for (const nodeId of cluster.nodeIds) yield* deploySlowVersion(nodeId)
+          yield* cluster.advance("1 minute")
+
+          for (const nodeId of cluster.nodeIds) {
+            const { machines } = yield* cluster.node(nodeId).status
+            assert.strictEqual(machines[0]!.version, 1)
+            // Once in its trial, and once at the switch.
+            assert.isAtMost(runs.get(nodeId)!, 2)
+          }
+        })
+      )
+  )
+})
+
 describe("the memory for a trial", () => {
   it.effect(
     "while the heap has no space for a trial, the status says so, and the upgrade follows once it has",
@@ -94,8 +260,8 @@ describe("the memory for a trial", () => {
       Effect.gen(function* () {
         // A trial needs twice the 20 MB of the state: for the copy, and for the result of `migrate`. With 61
         // MB in use, that is just above the limit.
-        const heap = makeHeap(61)
-        const { cluster, status } = yield* deployOnHeap(Migrated, 20, heap)
+        const heap = makeHeap({ liveMegabytes: 61 })
+        const { cluster, status } = yield* deployOnHeap(Migrated, { heap, stateMegabytes: 20 })
         const waiting = yield* status
         assert.strictEqual(waiting.version, 0)
         assert.match(waiting.failedUpgrade?.error ?? "", /too little free space .* larger heap/)
@@ -111,23 +277,28 @@ describe("the memory for a trial", () => {
 
   // A state of up to 16 MiB counts as small.
   it.effect.each([
-    { why: "the state is small", next: Migrated, stateMegabytes: 10, heap: makeHeap(95) },
+    { why: "the state is small", next: Migrated, stateMegabytes: 10, heap: makeHeap({ liveMegabytes: 95 }) },
     {
       why: "the runtime does not enforce the limit",
       next: Migrated,
       stateMegabytes: 20,
-      heap: makeHeap(95, { isLimitEnforced: false })
+      heap: makeHeap({ liveMegabytes: 95, isLimitEnforced: false })
     },
-    { why: "the new version keeps the state", next: WithSameState, stateMegabytes: 20, heap: makeHeap(95) },
+    {
+      why: "the new version keeps the state",
+      next: WithSameState,
+      stateMegabytes: 20,
+      heap: makeHeap({ liveMegabytes: 95 })
+    },
     {
       why: "most of it is garbage",
       next: Migrated,
       stateMegabytes: 20,
-      heap: Object.assign(makeHeap(30), { garbageBytes: 65 * megabyte })
+      heap: makeHeap({ liveMegabytes: 30, garbageMegabytes: 65 })
     }
   ])("a nearly full heap does not stop an upgrade if $why", ({ heap, next, stateMegabytes }) =>
     Effect.gen(function* () {
-      const { status } = yield* deployOnHeap(next, stateMegabytes, heap)
+      const { status } = yield* deployOnHeap(next, { heap, stateMegabytes })
       assert.strictEqual((yield* status).version, 1)
     })
   )
@@ -146,7 +317,7 @@ describe("the memory for a trial", () => {
           events.push("measure")
           return 10 * megabyte
         }
-        const withHeap = Effect.provideService(Heap, { ...makeHeap(10), allocatedBytes })
+        const withHeap = Effect.provideService(Heap, { ...makeHeap({ liveMegabytes: 10 }), allocatedBytes })
         const cluster = yield* withHeap(RaftTest.make([Text, Other], { config, size: 1 }))
         // A state of several chunks makes a trial take several steps.
         yield* cluster.client(Text).Resize({ megabytes: 2 })
@@ -176,77 +347,33 @@ describe("the estimate of a state's memory", () => {
   /** A string with the length of a UUID. */
   const uuid = (index: number) => String(index).padStart(36, "0")
 
-  // The last column has the bytes for each element, as measured in the heap of Node 26.
+  // `measuredBytes` are the bytes for each element, as measured in the heap of Node 26.
   it.effect.each([
-    ["a HashSet of numbers", () => HashSet.fromIterable(listOf(identity)), 114],
-    ["a Set of numbers", () => new Set(listOf(identity)), 26],
-    ["a Record with UUIDs as keys", () => Object.fromEntries(listOf((index) => [uuid(index), index])), 119],
-    ["small byte arrays", () => listOf(() => new Uint8Array(32)), 256],
-    ["bigints", () => listOf(BigInt), 32],
-    ["texts with one curly apostrophe", () => listOf(() => `’${"a".repeat(499)}`), 1024]
-  ] as const)("is within a factor of 1.5 for $0", ([, makeState, measuredBytes]) =>
+    {
+      contents: "a HashSet of numbers",
+      makeState: () => HashSet.fromIterable(listOf(identity)),
+      measuredBytes: 114
+    },
+    { contents: "a Set of numbers", makeState: () => new Set(listOf(identity)), measuredBytes: 26 },
+    {
+      contents: "a Record with UUIDs as keys",
+      makeState: () => Object.fromEntries(listOf((index) => [uuid(index), index])),
+      measuredBytes: 119
+    },
+    { contents: "small byte arrays", makeState: () => listOf(() => new Uint8Array(32)), measuredBytes: 256 },
+    { contents: "bigints", makeState: () => listOf(BigInt), measuredBytes: 32 },
+    {
+      contents: "texts with one curly apostrophe",
+      makeState: () => listOf(() => `’${"a".repeat(499)}`),
+      measuredBytes: 1024
+    }
+  ])("is within a factor of 1.5 for $contents", ({ makeState, measuredBytes }) =>
     Effect.map(TrialMemory.estimateBytes(makeState(), Infinity), (bytes) => {
       assert.isAbove(bytes / count, measuredBytes / 1.5)
       assert.isBelow(bytes / count, measuredBytes * 1.5)
     })
   )
 })
-
-it.effect(
-  "no trial runs while a pending timer blocks the upgrade, and the trial afterwards sees the state of that time",
-  () =>
-    Effect.gen(function* () {
-      const Mails = StateMachine.Service<"Mails">()("test/Mails", {
-        state: Schema.Array(Schema.String),
-        initial: [],
-        commands: {
-          Add: {
-            payload: { mail: Schema.String },
-            apply: (mails, { mail }) => ({ state: [...mails, mail] })
-          },
-          Remind: { apply: (state) => ({ state }) },
-          Plan: {
-            apply: (state, _, meta) => {
-              meta.schedule("Remind", {}, { after: "40 seconds" })
-              return { state }
-            }
-          }
-        }
-      })
-      let migrations = 0
-      // Version 1 lacks the command of the timer, and its `migrate` throws for an address without "@".
-      const Domains = StateMachine.Service<"Mails">()("test/Mails", {
-        previous: Mails,
-        without: ["Plan", "Remind"],
-        migrate: (mails) => {
-          migrations += 1
-          return mails.map((mail) => mail.split("@")[1]!.toLowerCase())
-        }
-      })
-      let program: TestCluster.Version = Mails
-      // A node remembers a passed trial for 20 election timeouts. With this timeout, a trial that had run too
-      // early would still count at the next check, a minute later.
-      const config = { electionTimeoutMillis: 5000 }
-      const options = { size: 1, seed: "pending", isDeterministic: false, config }
-      const cluster = yield* TestCluster.make(Mails, options, () => program)
-      yield* cluster.awaitLeader({ within: "1 minute" })
-
-      // Version 1 is deployed while the timer is pending.
-      yield* cluster.at("n1").Plan()
-      program = Domains
-      yield* cluster.restart("n1")
-      yield* cluster.advance("20 seconds")
-      assert.strictEqual(migrations, 0)
-
-      // The state becomes one that `migrate` cannot handle. After the timer has run, the trial finds that.
-      yield* cluster.at("n1").Add({ mail: "no domain" })
-      yield* cluster.expectFailure("the upgrade to version 1 failed")
-      yield* cluster.advance("1 minute")
-      const { failedUpgrade, version } = (yield* cluster.node("n1").status).machines[0]!
-      assert.strictEqual(version, 0)
-      assert.include(failedUpgrade?.error, "toLowerCase")
-    })
-)
 
 describe("the log of a trial", () => {
   /** `Add` accepts fractions, which make the state invalid. */
@@ -258,18 +385,17 @@ describe("the log of a trial", () => {
     }
   })
 
-  /** Adds `by` to the state, deploys a version with `migrate`, and returns the lines about the upgrade. */
-  const logOfRelease = (by: number, migrate: (blocks: number) => number) => {
+  /**
+   * Brings the state to `state`, deploys a version with `migrate`, and returns the lines about the upgrade.
+   */
+  const logOfRelease = ({ migrate, state }: { state: number; migrate: (blocks: number) => number }) => {
     const logs = LogCapture.make()
     return Effect.gen(function* () {
       const Next = StateMachine.Service<"Blocks">()("test/Blocks", { previous: Blocks, migrate })
-      let program: TestCluster.Version = Blocks
-      const options = { size: 1, seed: "log", isDeterministic: false }
-      const cluster = yield* TestCluster.make(Next, options, () => program)
-      yield* cluster.at("n1").Add({ by })
+      const { cluster, deploy } = yield* startCluster(Next, { startWith: Blocks, size: 1, seed: "log" })
+      yield* cluster.at("n1").Add({ by: state })
       yield* cluster.expectFailure("the upgrade to version 1 failed")
-      program = Next
-      yield* cluster.restart("n1")
+      yield* deploy(Next)
       yield* cluster.advance("5 seconds")
       return logs.lines.filter((line) => line.includes("the upgrade"))
     }).pipe(Effect.provide(logs.layer))
@@ -278,7 +404,7 @@ describe("the log of a trial", () => {
   it.effect("shows its start, and advises to roll all nodes back if migrate returns an invalid state", () =>
     Effect.gen(function* () {
       // The state 1 is valid, but `migrate` makes it 0.5.
-      const [start, failure] = yield* logOfRelease(1, (blocks) => blocks / 2)
+      const [start, failure] = yield* logOfRelease({ state: 1, migrate: (blocks) => blocks / 2 })
       assert.strictEqual(start, "Trying the upgrade of test/Blocks to version 1 on a copy of the state")
       assert.include(failure, "Roll all nodes back")
       assert.notInclude(failure, "the current state")
@@ -288,7 +414,7 @@ describe("the log of a trial", () => {
   it.effect("blames the current state if that is invalid, and says how to repair it", () =>
     Effect.gen(function* () {
       // The state 0.5 is invalid, so it cannot be copied, although `migrate` would repair it.
-      const lines = yield* logOfRelease(0.5, Math.ceil)
+      const lines = yield* logOfRelease({ state: 0.5, migrate: Math.ceil })
       assert.match(
         lines.at(-1)!,
         /the current state can't be copied, because its own Schema rejects it.*neither migrate nor state/
@@ -296,36 +422,6 @@ describe("the log of a trial", () => {
     })
   )
 })
-
-it.effect(
-  "after a failed trial and a rollback of all nodes, a corrected version 1 with another Schema becomes active",
-  () =>
-    Effect.gen(function* () {
-      const Faulty = StateMachine.Service<"Text">()("test/Text", {
-        previous: Text,
-        state: Schema.Int,
-        migrate: () => 0.5,
-        without: ["Resize"]
-      })
-      const Corrected = StateMachine.Service<"Text">()("test/Text", {
-        previous: Text,
-        state: Schema.Struct({ length: Schema.Int }),
-        migrate: ({ length }) => ({ length }),
-        without: ["Resize"]
-      })
-      let program: TestCluster.Version = Text
-      const options = { size: 3, seed: "correction", isDeterministic: false }
-      const cluster = yield* TestCluster.make(Corrected, options, () => program)
-      yield* cluster.awaitLeader()
-      yield* cluster.expectFailure("the upgrade to version 1 failed")
-      for (const next of [Faulty, Text, Corrected]) {
-        program = next
-        for (const nodeId of cluster.nodeIds) yield* cluster.restart(nodeId)
-        yield* cluster.advance("5 seconds")
-      }
-      assert.strictEqual((yield* cluster.node("n1").status).machines[0]!.version, 1)
-    })
-)
 
 describe("a version that keeps the state", () => {
   it.effect(
@@ -366,13 +462,13 @@ describe("a version that keeps the state", () => {
           previous: Usage,
           commands: { Repair: { apply: ({ blocks }) => ({ state: { blocks: Math.ceil(blocks) } }) } }
         }) {}
-        // `RaftTest.make` would fail the test as soon as the state is invalid.
-        let program: TestCluster.Version = Usage
-        const options = { size: 1, seed: "repair", isDeterministic: false }
-        const cluster = yield* TestCluster.make(Repaired, options, () => program)
+        const { cluster, deploy } = yield* startCluster(Repaired, {
+          startWith: Usage,
+          size: 1,
+          seed: "repair"
+        })
         yield* cluster.at("n1").WriteHalfBlock()
-        program = Repaired
-        yield* cluster.restart("n1")
+        yield* deploy(Repaired)
         yield* cluster.at("n1").Repair()
         assert.deepStrictEqual(yield* cluster.at("n1").state(), { blocks: 1 })
       })
@@ -395,58 +491,3 @@ describe("a version that keeps the state", () => {
     assert.isTrue(Versions.keepsState(V2.internals.machine, 1, 2))
   })
 })
-
-// A trial that outlasts the election timeout deposes the leader before it can propose the upgrade. So a node
-// remembers that its trial has passed, and proposes at once when it leads again.
-it.effect.each([3, 5])(
-  "if migrate is so slow that it deposes the leader, each of %i nodes tries it at most once, and the group switches",
-  (size) =>
-    // `onVirtualTime` gives the test a virtual clock of its own, and takes the seed.
-    onVirtualTime(
-      `slow migrate ${size}`,
-      Effect.gen(function* () {
-        // Virtual time can't pass inside `migrate`. Instead, its node is cut off for as long as it would
-        // block.
-        const blockedNodes = yield* Queue.unbounded<NodeId>()
-        /** How often `migrate` has run on each node. */
-        const runs = new Map<NodeId, number>()
-        const withSlowMigrate = (nodeId: NodeId) =>
-          StateMachine.Service<"Text">()("test/Text", {
-            previous: Text,
-            migrate: (text) => {
-              runs.set(nodeId, (runs.get(nodeId) ?? 0) + 1)
-              cluster.network.pause(cluster.addressOf(nodeId))
-              Queue.offerUnsafe(blockedNodes, nodeId)
-              return text
-            }
-          })
-        const programs = new Map<NodeId, TestCluster.Version>()
-        const cluster = yield* TestCluster.make(
-          Text,
-          { size, seed: `${size}`, isDeterministic: false },
-          (nodeId) => programs.get(nodeId) ?? Text
-        )
-        // Each `migrate` blocks its node for two seconds.
-        const resumeLater = (nodeId: NodeId) =>
-          Effect.sync(() => cluster.network.resume(cluster.addressOf(nodeId))).pipe(
-            Effect.delay("2 seconds"),
-            Effect.forkScoped
-          )
-        yield* Effect.forkScoped(Effect.forever(Effect.flatMap(Queue.take(blockedNodes), resumeLater)))
-
-        yield* cluster.awaitLeader()
-        for (const nodeId of cluster.nodeIds) {
-          programs.set(nodeId, withSlowMigrate(nodeId))
-          yield* cluster.restart(nodeId)
-        }
-        yield* cluster.advance("1 minute")
-
-        for (const nodeId of cluster.nodeIds) {
-          const { machines } = yield* cluster.node(nodeId).status
-          assert.strictEqual(machines[0]!.version, 1)
-          // Once in its trial, and once at the switch.
-          assert.isAtMost(runs.get(nodeId)!, 2)
-        }
-      })
-    )
-)

@@ -14,9 +14,10 @@
  * - After two crashes in a row, a job runs _alone_: while no other job runs. A third crash marks it as failed.
  */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
-import { assert, expect, it } from "@effect/vitest"
+import { assert, describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
+import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import { describeLastError } from "../../../src/internal/machines/schedule/LastError.ts"
 import { PermanentFailure } from "../../../src/StateMachine.ts"
 import { makeJobs, Tasks, withLog, type Work } from "../../support/Tasks.ts"
@@ -34,7 +35,7 @@ const start = Effect.fnUntraced(function* (names: ReadonlyArray<string>, work: W
   const { layer, runs } = makeJobs(work)
   const cluster = yield* RaftTest.make(Tasks, { app: layer })
   yield* cluster.client(Tasks).Add({ names })
-  yield* cluster.advance(50)
+  yield* cluster.advance("50 millis")
   const leaderNode = Effect.map(cluster.awaitLeader(), cluster.node)
   /** Kills the current leader, and starts it again at once. */
   const crashLeader = Effect.flatMap(cluster.awaitLeader(), (id) =>
@@ -44,300 +45,320 @@ const start = Effect.fnUntraced(function* (names: ReadonlyArray<string>, work: W
   return { cluster, crashLeader, leaderNode, runs, listItems }
 })
 
-it.effect(
-  "after a crash, the next leader continues a failing job's attempts and backoff, and onFailure runs once",
-  () =>
-    Effect.gen(function* () {
-      const { cluster, crashLeader, runs } = yield* start(["a"], () => Effect.fail("refused"))
-      yield* crashLeader
-      yield* cluster.advance("2 seconds")
-      assert.deepEqual(runs, ["a 1"], "the backoff is not over yet")
-
-      for (let round = 0; round < 3; round++) {
+describe("when the leader crashes", () => {
+  it.effect(
+    "after a crash, the next leader continues a failing job's attempts and backoff, and onFailure runs once",
+    () =>
+      Effect.gen(function* () {
+        const { cluster, crashLeader, runs } = yield* start(["a"], () => Effect.fail("refused"))
         yield* crashLeader
-        yield* cluster.advance("6 seconds")
-      }
-      assert.deepEqual(runs, ["a 1", "a 2", "a 3"])
-      assert.deepEqual(yield* cluster.client(Tasks).state(), ["a: refused"])
-    })
-)
+        yield* cluster.advance("2 seconds")
+        assert.deepEqual(runs, ["a 1"], "the backoff is not over yet")
 
-it.effect(
-  "a job that crashes every leader finally runs alone and is marked as failed, and the other jobs succeed",
-  withLog((lines) =>
-    Effect.gen(function* () {
-      const { cluster, crashLeader, listItems, runs } = yield* start(["a", "bad", "b"], () =>
-        Effect.sleep("1 second")
-      )
-      const badRuns = () => runs.filter((run) => run.startsWith("bad"))
-      // The first crash is not counted, because that start is not recorded. Three more fail the job.
-      for (const count of [1, 2, 3, 4]) {
-        yield* cluster.until("the bad job runs", () => badRuns().length === count)
-        yield* crashLeader
-      }
-      yield* cluster.advance("6 seconds")
-      assert.deepEqual(badRuns(), ["bad 1", "bad 1", "bad 2", "bad 3"])
-      assert.deepEqual(yield* cluster.client(Tasks).state(), [`bad: ${crashError}`])
-      expect(yield* listItems).toMatchObject([{ key: "bad", attempts: 3 }])
-      assert.include(lines.join("\n"), `the job Work (${(yield* listItems)[0]!.id}) is starting alone`)
-    })
+        // These 18 seconds cover the backoffs of 4 and 8 seconds.
+        for (let round = 0; round < 3; round++) {
+          yield* crashLeader
+          yield* cluster.advance("6 seconds")
+        }
+        assert.deepEqual(runs, ["a 1", "a 2", "a 3"])
+        assert.deepEqual(yield* cluster.client(Tasks).state(), ["a: refused"])
+      })
   )
-)
 
-/**
- * Cuts off the leader until another one is elected, and for `lateByMillis` after that. No process ends, so
- * the old leader can then report its attempt.
- */
-const depose = Effect.fnUntraced(function* (
-  cluster: Effect.Success<ReturnType<typeof start>>["cluster"],
-  lateByMillis: number
-) {
-  const leader = yield* cluster.awaitLeader()
-  yield* cluster.isolate(leader)
-  yield* cluster.awaitLeader({ among: cluster.nodeIds.filter((id) => id !== leader) })
-  yield* cluster.advance(lateByMillis)
-  yield* cluster.heal
-})
-
-it.effect.each([0, 3_000])(
-  "a job whose leaders are deposed and report that %d ms late uses up its attempts, but never runs alone",
-  (lateByMillis) =>
+  it.effect(
+    "a job that crashes every leader finally runs alone and is marked as failed, and the other jobs succeed",
     withLog((lines) =>
       Effect.gen(function* () {
+        const { cluster, crashLeader, listItems, runs } = yield* start(["a", "bad", "b"], () =>
+          Effect.sleep("1 second")
+        )
+        const badRuns = () => runs.filter((run) => run.startsWith("bad"))
+        // The test plays the part of the job "bad", by crashing the leader whenever that job has begun. The
+        // first crash is not counted, because that start is not recorded. Three more fail the job.
+        for (const count of [1, 2, 3, 4]) {
+          yield* cluster.until("the bad job runs", () => badRuns().length === count)
+          yield* crashLeader
+        }
+        yield* cluster.advance("6 seconds")
+        assert.deepEqual(badRuns(), ["bad 1", "bad 1", "bad 2", "bad 3"])
+        assert.deepEqual(yield* cluster.client(Tasks).state(), [`bad: ${crashError}`])
+        expect(yield* listItems).toMatchObject([{ key: "bad", attempts: 3 }])
+        assert.include(lines.join("\n"), `the job Work (${(yield* listItems)[0]!.id}) is starting alone`)
+      })
+    )
+  )
+
+  it.effect(
+    "a new leader records only as many starts as jobs may have been running",
+    withLog((lines) =>
+      Effect.gen(function* () {
+        const names = Array.from({ length: 50 }, (_, at) => String(at))
+        const { cluster, crashLeader, listItems } = yield* start(names, () => Effect.sleep("200 millis"))
+        yield* crashLeader
+        yield* cluster.advance("5 seconds")
+        assert.isEmpty(yield* listItems)
+        // Each recorded start is logged. The old leader can have been running only as many of the 50 jobs as
+        // the default concurrency allows.
+        const defaultConcurrency = 16
+        const recordedStarts = lines.filter((line) => line.includes("may have been running"))
+        assert.lengthOf(recordedStarts, defaultConcurrency)
+      })
+    )
+  )
+})
+
+describe("when the leader is cut off, and reports later", () => {
+  /**
+   * Cuts off the leader until another one is elected, and for `lateByMillis` after that. No process ends, so
+   * the old leader can then report its attempt.
+   */
+  const depose = Effect.fnUntraced(function* (
+    cluster: Effect.Success<ReturnType<typeof start>>["cluster"],
+    { lateByMillis }: { readonly lateByMillis: number }
+  ) {
+    const leader = yield* cluster.awaitLeader()
+    yield* cluster.isolate(leader)
+    yield* cluster.awaitLeader({ among: cluster.nodeIds.filter((id) => id !== leader) })
+    yield* cluster.advance(lateByMillis)
+    yield* cluster.heal
+  })
+
+  it.effect.each([
+    { lateByMillis: 0, expectedRuns: ["a 1", "a 1", "a 2", "a 3"], expectedError: deposedError },
+    // When the report of the last attempt arrives, the next leader has already begun a fourth. The leader
+    // after that gets no report in time, and marks the job as failed.
+    { lateByMillis: 3_000, expectedRuns: ["a 1", "a 1", "a 2", "a 3", "a 4"], expectedError: crashError }
+  ])(
+    "a job whose leaders are deposed and report that $lateByMillis ms late uses up its attempts, but never runs alone",
+    ({ expectedError, expectedRuns, lateByMillis }) => {
+      const logs = LogCapture.make()
+      return Effect.gen(function* () {
         const { cluster, listItems, runs } = yield* start(["a"], () => Effect.never)
-        for (let round = 0; round < 5; round++) {
-          // Before the last round, the job is still in the schedule, but may already have failed.
-          const expectedItem = round < 4 ? { state: "Running" } : {}
-          expect(yield* listItems).toMatchObject([expectedItem])
-          yield* depose(cluster, lateByMillis)
+        // The job is running under each of the first four leaders.
+        for (let round = 0; round < 4; round++) {
+          expect(yield* listItems).toMatchObject([{ state: "Running" }])
+          yield* depose(cluster, { lateByMillis })
           yield* cluster.advance("10 seconds")
         }
 
-        const failures = yield* cluster.client(Tasks).state()
-        if (lateByMillis === 0) {
-          assert.deepEqual(runs, ["a 1", "a 1", "a 2", "a 3"])
-          assert.deepEqual(failures, [`a: ${deposedError}`])
-        } else {
-          // When the report of the last attempt arrives, the next leader has already begun a fourth. The
-          // leader after that gets no report in time, and marks the job as failed.
-          assert.deepEqual(runs, ["a 1", "a 1", "a 2", "a 3", "a 4"])
-          assert.deepEqual(failures, [`a: ${crashError}`])
-        }
-        assert.notInclude(lines.join("\n"), "alone")
-      })
-    )()
-)
+        // Under the fifth, it is still in the schedule, but may already have failed.
+        assert.lengthOf(yield* listItems, 1)
+        yield* depose(cluster, { lateByMillis })
+        yield* cluster.advance("10 seconds")
 
-it.effect("a late report takes back only its own crash, and the later ones still fail the job", () =>
-  Effect.gen(function* () {
-    const { cluster, crashLeader, listItems, runs } = yield* start(["a"], () => Effect.never)
-    // After a first crash, the start of attempt 1 is recorded.
-    yield* crashLeader
-    yield* cluster.advance("2 seconds")
-
-    // The next leader counts attempt 1 as a crash, and begins attempt 2. Then the late report arrives.
-    yield* depose(cluster, 3_000)
-    yield* cluster.advance("3 seconds")
-    expect(yield* listItems).toMatchObject([{ state: "Running", attempts: 1, lastError: deposedError }])
-
-    // Attempts 2, 3 and 4 are three crashes in a row.
-    for (let round = 0; round < 3; round++) {
-      yield* crashLeader
-      yield* cluster.advance("3 seconds")
+        assert.deepEqual(yield* cluster.client(Tasks).state(), [`a: ${expectedError}`])
+        assert.deepEqual(runs, expectedRuns)
+        assert.notInclude(logs.lines.join("\n"), "alone")
+      }).pipe(Effect.provide(logs.layer))
     }
-    assert.deepEqual(runs, ["a 1", "a 1", "a 2", "a 3", "a 4"])
-    expect(yield* listItems).toMatchObject([{ state: "Failed", lastError: crashError }])
-  })
-)
+  )
 
-it.effect("the leader lists a job as running from its start to its end", () =>
-  Effect.gen(function* () {
-    const { cluster, leaderNode } = yield* start(["slow", "failing"], (name) =>
-      name === "slow"
-        ? Effect.andThen(Effect.sleep("1 second"), Effect.fail("refused"))
-        : Effect.fail("refused")
-    )
-    const node = yield* leaderNode
-    const list = (state: "Pending" | "Running") =>
-      Effect.map(node.scheduled({ state }), (items) => items.map((item) => `${item.key} ${item.state}`))
-    // The filter "Pending" includes running jobs. The job "failing" is waiting for its backoff.
-    assert.deepEqual(yield* list("Pending"), ["slow Running", "failing Pending"])
-    assert.deepEqual(yield* list("Running"), ["slow Running"])
-    assert.isEmpty(
-      yield* node.scheduled({ state: "Running", name: "Ring" }),
-      "a filter by name still applies"
-    )
-
-    yield* cluster.advance("1 second")
-    assert.isEmpty(yield* list("Running"))
-  })
-)
-
-it.effect("a leadership transfer does not count as an attempt", () =>
-  Effect.gen(function* () {
-    const { cluster, leaderNode, runs } = yield* start(["a"], () => Effect.never)
-    for (let round = 0; round < 4; round++) {
-      yield* cluster.drive((yield* leaderNode).transferLeadership())
-      yield* cluster.advance("2 seconds")
-    }
-    assert.deepEqual(runs, ["a 1", "a 1", "a 1", "a 1", "a 1"])
-  })
-)
-
-it.effect("a job that succeeds on a leader that is cut off leaves the schedule once that node is back", () =>
-  Effect.gen(function* () {
-    // The first run succeeds when the latch opens. The next leader's run begins after that, and never ends.
-    const mayEnd = yield* Latch.make()
-    const { cluster, listItems } = yield* start(["a"], () => (mayEnd.isOpen() ? Effect.never : mayEnd.await))
-    yield* cluster.isolate(yield* cluster.awaitLeader())
-    yield* mayEnd.open
-    yield* cluster.advance("3 seconds")
-    assert.lengthOf(yield* listItems, 1)
-    yield* cluster.heal
-    yield* cluster.advance("3 seconds")
-    assert.isEmpty(yield* listItems)
-  })
-)
-
-it.effect(
-  "a new leader records only as many starts as jobs may have been running",
-  withLog((lines) =>
+  it.effect("a late report takes back only its own crash, and the later ones still fail the job", () =>
     Effect.gen(function* () {
-      const names = Array.from({ length: 50 }, (_, at) => String(at))
-      const { cluster, crashLeader, listItems } = yield* start(names, () => Effect.sleep(200))
+      const { cluster, crashLeader, listItems, runs } = yield* start(["a"], () => Effect.never)
+      // After a first crash, the start of attempt 1 is recorded.
       yield* crashLeader
-      yield* cluster.advance("5 seconds")
-      assert.isEmpty(yield* listItems)
-      // Each recorded start is logged. The old leader can have been running only as many of the 50 jobs as
-      // the default concurrency allows.
-      const defaultConcurrency = 16
-      const recordedStarts = lines.filter((line) => line.includes("may have been running"))
-      assert.lengthOf(recordedStarts, defaultConcurrency)
+      yield* cluster.advance("2 seconds")
+
+      // The next leader counts attempt 1 as a crash, and begins attempt 2. Then the late report arrives.
+      yield* depose(cluster, { lateByMillis: 3_000 })
+      yield* cluster.advance("3 seconds")
+      expect(yield* listItems).toMatchObject([{ state: "Running", attempts: 1, lastError: deposedError }])
+
+      // Attempts 2, 3 and 4 are three crashes in a row.
+      for (let round = 0; round < 3; round++) {
+        yield* crashLeader
+        yield* cluster.advance("3 seconds")
+      }
+      assert.deepEqual(runs, ["a 1", "a 1", "a 2", "a 3", "a 4"])
+      expect(yield* listItems).toMatchObject([{ state: "Failed", lastError: crashError }])
     })
   )
-)
 
-/** The jobs "a" and "b" run together under each of three leaders. */
-const runsBeforeAlone = 6
+  it.effect(
+    "a job that succeeds on a leader that is cut off leaves the schedule once that node is back",
+    () =>
+      Effect.gen(function* () {
+        // The first run succeeds when the latch opens. The next leader's run begins after that, and never
+        // ends.
+        const mayEnd = yield* Latch.make()
+        const { cluster, listItems } = yield* start(["a"], () =>
+          mayEnd.isOpen() ? Effect.never : mayEnd.await
+        )
+        yield* cluster.isolate(yield* cluster.awaitLeader())
+        yield* mayEnd.open
+        yield* cluster.advance("3 seconds")
+        assert.lengthOf(yield* listItems, 1)
+        yield* cluster.heal
+        yield* cluster.advance("3 seconds")
+        assert.isEmpty(yield* listItems)
+      })
+  )
 
-/**
- * Crashes three leaders while the jobs "a" and "b" run, so that both must run alone. When this returns, "a"
- * has begun its run of 5 seconds, and "b" is waiting for its turn.
- */
-const startWithJobsThatRunAlone = Effect.gen(function* () {
-  const started = yield* start(["a", "b"], () => Effect.sleep("5 seconds"))
-  // The second and the third leader each add two runs, and the fourth only that of "a".
-  for (const runCount of [4, 6, 7]) {
-    yield* started.crashLeader
-    yield* started.cluster.until("the jobs run", () => started.runs.length === runCount)
-  }
-  return started
+  it.effect("a failure that is reported after an operator's retry does not fail the job again", () =>
+    Effect.gen(function* () {
+      const mayFail = yield* Latch.make()
+      const { cluster, listItems, leaderNode } = yield* start(["a"], () =>
+        Effect.andThen(mayFail.await, Effect.fail(new PermanentFailure({ message: "refused" })))
+      )
+
+      // The job fails on the leader that is cut off, whose report cannot arrive. It also fails on the next
+      // leader, which marks it as failed and runs its onFailure.
+      yield* cluster.isolate(yield* cluster.awaitLeader())
+      yield* mayFail.open
+      yield* cluster.advance("3 seconds")
+
+      // An operator retries the job, and that run does not end.
+      yield* mayFail.close
+      yield* cluster.drive((yield* leaderNode).retryScheduled((yield* listItems)[0]!.id))
+
+      // The first leader's report arrives, and must be ignored.
+      yield* cluster.heal
+      yield* cluster.advance("8 seconds")
+      assert.deepEqual(yield* cluster.client(Tasks).state(), ["a: refused"])
+      expect(yield* listItems).toMatchObject([{ state: "Running" }])
+    })
+  )
 })
 
-it.effect("a pause holds back a job that is already waiting to run alone", () =>
-  Effect.gen(function* () {
-    const { cluster, leaderNode, runs } = yield* startWithJobsThatRunAlone
-    yield* cluster.drive((yield* leaderNode).pauseSchedule())
-    yield* cluster.advance("7 seconds")
-    assert.deepEqual(runs.slice(runsBeforeAlone), ["a 3"])
-    yield* cluster.drive((yield* leaderNode).resumeSchedule())
-    yield* cluster.advance("1 second")
-    assert.deepEqual(runs.slice(runsBeforeAlone), ["a 3", "b 3"])
-  })
-)
-
-it.effect("a node that drains its jobs does not start one that is already waiting to run alone", () =>
-  Effect.gen(function* () {
-    const { cluster, leaderNode, runs } = yield* startWithJobsThatRunAlone
-    yield* cluster.advance("1 second")
-    yield* cluster.drive((yield* leaderNode).drainJobs)
-    assert.deepEqual(runs.slice(runsBeforeAlone), ["a 3"])
-  })
-)
-
-it.effect("a failure that is reported after an operator's retry does not fail the job again", () =>
-  Effect.gen(function* () {
-    const mayFail = yield* Latch.make()
-    const { cluster, listItems, leaderNode } = yield* start(["a"], () =>
-      Effect.andThen(mayFail.await, Effect.fail(new PermanentFailure({ message: "refused" })))
-    )
-
-    // The job fails on the leader that is cut off, whose report cannot arrive. It also fails on the next
-    // leader, which marks it as failed and runs its onFailure.
-    yield* cluster.isolate(yield* cluster.awaitLeader())
-    yield* mayFail.open
-    yield* cluster.advance("3 seconds")
-
-    // An operator retries the job, and that run does not end.
-    yield* mayFail.close
-    yield* cluster.drive((yield* leaderNode).retryScheduled((yield* listItems)[0]!.id))
-
-    // The first leader's report arrives, and must be ignored.
-    yield* cluster.heal
-    yield* cluster.advance("8 seconds")
-    assert.deepEqual(yield* cluster.client(Tasks).state(), ["a: refused"])
-    expect(yield* listItems).toMatchObject([{ state: "Running" }])
-  })
-)
-
-it.effect(
-  "a leader that stops lets a quick job finish, and interrupts and logs a slow one without counting the attempt",
-  withLog((lines) =>
+describe("when the leader steps down", () => {
+  it.effect("a leadership transfer does not count as an attempt", () =>
     Effect.gen(function* () {
-      const { cluster, listItems, runs } = yield* start(["quick", "slow"], (name) =>
-        name === "slow" ? Effect.never : Effect.sleep("1 second")
-      )
-      // The first restart interrupts an attempt whose start is not recorded, and the second a recorded one.
-      for (let round = 0; round < 2; round++) {
-        yield* cluster.restart(yield* cluster.awaitLeader())
+      const { cluster, leaderNode, runs } = yield* start(["a"], () => Effect.never)
+      // There are more transfers than the job has attempts.
+      for (let round = 0; round < 4; round++) {
+        yield* cluster.drive((yield* leaderNode).transferLeadership())
         yield* cluster.advance("2 seconds")
       }
-      assert.deepEqual(runs, ["quick 1", "slow 1", "slow 1", "slow 1"])
-      assert.include(
-        lines.join("\n"),
-        `(${(yield* listItems)[0]!.id}) was interrupted after the grace period of 5 s`
-      )
+      assert.deepEqual(runs, ["a 1", "a 1", "a 1", "a 1", "a 1"])
     })
   )
-)
 
-it.effect("a job that is cancelled while it waits to run alone holds up no other", () =>
-  Effect.gen(function* () {
-    const { cluster, crashLeader, listItems, leaderNode, runs } = yield* start(["a"], () => Effect.never)
-    // After three crashes, the job "a" must run alone.
-    for (const count of [2, 3]) {
-      yield* crashLeader
-      yield* cluster.until("the job runs", () => runs.length === count)
+  it.effect(
+    "a leader that stops lets a quick job finish, and interrupts and logs a slow one without counting the attempt",
+    withLog((lines) =>
+      Effect.gen(function* () {
+        const { cluster, listItems, runs } = yield* start(["quick", "slow"], (name) =>
+          name === "slow" ? Effect.never : Effect.sleep("1 second")
+        )
+        // The first restart interrupts an attempt whose start is not recorded, and the second a recorded one.
+        for (let round = 0; round < 2; round++) {
+          yield* cluster.restart(yield* cluster.awaitLeader())
+          yield* cluster.advance("2 seconds")
+        }
+        assert.deepEqual(runs, ["quick 1", "slow 1", "slow 1", "slow 1"])
+        assert.include(
+          lines.join("\n"),
+          `(${(yield* listItems)[0]!.id}) was interrupted after the grace period of 5 s`
+        )
+      })
+    )
+  )
+})
+
+describe("a job that waits to run alone", () => {
+  /** The jobs "a" and "b" run together under each of three leaders. */
+  const runsBeforeAlone = 6
+
+  /**
+   * Crashes three leaders while the jobs "a" and "b" run, so that both must run alone. When this returns, "a"
+   * has begun its run of 5 seconds, and "b" is waiting for its turn.
+   */
+  const startWithJobsThatRunAlone = Effect.gen(function* () {
+    const started = yield* start(["a", "b"], () => Effect.sleep("5 seconds"))
+    // The second and the third leader each add two runs, and the fourth only that of "a".
+    for (const runCount of [4, 6, 7]) {
+      yield* started.crashLeader
+      yield* started.cluster.until("the jobs run", () => started.runs.length === runCount)
     }
-    yield* crashLeader
-    const jobA = (yield* listItems)[0]!
-
-    // "long" begins while the new leader is still waiting for a report about "a", and never ends. Then "a"
-    // waits for "long" to end, and "new" waits behind "a". The first three runs are those of "a".
-    for (const name of ["long", "new"]) {
-      yield* cluster.client(Tasks).Add({ names: [name] })
-      yield* cluster.advance("2 seconds")
-    }
-    assert.deepEqual(runs.slice(3), ["long 1"])
-
-    yield* cluster.drive((yield* leaderNode).cancelScheduled(jobA.id))
-    yield* cluster.advance(100)
-    assert.deepEqual(runs.slice(3), ["long 1", "new 1"])
+    return started
   })
-)
 
-it.effect(
-  "a pause of the schedule is logged by each leader, and so is its end",
-  withLog((lines) =>
+  it.effect("a pause holds back a job that is already waiting to run alone", () =>
     Effect.gen(function* () {
-      const { cluster, crashLeader, leaderNode } = yield* start(["a"], () => Effect.never)
-      yield* cluster.drive((yield* leaderNode).pauseSchedule({ name: "Work" }))
-      yield* crashLeader
-      yield* cluster.advance("3 seconds")
+      const { cluster, leaderNode, runs } = yield* startWithJobsThatRunAlone
+      yield* cluster.drive((yield* leaderNode).pauseSchedule())
+      yield* cluster.advance("7 seconds")
+      assert.deepEqual(runs.slice(runsBeforeAlone), ["a 3"])
       yield* cluster.drive((yield* leaderNode).resumeSchedule())
-      yield* cluster.advance(10)
-      const loggedStates = lines.join("\n").match(/(?<=the schedule is )[\w ]+/g)
-      expect(loggedStates).toEqual(["paused for Work", "paused for Work", "no longer paused"])
+      yield* cluster.advance("1 second")
+      assert.deepEqual(runs.slice(runsBeforeAlone), ["a 3", "b 3"])
     })
   )
-)
+
+  it.effect("a node that drains its jobs does not start one that is already waiting to run alone", () =>
+    Effect.gen(function* () {
+      const { cluster, leaderNode, runs } = yield* startWithJobsThatRunAlone
+      yield* cluster.advance("1 second")
+      yield* cluster.drive((yield* leaderNode).drainJobs)
+      assert.deepEqual(runs.slice(runsBeforeAlone), ["a 3"])
+    })
+  )
+
+  it.effect("a job that is cancelled while it waits to run alone holds up no other", () =>
+    Effect.gen(function* () {
+      const { cluster, crashLeader, listItems, leaderNode, runs } = yield* start(["a"], () => Effect.never)
+      // After three crashes, the job "a" must run alone.
+      for (const count of [2, 3]) {
+        yield* crashLeader
+        yield* cluster.until("the job runs", () => runs.length === count)
+      }
+      yield* crashLeader
+      const jobA = (yield* listItems)[0]!
+      const runsOfA = 3
+
+      // "long" begins while the new leader is still waiting for a report about "a", and never ends. Then "a"
+      // waits for "long" to end, and "new" waits behind "a".
+      for (const name of ["long", "new"]) {
+        yield* cluster.client(Tasks).Add({ names: [name] })
+        yield* cluster.advance("2 seconds")
+      }
+      assert.deepEqual(runs.slice(runsOfA), ["long 1"])
+
+      yield* cluster.drive((yield* leaderNode).cancelScheduled(jobA.id))
+      yield* cluster.advance("100 millis")
+      assert.deepEqual(runs.slice(runsOfA), ["long 1", "new 1"])
+    })
+  )
+})
+
+describe("what an operator sees", () => {
+  it.effect("the leader lists a job as running from its start to its end", () =>
+    Effect.gen(function* () {
+      const { cluster, leaderNode } = yield* start(["slow", "failing"], (name) =>
+        name === "slow"
+          ? Effect.andThen(Effect.sleep("1 second"), Effect.fail("refused"))
+          : Effect.fail("refused")
+      )
+      const node = yield* leaderNode
+      const list = (state: "Pending" | "Running") =>
+        Effect.map(node.scheduled({ state }), (items) => items.map((item) => `${item.key} ${item.state}`))
+      // The filter "Pending" includes running jobs. The job "failing" is waiting for its backoff.
+      assert.deepEqual(yield* list("Pending"), ["slow Running", "failing Pending"])
+      assert.deepEqual(yield* list("Running"), ["slow Running"])
+      assert.isEmpty(
+        yield* node.scheduled({ state: "Running", name: "Ring" }),
+        "a filter by name still applies"
+      )
+
+      yield* cluster.advance("1 second")
+      assert.isEmpty(yield* list("Running"))
+    })
+  )
+
+  it.effect(
+    "a pause of the schedule is logged by each leader, and so is its end",
+    withLog((lines) =>
+      Effect.gen(function* () {
+        const { cluster, crashLeader, leaderNode } = yield* start(["a"], () => Effect.never)
+        yield* cluster.drive((yield* leaderNode).pauseSchedule({ name: "Work" }))
+        yield* crashLeader
+        yield* cluster.advance("3 seconds")
+        yield* cluster.drive((yield* leaderNode).resumeSchedule())
+        yield* cluster.advance("10 millis")
+        const loggedStates = lines.join("\n").match(/(?<=the schedule is )[\w ]+/g)
+        expect(loggedStates).toEqual(["paused for Work", "paused for Work", "no longer paused"])
+      })
+    )
+  )
+})

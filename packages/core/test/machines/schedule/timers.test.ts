@@ -1,6 +1,7 @@
 /**
  * Tests _timers_, the commands that a handler schedules with `meta.schedule`, on the single node of
- * `layerMemory`. The clock is a `TestClock`, except in the two `it.live` tests.
+ * `layerMemory`. The clock is a `TestClock`, except in the two `it.live` tests. One test checks that
+ * `Leadership.run`, the other way to start work on a leader, works in that layer too.
  *
  * In the state machine `Orders`, `Plan` schedules the command `Fire` for `after` milliseconds later. `Fire`
  * adds its name and time to the state, and the query `Fired` lists those names.
@@ -39,14 +40,11 @@ describe("a timer in layerMemory", () => {
   it.effect("runs in the order of the due times, and in the order of scheduling if those are equal", () =>
     Effect.gen(function* () {
       const orders = yield* Orders
-      for (const [name, after] of [
-        ["c", 30],
-        ["a", 10],
-        ["b1", 20],
-        ["b2", 20],
-        ["b3", 20]
-      ] as const)
-        yield* orders.Plan({ name, after })
+      yield* orders.Plan({ name: "c", after: 30 })
+      yield* orders.Plan({ name: "a", after: 10 })
+      yield* orders.Plan({ name: "b1", after: 20 })
+      yield* orders.Plan({ name: "b2", after: 20 })
+      yield* orders.Plan({ name: "b3", after: 20 })
       yield* TestClock.adjust(100)
       assert.deepEqual(yield* orders.Fired(), ["a", "b1", "b2", "b3", "c"])
     }).pipe(inMemory)
@@ -97,11 +95,13 @@ describe("a timer in layerMemory", () => {
   it.effect("with invalid arguments fails its command without effect", () =>
     Effect.gen(function* () {
       const orders = yield* Orders
-      for (const [position, [, expected]] of invalidCalls.entries()) {
+      // `invalidCalls` lists arguments of `meta.schedule`, such as an unknown name, each with its error
+      // message.
+      for (const [position, [_arguments, expectedMessage]] of invalidCalls.entries()) {
         // `Untyped` schedules a valid timer, and then makes the invalid call at this position of the list.
         const error = yield* Effect.flip(orders.Untyped({ position }))
         assert.deepEqual([error.reason._tag, error.outcome], ["CommandFailed", "none"])
-        assert.include(error.message, expected)
+        assert.include(error.message, expectedMessage)
       }
       yield* TestClock.adjust(100)
       assert.deepEqual(yield* orders.Fired(), [])
@@ -114,9 +114,10 @@ describe("a timer in layerMemory", () => {
       Effect.gen(function* () {
         const orders = yield* Orders
         // These take 8.7 MiB. The limit of 8 MiB applies only to a state machine with `hasOwnQuota`.
-        for (let timer = 0; timer < 140; timer++)
+        const timerCount = 140
+        for (let timer = 0; timer < timerCount; timer++)
           yield* orders.Plan({ name: "a".repeat(65_000), after: 1_000 })
-        assert.strictEqual(yield* countScheduled, 140)
+        assert.strictEqual(yield* countScheduled, timerCount)
       }).pipe(inMemory)
     )
 
@@ -168,6 +169,46 @@ describe("a timer in layerMemory", () => {
   )
 })
 
+describe("layerMemory on the real clock", () => {
+  it.live("a timer runs", () =>
+    Effect.gen(function* () {
+      const orders = yield* Orders
+      yield* orders.Plan({ name: "a", after: 5 })
+      // This waits until the timer has run. If it never does, the test times out.
+      yield* Stream.runHead(Stream.filter(orders.Fired.changes(), (names) => names.length > 0))
+      assert.deepEqual(yield* orders.Fired(), ["a"])
+    }).pipe(inMemory)
+  )
+
+  /** Far more timers than a node can run during a sleep of 1 ms. */
+  const rounds = 20_000
+
+  /** `Again` counts its calls, and schedules itself without a delay until it has done so `rounds` times. */
+  class Loop extends StateMachine.Service<Loop>()("test/Loop", {
+    state: Schema.Int,
+    initial: 0,
+    commands: {
+      Again: {
+        apply: (done, _, meta) => {
+          if (done < rounds) meta.schedule("Again", {})
+          return { state: done + 1 }
+        }
+      }
+    }
+  }) {}
+
+  if (includesSlow)
+    it.live("a command that schedules itself at once does not block the event loop of layerMemory", () =>
+      Effect.gen(function* () {
+        const loop = yield* Loop
+        yield* loop.Again()
+        // If the timers blocked the event loop, this sleep would end only after the last of them.
+        yield* Effect.sleep(1)
+        assert.isBelow(yield* loop.state(), rounds)
+      }).pipe(Effect.provide(Loop.layerMemory))
+    )
+})
+
 it.effect("Leadership.run runs its task in layerMemory, with a fencing token that commands accept", () =>
   Effect.gen(function* () {
     // The task ends with the error "done", which `Leadership.run` passes on.
@@ -177,40 +218,3 @@ it.effect("Leadership.run runs its task in layerMemory, with a fencing token tha
     assert.deepEqual(yield* Orders.use((orders) => orders.Fired()), ["led"])
   }).pipe(inMemory)
 )
-
-it.live("a timer in layerMemory runs on the real clock too", () =>
-  Effect.gen(function* () {
-    const orders = yield* Orders
-    yield* orders.Plan({ name: "a", after: 5 })
-    // This waits until the timer has run. If it never does, the test times out.
-    yield* Stream.runHead(Stream.filter(orders.Fired.changes(), (names) => names.length > 0))
-  }).pipe(inMemory)
-)
-
-/** Far more timers than a node can run during a sleep of 1 ms. */
-const rounds = 20_000
-
-/** `Again` counts its calls, and schedules itself without a delay until it has done so `rounds` times. */
-class Loop extends StateMachine.Service<Loop>()("test/Loop", {
-  state: Schema.Int,
-  initial: 0,
-  commands: {
-    Again: {
-      apply: (done, _, meta) => {
-        if (done < rounds) meta.schedule("Again", {})
-        return { state: done + 1 }
-      }
-    }
-  }
-}) {}
-
-if (includesSlow)
-  it.live("a command that schedules itself at once does not block the event loop of layerMemory", () =>
-    Effect.gen(function* () {
-      const loop = yield* Loop
-      yield* loop.Again()
-      // If the timers blocked the event loop, this sleep would end only after the last of them.
-      yield* Effect.sleep(1)
-      assert.isBelow(yield* loop.state(), rounds)
-    }).pipe(Effect.provide(Loop.layerMemory))
-  )
