@@ -4,7 +4,8 @@
  * There is no cluster. `LocalSessions` applies each _record_ that a session sends (`Open`, `Command`,
  * `KeepAlive` or `Close`) at once to a real session table and a `Journal`, whose state is a list of texts.
  * The tests delay or fail records, and set the timestamps of the entries to make a session expire.
- * `propose(text)` sends the command that appends a text, and `view()` returns the list.
+ * `propose(text)` sends the command that appends a text, and `view()` returns the list. `intercept` wraps
+ * each attempt to send one kind of record.
  */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -46,7 +47,7 @@ const staleToken = 7
 /** Runs an effect in the background, and returns once it has run up to its first wait. */
 const fork = <A, E>(effect: Effect.Effect<A, E>) => Effect.forkChild(effect, { startImmediately: true })
 
-describe("Session.make", () => {
+describe("Session.make, when it opens a session,", () => {
   it.effect("opens no session before the first command, and one for concurrent commands", () =>
     Effect.gen(function* () {
       const group = makeGroup()
@@ -61,6 +62,41 @@ describe("Session.make", () => {
     })
   )
 
+  it.effect("serves the other commands if the one that began to open the session is interrupted", () =>
+    Effect.gen(function* () {
+      const group = makeGroup()
+      const propose = yield* makeProposer(group.slowOpenChannel)
+      const first = yield* fork(propose("a"))
+      const second = yield* fork(propose("b"))
+      yield* Fiber.interrupt(first)
+      yield* TestClock.adjust("1 second")
+      yield* Fiber.join(second)
+      assert.strictEqual(group.count("Open"), 1)
+      assert.deepStrictEqual(group.view(), ["b"])
+    })
+  )
+
+  it.effect("opens a session after an outage in which it could not, for a command that has time left", () =>
+    Effect.gen(function* () {
+      let isDown = true
+      const group = makeGroup({ failBefore: () => (isDown ? noLeader : undefined) })
+      const propose = yield* makeProposer(group.channel, { timeoutMillis: 10_000 })
+      // The outage lasts 11 seconds. The first command times out after 10, and the second would after 15.
+      const early = yield* fork(Effect.flip(propose("early")))
+      yield* TestClock.adjust("5 seconds")
+      const late = yield* fork(propose("late"))
+      yield* TestClock.adjust("6 seconds")
+      isDown = false
+      yield* TestClock.adjust("1 second")
+      yield* Fiber.join(late)
+      const earlyError = yield* Fiber.join(early)
+      assert.strictEqual(earlyError.outcome, "none")
+      assert.deepStrictEqual(group.view(), ["late"])
+    })
+  )
+})
+
+describe("Session.make, when a session is no longer needed,", () => {
   it.effect("closes the session a minute after the last command, and opens another for the next", () =>
     Effect.gen(function* () {
       const group = makeGroup()
@@ -96,31 +132,49 @@ describe("Session.make", () => {
       })
   )
 
-  it.effect("serves the other commands if the one that began to open the session is interrupted", () =>
+  it.effect("closes the session with its Scope, and then fails commands without sending them", () =>
     Effect.gen(function* () {
       const group = makeGroup()
-      const propose = yield* makeProposer(group.slowOpenChannel)
-      const first = yield* fork(propose("a"))
-      const second = yield* fork(propose("b"))
-      yield* Fiber.interrupt(first)
-      yield* TestClock.adjust("1 second")
-      yield* Fiber.join(second)
-      assert.strictEqual(group.count("Open"), 1)
-      assert.deepStrictEqual(group.view(), ["b"])
+      const scope = yield* Scope.make()
+      const propose = yield* Scope.provide(makeProposer(group.channel), scope)
+      yield* propose("a")
+      yield* Scope.close(scope, Exit.void)
+      const error = yield* Effect.flip(propose("b"))
+      assert.strictEqual(specificOf(error.reason)._tag, "ShuttingDown")
+      assert.deepStrictEqual(
+        group.records.map(({ _tag }) => _tag),
+        ["Open", "Command", "Close"]
+      )
     })
   )
 
+  it.effect("fails a command that waits for the session when the Scope closes", () =>
+    Effect.gen(function* () {
+      const scope = yield* Scope.make()
+      const propose = yield* Scope.provide(
+        makeProposer(intercept(makeGroup().channel, "Open", () => Effect.never)),
+        scope
+      )
+      const call = yield* fork(Effect.flip(propose("a")))
+      yield* Scope.close(scope, Exit.void)
+      const error = yield* Fiber.join(call)
+      assert.strictEqual(specificOf(error.reason)._tag, "ShuttingDown")
+    })
+  )
+})
+
+describe("Session.make, after a session has expired,", () => {
   it.effect("replaces an expired session once, also if a command learns of the expiry late", () =>
     Effect.gen(function* () {
       let nowMillis = 0
       const group = makeGroup({ nowMillis: () => nowMillis })
       const propose = yield* makeProposer(
         intercept(group.channel, "Command", (attempt, request) =>
-          Effect.delay(attempt, decodeText(request.command) === "late" ? 500 : 100)
+          Effect.delay(attempt, decodeText(request.command) === "late" ? "500 millis" : "100 millis")
         )
       )
       yield* fork(propose("a"))
-      yield* TestClock.adjust(100)
+      yield* TestClock.adjust("100 millis")
 
       // Both commands are sent in the expired session. "b" opens the next one, which "late" must use too.
       nowMillis += pastExpiryMillis
@@ -176,7 +230,9 @@ describe("Session.make", () => {
       assert.strictEqual(error.outcome, "unknown")
     })
   )
+})
 
+describe("Session.make, when a command is refused,", () => {
   it.effect("keeps its session after a command that is refused", () =>
     Effect.gen(function* () {
       const invalid = fromReason(new InvalidCommand({ detail: "too large" }))
@@ -184,25 +240,6 @@ describe("Session.make", () => {
       const propose = yield* makeProposer(group.channel)
       for (const text of ["a", "b"]) yield* Effect.flip(propose(text))
       assert.strictEqual(group.count("Open"), 1)
-    })
-  )
-
-  it.effect("opens a session after an outage in which it could not, for a command that has time left", () =>
-    Effect.gen(function* () {
-      let isDown = true
-      const group = makeGroup({ failBefore: () => (isDown ? noLeader : undefined) })
-      const propose = yield* makeProposer(group.channel, { timeoutMillis: 10_000 })
-      // The outage lasts 11 seconds. The first command times out after 10, and the second would after 15.
-      const early = yield* fork(Effect.flip(propose("early")))
-      yield* TestClock.adjust("5 seconds")
-      const late = yield* fork(propose("late"))
-      yield* TestClock.adjust("6 seconds")
-      isDown = false
-      yield* TestClock.adjust("1 second")
-      yield* Fiber.join(late)
-      const earlyError = yield* Fiber.join(early)
-      assert.strictEqual(earlyError.outcome, "none")
-      assert.deepStrictEqual(group.view(), ["late"])
     })
   )
 
@@ -232,38 +269,10 @@ describe("Session.make", () => {
       )
       yield* fork(channel.sendCommand(encodeText("pending")))
       const call = yield* fork(Effect.flip(channel.sendCommand(encodeText("stale"), { token: staleToken })))
-      yield* TestClock.adjust(1)
-      assert.nestedPropertyVal(call.pollUnsafe(), "value.reason._tag", "StaleToken")
-    })
-  )
-
-  it.effect("closes the session with its Scope, and then fails commands without sending them", () =>
-    Effect.gen(function* () {
-      const group = makeGroup()
-      const scope = yield* Scope.make()
-      const propose = yield* Scope.provide(makeProposer(group.channel), scope)
-      yield* propose("a")
-      yield* Scope.close(scope, Exit.void)
-      const error = yield* Effect.flip(propose("b"))
-      assert.strictEqual(specificOf(error.reason)._tag, "ShuttingDown")
-      assert.deepStrictEqual(
-        group.records.map(({ _tag }) => _tag),
-        ["Open", "Command", "Close"]
-      )
-    })
-  )
-
-  it.effect("fails a command that waits for the session when the Scope closes", () =>
-    Effect.gen(function* () {
-      const scope = yield* Scope.make()
-      const propose = yield* Scope.provide(
-        makeProposer(intercept(makeGroup().channel, "Open", () => Effect.never)),
-        scope
-      )
-      const call = yield* fork(Effect.flip(propose("a")))
-      yield* Scope.close(scope, Exit.void)
-      const error = yield* Fiber.join(call)
-      assert.strictEqual(specificOf(error.reason)._tag, "ShuttingDown")
+      yield* TestClock.adjust("1 millis")
+      const exit = call.pollUnsafe()
+      assert(exit?._tag === "Success", "the command should have failed by now")
+      assert.strictEqual(exit.value.reason._tag, "StaleToken")
     })
   )
 })

@@ -9,6 +9,7 @@
  * A _record_ is a message to the session table: `Open`, `Command`, `KeepAlive` or `Close`. Each sending of a
  * record is an _attempt_. The table keeps a command's reply until the client _acknowledges_ it, which the
  * client does by sending `acknowledgedBelow`, the sequence number below which all its commands have ended.
+ * `intercept` wraps each attempt to send one kind of record.
  */
 import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
@@ -75,6 +76,37 @@ const failCommandsWith = (...errors: ReadonlyArray<RaftError>) => {
   return (record: SessionRecord) => (record._tag === "Command" ? remaining.shift() : undefined)
 }
 
+/** As `failBefore`, lets the first attempt at a command pass, and fails all later ones with `error`. */
+const failLaterCommandsWith = (error: RaftError) => {
+  let attempts = 0
+  return (record: SessionRecord) => {
+    if (record._tag !== "Command") return undefined
+    attempts += 1
+    return attempts === 1 ? undefined : error
+  }
+}
+
+/** Wraps a channel so that command 1 is held up until `releaseFirst`. It counts the commands in flight. */
+const holdFirstCommand = (channel: Session.NodeChannel) => {
+  const firstMayArrive = Deferred.makeUnsafe<void>()
+  let inFlight = 0
+  let maxInFlight = 0
+  return {
+    channel: intercept(channel, "Command", (attempt, request) =>
+      Effect.gen(function* () {
+        inFlight += 1
+        maxInFlight = Math.max(maxInFlight, inFlight)
+        if (request.sequence === 1) yield* Deferred.await(firstMayArrive)
+        const answer = yield* attempt
+        inFlight -= 1
+        return answer
+      })
+    ),
+    releaseFirst: () => Deferred.doneUnsafe(firstMayArrive, Exit.void),
+    maxInFlight: () => maxInFlight
+  }
+}
+
 /** The numbers in each `Command` record that has reached the session table, including duplicates. */
 const commandsOf = ({ records }: ReturnType<typeof makeGroup>) =>
   records
@@ -95,7 +127,7 @@ const passSeconds = (seconds: number) =>
 const drive = <A, E, R>(effect: Effect.Effect<A, E, R>) =>
   Effect.gen(function* () {
     const fiber = yield* Effect.forkChild(effect, { startImmediately: true })
-    while (fiber.pollUnsafe() === undefined) yield* TestClock.adjust(100)
+    while (fiber.pollUnsafe() === undefined) yield* TestClock.adjust("100 millis")
     return yield* Fiber.join(fiber)
   })
 
@@ -108,7 +140,22 @@ class CountingScheduler extends Scheduler.MixedScheduler {
   }
 }
 
-describe("a session", () => {
+/** The fiber steps that it takes to complete this many concurrent commands. */
+const countFiberSteps = (commands: number) =>
+  Effect.gen(function* () {
+    const { channel } = makeGroup()
+    const session = yield* openSession(
+      intercept(channel, "Command", (attempt) => Effect.andThen(Effect.yieldNow, attempt))
+    )
+    const calls = Array.from({ length: commands }, () => session.append("x"))
+    const scheduler = new CountingScheduler()
+    yield* Effect.all(calls, { concurrency: "unbounded" }).pipe(
+      Effect.provideService(Scheduler.Scheduler, scheduler)
+    )
+    return scheduler.steps
+  })
+
+describe("a session, when it numbers and retries commands,", () => {
   it.effect("gives each command its own number and acknowledges answered commands", () =>
     Effect.gen(function* () {
       const group = makeGroup()
@@ -138,30 +185,6 @@ describe("a session", () => {
     })
   )
 
-  it.effect("fails with CommandFailed if the handler throws, even if the first answer was lost", () =>
-    Effect.gen(function* () {
-      const group = LocalSessions.make(Fragile.internals.machine, {
-        limits,
-        failAfter: failCommandsWith(replyLost)
-      })
-      const session = yield* openSession(group.channel)
-      const error = yield* drive(Effect.flip(session.append("x")))
-      assert.strictEqual(error.reason._tag, "CommandFailed")
-      assert.strictEqual(error.outcome, "none")
-    })
-  )
-
-  it.effect("is opened again, with a new id, if the answer to its Open is lost", () =>
-    Effect.gen(function* () {
-      const errors = [replyLost]
-      const group = makeGroup({ failAfter: () => errors.shift() })
-      const session = yield* drive(openSession(group.channel))
-      // A session's id holds the index of the entry that opened it. The first attempt has index 1.
-      assert.strictEqual(session.id.index, 2)
-      assert.strictEqual(yield* session.append("a"), 0)
-    })
-  )
-
   it.effect("does not repeat a command after an error that a retry cannot fix", () =>
     Effect.gen(function* () {
       const invalid = fromReason(new InvalidCommand({ detail: "no" }))
@@ -178,8 +201,9 @@ describe("a session", () => {
   it.effect("keeps retrying when the wall clock jumps far beyond its timeout", () =>
     Effect.gen(function* () {
       const hourMillis = 3_600_000
-      // This clock follows the test's clock without drift. `jump` moves only its wall clock.
-      const clock = new NodeClock(yield* Clock.Clock, 0)
+      const noDrift = 0
+      // This clock follows the test's clock. `jump` moves only its wall clock.
+      const clock = new NodeClock(yield* Clock.Clock, noDrift)
       const failures = failCommandsWith(notLeader, notLeader)
       const group = makeGroup({
         failBefore: (record) => {
@@ -189,6 +213,21 @@ describe("a session", () => {
       })
       const proposed = Effect.flatMap(openSession(group.channel), (session) => session.append("x"))
       assert.strictEqual(yield* drive(Effect.provideService(proposed, Clock.Clock, clock)), 0)
+    })
+  )
+})
+
+describe("a session, when a command fails,", () => {
+  it.effect("fails with CommandFailed if the handler throws, even if the first answer was lost", () =>
+    Effect.gen(function* () {
+      const group = LocalSessions.make(Fragile.internals.machine, {
+        limits,
+        failAfter: failCommandsWith(replyLost)
+      })
+      const session = yield* openSession(group.channel)
+      const error = yield* drive(Effect.flip(session.append("x")))
+      assert.strictEqual(error.reason._tag, "CommandFailed")
+      assert.strictEqual(error.outcome, "none")
     })
   )
 
@@ -211,15 +250,9 @@ describe("a session", () => {
       const laterErrors = [notLeader, fromReason(new ShuttingDown())]
       for (const error of laterErrors) {
         // The first attempt is applied, but its reply is lost. All later attempts fail with `error`.
-        let isFirst = true
         const group = makeGroup({
           failAfter: failCommandsWith(replyLost),
-          failBefore: ({ _tag }) => {
-            if (_tag !== "Command") return undefined
-            const wasFirst = isFirst
-            isFirst = false
-            return wasFirst ? undefined : error
-          }
+          failBefore: failLaterCommandsWith(error)
         })
         const session = yield* openSession(group.channel, { timeoutMillis: 1_000 })
         const failure = yield* drive(Effect.flip(session.append("x")))
@@ -230,7 +263,7 @@ describe("a session", () => {
     })
   )
 
-  it.effect("that has expired says of each command whether it may have been applied", () =>
+  it.effect("says of each command whether it may have been applied, once the session has expired", () =>
     Effect.gen(function* () {
       let nowMillis = 0
       let areRepliesLost = true
@@ -256,66 +289,27 @@ describe("a session", () => {
       assert.deepStrictEqual(group.view(), ["x"])
     })
   )
+})
 
-  it.effect("sends KeepAlive with its acknowledgements while it is idle", () =>
-    Effect.gen(function* () {
-      const group = makeGroup()
-      const session = yield* openSession(group.channel)
-      yield* session.append("a")
-      yield* TestClock.adjust("20 seconds")
-      const keepAlives = group.records.filter((record) => record._tag === "KeepAlive")
-      // An idle session checks four times within its timeout, which here is once a second. It sends a
-      // `KeepAlive` unless it was renewed since the last check, so at every other check.
-      assert.isAtLeast(keepAlives.length, 10)
-      assert.deepInclude(keepAlives.at(-1), { acknowledgedBelow: 2, session: session.id })
-    })
-  )
-
-  it.effect("sends no KeepAlive while it sends commands", () =>
-    Effect.gen(function* () {
-      const group = makeGroup()
-      const session = yield* openSession(group.channel)
-      // A command every half second, for five times the timeout of the session.
-      for (let i = 0; i < 40; i++) {
-        yield* session.append(`${i}`)
-        yield* TestClock.adjust(500)
-      }
-      assert.isEmpty(group.records.filter((record) => record._tag === "KeepAlive"))
-    })
-  )
-
+describe("a session, with many concurrent commands,", () => {
   it.effect("has at most maxReplies commands in flight", () =>
     Effect.gen(function* () {
-      const firstMayArrive = Deferred.makeUnsafe<void>()
       const group = makeGroup()
-      let inFlight = 0
-      let maxInFlight = 0
-      // `intercept` wraps each attempt to send a command. This one counts them, and holds up command 1.
-      const session = yield* openSession(
-        intercept(group.channel, "Command", (attempt, request) =>
-          Effect.gen(function* () {
-            inFlight += 1
-            maxInFlight = Math.max(maxInFlight, inFlight)
-            if (request.sequence === 1) yield* Deferred.await(firstMayArrive)
-            const answer = yield* attempt
-            inFlight -= 1
-            return answer
-          })
-        )
-      )
+      const held = holdFirstCommand(group.channel)
+      const session = yield* openSession(held.channel)
       const calls = yield* Effect.forkChild(
         Effect.forEach(Array.from({ length: 20 }), (_, i) => session.append(`${i}`), {
           concurrency: "unbounded"
         }),
         { startImmediately: true }
       )
-      yield* TestClock.adjust(1)
+      yield* TestClock.adjust("1 millis")
       // No reply can be acknowledged while command 1 is pending, and command 5 would need a fifth one kept.
       assert.strictEqual(group.view().length, 3, "only the commands 2 to 4 are applied")
 
-      Deferred.doneUnsafe(firstMayArrive, Exit.void)
+      held.releaseFirst()
       assert.strictEqual(new Set(yield* Fiber.join(calls)).size, 20)
-      assert.isAtMost(maxInFlight, limits.maxReplies)
+      assert.isAtMost(held.maxInFlight(), limits.maxReplies)
     })
   )
 
@@ -338,26 +332,44 @@ describe("a session", () => {
 
   it.effect("does work in proportion to the number of waiting commands", () =>
     Effect.gen(function* () {
-      /** The fiber steps that it takes to complete this many concurrent commands. */
-      const stepsOf = (commands: number) =>
-        Effect.gen(function* () {
-          const { channel } = makeGroup()
-          const session = yield* openSession(
-            intercept(channel, "Command", (attempt) => Effect.andThen(Effect.yieldNow, attempt))
-          )
-          const calls = Array.from({ length: commands }, () => session.append("x"))
-          const scheduler = new CountingScheduler()
-          yield* Effect.all(calls, { concurrency: "unbounded" }).pipe(
-            Effect.provideService(Scheduler.Scheduler, scheduler)
-          )
-          return scheduler.steps
-        })
       // If the end of each command woke all the waiting ones, the work would grow with their square.
-      const growth = (yield* stepsOf(1_000)) / (yield* stepsOf(100))
+      const growth = (yield* countFiberSteps(1_000)) / (yield* countFiberSteps(100))
       assert.isBelow(growth, 15, "ten times the commands should take about ten times the steps")
     })
   )
 
+  it.effect(
+    "lets commands wait for earlier ones for longer than the default timeout, if its own is longer",
+    () =>
+      Effect.gen(function* () {
+        const { channel } = makeGroup()
+        // Four commands (`maxReplies`) are answered each second, so the last of 400 ends after 100 seconds.
+        const session = yield* openSession(
+          intercept(channel, "Command", (attempt) => Effect.delay(attempt, "1 second")),
+          { timeoutMillis: 105_000 }
+        )
+        const calls = yield* Effect.forEach(Array.from({ length: 400 }), () =>
+          Effect.forkChild(session.append("x"))
+        )
+        yield* passSeconds(110)
+        assert.deepStrictEqual(notSucceeded(calls), [])
+      })
+  )
+
+  it.effect("fails a command with Overloaded if it has waited for earlier ones for its whole timeout", () =>
+    Effect.gen(function* () {
+      const session = yield* openSession(intercept(makeGroup().channel, "Command", () => Effect.never))
+      for (let i = 0; i < limits.maxReplies; i++) yield* Effect.forkChild(session.append("x"))
+      const waiting = yield* Effect.forkChild(Effect.flip(session.append("y")))
+      yield* passSeconds(defaultTimeoutSeconds + 1)
+      const exit = waiting.pollUnsafe()
+      assert(exit?._tag === "Success", "the command should have failed by now")
+      assert.strictEqual(exit.value.reason._tag, "Overloaded")
+    })
+  )
+})
+
+describe("a session, when callers are interrupted,", () => {
   it.effect("completes the other commands when some of the waiting ones are interrupted", () =>
     Effect.gen(function* () {
       const mayArrive = Deferred.makeUnsafe<void>()
@@ -370,14 +382,19 @@ describe("a session", () => {
         Effect.forkChild(session.append(`${i}`), { startImmediately: true })
       )
 
-      // Four calls (`maxReplies`) are in flight, and the others wait. Interrupt some of each kind.
-      yield* Fiber.interruptAll(calls.slice(2, 50))
+      // Four calls (`maxReplies`) are in flight, and the others wait. The first two of them are left alone.
+      const firstTwo = calls.slice(0, 2)
+      const interruptedWhileBlocked = calls.slice(2, 50)
+      const interruptedAfterWaking = calls.slice(50, 60)
+      const rest = calls.slice(60)
+
+      yield* Fiber.interruptAll(interruptedWhileBlocked)
       Deferred.doneUnsafe(mayArrive, Exit.void)
-      // The end of the first two calls has woken the next ones, which have not run yet. Interrupt ten more.
-      yield* Fiber.interruptAll(calls.slice(50, 60))
+      // The end of the first two calls has woken the next ones, which have not run yet.
+      yield* Fiber.interruptAll(interruptedAfterWaking)
 
       // The calls that were not interrupted succeed, and so does a new one.
-      yield* Fiber.joinAll([...calls.slice(0, 2), ...calls.slice(60)])
+      yield* Fiber.joinAll([...firstTwo, ...rest])
       assert.strictEqual(yield* session.append("last"), group.view().length - 1)
     })
   )
@@ -418,13 +435,77 @@ describe("a session", () => {
 
       // Five more commands stay pending. The last `KeepAlive` shows what the session has acknowledged.
       const pending = yield* Effect.forkChild(
-        Effect.forEach([1, 2, 3, 4, 5], () => session.append("y"), { concurrency: "unbounded" }),
+        Effect.forEach(Array.from({ length: 5 }), () => session.append("y"), { concurrency: "unbounded" }),
         { startImmediately: true }
       )
       yield* TestClock.adjust("10 seconds")
       const lastKeepAlive = group.records.findLast((record) => record._tag === "KeepAlive")
       yield* Fiber.interrupt(pending)
       assert.isAbove(lastKeepAlive?.acknowledgedBelow ?? 0, 5_000, "an interrupted command is still pending")
+    })
+  )
+})
+
+describe("a session, from its opening to its closing,", () => {
+  it.effect("is opened again, with a new id, if the answer to its Open is lost", () =>
+    Effect.gen(function* () {
+      const errors = [replyLost]
+      const group = makeGroup({ failAfter: () => errors.shift() })
+      const session = yield* drive(openSession(group.channel))
+      // A session's id holds the index of the entry that opened it. The first attempt has index 1.
+      assert.strictEqual(session.id.index, 2)
+      assert.strictEqual(yield* session.append("a"), 0)
+    })
+  )
+
+  it.effect("shares each attempt to open it among all waiting commands, if it is opened on demand", () =>
+    Effect.gen(function* () {
+      let attempts = 0
+      const { channel } = makeGroup()
+      const failToOpen = Effect.suspend(() => {
+        attempts += 1
+        return Effect.delay(Effect.fail(notLeader), "3 seconds")
+      })
+      // `propose` is like `session.append`, but opens the session with the first command.
+      const propose = yield* makeProposer(intercept(channel, "Open", () => failToOpen))
+      const calls = yield* Effect.forEach(Array.from({ length: 100 }), () =>
+        Effect.forkChild(Effect.flip(propose("x")), { startImmediately: true })
+      )
+      // An opening gives up at the timeout. A command that has time left then may wait for a second one.
+      yield* passSeconds(2 * defaultTimeoutSeconds + 10)
+      // The calls are flipped, so this says that all commands have failed.
+      assert.deepStrictEqual(notSucceeded(calls), [])
+      // If the attempts of 3 seconds run one after the other, at most 24 begin in these 70 seconds. Without
+      // sharing, there would be at least 100.
+      assert.isBelow(attempts, 25)
+    })
+  )
+
+  it.effect("sends KeepAlive with its acknowledgements while it is idle", () =>
+    Effect.gen(function* () {
+      const group = makeGroup()
+      const session = yield* openSession(group.channel)
+      yield* session.append("a")
+      yield* TestClock.adjust("20 seconds")
+      const keepAlives = group.records.filter((record) => record._tag === "KeepAlive")
+      // An idle session checks four times within its timeout, which here is once a second. It sends a
+      // `KeepAlive` unless it was renewed since the last check, so at every other check, which makes ten in
+      // 20 seconds.
+      assert.isAtLeast(keepAlives.length, 10)
+      assert.deepInclude(keepAlives.at(-1), { acknowledgedBelow: 2, session: session.id })
+    })
+  )
+
+  it.effect("sends no KeepAlive while it sends commands", () =>
+    Effect.gen(function* () {
+      const group = makeGroup()
+      const session = yield* openSession(group.channel)
+      // A command every half second, for five times the timeout of the session.
+      for (let i = 0; i < 40; i++) {
+        yield* session.append(`${i}`)
+        yield* TestClock.adjust("500 millis")
+      }
+      assert.isEmpty(group.records.filter((record) => record._tag === "KeepAlive"))
     })
   )
 
@@ -444,58 +525,6 @@ describe("a session", () => {
       yield* Scope.provide(openSession(intercept(makeGroup().channel, "Close", () => Effect.never)), scope)
       // If the session waited for the answer, this would never return, and the test would time out.
       yield* drive(Scope.close(scope, Exit.void))
-    })
-  )
-
-  it.effect("that is opened on demand shares each attempt to open it among all waiting commands", () =>
-    Effect.gen(function* () {
-      let attempts = 0
-      const { channel } = makeGroup()
-      const failToOpen = Effect.suspend(() => {
-        attempts += 1
-        return Effect.delay(Effect.fail(notLeader), "3 seconds")
-      })
-      // `propose` is like `session.append`, but opens the session with the first command.
-      const propose = yield* makeProposer(intercept(channel, "Open", () => failToOpen))
-      const calls = yield* Effect.forEach(Array.from({ length: 100 }), () =>
-        Effect.forkChild(Effect.flip(propose("x")), { startImmediately: true })
-      )
-      // An opening gives up at the timeout. A command that has time left then may wait for a second one.
-      yield* passSeconds(2 * defaultTimeoutSeconds + 10)
-      // The calls are flipped, so this says that all commands have failed.
-      assert.deepStrictEqual(notSucceeded(calls), [])
-      // 70 seconds leave time for 24 attempts, one after the other. There are 100 commands.
-      assert.isBelow(attempts, 25)
-    })
-  )
-
-  it.effect(
-    "lets commands wait for earlier ones for longer than the default timeout, if its own is longer",
-    () =>
-      Effect.gen(function* () {
-        const { channel } = makeGroup()
-        // Four commands (`maxReplies`) are answered each second, so the last of 400 ends after 100 seconds.
-        const session = yield* openSession(
-          intercept(channel, "Command", (attempt) => Effect.delay(attempt, "1 second")),
-          { timeoutMillis: 105_000 }
-        )
-        const calls = yield* Effect.forEach(Array.from({ length: 400 }), () =>
-          Effect.forkChild(session.append("x"))
-        )
-        yield* passSeconds(110)
-        assert.deepStrictEqual(notSucceeded(calls), [])
-      })
-  )
-
-  it.effect("fails a command with Overloaded if it has waited for earlier ones for its whole timeout", () =>
-    Effect.gen(function* () {
-      const session = yield* openSession(intercept(makeGroup().channel, "Command", () => Effect.never))
-      for (let i = 0; i < limits.maxReplies; i++) yield* Effect.forkChild(session.append("x"))
-      const waiting = yield* Effect.forkChild(Effect.flip(session.append("y")))
-      yield* passSeconds(defaultTimeoutSeconds + 1)
-      const exit = waiting.pollUnsafe()
-      assert(exit?._tag === "Success", "the command should have failed by now")
-      assert.strictEqual(exit.value.reason._tag, "Overloaded")
     })
   )
 })

@@ -1,35 +1,67 @@
 /**
  * Tests the replicated session table, which applies each command of a session once (Raft thesis, section
- * 6.3): first each requirement by itself, then random runs against a simple model, and last the encodings.
+ * 6.3): first each requirement by itself, and then the encodings. `table-model.test.ts` has random runs.
  *
  * A _record_ is a log entry for the table: `Open`, `Command`, `KeepAlive` or `Close`. The table keeps a
  * command's reply for a retry until the client _acknowledges_ it, by sending an `acknowledgedBelow` that is
  * greater than the command's sequence number.
  *
  * The table is real. `TableDriver` applies entries to it without a node, and counts in `driver.applied` how
- * many commands have run. The first argument of its methods is the entry's time, the table's only clock:
- *
- *     driver.openOrThrow(atMillis)                                    opens a session, and returns its id
- *     driver.command(atMillis, session, sequence, acknowledgedBelow)  acknowledges nothing by default
- *     driver.keepAlive(atMillis, session, acknowledgedBelow)
- *     driver.applyPlainCommand(atMillis)                              an entry that only lets time pass
- *     driver.beginTerm(atMillis)                                      a new leader's first entry
- *     driver.restart()                                                restores the table from its snapshot
+ * many commands have run. The table's only clock is the time of each entry, `atMillis`. `driver.restart()`
+ * restores the table from its snapshot.
  *
  * A session has the driver's `limits`: it expires after 1,000 ms without a record, and may keep 3 replies or
  * 100 bytes of replies.
  */
 import { assert, describe, expect, it } from "@effect/vitest"
-import * as Arbitrary from "effect/Arbitrary"
-import * as Schema from "effect/Schema"
-import { scaled } from "../../../../../tools/vitest/Scale.ts"
 import type { LogIndex } from "../../../src/internal/raft/model/LogIndex.ts"
 import type { SessionId } from "../../../src/internal/machines/model/SessionId.ts"
 import type { Term } from "../../../src/internal/raft/model/Term.ts"
 import * as SessionRecord from "../../../src/internal/machines/sessions/SessionRecord.ts"
 import { CommandFailed } from "../../../src/RaftError.ts"
-import { SessionModel, toExpected } from "@effect-raft/testing/internal/simulation/SessionModel"
 import { limits, TableDriver } from "../../support/TableDriver.ts"
+
+/** The time of a log entry. */
+interface At {
+  readonly atMillis: number
+}
+
+/**
+ * A `TableDriver` with named arguments. Each method applies one entry, and each `send…` returns its answer.
+ */
+class Driver extends TableDriver {
+  send(record: SessionRecord.SessionRecord, { atMillis }: At) {
+    return this.apply(atMillis, record)
+  }
+
+  sendOpen({ atMillis, ...options }: At & { maxSessions?: number }) {
+    return this.open(atMillis, options)
+  }
+
+  /** Like `sendOpen`, but returns the session's id, and throws if the table refuses. */
+  openSession({ atMillis, ...options }: At & { maxSessions?: number }) {
+    return this.openOrThrow(atMillis, options)
+  }
+
+  /** By default, a command acknowledges nothing. */
+  sendCommand(session: SessionId, fields: At & { sequence: number; acknowledgedBelow?: number }) {
+    return this.command(fields.atMillis, session, fields.sequence, fields.acknowledgedBelow)
+  }
+
+  sendKeepAlive(session: SessionId, fields: At & { acknowledgedBelow?: number }) {
+    return this.keepAlive(fields.atMillis, session, fields.acknowledgedBelow)
+  }
+
+  /** Applies a command that belongs to no session, which only advances the table's clock. */
+  passTime({ atMillis }: At) {
+    this.applyPlainCommand(atMillis)
+  }
+
+  /** Applies the first entry of a new leader. */
+  electLeader({ atMillis }: At) {
+    this.beginTerm(atMillis)
+  }
+}
 
 /** Asserts that the answer has these fields. It may have others too. */
 const assertFields = (answer: SessionRecord.SessionAnswer, fields: object) =>
@@ -37,7 +69,7 @@ const assertFields = (answer: SessionRecord.SessionAnswer, fields: object) =>
 
 const tagOf = (answer: SessionRecord.SessionAnswer) => answer._tag
 
-/** The record of a session's command 1, for tests that need more control than `driver.command` gives. */
+/** The record of a session's command 1, for tests that need more control than `sendCommand` gives. */
 const firstCommandOf = (session: SessionId): SessionRecord.Command => ({
   _tag: "Command",
   session,
@@ -48,10 +80,10 @@ const firstCommandOf = (session: SessionId): SessionRecord.Command => ({
 
 describe("a command of a session", () => {
   it("is applied once, and a duplicate gets the first answer", () => {
-    const driver = new TableDriver()
-    const session = driver.openOrThrow(0)
-    const first = driver.command(1, session, 1)
-    const second = driver.command(2, session, 1)
+    const driver = new Driver()
+    const session = driver.openSession({ atMillis: 0 })
+    const first = driver.sendCommand(session, { atMillis: 1, sequence: 1 })
+    const second = driver.sendCommand(session, { atMillis: 2, sequence: 1 })
     assert.strictEqual(driver.applied, 1)
     // The entry that opened the session has index 1.
     assertFields(first, { _tag: "Applied", index: 2, isRepeated: false })
@@ -59,72 +91,88 @@ describe("a command of a session", () => {
   })
 
   it("is identified by its number within its session", () => {
-    const driver = new TableDriver()
-    const one = driver.openOrThrow(0)
-    const other = driver.openOrThrow(0)
-    driver.command(1, one, 1)
-    assertFields(driver.command(1, other, 1), { isRepeated: false })
+    const driver = new Driver()
+    const one = driver.openSession({ atMillis: 0 })
+    const other = driver.openSession({ atMillis: 0 })
+    driver.sendCommand(one, { atMillis: 1, sequence: 1 })
+    assertFields(driver.sendCommand(other, { atMillis: 1, sequence: 1 }), { isRepeated: false })
     assert.strictEqual(driver.applied, 2)
   })
 
   it("may arrive before a command with a lower number", () => {
-    const driver = new TableDriver()
-    const session = driver.openOrThrow(0)
-    driver.command(1, session, 2)
-    assertFields(driver.command(1, session, 1), { _tag: "Applied", isRepeated: false })
-    assertFields(driver.command(1, session, 2), { isRepeated: true })
+    const driver = new Driver()
+    const session = driver.openSession({ atMillis: 0 })
+    driver.sendCommand(session, { atMillis: 1, sequence: 2 })
+    assertFields(driver.sendCommand(session, { atMillis: 1, sequence: 1 }), {
+      _tag: "Applied",
+      isRepeated: false
+    })
+    assertFields(driver.sendCommand(session, { atMillis: 1, sequence: 2 }), { isRepeated: true })
   })
 
   it("is not applied if it arrives after its acknowledgement", () => {
-    const driver = new TableDriver()
-    const session = driver.openOrThrow(0)
+    const driver = new Driver()
+    const session = driver.openSession({ atMillis: 0 })
     // Command 2 acknowledges command 1, which the client has given up.
-    driver.command(1, session, 2, 2)
-    assert.deepStrictEqual(driver.command(2, session, 1, 1), { _tag: "Acknowledged", acknowledgedBelow: 2 })
+    driver.sendCommand(session, { atMillis: 1, sequence: 2, acknowledgedBelow: 2 })
+    assert.deepStrictEqual(driver.sendCommand(session, { atMillis: 2, sequence: 1, acknowledgedBelow: 1 }), {
+      _tag: "Acknowledged",
+      acknowledgedBelow: 2
+    })
     assert.strictEqual(driver.applied, 1)
   })
 
   it("is refused if its session's id has the index of an open session, but another term", () => {
-    const driver = new TableDriver()
-    const session = driver.openOrThrow(0)
+    const driver = new Driver()
+    const session = driver.openSession({ atMillis: 0 })
     // After an operator has forced a cluster to begin a new log, an index can be used a second time.
     const foreign = { ...session, term: 7 as Term }
-    assert.strictEqual(tagOf(driver.command(1, foreign, 1)), "Expired")
+    assert.strictEqual(tagOf(driver.sendCommand(foreign, { atMillis: 1, sequence: 1 })), "Expired")
     assert.strictEqual(driver.applied, 0)
   })
 
   it("keeps its reply when only earlier commands are acknowledged, although those never arrived", () => {
-    const driver = new TableDriver()
-    const session = driver.openOrThrow(0)
-    driver.command(1, session, 5)
-    assertFields(driver.command(2, session, 5, 5), { _tag: "Applied", isRepeated: true })
+    const driver = new Driver()
+    const session = driver.openSession({ atMillis: 0 })
+    driver.sendCommand(session, { atMillis: 1, sequence: 5 })
+    assertFields(driver.sendCommand(session, { atMillis: 2, sequence: 5, acknowledgedBelow: 5 }), {
+      _tag: "Applied",
+      isRepeated: true
+    })
   })
 
   it("whose handler has thrown fails in the same way when it is repeated after a restart", () => {
-    const driver = new TableDriver()
-    const record = firstCommandOf(driver.openOrThrow(0))
+    const driver = new Driver()
+    const record = firstCommandOf(driver.openSession({ atMillis: 0 }))
     // The driver's commands never fail, so the test records the failure in the table itself.
-    const entry = driver.nextEntry(1, record)
+    const atMillis = 1
+    const entry = driver.nextEntry(atMillis, record)
     const failure = { index: entry.index, isApplied: false, isOverLimit: true }
     driver.table.recordReply(record, entry, new CommandFailed({ ...failure, detail: "too much work" }))
     driver.restart()
-    expect(driver.apply(2, record)).toMatchObject({ _tag: "Failed", reason: failure, isRepeated: true })
+    expect(driver.send(record, { atMillis: 2 })).toMatchObject({
+      _tag: "Failed",
+      reason: failure,
+      isRepeated: true
+    })
   })
 
   it("with a fencing token is applied only in the token's term", () => {
-    const driver = new TableDriver()
-    const record = firstCommandOf(driver.openOrThrow(0))
+    const driver = new Driver()
+    const record = firstCommandOf(driver.openSession({ atMillis: 0 }))
     // All of the driver's entries have term 1.
-    assert.strictEqual(tagOf(driver.apply(1, { ...record, token: 2 })), "StaleToken")
-    assert.strictEqual(tagOf(driver.apply(1, { ...record, token: 1 })), "Applied")
+    assert.strictEqual(tagOf(driver.send({ ...record, token: 2 }, { atMillis: 1 })), "StaleToken")
+    assert.strictEqual(tagOf(driver.send({ ...record, token: 1 }, { atMillis: 1 })), "Applied")
   })
 
   it("does not reveal its reply to another caller who guesses the session's id", () => {
-    const driver = new TableDriver()
+    const driver = new Driver()
     const { table } = driver
     // The test calls the table directly, with the index and time of one empty entry. Ann opens a session, and
     // the table keeps the reply to her command.
-    const meta = driver.passTo(driver.nextEntry(0, undefined))
+    const atMillis = 0
+    const emptyEntry = driver.nextEntry(atMillis, undefined)
+    const meta = driver.passTo(emptyEntry)
     const opened = table.applyRecord({ _tag: "Open", limits, maxSessions: 1, owner: "ann" }, meta)
     assert(opened._tag === "Opened")
     const record = firstCommandOf(opened.session)
@@ -135,67 +183,67 @@ describe("a command of a session", () => {
   })
 
   it("is refused after its session was closed", () => {
-    const driver = new TableDriver()
-    const session = driver.openOrThrow(0)
-    assert.strictEqual(tagOf(driver.apply(1, { _tag: "Close", session })), "Done")
-    assert.strictEqual(tagOf(driver.command(1, session, 1)), "Expired")
+    const driver = new Driver()
+    const session = driver.openSession({ atMillis: 0 })
+    assert.strictEqual(tagOf(driver.send({ _tag: "Close", session }, { atMillis: 1 })), "Done")
+    assert.strictEqual(tagOf(driver.sendCommand(session, { atMillis: 1, sequence: 1 })), "Expired")
     assert.strictEqual(driver.applied, 0)
   })
 })
 
 describe("the expiry of a session", () => {
   it("happens when the time in the log reaches the timeout, not before", () => {
-    const driver = new TableDriver()
-    const session = driver.openOrThrow(100)
+    const driver = new Driver()
+    const session = driver.openSession({ atMillis: 100 })
     // The first command comes after 999 ms, and renews the session. The second comes 1,000 ms later.
-    assert.strictEqual(tagOf(driver.command(1_099, session, 1)), "Applied")
-    assert.strictEqual(tagOf(driver.command(2_099, session, 2)), "Expired")
+    assert.strictEqual(tagOf(driver.sendCommand(session, { atMillis: 1_099, sequence: 1 })), "Applied")
+    assert.strictEqual(tagOf(driver.sendCommand(session, { atMillis: 2_099, sequence: 2 })), "Expired")
     assert.strictEqual(driver.applied, 1)
   })
 
   it("is postponed by commands, duplicates of commands and KeepAlive", () => {
-    const driver = new TableDriver()
-    const session = driver.openOrThrow(0)
+    const driver = new Driver()
+    const session = driver.openSession({ atMillis: 0 })
     // The records are 900 ms apart, so the session would expire if any of them did not renew it.
-    driver.command(900, session, 1)
-    driver.command(1_800, session, 1)
-    driver.keepAlive(2_700, session)
-    assert.strictEqual(tagOf(driver.command(3_600, session, 2)), "Applied")
+    driver.sendCommand(session, { atMillis: 900, sequence: 1 })
+    driver.sendCommand(session, { atMillis: 1_800, sequence: 1 })
+    driver.sendKeepAlive(session, { atMillis: 2_700 })
+    assert.strictEqual(tagOf(driver.sendCommand(session, { atMillis: 3_600, sequence: 2 })), "Applied")
   })
 
   it("is final: an expired session does not come back", () => {
-    const driver = new TableDriver()
-    const session = driver.openOrThrow(0)
-    assert.strictEqual(tagOf(driver.command(1_000, session, 1)), "Expired")
-    assert.strictEqual(tagOf(driver.command(1_000, session, 1)), "Expired")
+    const driver = new Driver()
+    const session = driver.openSession({ atMillis: 0 })
+    assert.strictEqual(tagOf(driver.sendCommand(session, { atMillis: 1_000, sequence: 1 })), "Expired")
+    assert.strictEqual(tagOf(driver.sendCommand(session, { atMillis: 1_000, sequence: 1 })), "Expired")
   })
 
   it("does not count the time before a new leader's first entry, when clients had no leader to reach", () => {
-    const driver = new TableDriver()
-    const session = driver.openOrThrow(0)
+    const driver = new Driver()
+    const session = driver.openSession({ atMillis: 0 })
     // Only the time since the leader's first entry counts: 999 ms in this term, and 1,000 ms in the next.
-    driver.beginTerm(50_000)
-    assert.strictEqual(tagOf(driver.command(50_999, session, 1)), "Applied")
-    driver.beginTerm(99_000)
-    assert.strictEqual(tagOf(driver.command(100_000, session, 2)), "Expired")
+    driver.electLeader({ atMillis: 50_000 })
+    assert.strictEqual(tagOf(driver.sendCommand(session, { atMillis: 50_999, sequence: 1 })), "Applied")
+    driver.electLeader({ atMillis: 99_000 })
+    assert.strictEqual(tagOf(driver.sendCommand(session, { atMillis: 100_000, sequence: 2 })), "Expired")
   })
 
   it("is not undone by a leader's first entry", () => {
-    const driver = new TableDriver()
-    const session = driver.openOrThrow(0)
+    const driver = new Driver()
+    const session = driver.openSession({ atMillis: 0 })
     // The table looks for expired sessions once a second, with the time of the previous entry. So the search
     // at 1,000 ms leaves this session in the table, although it expires at that moment.
-    driver.applyPlainCommand(999)
-    driver.applyPlainCommand(1_000)
-    driver.beginTerm(1_001)
-    assert.strictEqual(tagOf(driver.command(1_002, session, 1)), "Expired")
+    driver.passTime({ atMillis: 999 })
+    driver.passTime({ atMillis: 1_000 })
+    driver.electLeader({ atMillis: 1_001 })
+    assert.strictEqual(tagOf(driver.sendCommand(session, { atMillis: 1_002, sequence: 1 })), "Expired")
   })
 
   it("removes it from the table, even if its client never sends another record", () => {
-    const driver = new TableDriver()
-    for (let i = 0; i < 5; i++) driver.openOrThrow(i)
+    const driver = new Driver()
+    for (let i = 0; i < 5; i++) driver.openSession({ atMillis: i })
     assert.strictEqual(driver.table.size, 5)
-    for (let atMillis = 0; atMillis < 3_000; atMillis += 100) driver.applyPlainCommand(atMillis)
+    for (let atMillis = 0; atMillis < 3_000; atMillis += 100) driver.passTime({ atMillis })
     assert.strictEqual(driver.table.size, 0)
     assert.isUndefined(driver.table.toSection(), "an empty table takes no space in a snapshot")
   })
@@ -206,67 +254,80 @@ describe("the limits of the table", () => {
   const largeReplyBytes = 60
 
   it("refuse a new session beyond maxSessions, and leave the open sessions alone", () => {
-    const driver = new TableDriver()
-    const session = driver.openOrThrow(0, { maxSessions: 1 })
-    assert.deepStrictEqual(driver.open(500, { maxSessions: 1 }), {
+    const driver = new Driver()
+    const session = driver.openSession({ atMillis: 0, maxSessions: 1 })
+    assert.deepStrictEqual(driver.sendOpen({ atMillis: 500, maxSessions: 1 }), {
       _tag: "Full",
       bound: "maxSessions",
       limit: 1
     })
-    assert.strictEqual(tagOf(driver.command(600, session, 1)), "Applied")
+    assert.strictEqual(tagOf(driver.sendCommand(session, { atMillis: 600, sequence: 1 })), "Applied")
   })
 
   it("let a new session replace an expired one", () => {
-    const driver = new TableDriver()
-    driver.openOrThrow(0, { maxSessions: 1 })
-    driver.applyPlainCommand(999)
-    assert.strictEqual(tagOf(driver.open(1_000, { maxSessions: 1 })), "Opened")
+    const driver = new Driver()
+    driver.openSession({ atMillis: 0, maxSessions: 1 })
+    driver.passTime({ atMillis: 999 })
+    assert.strictEqual(tagOf(driver.sendOpen({ atMillis: 1_000, maxSessions: 1 })), "Opened")
   })
 
   it("refuse a command beyond maxReplies until answers are acknowledged", () => {
-    const driver = new TableDriver()
-    const session = driver.openOrThrow(0)
-    for (const sequence of [1, 2, 3]) driver.command(1, session, sequence)
+    const driver = new Driver()
+    const session = driver.openSession({ atMillis: 0 })
+    for (const sequence of [1, 2, 3]) driver.sendCommand(session, { atMillis: 1, sequence })
     const full = { _tag: "Full", bound: "maxSessionReplies", limit: 3 } as const
-    assert.deepStrictEqual(driver.command(1, session, 4), full)
+    assert.deepStrictEqual(driver.sendCommand(session, { atMillis: 1, sequence: 4 }), full)
     assert.strictEqual(driver.applied, 3)
     // This attempt acknowledges the reply to command 1.
-    assertFields(driver.command(1, session, 4, 2), { _tag: "Applied", isRepeated: false })
+    assertFields(driver.sendCommand(session, { atMillis: 1, sequence: 4, acknowledgedBelow: 2 }), {
+      _tag: "Applied",
+      isRepeated: false
+    })
   })
 
   it("refuse a command beyond maxReplyBytes until answers are acknowledged", () => {
-    const driver = new TableDriver(largeReplyBytes)
-    const session = driver.openOrThrow(0)
-    for (const sequence of [1, 2]) driver.command(1, session, sequence)
+    const driver = new Driver(largeReplyBytes)
+    const session = driver.openSession({ atMillis: 0 })
+    for (const sequence of [1, 2]) driver.sendCommand(session, { atMillis: 1, sequence })
     const full = { _tag: "Full", bound: "maxSessionReplyBytes", limit: 100 } as const
-    assert.deepStrictEqual(driver.command(1, session, 3), full)
+    assert.deepStrictEqual(driver.sendCommand(session, { atMillis: 1, sequence: 3 }), full)
     // This acknowledges the reply to command 1.
-    driver.keepAlive(1, session, 2)
-    assertFields(driver.command(1, session, 3), { _tag: "Applied" })
+    driver.sendKeepAlive(session, { atMillis: 1, acknowledgedBelow: 2 })
+    assertFields(driver.sendCommand(session, { atMillis: 1, sequence: 3 }), { _tag: "Applied" })
   })
 
   it("never refuse the lowest pending command because of the replies to later ones", () => {
-    const driver = new TableDriver(largeReplyBytes)
-    const session = driver.openOrThrow(0)
+    const driver = new Driver(largeReplyBytes)
+    const session = driver.openSession({ atMillis: 0 })
     // The replies to the commands 3 and 4 use up the bytes, and cannot be acknowledged before command 1 has
     // ended. If command 1 were refused, the session would be blocked forever.
-    for (const sequence of [3, 4]) driver.command(1, session, sequence, 1)
-    assert.strictEqual(tagOf(driver.command(1, session, 2, 1)), "Full")
-    assertFields(driver.command(1, session, 1, 1), { _tag: "Applied", isRepeated: false })
-    assert.strictEqual(tagOf(driver.command(1, session, 5, 1)), "Full")
+    for (const sequence of [3, 4])
+      driver.sendCommand(session, { atMillis: 1, sequence, acknowledgedBelow: 1 })
+    assert.strictEqual(
+      tagOf(driver.sendCommand(session, { atMillis: 1, sequence: 2, acknowledgedBelow: 1 })),
+      "Full"
+    )
+    assertFields(driver.sendCommand(session, { atMillis: 1, sequence: 1, acknowledgedBelow: 1 }), {
+      _tag: "Applied",
+      isRepeated: false
+    })
+    assert.strictEqual(
+      tagOf(driver.sendCommand(session, { atMillis: 1, sequence: 5, acknowledgedBelow: 1 })),
+      "Full"
+    )
   })
 
   it("hold for many sessions that never acknowledge", () => {
     const replyBytes = 40
     const maxSessions = 50
-    const driver = new TableDriver(replyBytes)
-    const sessions = Array.from({ length: 200 }, () => driver.open(0, { maxSessions }))
+    const driver = new Driver(replyBytes)
+    const sessions = Array.from({ length: 200 }, () => driver.sendOpen({ atMillis: 0, maxSessions }))
       .filter((answer) => answer._tag === "Opened")
       .map(({ session }) => session)
     assert.strictEqual(sessions.length, maxSessions)
 
     for (let sequence = 1; sequence < 100; sequence++) {
-      for (const session of sessions) driver.command(1, session, sequence)
+      for (const session of sessions) driver.sendCommand(session, { atMillis: 1, sequence })
     }
     // The bound on the encoded table allows 8 bytes for each of a session's 8 fields, and for each of 4
     // fields that go with a reply.
@@ -278,120 +339,49 @@ describe("the limits of the table", () => {
 
 describe("an acknowledgement", () => {
   it("of a very large number is applied without a loop over all the numbers below it", () => {
-    const driver = new TableDriver()
-    const session = driver.openOrThrow(0)
-    driver.command(1, session, 1)
+    const driver = new Driver()
+    const session = driver.openSession({ atMillis: 0 })
+    driver.sendCommand(session, { atMillis: 1, sequence: 1 })
     // With such a loop, this call would not return.
-    driver.keepAlive(1, session, Number.MAX_SAFE_INTEGER)
-    assert.strictEqual(tagOf(driver.command(1, session, 2)), "Acknowledged")
+    driver.sendKeepAlive(session, { atMillis: 1, acknowledgedBelow: Number.MAX_SAFE_INTEGER })
+    assert.strictEqual(tagOf(driver.sendCommand(session, { atMillis: 1, sequence: 2 })), "Acknowledged")
   })
 })
 
 describe("a snapshot of the table", () => {
   it("contains the answers, the acknowledgements, the limits and the times", () => {
-    const driver = new TableDriver()
-    const session = driver.openOrThrow(0)
-    driver.command(10, session, 1)
-    const second = driver.command(20, session, 2, 2)
+    const driver = new Driver()
+    const session = driver.openSession({ atMillis: 0 })
+    driver.sendCommand(session, { atMillis: 10, sequence: 1 })
+    const second = driver.sendCommand(session, { atMillis: 20, sequence: 2, acknowledgedBelow: 2 })
 
     // The reply to command 2 survives a restart, and so does the acknowledgement of command 1.
     driver.restart()
-    assert.deepStrictEqual<object>(driver.command(30, session, 2), { ...second, isRepeated: true })
-    assert.strictEqual(tagOf(driver.command(30, session, 1)), "Acknowledged")
+    assert.deepStrictEqual<object>(driver.sendCommand(session, { atMillis: 30, sequence: 2 }), {
+      ...second,
+      isRepeated: true
+    })
+    assert.strictEqual(tagOf(driver.sendCommand(session, { atMillis: 30, sequence: 1 })), "Acknowledged")
 
     // The timeout survives: the session expires 1,000 ms after its last record.
     driver.restart()
-    assert.strictEqual(tagOf(driver.command(1_030, session, 3)), "Expired")
+    assert.strictEqual(tagOf(driver.sendCommand(session, { atMillis: 1_030, sequence: 3 })), "Expired")
 
     // The time of the last record survives: a session does not expire any sooner.
-    const later = driver.openOrThrow(2_000)
+    const later = driver.openSession({ atMillis: 2_000 })
     driver.restart()
-    assert.strictEqual(tagOf(driver.command(2_999, later, 1)), "Applied")
+    assert.strictEqual(tagOf(driver.sendCommand(later, { atMillis: 2_999, sequence: 1 })), "Applied")
   })
 
   it("that is truncated is refused", () => {
-    const driver = new TableDriver()
-    const session = driver.openOrThrow(0)
-    driver.command(1, session, 1)
+    const driver = new Driver()
+    const session = driver.openSession({ atMillis: 0 })
+    driver.sendCommand(session, { atMillis: 1, sequence: 1 })
     const section = driver.table.toSection()!
     for (let length = 0; length < section.byteLength; length++) {
       assert.throws(() => driver.table.restore(section.subarray(0, length)))
     }
   })
-})
-
-/**
- * One entry of a random run. There are few sessions and numbers, and the delays are near the timeout, so
- * duplicates and expiries are frequent. A literal is listed several times to make it more likely.
- */
-const Step = Schema.Struct({
-  what: Schema.Literals(["Open", "Command", "Command", "Command", "KeepAlive", "Close", "Plain", "NewTerm"]),
-  /** The index in the session's id. The session exists only if the entry at that index has opened one. */
-  session: Schema.Int.check(Schema.isBetween({ minimum: 1, maximum: 12 })),
-  sequence: Schema.Int.check(Schema.isBetween({ minimum: 0, maximum: 9 })),
-  acknowledgedBelow: Schema.Int.check(Schema.isBetween({ minimum: 0, maximum: 6 })),
-  /** The time since the previous entry. */
-  afterMillis: Schema.Literals([0, 0, 100, 700, 1_000, 2_500]),
-  /** Whether the second table is restored from its snapshot before this entry. */
-  restarts: Schema.Literals([false, false, false, true])
-})
-
-/** The record of a step, or `undefined` for "Plain" and "NewTerm", whose entries have none. */
-const recordOf = (step: typeof Step.Type): SessionRecord.SessionRecord | undefined => {
-  const session: SessionId = { index: step.session as LogIndex, term: 1 as Term }
-  const { acknowledgedBelow, sequence, what } = step
-  switch (what) {
-    case "Open":
-      return { _tag: "Open", limits, maxSessions: 3 }
-    case "Command":
-      return { _tag: "Command", session, sequence, acknowledgedBelow, command: new Uint8Array(1) }
-    case "KeepAlive":
-      return { _tag: "KeepAlive", session, acknowledgedBelow }
-    case "Close":
-      return { _tag: "Close", session }
-    default:
-      return undefined
-  }
-}
-
-describe("the table and the naive model", () => {
-  it.prop(
-    "agree on every answer, and so does a node that restarts from snapshots",
-    [Arbitrary.array(Arbitrary.schema(Step), { maxLength: 80 })],
-    ([steps]) => {
-      // Two tables and the model get the same entries. Only the second table restarts.
-      const replyBytes = 30
-      const driver = new TableDriver(replyBytes)
-      const restarting = new TableDriver(replyBytes)
-      const model = new SessionModel()
-      let nowMillis = 0
-      for (const step of steps) {
-        nowMillis += step.afterMillis
-        const record = recordOf(step)
-        if (step.restarts) restarting.restart()
-
-        // An entry without a record only lets time pass, and has no answer.
-        if (record === undefined) {
-          const entry = driver.nextEntry(nowMillis, undefined, step.what === "NewTerm" ? "NoOp" : "Command")
-          model.apply(entry)
-          driver.passTo(entry)
-          restarting.passTo(restarting.nextEntry(nowMillis, undefined, entry.kind))
-          continue
-        }
-
-        const entry = driver.nextEntry(nowMillis, record)
-        const expected = model.apply(entry)
-        const answer = driver.applyEntry(entry)
-        // The model has no state machine, so it is told each new reply, and `toExpected` leaves the reply out
-        // of the comparison.
-        if (answer._tag === "Applied" && !answer.isRepeated) model.recordReply(entry.index, answer.reply)
-        assert.deepStrictEqual(toExpected(answer), expected)
-        assert.deepStrictEqual(restarting.applyEntry(restarting.nextEntry(nowMillis, record)), answer)
-      }
-      assert.deepStrictEqual(restarting.table.toSection(), driver.table.toSection())
-    },
-    { arbitrary: { runs: scaled(500) } }
-  )
 })
 
 describe("the encodings", () => {
@@ -426,17 +416,17 @@ describe("the encodings", () => {
   })
 
   it("answers are the same after encoding and decoding", () => {
-    const driver = new TableDriver()
-    const session = driver.openOrThrow(0)
+    const driver = new Driver()
+    const session = driver.openSession({ atMillis: 0 })
     const answers = [
-      driver.open(0), // Opened
-      driver.open(0, { maxSessions: 1 }), // Full
-      driver.command(1, session, 1), // Applied
-      driver.command(1, session, 1), // Applied, as a duplicate
-      driver.command(1, session, 2, 2), // Applied
-      driver.command(1, session, 1), // Acknowledged
-      driver.keepAlive(1, session), // Done
-      driver.keepAlive(5_000, session) // Expired
+      driver.sendOpen({ atMillis: 0 }), // Opened
+      driver.sendOpen({ atMillis: 0, maxSessions: 1 }), // Full
+      driver.sendCommand(session, { atMillis: 1, sequence: 1 }), // Applied
+      driver.sendCommand(session, { atMillis: 1, sequence: 1 }), // Applied, as a duplicate
+      driver.sendCommand(session, { atMillis: 1, sequence: 2, acknowledgedBelow: 2 }), // Applied
+      driver.sendCommand(session, { atMillis: 1, sequence: 1 }), // Acknowledged
+      driver.sendKeepAlive(session, { atMillis: 1 }), // Done
+      driver.sendKeepAlive(session, { atMillis: 5_000 }) // Expired
     ]
     assert.strictEqual(new Set(answers.map(tagOf)).size, 6, "the six kinds of answer that are named above")
     for (const answer of answers) {
@@ -448,9 +438,10 @@ describe("the encodings", () => {
   })
 
   it("an answer that is cut off or has an unknown code is not decoded", () => {
-    const driver = new TableDriver()
+    const driver = new Driver()
     const { decode, encode } = SessionRecord.answerCodec
-    const applied = encode(driver.command(1, driver.openOrThrow(0), 1))
+    const session = driver.openSession({ atMillis: 0 })
+    const applied = encode(driver.sendCommand(session, { atMillis: 1, sequence: 1 }))
     // An `Applied` answer has 17 bytes before its reply. The first is its code, and only 0 to 2 are in use.
     const cutOff = applied.subarray(0, 16)
     const withUnknownCode = applied.with(0, 3)

@@ -72,12 +72,12 @@ describe("generated states", () => {
     maps: Schema.HashMap(Schema.Int, Schema.NullOr(Schema.HashMap(Schema.Int, Item))),
     record: Schema.optional(Schema.Record(Schema.String, Item))
   }) {}
-  const sizes = Schema.Int.check(Schema.isBetween({ minimum: 0, maximum: 300 }))
+  const UpTo300 = Schema.Int.check(Schema.isBetween({ minimum: 0, maximum: 300 }))
 
   it.prop(
-    "are restored as SchemaBinary restores them, with the same digest, wherever the bytes are cut",
-    [Schema.NonEmptyArray(Item), sizes, sizes],
-    ([items, size, cut]) => {
+    "are restored as SchemaBinary restores them, with the same digest, when the bytes arrive in pieces of a random size",
+    [Schema.NonEmptyArray(Item), UpTo300, UpTo300],
+    ([items, size, cutFactor]) => {
       // Repeating the few generated items gives states of up to several steps.
       const list = times(size, (n) => items[n % items.length]!)
       const map = HashMap.fromIterable(list.entries())
@@ -87,7 +87,7 @@ describe("generated states", () => {
         maps: HashMap.make([1, map], [2, null]),
         record: Object.fromEntries(list.map((item, n) => [`k${n}`, item]))
       })
-      const cutBytes = cut * 7 + 1 // From 1 to 2,101.
+      const cutBytes = cutFactor * 7 + 1 // From 1 to 2,101.
       const restored = decode(Hall, encode(Hall, state), cutBytes)
 
       // The states are compared by the bytes that `SchemaBinary` gives for each, when it encodes them whole.
@@ -125,7 +125,7 @@ describe("a large state is encoded, decoded and digested in small steps", () => 
   })
 
   /** Calls `step` until it returns false, and asserts that no call does more than one step's work. */
-  const runInSmallSteps = (step: () => boolean) => {
+  const assertRunsInSmallSteps = (step: () => boolean) => {
     let hasMore = true
     while (hasMore) {
       checkedNumbers = 0
@@ -143,7 +143,7 @@ describe("a large state is encoded, decoded and digested in small steps", () => 
       const decoder = codec.decoder()
 
       // Encoding. Each step produces a chunk, which the decoder only queues.
-      runInSmallSteps(() => {
+      assertRunsInSmallSteps(() => {
         const next = chunks.next()
         if (next.done === true) return false
         decoder.add(next.value)
@@ -151,13 +151,13 @@ describe("a large state is encoded, decoded and digested in small steps", () => 
       })
 
       // Decoding. The steps must leave no work for `finish`.
-      runInSmallSteps(decoder.step)
+      assertRunsInSmallSteps(decoder.step)
       checkedNumbers = 0
       const restored = decoder.finish()
       assert.strictEqual(checkedNumbers, 0)
       assert.isTrue(Equal.equals(restored, state))
 
-      // The digest has no result yet after three steps.
+      // The state is more than three steps' worth of work, so the digest has no result yet after three.
       const digestStep = codec.digest(state)
       for (let step = 0; step < 3; step++) assert.isUndefined(digestStep())
     })
@@ -199,6 +199,7 @@ describe("a large state is encoded, decoded and digested in small steps", () => 
     const state = { text: `a${"😀\uFEFF".repeat(150_000)}`, bytes: new Uint8Array(500_000).fill(7) }
     const chunks = encode(State, state)
     const restored = decode(State, chunks)
+    // The exact number depends on the size of a step. Without splitting, each field would be one chunk.
     assert.isAtLeast(chunks.length, 8)
     assert.isTrue(restored.text === state.text, "the text differs")
     assert.isTrue(Bytes.Equivalence(restored.bytes, state.bytes), "the bytes differ")
@@ -288,22 +289,23 @@ describe.each([3, largeSize])("with collections of %i entries", (size) => {
     assert.isTrue(Equal.equals(decode(New, oldChunks).renamed, map))
   })
 
-  it("checks of containers and items run when the state is encoded and decoded", () => {
-    // A check of the whole map.
+  it("a check of a whole container runs when the state is encoded and decoded", () => {
     const Small = Numbers.check(Schema.makeFilter((all) => HashMap.size(all) < 3 || "too many"))
     assert.throws(() => encode(Small, map), /too many/)
     assert.throws(() => decode(Small, encode(Numbers, map)), /too many/)
+  })
 
-    // Checks of its items. One item of `map` is 0.
+  it("a check of an item runs when the state is encoded and decoded", () => {
     assert.throws(() => encode(Numbers, HashMap.set(map, "half", 0.5)), /integer/)
+    // One item of `map` is 0.
     const NotZero = Schema.Int.check(Schema.makeFilter((n) => n !== 0 || "is zero"))
     assert.throws(() => decode(Schema.HashMap(Schema.String, NotZero), encode(Numbers, map)), /is zero/)
+  })
 
-    // The check that a Struct has all its fields.
-    assert.throws(
-      () => encode(Schema.Struct({ map: Numbers, n: Schema.Int }), { map } as never),
-      /Missing key/
-    )
+  it("a Struct that lacks a field is refused when it is encoded", () => {
+    const State = Schema.Struct({ map: Numbers, n: Schema.Int })
+    const incomplete = { map } as typeof State.Type
+    assert.throws(() => encode(State, incomplete), /Missing key/)
   })
 
   it("a transformation of a container runs in both directions", () => {
