@@ -6,7 +6,7 @@
  * _obsolete_, which means that the peer may be unable to apply them.
  *
  * The tests run the consensus rules of one node, n1, and script its peers, its disk and its clock (see
- * `Harness`). `at(2, 1)` is the entry with index 2 and term 1.
+ * `Harness`).
  */
 import { describe, expect, it } from "vitest"
 import * as CatchUp from "../../../src/internal/raft/consensus/CatchUp.ts"
@@ -15,31 +15,35 @@ import * as LogEntry from "../../../src/internal/raft/model/LogEntry.ts"
 import type { ResolvedConfig } from "../../../src/internal/raft/model/ResolvedConfig.ts"
 import * as Build from "../../support/consensus/Build.ts"
 import { follower, index, leader, type Subject, term } from "../../support/consensus/Harness.ts"
-import { at, noTrailingEntries } from "../../support/consensus/Snapshots.ts"
+import { noTrailingEntries } from "../../support/consensus/Snapshots.ts"
 
 const MiB = 2 ** 20
+
+/** How a rejection says that the follower's log is too short: with the first missing index, and term 0. */
+const logEndsAt = (lastIndex: number) => ({ index: lastIndex + 1, term: 0 })
 
 /**
  * The leader of term 3, with a snapshot up to index 10 and its no-op at 11. n2 has rejected its first probe,
  * because n2's log ends at index 2. So n2 needs the compacted entries 3 to 10.
  */
 const leaderWithLaggingPeer = (config: Partial<ResolvedConfig> = {}): Subject => {
-  const node = leader({ term: 3, snapshot: at(10, 1), config })
+  const node = leader({ term: 3, snapshot: { index: 10, term: 1 }, config })
+  // Taking the probe marks it as sent.
   node.takeAppendsTo("n2")
-  return node.receives("n2", Build.rejected({ term: 3, prev: 10, conflict: at(3, 0) }))
+  return node.receives("n2", Build.rejected({ term: 3, prev: 10, conflict: logEndsAt(2) }))
 }
 
-/** The leader has read the entries `first` to `last`, all of term 1, from its disk as a page for n2. */
-const readPage = (node: Subject, first: number, last: number): Subject => {
+/** Hands the leader a page for n2, as if read from its disk: the entries `first` to `last`, all of term 1. */
+const deliverPage = (node: Subject, { first, last }: { first: number; last: number }): Subject => {
   const terms = Array.from({ length: last + 1 - first }, () => 1)
   const blocks = Build.blocks(terms, first)
-  const page = RaftLog.fromBlocks(blocks, Build.logBase(at(first - 1, 1)))
+  const page = RaftLog.fromBlocks(blocks, Build.logBase({ index: first - 1, term: 1 }))
   return node.happens({ _tag: "PageRead", term: term(3), peer: "n2", page })
 }
 
-/** `peer` tells the leader that it has all entries up to `match`. */
-const acknowledge = (node: Subject, peer: string, match: number): Subject =>
-  node.receives(peer, Build.accepted({ term: 3, match }))
+/** The peer `by` tells the leader that it has all entries up to the index `upTo`. */
+const acknowledge = (node: Subject, { by, upTo }: { by: string; upTo: number }): Subject =>
+  node.receives(by, Build.accepted({ term: 3, match: upTo }))
 
 /** Sends the appends that are due for n2. Describes each as "3-6", or as "after 2" if it has no entries. */
 const sendAppends = (node: Subject): ReadonlyArray<string> =>
@@ -49,67 +53,64 @@ const sendAppends = (node: Subject): ReadonlyArray<string> =>
     return last ? `${message.prevLogIndex + 1}-${LogEntry.lastIndex(last)}` : `after ${message.prevLogIndex}`
   })
 
-/** Whether n2's next entry is neither in the leader's log nor in the page that was read for n2. */
-const needsPageOrSnapshot = (node: Subject): boolean => node.needsPageOrSnapshot("n2")
-
 describe("a leader that serves a peer from pages", () => {
   it("sends one page after the other, and then continues with its log in memory", () => {
     const node = leaderWithLaggingPeer()
-    expect(needsPageOrSnapshot(node)).toBe(true)
+    expect(node.needsPageOrSnapshot("n2")).toBe(true)
 
     // The first page is sent as a probe.
-    readPage(node, 3, 6)
-    expect(needsPageOrSnapshot(node)).toBe(false)
+    deliverPage(node, { first: 3, last: 6 })
+    expect(node.needsPageOrSnapshot("n2")).toBe(false)
     expect(sendAppends(node)).toEqual(["3-6"])
 
     // Until the next page is read, heartbeats continue from the end of the first.
-    acknowledge(node, "n2", 6)
-    expect(needsPageOrSnapshot(node)).toBe(true)
+    acknowledge(node, { by: "n2", upTo: 6 })
+    expect(node.needsPageOrSnapshot("n2")).toBe(true)
     expect(sendAppends(node.firesHeartbeatTimer())).toEqual(["after 6"])
 
     // The last page and the no-op are sent without waiting for a reply in between. Then the page is released.
-    readPage(node, 7, 10)
+    deliverPage(node, { first: 7, last: 10 })
     expect(sendAppends(node)).toEqual(["7-10", "11-11"])
-    acknowledge(node, "n2", 11)
+    acknowledge(node, { by: "n2", upTo: 11 })
     expect(node.progress("n2").page).toBeUndefined()
   })
 
   it("does not use a page that begins after the peer's next entry", () => {
-    const node = readPage(leaderWithLaggingPeer(), 4, 6)
-    expect(needsPageOrSnapshot(node)).toBe(true)
+    const node = deliverPage(leaderWithLaggingPeer(), { first: 4, last: 6 })
+    expect(node.needsPageOrSnapshot("n2")).toBe(true)
     // Without a usable page, the leader doesn't know the term of the peer's last entry, so it names index 0.
     expect(sendAppends(node.firesHeartbeatTimer())).toEqual(["after 0"])
   })
 
   it("does not use a page once the peer's next entry is obsolete", () => {
-    const node = readPage(leaderWithLaggingPeer(), 3, 6)
+    const node = deliverPage(leaderWithLaggingPeer(), { first: 3, last: 6 })
     // With n3's help the no-op is committed, and the leader takes a new snapshot. That alone changes nothing.
-    acknowledge(node, "n3", 11)
-    node.takesSnapshot(at(11, 3))
-    expect(needsPageOrSnapshot(node)).toBe(false)
+    acknowledge(node, { by: "n3", upTo: 11 })
+    node.takesSnapshot({ index: 11, term: 3 })
+    expect(node.needsPageOrSnapshot("n2")).toBe(false)
 
     const withObsolete = { ...node.state, snapshot: { ...node.state.snapshot!, obsoleteIndex: index(3) } }
     expect(CatchUp.needsPageOrSnapshot(withObsolete, "n2")).toBe(true)
   })
 
   it("notices that a reconnected peer has lost entries, even if the peer has first accepted a heartbeat", () => {
-    const node = readPage(leaderWithLaggingPeer(), 3, 6)
-    acknowledge(node, "n2", 6)
+    const node = deliverPage(leaderWithLaggingPeer(), { first: 3, last: 6 })
+    acknowledge(node, { by: "n2", upTo: 6 })
     node.happens({ _tag: "PeerLost", peer: "n2" })
 
     // The page is gone, so the heartbeat names index 0. Every log matches that, so the reply proves nothing.
     expect(sendAppends(node.firesHeartbeatTimer())).toEqual(["after 0"])
-    acknowledge(node, "n2", 0)
+    acknowledge(node, { by: "n2", upTo: 0 })
 
     // n2 rejects the next page, because its log ends at index 2 again. The leader goes back to there.
-    readPage(node, 7, 10)
+    deliverPage(node, { first: 7, last: 10 })
     expect(sendAppends(node)).toEqual(["7-10"])
-    node.receives("n2", Build.rejected({ term: 3, prev: 6, conflict: at(3, 0) }))
+    node.receives("n2", Build.rejected({ term: 3, prev: 6, conflict: logEndsAt(2) }))
     expect(node.progress("n2")).toMatchObject({ matchIndex: 0, nextIndex: 3 })
   })
 
   it("drops the page when the connection breaks", () => {
-    const node = readPage(leaderWithLaggingPeer(), 3, 6)
+    const node = deliverPage(leaderWithLaggingPeer(), { first: 3, last: 6 })
     node.happens({ _tag: "PeerLost", peer: "n2" })
     expect(node.progress("n2").page).toBeUndefined()
   })
@@ -119,38 +120,40 @@ describe("a leader that serves a peer from pages", () => {
 describe("the limit on bytes in flight", () => {
   it("counts the entries of earlier pages", () => {
     // A first page ends the probing.
-    const node = readPage(leaderWithLaggingPeer({ maxInflightBytes: 1 }), 3, 4)
-    sendAppends(node)
-    acknowledge(node, "n2", 4)
+    const node = deliverPage(leaderWithLaggingPeer({ maxInflightBytes: 1 }), { first: 3, last: 4 })
+    expect(sendAppends(node)).toEqual(["3-4"])
+    acknowledge(node, { by: "n2", upTo: 4 })
 
-    readPage(node, 5, 6)
+    deliverPage(node, { first: 5, last: 6 })
     expect(sendAppends(node)).toEqual(["5-6"])
-    readPage(node, 7, 8)
+    deliverPage(node, { first: 7, last: 8 })
     expect(sendAppends(node)).toEqual([])
-    acknowledge(node, "n2", 6)
+    acknowledge(node, { by: "n2", upTo: 6 })
     expect(sendAppends(node)).toEqual(["7-8"])
   })
 
   it("counts entries that were compacted after they were sent", () => {
     // With `noTrailingEntries`, a snapshot removes all the entries that it covers from memory.
     const node = leader({ term: 3, config: { ...noTrailingEntries, maxInflightBytes: 1 } })
-    acknowledge(node, "n2", 1)
+    acknowledge(node, { by: "n2", upTo: 1 })
     expect(sendAppends(node.proposes("a"))).toEqual(["2-2"])
 
     // Entry 2 is committed with n3's help, and is compacted while it is still in flight to n2.
-    acknowledge(node, "n3", 2)
-    node.takesSnapshot(at(2, 3))
+    acknowledge(node, { by: "n3", upTo: 2 })
+    node.takesSnapshot({ index: 2, term: 3 })
     expect(sendAppends(node.proposes("b"))).toEqual([])
-    acknowledge(node, "n2", 2)
+    acknowledge(node, { by: "n2", upTo: 2 })
     expect(sendAppends(node)).toEqual(["3-3"])
   })
 })
 
-it("a follower's rejection does not ask for entries that it has committed", () => {
-  const node = follower({ term: 3, log: [1, 1, 1, 1, 1], committed: 3 })
-  node.receives("n2", Build.appendEntries({ term: 3, prev: at(5, 2) }))
-  // The conflicting term begins at index 1, but the first uncommitted entry is 4.
-  expect(node.sent).toMatchObject([["n2", { conflictTerm: 1, conflictIndex: 4 }]])
+describe("a follower that rejects an append", () => {
+  it("does not ask for entries that it has committed, which the leader may have compacted", () => {
+    const node = follower({ term: 3, log: [1, 1, 1, 1, 1], committed: 3 })
+    node.receives("n2", Build.appendEntries({ term: 3, prev: { index: 5, term: 2 } }))
+    // The conflicting term begins at index 1, but the first uncommitted entry is 4.
+    expect(node.sent).toMatchObject([["n2", { conflictTerm: 1, conflictIndex: 4 }]])
+  })
 })
 
 describe("a snapshot is cheaper than the missing entries", () => {
@@ -168,7 +171,9 @@ describe("a snapshot is cheaper than the missing entries", () => {
   })
 
   it("only if the size of the state is known", () => {
-    expect(CatchUp.isSnapshotCheaper(1e12, undefined)).toBe(false)
+    const terabyte = 1e12
+    const unknownStateBytes = undefined
+    expect(CatchUp.isSnapshotCheaper(terabyte, unknownStateBytes)).toBe(false)
   })
 })
 
@@ -188,7 +193,7 @@ describe("of its compacted entries, a node retains", () => {
       trailingBytes: trailingMiB * MiB
     }) / MiB
 
-  const compactedFollower = (config = {}) => follower({ term: 3, snapshot: at(10, 1), config })
+  const compactedFollower = (config = {}) => follower({ term: 3, snapshot: { index: 10, term: 1 }, config })
 
   it("twice the size of its state, or 1 MiB if the state is empty", () => {
     expect(retainedMiB(compactedFollower())).toBe(2 * usualStateMiB)
@@ -200,17 +205,22 @@ describe("of its compacted entries, a node retains", () => {
     expect(retainedMiB(compactedFollower({ snapshotTrailingEntries: 5 }), { trailingMiB: 3 })).toBe(3)
   })
 
-  it("everything while it leads a peer that is behind, until that peer has caught up or is long silent", () => {
-    /** A leader of which only n2 is behind. */
-    const serving = (config = {}) => acknowledge(leaderWithLaggingPeer(config), "n3", 11)
-    // The leader gives up on a peer after 60 election timeouts, which are 100 ms long here.
-    const maxSilenceMillis = 60 * 100
+  /** A leader of which only n2 is behind. */
+  const serving = (config = {}) => acknowledge(leaderWithLaggingPeer(config), { by: "n3", upTo: 11 })
 
+  it("everything while it leads a peer that is behind, whatever snapshotTrailingEntries says", () => {
     expect(retainedMiB(serving())).toBe(Infinity)
     expect(retainedMiB(serving(noTrailingEntries))).toBe(Infinity)
-    expect(retainedMiB(serving().waits(maxSilenceMillis))).toBe(Infinity)
+  })
 
+  it("the usual amount again once that peer has been silent for more than 60 election timeouts", () => {
+    const electionTimeoutMillis = 100
+    const maxSilenceMillis = 60 * electionTimeoutMillis
+    expect(retainedMiB(serving().waits(maxSilenceMillis))).toBe(Infinity)
     expect(retainedMiB(serving().waits(maxSilenceMillis + 1))).toBe(2 * usualStateMiB)
-    expect(retainedMiB(acknowledge(serving(), "n2", 10))).toBe(2 * usualStateMiB)
+  })
+
+  it("the usual amount again once that peer has all the compacted entries", () => {
+    expect(retainedMiB(acknowledge(serving(), { by: "n2", upTo: 10 }))).toBe(2 * usualStateMiB)
   })
 })

@@ -15,6 +15,9 @@ import { follower, leader, type Subject } from "../../support/consensus/Harness.
 
 const electionTimeoutMillis = 100
 const heartbeatMillis = 20
+const heartbeatsPerTimeout = electionTimeoutMillis / heartbeatMillis
+/** Long enough for any timeout to have expired. */
+const veryLongMillis = 100 * electionTimeoutMillis
 
 /** Lets `count` heartbeat intervals pass, in which no peer answers. */
 const sendUnansweredHeartbeats = (node: Subject, count: number): void => {
@@ -22,6 +25,10 @@ const sendUnansweredHeartbeats = (node: Subject, count: number): void => {
 }
 
 describe("check quorum (thesis, section 6.2)", () => {
+  // Several tests let peers answer part of the way through the first election timeout, and check at its end.
+  const untilAnswerMillis = 60
+  const restOfTimeoutMillis = electionTimeoutMillis - untilAnswerMillis
+
   it("a leader steps down without a new term when no quorum has answered for an election timeout", () => {
     const node = leader({ term: 4 })
       .waits(electionTimeoutMillis - 1)
@@ -33,8 +40,9 @@ describe("check quorum (thesis, section 6.2)", () => {
   })
 
   it("a leader that steps down refuses waiting reads and the next command", () => {
-    const node = leader({ term: 4 }).reads(1).waits(electionTimeoutMillis).firesHeartbeatTimer()
-    expect(node.actionsOf("ReadsRefused")).toEqual([{ _tag: "ReadsRefused", readIds: [1] }])
+    const readId = 1
+    const node = leader({ term: 4 }).reads(readId).waits(electionTimeoutMillis).firesHeartbeatTimer()
+    expect(node.actionsOf("ReadsRefused")).toEqual([{ _tag: "ReadsRefused", readIds: [readId] }])
     node.proposes("a")
     expect(node.actions).toEqual([{ _tag: "ProposalsRefused", reason: "NotLeader" }])
   })
@@ -48,26 +56,26 @@ describe("check quorum (thesis, section 6.2)", () => {
   ])(
     "with $voters voters, of which $answering answer, the leader keeps its role: $leads",
     ({ voters, answering, leads }) => {
-      const node = leader({ term: 4, voters, learners: 1 }).waits(60)
+      const node = leader({ term: 4, voters, learners: 1 }).waits(untilAnswerMillis)
       // The learner answers too, but must not count.
       const learner = `n${voters + 1}`
       for (const peer of [...answering, learner]) node.receives(peer, Build.accepted({ term: 4, match: 0 }))
-      node.waits(40).firesHeartbeatTimer()
+      node.waits(restOfTimeoutMillis).firesHeartbeatTimer()
       expect(node.role).toBe(leads ? "Leader" : "Follower")
     }
   )
 
   it("a rejected append counts as an answer", () => {
-    const node = leader({ term: 4, log: [1] }).waits(60)
+    const node = leader({ term: 4, log: [1] }).waits(untilAnswerMillis)
     node.receives("n2", Build.rejected({ term: 4, prev: 1, conflict: { index: 1, term: 0 } }))
-    expect(node.waits(40).firesHeartbeatTimer().role).toBe("Leader")
+    expect(node.waits(restOfTimeoutMillis).firesHeartbeatTimer().role).toBe("Leader")
   })
 
   it("an answer of an earlier term does not count", () => {
     const node = leader({ term: 4 })
-      .waits(60)
+      .waits(untilAnswerMillis)
       .receives("n2", Build.accepted({ term: 3, match: 1 }))
-    expect(node.waits(40).firesHeartbeatTimer().role).toBe("Follower")
+    expect(node.waits(restOfTimeoutMillis).firesHeartbeatTimer().role).toBe("Follower")
   })
 
   it("a leader does not count a pause of its own process as silence of its followers", () => {
@@ -79,16 +87,16 @@ describe("check quorum (thesis, section 6.2)", () => {
       .firesHeartbeatTimer()
     expect(node.role).toBe("Leader")
     // If no answers arrive after the pause, the leader steps down as usual.
-    sendUnansweredHeartbeats(node, 5)
+    sendUnansweredHeartbeats(node, heartbeatsPerTimeout)
     expect(node.role).toBe("Follower")
   })
 
   it("a pause of the process does not reset the time without answers before it", () => {
     const node = leader({ term: 4 })
-    // The silence lasts 80 ms before the pause, and one more heartbeat interval after it completes the
-    // timeout.
-    sendUnansweredHeartbeats(node, 3)
-    expect(node.waits(heartbeatMillis).pauses(1000).firesHeartbeatTimer().role).toBe("Leader")
+    // When the pause begins, the silence is one heartbeat interval short of the timeout.
+    sendUnansweredHeartbeats(node, heartbeatsPerTimeout - 2)
+    node.waits(heartbeatMillis)
+    expect(node.pauses(1000).firesHeartbeatTimer().role).toBe("Leader")
     expect(node.waits(heartbeatMillis).firesHeartbeatTimer().role).toBe("Follower")
   })
 
@@ -103,7 +111,36 @@ describe("check quorum (thesis, section 6.2)", () => {
     expect(node.waits(heartbeatMillis).firesHeartbeatTimer().state).toBe(state)
   })
 
-  it("a node's last contact is when a quorum last answered it, or, once it follows, its leader's last message", () => {
+  it("a leader that is the only voter never steps down", () => {
+    const node = leader({ term: 4, voters: 1, learners: 1 }).waits(veryLongMillis).firesHeartbeatTimer()
+    expect(node.role).toBe("Leader")
+  })
+
+  it("without CheckQuorum a leader keeps its role although no follower answers", () => {
+    const node = leader({ term: 4, config: { checkQuorum: false } })
+      .waits(veryLongMillis)
+      .firesHeartbeatTimer()
+    expect(node.role).toBe("Leader")
+  })
+
+  it("a leader that has stepped down grants a pre-vote to another node", () => {
+    const node = leader({ term: 4, config: { preVote: true } })
+      .waits(electionTimeoutMillis)
+      .firesHeartbeatTimer()
+    node.receives("n2", Build.preVote({ term: 5, last: { index: 1, term: 4 } }))
+    expect(node.sent).toEqual([["n2", Build.preVoteReply({ term: 4, requestedTerm: 5, granted: true })]])
+  })
+
+  it("a leader that can send but not receive steps down and stops sending appends", () => {
+    const node = leader({ term: 4 })
+    sendUnansweredHeartbeats(node, heartbeatsPerTimeout)
+    expect(node.role).toBe("Follower")
+    expect(node.takeAppendsTo("n2")).toEqual([])
+  })
+})
+
+describe("a node's last contact with its cluster", () => {
+  it("is when a quorum last answered it, or, once it follows, its leader's last message", () => {
     const node = leader({ term: 4 })
     const electedMillis = node.nowMillis
     const lastContactAt = (nowMillis: number) => StepDown.lastContactMillis(node.state, nowMillis)
@@ -122,35 +159,9 @@ describe("check quorum (thesis, section 6.2)", () => {
     expect(lastContactAt(electedMillis + 100)).toBe(electedMillis + 50)
   })
 
-  it("a follower that has never heard from a leader has no last contact", () => {
-    expect(StepDown.lastContactMillis(follower({ term: 4 }).state, 80)).toBe(Number.NEGATIVE_INFINITY)
-  })
-
-  it("a leader that is the only voter never steps down", () => {
-    const node = leader({ term: 4, voters: 1, learners: 1 }).waits(10_000).firesHeartbeatTimer()
-    expect(node.role).toBe("Leader")
-  })
-
-  it("without CheckQuorum a leader keeps its role although no follower answers", () => {
-    const node = leader({ term: 4, config: { checkQuorum: false } })
-      .waits(10_000)
-      .firesHeartbeatTimer()
-    expect(node.role).toBe("Leader")
-  })
-
-  it("a leader that has stepped down grants a pre-vote to another node", () => {
-    const node = leader({ term: 4, config: { preVote: true } })
-      .waits(electionTimeoutMillis)
-      .firesHeartbeatTimer()
-    node.receives("n2", Build.preVote({ term: 5, last: { index: 1, term: 4 } }))
-    expect(node.sent).toEqual([["n2", Build.preVoteReply({ term: 4, requestedTerm: 5, granted: true })]])
-  })
-
-  it("a leader that can send but not receive steps down and stops sending, so that the others can elect a leader", () => {
-    const node = leader({ term: 4 })
-    sendUnansweredHeartbeats(node, 5)
-    expect(node.role).toBe("Follower")
-    expect(node.takeAppendsTo("n2")).toEqual([])
+  it("is infinitely long ago for a follower that has never heard from a leader", () => {
+    const node = follower({ term: 4 }).waits(80)
+    expect(StepDown.lastContactMillis(node.state, node.nowMillis)).toBe(Number.NEGATIVE_INFINITY)
   })
 })
 
@@ -161,7 +172,7 @@ describe("a leader whose own disk hangs", () => {
    * Sends heartbeats for `millis`, or until the leader steps down. Both peers answer each of them, and
    * acknowledge the entries up to `match`: by default all, so that they are ahead of the leader's disk.
    */
-  const leadsFor = (
+  const runAnsweredHeartbeats = (
     node: Subject,
     millis: number,
     { match }: { match: number } = { match: node.state.log.lastIndex }
@@ -174,17 +185,20 @@ describe("a leader whose own disk hangs", () => {
     return node
   }
 
+  /** A leader whose write of a command has just begun, right after a heartbeat, and will never finish. */
+  const leaderWithHungWrite = () => leader({ term: 4 }).withSlowDisk().firesHeartbeatTimer().proposes("a")
+
   it("steps down after an election timeout, although a quorum answers its heartbeats", () => {
-    const node = leader({ term: 4 }).withSlowDisk().firesHeartbeatTimer().proposes("a")
-    expect(leadsFor(node, almostTimeoutMillis).role).toBe("Leader")
-    expect(leadsFor(node, heartbeatMillis).role).toBe("Follower")
+    const node = leaderWithHungWrite()
+    expect(runAnsweredHeartbeats(node, almostTimeoutMillis).role).toBe("Leader")
+    expect(runAnsweredHeartbeats(node, heartbeatMillis).role).toBe("Follower")
   })
 
   it("sends TimeoutNow to a peer with all committed entries at the moment when it steps down", () => {
-    const node = leader({ term: 4 }).withSlowDisk().firesHeartbeatTimer().proposes("a")
-    leadsFor(node, almostTimeoutMillis)
+    const node = leaderWithHungWrite()
+    runAnsweredHeartbeats(node, almostTimeoutMillis)
     expect(node.sent.filter(([, message]) => message._tag === "TimeoutNow")).toEqual([])
-    leadsFor(node, heartbeatMillis)
+    runAnsweredHeartbeats(node, heartbeatMillis)
     expect(node.sent).toEqual([["n2", { _tag: "TimeoutNow", term: 4 }]])
   })
 
@@ -192,14 +206,16 @@ describe("a leader whose own disk hangs", () => {
     const node = leader({ term: 4, config: { checkQuorum: false } })
       .withSlowDisk()
       .proposes("a")
-    expect(leadsFor(node, 2 * electionTimeoutMillis).role).toBe("Follower")
+    expect(runAnsweredHeartbeats(node, 2 * electionTimeoutMillis).role).toBe("Follower")
   })
 
   it("keeps its role while the disk is slow but finishes writes", () => {
     const node = leader({ term: 4 }).withSlowDisk()
     for (let write = 0; write < 10; write++) {
       node.proposes("a").proposes("b")
-      expect(leadsFor(node, almostTimeoutMillis).persists(1).role).toBe("Leader")
+      runAnsweredHeartbeats(node, almostTimeoutMillis)
+      // Only the oldest write finishes, so the disk falls further behind each time.
+      expect(node.persists(1).role).toBe("Leader")
     }
   })
 
@@ -207,10 +223,12 @@ describe("a leader whose own disk hangs", () => {
     const node = leader({ term: 4, learners: 1 }).withSlowDisk().proposes("a")
     // Only the learner n4 has the new entry, and it could not take over. The voters have only the no-op.
     node.receives("n4", Build.accepted({ term: 4, match: 2 }))
-    expect(leadsFor(node, 5000, { match: 1 }).role).toBe("Leader")
+    expect(runAnsweredHeartbeats(node, 5000, { match: 1 }).role).toBe("Leader")
     // Now the voters have the new entry too.
-    expect(leadsFor(node, almostTimeoutMillis).role).toBe("Leader")
-    expect(leadsFor(node, heartbeatMillis).sent).toEqual([["n2", { _tag: "TimeoutNow", term: 4 }]])
+    expect(runAnsweredHeartbeats(node, almostTimeoutMillis).role).toBe("Leader")
+    expect(runAnsweredHeartbeats(node, heartbeatMillis).sent).toEqual([
+      ["n2", { _tag: "TimeoutNow", term: 4 }]
+    ])
   })
 
   // The limit is four times the slower of the last two writes, but between 1 and 20 election timeouts.
@@ -228,50 +246,55 @@ describe("a leader whose own disk hangs", () => {
         .reportsWriteTimes(...writes)
         .firesHeartbeatTimer()
         .proposes("a")
-      expect(leadsFor(node, limit - heartbeatMillis).role).toBe("Leader")
-      expect(leadsFor(node, heartbeatMillis).sent).toEqual([["n2", { _tag: "TimeoutNow", term: 4 }]])
+      expect(runAnsweredHeartbeats(node, limit - heartbeatMillis).role).toBe("Leader")
+      expect(runAnsweredHeartbeats(node, heartbeatMillis).sent).toEqual([
+        ["n2", { _tag: "TimeoutNow", term: 4 }]
+      ])
     }
   )
 
   it("does not count a pause of the process, but counts the time before it", () => {
-    const node = leader({ term: 4 }).withSlowDisk().firesHeartbeatTimer().proposes("a")
-    // The write has hung for 80 ms when the pause begins.
-    expect(leadsFor(node, 60).waits(heartbeatMillis).pauses(1000).firesHeartbeatTimer().role).toBe("Leader")
-    expect(leadsFor(node, heartbeatMillis).role).toBe("Follower")
+    const node = leaderWithHungWrite()
+    // When the pause begins, the write has hung for one heartbeat interval less than the timeout.
+    runAnsweredHeartbeats(node, almostTimeoutMillis - heartbeatMillis)
+    node.waits(heartbeatMillis)
+    expect(node.pauses(1000).firesHeartbeatTimer().role).toBe("Leader")
+    expect(runAnsweredHeartbeats(node, heartbeatMillis).role).toBe("Follower")
   })
 
   it("does not count the time in which slow queries block its event loop, but still notices a disk that hangs", () => {
-    const node = leader({ term: 4 }).withSlowDisk().firesHeartbeatTimer().proposes("a")
-    // Each round takes 70 ms, of which a query blocks 50. So only the fifth completes the election timeout.
-    const roleAfterRound = () =>
-      node
-        .waits(heartbeatMillis)
-        .pauses(50)
-        .receives("n2", Build.accepted({ term: 4, match: 2 }))
-        .firesHeartbeatTimer().role
-    const roles = Array.from({ length: 5 }, roleAfterRound)
+    const node = leaderWithHungWrite()
+    const blockedMillis = 50
+    // In each round only the heartbeat interval counts, so it takes five rounds to complete the timeout.
+    const roles: Array<string> = []
+    for (let round = 0; round < heartbeatsPerTimeout; round++) {
+      node.waits(heartbeatMillis).pauses(blockedMillis)
+      node.receives("n2", Build.accepted({ term: 4, match: 2 })).firesHeartbeatTimer()
+      roles.push(node.role)
+    }
     expect(roles).toEqual(["Leader", "Leader", "Leader", "Leader", "Follower"])
   })
 
   it("keeps its role while there is nothing to write", () => {
-    expect(leadsFor(leader({ term: 4 }).withSlowDisk(), 1000).role).toBe("Leader")
+    expect(runAnsweredHeartbeats(leader({ term: 4 }).withSlowDisk(), 1000).role).toBe("Leader")
   })
 
   it("counts from the start of the unfinished write, not from the end of the last finished one", () => {
-    const node = leadsFor(leader({ term: 4 }).withSlowDisk(), 1000).proposes("a")
-    expect(leadsFor(node, almostTimeoutMillis).role).toBe("Leader")
+    const node = runAnsweredHeartbeats(leader({ term: 4 }).withSlowDisk(), 1000).proposes("a")
+    expect(runAnsweredHeartbeats(node, almostTimeoutMillis).role).toBe("Leader")
   })
 
   it("does not step down if it is the only voter", () => {
     const node = leader({ term: 4, voters: 1, learners: 1 }).withSlowDisk().proposes("a")
-    expect(node.waits(10_000).firesHeartbeatTimer().waits(10_000).firesHeartbeatTimer().role).toBe("Leader")
+    expect(
+      node.waits(veryLongMillis).firesHeartbeatTimer().waits(veryLongMillis).firesHeartbeatTimer().role
+    ).toBe("Leader")
   })
 
   it("after stepping down, requests no votes until its disk has stored its own vote", () => {
-    const node = leadsFor(
-      leader({ term: 4 }).withSlowDisk().proposes("a"),
-      2 * electionTimeoutMillis
-    ).timesOut()
+    const node = leader({ term: 4 }).withSlowDisk().proposes("a")
+    runAnsweredHeartbeats(node, 2 * electionTimeoutMillis)
+    node.timesOut()
     node.receives("n2", Build.preVoteReply({ term: 4, requestedTerm: 5, granted: true }))
     expect([node.role, node.voteRequestFor("n2")]).toEqual(["Candidate", undefined])
     expect(node.persists().voteRequestFor("n2")).toMatchObject({ _tag: "RequestVote", term: 5 })

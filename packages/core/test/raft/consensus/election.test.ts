@@ -14,6 +14,14 @@ import * as NodeState from "../../../src/internal/raft/consensus/NodeState.ts"
 import * as Build from "../../support/consensus/Build.ts"
 import { candidate, follower, followerOf, leader, preCandidate } from "../../support/consensus/Harness.ts"
 
+// The harness's settings.
+const electionTimeoutMillis = 100
+const heartbeatMillis = 20
+
+/** A heartbeat from the leader of `term`, for a follower whose log is empty. */
+const heartbeatOf = ({ term }: { term: number }) =>
+  Build.appendEntries({ term, prev: Build.beforeFirstEntry })
+
 const withoutPreVote = { config: { preVote: false } }
 
 /** A membership with these voters. A joint one without outgoing voters needs only their majority. */
@@ -59,7 +67,7 @@ describe("terms (section 5.1)", () => {
     expect(node.sent).toEqual([["n2", Build.staleTerm(5)]])
     // The append has neither changed the log nor postponed the election.
     expect(node.log).toEqual([1])
-    expect(node.electionDeadlineMillis).toBe(100)
+    expect(node.electionDeadlineMillis).toBe(electionTimeoutMillis)
   })
 
   it("replies of an old term change nothing", () => {
@@ -70,6 +78,69 @@ describe("terms (section 5.1)", () => {
   })
 })
 
+describe("the election timer (section 5.2)", () => {
+  it("a node without a leader draws a new election timeout from [t, 2t) each time", () => {
+    const node = follower({ term: 3 })
+    expect(node.electionDeadlineMillis).toBe(electionTimeoutMillis)
+    // Each timeout lasts t * (1 + jitter).
+    node.jitter = 0.5
+    node.timesOut()
+    expect(node.electionDeadlineMillis - node.nowMillis).toBe(150)
+    node.jitter = 0.99
+    node.timesOut()
+    expect(node.electionDeadlineMillis - node.nowMillis).toBe(199)
+  })
+
+  // To avoid split votes, the followers of a leader take turns. Each waits t, plus one _slot_ for each other
+  // follower that comes before it, here in the order of their ids. A slot is normally a heartbeat interval.
+  // n00 and n01 come before n1, but the leader has no slot.
+  it.each([
+    { leaderId: "n00", slotsBefore: 1 },
+    { leaderId: "n5", slotsBefore: 2 }
+  ])(
+    "a follower of $leaderId waits for $slotsBefore other slots, and times out in the first half of its own",
+    ({ leaderId, slotsBefore }) => {
+      const slotMillis = 10
+      const slotStartMillis = electionTimeoutMillis + slotsBefore * slotMillis
+      const membership = withVoters(["n00", "n01", "n1", "n2", "n3", "n4", "n5"])
+      const node = follower({ term: 3, membership, config: { heartbeatIntervalMillis: slotMillis } })
+
+      node.jitter = 0
+      node.receives(leaderId, heartbeatOf({ term: 3 }))
+      expect(node.electionDeadlineMillis).toBe(slotStartMillis)
+
+      // The highest jitter gives the last millisecond of the slot's first half.
+      node.jitter = 0.99
+      node.receives(leaderId, heartbeatOf({ term: 3 }))
+      expect(node.electionDeadlineMillis).toBe(slotStartMillis + slotMillis / 2 - 1)
+    }
+  )
+
+  it("with many voters the slots shrink, so that the last follower still times out before 2t", () => {
+    // The ids m10 to m49 all come before n1.
+    const voters = Array.from({ length: 40 }, (_, position) => `m${10 + position}`)
+    const node = follower({ term: 3, membership: withVoters([...voters, "n1"]) })
+    node.jitter = 0.99
+    node.receives("m10", heartbeatOf({ term: 3 }))
+    expect(node.electionDeadlineMillis).toBeGreaterThan(1.9 * electionTimeoutMillis)
+    expect(node.electionDeadlineMillis).toBeLessThan(2 * electionTimeoutMillis)
+  })
+
+  it("an election timer that fires before the current deadline changes nothing", () => {
+    const node = followerOf("n2", { term: 3 }).waits(electionTimeoutMillis - 1)
+    const before = node.state
+    expect(node.happens({ _tag: "ElectionDue" }).state).toBe(before)
+  })
+
+  it("a heartbeat of the leader postpones the election timeout, but one of an old term does not", () => {
+    const node = followerOf("n2", { term: 3 }).waits(50)
+    node.receives("n2", heartbeatOf({ term: 3 }))
+    expect(node.electionDeadlineMillis).toBe(50 + electionTimeoutMillis)
+    node.waits(50).receives("n3", heartbeatOf({ term: 2 }))
+    expect(node.electionDeadlineMillis).toBe(50 + electionTimeoutMillis)
+  })
+})
+
 describe("candidates (section 5.2)", () => {
   it("a follower without messages for an election timeout increments its term, votes for itself and requests all votes", () => {
     const node = follower({ term: 3, log: [1, 3], ...withoutPreVote }).timesOut()
@@ -77,67 +148,12 @@ describe("candidates (section 5.2)", () => {
     expect(node.state.currentTerm).toBe(4)
     expect(node.state.votedFor).toBe("n1")
     // The request carries the candidate's wall clock, and one election timeout has passed.
-    const request = { ...Build.requestVote({ term: 4, last: { index: 2, term: 3 } }), wallMillis: 100 }
+    const request = {
+      ...Build.requestVote({ term: 4, last: { index: 2, term: 3 } }),
+      wallMillis: electionTimeoutMillis
+    }
     expect(node.voteRequestFor("n2")).toEqual(request)
     expect(node.voteRequestFor("n3")).toEqual(request)
-  })
-
-  it("a node without a leader draws a new election timeout from [t, 2t) each time", () => {
-    const node = follower({ term: 3 })
-    expect(node.electionDeadlineMillis).toBe(100)
-    // Each new deadline is the previous one plus t * (1 + jitter).
-    node.jitter = 0.5
-    node.timesOut()
-    expect(node.electionDeadlineMillis).toBe(100 + 150)
-    node.jitter = 0.99
-    node.timesOut()
-    expect(node.electionDeadlineMillis).toBe(250 + 199)
-  })
-
-  // To avoid split votes, the followers of a leader take turns. Each waits t, plus one _slot_ for each other
-  // follower that comes before it, here in the order of their ids. A slot is normally a heartbeat interval.
-  it("the followers of a leader time out one after the other, each in the first half of its own slot", () => {
-    const slotMillis = 10
-    const membership = withVoters(["n00", "n01", "n1", "n2", "n3", "n4", "n5"])
-    // n00 and n01 come before n1, but the leader has no slot.
-    for (const { leaderId, slotsBefore } of [
-      { leaderId: "n00", slotsBefore: 1 },
-      { leaderId: "n5", slotsBefore: 2 }
-    ]) {
-      const node = follower({ term: 3, membership, config: { heartbeatIntervalMillis: slotMillis } })
-      for (const { jitter, millisIntoSlot } of [
-        { jitter: 0, millisIntoSlot: 0 },
-        { jitter: 0.99, millisIntoSlot: 4 }
-      ]) {
-        node.jitter = jitter
-        node.receives(leaderId, Build.appendEntries({ term: 3, prev: Build.beforeFirstEntry }))
-        expect(node.electionDeadlineMillis, leaderId).toBe(100 + slotsBefore * slotMillis + millisIntoSlot)
-      }
-    }
-  })
-
-  it("with many voters the slots shrink, so that the last follower still times out before 2t", () => {
-    // The ids m10 to m49 all come before n1.
-    const voters = Array.from({ length: 40 }, (_, position) => `m${10 + position}`)
-    const node = follower({ term: 3, membership: withVoters([...voters, "n1"]) })
-    node.jitter = 0.99
-    node.receives("m10", Build.appendEntries({ term: 3, prev: Build.beforeFirstEntry }))
-    expect(node.electionDeadlineMillis).toBeGreaterThan(190)
-    expect(node.electionDeadlineMillis).toBeLessThan(200)
-  })
-
-  it("an election timer that fires before the current deadline changes nothing", () => {
-    const node = followerOf("n2", { term: 3 }).waits(99)
-    const before = node.state
-    expect(node.happens({ _tag: "ElectionDue" }).state).toBe(before)
-  })
-
-  it("a heartbeat of the leader postpones the election timeout, but one of an old term does not", () => {
-    const node = followerOf("n2", { term: 3 }).waits(50)
-    node.receives("n2", Build.appendEntries({ term: 3, prev: Build.beforeFirstEntry }))
-    expect(node.electionDeadlineMillis).toBe(150)
-    node.waits(50).receives("n3", Build.appendEntries({ term: 2, prev: Build.beforeFirstEntry }))
-    expect(node.electionDeadlineMillis).toBe(150)
   })
 
   it.each([
@@ -153,11 +169,12 @@ describe("candidates (section 5.2)", () => {
       const node = candidate({ term: 4, voters })
       const vote = Build.voteReply({ term: 4, granted: true })
       const supporters = Array.from({ length: others }, (_, position) => `n${position + 2}`)
-      for (const peer of supporters.slice(0, -1)) node.receives(peer, vote)
+      const lastSupporter = supporters.pop()!
+      for (const peer of supporters) node.receives(peer, vote)
       // If n2 has already voted, its repeated vote must not make up for the missing one.
       if (others > 1) node.receives("n2", vote)
       expect(node.role).toBe("Candidate")
-      node.receives(supporters.at(-1)!, vote)
+      node.receives(lastSupporter, vote)
       expect(node.role).toBe("Leader")
     }
   )
@@ -174,7 +191,7 @@ describe("candidates (section 5.2)", () => {
 
   it("votes of learners and non-members do not count", () => {
     const node = candidate({ term: 4, learners: 2 })
-    // n4 and n5 are the learners.
+    // n4 and n5 are the learners, and the third is not a member.
     for (const other of ["n4", "n5", "stranger"]) {
       node.receives(other, Build.voteReply({ term: 4, granted: true }))
     }
@@ -194,6 +211,38 @@ describe("candidates (section 5.2)", () => {
     expect(node.role).toBe("Leader")
   })
 
+  it("a split vote ends with a new election in a new term", () => {
+    const node = candidate({ term: 4 }).receives("n2", Build.voteReply({ term: 4, granted: false }))
+    node.receives("n3", Build.voteReply({ term: 4, granted: false }))
+    expect(node.role).toBe("Candidate")
+    node.timesOut()
+    expect(node.role).toBe("PreCandidate")
+    node.receives("n2", Build.preVoteReply({ term: 4, requestedTerm: 5, granted: true }))
+    expect([node.role, node.state.currentTerm]).toEqual(["Candidate", 5])
+  })
+
+  it("a candidate that receives an append from the leader of its term becomes a follower", () => {
+    const node = candidate({ term: 4 }).receives(
+      "n3",
+      Build.appendEntries({ term: 4, prev: Build.beforeFirstEntry, entries: [4] })
+    )
+    expect(node.state.role).toMatchObject({ _tag: "Follower", leader: "n3" })
+    expect(node.state.votedFor).toBe("n1")
+    // The reply carries the node's wall clock, which advanced by a timeout when it became a candidate.
+    expect(node.sent).toEqual([
+      ["n3", { ...Build.accepted({ term: 4, match: 1 }), wallMillis: electionTimeoutMillis }]
+    ])
+  })
+
+  it("a leader drops an append from another node that claims to lead its term (Election Safety)", () => {
+    const node = leader({ term: 4 })
+    node.receives("n2", heartbeatOf({ term: 4 }))
+    expect(node.role).toBe("Leader")
+    expect(node.actionsOf("MessageDropped")).toMatchObject([{ reason: "Impossible" }])
+  })
+})
+
+describe("nodes that are not voters", () => {
   it.each([
     ["learner", asLearner],
     ["non-member", Build.joint({ voters: ["n2"], outgoing: ["n3"] })]
@@ -201,12 +250,13 @@ describe("candidates (section 5.2)", () => {
     const node = follower({ term: 3, membership })
     node.timesOut()
     expect(node.role).toBe("Follower")
-    expect(node.electionDeadlineMillis).toBe(200)
+    expect(node.electionDeadlineMillis).toBe(2 * electionTimeoutMillis)
   })
 
   // Candidates ask only voters, so the node is a voter in this candidate's configuration. The candidate may
   // need its vote, and will never get it. If the learner did not campaign, there might never be a leader.
   describe("a learner that a candidate asks for its vote", () => {
+    // The candidate's log is [1, 1].
     const last = { index: 2, term: 1 }
     const preVote = Build.preVote({ term: 4, last })
     const withNewerLog = { term: 3, log: [1, 2], membership: asLearner }
@@ -244,38 +294,10 @@ describe("candidates (section 5.2)", () => {
       expect(node.actionsOf("ReadsRefused")).toHaveLength(1)
 
       // The leader's next heartbeat makes it known again.
-      node.receives("n2", Build.appendEntries({ term: 3, prev: Build.beforeFirstEntry }))
+      node.receives("n2", heartbeatOf({ term: 3 }))
       expect(NodeState.leaderOf(node.state)).toBe("n2")
     }
   )
-
-  it("a split vote ends with a new election in a new term", () => {
-    const node = candidate({ term: 4 }).receives("n2", Build.voteReply({ term: 4, granted: false }))
-    node.receives("n3", Build.voteReply({ term: 4, granted: false }))
-    expect(node.role).toBe("Candidate")
-    node.timesOut()
-    expect(node.role).toBe("PreCandidate")
-    node.receives("n2", Build.preVoteReply({ term: 4, requestedTerm: 5, granted: true }))
-    expect([node.role, node.state.currentTerm]).toEqual(["Candidate", 5])
-  })
-
-  it("a candidate that receives an append from the leader of its term becomes a follower", () => {
-    const node = candidate({ term: 4 }).receives(
-      "n3",
-      Build.appendEntries({ term: 4, prev: Build.beforeFirstEntry, entries: [4] })
-    )
-    expect(node.state.role).toMatchObject({ _tag: "Follower", leader: "n3" })
-    expect(node.state.votedFor).toBe("n1")
-    // The reply carries the node's wall clock, which advanced by a timeout when it became a candidate.
-    expect(node.sent).toEqual([["n3", { ...Build.accepted({ term: 4, match: 1 }), wallMillis: 100 }]])
-  })
-
-  it("a leader drops an append from another node that claims to lead its term (Election Safety)", () => {
-    const node = leader({ term: 4 })
-    node.receives("n2", Build.appendEntries({ term: 4, prev: Build.beforeFirstEntry }))
-    expect(node.role).toBe("Leader")
-    expect(node.actionsOf("MessageDropped")).toMatchObject([{ reason: "Impossible" }])
-  })
 })
 
 describe("voting (sections 5.2 and 5.4.1)", () => {
@@ -330,7 +352,7 @@ describe("voting (sections 5.2 and 5.4.1)", () => {
     const node = follower({ term: 3 })
       .waits(60)
       .receives("n2", requestOf({ term: 4, log: [] }))
-    expect(node.electionDeadlineMillis).toBe(160)
+    expect(node.electionDeadlineMillis).toBe(60 + electionTimeoutMillis)
   })
 
   it("a node that refuses a vote does not postpone its election timeout, however high the candidate's term is", () => {
@@ -338,10 +360,10 @@ describe("voting (sections 5.2 and 5.4.1)", () => {
       .waits(60)
       .receives("n2", requestOf({ term: 9, log: [2, 2] }))
     expect(node.state.currentTerm).toBe(9)
-    expect(node.electionDeadlineMillis).toBe(100)
+    expect(node.electionDeadlineMillis).toBe(electionTimeoutMillis)
   })
 
-  it("a candidate with a higher term and an old log does not prevent the election of an up-to-date node", () => {
+  it("a node that has refused a candidate with a higher term and an old log can win the next term", () => {
     const node = follower({ term: 3, log: [3], ...withoutPreVote })
       .waits(60)
       .receives("n2", requestOf({ term: 9, log: [2, 2] }))
@@ -360,7 +382,7 @@ describe("leader stickiness (thesis, section 4.2.3)", () => {
   const voteRequest = Build.requestVote({ term: 9, last: { index: 9, term: 8 } })
 
   it("a candidate is ignored within an election timeout of the leader's last message", () => {
-    const node = followerOf("n2", { term: 3 }).waits(99)
+    const node = followerOf("n2", { term: 3 }).waits(electionTimeoutMillis - 1)
     const before = node.state
     node.receives("n3", voteRequest)
     expect(node.state).toBe(before)
@@ -369,9 +391,11 @@ describe("leader stickiness (thesis, section 4.2.3)", () => {
     expect(node.sent).toEqual([["n3", Build.voteReply({ term: 9, granted: true })]])
   })
 
-  it("a leader ignores a candidate while a quorum answers, and steps down for it when none does", () => {
+  it("a leader ignores a candidate until no quorum has answered for an election timeout, and then steps down", () => {
     // The election counts as the quorum's last answer.
-    const node = leader({ term: 3 }).waits(99).receives("n3", voteRequest)
+    const node = leader({ term: 3 })
+      .waits(electionTimeoutMillis - 1)
+      .receives("n3", voteRequest)
     expect(node.role).toBe("Leader")
     node.waits(1).receives("n3", voteRequest)
     expect(node.role).toBe("Follower")
@@ -401,7 +425,7 @@ describe("leader stickiness (thesis, section 4.2.3)", () => {
     const second = followerOf("n2", { term: 3, membership: withVoters(["n0", "n1", "n2"]) })
     second.happens({ _tag: "PeerLost", peer: Build.id("n2") })
     expect(second.role).toBe("Follower")
-    expect(second.electionDeadlineMillis).toBe(second.state.config.heartbeatIntervalMillis / 5)
+    expect(second.electionDeadlineMillis).toBe(heartbeatMillis / 5)
     second.receives("n0", voteRequest)
     expect(second.sent).toEqual([["n0", Build.voteReply({ term: 9, granted: true })]])
   })

@@ -29,10 +29,16 @@ const peersFound = (...peers: ReadonlyArray<string>): Event => ({
   peers: peers.map((peer) => Build.id(peer))
 })
 
-/** A node that has started in term 3, and has connected to `peers` one by one. */
-const started = (given: Partial<Given>, ...peers: ReadonlyArray<string>) => {
+/** What a node starts with, and the peers to which it then connects. */
+interface Start extends Partial<Given> {
+  readonly connectedTo: ReadonlyArray<string>
+}
+
+/** A node that has started in term 3, and has connected to its peers one by one. */
+const started = ({ connectedTo, ...given }: Start) => {
   const node = follower({ term: 3, ...given })
-  for (let count = 1; count <= peers.length; count++) node.happens(peersFound(...peers.slice(0, count)))
+  for (let count = 1; count <= connectedTo.length; count++)
+    node.happens(peersFound(...connectedTo.slice(0, count)))
   return node
 }
 
@@ -40,7 +46,7 @@ const heartbeat = Build.appendEntries({ term: 3, prev: Build.beforeFirstEntry })
 
 describe("a node that has just started and is connected with a majority", () => {
   it("waits a fifth of a heartbeat interval for a message of a leader, and then requests pre-votes (thesis, section 9.6)", () => {
-    const node = started({}, "n2")
+    const node = started({ connectedTo: ["n2"] })
     expect(node.role).toBe("Follower")
     expect(node.electionDeadlineMillis).toBe(delayMillis)
     node.timesOut()
@@ -49,7 +55,7 @@ describe("a node that has just started and is connected with a majority", () => 
   })
 
   it("follows a leader that sends a heartbeat during that wait", () => {
-    const node = started({}, "n2", "n3").waits(delayMillis - 1)
+    const node = started({ connectedTo: ["n2", "n3"] }).waits(delayMillis - 1)
     node.receives("n2", heartbeat).waits(1).happens({ _tag: "ElectionDue" })
     expect(node.role).toBe("Follower")
     expect(node.electionDeadlineMillis).toBeGreaterThanOrEqual(electionTimeoutMillis)
@@ -57,12 +63,12 @@ describe("a node that has just started and is connected with a majority", () => 
 
   it("waits longer for a voter with a lower id only if that voter is connected", () => {
     const membership = membershipOf("n0", "n1", "n2")
-    expect(started({ membership }, "n2").electionDeadlineMillis).toBe(delayMillis)
-    expect(started({ membership }, "n0").electionDeadlineMillis).toBe(delayMillis * 2)
+    expect(started({ membership, connectedTo: ["n2"] }).electionDeadlineMillis).toBe(delayMillis)
+    expect(started({ membership, connectedTo: ["n0"] }).electionDeadlineMillis).toBe(delayMillis * 2)
   })
 
   it("does not postpone its election when another peer connects", () => {
-    const node = started({}, "n2").waits(delayMillis - 1)
+    const node = started({ connectedTo: ["n2"] }).waits(delayMillis - 1)
     node.happens(peersFound("n2", "n3"))
     expect(node.electionDeadlineMillis).toBe(delayMillis)
   })
@@ -119,45 +125,69 @@ describe("a node that has restarted", () => {
     expect(node.crashesAndRestarts().electionDeadlineMillis).toBe(electionTimeoutMillis)
 
     // The first append commits it. A commit index is stored only with the next write, hence the second.
-    for (const prevIndex of [3, 4]) {
-      const prev = { index: prevIndex, term: 3 }
-      node.receives("n2", Build.appendEntries({ term: 3, prev, commit: 3, entries: [3] }))
-    }
+    node.receives(
+      "n2",
+      Build.appendEntries({ term: 3, prev: { index: 3, term: 3 }, commit: 3, entries: [3] })
+    )
+    node.receives(
+      "n2",
+      Build.appendEntries({ term: 3, prev: { index: 4, term: 3 }, commit: 3, entries: [3] })
+    )
     expect(node.crashesAndRestarts().electionDeadlineMillis).toBe(0)
   })
 })
 
 describe("a node that connects to peers after its start keeps its ordinary election timeout", () => {
-  it.each<[string, Partial<Given>, ReadonlyArray<string>]>([
-    ["while it is connected to fewer than a majority", { voters: 5 }, ["n2"]],
-    ["while the connected peers are not voters", { voters: 3, learners: 1 }, ["n4"]],
-    [
-      "while it is not connected to a majority of both sets of a joint membership (paper, section 6)",
-      { membership: Build.joint({ voters: ["n1", "n2", "n3"], outgoing: ["n1", "n4", "n5"] }) },
-      ["n2", "n3"]
-    ],
-    ["if it is not a voter", { membership: membershipOf("n2", "n3") }, ["n2", "n3"]],
-    [
-      "without pre-votes, because an election would disturb a leader",
-      { config: { preVote: false } },
-      ["n2", "n3"]
-    ],
-    [
-      "without CheckQuorum, because the followers of a leader would then grant its pre-votes",
-      { config: { checkQuorum: false } },
-      ["n2", "n3"]
-    ],
-    [
-      "with leases, because it may have promised not to vote (thesis, section 6.4.1)",
-      { config: { leaseReads: true } },
-      ["n2", "n3"]
-    ]
-  ])("%s", (_, given, connectedPeers) => {
-    expect(started(given, ...connectedPeers).electionDeadlineMillis).toBe(electionTimeoutMillis)
-  })
+  const cases: ReadonlyArray<{
+    condition: string
+    given: Partial<Given>
+    connectedTo: ReadonlyArray<string>
+  }> = [
+    {
+      condition: "while it is connected to fewer than a majority",
+      given: { voters: 5 },
+      connectedTo: ["n2"]
+    },
+    {
+      condition: "while the connected peers are not voters",
+      given: { voters: 3, learners: 1 },
+      connectedTo: ["n4"]
+    },
+    {
+      condition:
+        "while it is not connected to a majority of both sets of a joint membership (paper, section 6)",
+      given: { membership: Build.joint({ voters: ["n1", "n2", "n3"], outgoing: ["n1", "n4", "n5"] }) },
+      connectedTo: ["n2", "n3"]
+    },
+    {
+      condition: "if it is not a voter",
+      given: { membership: membershipOf("n2", "n3") },
+      connectedTo: ["n2", "n3"]
+    },
+    {
+      condition: "without pre-votes, because an election would disturb a leader",
+      given: { config: { preVote: false } },
+      connectedTo: ["n2", "n3"]
+    },
+    {
+      condition: "without CheckQuorum, because the followers of a leader would then grant its pre-votes",
+      given: { config: { checkQuorum: false } },
+      connectedTo: ["n2", "n3"]
+    },
+    {
+      condition: "with leases, because it may have promised not to vote (thesis, section 6.4.1)",
+      given: { config: { leaseReads: true } },
+      connectedTo: ["n2", "n3"]
+    }
+  ]
+  for (const { condition, given, connectedTo } of cases) {
+    it(`${condition} (connected to ${connectedTo.join(" and ")})`, () => {
+      expect(started({ ...given, connectedTo }).electionDeadlineMillis).toBe(electionTimeoutMillis)
+    })
+  }
 
   it("if it has received a message from a leader since its start", () => {
-    const node = started({}).receives("n2", heartbeat)
+    const node = started({ connectedTo: [] }).receives("n2", heartbeat)
     const deadlineMillis = node.electionDeadlineMillis
     node.happens(peersFound("n2", "n3"))
     expect(node.electionDeadlineMillis).toBe(deadlineMillis)
@@ -171,7 +201,7 @@ describe("a node that connects to peers after its start keeps its ordinary elect
 
   it("if it has voted since its start, so that the candidate can win (paper, section 5.2)", () => {
     const voteMillis = 10
-    const node = started({}).waits(voteMillis)
+    const node = started({ connectedTo: [] }).waits(voteMillis)
     node.receives("n2", Build.requestVote({ term: 4, last: Build.beforeFirstEntry }))
     expect(node.state.votedFor).toBe("n2")
     node.happens(peersFound("n2", "n3"))
@@ -179,53 +209,55 @@ describe("a node that connects to peers after its start keeps its ordinary elect
   })
 
   it("if that timeout ends before the shorter wait would", () => {
-    const node = started({}).waits(electionTimeoutMillis - delayMillis / 2)
+    const node = started({ connectedTo: [] }).waits(electionTimeoutMillis - delayMillis / 2)
     expect(node.happens(peersFound("n2")).electionDeadlineMillis).toBe(electionTimeoutMillis)
   })
 })
 
 describe("a member that has just created its cluster", () => {
-  /** A node in term 0 that has created its cluster, and is connected to `peers`, which have done so too. */
-  const created = (given: Partial<Given>, peers: ReadonlyArray<string>) => {
+  /** A node in term 0 that has created its cluster, and is connected to peers that have done so too. */
+  const created = ({ connectedTo, ...given }: Start) => {
     const node = follower({ term: 0, ...given })
     const { membership } = node.state
     const cluster = { id: "0".repeat(32) as ClusterId, isCreated: true, membership }
-    return node.happens({ _tag: "ClusterCreated", cluster }).happens(peersFound(...peers))
+    return node.happens({ _tag: "ClusterCreated", cluster }).happens(peersFound(...connectedTo))
   }
   const withLeases = { config: { leaseReads: true } }
 
   it("requests pre-votes without waiting if it is the voter with the lowest id", () => {
-    const node = created({}, ["n2"]).happens({ _tag: "ElectionDue" })
+    const node = created({ connectedTo: ["n2"] }).happens({ _tag: "ElectionDue" })
     expect([node.role, node.state.currentTerm]).toEqual(["PreCandidate", 0])
   })
 
   it("keeps its ordinary election timeout while it is not connected to a majority", () => {
-    expect(created({}, []).electionDeadlineMillis).toBeGreaterThanOrEqual(electionTimeoutMillis)
+    expect(created({ connectedTo: [] }).electionDeadlineMillis).toBeGreaterThanOrEqual(electionTimeoutMillis)
   })
 
   it("waits as after any start if another voter has the lowest id, even if that one is not connected yet", () => {
     const membership = membershipOf("n0", "n1", "n2")
-    expect(created({ membership }, ["n2"]).electionDeadlineMillis).toBe(delayMillis)
+    expect(created({ membership, connectedTo: ["n2"] }).electionDeadlineMillis).toBe(delayMillis)
   })
 
   it("waits as after any start if it begins in a later term, as it does after a restore", () => {
-    expect(created({ term: 3 }, ["n2"]).electionDeadlineMillis).toBe(delayMillis)
+    expect(created({ term: 3, connectedTo: ["n2"] }).electionDeadlineMillis).toBe(delayMillis)
   })
 
   it("does not wait even with leases, because it cannot have promised an earlier leader not to vote", () => {
-    expect(created(withLeases, ["n2"]).electionDeadlineMillis).toBe(0)
+    expect(created({ ...withLeases, connectedTo: ["n2"] }).electionDeadlineMillis).toBe(0)
   })
 
   it("with leases, starts no election when it loses its first leader, whom it has promised not to vote (thesis, section 6.4.1)", () => {
-    const node = created(withLeases, ["n2"])
+    const node = created({ ...withLeases, connectedTo: ["n2"] })
     node.receives("n2", Build.appendEntries({ term: 1, prev: Build.beforeFirstEntry }))
     expect(node.happens({ _tag: "PeerLost", peer: Build.id("n2") }).role).toBe("Follower")
   })
 
   it("waits like any other node after a restart in term 0: briefly, or with leases for an election timeout", () => {
-    const deadlineAfterRestart = (given: Partial<Given>) =>
-      created(given, []).crashesAndRestarts().happens(peersFound("n2")).electionDeadlineMillis
-    expect(deadlineAfterRestart({})).toBe(delayMillis)
+    const deadlineAfterRestart = (given: Partial<Given> = {}) =>
+      created({ ...given, connectedTo: [] })
+        .crashesAndRestarts()
+        .happens(peersFound("n2")).electionDeadlineMillis
+    expect(deadlineAfterRestart()).toBe(delayMillis)
     expect(deadlineAfterRestart(withLeases)).toBeGreaterThanOrEqual(electionTimeoutMillis)
   })
 })

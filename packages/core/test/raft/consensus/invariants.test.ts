@@ -21,14 +21,15 @@ import type { RaftMessage } from "../../../src/internal/raft/model/RaftMessage.t
 import * as Build from "../../support/consensus/Build.ts"
 import { follower, index, leader, term } from "../../support/consensus/Harness.ts"
 
-const logOf = (...terms: ReadonlyArray<number>) => RaftLog.fromBlocks(Build.blocks(terms))
+const logOf = (terms: ReadonlyArray<number>) => RaftLog.fromBlocks(Build.blocks(terms))
 
 /**
- * The change of a state that sets its durable index. A case that removes entries lowers that index too, so
+ * The durability of `state` with another durable index. A case that removes entries lowers that index too, so
  * that it breaks only the invariant that it is about.
  */
-const durableTo = ({ durability }: NodeState, durableIndex: number) => ({
-  durability: { ...durability, durableIndex: index(durableIndex) }
+const durabilityOf = (state: NodeState, { durableIndex }: { durableIndex: number }) => ({
+  ...state.durability,
+  durableIndex: index(durableIndex)
 })
 
 describe("the check of a step from one state to the next", () => {
@@ -37,35 +38,66 @@ describe("the check of a step from one state to the next", () => {
   const leading = leader({ term: 3, log: [1, 1, 2] }).state
   const { configurations, membership } = following
 
-  it.each<[error: string, before: NodeState, change: Partial<NodeState>]>([
-    ["The term fell from 3 to 2", following, { currentTerm: term(2) }],
-    ["Term 3 has two votes: n2, n3", following, { votedFor: "n3" }],
-    ["Term 3 has two votes: n2, null", following, { votedFor: null }],
-    ["The commit index fell from 2 to 1", following, { commitIndex: index(1) }],
-    ["The commit index 5 is after the last entry, 4", leading, { commitIndex: index(5) }],
-    ["The durable index 5 is after the last entry, 4", following, durableTo(following, 5)],
-    ["The leader committed entry 3 of an earlier term", leading, { commitIndex: index(3) }],
-    ["Committed 3, but verified only 0", following, { commitIndex: index(3) }],
-    [
-      "Compacted to 2, but the snapshot ends at 0",
-      following,
-      { log: RaftLog.compactTo(following.log, index(2)) }
-    ],
-    ["The committed entry 2 was removed", following, { log: logOf(1, 3), ...durableTo(following, 1) }],
-    [
-      "The leader removed its entry 4",
-      leading,
-      { log: RaftLog.truncateFrom(leading.log, index(4)), ...durableTo(leading, 3) }
-    ],
-    ["Entry 4 was replaced, but still counts as durable", following, { log: logOf(1, 1, 3, 3) }],
-    [
-      "The removed configuration at 4 is still in force",
-      { ...following, configurations: { ...configurations, later: [{ index: index(4), membership }] } },
-      { log: logOf(1, 1, 3), ...durableTo(following, 2) }
-    ]
-  ])("detects the violation: %s", (error, before, change) => {
-    expect(() => Invariants.check(before, { ...before, ...change })).toThrow(error)
-  })
+  /** Each case goes from `before` to `before` with `change`, which must fail the check with `error`. */
+  const violations: ReadonlyArray<{ error: string; before: NodeState; change: Partial<NodeState> }> = [
+    { error: "The term fell from 3 to 2", before: following, change: { currentTerm: term(2) } },
+    { error: "Term 3 has two votes: n2, n3", before: following, change: { votedFor: "n3" } },
+    { error: "Term 3 has two votes: n2, null", before: following, change: { votedFor: null } },
+    { error: "The commit index fell from 2 to 1", before: following, change: { commitIndex: index(1) } },
+    {
+      error: "The commit index 5 is after the last entry, 4",
+      before: leading,
+      change: { commitIndex: index(5) }
+    },
+    {
+      error: "The durable index 5 is after the last entry, 4",
+      before: following,
+      change: { durability: durabilityOf(following, { durableIndex: 5 }) }
+    },
+    {
+      error: "The leader committed entry 3 of an earlier term",
+      before: leading,
+      change: { commitIndex: index(3) }
+    },
+    { error: "Committed 3, but verified only 0", before: following, change: { commitIndex: index(3) } },
+    {
+      error: "Compacted to 2, but the snapshot ends at 0",
+      before: following,
+      change: { log: RaftLog.compactTo(following.log, index(2)) }
+    },
+    {
+      error: "The committed entry 2 was removed",
+      before: following,
+      change: { log: logOf([1, 3]), durability: durabilityOf(following, { durableIndex: 1 }) }
+    },
+    {
+      error: "The leader removed its entry 4",
+      before: leading,
+      change: {
+        log: RaftLog.truncateFrom(leading.log, index(4)),
+        durability: durabilityOf(leading, { durableIndex: 3 })
+      }
+    },
+    {
+      error: "Entry 4 was replaced, but still counts as durable",
+      before: following,
+      change: { log: logOf([1, 1, 3, 3]) }
+    },
+    {
+      error: "The removed configuration at 4 is still in force",
+      before: {
+        ...following,
+        configurations: { ...configurations, later: [{ index: index(4), membership }] }
+      },
+      change: { log: logOf([1, 1, 3]), durability: durabilityOf(following, { durableIndex: 2 }) }
+    }
+  ]
+
+  for (const { error, before, change } of violations) {
+    it(`detects the violation: ${error}`, () => {
+      expect(() => Invariants.check(before, { ...before, ...change })).toThrow(error)
+    })
+  }
 
   // The check skips the search for removed entries if a log has only grown. Appending reuses the log's array
   // of blocks, so having the same array does not prove that.
@@ -83,12 +115,19 @@ describe("the check of a step from one state to the next", () => {
  * harness's disk, because that would refuse some of the writes that forged snapshots cause.
  */
 describe("members that send plausible but contradictory messages", () => {
+  const nonMember = "n9"
+
   /** A message whose terms and indexes are near those of `state`. */
   const drawMessage = (rng: Rng, state: NodeState): RaftMessage => {
     const { commitIndex, currentTerm, log } = state
-    const leaderTerm = currentTerm + (rng.happens(1 / 10) ? 1 : 0)
-    /** An index from about two before the commit index to about two after the end of the log. */
-    const drawIndex = () => Math.max(0, commitIndex - 2) + rng.below(log.lastIndex - commitIndex + 5)
+    const isNewLeader = rng.happens(1 / 10)
+    const leaderTerm = isNewLeader ? currentTerm + 1 : currentTerm
+    /** An index from about `margin` before the commit index to about `margin` after the end of the log. */
+    const drawIndex = () => {
+      const margin = 2
+      const choices = log.lastIndex - commitIndex + 1 + 2 * margin
+      return Math.max(0, commitIndex - margin) + rng.below(choices)
+    }
     const someIndex = drawIndex()
     // If the node has this entry, `prev` matches it, so that an append passes the consistency check.
     const prev = { index: someIndex, term: RaftLog.termAt(log, index(someIndex)) ?? 1 }
@@ -130,7 +169,7 @@ describe("members that send plausible but contradictory messages", () => {
       { _tag: "ElectionDue" },
       { _tag: "HeartbeatDue" },
       { _tag: "PeerLost", peer: "n2" },
-      { _tag: "Receiving", peer: rng.oneOf(["n2", "n3", "n9"]) },
+      { _tag: "Receiving", peer: rng.oneOf(["n2", "n3", nonMember]) },
       { _tag: "Proposed", entries: [Build.command("a")] },
       { _tag: "SnapshotReceived", from: "n2", snapshot: Build.snapshot(forgedEnd) },
       { _tag: "SnapshotTaken", snapshot: Build.snapshot(lastCommitted) }

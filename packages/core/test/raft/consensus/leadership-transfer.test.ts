@@ -16,7 +16,7 @@ const electionTimeoutMillis = 100
 const heartbeatMillis = 20
 const heartbeatsPerTimeout = electionTimeoutMillis / heartbeatMillis
 
-const timeoutNow = (inTerm: number): TimeoutNow => ({ _tag: "TimeoutNow", term: term(inTerm) })
+const timeoutNow = (given: { term: number }): TimeoutNow => ({ _tag: "TimeoutNow", term: term(given.term) })
 
 /** An operator asks `node` to transfer its leadership. Without `to`, the leader chooses the target. */
 const transfer = (node: Subject, to?: string) =>
@@ -34,12 +34,12 @@ const acknowledge = (node: Subject, match: number, ...peers: ReadonlyArray<strin
 }
 
 // The indexes of the leader's no-op, and of the first command that a test proposes.
-const noOp = 1
-const command = 2
+const noOpIndex = 1
+const commandIndex = 2
 
 /** The leader of term 4. Its log has only its no-op, which n2 and n3 have acknowledged. */
 const leading = (given: Partial<Given> = {}): Subject =>
-  acknowledge(leader({ term: 4, ...given }), noOp, "n2", "n3")
+  acknowledge(leader({ term: 4, ...given }), noOpIndex, "n2", "n3")
 
 /** Lets `count` heartbeats pass. n2 acknowledges `match` before each, so that the leader keeps its quorum. */
 const runHeartbeats = (
@@ -54,46 +54,49 @@ describe("a leader that transfers its leadership", () => {
   it("sends TimeoutNow immediately to a target that has the whole log", () => {
     const node = transfer(leading(), "n3")
     expect(node.actionsOf("TransferBegun")).toMatchObject([{ requestId: 1, to: "n3" }])
-    expect(node.sent).toEqual([["n3", timeoutNow(4)]])
+    expect(node.sent).toEqual([["n3", timeoutNow({ term: 4 })]])
   })
 
   it("sends TimeoutNow as soon as a lagging target has caught up and all entries are committed", () => {
     const node = leading({ voters: 5 }).proposes("a")
-    acknowledge(node, command, "n2")
+    acknowledge(node, commandIndex, "n2")
     transfer(node, "n3")
     expect(node.sent).toEqual([])
-    acknowledge(node, command, "n3")
-    expect(node.sent).toEqual([["n3", timeoutNow(4)]])
+    acknowledge(node, commandIndex, "n3")
+    expect(node.sent).toEqual([["n3", timeoutNow({ term: 4 })]])
   })
 
   it("sends no TimeoutNow while the target lags, even if all entries are committed", () => {
-    const node = acknowledge(leading().proposes("a"), command, "n2")
+    const node = acknowledge(leading().proposes("a"), commandIndex, "n2")
     transfer(node, "n3")
-    expect([node.sent, node.state.commitIndex]).toEqual([[], command])
+    expect(node.state.commitIndex).toBe(commandIndex)
+    expect(node.sent).toEqual([])
   })
 
-  it("sends no TimeoutNow while an entry is uncommitted, so that its caller gets a definite result", () => {
+  // Otherwise the caller of that command would get no definite result.
+  it("sends no TimeoutNow while an entry is uncommitted, although the target has it", () => {
     const node = leading({ voters: 5 }).proposes("a")
-    acknowledge(node, command, "n3")
+    acknowledge(node, commandIndex, "n3")
     transfer(node, "n3")
-    expect([node.sent, node.state.commitIndex]).toEqual([[], noOp])
+    expect(node.state.commitIndex).toBe(noOpIndex)
+    expect(node.sent).toEqual([])
   })
 
   it("chooses the peer with the longest log if no target is given", () => {
-    const node = acknowledge(leading().proposes("a"), command, "n3")
+    const node = acknowledge(leading().proposes("a"), commandIndex, "n3")
     expect(transfer(node).actionsOf("TransferBegun")).toMatchObject([{ to: "n3" }])
   })
 
   it("repeats TimeoutNow at the next heartbeat and no sooner, because the message may be lost", () => {
     const node = transfer(leading(), "n3")
-    expect(acknowledge(node, noOp, "n2").sent).toEqual([])
-    expect(node.waits(heartbeatMillis).firesHeartbeatTimer().sent).toEqual([["n3", timeoutNow(4)]])
+    expect(acknowledge(node, noOpIndex, "n2").sent).toEqual([])
+    expect(node.waits(heartbeatMillis).firesHeartbeatTimer().sent).toEqual([["n3", timeoutNow({ term: 4 })]])
   })
 
   it("refuses commands", () => {
     const node = transfer(leading(), "n3").proposes("a")
     expect(node.actions).toEqual([{ _tag: "ProposalsRefused", reason: "Transferring" }])
-    expect(node.state.log.lastIndex).toBe(noOp)
+    expect(node.state.log.lastIndex).toBe(noOpIndex)
   })
 
   it("refuses membership changes", () => {
@@ -103,7 +106,7 @@ describe("a leader that transfers its leadership", () => {
 
   it("votes for the target, although a leader that a quorum has just answered normally ignores candidates", () => {
     const node = transfer(leading(), "n3")
-    const last = { index: noOp, term: 4 }
+    const last = { index: noOpIndex, term: 4 }
     node.receives("n3", Build.requestVote({ term: 5, last, leadershipTransfer: true }))
     expect([node.role, node.state.votedFor]).toEqual(["Follower", "n3"])
   })
@@ -112,48 +115,53 @@ describe("a leader that transfers its leadership", () => {
 describe("a leader abandons a transfer", () => {
   it("after an election timeout if the target does not catch up, and accepts commands again", () => {
     const node = transfer(leading().proposes("a"), "n3")
-    runHeartbeats(node, { count: heartbeatsPerTimeout - 1, match: command })
+    runHeartbeats(node, { count: heartbeatsPerTimeout - 1, match: commandIndex })
     expect(node.actionsOf("TransferAbandoned")).toEqual([])
-    runHeartbeats(node, { count: 1, match: command })
+    runHeartbeats(node, { count: 1, match: commandIndex })
     expect(node.actionsOf("TransferAbandoned")).toMatchObject([{ requestId: 1, to: "n3" }])
     expect(node.proposes("b").actionsOf("ProposalsAppended")).toHaveLength(1)
   })
 
   it("after an election timeout if the target has the whole log but starts no election", () => {
     const node = transfer(leading(), "n3")
-    runHeartbeats(node, { count: heartbeatsPerTimeout, match: noOp })
+    runHeartbeats(node, { count: heartbeatsPerTimeout, match: noOpIndex })
     expect(node.actionsOf("TransferAbandoned")).toHaveLength(1)
   })
 
   /**
    * Lets the target, n3, catch up now, and returns the time from then until the leader abandons the transfer.
    */
-  const measureWaitAfterCatchUp = (node: Subject): number => {
-    const caughtUpMillis = acknowledge(node, command, "n3").nowMillis
+  const catchUpAndTimeUntilAbandoned = (node: Subject): number => {
+    acknowledge(node, commandIndex, "n3")
+    const caughtUpMillis = node.nowMillis
     // This limit ends the loop if the leader never gives up.
     const limitMillis = 10 * electionTimeoutMillis
     while (node.actionsOf("TransferAbandoned").length === 0 && node.nowMillis < limitMillis)
-      runHeartbeats(node, { count: 1, match: command })
+      runHeartbeats(node, { count: 1, match: commandIndex })
     return node.nowMillis - caughtUpMillis
   }
 
   it("only when a target that was slow to catch up has had a whole election timeout for its election", () => {
-    const node = transfer(leading().proposes("a"), "n3").waits(60)
-    expect(measureWaitAfterCatchUp(node)).toBe(electionTimeoutMillis)
+    const catchUpMillis = 0.6 * electionTimeoutMillis
+    const node = transfer(leading().proposes("a"), "n3").waits(catchUpMillis)
+    expect(catchUpAndTimeUntilAbandoned(node)).toBe(electionTimeoutMillis)
   })
 
   // If its last two writes were slow, the leader allows the time of four writes for the election.
   it.each([
-    [40, 4 * 40],
-    [400, 2 * electionTimeoutMillis]
-  ])("later if its writes take %i ms, but after at most two election timeouts", (writeMillis, waitMillis) => {
-    const node = leading().proposes("a").reportsWriteTimes(writeMillis, writeMillis)
-    expect(measureWaitAfterCatchUp(transfer(node, "n3"))).toBe(waitMillis)
-  })
+    { writeMillis: 40, waitMillis: 4 * 40 },
+    { writeMillis: 400, waitMillis: 2 * electionTimeoutMillis }
+  ])(
+    "later if its writes take $writeMillis ms, but after at most two election timeouts",
+    ({ writeMillis, waitMillis }) => {
+      const node = leading().proposes("a").reportsWriteTimes(writeMillis, writeMillis)
+      expect(catchUpAndTimeUntilAbandoned(transfer(node, "n3"))).toBe(waitMillis)
+    }
+  )
 
   it("and can then begin a transfer to another peer", () => {
     const node = transfer(leading().proposes("a"), "n3")
-    runHeartbeats(node, { count: heartbeatsPerTimeout, match: command })
+    runHeartbeats(node, { count: heartbeatsPerTimeout, match: commandIndex })
     expect(transfer(node, "n2").actionsOf("TransferBegun")).toMatchObject([{ to: "n2" }])
   })
 })
@@ -183,7 +191,7 @@ describe("a request for a transfer is refused", () => {
     const node = leading()
     for (const peer of ["n2", "n3"]) node.happens({ _tag: "PeerLost", peer: Build.id(peer) })
     expect(refusalOf(node)).toBe("NoSuccessor")
-    acknowledge(node, noOp, "n2")
+    acknowledge(node, noOpIndex, "n2")
     expect(refusalOf(node)).toBeUndefined()
   })
 
@@ -201,20 +209,22 @@ describe("a request for a transfer is refused", () => {
 
 describe("a node that receives TimeoutNow", () => {
   it("becomes a candidate immediately, without a pre-vote, and marks its requests as a transfer", () => {
-    const node = followerOf("n2", { term: 4, log: [4] }).receives("n2", timeoutNow(4))
+    const node = followerOf("n2", { term: 4, log: [4] }).receives("n2", timeoutNow({ term: 4 }))
     expect([node.role, node.state.currentTerm]).toEqual(["Candidate", 5])
     expect(node.voteRequestFor("n3")).toMatchObject({ _tag: "RequestVote", leadershipTransfer: true })
   })
 
   it("requests no votes while its own vote is not durable", () => {
-    const node = followerOf("n2", { term: 4 }).withSlowDisk().receives("n2", timeoutNow(4))
+    const node = followerOf("n2", { term: 4 })
+      .withSlowDisk()
+      .receives("n2", timeoutNow({ term: 4 }))
     expect([node.role, node.voteRequestFor("n3")]).toEqual(["Candidate", undefined])
   })
 
   it("ignores the message if it is not from the leader of its term", () => {
-    expect(followerOf("n2", { term: 4 }).receives("n3", timeoutNow(4)).role).toBe("Follower")
-    expect(followerOf("n2", { term: 4 }).receives("n2", timeoutNow(3)).role).toBe("Follower")
-    expect(followerOf("n2", { term: 4 }).receives("n2", timeoutNow(5)).role).toBe("Follower")
+    expect(followerOf("n2", { term: 4 }).receives("n3", timeoutNow({ term: 4 })).role).toBe("Follower")
+    expect(followerOf("n2", { term: 4 }).receives("n2", timeoutNow({ term: 3 })).role).toBe("Follower")
+    expect(followerOf("n2", { term: 4 }).receives("n2", timeoutNow({ term: 5 })).role).toBe("Follower")
   })
 
   it("ignores the message if it is a learner", () => {
@@ -226,11 +236,14 @@ describe("a node that receives TimeoutNow", () => {
         learners: [Build.voter("n1")]
       }
     })
-    expect(node.receives("n2", timeoutNow(4)).role).toBe("Follower")
+    expect(node.receives("n2", timeoutNow({ term: 4 })).role).toBe("Follower")
   })
 
   it("does not mark the requests of its next election as a transfer", () => {
-    const node = followerOf("n2", { term: 4, config: { preVote: false } }).receives("n2", timeoutNow(4))
+    const node = followerOf("n2", { term: 4, config: { preVote: false } }).receives(
+      "n2",
+      timeoutNow({ term: 4 })
+    )
     expect(node.timesOut().voteRequestFor("n3")).toMatchObject({ leadershipTransfer: false })
   })
 })
@@ -240,7 +253,7 @@ describe("a leader that removes itself", () => {
     const node = leading().changes({ _tag: "Remove", nodeId: Build.id("n1") })
     acknowledge(node, node.state.log.lastIndex, "n2", "n3")
     expect(node.role).toBe("Follower")
-    expect(node.sent.map(([, message]) => message)).toEqual([timeoutNow(4)])
+    expect(node.sent.map(([, message]) => message)).toEqual([timeoutNow({ term: 4 })])
   })
 })
 

@@ -21,8 +21,9 @@ const leases = { leaseReads: true, maxClockDriftPercent: 10 }
 /** The election timeout, less the 10 % of clock drift. */
 const leaseMillis = 90
 
-/** An arbitrary id for a read. */
+// Arbitrary ids for the first and the second read of a test.
 const readId = 7
+const secondReadId = 8
 
 /** Requests a read that the leader may confirm by its lease. */
 const readByLease = (node: Subject, id = readId): Subject =>
@@ -33,17 +34,17 @@ const confirmsByLease = (node: Subject, id = readId): boolean =>
   readByLease(node, id).actionsOf("ReadsConfirmed").length > 0
 
 /** A peer's answer to `round`, which acknowledges the no-op of term 4. Round 0 precedes the heartbeats. */
-const answerTo = (round: number) => Build.accepted({ term: 4, match: 1, round })
+const answerTo = ({ round }: { round: number }) => Build.accepted({ term: 4, match: 1, round })
 
 /**
  * The leader of term 4, which has just begun round 1. n2 has acknowledged its no-op and answered the round.
  */
 const leaderWithLease = (given: Partial<Given> = {}): Subject =>
   leader({ term: 4, config: leases, ...given })
-    .receives("n2", answerTo(0))
+    .receives("n2", answerTo({ round: 0 }))
     .waits(heartbeatMillis)
     .firesHeartbeatTimer()
-    .receives("n2", answerTo(1))
+    .receives("n2", answerTo({ round: 1 }))
 
 describe("a leader's lease (thesis, section 6.4.1)", () => {
   it("confirms a read at the commit index without a round of heartbeats", () => {
@@ -62,15 +63,15 @@ describe("a leader's lease (thesis, section 6.4.1)", () => {
 
   it("is not renewed by an answer that has waited during a pause of the leader's process", () => {
     const node = leaderWithLease().waits(heartbeatMillis).firesHeartbeatTimer().pauses(leaseMillis)
-    node.receives("n2", answerTo(2))
+    node.receives("n2", answerTo({ round: 2 }))
     expect(confirmsByLease(node)).toBe(false)
   })
 
   it("starts when the round begins, not when the round is answered", () => {
     const answerDelayMillis = 60
-    const node = leader({ term: 4, config: leases }).receives("n2", answerTo(0))
+    const node = leader({ term: 4, config: leases }).receives("n2", answerTo({ round: 0 }))
     node.waits(heartbeatMillis).firesHeartbeatTimer()
-    node.waits(answerDelayMillis).receives("n2", answerTo(1))
+    node.waits(answerDelayMillis).receives("n2", answerTo({ round: 1 }))
     node.waits(leaseMillis - answerDelayMillis)
     expect(confirmsByLease(node)).toBe(false)
   })
@@ -78,10 +79,10 @@ describe("a leader's lease (thesis, section 6.4.1)", () => {
   it("starts only when a quorum has answered the round", () => {
     const node = leaderWithLease({ voters: 5 })
     // This answer commits the no-op, but round 1 still has only two of five voters, n1 and n2.
-    node.receives("n3", answerTo(0))
+    node.receives("n3", answerTo({ round: 0 }))
     expect(confirmsByLease(node)).toBe(false)
-    node.receives("n3", answerTo(1))
-    expect(confirmsByLease(node, readId + 1)).toBe(true)
+    node.receives("n3", answerTo({ round: 1 }))
+    expect(confirmsByLease(node, secondReadId)).toBe(true)
   })
 
   it("does not start before the first commit of the term (paper, section 8)", () => {
@@ -93,7 +94,7 @@ describe("a leader's lease (thesis, section 6.4.1)", () => {
   it("is not used after its end, so a read waits until a quorum has answered a new round", () => {
     const node = readByLease(leaderWithLease().waits(leaseMillis))
     expect(node.takeAppendsTo("n2").at(-1)).toMatchObject({ round: 2 })
-    node.receives("n2", answerTo(2))
+    node.receives("n2", answerTo({ round: 2 }))
     expect(node.actions).toEqual([{ _tag: "ReadsConfirmed", readIds: [readId], readIndex: 1 }])
   })
 
@@ -102,12 +103,12 @@ describe("a leader's lease (thesis, section 6.4.1)", () => {
   })
 
   it("is not used unless leaseReads is on", () => {
-    const node = leader({ term: 4 }).receives("n2", answerTo(0))
+    const node = leader({ term: 4 }).receives("n2", answerTo({ round: 0 }))
     node.waits(heartbeatMillis).firesHeartbeatTimer()
     expect(confirmsByLease(node)).toBe(false)
     // With `leaseReads`, this answer would start the lease.
-    node.receives("n2", answerTo(1))
-    expect(confirmsByLease(node, readId + 1)).toBe(false)
+    node.receives("n2", answerTo({ round: 1 }))
+    expect(confirmsByLease(node, secondReadId)).toBe(false)
   })
 
   it("ends for the rest of the term when the leader asks another voter to take over", () => {
@@ -120,12 +121,18 @@ describe("a leader's lease (thesis, section 6.4.1)", () => {
     expect(confirmsByLease(node)).toBe(false)
 
     // Ten more rounds take two election timeouts, so the transfer is abandoned in between.
-    for (let round = 2; round <= 11; round++)
-      node.waits(heartbeatMillis).firesHeartbeatTimer().receives("n2", answerTo(round))
-    expect(confirmsByLease(node, readId + 1)).toBe(false)
+    let isAbandoned = false
+    for (let round = 2; round <= 11; round++) {
+      node.waits(heartbeatMillis).firesHeartbeatTimer()
+      if (node.actionsOf("TransferAbandoned").length > 0) isAbandoned = true
+      node.receives("n2", answerTo({ round }))
+    }
+    expect(isAbandoned).toBe(true)
+    expect(node.role).toBe("Leader")
+    expect(confirmsByLease(node, secondReadId)).toBe(false)
   })
 
-  it("never ends if the leader is the only voter", () => {
+  it("needs no renewal if the leader is the only voter", () => {
     const node = leader({ term: 4, voters: 1, config: leases }).waits(10 * electionTimeoutMillis)
     expect(confirmsByLease(node)).toBe(true)
   })

@@ -4,9 +4,10 @@
  * membership.
  *
  * The real rules run on the single node n1 of `Harness.ts`. The test delivers its peers' messages and moves
- * its clock. Most tests start from `settledLeader()`: the leader of n1, n2 and n3 in term 2, whose no-op at
- * index 1 is committed, so that its first change gets index 2. In `acknowledgedBy(node, ...peers)`, the peers
- * acknowledge its whole log. `node.members` lists the voters, and after a "|" the learners.
+ * its clock. Most tests start from `settledLeader()`: the leader of n1, n2 and n3 in term 2, whose no-op is
+ * committed. `add` adds a learner, and `replace` names the new set of voters. In `acknowledgedBy(node,
+ * ...peers)`, the peers acknowledge its whole log. `node.members` lists the voters, and after a "|" the
+ * learners.
  */
 import { describe, expect, it } from "vitest"
 import * as Removal from "../../../src/internal/raft/consensus/Removal.ts"
@@ -26,6 +27,15 @@ import { follower, followerOf, index, type Subject } from "../../support/consens
 
 /** The harness's election timeout. */
 const electionTimeoutMillis = 100
+
+// The indexes of the no-op of `settledLeader()`, and of its first change.
+const noOpIndex = 1
+const changeIndex = 2
+
+/** Marks all that is due for `peer` as sent, so that the test sees only later appends. */
+const flushAppendsTo = (node: Subject, peer: string): void => {
+  node.takeAppendsTo(peer)
+}
 
 const withoutN1 = (membership: Membership): Membership => ({
   ...membership,
@@ -47,8 +57,8 @@ describe("a leader that removes itself (thesis, section 4.2.2)", () => {
   it("does not count itself for the majority", () => {
     const node = settledLeader()
       .changes(remove("n1"))
-      .receives("n2", Build.accepted({ term: 2, match: 2 }))
-    expect([node.role, node.state.commitIndex]).toEqual(["Leader", 1])
+      .receives("n2", Build.accepted({ term: 2, match: changeIndex }))
+    expect([node.role, node.state.commitIndex]).toEqual(["Leader", noOpIndex])
   })
 
   it("leads until its removal is committed, and then steps down", () => {
@@ -64,7 +74,7 @@ describe("a leader that removes itself (thesis, section 4.2.2)", () => {
   ])("refuses commands after its %s is appended, because it might not learn their outcome", (_, change) => {
     const node = settledLeader().changes(change("n1")).proposes("too late")
     expect(node.actionsOf("ProposalsRefused")).toHaveLength(1)
-    expect(node.state.log.lastIndex).toBe(2)
+    expect(node.state.log.lastIndex).toBe(changeIndex)
   })
 
   it("also steps down if it only makes itself a learner", () => {
@@ -118,7 +128,9 @@ describe("a leader that removes itself (thesis, section 4.2.2)", () => {
 describe("a removed node", () => {
   it("receives the log up to its removal, and then nothing", () => {
     const node = settledLeader().changes(remove("n3"))
-    expect(node.takeAppendsTo("n3")).toMatchObject([{ prevLogIndex: 1, blocks: [{ firstIndex: 2 }] }])
+    expect(node.takeAppendsTo("n3")).toMatchObject([
+      { prevLogIndex: noOpIndex, blocks: [{ firstIndex: changeIndex }] }
+    ])
     // The first heartbeat announces that the removal is committed. At the second, the leader forgets n3.
     acknowledgedBy(node, "n2", "n3").firesHeartbeatTimer().firesHeartbeatTimer()
     expect(node.takeAppendsTo("n3")).toEqual([])
@@ -126,9 +138,9 @@ describe("a removed node", () => {
 
   it("receives the commit index of its removal", () => {
     const node = settledLeader().changes(remove("n3"))
-    node.takeAppendsTo("n3")
+    flushAppendsTo(node, "n3")
     acknowledgedBy(node, "n3", "n2").firesHeartbeatTimer()
-    expect(node.takeAppendsTo("n3").at(-1)).toMatchObject({ leaderCommit: 2 })
+    expect(node.takeAppendsTo("n3").at(-1)).toMatchObject({ leaderCommit: changeIndex })
   })
 
   it("receives nothing more if it does not answer for an election timeout", () => {
@@ -191,14 +203,19 @@ describe("a node that was removed, emptied and added again", () => {
 
     // n3 is added again, which begins a new round. The leader must not believe an answer to the old one.
     acknowledgedBy(node.changes(add("n3")), "n2")
-    node.takeAppendsTo("n3")
-    node.receives("n3", Build.accepted({ term: 2, match: 2, round: oldRound }))
+    flushAppendsTo(node, "n3")
+    node.receives("n3", Build.accepted({ term: 2, match: changeIndex, round: oldRound }))
     expect(node.progress("n3").matchIndex).toBe(0)
 
     // n3 reports its empty log, and gets three blocks: the no-op, its removal and its addition.
+    const additionIndex = changeIndex + 1
     const logIsEmpty = { index: 1, term: 0 }
-    node.receives("n3", Build.rejected({ term: 2, prev: 3, conflict: logIsEmpty, round: oldRound + 1 }))
-    expect(node.takeAppendsTo("n3")).toMatchObject([{ prevLogIndex: 0, blocks: [{}, {}, {}] }])
+    node.receives(
+      "n3",
+      Build.rejected({ term: 2, prev: additionIndex, conflict: logIsEmpty, round: oldRound + 1 })
+    )
+    const blocks = [{ firstIndex: noOpIndex }, { firstIndex: changeIndex }, { firstIndex: additionIndex }]
+    expect(node.takeAppendsTo("n3")).toMatchObject([{ prevLogIndex: 0, blocks }])
   })
 })
 
@@ -226,8 +243,8 @@ describe("a member that moves to another address", () => {
     const { voters, learners } = node.state.membership
     expect(voters[1]).toEqual({ ...Build.voter("n2"), address: "memory:elsewhere" })
     expect(learners).toEqual([{ id: "n4", address: "memory:nowhere" }])
-    expect(node.progress("n2").matchIndex).toBe(2)
+    expect(node.progress("n2").matchIndex).toBe(changeIndex)
     // Unlike n2, n4 has acknowledged nothing since its move.
-    expect(node.progress("n4").matchIndex).toBe(1)
+    expect(node.progress("n4").matchIndex).toBe(noOpIndex)
   })
 })

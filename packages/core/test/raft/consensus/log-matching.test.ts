@@ -10,33 +10,32 @@ import { describe, expect, it } from "vitest"
 import * as Build from "../../support/consensus/Build.ts"
 import { follower, followerOf, leader, type Subject } from "../../support/consensus/Harness.ts"
 
-/** `at(5, 2)` is the entry with index 5 and term 2. */
-const at = (index: number, term: number): Build.IndexAndTerm => ({ index, term })
-
 /** The number of a round of heartbeats. It is arbitrary, and a reply must echo it. */
 const round = 7
 
 describe("the consistency check (section 5.3)", () => {
   it("a follower appends entries after a matching entry, and reports its match index", () => {
     const node = follower({ term: 2, log: [1, 1] })
-    node.receives("n2", Build.appendEntries({ term: 2, prev: at(2, 1), entries: [2, 2], round }))
+    node.receives("n2", Build.appendEntries({ term: 2, prev: { index: 2, term: 1 }, entries: [2, 2], round }))
     expect(node.log).toEqual([1, 1, 2, 2])
     expect(node.sent).toEqual([["n2", Build.accepted({ term: 2, match: 4, round })]])
   })
 
   it("a follower whose log is too short rejects the append, and reports where its log ends", () => {
     const node = follower({ term: 2, log: [1] })
-    node.receives("n2", Build.appendEntries({ term: 2, prev: at(3, 2), entries: [2], round }))
+    node.receives("n2", Build.appendEntries({ term: 2, prev: { index: 3, term: 2 }, entries: [2], round }))
     expect(node.log).toEqual([1])
     // A conflict with term 0 names the first index that the follower lacks.
-    expect(node.sent).toEqual([["n2", Build.rejected({ term: 2, prev: 3, conflict: at(2, 0), round })]])
+    expect(node.sent).toEqual([
+      ["n2", Build.rejected({ term: 2, prev: 3, conflict: { index: 2, term: 0 }, round })]
+    ])
   })
 
   it("a follower with another term at prevLogIndex rejects the append, and reports where that term begins", () => {
     const node = follower({ term: 5, log: [1, 2, 2, 2, 3] })
-    node.receives("n2", Build.appendEntries({ term: 5, prev: at(4, 4), entries: [5] }))
+    node.receives("n2", Build.appendEntries({ term: 5, prev: { index: 4, term: 4 }, entries: [5] }))
     expect(node.log).toEqual([1, 2, 2, 2, 3])
-    expect(node.sent).toEqual([["n2", Build.rejected({ term: 5, prev: 4, conflict: at(2, 2) })]])
+    expect(node.sent).toEqual([["n2", Build.rejected({ term: 5, prev: 4, conflict: { index: 2, term: 2 } })]])
   })
 
   it("a follower with an empty log appends the first entries", () => {
@@ -52,7 +51,7 @@ describe("the consistency check (section 5.3)", () => {
 describe("conflicts (section 5.3)", () => {
   it("a conflict removes the conflicting entry and all entries after it", () => {
     const node = follower({ term: 4, log: [1, 2, 2, 2] })
-    node.receives("n2", Build.appendEntries({ term: 4, prev: at(1, 1), entries: [3] }))
+    node.receives("n2", Build.appendEntries({ term: 4, prev: { index: 1, term: 1 }, entries: [3] }))
     expect(node.log).toEqual([1, 3])
     expect(node.storedLog).toEqual([1, 3])
     expect(node.actionsOf("Persist")).toMatchObject([{ truncateFrom: 2, lastIndex: 2 }])
@@ -70,8 +69,8 @@ describe("conflicts (section 5.3)", () => {
 
   it("an old append with fewer entries does not truncate the log", () => {
     const node = follower({ term: 2, log: [1, 2, 2, 2] })
-    node.receives("n2", Build.appendEntries({ term: 2, prev: at(1, 1), entries: [2] }))
-    node.receives("n2", Build.appendEntries({ term: 2, prev: at(1, 1) }))
+    node.receives("n2", Build.appendEntries({ term: 2, prev: { index: 1, term: 1 }, entries: [2] }))
+    node.receives("n2", Build.appendEntries({ term: 2, prev: { index: 1, term: 1 } }))
     expect(node.log).toEqual([1, 2, 2, 2])
     expect(node.actionsOf("Persist")).toEqual([])
     expect(node.sent).toEqual([["n2", Build.accepted({ term: 2, match: 1 })]])
@@ -79,14 +78,14 @@ describe("conflicts (section 5.3)", () => {
 
   it("an append that overlaps the log adds only the new entries", () => {
     const node = follower({ term: 2, log: [1, 2, 2] })
-    node.receives("n2", Build.appendEntries({ term: 2, prev: at(1, 1), entries: [2, 2, 2, 2] }))
+    node.receives("n2", Build.appendEntries({ term: 2, prev: { index: 1, term: 1 }, entries: [2, 2, 2, 2] }))
     expect(node.log).toEqual([1, 2, 2, 2, 2])
     expect(node.actionsOf("Persist")[0]?.truncateFrom).toBe(undefined)
     expect(node.sent).toEqual([["n2", Build.accepted({ term: 2, match: 5 })]])
   })
 
   it("a repeated append changes nothing and is acknowledged again", () => {
-    const append = Build.appendEntries({ term: 2, prev: at(1, 1), entries: [2, 2] })
+    const append = Build.appendEntries({ term: 2, prev: { index: 1, term: 1 }, entries: [2, 2] })
     const node = follower({ term: 2, log: [1] })
       .receives("n2", append)
       .receives("n2", append)
@@ -97,10 +96,15 @@ describe("conflicts (section 5.3)", () => {
 })
 
 describe("invalid appends", () => {
-  // An append carries its entries in blocks, each of which names its first index.
+  /** Encodes one entry. An append carries its entries in blocks, each of which names its first index. */
+  const blocksWithOnly = ({ index, term }: Build.IndexAndTerm) => Build.blocks([term], index)
+
   it("an append with a gap between its blocks is dropped", () => {
     const node = follower({ term: 2 })
-    const entriesOneAndThree = [...Build.blocks([1], 1), ...Build.blocks([2], 3)]
+    const entriesOneAndThree = [
+      ...blocksWithOnly({ index: 1, term: 1 }),
+      ...blocksWithOnly({ index: 3, term: 2 })
+    ]
     node.receives(
       "n2",
       Build.appendEntries({ term: 2, prev: Build.beforeFirstEntry, blocks: entriesOneAndThree, commit: 3 })
@@ -112,7 +116,7 @@ describe("invalid appends", () => {
 
   it("an append with a gap before its first block is dropped", () => {
     const node = follower({ term: 2 })
-    const entryTwo = Build.blocks([2], 2)
+    const entryTwo = blocksWithOnly({ index: 2, term: 2 })
     node.receives("n2", Build.appendEntries({ term: 2, prev: Build.beforeFirstEntry, blocks: entryTwo }))
     expect(node.log).toEqual([])
     expect(node.sent).toEqual([])
@@ -123,7 +127,7 @@ describe("invalid appends", () => {
     ["a higher term than the message", 3]
   ])("an append whose entry has %s is dropped", (_, entryTerm) => {
     const node = follower({ term: 2, log: [2] })
-    node.receives("n2", Build.appendEntries({ term: 2, prev: at(1, 2), entries: [entryTerm] }))
+    node.receives("n2", Build.appendEntries({ term: 2, prev: { index: 1, term: 2 }, entries: [entryTerm] }))
     expect(node.log).toEqual([2])
     expect(node.sent).toEqual([])
   })
@@ -141,26 +145,29 @@ describe("learning the commit index (figure 2, receiver step 5)", () => {
 
   it("a heartbeat commits at most up to prevLogIndex, which it has verified", () => {
     const node = follower({ term: 3, log: [1, 1, 2, 2] })
-    node.receives("n2", Build.appendEntries({ term: 3, prev: at(2, 1), commit: 4 }))
+    node.receives("n2", Build.appendEntries({ term: 3, prev: { index: 2, term: 1 }, commit: 4 }))
     expect(node.state.commitIndex).toBe(2)
   })
 
   it("an append commits at most up to its own last entry", () => {
     const node = follower({ term: 3, log: [1, 2, 2, 2, 2] })
-    node.receives("n2", Build.appendEntries({ term: 3, prev: at(1, 1), entries: [3], commit: 9 }))
+    node.receives(
+      "n2",
+      Build.appendEntries({ term: 3, prev: { index: 1, term: 1 }, entries: [3], commit: 9 })
+    )
     expect(node.state.commitIndex).toBe(2)
   })
 
   it("a rejected append commits nothing", () => {
     const node = follower({ term: 3, log: [1, 2] })
-    node.receives("n2", Build.appendEntries({ term: 3, prev: at(2, 3), commit: 2 }))
+    node.receives("n2", Build.appendEntries({ term: 3, prev: { index: 2, term: 3 }, commit: 2 }))
     expect(node.state.commitIndex).toBe(0)
   })
 
   it("an old append with a lower commit index does not lower the follower's", () => {
     const node = follower({ term: 1, log: [1, 1] })
-    node.receives("n2", Build.appendEntries({ term: 1, prev: at(2, 1), commit: 2 }))
-    node.receives("n2", Build.appendEntries({ term: 1, prev: at(1, 1), commit: 1 }))
+    node.receives("n2", Build.appendEntries({ term: 1, prev: { index: 2, term: 1 }, commit: 2 }))
+    node.receives("n2", Build.appendEntries({ term: 1, prev: { index: 1, term: 1 }, commit: 1 }))
     expect(node.state.commitIndex).toBe(2)
   })
 })
@@ -178,7 +185,7 @@ describe("a CommitNotice, which carries only the leader's commit index,", () => 
     const node = follower({ term: 3, log: [1, 1, 2, 2] })
     node.receives("n2", Build.commitNotice({ term: 3, commit: 4 }))
     expect(node.state.commitIndex).toBe(0)
-    node.receives("n2", Build.appendEntries({ term: 3, prev: at(2, 1) }))
+    node.receives("n2", Build.appendEntries({ term: 3, prev: { index: 2, term: 1 } }))
     node.receives("n2", Build.commitNotice({ term: 3, commit: 4 }))
     expect(node.state.commitIndex).toBe(2)
   })
@@ -193,18 +200,27 @@ describe("a CommitNotice, which carries only the leader's commit index,", () => 
 
   it("does not commit entries whose append has not arrived yet", () => {
     const node = follower({ term: 1, log: [1] })
-    node.receives("n2", Build.appendEntries({ term: 1, prev: at(1, 1) }))
+    node.receives("n2", Build.appendEntries({ term: 1, prev: { index: 1, term: 1 } }))
     node.receives("n2", Build.commitNotice({ term: 1, commit: 2 }))
     expect(node.state.commitIndex).toBe(1)
-    node.receives("n2", Build.appendEntries({ term: 1, prev: at(1, 1), entries: [1], commit: 1 }))
+    node.receives(
+      "n2",
+      Build.appendEntries({ term: 1, prev: { index: 1, term: 1 }, entries: [1], commit: 1 })
+    )
     expect(node.state.commitIndex).toBe(1)
   })
 
-  it("raises the term, names the leader and postpones the election like any leader's message, unless its term is old", () => {
-    const electionTimeoutMillis = 100
-    const noticeMillis = 400
-    const node = follower({ term: 1, log: [1] })
-    node.waits(noticeMillis).receives("n2", Build.commitNotice({ term: 2, commit: 1 }))
+  const electionTimeoutMillis = 100
+  const noticeMillis = 400
+
+  /** A follower of term 1 that has just received, at `noticeMillis`, a notice from n2, which leads term 2. */
+  const afterNoticeOfNewTerm = () =>
+    follower({ term: 1, log: [1] })
+      .waits(noticeMillis)
+      .receives("n2", Build.commitNotice({ term: 2, commit: 1 }))
+
+  it("raises the term, names the leader and postpones the election, like any message of a new leader", () => {
+    const node = afterNoticeOfNewTerm()
     expect(node.state.currentTerm).toBe(2)
     // No append of term 2 has verified the entry.
     expect(node.state.commitIndex).toBe(0)
@@ -214,8 +230,10 @@ describe("a CommitNotice, which carries only the leader's commit index,", () => 
       leaderContactMillis: noticeMillis
     })
     expect(node.electionDeadlineMillis).toBe(noticeMillis + electionTimeoutMillis)
+  })
 
-    // A later notice from the leader of the old term changes nothing.
+  it("is ignored if its term is old", () => {
+    const node = afterNoticeOfNewTerm()
     node.waits(100).receives("n3", Build.commitNotice({ term: 1, commit: 1 }))
     expect(node.state.role).toMatchObject({ leader: "n2", leaderContactMillis: noticeMillis })
     expect(node.electionDeadlineMillis).toBe(noticeMillis + electionTimeoutMillis)
@@ -266,9 +284,9 @@ describe("figure 7: a new leader makes each follower's log equal to its own", ()
       const leading = leader({ term: 8, log: leaderLog })
       const following = followerOf("n2", { term: 7, log })
       const sentCount = replicateAll(leading, following)
-      // The last entry, at index 11, is the leader's no-op.
+      // The last entry is the leader's no-op.
       expect(following.log).toEqual([...leaderLog, 8])
-      expect(leading.progress("n2")).toMatchObject({ mode: "Replicate", matchIndex: 11 })
+      expect(leading.progress("n2")).toMatchObject({ mode: "Replicate", matchIndex: leaderLog.length + 1 })
       // Three more messages are allowed: a probe that is accepted, the entries, and the new commit index.
       expect(sentCount).toBeLessThanOrEqual(maxRejections(log) + 3)
     }

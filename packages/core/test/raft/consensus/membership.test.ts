@@ -3,9 +3,9 @@
  * it appends (paper, section 6; thesis, chapter 4; `raft/consensus/Reconfiguration`).
  *
  * The real rules run on the single node n1 of `Harness.ts`. The test delivers its peers' messages and moves
- * its clock. Most tests start from `settledLeader()`: the leader of n1, n2 and n3 in term 2, whose no-op at
- * index 1 is committed, so that its first change gets index 2. In `acknowledgedBy(node, ...peers)`, the peers
- * acknowledge its whole log. `add` adds a learner, and `replace` names the new set of voters.
+ * its clock. Most tests start from `settledLeader()`: the leader of n1, n2 and n3 in term 2, whose no-op is
+ * committed. In `acknowledgedBy(node, ...peers)`, the peers acknowledge its whole log. `add` adds a learner,
+ * and `replace` names the new set of voters.
  *
  * `node.members` shows the membership as text. "n1 n2 | n3" has the voters n1 and n2, and the learner n3. "n1
  * n2 -> n1 n3" is a joint membership, with the outgoing voters before the arrow.
@@ -28,11 +28,17 @@ import { candidate, followerOf, leader } from "../../support/consensus/Harness.t
 /** The harness's election timeout. */
 const electionTimeoutMillis = 100
 
+// The indexes of the no-op of `settledLeader()`, and of its first change.
+const noOpIndex = 1
+const changeIndex = 2
+
 describe("when a change may begin", () => {
   it("a change is refused while the previous change is not committed", () => {
-    const node = settledLeader().changes(add("n4")).changes(add("n5"), 2)
-    expect(node.rejection).toEqual({ _tag: "ChangeInFlight", index: 2 })
-    expect(acknowledgedBy(node, "n2").changes(add("n5"), 3).rejection).toBeUndefined()
+    const secondRequestId = 2
+    const thirdRequestId = 3
+    const node = settledLeader().changes(add("n4")).changes(add("n5"), secondRequestId)
+    expect(node.rejection).toEqual({ _tag: "ChangeInFlight", index: changeIndex })
+    expect(acknowledgedBy(node, "n2").changes(add("n5"), thirdRequestId).rejection).toBeUndefined()
   })
 
   it("a node that is not the leader refuses a change", () => {
@@ -49,47 +55,92 @@ describe("when a change may begin", () => {
 
   it("a change is refused while the membership is joint", () => {
     const node = settledLeader({ voters: 3, learners: 2 }).changes(replace("n1", "n4", "n5"))
-    expect(node.changes(add("n6")).rejection).toEqual({ _tag: "ChangeInFlight", index: 2 })
+    expect(node.changes(add("n6")).rejection).toEqual({ _tag: "ChangeInFlight", index: changeIndex })
   })
 })
 
 describe("an impossible change is refused with the reason", () => {
   // The voters are n1, n2 and n3, and n4 is a learner. n9 is not a member. Each address is "memory:<id>".
-  it.each<[string, MembershipChange, object]>([
-    ["adding a voter again", add("n2"), { _tag: "AlreadyMember", nodeId: "n2" }],
-    ["adding a learner again", add("n4"), { _tag: "AlreadyMember", nodeId: "n4" }],
-    [
-      "adding a node at the address of a member",
-      { _tag: "AddLearner", nodeId: Build.id("n9"), address: "memory:n3" },
-      { _tag: "AddressTaken", by: "n3" }
-    ],
-    ["promoting a non-member", promote("n9"), { _tag: "NotAMember", nodeId: "n9" }],
-    ["promoting a voter", promote("n2"), { _tag: "AlreadyVoter", nodeId: "n2" }],
-    ["demoting a non-member", demote("n9"), { _tag: "NotAMember", nodeId: "n9" }],
-    ["demoting a learner", demote("n4"), { _tag: "AlreadyLearner", nodeId: "n4" }],
-    ["removing a non-member", remove("n9"), { _tag: "NotAMember", nodeId: "n9" }],
-    ["an empty set of voters", replace(), { _tag: "NoVoterLeft" }],
-    ["a set of voters with a non-member", replace("n1", "n9"), { _tag: "NotAMember", nodeId: "n9" }],
-    ["a set of voters that names one twice", replace("n1", "n4", "n1"), { _tag: "NamedTwice", nodeId: "n1" }],
-    [
-      "a set of voters that drops two, without mayRemove",
-      { _tag: "ReplaceVoters", voters: [Build.id("n1"), Build.id("n4")] },
-      { _tag: "RemovalNotNamed", nodeIds: ["n2", "n3"] }
-    ],
-    [
-      "a set of voters that drops two, of which mayRemove names only one",
-      { _tag: "ReplaceVoters", voters: [Build.id("n1")], mayRemove: [Build.id("n2")] },
-      { _tag: "RemovalNotNamed", nodeIds: ["n3"] }
-    ],
-    ["the same voters in another order", replace("n3", "n2", "n1"), { _tag: "NothingToChange" }],
-    ["moving a non-member", move("n9", "memory:m9"), { _tag: "NotAMember", nodeId: "n9" }],
-    ["moving a member to its own address", move("n2", "memory:n2"), { _tag: "NothingToChange" }],
-    ["moving a member to the address of another", move("n2", "memory:n4"), { _tag: "AddressTaken", by: "n4" }]
-  ])("%s", (_, change, rejection) => {
-    const node = settledLeader({ voters: 3, learners: 1 }).changes(change)
-    expect(node.rejection).toMatchObject(rejection)
-    expect([node.members, node.state.log.lastIndex]).toEqual(["n1 n2 n3 | n4", 1])
-  })
+  const cases: ReadonlyArray<{
+    title: string
+    change: MembershipChange
+    rejection: { _tag: string; [detail: string]: unknown }
+  }> = [
+    { title: "adding a voter again", change: add("n2"), rejection: { _tag: "AlreadyMember", nodeId: "n2" } },
+    {
+      title: "adding a learner again",
+      change: add("n4"),
+      rejection: { _tag: "AlreadyMember", nodeId: "n4" }
+    },
+    {
+      title: "adding a node at the address of a member",
+      change: { _tag: "AddLearner", nodeId: Build.id("n9"), address: "memory:n3" },
+      rejection: { _tag: "AddressTaken", by: "n3" }
+    },
+    {
+      title: "promoting a non-member",
+      change: promote("n9"),
+      rejection: { _tag: "NotAMember", nodeId: "n9" }
+    },
+    { title: "promoting a voter", change: promote("n2"), rejection: { _tag: "AlreadyVoter", nodeId: "n2" } },
+    { title: "demoting a non-member", change: demote("n9"), rejection: { _tag: "NotAMember", nodeId: "n9" } },
+    {
+      title: "demoting a learner",
+      change: demote("n4"),
+      rejection: { _tag: "AlreadyLearner", nodeId: "n4" }
+    },
+    { title: "removing a non-member", change: remove("n9"), rejection: { _tag: "NotAMember", nodeId: "n9" } },
+    { title: "an empty set of voters", change: replace(), rejection: { _tag: "NoVoterLeft" } },
+    {
+      title: "a set of voters with a non-member",
+      change: replace("n1", "n9"),
+      rejection: { _tag: "NotAMember", nodeId: "n9" }
+    },
+    {
+      title: "a set of voters that names one twice",
+      change: replace("n1", "n4", "n1"),
+      rejection: { _tag: "NamedTwice", nodeId: "n1" }
+    },
+    {
+      title: "a set of voters that drops two, without mayRemove",
+      change: { _tag: "ReplaceVoters", voters: [Build.id("n1"), Build.id("n4")] },
+      rejection: { _tag: "RemovalNotNamed", nodeIds: ["n2", "n3"] }
+    },
+    {
+      title: "a set of voters that drops two, of which mayRemove names only one",
+      change: { _tag: "ReplaceVoters", voters: [Build.id("n1")], mayRemove: [Build.id("n2")] },
+      rejection: { _tag: "RemovalNotNamed", nodeIds: ["n3"] }
+    },
+    {
+      title: "the same voters in another order",
+      change: replace("n3", "n2", "n1"),
+      rejection: { _tag: "NothingToChange" }
+    },
+    {
+      title: "moving a non-member",
+      change: move("n9", "memory:m9"),
+      rejection: { _tag: "NotAMember", nodeId: "n9" }
+    },
+    {
+      title: "moving a member to its own address",
+      change: move("n2", "memory:n2"),
+      rejection: { _tag: "NothingToChange" }
+    },
+    {
+      title: "moving a member to the address of another",
+      change: move("n2", "memory:n4"),
+      rejection: { _tag: "AddressTaken", by: "n4" }
+    }
+  ]
+
+  for (const { title, change, rejection } of cases) {
+    it(`${title}: ${rejection._tag}`, () => {
+      const node = settledLeader({ voters: 3, learners: 1 }).changes(change)
+      expect(node.rejection).toMatchObject(rejection)
+      expect(node.members).toBe("n1 n2 n3 | n4")
+      expect(node.state.log.lastIndex).toBe(noOpIndex)
+    })
+  }
 
   it.each([
     ["demoting", demote("n1")],
@@ -119,7 +170,7 @@ describe("a learner becomes a voter only after it has caught up (thesis, section
   })
 
   it("the promotion of a learner is refused while it lags by more than maxPromotionLagBytes", () => {
-    // With its header of 24 bytes, each of these two entries alone exceeds the limit.
+    // These are the entries 3 and 4. With its header of 24 bytes, each alone exceeds the limit.
     const node = leaderWithN4().proposes("a".repeat(50)).proposes("b".repeat(50))
     acknowledgedBy(node, "n2").changes(promote("n4"))
     expect(node.rejection).toMatchObject({ _tag: "LearnerLags", matchIndex: 2, commitIndex: 4 })
@@ -164,7 +215,10 @@ describe("a learner becomes a voter only after it has caught up (thesis, section
     expect(node.rejection).toMatchObject({ _tag: "LearnerLags", nodeId: "n5" })
   })
 
-  const addWithAutoPromote = (name: string) => add(name, true)
+  const addWithAutoPromote = (name: string) => {
+    const autoPromote = true
+    return add(name, autoPromote)
+  }
 
   it("with autoPromote a learner becomes a voter when it has caught up", () => {
     const node = acknowledgedBy(settledLeader().changes(addWithAutoPromote("n4")), "n2").firesHeartbeatTimer()
@@ -233,21 +287,21 @@ describe("a change of one voter takes one step, and a larger change goes through
     const node = settledLeader({ learners: 2 }).changes(replace("n1", "n4", "n5"))
     // The old voters alone commit nothing.
     acknowledgedBy(node, "n2", "n3")
-    expect([node.state.commitIndex, node.members]).toEqual([1, "n1 n2 n3 -> n1 n4 n5"])
+    expect([node.state.commitIndex, node.members]).toEqual([noOpIndex, "n1 n2 n3 -> n1 n4 n5"])
 
-    // n4 completes a majority of the new voters, so the leader appends the final membership at index 3.
+    // n4 completes a majority of the new voters, so the leader appends the final membership.
     acknowledgedBy(node, "n4")
-    expect([node.state.commitIndex, node.members]).toEqual([2, "n1 n4 n5"])
+    expect([node.state.commitIndex, node.members]).toEqual([changeIndex, "n1 n4 n5"])
     expect(node.actionsOf("MembershipSettled")).toEqual([])
 
     // The change is reported as complete only when that entry is committed too.
     acknowledgedBy(node, "n5")
-    expect(node.actionsOf("MembershipSettled")).toMatchObject([{ index: 3 }])
+    expect(node.actionsOf("MembershipSettled")).toMatchObject([{ index: changeIndex + 1 }])
   })
 
   it("a majority of the new set alone commits nothing", () => {
     const node = settledLeader({ learners: 2 }).changes(replace("n1", "n4", "n5"))
-    expect(acknowledgedBy(node, "n4", "n5").state.commitIndex).toBe(1)
+    expect(acknowledgedBy(node, "n4", "n5").state.commitIndex).toBe(noOpIndex)
   })
 
   /** A leader that was elected in the middle of a change of the voters from n1, n2 and n3 to n1 and n4. */
