@@ -12,11 +12,11 @@
  * acknowledge its whole log.
  */
 import { makeRng, type Rng } from "@effect-raft/testing/Faults"
-import { describe, expect, it } from "vitest"
+import { assert, describe, expect, it } from "vitest"
 import { scaled } from "../../../../../tools/vitest/Scale.ts"
 import type { Configuration } from "../../../src/internal/raft/model/Membership.ts"
 import * as Membership from "../../../src/internal/raft/model/Membership.ts"
-import type { RaftMessage, ReadIndex } from "../../../src/internal/raft/model/RaftMessage.ts"
+import type { RaftMessage } from "../../../src/internal/raft/model/RaftMessage.ts"
 import type { SnapshotMeta } from "../../../src/internal/raft/model/Snapshot.ts"
 import * as FaultyPeer from "@effect-raft/testing/internal/simulation/FaultyPeer"
 import * as Build from "../../support/consensus/Build.ts"
@@ -39,14 +39,16 @@ const maxFirstTerm = 2 ** 52
 
 const noMembers = { _tag: "Simple", voters: [], learners: [] } as const
 
-/** The field of a message that attaches a configuration with these voters, from the log index `at`. */
-const attachedConfiguration = (
-  at: number,
-  ...voters: ReadonlyArray<string>
-): { readonly configuration: Configuration } => ({
+/** The field of a message that attaches a configuration with these voters, from this log index. */
+const attachedConfiguration = (given: {
+  readonly index: number
+  readonly voters: ReadonlyArray<string>
+}): { readonly configuration: Configuration } => ({
   configuration: {
-    index: index(at),
-    membership: Membership.ofVoters(Object.fromEntries(voters.map((voter) => [voter, `memory:${voter}`])))
+    index: index(given.index),
+    membership: Membership.ofVoters(
+      Object.fromEntries(given.voters.map((voter) => [voter, `memory:${voter}`]))
+    )
   }
 })
 
@@ -74,20 +76,21 @@ describe("a message of a non-member is dropped", () => {
   })
 
   it("even if the sender uses the id of the receiver", () => {
-    const message = { ...append, ...attachedConfiguration(1, "n1", "n2") }
+    const message = { ...append, ...attachedConfiguration({ index: 1, voters: ["n1", "n2"] }) }
     expectDropped(follower({ term: 2 }), "n1", message, "NotAMember")
   })
 
   it.each([
-    ["is no newer than the receiver's", attachedConfiguration(0, "n1", "n9")],
-    ["lacks the receiver", attachedConfiguration(5, "n2", "n9")],
-    ["lacks the sender", attachedConfiguration(5, "n1", "n2")]
+    ["is no newer than the receiver's", attachedConfiguration({ index: 0, voters: ["n1", "n9"] })],
+    ["lacks the receiver", attachedConfiguration({ index: 5, voters: ["n2", "n9"] })],
+    ["lacks the sender", attachedConfiguration({ index: 5, voters: ["n1", "n2"] })]
   ])("if its attached configuration %s", (_, attached) => {
     expectDropped(follower({ term: 2 }), "n9", { ...append, ...attached }, "NotAMember")
   })
 
   it("even if the sender was a member until its removal was committed", () => {
-    const node = acknowledgedBy(settledLeader({ voters: 4 }).changes(remove("n4")), "n2", "n3", "n4")
+    const node = settledLeader({ voters: 4 }).changes(remove("n4"))
+    acknowledgedBy(node, "n2", "n3", "n4")
     const vote = Build.requestVote({ term: 9, last: { index: 9, term: 8 }, leadershipTransfer: true })
     // The first heartbeat announces that the removal is committed. At the second, the leader forgets n4.
     node.firesHeartbeatTimer().firesHeartbeatTimer()
@@ -96,7 +99,7 @@ describe("a message of a non-member is dropped", () => {
 })
 
 describe("a node that was away while {n1, n2, n3} became {n1, n4, n5}", () => {
-  const newer = attachedConfiguration(7, "n1", "n4", "n5")
+  const newer = attachedConfiguration({ index: 7, voters: ["n1", "n4", "n5"] })
   const away = () => follower({ term: 2, log: [1, 2] })
 
   it("follows a leader that sends the new configuration, and accepts its later messages without one", () => {
@@ -121,7 +124,7 @@ describe("a node that was away while {n1, n2, n3} became {n1, n4, n5}", () => {
     acknowledgedBy(node, "n2").changes(add("n9"))
     node.receives("n4", {
       ...Build.appendEntries({ term: 5, prev: Build.beforeFirstEntry }),
-      ...attachedConfiguration(8, "n1", "n4")
+      ...attachedConfiguration({ index: 8, voters: ["n1", "n4"] })
     })
     expect(node.state.role).toMatchObject({ leader: "n4" })
   })
@@ -144,7 +147,8 @@ describe("a node attaches a configuration, so that peers that are behind accept 
 
   it("a pre-candidate attaches it for each voter", () => {
     // The node appends the promotion of n4 at index 3, is deposed, and times out.
-    const node = acknowledgedBy(settledLeader().changes(add("n4")), "n2", "n4").changes(promote("n4"))
+    const node = settledLeader().changes(add("n4"))
+    acknowledgedBy(node, "n2", "n4").changes(promote("n4"))
     node.receives("n2", Build.appendEntries({ term: 3, prev: { index: 3, term: 2 } })).timesOut()
     for (const voter of ["n2", "n3", "n4"])
       expect(node.voteRequestFor(voter)).toMatchObject({ _tag: "PreVote", configuration: { index: 3 } })
@@ -247,8 +251,8 @@ describe("a follower with a faulty peer", () => {
   it("confirms no read on a ReadIndexReply from a node other than its leader", () => {
     const node = followerOf("n2", { term: 3 }).reads(1)
     const [, request] = node.sent[0]!
-    const { requestId } = request as ReadIndex
-    const reply = Build.readIndexReply({ term: 3, requestId, readIndex: 0 })
+    assert(request._tag === "ReadIndex")
+    const reply = Build.readIndexReply({ term: 3, requestId: request.requestId, readIndex: 0 })
     expect(node.receives("n3", reply).actions).toEqual([])
     expect(node.receives("n2", reply).actionsOf("ReadsConfirmed")).toHaveLength(1)
   })
@@ -309,6 +313,7 @@ describe("random messages", () => {
           const before = node.state
           // `node.log` begins after the last entry of the snapshot, `node.base`.
           const committedEntries = node.log.slice(0, before.commitIndex - node.base.index)
+          // n2, which leads in one of the cases, sends twice as often as the others.
           const from = rng.oneOf(["n1", "n2", "n2", "n3", "n4"])
           const message = drawMessage(node, rng)
           // `receives` throws if an invariant is broken. Snapshots are left out, because a follower cannot

@@ -29,6 +29,12 @@ const heartbeatMillis = 20
 /** How long a preferred leader must have kept up before the first transfer to it. */
 const firstWaitMillis = 5 * electionTimeoutMillis
 
+/** Enough for one transfer, even if the wait begins a few heartbeats late, and too short for a second. */
+const oneTransferMillis = firstWaitMillis + electionTimeoutMillis
+
+/** How long a test watches to show that no transfer begins. */
+const severalWaitsMillis = 4 * firstWaitMillis
+
 /** The leader of term 4 among three voters, of which n3 is preferred. Its no-op has index 1. */
 const leaderPreferringN3 = (given: Partial<Given> = {}) =>
   leader({ term: 4, preferredLeader: "n3", ...given })
@@ -94,7 +100,7 @@ describe("a leader transfers its leadership to the preferred leader", () => {
       node.proposes("d")
       acknowledge(node, "n3", { match: node.state.log.lastIndex - 3 })
     }
-    expect(transferTimes(node, 600, stayThreeEntriesBehind)).toEqual([expect.any(Number)])
+    expect(transferTimes(node, oneTransferMillis, stayThreeEntriesBehind)).toEqual([expect.any(Number)])
   })
 
   it("even if that voter applies each entry a heartbeat late, with only two heartbeats per election timeout", () => {
@@ -111,25 +117,25 @@ describe("a leader transfers its leadership to the preferred leader", () => {
 
   it("only after a new wait if the connection to that voter has broken", () => {
     const node = leaderPreferringN3()
-    runHeartbeats(node, firstWaitMillis - 100)
+    runHeartbeats(node, firstWaitMillis - electionTimeoutMillis)
     disconnect(node, "n3")
     expect(transferTimes(node, firstWaitMillis)).toEqual([firstWaitMillis])
   })
 
   it("after twice as long a wait for each failed attempt, up to 64 times the first wait", () => {
-    const expectedWaits = [500, 1000, 2000, 4000, 8000, 16_000, 32_000, 32_000]
-    // That is a little more than the sum of the waits.
-    const times = transferTimes(leaderPreferringN3(), 96_000)
+    const expectedWaits = [1, 2, 4, 8, 16, 32, 64, 64].map((factor) => factor * firstWaitMillis)
+    // The factors add up to 191.
+    const times = transferTimes(leaderPreferringN3(), 192 * firstWaitMillis)
     const waits = times.map((millis, attempt) => millis - (times[attempt - 1] ?? 0))
     expect(waits).toEqual(expectedWaits)
   })
 
   it("after the first, short wait again if the last attempt was 1,200 election timeouts ago", () => {
     const node = leaderPreferringN3()
-    // Three attempts fail in this time, so the next wait would be 4 seconds.
-    runHeartbeats(node, 4000)
+    // Attempts fail after 1, 2 and 4 times the first wait, so the next wait would be 8 times as long.
+    expect(transferTimes(node, 8 * firstWaitMillis)).toHaveLength(3)
     runHeartbeats(node, 1200 * electionTimeoutMillis, staySilent)
-    expect(transferTimes(node, 600)).toHaveLength(1)
+    expect(transferTimes(node, oneTransferMillis)).toHaveLength(1)
   })
 })
 
@@ -141,27 +147,31 @@ describe("a leader does not transfer its leadership to the preferred leader", ()
 
   it("while that voter answers but stays behind", () => {
     const node = leaderPreferringN3().proposes("a")
-    expect(transferTimes(node, 2000, () => acknowledge(node, "n3", { match: 1 }))).toEqual([])
-    expect(transferTimes(node, 600)).toEqual([waitAfterLagMillis])
+    expect(transferTimes(node, severalWaitsMillis, () => acknowledge(node, "n3", { match: 1 }))).toEqual([])
+    expect(transferTimes(node, oneTransferMillis)).toEqual([waitAfterLagMillis])
   })
 
   it("while that voter has the whole log but has not applied it", () => {
     const node = leaderPreferringN3().proposes("a")
-    expect(transferTimes(node, 2000, () => acknowledge(node, "n3", { match: 2, applied: 1 }))).toEqual([])
-    expect(transferTimes(node, 600)).toEqual([waitAfterLagMillis])
+    expect(
+      transferTimes(node, severalWaitsMillis, () => acknowledge(node, "n3", { match: 2, applied: 1 }))
+    ).toEqual([])
+    expect(transferTimes(node, oneTransferMillis)).toEqual([waitAfterLagMillis])
   })
 
   it("while that voter replays its log after a restart", () => {
     const node = leaderPreferringN3().proposes("a")
-    runHeartbeats(node, firstWaitMillis - 100)
+    runHeartbeats(node, firstWaitMillis - electionTimeoutMillis)
     disconnect(node, "n3")
-    expect(transferTimes(node, 2000, () => acknowledge(node, "n3", { match: 2, applied: 0 }))).toEqual([])
+    expect(
+      transferTimes(node, severalWaitsMillis, () => acknowledge(node, "n3", { match: 2, applied: 0 }))
+    ).toEqual([])
   })
 
   it("while that voter has the whole log but is silent", () => {
     const node = leaderPreferringN3()
-    expect(transferTimes(node, 100)).toEqual([])
-    expect(transferTimes(node, 2000, staySilent)).toEqual([])
+    expect(transferTimes(node, electionTimeoutMillis)).toEqual([])
+    expect(transferTimes(node, severalWaitsMillis, staySilent)).toEqual([])
   })
 
   it.each([
@@ -170,7 +180,7 @@ describe("a leader does not transfer its leadership to the preferred leader", ()
     ["the leader itself", { preferredLeader: "n1" }]
   ])("if that node is %s", (_, given) => {
     const node = leaderPreferringN3(given)
-    expect(transferTimes(node, 1000)).toEqual([])
+    expect(transferTimes(node, 2 * firstWaitMillis)).toEqual([])
     expect(node.state.transfersBack.attempts).toBe(0)
   })
 
@@ -195,14 +205,14 @@ describe("a leader that is drained", () => {
 
   it("chooses another voter if the preferred leader stays behind", () => {
     const node = leaderPreferringN3().proposes("a")
-    runHeartbeats(node, 200, () => acknowledge(node, "n3", { match: 1 }))
+    runHeartbeats(node, 2 * electionTimeoutMillis, () => acknowledge(node, "n3", { match: 1 }))
     expect(successorOnDrain(node)).toBe("n2")
   })
 
   /** A leader whose preferred leader has had the whole log for a while, but has applied none of it. */
   const leaderWithReplayingN3 = () => {
     const node = leaderPreferringN3().proposes("a")
-    runHeartbeats(node, 200, () => acknowledge(node, "n3", { match: 2, applied: 0 }))
+    runHeartbeats(node, 2 * electionTimeoutMillis, () => acknowledge(node, "n3", { match: 2, applied: 0 }))
     return node
   }
 
@@ -225,16 +235,16 @@ describe("a leader that was elected by a drain of the preferred leader", () => {
 
   it("keeps its leadership while the preferred leader stays up", () => {
     const node = leaderAfterDrain()
-    expect(transferTimes(node, 5000)).toEqual([])
+    expect(transferTimes(node, 10 * firstWaitMillis)).toEqual([])
     expect(node.role).toBe("Leader")
   })
 
   it("keeps its leadership after a pause of its own process", () => {
     const node = leaderAfterDrain()
-    runHeartbeats(node, 200)
+    runHeartbeats(node, 2 * electionTimeoutMillis)
     // If this pause counted, the preferred leader's round would be late, as if that node had failed.
     node.pauses(electionTimeoutMillis + heartbeatMillis)
-    expect(transferTimes(node, 1000)).toEqual([])
+    expect(transferTimes(node, 2 * firstWaitMillis)).toEqual([])
   })
 
   it("transfers its leadership back after the preferred leader has restarted", () => {
@@ -250,7 +260,7 @@ describe("a leader that was elected by a drain of the preferred leader", () => {
   it("transfers its leadership back after the preferred leader was silent for an election timeout", () => {
     const node = leaderAfterDrain()
     runHeartbeats(node, electionTimeoutMillis, staySilent)
-    expect(transferTimes(node, 600)).toHaveLength(1)
+    expect(transferTimes(node, oneTransferMillis)).toHaveLength(1)
   })
 })
 
@@ -270,7 +280,8 @@ describe("with five voters and the preferred leaders n5, n4, n1 and n3", () => {
 
   /**
    * Runs heartbeats for `millis`. Before each one, all peers that are not `silent` acknowledge the whole log.
-   * Returns the targets of the transfers that began.
+   * Returns the targets of the transfers that began. Fails if the node loses its leadership, because an empty
+   * result would then prove nothing.
    */
   const transferTargets = (
     node: Subject,
@@ -296,20 +307,20 @@ describe("with five voters and the preferred leaders n5, n4, n1 and n3", () => {
     it("to the best voter that keeps up, unless that is worse than the leader", () => {
       expect(transferTargets(leaderOfFive(), firstWaitMillis)).toEqual(["n5"])
       expect(transferTargets(leaderOfFive(), firstWaitMillis, { silent: ["n5"] })).toEqual(["n4"])
-      expect(transferTargets(leaderOfFive(), 2000, { silent: ["n5", "n4"] })).toEqual([])
+      expect(transferTargets(leaderOfFive(), severalWaitsMillis, { silent: ["n5", "n4"] })).toEqual([])
     })
 
     it("to the best voter without delay if the second best restarts", () => {
       const node = leaderOfFive()
-      runHeartbeatsOfFive(node, firstWaitMillis - 100)
+      runHeartbeatsOfFive(node, firstWaitMillis - electionTimeoutMillis)
       disconnect(node, "n4")
-      expect(transferTargets(node, 100)).toEqual(["n5"])
+      expect(transferTargets(node, electionTimeoutMillis)).toEqual(["n5"])
     })
 
     it("only to the best voter if that comes back before the transfer to the second best is due", () => {
       const node = leaderOfFive()
-      expect(transferTargets(node, 300, { silent: ["n5"] })).toEqual([])
-      expect(transferTargets(node, 600)).toEqual(["n5"])
+      expect(transferTargets(node, 3 * electionTimeoutMillis, { silent: ["n5"] })).toEqual([])
+      expect(transferTargets(node, oneTransferMillis)).toEqual(["n5"])
     })
 
     it("only after the target's next reply, if the target is silent when the transfer becomes due", () => {
@@ -337,7 +348,7 @@ describe("with five voters and the preferred leaders n5, n4, n1 and n3", () => {
 
     it("a leader passes over a voter that has lacked committed entries for more than two heartbeats", () => {
       const node = leaderOfFive()
-      runHeartbeatsOfFive(node, 100)
+      runHeartbeatsOfFive(node, electionTimeoutMillis)
       node.proposes("a")
       // This is less than an election timeout, so n5 still counts as keeping up.
       runHeartbeatsOfFive(node, 3 * heartbeatMillis, { silent: ["n5"] })
@@ -361,7 +372,7 @@ describe("with five voters and the preferred leaders n5, n4, n1 and n3", () => {
 
     it("a leader prefers a listed voter to an unlisted one that has applied more", () => {
       const node = leaderOfFive()
-      runHeartbeatsOfFive(node, 200, { silent: ["n5", "n4"] })
+      runHeartbeatsOfFive(node, 2 * electionTimeoutMillis, { silent: ["n5", "n4"] })
       node.proposes("a")
       acknowledge(node, "n2")
       expect(successorOnDrain(node)).toBe("n3")
@@ -369,7 +380,7 @@ describe("with five voters and the preferred leaders n5, n4, n1 and n3", () => {
 
     it("a leader that removes itself takes the best of the voters with the longest log", () => {
       const node = leaderOfFive()
-      runHeartbeatsOfFive(node, 100)
+      runHeartbeatsOfFive(node, electionTimeoutMillis)
       node.changes({ _tag: "Remove", nodeId: Build.id("n1") })
       // n5 lacks the removal, which is entry 2. n4 has it, but has applied less than n2 and n3.
       acknowledge(node, "n4", { match: 2, applied: 1 })
@@ -381,15 +392,16 @@ describe("with five voters and the preferred leaders n5, n4, n1 and n3", () => {
     it("a leader whose state machine lags takes the best of the voters that have applied a given index", () => {
       // n5 has applied entry 1, n4 entry 2, and n2 entry 3.
       const node = leaderOfFive()
-      runHeartbeatsOfFive(node, 100)
+      runHeartbeatsOfFive(node, electionTimeoutMillis)
       node.proposes("a", "b")
       acknowledge(node, "n2")
       acknowledge(node, "n4", { match: 3, applied: 2 })
 
       const readings = { nowMillis: node.nowMillis, wallMillis: 0, jitter: 0 }
-      expect(Replay.findSuccessor(node.state, 1, readings)).toBe("n5")
-      expect(Replay.findSuccessor(node.state, 2, readings)).toBe("n4")
-      expect(Replay.findSuccessor(node.state, 3, readings)).toBe("n2")
+      const bestThatHasApplied = (index: number) => Replay.findSuccessor(node.state, index, readings)
+      expect(bestThatHasApplied(1)).toBe("n5")
+      expect(bestThatHasApplied(2)).toBe("n4")
+      expect(bestThatHasApplied(3)).toBe("n2")
     })
   })
 
@@ -398,47 +410,60 @@ describe("with five voters and the preferred leaders n5, n4, n1 and n3", () => {
       const node = leaderAfterTransfer("n3", { isManual: true })
       for (const peer of ["n2", "n3", "n4"]) {
         disconnect(node, peer)
-        expect(transferTargets(node, 1000)).toEqual([])
+        expect(transferTargets(node, 2 * firstWaitMillis)).toEqual([])
       }
 
       // The best voter goes down, and then comes back.
       disconnect(node, "n5")
-      expect(transferTargets(node, 1000, { silent: ["n5"] })).toEqual([])
-      expect(transferTargets(node, 600)).toEqual(["n5"])
+      expect(transferTargets(node, 2 * firstWaitMillis, { silent: ["n5"] })).toEqual([])
+      expect(transferTargets(node, oneTransferMillis)).toEqual(["n5"])
     })
 
     it("lasts while the best voter is down", () => {
       const node = leaderAfterTransfer("n4", { isManual: true })
-      expect(transferTargets(node, 2000, { silent: ["n5"] })).toEqual([])
+      expect(transferTargets(node, severalWaitsMillis, { silent: ["n5"] })).toEqual([])
     })
 
     it("does not return if the best voter, whose restart has ended it, fails again", () => {
       const node = leaderAfterTransfer("n3", { isManual: true })
       disconnect(node, "n5")
-      runHeartbeatsOfFive(node, 100)
+      runHeartbeatsOfFive(node, electionTimeoutMillis)
       expect(transferTargets(node, firstWaitMillis, { silent: ["n5"] })).toEqual(["n4"])
     })
 
     it("ends if the best voter fails just after the second best is back from a restart", () => {
       const node = leaderAfterTransfer("n3", { isManual: true })
       disconnect(node, "n4")
-      runHeartbeatsOfFive(node, 100)
+      runHeartbeatsOfFive(node, electionTimeoutMillis)
       expect(transferTargets(node, firstWaitMillis, { silent: ["n5"] })).toEqual(["n4"])
     })
   })
 
   describe.each([
-    ["a drain", {}],
-    ["a transfer from a leader with a different list", { preferredLeaders: ["n1"] }]
-  ])("the override after %s", (_, timeoutNowFields) => {
-    it.each<[string, (node: Subject) => ReadonlyArray<string>]>([
-      ["restarts", (node) => transferTargets(disconnect(node, "n2"), 200)],
-      ["falls silent", (node) => transferTargets(node, 200, { silent: ["n2"] })],
-      ["is removed", (node) => transferTargets(node.changes({ _tag: "Remove", nodeId: Build.id("n2") }), 200)]
-    ])("lasts until the previous leader %s", (_event, targetsAfterN2Leaves) => {
+    { cause: "a drain", timeoutNowFields: {} },
+    {
+      cause: "a transfer from a leader with a different list",
+      timeoutNowFields: { preferredLeaders: ["n1"] }
+    }
+  ])("the override after $cause", ({ timeoutNowFields }) => {
+    it("lasts until the previous leader restarts", () => {
       const node = leaderAfterTransfer("n2", timeoutNowFields)
-      expect(transferTargets(node, 2000)).toEqual([])
-      expect(targetsAfterN2Leaves(node)).toEqual(["n5"])
+      expect(transferTargets(node, severalWaitsMillis)).toEqual([])
+      disconnect(node, "n2")
+      expect(transferTargets(node, 2 * electionTimeoutMillis)).toEqual(["n5"])
+    })
+
+    it("lasts until the previous leader falls silent", () => {
+      const node = leaderAfterTransfer("n2", timeoutNowFields)
+      expect(transferTargets(node, severalWaitsMillis)).toEqual([])
+      expect(transferTargets(node, 2 * electionTimeoutMillis, { silent: ["n2"] })).toEqual(["n5"])
+    })
+
+    it("lasts until the previous leader is removed", () => {
+      const node = leaderAfterTransfer("n2", timeoutNowFields)
+      expect(transferTargets(node, severalWaitsMillis)).toEqual([])
+      node.changes({ _tag: "Remove", nodeId: Build.id("n2") })
+      expect(transferTargets(node, 2 * electionTimeoutMillis)).toEqual(["n5"])
     })
   })
 })

@@ -9,12 +9,18 @@
  *
  * Each test drives the real consensus rules of one node, n1, by hand (see `Harness.ts`). A log is written as
  * the list of its entries' terms, and `reads(1, 2)` requests two reads with the ids 1 and 2. There are three
- * voters unless a test says otherwise, and the election timeout is 100 ms.
+ * voters unless a test says otherwise.
  */
 import { describe, expect, it } from "vitest"
 import * as Build from "../../support/consensus/Build.ts"
 import type { Given, Subject } from "../../support/consensus/Harness.ts"
 import { candidate, follower, followerOf, leader } from "../../support/consensus/Harness.ts"
+
+/** The harness's setting. */
+const electionTimeoutMillis = 100
+
+/** The first `count` peers of n1: n2, n3 and so on. */
+const firstPeers = (count: number) => Array.from({ length: count }, (_, position) => `n${position + 2}`)
 
 /**
  * A leader whose no-op is committed, so that it can confirm reads. Without `given.log`, its commit index is 1.
@@ -23,8 +29,8 @@ const settledLeader = (given: Given) => {
   const node = leader(given)
   const match = node.state.log.lastIndex
   const peersForQuorum = Math.floor((given.voters ?? 3) / 2)
-  for (let peer = 2; peer < 2 + peersForQuorum; peer++)
-    node.receives(`n${peer}`, Build.accepted({ term: given.term, match }))
+  for (const peer of firstPeers(peersForQuorum))
+    node.receives(peer, Build.accepted({ term: given.term, match }))
   if (node.state.commitIndex !== match) throw new Error("the no-op is not committed")
   return node
 }
@@ -53,8 +59,7 @@ describe("at the leader (thesis, section 6.4)", () => {
       .reads(1)
       .receives("n2", roundReply({ round: 1 }))
       .reads(2)
-    node.receives("n2", roundReply({ round: 1 })).receives("n3", roundReply({ round: 1 }))
-    expect(node.actions).toEqual([])
+    for (const peer of ["n2", "n3"]) expect(node.receives(peer, roundReply({ round: 1 })).actions).toEqual([])
     node.receives("n3", roundReply({ round: 2 }))
     expect(node.actions).toEqual([confirmed({ readIds: [2], readIndex: 1 })])
   })
@@ -68,12 +73,12 @@ describe("at the leader (thesis, section 6.4)", () => {
     "with $voters voters, a read is confirmed when $others of the other voters have answered",
     ({ voters, others }) => {
       const node = settledLeader({ term: 4, voters }).reads(1)
-      for (let peer = 2; peer <= others; peer++) {
-        expect(node.receives(`n${peer}`, roundReply({ round: 1 })).actions).toEqual([])
+      const peers = firstPeers(others)
+      for (const peer of peers.slice(0, -1)) {
+        expect(node.receives(peer, roundReply({ round: 1 })).actions).toEqual([])
       }
-      expect(node.receives(`n${others + 1}`, roundReply({ round: 1 })).actions).toEqual([
-        confirmed({ readIds: [1], readIndex: 1 })
-      ])
+      node.receives(peers.at(-1)!, roundReply({ round: 1 }))
+      expect(node.actions).toEqual([confirmed({ readIds: [1], readIndex: 1 })])
     }
   )
 
@@ -120,8 +125,7 @@ describe("at the leader (thesis, section 6.4)", () => {
 
     // A leader ignores such refusals, unless they name a higher term.
     const node = settledLeader({ term: 4 }).reads(1)
-    for (const peer of ["n2", "n3"]) node.receives(peer, Build.staleTerm(4))
-    expect(node.actions).toEqual([])
+    for (const peer of ["n2", "n3"]) expect(node.receives(peer, Build.staleTerm(4)).actions).toEqual([])
     expect(node.receives("n2", Build.staleTerm(5)).role).toBe("Follower")
   })
 
@@ -152,20 +156,20 @@ describe("at a new leader, before its first commit (section 8)", () => {
     expect(node.actions).toEqual([confirmed({ readIds: [1], readIndex: 3 })])
   })
 
-  it("a read at a single voter waits until its no-op is on its disk", () => {
-    // A single voter wins its election as soon as its own vote is durable.
-    const node = candidate({ term: 4, voters: 1 })
-    expect(node.role).toBe("Leader")
+  it("a single voter leads as soon as its own vote is durable", () => {
+    expect(candidate({ term: 4, voters: 1 }).role).toBe("Leader")
+  })
 
+  it("a read at a single voter waits until its no-op is on its disk", () => {
     // On a slow disk, the first `persists` stores that vote, and the second one the no-op at index 2.
-    const slow = follower({ term: 3, log: [3], voters: 1 })
+    const node = follower({ term: 3, log: [3], voters: 1 })
       .withSlowDisk()
       .timesOut()
       .persists()
-    slow.reads(1)
-    expect(slow.actions).toEqual([])
-    slow.persists()
-    expect(slow.actions).toEqual([confirmed({ readIds: [1], readIndex: 2 })])
+    node.reads(1)
+    expect(node.actions).toEqual([])
+    node.persists()
+    expect(node.actions).toEqual([confirmed({ readIds: [1], readIndex: 2 })])
   })
 })
 
@@ -187,8 +191,12 @@ describe("a deposed leader never answers", () => {
   })
 
   it("an isolated leader answers no read, and refuses its waiting reads when it steps down", () => {
-    // The last reply came at 0 ms, so the leader steps down at 100 ms.
-    const node = settledLeader({ term: 4 }).waits(50).reads(1).waits(49).firesHeartbeatTimer()
+    // The last reply came at 0 ms, so the leader steps down after an election timeout. The read begins
+    // halfway.
+    const node = settledLeader({ term: 4 })
+      .waits(electionTimeoutMillis / 2)
+      .reads(1)
+    node.waits(electionTimeoutMillis / 2 - 1).firesHeartbeatTimer()
     expect(node.actions).toEqual([])
     node.waits(1).firesHeartbeatTimer()
     expect(node.actionsOf("ReadsRefused")).toEqual([{ _tag: "ReadsRefused", readIds: [1] }])
@@ -267,12 +275,12 @@ describe("at a leader that gets a follower's read request (thesis, section 6.4)"
 
   it("the leader identifies repeated read requests by their sender and id", () => {
     const node = settledLeader({ term: 4, voters: 5 })
-    const requestFrom = (from: string, requestId: number) =>
+    const requestFrom = (from: string, { requestId }: { readonly requestId: number }) =>
       node.receives(from, Build.readIndex({ term: 4, requestId }))
-    requestFrom("n3", 7)
-    requestFrom("n3", 7)
-    requestFrom("n3", 8)
-    requestFrom("n4", 7)
+    requestFrom("n3", { requestId: 7 })
+    requestFrom("n3", { requestId: 7 })
+    requestFrom("n3", { requestId: 8 })
+    requestFrom("n4", { requestId: 7 })
     // Each of the three distinct requests has begun a round.
     node.receives("n2", roundReply({ round: 3 }))
     const reply = (requestId: number) => Build.readIndexReply({ term: 4, requestId, readIndex: 1 })
@@ -329,18 +337,21 @@ describe("at a leader that gets a follower's read request (thesis, section 6.4)"
 })
 
 describe("a read that cannot be confirmed", () => {
+  const requestTimeoutMillis = 60
+
   /**
    * Without `checkQuorum`, a leader that gets no replies stays in office, so only the timeout ends its reads.
    */
-  const shortTimeout = { config: { requestTimeoutMillis: 60, checkQuorum: false } }
+  const shortTimeout = { config: { requestTimeoutMillis, checkQuorum: false } }
 
   it("a leader without CheckQuorum refuses a read that no quorum confirms within the request timeout", () => {
-    // Read 1 times out at 60 ms. Read 2 begins 30 ms later, and can still be confirmed then.
+    // Read 2 begins halfway through the timeout of read 1, so it can still be confirmed when read 1 is
+    // refused.
     const node = settledLeader({ term: 4, ...shortTimeout })
       .reads(1)
-      .waits(30)
+      .waits(requestTimeoutMillis / 2)
       .reads(2)
-      .waits(29)
+      .waits(requestTimeoutMillis / 2 - 1)
       .firesHeartbeatTimer()
     expect(node.actions).toEqual([])
     node.waits(1).firesHeartbeatTimer()
@@ -352,7 +363,7 @@ describe("a read that cannot be confirmed", () => {
   it("a follower refuses a read if its leader does not reply within the request timeout", () => {
     const node = followerOf("n2", { term: 4, ...shortTimeout })
       .reads(1)
-      .waits(59)
+      .waits(requestTimeoutMillis - 1)
       .happens({ _tag: "ReadRetryDue" })
     expect(node.sent).toEqual([["n2", Build.readIndex({ term: 4, requestId: 0 })]])
     node.waits(1).happens({ _tag: "ReadRetryDue" })

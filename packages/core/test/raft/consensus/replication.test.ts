@@ -9,20 +9,24 @@
  *
  * Each test drives the real consensus rules of one node, n1, by hand (see `Harness.ts`), and scripts the
  * replies of its peers. A log is written as the list of its entries' terms, and `leader` adds a no-op to the
- * given log. A leader sends appends only when the test calls `takeAppendsTo`, which returns them.
+ * given log. A leader sends appends only when the test calls `takeAppendsTo`, which returns them. So a call
+ * whose result is unused still matters: it puts the appends that are due in flight.
  *
  * In a rejection, `prev` is that of the rejected append, and `conflict` is the peer's first entry of the
- * conflicting term. If the peer's log is too short, `conflict` has term 0 and the first index that the peer
- * lacks.
+ * conflicting term.
  */
 import { describe, expect, it } from "vitest"
 import * as LogEntry from "../../../src/internal/raft/model/LogEntry.ts"
 import type { AppendEntries, RaftMessage } from "../../../src/internal/raft/model/RaftMessage.ts"
 import * as Build from "../../support/consensus/Build.ts"
-import { candidate, follower, leader, type Subject } from "../../support/consensus/Harness.ts"
+import { candidate, follower, type Given, leader, type Subject } from "../../support/consensus/Harness.ts"
 
-/** `at(5, 2)` is the entry with index 5 and term 2. */
-const at = (index: number, term: number): Build.IndexAndTerm => ({ index, term })
+/**
+ * The `conflict` in the rejection of a peer whose log is too short: the first index that it lacks, and term 0.
+ */
+const logEndsAt = (lastIndex: number): Build.IndexAndTerm => ({ index: lastIndex + 1, term: 0 })
+
+const emptyLog = logEndsAt(0)
 
 /**
  * Summarizes the appends among some messages: the index after which each appends, the terms of its entries,
@@ -46,6 +50,10 @@ const withPeerCaughtUp = (node: Subject, peer: string): Subject => {
   return node
 }
 
+/** A leader of term 4 whose whole log, the no-op included, n2 has acknowledged. That commits the log. */
+const leaderWithN2CaughtUp = (given: Partial<Given> = {}): Subject =>
+  withPeerCaughtUp(leader({ term: 4, ...given }), "n2")
+
 describe("a new leader (sections 5.3, 8)", () => {
   it("begins its term with a no-op, and sets a peer's nextIndex to the index of that no-op", () => {
     const node = leader({ term: 4, log: [1, 3] })
@@ -60,12 +68,14 @@ describe("a new leader (sections 5.3, 8)", () => {
   })
 
   it("sends a heartbeat to a peer as soon as it connects, before that peer would start an election", () => {
-    const node = withPeerCaughtUp(leader({ term: 4 }), "n2")
+    const node = leaderWithN2CaughtUp()
     expect(node.takeAppendsTo("n2")).toEqual([])
     node.happens({ _tag: "PeersFound", peers: [Build.id("n2")] })
     expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 1, entries: [], commit: 1 }])
   })
+})
 
+describe("a leader that is given commands (section 5.3)", () => {
   it("appends commands that are proposed together in their order, with a single write", () => {
     const node = leader({ term: 4 }).proposes("a", "b", "c")
     expect(node.log).toEqual([4, 4, 4, 4])
@@ -79,7 +89,7 @@ describe("a new leader (sections 5.3, 8)", () => {
 
   it("never overwrites or removes an entry of its own log (Leader Append-Only)", () => {
     const node = leader({ term: 4, log: [1, 2] })
-    node.receives("n2", Build.rejected({ term: 4, prev: 2, conflict: at(1, 0) })).proposes("a")
+    node.receives("n2", Build.rejected({ term: 4, prev: 2, conflict: emptyLog })).proposes("a")
     expect(node.log).toEqual([1, 2, 4, 4])
     expect(node.actionsOf("Persist").map((write) => write.truncateFrom)).toEqual([undefined])
   })
@@ -120,14 +130,14 @@ describe("probing (section 5.3, end)", () => {
   it("after a rejection by a short log, the next probe is at the end of that log", () => {
     const node = leader({ term: 4, log: [1, 1, 1, 1] })
     node.takeAppendsTo("n2")
-    node.receives("n2", Build.rejected({ term: 4, prev: 4, conflict: at(2, 0) }))
+    node.receives("n2", Build.rejected({ term: 4, prev: 4, conflict: logEndsAt(1) }))
     expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 1, entries: [1, 1, 1, 4], commit: 0 }])
   })
 
   it("after a conflict in a term that the leader has, the next probe is at the leader's last entry of that term", () => {
     const node = leader({ term: 6, log: [1, 4, 4, 5, 5] })
     node.takeAppendsTo("n2")
-    node.receives("n2", Build.rejected({ term: 6, prev: 5, conflict: at(2, 4) }))
+    node.receives("n2", Build.rejected({ term: 6, prev: 5, conflict: { index: 2, term: 4 } }))
     // The leader's last entry of term 4 has index 3, and a probe appends after `nextIndex - 1`.
     expect(node.progress("n2").nextIndex).toBe(4)
   })
@@ -135,16 +145,18 @@ describe("probing (section 5.3, end)", () => {
   it("after a conflict in a term that the leader does not have, the next probe is before that term", () => {
     const node = leader({ term: 6, log: [1, 5, 5, 5, 5] })
     node.takeAppendsTo("n2")
-    node.receives("n2", Build.rejected({ term: 6, prev: 5, conflict: at(3, 2) }))
+    node.receives("n2", Build.rejected({ term: 6, prev: 5, conflict: { index: 3, term: 2 } }))
     expect(node.progress("n2").nextIndex).toBeLessThanOrEqual(3)
   })
 
   it("each rejected probe lowers nextIndex, down to the first entry", () => {
     const node = leader({ term: 9, log: [1, 2, 3, 4, 5, 6, 7, 8] })
     // The peer rejects every probe, and reports an entry of term 8 at that very index.
-    for (let prev = 8; prev > 0; prev = node.progress("n2").nextIndex - 1) {
-      node.receives("n2", Build.rejected({ term: 9, prev, conflict: at(prev, 8) }))
+    let prev = 8
+    while (prev > 0) {
+      node.receives("n2", Build.rejected({ term: 9, prev, conflict: { index: prev, term: 8 } }))
       expect(node.progress("n2").nextIndex).toBeLessThanOrEqual(prev)
+      prev = node.progress("n2").nextIndex - 1
     }
     expect(appends(node.takeAppendsTo("n2"))).toMatchObject([
       { prev: 0, entries: [1, 2, 3, 4, 5, 6, 7, 8, 9], commit: 0 }
@@ -152,7 +164,7 @@ describe("probing (section 5.3, end)", () => {
   })
 
   it("after an accepted probe the leader sends new entries without waiting for answers", () => {
-    const node = withPeerCaughtUp(leader({ term: 4 }), "n2")
+    const node = leaderWithN2CaughtUp()
     expect(node.progress("n2")).toMatchObject({ mode: "Replicate", matchIndex: 1 })
     node.proposes("a")
     expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 1, entries: [4], commit: 1 }])
@@ -169,21 +181,21 @@ describe("probing (section 5.3, end)", () => {
 
 describe("replies that arrive late or twice", () => {
   it("an old acknowledgement never lowers matchIndex", () => {
-    const node = withPeerCaughtUp(leader({ term: 4, log: [1, 1] }), "n2")
+    const node = leaderWithN2CaughtUp({ log: [1, 1] })
     node.receives("n2", Build.accepted({ term: 4, match: 1 }))
     expect(node.progress("n2")).toMatchObject({ mode: "Replicate", matchIndex: 3, nextIndex: 4 })
   })
 
   it("a rejection below matchIndex changes nothing", () => {
-    const node = withPeerCaughtUp(leader({ term: 4, log: [1, 1] }), "n2")
+    const node = leaderWithN2CaughtUp({ log: [1, 1] })
     const { nextIndex } = node.progress("n2")
-    node.receives("n2", Build.rejected({ term: 4, prev: 2, conflict: at(1, 0) }))
+    node.receives("n2", Build.rejected({ term: 4, prev: 2, conflict: emptyLog }))
     expect(node.progress("n2")).toMatchObject({ mode: "Replicate", matchIndex: 3, nextIndex })
   })
 
   it("a second rejection of the same probe changes nothing", () => {
     const node = leader({ term: 6, log: [1, 4, 4, 5, 5] })
-    const rejection = Build.rejected({ term: 6, prev: 5, conflict: at(2, 4) })
+    const rejection = Build.rejected({ term: 6, prev: 5, conflict: { index: 2, term: 4 } })
     const { nextIndex } = node.receives("n2", rejection).progress("n2")
     expect(node.receives("n2", rejection).progress("n2")).toMatchObject({ nextIndex })
 
@@ -196,7 +208,7 @@ describe("replies that arrive late or twice", () => {
     const node = leader({ term: 6, log: [1, 4] })
     const before = node.state
     node.receives("n2", Build.accepted({ term: 4, match: 2 }))
-    node.receives("n2", Build.rejected({ term: 4, prev: 2, conflict: at(1, 0) }))
+    node.receives("n2", Build.rejected({ term: 4, prev: 2, conflict: emptyLog }))
     expect(node.state).toBe(before)
   })
 
@@ -231,22 +243,22 @@ describe("pipelining", () => {
   const longCommand = "a".repeat(40_000)
 
   it("after a lost append the follower's rejection makes the leader probe from matchIndex again", () => {
-    const node = withPeerCaughtUp(leader({ term: 4 }), "n2").proposes("a")
+    const node = leaderWithN2CaughtUp().proposes("a")
     node.takeAppendsTo("n2")
     node.proposes("b")
     node.takeAppendsTo("n2")
     // The append with "a", at index 2, is lost, so the follower rejects the one with "b".
-    node.receives("n2", Build.rejected({ term: 4, prev: 2, conflict: at(2, 0) }))
+    node.receives("n2", Build.rejected({ term: 4, prev: 2, conflict: logEndsAt(1) }))
     expect(node.progress("n2")).toMatchObject({ mode: "Probe", nextIndex: 2, matchIndex: 1 })
     expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 1, entries: [4, 4], commit: 1 }])
   })
 
   it("after a lost append with many bytes in flight, only an answer to a new round ends the probe", () => {
-    const node = withPeerCaughtUp(leader({ term: 4 }), "n2").proposes(longCommand, "b")
+    const node = leaderWithN2CaughtUp().proposes(longCommand, "b")
     node.takeAppendsTo("n2")
 
     // A rejection begins a probe in round 1.
-    const rejection = Build.rejected({ term: 4, prev: 2, conflict: at(2, 0) })
+    const rejection = Build.rejected({ term: 4, prev: 2, conflict: logEndsAt(1) })
     expect(node.receives("n2", rejection).takeAppendsTo("n2")).toMatchObject([{ prevLogIndex: 1, round: 1 }])
 
     // Late replies to round 0 neither end the probe nor begin another one.
@@ -268,7 +280,7 @@ describe("pipelining", () => {
     ])
 
     // They are lost, and a rejection begins a second probe at index 0. The old answer does not end it.
-    node.receives("n2", Build.rejected({ term: 4, prev: 2, conflict: at(1, 0) })).takeAppendsTo("n2")
+    node.receives("n2", Build.rejected({ term: 4, prev: 2, conflict: emptyLog })).takeAppendsTo("n2")
     expect(node.receives("n2", acceptedInRound0).takeAppendsTo("n2")).toEqual([])
 
     // The answer to the new round does.
@@ -276,29 +288,34 @@ describe("pipelining", () => {
     expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 0, entries: [4, 4, 4], commit: 0 }])
   })
 
+  it("a heartbeat is sent to all members, learners too", () => {
+    const node = leader({ term: 4, learners: 1 })
+    for (const peer of ["n2", "n3", "n4"]) expect(node.takeAppendsTo(peer)).toHaveLength(1)
+    node.firesHeartbeatTimer()
+    for (const peer of ["n2", "n3", "n4"]) expect(node.takeAppendsTo(peer)).toHaveLength(1)
+  })
+
   it("a heartbeat appends after the last entry that was sent, so a follower that has missed it will reject it", () => {
-    const node = withPeerCaughtUp(leader({ term: 4 }), "n2").proposes("a")
+    const node = leaderWithN2CaughtUp().proposes("a")
     node.takeAppendsTo("n2")
     expect(appends(node.firesHeartbeatTimer().takeAppendsTo("n2"))).toEqual([
       { prev: 2, entries: [], commit: 1 }
     ])
   })
+})
 
+describe("the limits of a peer's window and of one append", () => {
   it("at most maxInflightEntries entries are in flight", () => {
-    const node = withPeerCaughtUp(leader({ term: 4, config: { maxInflightEntries: 2 } }), "n2").proposes(
-      "a",
-      "b",
-      "c"
-    )
+    const node = leaderWithN2CaughtUp({ config: { maxInflightEntries: 2 } }).proposes("a", "b", "c")
     expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 1, entries: [4, 4], commit: 1 }])
     node.receives("n2", Build.accepted({ term: 4, match: 2 }))
     expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 3, entries: [4], commit: 2 }])
   })
 
-  it("at most maxInflightBytes are in flight, exceeded by at most one append", () => {
+  it("no further append is sent while maxInflightBytes are in flight", () => {
     // Each entry has 25 bytes, so an append holds one, and the window two.
     const settings = { maxInflightBytes: 50, maxAppendBytes: 25 }
-    const node = withPeerCaughtUp(leader({ term: 4, config: settings }), "n2").proposes("a", "b", "c")
+    const node = leaderWithN2CaughtUp({ config: settings }).proposes("a", "b", "c")
     expect(appends(node.takeAppendsTo("n2"))).toEqual([
       { prev: 1, entries: [4], commit: 1 },
       { prev: 2, entries: [4], commit: 1 }
@@ -308,10 +325,7 @@ describe("pipelining", () => {
   })
 
   it("the leader also sends heartbeats while the window is full", () => {
-    const node = withPeerCaughtUp(leader({ term: 4, config: { maxInflightEntries: 1 } }), "n2").proposes(
-      "a",
-      "b"
-    )
+    const node = leaderWithN2CaughtUp({ config: { maxInflightEntries: 1 } }).proposes("a", "b")
     node.takeAppendsTo("n2")
     expect(appends(node.firesHeartbeatTimer().takeAppendsTo("n2"))).toEqual([
       { prev: 2, entries: [], commit: 1 }
@@ -319,15 +333,17 @@ describe("pipelining", () => {
   })
 
   it("an append has at most maxAppendBytes, but at least one entry", () => {
-    const node = withPeerCaughtUp(leader({ term: 4, config: { maxAppendBytes: 1 } }), "n2").proposes("a", "b")
+    const node = leaderWithN2CaughtUp({ config: { maxAppendBytes: 1 } }).proposes("a", "b")
     expect(appends(node.takeAppendsTo("n2"))).toEqual([
       { prev: 1, entries: [4], commit: 1 },
       { prev: 2, entries: [4], commit: 1 }
     ])
   })
+})
 
-  it("a new commit index is sent immediately, once, to the peers that need it", () => {
-    const node = withPeerCaughtUp(withPeerCaughtUp(leader({ term: 4 }), "n2"), "n3").proposes("a")
+describe("a new commit index", () => {
+  it("is sent immediately, once, to the peers that need it", () => {
+    const node = withPeerCaughtUp(leaderWithN2CaughtUp(), "n3").proposes("a")
     for (const peer of ["n2", "n3"]) node.takeAppendsTo(peer)
     node.receives("n2", Build.accepted({ term: 4, match: 2 }))
     const notice = Build.commitNotice({ term: 4, commit: 2 })
@@ -339,8 +355,8 @@ describe("pipelining", () => {
     expect(node.takeAppendsTo("n3")).toEqual([notice])
   })
 
-  it("a new commit index is sent with an append if one is due anyway", () => {
-    const node = withPeerCaughtUp(leader({ term: 4 }), "n2").proposes("a")
+  it("is sent with an append if one is due anyway", () => {
+    const node = leaderWithN2CaughtUp().proposes("a")
     node.takeAppendsTo("n2")
     // First with a new entry, and then with a heartbeat.
     node.receives("n2", Build.accepted({ term: 4, match: 2 })).proposes("b")
@@ -349,13 +365,6 @@ describe("pipelining", () => {
     expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 3, entries: [], commit: 3 }])
     expect(node.takeAppendsTo("n2")).toEqual([])
   })
-
-  it("a heartbeat is sent to all members, learners too", () => {
-    const node = leader({ term: 4, learners: 1 })
-    for (const peer of ["n2", "n3", "n4"]) expect(node.takeAppendsTo(peer)).toHaveLength(1)
-    node.firesHeartbeatTimer()
-    for (const peer of ["n2", "n3", "n4"]) expect(node.takeAppendsTo(peer)).toHaveLength(1)
-  })
 })
 
 describe("a peer that may come back with an emptied disk, or with an old copy of it", () => {
@@ -363,7 +372,7 @@ describe("a peer that may come back with an emptied disk, or with an old copy of
     node.happens({ _tag: "PeerLost", peer: Build.id(peer) })
 
   it("is probed again from matchIndex after its connection broke", () => {
-    const node = losesConnection(withPeerCaughtUp(leader({ term: 4, log: [1, 3] }), "n2"), "n2")
+    const node = losesConnection(leaderWithN2CaughtUp({ log: [1, 3] }), "n2")
     expect(node.progress("n2")).toMatchObject({ mode: "Probe", matchIndex: 3, nextIndex: 4 })
     node.proposes("a")
     expect(appends(node.takeAppendsTo("n2"))).toEqual([{ prev: 3, entries: [4], commit: 3 }])
@@ -371,9 +380,9 @@ describe("a peer that may come back with an emptied disk, or with an old copy of
   })
 
   it("loses its matchIndex if it rejects an entry that it had acknowledged, and receives the whole log", () => {
-    const node = losesConnection(withPeerCaughtUp(leader({ term: 4, log: [1, 3] }), "n2"), "n2")
+    const node = losesConnection(leaderWithN2CaughtUp({ log: [1, 3] }), "n2")
     node.takeAppendsTo("n2")
-    node.receives("n2", Build.rejected({ term: 4, prev: 3, conflict: at(1, 0) }))
+    node.receives("n2", Build.rejected({ term: 4, prev: 3, conflict: emptyLog }))
     expect(node.actionsOf("PeerLostEntries")).toEqual([
       { _tag: "PeerLostEntries", peer: "n2", acknowledged: 3 }
     ])
@@ -388,24 +397,24 @@ describe("a peer that may come back with an emptied disk, or with an old copy of
     node.proposes("a")
     withPeerCaughtUp(node, "n2")
     losesConnection(node, "n2").takeAppendsTo("n2")
-    node.receives("n2", Build.rejected({ term: 4, prev: 2, conflict: at(1, 0) }))
+    node.receives("n2", Build.rejected({ term: 4, prev: 2, conflict: emptyLog }))
     // If n2 still counted, n1, n2 and n3 would be a majority for entry 2.
     node.receives("n3", Build.accepted({ term: 4, match: 2 }))
     expect(node.state.commitIndex).toBe(0)
   })
 
   it("keeps its progress while the connection is open, because a rejection is then an old message", () => {
-    const node = withPeerCaughtUp(leader({ term: 4, log: [1, 3] }), "n2")
-    node.receives("n2", Build.rejected({ term: 4, prev: 3, conflict: at(1, 0) }))
+    const node = leaderWithN2CaughtUp({ log: [1, 3] })
+    node.receives("n2", Build.rejected({ term: 4, prev: 3, conflict: emptyLog }))
     expect(node.actionsOf("PeerLostEntries")).toEqual([])
     expect(node.progress("n2")).toMatchObject({ mode: "Replicate", matchIndex: 3 })
   })
 
   it("keeps its progress if it has accepted an append since its connection broke", () => {
-    const node = losesConnection(withPeerCaughtUp(leader({ term: 4, log: [1, 3] }), "n2"), "n2")
+    const node = losesConnection(leaderWithN2CaughtUp({ log: [1, 3] }), "n2")
     node.takeAppendsTo("n2")
     node.receives("n2", Build.accepted({ term: 4, match: 3 }))
-    node.receives("n2", Build.rejected({ term: 4, prev: 3, conflict: at(1, 0) }))
+    node.receives("n2", Build.rejected({ term: 4, prev: 3, conflict: emptyLog }))
     expect(node.progress("n2")).toMatchObject({ mode: "Replicate", matchIndex: 3 })
   })
 
@@ -427,7 +436,7 @@ describe("a heartbeat that is due together with new entries (thesis, section 6.2
    * heartbeat intervals.
    */
   const appendsAfterSilence = (intervals: number) => {
-    const node = withPeerCaughtUp(leader({ term: 4 }), "n2")
+    const node = leaderWithN2CaughtUp()
     node.waits(intervals * node.state.config.heartbeatIntervalMillis).firesHeartbeatTimer()
     return appends(node.proposes("a").takeAppendsTo("n2"))
   }

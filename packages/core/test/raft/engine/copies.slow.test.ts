@@ -2,7 +2,8 @@
  * Tests the _copies_ of the data in a user's storage engine under `OnDiskRaft`. One engine _exports_ a copy,
  * and another _installs_ it. A copy brings a follower up to date, serves as a backup, or _seeds_ a new
  * cluster. A node's own snapshots are only _marks_, which hold no data, and record how far the engine has
- * flushed.
+ * flushed. The last group of tests is about the engine's speed and size, which decide the size of a batch and
+ * how much log the node retains.
  *
  * The nodes are real, and run on virtual time, with their network and disks in memory (see
  * `EngineCluster.ts`). n1 leads at first. The nodes compact their logs every ten entries, and time passes
@@ -16,7 +17,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Stream from "effect/Stream"
-import { toBytes, toText } from "../../../../../tests/support/fixtures/ListEngine.ts"
+import { type ListEngine, toBytes, toText } from "../../../../../tests/support/fixtures/ListEngine.ts"
 import * as OnDiskRaft from "../../../src/OnDiskRaft.ts"
 import * as EngineCluster from "../../support/EngineCluster.ts"
 
@@ -44,8 +45,17 @@ const withFiveTexts = Effect.gen(function* () {
   return cluster
 })
 
+/** A cluster of only n1, which has not been started. */
+const singleNode = EngineCluster.make(1)
+
+/** A hook for `during` that runs `effect` at the start of one kind of call, and leaves the others alone. */
+const inCall =
+  (chosenCall: string, effect: Effect.Effect<unknown, unknown>): ListEngine["during"] =>
+  (call) =>
+    call === chosenCall ? effect : Effect.void
+
 /** A hook for `during` with which an export or an install takes 100 ms for each text. */
-const slowChunks = (call: string) => (call === "chunk" ? Effect.sleep(100) : Effect.void)
+const slowChunks = inCall("chunk", Effect.sleep(100))
 
 /** After a failed export, the leader waits for 10 seconds before it tries again. */
 const advancePastRetry = advance("11 seconds")
@@ -80,8 +90,7 @@ describe("a follower that is far behind", () => {
     ({ slowCall, slowNode }) =>
       Effect.gen(function* () {
         const cluster = yield* withFollowerBehind
-        cluster.engine(slowNode).during = (call) =>
-          call === slowCall ? Effect.sleep("20 seconds") : Effect.void
+        cluster.engine(slowNode).during = inCall(slowCall, Effect.sleep("20 seconds"))
         yield* cluster.start("n3")
         yield* advance(500)
 
@@ -89,7 +98,7 @@ describe("a follower that is far behind", () => {
         // leader retains for its peers, and see that it has compacted most of them.
         const largeCommands = 121
         const proposeMebibyte = Effect.suspend(() => cluster.raft("n1").propose(new Uint8Array(2 ** 20)))
-        yield* drive(Effect.repeat(proposeMebibyte, { times: largeCommands - 1 }))
+        yield* drive(Effect.replicateEffect(proposeMebibyte, largeCommands))
         cluster.engine(slowNode).during = () => Effect.void
         yield* advance("2 seconds")
         assert.isAbove((yield* cluster.disk.durable(cluster.ownerOf("n1"))).base.index, 80)
@@ -175,7 +184,7 @@ describe("a follower that is far behind", () => {
     (failing) =>
       Effect.gen(function* () {
         const cluster = yield* withFollowerBehind
-        cluster.engine("n1").during = (call) => (call === failing ? Effect.fail("no space") : Effect.void)
+        cluster.engine("n1").during = inCall(failing, Effect.fail("no space"))
         yield* cluster.start("n3")
         yield* advance("1 second")
         yield* cluster.write("n1", 1)
@@ -192,7 +201,7 @@ describe("a follower that is far behind", () => {
   it.effect("stops if its install fails, with an error that says how to get another copy", () =>
     Effect.gen(function* () {
       const cluster = yield* withFollowerBehind
-      cluster.engine("n3").during = (call) => (call === "install" ? Effect.fail("cut off") : Effect.void)
+      cluster.engine("n3").during = inCall("install", Effect.fail("cut off"))
       yield* cluster.start("n3")
       const { message } = yield* drive(Effect.flip(cluster.raft("n3").failure))
       assert.match(
@@ -203,20 +212,13 @@ describe("a follower that is far behind", () => {
     })
   )
 
-  it.effect.each([
-    { stuck: "read", warning: /to install a copy of the state, because a read/ },
-    { stuck: "export", warning: /export of the state machine has produced no bytes/ },
-    { stuck: "chunk", warning: /export of the state machine has produced no bytes/ }
-  ])("causes a warning when it has waited 10 seconds for a stuck $stuck", ({ stuck, warning }) =>
+  it.effect("causes a warning when it has waited 10 seconds for a stuck read of its own", () =>
     Effect.gen(function* () {
+      const warning = /to install a copy of the state, because a read/
       const cluster = yield* withFollowerBehind
-      // "export" and "chunk" are calls of the leader's engine, but "read" is a query on the follower.
-      cluster.engine("n1").during = (call) => (call === stuck ? Effect.never : Effect.void)
       yield* cluster.start("n3")
-      if (stuck === "read") {
-        const endlessRead = cluster.raft("n3").read(Effect.never, { consistency: "stale" })
-        yield* Effect.forkChild(endlessRead, { startImmediately: true })
-      }
+      const endlessRead = cluster.raft("n3").read(Effect.never, { consistency: "stale" })
+      yield* Effect.forkChild(endlessRead, { startImmediately: true })
       yield* advance("9 seconds")
       assert.notMatch(cluster.logs.join(), warning)
       yield* advance("3 seconds")
@@ -224,13 +226,27 @@ describe("a follower that is far behind", () => {
     })
   )
 
+  it.effect.each(["export", "chunk"])(
+    "causes a warning when it has waited 10 seconds for the leader's engine, which is stuck in the call %s",
+    (stuck) =>
+      Effect.gen(function* () {
+        const warning = /export of the state machine has produced no bytes/
+        const cluster = yield* withFollowerBehind
+        cluster.engine("n1").during = inCall(stuck, Effect.never)
+        yield* cluster.start("n3")
+        yield* advance("9 seconds")
+        assert.notMatch(cluster.logs.join(), warning)
+        yield* advance("3 seconds")
+        assert.match(cluster.logs.join(), warning)
+      })
+  )
+
   it.effect(
     "does not keep a leader whose export hangs from stepping down and following the next leader",
     () =>
       Effect.gen(function* () {
         const cluster = yield* withFollowerBehind
-        cluster.engine("n1").during = (call) =>
-          call === "export" ? Effect.uninterruptible(Effect.sleep("20 seconds")) : Effect.void
+        cluster.engine("n1").during = inCall("export", Effect.uninterruptible(Effect.sleep("20 seconds")))
         yield* cluster.start("n3")
         yield* advance(500)
 
@@ -246,39 +262,6 @@ describe("a follower that is far behind", () => {
       })
   )
 })
-
-it.effect("an engine that takes 300 ms for a batch of any size gets large batches", () =>
-  Effect.gen(function* () {
-    const cluster = yield* EngineCluster.make(1)
-    yield* cluster.startAll
-    const engine = cluster.engine("n1")
-    engine.during = (call) => (call === "apply" ? Effect.sleep(300) : Effect.void)
-    // Ten commands, one at a time, could make the leader believe that each command costs 300 ms.
-    yield* cluster.write("n1", 10)
-
-    // Then 100 callers propose four commands each. Those 400 commands must need fewer than 25 more calls.
-    const caller = Effect.repeat(cluster.propose("n1", "x"), { times: 3 })
-    const callers = Array.from({ length: 100 }, () => caller)
-    yield* drive(Effect.all(callers, { concurrency: "unbounded" }))
-    assert.isBelow(engine.count("apply"), 35)
-  })
-)
-
-it.effect.each([
-  { fault: "fails", sizeBytes: Effect.fail("no size") },
-  { fault: "is NaN", sizeBytes: Effect.succeed(Number.NaN) }
-])("a node keeps compacting its log, and warns once, if its engine's sizeBytes $fault", ({ sizeBytes }) =>
-  Effect.gen(function* () {
-    const cluster = yield* EngineCluster.make(1)
-    Object.assign(cluster.engine("n1").machine, { sizeBytes })
-    yield* cluster.startAll
-    yield* cluster.write("n1", 50)
-    yield* advance("2 seconds")
-    const warnings = cluster.logs.filter((line) => /sizeBytes failed: (no size|expected a number)/.test(line))
-    assert.lengthOf(warnings, 1)
-    assert.isAbove((yield* cluster.disk.durable(cluster.ownerOf("n1"))).base.index, 30)
-  })
-)
 
 describe("an export", () => {
   it.effect(
@@ -296,18 +279,19 @@ describe("an export", () => {
 
         // Seed n1 of a new cluster. Its engine still has the data of the old cluster, which the copy must
         // replace.
-        const { engine, members, ports, ...cluster } = yield* EngineCluster.make()
-        engine("n1").current = old.engine("n1").current
+        const cluster = yield* EngineCluster.make()
+        cluster.engine("n1").current = old.engine("n1").current
         yield* Effect.provideContext(
-          OnDiskRaft.seed({ nodeId: "n1", members }, Stream.fromIterable(copy)),
-          ports
+          OnDiskRaft.seed({ nodeId: "n1", members: cluster.members }, Stream.fromIterable(copy)),
+          cluster.ports
         )
 
         // n2 and n3 get the copy from n1, and can go on without it. The reply "6" is the length of the list.
         yield* cluster.startAll
         yield* advance("3 seconds")
         yield* cluster.kill("n1")
-        assert.strictEqual(yield* drive(Effect.delay(cluster.propose("n2", "new"), "2 seconds")), "6")
+        const proposeAfterElection = Effect.delay(cluster.propose("n2", "new"), "2 seconds")
+        assert.strictEqual(yield* drive(proposeAfterElection), "6")
         yield* cluster.start("n1")
         assert.deepStrictEqual(yield* cluster.read("n1"), ["0", "1", "2", "3", "4", "new"])
       })
@@ -330,7 +314,7 @@ describe("seeding a node", () => {
   const copy = Stream.make(toBytes("a\n"))
 
   /** A cluster of one node that has not been started, and a function that seeds this node. */
-  const unstarted = Effect.map(EngineCluster.make(1), (cluster) => ({
+  const unstarted = Effect.map(singleNode, (cluster) => ({
     cluster,
     seed: <E>(bytes: Stream.Stream<Uint8Array, E>) =>
       Effect.provideContext(OnDiskRaft.seed({ nodeId: "n1", members: cluster.members }, bytes), cluster.ports)
@@ -358,6 +342,44 @@ describe("seeding a node", () => {
       yield* cluster.kill("n1")
       const { message } = yield* Effect.flip(seed(copy))
       assert.include(message, "it already contains a node's data; nothing was changed")
+    })
+  )
+})
+
+describe("what a node measures of its engine", () => {
+  it.effect("an engine that takes 300 ms for a batch of any size gets large batches", () =>
+    Effect.gen(function* () {
+      const cluster = yield* singleNode
+      yield* cluster.startAll
+      const engine = cluster.engine("n1")
+      engine.during = inCall("apply", Effect.sleep(300))
+      // Ten commands, one at a time, could make the leader believe that each command costs 300 ms.
+      const singleCommands = 10
+      yield* cluster.write("n1", singleCommands)
+
+      // Then 100 callers propose four commands each. Those 400 commands must need fewer than 25 more calls.
+      const caller = Effect.replicateEffect(cluster.propose("n1", "x"), 4)
+      const callers = Array.from({ length: 100 }, () => caller)
+      yield* drive(Effect.all(callers, { concurrency: "unbounded" }))
+      assert.isBelow(engine.count("apply"), singleCommands + 25)
+    })
+  )
+
+  it.effect.each([
+    { fault: "fails", sizeBytes: Effect.fail("no size") },
+    { fault: "is NaN", sizeBytes: Effect.succeed(Number.NaN) }
+  ])("a node keeps compacting its log, and warns once, if its engine's sizeBytes $fault", ({ sizeBytes }) =>
+    Effect.gen(function* () {
+      const cluster = yield* singleNode
+      Object.assign(cluster.engine("n1").machine, { sizeBytes })
+      yield* cluster.startAll
+      yield* cluster.write("n1", 50)
+      yield* advance("2 seconds")
+      const warnings = cluster.logs.filter((line) =>
+        /sizeBytes failed: (no size|expected a number)/.test(line)
+      )
+      assert.lengthOf(warnings, 1)
+      assert.isAbove((yield* cluster.disk.durable(cluster.ownerOf("n1"))).base.index, 30)
     })
   )
 })

@@ -15,22 +15,59 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
-import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
-import * as Queue from "effect/Queue"
-import { type Contents, empty, toBytes } from "../../../../../tests/support/fixtures/ListEngine.ts"
+import { type ListEngine, toBytes } from "../../../../../tests/support/fixtures/ListEngine.ts"
 import * as RaftMetrics from "../../../src/internal/raft/trace/RaftMetrics.ts"
-import * as OnDiskRaft from "../../../src/OnDiskRaft.ts"
-import * as Raft from "../../../src/Raft.ts"
+import type * as OnDiskRaft from "../../../src/OnDiskRaft.ts"
 import { specificOf } from "../../../src/RaftError.ts"
 import * as EngineCluster from "../../support/EngineCluster.ts"
 
 const { advance, drive } = EngineCluster
 
 /** A cluster whose nodes have been started. By default it has three. */
-const started = (size?: number) => Effect.tap(EngineCluster.make(size), (cluster) => cluster.startAll)
+const started = ({ nodes = 3 } = {}) => Effect.tap(EngineCluster.make(nodes), (cluster) => cluster.startAll)
 
 type Cluster = Effect.Success<ReturnType<typeof started>>
+
+/** Returns an array that collects the index and the time of each command that the engine gets from now on. */
+const recordEntries = ({ machine }: ListEngine): ReadonlyArray<OnDiskRaft.CommandEntry> => {
+  const { apply } = machine
+  const recorded: Array<OnDiskRaft.CommandEntry> = []
+  const recordingApply: typeof apply = (commands, position, entries) => {
+    recorded.push(...entries)
+    return apply(commands, position, entries)
+  }
+  Object.assign(machine, { apply: recordingApply })
+  return recorded
+}
+
+/** Makes the engine fill the bytes of each command with zeros once it has applied that command. */
+const overwriteAppliedCommands = ({ machine }: ListEngine): void => {
+  const { apply } = machine
+  const applyAndOverwrite: typeof apply = (commands, ...rest) =>
+    Effect.tap(
+      apply(commands, ...rest),
+      Effect.sync(() => commands.forEach((command) => command.fill(0)))
+    )
+  Object.assign(machine, { apply: applyAndOverwrite })
+}
+
+/** A query that ends only when it is interrupted. It then takes `cleanUpMillis`, and calls `onEnded`. */
+const endlessQuery = (options: { readonly cleanUpMillis: number; readonly onEnded: () => void }) =>
+  Effect.onInterrupt(Effect.never, () => Effect.delay(Effect.sync(options.onEnded), options.cleanUpMillis))
+
+const metricOfN1 = <State>(metric: Metric.Metric<number, State>, moreAttributes = {}) =>
+  Metric.value(Metric.withAttributes(metric, { node: "n1", group: "default", ...moreAttributes }))
+
+/**
+ * What the metrics of n1 say: how long its engine's current call has run, and its finished calls in total.
+ */
+const engineSecondsOfN1 = Effect.gen(function* () {
+  const running = yield* metricOfN1(RaftMetrics.runningEngineCallSeconds)
+  const apply = yield* metricOfN1(RaftMetrics.engineCallSeconds, { call: "apply" })
+  const flush = yield* metricOfN1(RaftMetrics.engineCallSeconds, { call: "flush" })
+  return { running: running.value, apply: apply.sum, flush: flush.sum }
+})
 
 describe("propose", () => {
   it.effect(
@@ -47,7 +84,7 @@ describe("propose", () => {
         assert.deepStrictEqual(textsAtResults, texts)
         assert.lengthOf(stored, texts.length)
         // On average, a batch has more than ten commands.
-        assert.isBelow(cluster.engine("n3").count("apply"), 150)
+        assert.isBelow(cluster.engine("n3").count("apply"), texts.length / 10)
       })
   )
 
@@ -144,178 +181,150 @@ describe("propose", () => {
   )
 })
 
-it.effect(
-  "every engine gets a command's index and the leader's time, also when it applies the command later",
-  () =>
+describe("applying commands", () => {
+  it.effect(
+    "every engine gets a command's index and the leader's time, also when it applies the command later",
+    () =>
+      Effect.gen(function* () {
+        const cluster = yield* EngineCluster.make()
+        const seenByLeader = recordEntries(cluster.engine("n1"))
+        const seenByFollower = recordEntries(cluster.engine("n3"))
+        yield* cluster.startAll
+        yield* cluster.read("n3")
+        yield* cluster.kill("n3")
+
+        // While n3 is down, two commands are written a second apart.
+        const writeAfterASecond = Effect.gen(function* () {
+          yield* advance(1000)
+          const timestampMillis = Math.floor(yield* Clock.currentTimeMillis)
+          yield* cluster.write("n1", 1)
+          const { lastIndex } = yield* cluster.raft("n1").status
+          return { index: lastIndex, timestampMillis }
+        })
+        const expected = yield* Effect.replicateEffect(writeAfterASecond, 2)
+
+        // n3 applies them another second later.
+        yield* advance(1000)
+        yield* cluster.start("n3")
+        yield* cluster.read("n3")
+        assert.deepStrictEqual(seenByLeader, expected)
+        assert.deepStrictEqual(seenByFollower, expected)
+      })
+  )
+
+  it.effect("an engine that overwrites the bytes of its commands does not corrupt the log", () =>
     Effect.gen(function* () {
       const cluster = yield* EngineCluster.make()
-      /**
-       * Returns an array that collects the index and the time of each command that the node's engine gets.
-       */
-      const recordEntries = (nodeId: string) => {
-        const { machine } = cluster.engine(nodeId)
-        const { apply } = machine
-        const recorded: Array<OnDiskRaft.CommandEntry> = []
-        const recordingApply: typeof apply = (commands, position, entries) => {
-          recorded.push(...entries)
-          return apply(commands, position, entries)
-        }
-        Object.assign(machine, { apply: recordingApply })
-        return recorded
-      }
-      const seenByLeader = recordEntries("n1")
-      const seenByFollower = recordEntries("n3")
+      overwriteAppliedCommands(cluster.engine("n1"))
+
+      // n3 gets the last two commands from the log of n1, after the engine of n1 has overwritten them.
       yield* cluster.startAll
-      yield* cluster.read("n3")
-      yield* cluster.kill("n3")
-
-      // While n3 is down, two commands are written a second apart.
-      const writeAfterASecond = Effect.gen(function* () {
-        yield* advance(1000)
-        const timestampMillis = Math.floor(yield* Clock.currentTimeMillis)
-        yield* cluster.write("n1", 1)
-        const { lastIndex } = yield* cluster.raft("n1").status
-        return { index: lastIndex, timestampMillis }
-      })
-      const expected = yield* Effect.replicateEffect(writeAfterASecond, 2)
-
-      // n3 applies them another second later.
-      yield* advance(1000)
-      yield* cluster.start("n3")
-      yield* cluster.read("n3")
-      assert.deepStrictEqual(seenByLeader, expected)
-      assert.deepStrictEqual(seenByFollower, expected)
-    })
-)
-
-it.effect("an engine that overwrites the bytes of its commands does not corrupt the log", () =>
-  Effect.gen(function* () {
-    const cluster = yield* EngineCluster.make()
-    const { machine } = cluster.engine("n1")
-    const { apply } = machine
-    const applyAndOverwrite: typeof apply = (commands, ...rest) =>
-      Effect.tap(
-        apply(commands, ...rest),
-        Effect.sync(() => commands.forEach((command) => command.fill(0)))
-      )
-    Object.assign(machine, { apply: applyAndOverwrite })
-
-    // n3 gets the last two commands from the log of n1, after the engine of n1 has overwritten them.
-    yield* cluster.startAll
-    yield* cluster.write("n1", 1)
-    yield* cluster.kill("n3")
-    yield* cluster.write("n1", 2)
-    yield* cluster.start("n3")
-    assert.deepStrictEqual(yield* cluster.read("n3"), ["0", "0", "1"])
-  })
-)
-
-it.effect(
-  "after a compaction, a restart continues at the engine's position without any export or install, also after a power cut",
-  () =>
-    Effect.gen(function* () {
-      const cluster = yield* started(1)
-      const engine = cluster.engine("n1")
-
-      // Write enough for the log to be compacted.
-      yield* cluster.write("n1", 25)
-      yield* advance(100)
-      assert.isAbove((yield* cluster.disk.durable(cluster.ownerOf("n1"))).base.index, 10)
-      const written = yield* cluster.read("n1")
-
-      // After a crash of the process, the engine has everything, and no command is applied twice.
-      yield* cluster.kill("n1")
-      yield* cluster.start("n1")
-      assert.deepStrictEqual(yield* cluster.read("n1"), written)
-
-      // After a power cut, the engine has lost what it had not flushed, and gets it again from the log.
-      yield* cluster.kill("n1")
-      engine.cutPower()
-      assert.isBelow(engine.current.texts.length, 25)
-      yield* cluster.start("n1")
-      assert.deepStrictEqual(yield* cluster.read("n1"), written)
-      assert.deepStrictEqual([engine.count("export"), engine.count("install")], [0, 0])
-    })
-)
-
-it.effect("an engine does not get a committed entry until it is durable in its own node's log", () =>
-  Effect.gen(function* () {
-    const cluster = yield* started()
-    yield* cluster.write("n1", 1)
-    yield* cluster.disk.setWriteLatency(cluster.ownerOf("n1"), 300)
-    yield* Effect.forkChild(cluster.propose("n1", "later"))
-    yield* advance(200)
-    // n2 and n3 have stored the entry, which commits it, but the write of n1 takes another 100 ms.
-    assert.deepStrictEqual(yield* cluster.textsOf("n1"), ["0"])
-    assert.deepStrictEqual(yield* cluster.textsOf("n2"), ["0", "later"])
-  })
-)
-
-it.effect(
-  "the metrics show the time spent in the engine's calls, including a call that is still running",
-  () =>
-    Effect.gen(function* () {
-      const cluster = yield* started(1)
       yield* cluster.write("n1", 1)
-      const valueOf = <State>(metric: Metric.Metric<number, State>, moreAttributes = {}) =>
-        Metric.value(Metric.withAttributes(metric, { node: "n1", group: "default", ...moreAttributes }))
-      const secondsInFinished = (call: string) =>
-        Effect.map(valueOf(RaftMetrics.engineCallSeconds, { call }), ({ sum }) => sum)
-      const seconds = Effect.all({
-        running: Effect.map(valueOf(RaftMetrics.runningEngineCallSeconds), ({ value }) => value),
-        apply: secondsInFinished("apply"),
-        flush: secondsInFinished("flush")
-      })
-
-      cluster.engine("n1").during = () => Effect.sleep(750)
-      yield* Effect.forkChild(cluster.propose("n1", "slow"))
-      yield* advance(500)
-      assert.deepStrictEqual(yield* seconds, { running: 0.5, apply: 0, flush: 0 })
-      yield* advance(500)
-      assert.deepStrictEqual(yield* seconds, { running: 0, apply: 0.75, flush: 0 })
-    }).pipe(Effect.provideService(Metric.MetricRegistry, new Map()))
-)
-
-// A node that has been closing for 10 seconds logs an error that says what it is waiting for.
-it.effect.each([
-  { flushMillis: 0, loggedErrors: 0 },
-  { flushMillis: 15_000, loggedErrors: 1 }
-])(
-  "a node that closes ends its running reads first, without waiting for a flush of $flushMillis ms",
-  ({ flushMillis, loggedErrors }) =>
-    Effect.gen(function* () {
-      const cluster = yield* started(1)
-      cluster.engine("n1").during = (call) =>
-        call === "flush" ? Effect.uninterruptible(Effect.sleep(flushMillis)) : Effect.void
-      // These commands cause a compaction, and so a flush. Those that wait behind a slow flush may time out.
-      yield* Effect.ignore(cluster.write("n1", 12))
-
-      // Begin a read whose query never ends by itself, and needs 100 ms to clean up when it is interrupted.
-      const events: Array<string> = []
-      const query = Effect.onInterrupt(Effect.never, () =>
-        Effect.delay(
-          Effect.sync(() => events.push("query ended")),
-          100
-        )
-      )
-      const reading = yield* Effect.forkChild(
-        Effect.flip(cluster.raft("n1").read(query, { consistency: "stale" }))
-      )
-      yield* advance(100)
-
-      // Close the node. The read fails within 200 ms, even if the flush is still running.
-      const closing = yield* Effect.forkChild(Effect.map(cluster.kill("n1"), () => events.push("closed")))
-      yield* advance(200)
-      assert.isDefined(reading.pollUnsafe())
-      assert.strictEqual((yield* Fiber.join(reading)).reason._tag, "NodeStopped")
-
-      // The node finishes closing only after the query has ended.
-      yield* drive(Fiber.join(closing))
-      assert.deepStrictEqual(events, ["query ended", "closed"])
-      const errors = cluster.logs.filter((line) => line.includes("still waiting for flush"))
-      assert.lengthOf(errors, loggedErrors)
+      yield* cluster.kill("n3")
+      yield* cluster.write("n1", 2)
+      yield* cluster.start("n3")
+      assert.deepStrictEqual(yield* cluster.read("n3"), ["0", "0", "1"])
     })
-)
+  )
+
+  it.effect("an engine does not get a committed entry until it is durable in its own node's log", () =>
+    Effect.gen(function* () {
+      const cluster = yield* started()
+      yield* cluster.write("n1", 1)
+      const writeMillis = 300
+      yield* cluster.disk.setWriteLatency(cluster.ownerOf("n1"), writeMillis)
+      yield* Effect.forkChild(cluster.propose("n1", "later"))
+      yield* advance(writeMillis - 100)
+      // n2 and n3 have stored the entry, which commits it, but the write of n1 takes another 100 ms.
+      assert.deepStrictEqual(yield* cluster.textsOf("n1"), ["0"])
+      assert.deepStrictEqual(yield* cluster.textsOf("n2"), ["0", "later"])
+    })
+  )
+
+  it.effect(
+    "the metrics show the time spent in the engine's calls, including a call that is still running",
+    () =>
+      Effect.gen(function* () {
+        const cluster = yield* started({ nodes: 1 })
+        yield* cluster.write("n1", 1)
+
+        cluster.engine("n1").during = () => Effect.sleep(750)
+        yield* Effect.forkChild(cluster.propose("n1", "slow"))
+        yield* advance(500)
+        assert.deepStrictEqual(yield* engineSecondsOfN1, { running: 0.5, apply: 0, flush: 0 })
+        yield* advance(500)
+        assert.deepStrictEqual(yield* engineSecondsOfN1, { running: 0, apply: 0.75, flush: 0 })
+      }).pipe(Effect.provideService(Metric.MetricRegistry, new Map()))
+  )
+})
+
+describe("stopping and restarting", () => {
+  it.effect(
+    "after a compaction, a restart continues at the engine's position without any export or install, also after a power cut",
+    () =>
+      Effect.gen(function* () {
+        const cluster = yield* started({ nodes: 1 })
+        const engine = cluster.engine("n1")
+
+        // Write enough for two compactions, and a few more commands that the engine does not flush.
+        const commands = 25
+        yield* cluster.write("n1", commands)
+        yield* advance(100)
+        assert.isAbove((yield* cluster.disk.durable(cluster.ownerOf("n1"))).base.index, 10)
+        const written = yield* cluster.read("n1")
+
+        // After a crash of the process, the engine has everything, and no command is applied twice.
+        yield* cluster.kill("n1")
+        yield* cluster.start("n1")
+        assert.deepStrictEqual(yield* cluster.read("n1"), written)
+
+        // After a power cut, the engine has lost what it had not flushed, and gets it again from the log.
+        yield* cluster.kill("n1")
+        engine.cutPower()
+        assert.isBelow(engine.current.texts.length, commands)
+        yield* cluster.start("n1")
+        assert.deepStrictEqual(yield* cluster.read("n1"), written)
+        assert.deepStrictEqual([engine.count("export"), engine.count("install")], [0, 0])
+      })
+  )
+
+  // A node that has been closing for 10 seconds logs an error that says what it is waiting for.
+  it.effect.each([
+    { flushMillis: 0, loggedErrors: 0 },
+    { flushMillis: 15_000, loggedErrors: 1 }
+  ])(
+    "a node that closes ends its running reads first, without waiting for a flush of $flushMillis ms",
+    ({ flushMillis, loggedErrors }) =>
+      Effect.gen(function* () {
+        const cluster = yield* started({ nodes: 1 })
+        cluster.engine("n1").during = (call) =>
+          call === "flush" ? Effect.uninterruptible(Effect.sleep(flushMillis)) : Effect.void
+        // These commands cause a compaction, and so a flush. Those that wait behind a slow flush may time
+        // out.
+        yield* Effect.ignore(cluster.write("n1", 12))
+
+        // Begin a read that never ends by itself.
+        const events: Array<string> = []
+        const query = endlessQuery({ cleanUpMillis: 100, onEnded: () => events.push("query ended") })
+        const reading = yield* Effect.forkChild(
+          Effect.flip(cluster.raft("n1").read(query, { consistency: "stale" }))
+        )
+        yield* advance(100)
+
+        // Close the node. The read fails within 200 ms, even if the flush is still running.
+        const closing = yield* Effect.forkChild(Effect.map(cluster.kill("n1"), () => events.push("closed")))
+        yield* advance(200)
+        assert.isDefined(reading.pollUnsafe())
+        assert.strictEqual((yield* Fiber.join(reading)).reason._tag, "NodeStopped")
+
+        // The node finishes closing only after the query has ended.
+        yield* drive(Fiber.join(closing))
+        assert.deepStrictEqual(events, ["query ended", "closed"])
+        const errors = cluster.logs.filter((line) => line.includes("still waiting for flush"))
+        assert.lengthOf(errors, loggedErrors)
+      })
+  )
+})
 
 describe("a node stops if its engine", () => {
   it.effect.each(["apply", "flush"] as const)("fails in %s", (failing) =>
@@ -334,7 +343,7 @@ describe("a node stops if its engine", () => {
 
   it.effect("returns too few results", () =>
     Effect.gen(function* () {
-      const cluster = yield* started(1)
+      const cluster = yield* started({ nodes: 1 })
       Object.assign(cluster.engine("n1").machine, { apply: () => Effect.succeed([]) })
       assert.strictEqual((yield* drive(Effect.flip(cluster.propose("n1", "a")))).outcome, "unknown")
       assert.include(
@@ -344,141 +353,6 @@ describe("a node stops if its engine", () => {
     })
   )
 })
-
-describe("a node does not start, and changes nothing, if its database", () => {
-  /**
-   * Stops n3 after it has compacted its log, and lets `tamper` change its database or its directory. Then n3
-   * must refuse to start, with a message that matches `expected` and says when it is safe to rebuild the
-   * node.
-   */
-  const expectStartRefused = (
-    tamper: (cluster: Cluster) => Effect.Effect<unknown, unknown>,
-    expected: RegExp
-  ) =>
-    Effect.gen(function* () {
-      const cluster = yield* started()
-      yield* cluster.write("n1", 25)
-      yield* advance(200)
-      yield* cluster.kill("n3")
-      yield* tamper(cluster)
-      const storedData = Effect.map(cluster.disk.durable(cluster.ownerOf("n3")), (directory) => ({
-        directory,
-        database: cluster.engine("n3").current
-      }))
-      const before = yield* storedData
-
-      const error = yield* Effect.flip(cluster.start("n3"))
-      assert.strictEqual(error._tag, "InvalidOptions")
-      assert.match(error.message, expected)
-      assert.match(
-        error.message,
-        /Only if the other nodes have a leader[^.]*empty both.*no leader, delete nothing/
-      )
-      assert.deepStrictEqual(yield* storedData, before)
-    })
-
-  /** Changes the position in the database of n3, and keeps its texts. */
-  const withPosition = (change: (position: string) => string | undefined) => (cluster: Cluster) =>
-    Effect.sync(() => {
-      const engine = cluster.engine("n3")
-      engine.current = { ...engine.current, position: change(engine.current.position!) }
-    })
-
-  /** Replaces the whole database of n3. */
-  const replaceDatabase = (cluster: Cluster, contents: Contents) =>
-    Effect.sync(() => {
-      cluster.engine("n3").current = contents
-    })
-
-  it.effect("is missing", () =>
-    expectStartRefused((cluster) => replaceDatabase(cluster, empty), /is empty, but it had applied the log/)
-  )
-  it.effect("is older than what it had flushed", () =>
-    expectStartRefused(
-      withPosition((position) => position.replace(/:\d+/, ":3")),
-      /too old: it is at index 3/
-    )
-  )
-  it.effect("is ahead of its log", () =>
-    expectStartRefused(
-      // Another digit multiplies the index by ten.
-      withPosition((position) => `${position}0`),
-      /ahead of its log/
-    )
-  )
-  it.effect("is another node's", () =>
-    expectStartRefused(
-      (cluster) => replaceDatabase(cluster, cluster.engine("n2").current),
-      /belongs to a different log/
-    )
-  )
-  it.effect("was kept when the node's directory was emptied", () =>
-    expectStartRefused(({ disk, ownerOf }) => disk.wipe(ownerOf("n3")), /before its directory was emptied/)
-  )
-  it.effect("has data without a position", () =>
-    expectStartRefused(
-      withPosition(() => undefined),
-      /OnDiskRaft.seed/
-    )
-  )
-  it.effect("returns a position that the node has never given it", () =>
-    expectStartRefused(
-      withPosition(() => "26"),
-      /position is 26/
-    )
-  )
-})
-
-it.effect("a second group is refused on an engine that is in use, and the first keeps running", () =>
-  Effect.gen(function* () {
-    const { engine, members, ports, read, write } = yield* started(1)
-    const startSecondGroup = Layer.build(OnDiskRaft.layer({ nodeId: "n1", members, groupId: "second" })).pipe(
-      Effect.provideService(OnDiskRaft.OnDiskStateMachine, engine("n1").machine),
-      Effect.provideContext(ports),
-      Effect.scoped
-    )
-    // Try twice, because the first refusal must not mark the engine as free. The message recommends
-    // `Layer.fresh`.
-    for (const { message } of yield* Effect.replicateEffect(Effect.flip(startSecondGroup), 2))
-      assert.include(message, "Layer.fresh")
-
-    yield* write("n1", 1)
-    assert.deepStrictEqual(yield* read("n1"), ["0"])
-  })
-)
-
-it.effect("Raft.layer refuses to start on a directory of OnDiskRaft, whose snapshot holds no data", () =>
-  Effect.gen(function* () {
-    const { kill, members, ports, write } = yield* started(1)
-    // These are enough commands for a snapshot.
-    yield* write("n1", 15)
-    yield* advance(100)
-    yield* kill("n1")
-    const error = yield* Effect.flip(
-      Effect.provideContext(Layer.build(Raft.layer({ nodeId: "n1", members })), ports)
-    )
-    assert.include(error.message, "start OnDiskRaft.layer on it")
-  })
-)
-
-it.effect(
-  "OnDiskRaft refuses to start on a directory with a snapshot of Raft.layer, and does not install it",
-  () =>
-    Effect.gen(function* () {
-      const { engine, members, ports, start } = yield* EngineCluster.make(1)
-      // Run a service on `Raft.layer` that takes a snapshot at its first entry, and then stops.
-      yield* Raft.Raft.use(({ applyCh, snapshot }) =>
-        Effect.flatMap(drive(Queue.take(applyCh)), ({ index }) => snapshot(index, toBytes("state")))
-      ).pipe(
-        Effect.andThen(advance(100)),
-        Effect.provide(Raft.layer({ nodeId: "n1", members })),
-        Effect.provideContext(ports)
-      )
-
-      assert.include((yield* Effect.flip(start("n1"))).message, "snapshot from a service on Raft.layer")
-      assert.isEmpty(engine("n1").calls)
-    })
-)
 
 describe("a leader", () => {
   it.effect("whose engine hangs transfers leadership, and then forwards commands to the new leader", () =>
