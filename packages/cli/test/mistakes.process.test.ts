@@ -13,6 +13,7 @@ import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
 import type * as Scope from "effect/Scope"
+import * as ExitCode from "../src/ExitCode.ts"
 import * as ClusterPlan from "../src/cluster/ClusterPlan.ts"
 import * as Ports from "../src/cluster/Ports.ts"
 import { scenario, temporaryDirectory, until } from "../../../tests/support/Command.ts"
@@ -33,6 +34,10 @@ const expectError = (ended: Ended, code: number, message: RegExp) => {
   expect(errors).not.toMatch(stackFrame)
   expect(ended.code).toBe(code)
 }
+
+/** Waits until the node has logged this text. If it never does, the test times out. */
+const expectEventuallyLogged = (node: InProcess.Node, text: string) =>
+  until(Effect.map(node.errorLines, (lines) => lines.join("\n").includes(text)))
 
 /** Plans a cluster of one node, n1, with free ports and a new directory. It does not start the node. */
 const soleNodeSpec = Effect.map(Serving.nodeSpecs(1), ([spec]) => spec!)
@@ -106,7 +111,11 @@ describe("if a port is in use", () => {
       const spec = yield* soleNodeSpec
       yield* occupy(spec.httpPort)
       const ended = yield* run(["serve", ...spec.flags])
-      expectError(ended, 1, new RegExp(`HTTP clients at 127.0.0.1:${spec.httpPort}: the address is in use`))
+      expectError(
+        ended,
+        ExitCode.failed,
+        new RegExp(`HTTP clients at 127.0.0.1:${spec.httpPort}: the address is in use`)
+      )
     })
   )
 
@@ -115,7 +124,7 @@ describe("if a port is in use", () => {
       const spec = yield* soleNodeSpec
       yield* occupy(spec.peerPort)
       const ended = yield* run(["serve", ...spec.flags])
-      expectError(ended, 1, new RegExp(`peers at 127.0.0.1:${spec.peerPort}`))
+      expectError(ended, ExitCode.failed, new RegExp(`peers at 127.0.0.1:${spec.peerPort}`))
     })
   )
 
@@ -126,7 +135,7 @@ describe("if a port is in use", () => {
       const address = `127.0.0.1:${spec.clientsPort}`
       expectError(
         yield* run(["serve", ...spec.flags, "--clients", address]),
-        1,
+        ExitCode.failed,
         new RegExp(`Cannot listen for clients at ${address}: the address is in use`)
       )
     })
@@ -137,7 +146,11 @@ describe("if a port is in use", () => {
       const { httpPort } = yield* soleNodeSpec
       yield* occupy(httpPort)
       const ended = yield* run(["learn", "--port", String(httpPort)])
-      expectError(ended, 1, new RegExp(`127.0.0.1:${httpPort}: the port is in use. Choose .* --port`))
+      expectError(
+        ended,
+        ExitCode.failed,
+        new RegExp(`127.0.0.1:${httpPort}: the port is in use. Choose .* --port`)
+      )
     })
   )
 
@@ -149,7 +162,7 @@ describe("if a port is in use", () => {
       const httpPortOfN3 = base + 103
       yield* occupy(httpPortOfN3)
       const ended = yield* run(["up", "--directory", directory, "--base-port", String(base)])
-      expectError(ended, 1, new RegExp(`Port ${httpPortOfN3} \\(HTTP, node n3\\) is in use`))
+      expectError(ended, ExitCode.failed, new RegExp(`Port ${httpPortOfN3} \\(HTTP, node n3\\) is in use`))
       expect(ended.outputLines).toEqual([])
     })
   )
@@ -160,7 +173,7 @@ describe("the HTTP address that a node announces to clients", () => {
     Effect.gen(function* () {
       const spec = yield* soleNodeSpec
       const ended = yield* run(["serve", ...spec.flags, "--http-url", "nonsense"])
-      expectError(ended, 2, /--http-url: "nonsense".*an HTTP address, such as/)
+      expectError(ended, ExitCode.usage, /--http-url: "nonsense".*an HTTP address, such as/)
     })
   )
 
@@ -169,10 +182,7 @@ describe("the HTTP address that a node announces to clients", () => {
       const spec = yield* soleNodeSpec
       // Browsers block port 6000, because it belongs to X11.
       const node = yield* InProcess.serve(spec, ["--http-url", "http://127.0.0.1:6000"])
-      const isWarned = Effect.map(node.errorLines, (lines) =>
-        lines.join("\n").includes("but browsers and fetch refuse to connect to this port")
-      )
-      yield* until(isWarned)
+      yield* expectEventuallyLogged(node, "but browsers and fetch refuse to connect to this port")
     })
   )
 })
@@ -186,7 +196,7 @@ describe("a data directory", () => {
       yield* put(spec, "kept", "yes")
       // The second node has ports of its own, and shares only the directory.
       const second = yield* run(["serve", ...replaceArgument(other!.flags, other!.directory, spec.directory)])
-      expectError(second, 1, new RegExp(`${spec.directory} is in use by .*n1`))
+      expectError(second, ExitCode.failed, new RegExp(`${spec.directory} is in use by .*n1`))
       expect(yield* readValue(spec, "kept")).toBe("yes")
     })
   )
@@ -200,13 +210,13 @@ describe("a data directory", () => {
       const otherCluster = yield* run(["serve", ...spec.flags, "--cluster-name", "other"])
       expectError(
         otherCluster,
-        1,
+        ExitCode.failed,
         /holds the data of node n1 of cluster effect-raft.*not of node n1 of cluster other/
       )
 
       // Rename the node, both in --node-id and in --member.
       const otherNode = yield* run(["serve", ...spec.flags.map((flag) => flag.replace(/^n1/, "n7"))])
-      expectError(otherNode, 1, /holds the data of node n1.*not of node n7/)
+      expectError(otherNode, ExitCode.failed, /holds the data of node n1.*not of node n7/)
 
       // The directory is unchanged, and its own node can still use it.
       expect(hashLogFiles(spec.directory)).toEqual(before)
@@ -233,7 +243,7 @@ describe("a data directory", () => {
         const ended = yield* run(["serve", ...spec.flags])
         expectError(
           ended,
-          1,
+          ExitCode.failed,
           new RegExp(`${spec.directory}.* is damaged at byte \\d+: .*nothing was changed`)
         )
         expect(ended.errorLines.join("\n")).toContain(logName)
@@ -252,7 +262,7 @@ describe.skipIf(process.platform !== "linux")("a directory that cannot be create
       const flags = replaceArgument(spec.flags, spec.directory, impossibleDirectory)
       expectError(
         yield* run(["serve", ...flags]),
-        1,
+        ExitCode.failed,
         /directory failed on \/proc.*does not allow a new directory/
       )
     })
@@ -264,7 +274,7 @@ describe.skipIf(process.platform !== "linux")("a directory that cannot be create
       const ended = yield* run(["up", "--directory", impossibleDirectory, "--base-port", String(base)])
       expectError(
         ended,
-        1,
+        ExitCode.failed,
         /\/proc\/effect-raft cannot be used for a cluster: .*does not allow a new directory/
       )
       expect(ended.outputLines).toEqual([])
@@ -290,10 +300,10 @@ describe("a running node", () => {
       const file = `${yield* temporaryDirectory}/big`
       yield* fs.writeFile(file, tooLarge)
       const ended = yield* run(["put", "big", "--file", file, "--endpoint", spec.url])
-      expectError(ended, 2, /--file .*big has more than \d+ bytes, the maximum size of a value/)
+      expectError(ended, ExitCode.usage, /--file .*big has more than \d+ bytes, the maximum size of a value/)
 
       // The node still serves, and accepts 1.5 MiB.
-      yield* fs.writeFile(file, tooLarge.subarray(0, 1536 * 1024))
+      yield* fs.writeFile(file, tooLarge.subarray(0, 1.5 * 1024 * 1024))
       expect((yield* run(["put", "big", "--file", file, "--endpoint", spec.url])).code).toBe(0)
     })
   )
@@ -342,10 +352,8 @@ scenario(
       }
 
       // Our n3 refuses both, because it knows n1 and n2 at other addresses.
-      const areBothRefused = Effect.map(nodes[2]!.errorLines, (lines) =>
-        ["n1", "n2"].every((id) => lines.some((line) => String(line).includes(`whose ${id} is at`)))
-      )
-      yield* until(areBothRefused)
+      yield* expectEventuallyLogged(nodes[2]!, "whose n1 is at")
+      yield* expectEventuallyLogged(nodes[2]!, "whose n2 is at")
 
       // It is still connected to our cluster.
       const { status, text } = yield* put(ourN3, "key", "after")

@@ -27,6 +27,9 @@ const failingOutput =
     ? { redirect: "> /dev/full", errorCode: "ENOSPC" }
     : { redirect: "1< /dev/null", errorCode: "EBADF" }
 
+/** The text on standard input. */
+const noInput = ""
+
 /** The options for a process whose standard output cannot be written. */
 const onFullDisk = { shell: `exec "$@" ${failingOutput.redirect}` }
 
@@ -35,41 +38,55 @@ const outputErrorsIn = (stderr: string) =>
   stderr.match(/^effect-raft: standard output cannot be written: .*$/gm)
 
 describe("a command whose output cannot be written", () => {
-  Command.scenario("fails with a message if the disk is full, and silently if the pipe is closed", () =>
-    Effect.gen(function* () {
-      const [spec] = yield* Serving.nodeSpecs(1)
-      yield* InProcess.serve(spec!)
-      const endpoint = ["--endpoint", spec!.url]
-      // The value is larger than both the file size limit below and the buffer of a pipe.
-      yield* Http.requestKey("PUT", spec!.url, "big", new Uint8Array(900_000))
+  /** Starts a node with the key "big", and returns the flags that lead the CLI to it. */
+  const serveBigValue = Effect.gen(function* () {
+    const [spec] = yield* Serving.nodeSpecs(1)
+    yield* InProcess.serve(spec!)
+    // The value is larger than both the file size limit below and the buffer of a pipe.
+    yield* Http.requestKey("PUT", spec!.url, "big", new Uint8Array(900_000))
+    return ["--endpoint", spec!.url]
+  })
 
-      // The disk is full from the start.
+  Command.scenario("fails with a message if the disk is full from the start", () =>
+    Effect.gen(function* () {
+      const endpoint = yield* serveBigValue
       const commands = [
         ["get", "big"],
         ["status", ...LongTimeouts.clientFlags],
         ["member", "list", "--json"]
       ]
       for (const command of commands) {
-        const { code, stderr } = yield* Command.run([...command, ...endpoint], "", onFullDisk)
+        const { code, stderr } = yield* Command.run([...command, ...endpoint], noInput, onFullDisk)
         expect(code, command[0]).toBe(ExitCode.failed)
         expect(outputErrorsIn(stderr), command[0]).toEqual([expect.stringContaining(failingOutput.errorCode)])
       }
+    })
+  )
 
-      // Only a part of the value fits, because files are limited to 500 blocks. With SIGXFSZ ignored, a write
+  Command.scenario("fails with a message if only a part of the output fits", () =>
+    Effect.gen(function* () {
+      const endpoint = yield* serveBigValue
+      // Files are limited to 500 blocks. With SIGXFSZ ignored, a write
       // beyond the limit fails with EFBIG instead of killing the process.
       const file = NodePath.join(yield* Command.temporaryDirectory, "value")
       const shell = `trap "" XFSZ; ulimit -f 500; exec "$@" > ${file}`
-      const partial = yield* Command.run(["get", "big", ...endpoint], "", { shell })
+      const partial = yield* Command.run(["get", "big", ...endpoint], noInput, { shell })
       expect(NodeFs.statSync(file).size).toBeGreaterThan(0)
       expect(partial.code).toBe(ExitCode.failed)
       expect(outputErrorsIn(partial.stderr)).toEqual([expect.stringContaining("EFBIG")])
-
-      // The reader exits after one byte. The CLI prints nothing, and exits with 141, as if killed by SIGPIPE.
-      const headOnly = yield* Command.run(["get", "big", ...endpoint], "", {
-        shell: '{ "$@"; echo "exit code $?" >&2; } | head -c 1'
-      })
-      expect(headOnly.stderr).toBe("exit code 141\n")
     })
+  )
+
+  Command.scenario(
+    "exits silently with 141, as if killed by SIGPIPE, if its reader exits after one byte",
+    () =>
+      Effect.gen(function* () {
+        const endpoint = yield* serveBigValue
+        const headOnly = yield* Command.run(["get", "big", ...endpoint], noInput, {
+          shell: '{ "$@"; echo "exit code $?" >&2; } | head -c 1'
+        })
+        expect(headOnly.stderr).toBe("exit code 141\n")
+      })
   )
 })
 
@@ -104,7 +121,7 @@ describe("a command whose reader pauses", () => {
       const shell = `"$@" | { dd bs=1 count=1 2> /dev/null; sleep 2; head -n ${valueCount}; } | wc -l`
 
       for (const command of [["get"], ["watch", "--after", "0"]]) {
-        const running = yield* Command.start([...command, "--prefix", "k/", "-e", spec!.url], "", {
+        const running = yield* Command.start([...command, "--prefix", "k/", "-e", spec!.url], noInput, {
           env,
           preload,
           shell
@@ -113,6 +130,7 @@ describe("a command whose reader pauses", () => {
         // `watch` ends only when it writes to the closed pipe, so give it another change to print.
         yield* Http.put(spec!.url, `k/${command[0]}`, "v")
         yield* running.ended
+        expect(Number(running.stdout()), "the number of lines that have arrived").toBe(valueCount)
         const peakBufferedBytes = Number(NodeFs.readFileSync(env.REPORT, "utf8"))
         expect(peakBufferedBytes, command[0]).toBeLessThan(2 * valueBytes)
       }
@@ -125,7 +143,7 @@ describe("a command that is done", () => {
     Effect.gen(function* () {
       // The timer stands in for a connection attempt that `fetch` has abandoned.
       const preload = "data:text/javascript,setInterval(() => {}, 1000)"
-      const { code, stdout } = yield* Command.run(["--version"], "", { preload })
+      const { code, stdout } = yield* Command.run(["--version"], noInput, { preload })
       expect([code, stdout]).toEqual([0, expect.stringContaining("effect-raft")])
     })
   )
@@ -136,8 +154,11 @@ describe("a value from standard input", () => {
     Effect.gen(function* () {
       // Node reads a directory as an empty file, so `put` would otherwise write an empty value.
       const command = ["put", "k", "-", "-e", "http://127.0.0.1:1"]
-      const { code, stderr } = yield* Command.run(command, "", { shell: 'exec "$@" < /' })
-      expect([code, stderr]).toEqual([2, "effect-raft: Standard input is a directory; nothing was written\n"])
+      const { code, stderr } = yield* Command.run(command, noInput, { shell: 'exec "$@" < /' })
+      expect([code, stderr]).toEqual([
+        ExitCode.usage,
+        "effect-raft: Standard input is a directory; nothing was written\n"
+      ])
     })
   )
 })
@@ -157,11 +178,11 @@ describe("a process that runs until it is stopped", () => {
     () =>
       Effect.gen(function* () {
         const [spec] = yield* Serving.nodeSpecs(1)
-        const serve = yield* Command.start(["serve", ...spec!.flags], "", onFullDisk)
+        const serve = yield* Command.start(["serve", ...spec!.flags], noInput, onFullDisk)
         const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 1)))
         const directory = yield* Command.temporaryDirectory
         const flags = ["--nodes", "1", "--directory", directory, "--base-port", String(base)]
-        const up = yield* Command.start(["up", ...flags, ...LongTimeouts.flagsFor(1)], "", onFullDisk)
+        const up = yield* Command.start(["up", ...flags, ...LongTimeouts.flagsFor(1)], noInput, onFullDisk)
         const programs = [
           { program: serve, url: spec!.url },
           // The HTTP port of the first node of `up` is the base port plus 101.
@@ -181,7 +202,7 @@ describe("a process that runs until it is stopped", () => {
   Command.scenario("keeps serving if standard error cannot be written either", () =>
     Effect.gen(function* () {
       const [spec] = yield* Serving.nodeSpecs(1)
-      const node = yield* Command.start(["serve", ...spec!.flags], "", {
+      const node = yield* Command.start(["serve", ...spec!.flags], noInput, {
         shell: `${onFullDisk.shell} 2>&1`
       })
       yield* awaitServing(spec!.url)

@@ -5,7 +5,7 @@
  *
  * The CLI runs in the test's process, with a fake `fetch`. Only the test of the proxy has a real node.
  */
-import { expect, it } from "@effect/vitest"
+import { describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
@@ -71,113 +71,27 @@ const withChangedStatus =
     return Response.json({ ...status, ...change(status) })
   }
 
-/** Runs the CLI, which sends its HTTP requests through `fakeFetch`. */
-const runWith = (fakeFetch: typeof fetch, args: ReadonlyArray<string>) =>
-  Effect.provideService(InProcess.run(args), FetchHttpClient.Fetch, fakeFetch)
+/** Like `fakeCluster`, but it adds the host of each transfer request to `transferHosts`. */
+const recordTransfers = () => {
+  const transferHosts: Array<string> = []
+  const recording: typeof fetch = (input) => {
+    const { hostname, pathname } = new URL(new Request(input).url)
+    if (pathname === transferPath) transferHosts.push(hostname)
+    return fakeCluster(input)
+  }
+  return { recording, transferHosts }
+}
 
-it.live("status shows the release label and the API hash of each node", () =>
-  Effect.gen(function* () {
-    const { outputLines } = yield* runWith(fakeCluster, ["status", "-e", endpoints])
-    expect(outputLines.join("\n")).toMatch(
-      /HEALTH +RELEASE +API\n.* n1 .*Healthy +none +0000aaaa\n.* n2 .*Healthy +v2 +0000bbbb/
-    )
-  })
-)
-
-it.live("status shows that a node is both migrating and unchecked, and warns against a restart", () =>
-  Effect.gen(function* () {
-    const migration = { machine: "app/Notes", position: 2, name: "migration 2", runningMillis: 65_000 }
-    // A node is unchecked until it has compared its state with that of its peers, after its start.
-    const migrating = withChangedStatus(({ health }) => ({
-      health: { ...health, state: "Migrating", migration, isUnchecked: true }
-    }))
-    const { errorLines, outputLines } = yield* runWith(migrating, ["status", "-e", endpoints])
-    expect(outputLines.join("\n")).toMatch(/ n1 .*Migrating\+Checking/)
-    expect(errorLines.join("\n")).toMatch(
-      /n1 is migrating: it has been running migration 2 of app\/Notes for 1m 5s, and it has not yet compared[^]*a restart makes it start over/
-    )
-  })
-)
-
-it.live("status warns if another cluster was restored from this one's archive, and names the marker", () =>
-  Effect.gen(function* () {
-    // The marker is the object in the archive that records the restore.
-    const archive = { lagMillis: 0, problem: null, continuedMarker: "h/continued.marker" }
-    const restoredElsewhere = withChangedStatus(() => ({ archive }))
-    const { errorLines } = yield* runWith(restoredElsewhere, ["status", "-e", endpoints])
-    expect(errorLines.join("\n")).toMatch(
-      /n1 reports that another cluster has restored .* delete h\/continued.marker/
-    )
-  })
-)
-
-it.live.each([
-  [
-    "why a node refuses to create its cluster",
-    { bootstrapBlockedReason: "restart all nodes" },
-    /^effect-raft: n\d: restart all nodes/
-  ],
-  [
-    "that the archive may lag by more than is estimated",
-    { archive: { lagMillis: 9000, isLagEstimated: true, problem: null } },
-    /last 9.0 s or more may be missing/
-  ]
-] as const)("status says %s", ([, changedFields, expected]) =>
-  Effect.gen(function* () {
-    const cluster = withChangedStatus(() => changedFields)
-    const { errorLines, outputLines } = yield* runWith(cluster, ["status", "-e", endpoints])
-    expect([...errorLines, ...outputLines].join("\n")).toMatch(expected)
-  })
-)
-
-it.live("`member list` finds the leader among its endpoints, although a follower comes first", () =>
-  Effect.gen(function* () {
-    const args = ["member", "list", "--timeout", "10000", "-e", endpoints]
-    const { code, errorLines } = yield* runWith(fakeCluster, args)
-    // A follower's list would come with a warning that it may be outdated.
-    expect([code, errorLines]).toEqual([0, []])
-  })
-)
-
-it.live("`transfer` goes to the leader's endpoint, although a follower comes first", () =>
-  Effect.gen(function* () {
-    const transferHosts: Array<string> = []
-    const recording: typeof fetch = (input) => {
-      const { hostname, pathname } = new URL(new Request(input).url)
-      if (pathname === transferPath) transferHosts.push(hostname)
-      return fakeCluster(input)
-    }
-    const { code, errorLines } = yield* runWith(recording, [
-      "transfer",
-      "--timeout",
-      "10000",
-      "-e",
-      endpoints
-    ])
-    expect([code, errorLines]).toEqual([0, []])
-    expect(transferHosts).toEqual(["two.example"])
-  })
-)
-
-it.live.each([
-  "add n3=n3.internal:7001 --learner",
-  "replace n1=n1.internal:7001 n3=n3.internal:7001 --remove n2"
-])("if `member %s` loses the leader after its first change, it reports that change", (command) =>
-  Effect.gen(function* () {
-    // This cluster accepts one change of its members, and cannot be reached after that.
-    let isChanged = false
-    const lostAfterChange: typeof fetch = (input) => {
-      if (isChanged) return Promise.reject(new TypeError("the connection is lost"))
-      isChanged = new Request(input).url.endsWith("/membership")
-      return isChanged ? Promise.resolve(Response.json({ members: [] })) : fakeCluster(input)
-    }
-    const args = ["member", ...command.split(" "), "--timeout", "300", "-e", "http://two.example"]
-    const { code, errorLines } = yield* runWith(lostAfterChange, args)
-    // The exit code `unavailable` would wrongly promise that nothing has changed.
-    expect(code).toBe(ExitCode.outcomeUnknown)
-    expect(errorLines).toEqual([expect.stringContaining("n3 was added as a learner")])
-  })
-)
+/** Like `fakeCluster`, but it accepts one change of its members, and cannot be reached after that. */
+const lostAfterFirstChange = (): typeof fetch => {
+  let isChanged = false
+  return (input) => {
+    if (isChanged) return Promise.reject(new TypeError("the connection is lost"))
+    if (!new Request(input).url.endsWith("/membership")) return fakeCluster(input)
+    isChanged = true
+    return Promise.resolve(Response.json({ members: [] }))
+  }
+}
 
 /**
  * A `fetch` that imitates a reverse proxy. It forwards requests below `http://proxy.example/raft` to the real
@@ -193,6 +107,103 @@ const throughProxy =
       : Promise.resolve(new Response("nothing here", { status: 404 }))
   }
 
+/** Standard error, followed by standard output. */
+const allLinesOf = ({ errorLines, outputLines }: InProcess.Ended) =>
+  [...errorLines, ...outputLines].join("\n")
+
+/** Runs the CLI, which sends its HTTP requests through `fakeFetch`. */
+const runWith = (fakeFetch: typeof fetch, args: ReadonlyArray<string>) =>
+  Effect.provideService(InProcess.run(args), FetchHttpClient.Fetch, fakeFetch)
+
+describe("the report on the nodes at the endpoints", () => {
+  it.live("status shows the release label and the API hash of each node", () =>
+    Effect.gen(function* () {
+      const { outputLines } = yield* runWith(fakeCluster, ["status", "-e", endpoints])
+      expect(outputLines.join("\n")).toMatch(
+        /HEALTH +RELEASE +API\n.* n1 .*Healthy +none +0000aaaa\n.* n2 .*Healthy +v2 +0000bbbb/
+      )
+    })
+  )
+
+  it.live("status shows that a node is both migrating and unchecked, and warns against a restart", () =>
+    Effect.gen(function* () {
+      const migration = { machine: "app/Notes", position: 2, name: "migration 2", runningMillis: 65_000 }
+      // A node is unchecked until it has compared its state with that of its peers, after its start.
+      const migrating = withChangedStatus(({ health }) => ({
+        health: { ...health, state: "Migrating", migration, isUnchecked: true }
+      }))
+      const { errorLines, outputLines } = yield* runWith(migrating, ["status", "-e", endpoints])
+      expect(outputLines.join("\n")).toMatch(/ n1 .*Migrating\+Checking/)
+      expect(errorLines.join("\n")).toMatch(
+        /n1 is migrating: it has been running migration 2 of app\/Notes for 1m 5s, and it has not yet compared[^]*a restart makes it start over/
+      )
+    })
+  )
+
+  it.live("status warns if another cluster was restored from this one's archive, and names the marker", () =>
+    Effect.gen(function* () {
+      // The marker is the object in the archive that records the restore.
+      const archive = { lagMillis: 0, problem: null, continuedMarker: "h/continued.marker" }
+      const restoredElsewhere = withChangedStatus(() => ({ archive }))
+      const { errorLines } = yield* runWith(restoredElsewhere, ["status", "-e", endpoints])
+      expect(errorLines.join("\n")).toMatch(
+        /n1 reports that another cluster has restored .* delete h\/continued.marker/
+      )
+    })
+  )
+
+  it.live("status says why a node refuses to create its cluster", () =>
+    Effect.gen(function* () {
+      const blocked = withChangedStatus(() => ({ bootstrapBlockedReason: "restart all nodes" }))
+      const ended = yield* runWith(blocked, ["status", "-e", endpoints])
+      expect(allLinesOf(ended)).toMatch(/^effect-raft: n\d: restart all nodes/)
+    })
+  )
+
+  it.live("status says that the archive may lag by more than is estimated", () =>
+    Effect.gen(function* () {
+      const archive = { lagMillis: 9000, isLagEstimated: true, problem: null }
+      const lagging = withChangedStatus(() => ({ archive }))
+      const ended = yield* runWith(lagging, ["status", "-e", endpoints])
+      expect(allLinesOf(ended)).toMatch(/last 9.0 s or more may be missing/)
+    })
+  )
+})
+
+describe("subcommands that need the leader", () => {
+  it.live("`member list` finds the leader among its endpoints, although a follower comes first", () =>
+    Effect.gen(function* () {
+      const args = ["member", "list", "--timeout", "10000", "-e", endpoints]
+      const { code, errorLines } = yield* runWith(fakeCluster, args)
+      // A follower's list would come with a warning that it may be outdated.
+      expect([code, errorLines]).toEqual([0, []])
+    })
+  )
+
+  it.live("`transfer` goes to the leader's endpoint, although a follower comes first", () =>
+    Effect.gen(function* () {
+      const { recording, transferHosts } = recordTransfers()
+      const args = ["transfer", "--timeout", "10000", "-e", endpoints]
+      const { code, errorLines } = yield* runWith(recording, args)
+      expect([code, errorLines]).toEqual([0, []])
+      expect(transferHosts).toEqual(["two.example"])
+    })
+  )
+
+  it.live.each([
+    "add n3=n3.internal:7001 --learner",
+    "replace n1=n1.internal:7001 n3=n3.internal:7001 --remove n2"
+  ])("if `member %s` loses the leader after its first change, it reports that change", (command) =>
+    Effect.gen(function* () {
+      const args = ["member", ...command.split(" "), "--timeout", "300", "-e", "http://two.example"]
+      const { code, errorLines } = yield* runWith(lostAfterFirstChange(), args)
+      // The exit code `unavailable` would wrongly promise that nothing has changed.
+      expect(code).toBe(ExitCode.outcomeUnknown)
+      expect(errorLines).toEqual([expect.stringContaining("n3 was added as a learner")])
+    })
+  )
+})
+
 scenario(
   "behind a proxy, subcommands for keys, members, status and backups use the endpoint's path and password",
   () =>
@@ -206,8 +217,8 @@ scenario(
         { command: ["status"], answer: /n1 +voter +Leader/, exitCode: 0 },
         { command: ["member", "list"], answer: /n1 +voter .*leader/, exitCode: 0 },
         // These two fail because there is no n9, which the CLI can only know if it has reached the node.
-        { command: ["member", "remove", "n9"], answer: /n9 is not a member/, exitCode: 1 },
-        { command: ["transfer", "--to", "n9"], answer: /n9/, exitCode: 1 },
+        { command: ["member", "remove", "n9"], answer: /n9 is not a member/, exitCode: ExitCode.failed },
+        { command: ["transfer", "--to", "n9"], answer: /n9/, exitCode: ExitCode.failed },
         { command: ["backup", backupFile], answer: /all checksums correct/, exitCode: 0 }
       ]
       const proxy = throughProxy(spec!.url)

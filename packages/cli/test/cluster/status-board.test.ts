@@ -52,7 +52,7 @@ const members = ["n1", "n2", "n3"].map((id) => ({
 }))
 
 /** The view of a healthy node in term 3, in which n1 leads. Its whole log is committed and applied. */
-const running = (id: string, lastIndex = 7): StatusBoard.NodeView => ({
+const running = (id: string, { lastIndex } = { lastIndex: 7 }): StatusBoard.NodeView => ({
   plan: { ...plan, id },
   processState: { _tag: "Running", process: fakeProcess },
   status: {
@@ -102,7 +102,9 @@ describe("a node's line", () => {
   })
 
   it("stays the same if only the log has grown", () => {
-    expect(StatusBoard.newsOf(running("n1", 8))).toBe(StatusBoard.newsOf(running("n1", 7)))
+    expect(StatusBoard.newsOf(running("n1", { lastIndex: 8 }))).toBe(
+      StatusBoard.newsOf(running("n1", { lastIndex: 7 }))
+    )
   })
 
   it("shows how the process exited", () => {
@@ -125,14 +127,18 @@ describe("the board", () => {
 
   it("does not count a node that is far behind among those that keep the majority", () => {
     // The limit is 10,000 entries behind the leader, so n2 counts and n3 does not.
-    expect(StatusBoard.headlineOf([running("n1", 20_000), running("n2", 19_000), running("n3", 7)])).toBe(
-      "n1 leads. No more nodes may fail."
-    )
+    expect(
+      StatusBoard.headlineOf([
+        running("n1", { lastIndex: 20_000 }),
+        running("n2", { lastIndex: 19_000 }),
+        running("n3", { lastIndex: 7 })
+      ])
+    ).toBe("n1 leads. No more nodes may fail.")
   })
 
   it("has aligned rows, with roles and terms in the colour of the term, and a dead node in red", () => {
     const [, leader, follower, dead] = StatusBoard.boardOf(
-      [running("n1"), running("n2", 10), ended("n3", "SIGKILL")],
+      [running("n1"), running("n2", { lastIndex: 10 }), ended("n3", "SIGKILL")],
       terminalColours({ canColor: true })
     )
     // These are parts of ANSI escape codes. Term 3 has colour 29 of the terminal's palette, a green.
@@ -165,6 +171,21 @@ it("the error for a cluster that elects no leader names the node that was killed
   )
 })
 
+/**
+ * A member with only the fields that `observe` reads, and with a cyclic reference, as a real member has.
+ *
+ * Because of the cycle, Effect computes its hash anew each time, and the hash changes with the process state.
+ * If `observe` kept its open polls in a hash map by member, it could therefore never remove a finished poll.
+ */
+const cyclicMember = (processState: SubscriptionRef.SubscriptionRef<ProcessState>) => {
+  const member = { plan, processState }
+  Object.assign(member, { cycle: member })
+  return member as unknown as Member
+}
+
+/** A `fetch` whose requests stay open for ever. */
+const silentFetch: typeof fetch = () => new Promise(() => {})
+
 if (includesSlow)
   it.effect("a node that restarts while its status is requested is polled again", () =>
     Effect.gen(function* () {
@@ -172,18 +193,14 @@ if (includesSlow)
         _tag: "Running",
         process: fakeProcess
       })
-      // This guards against keeping the open polls in a hash map by member. A real member has cyclic
-      // references, so Effect computes its hash anew each time, and the hash changes with the process state.
-      // The finished poll would then never be removed from the map. So this fake member has a cycle too.
-      const member = { plan, processState }
-      Object.assign(member, { cycle: member })
+      const member = cyclicMember(processState)
 
       // The first poll stays open, because `fetch` never answers. Meanwhile, the node gets a new process.
-      const views = yield* StatusBoard.observe([member as unknown as Member])
+      const views = yield* StatusBoard.observe([member])
       yield* SubscriptionRef.set(processState, { _tag: "Running", process: { ...fakeProcess, pid: 43 } })
 
       // The first poll times out. Only a later one can put the new pid into the view.
       yield* TestClock.adjust("1 minute")
       expect(yield* views).toMatchObject([{ processState: { process: { pid: 43 } } }])
-    }).pipe(Effect.provideService(FetchHttpClient.Fetch, () => new Promise(() => {})))
+    }).pipe(Effect.provideService(FetchHttpClient.Fetch, silentFetch))
   )

@@ -13,6 +13,7 @@ import * as Stream from "effect/Stream"
 import * as Digest from "effect/crypto/Digest"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
+import * as ExitCode from "../../src/ExitCode.ts"
 import { expectAll } from "../../../../tests/support/Acknowledged.ts"
 import { scenario, temporaryDirectory, until } from "../../../../tests/support/Command.ts"
 import * as Http from "../../../../tests/support/Http.ts"
@@ -26,22 +27,62 @@ const expectRefused = ({ code, errorLines }: InProcess.Ended, expectedCode: numb
   expect(code).toBe(expectedCode)
 }
 
+/** Plans a cluster of one node, n1, with free ports and a new directory. It does not start the node. */
+const soleNodeSpec = Effect.map(Serving.nodeSpecs(1), ([spec]) => spec!)
+
 /**
  * Starts a cluster of one node, writes the key "key", and makes a backup in a directory of its own. Returns
  * the backup's path as `file`, and the node, which keeps running.
  */
 const smallBackup = Effect.gen(function* () {
-  const [spec] = yield* Serving.nodeSpecs(1)
+  const spec = yield* soleNodeSpec
   const file = NodePath.join(yield* temporaryDirectory, "small.backup")
-  const node = yield* InProcess.serve(spec!)
-  yield* Http.put(spec!.url, "key", "value of key")
-  const ended = yield* run(["backup", file, "-e", spec!.url])
+  const node = yield* InProcess.serve(spec)
+  yield* Http.put(spec.url, "key", "value of key")
+  const ended = yield* run(["backup", file, "-e", spec.url])
   expect(ended.code, ended.errorLines.join()).toBe(0)
-  return { spec: spec!, node, file }
+  return { spec, node, file }
 })
 
+/**
+ * Reads a backup, so that a test can change its parts. Its contents are the sessions, the schedule (timers
+ * and jobs) and the state of its only state machine, the key-value store, which `machine` describes.
+ */
+const takeApart = Effect.fnUntraced(function* (file: string) {
+  const { contents, header } = yield* Backup.open(Stream.succeed(NodeFs.readFileSync(file)))
+  const validContents = Buffer.concat(yield* Stream.runCollect(contents))
+  const machine = header.snapshot.machines![0]!
+  return {
+    header,
+    machine,
+    validContents,
+    /** The snapshot's field `machines`, with these fields of the state machine replaced. */
+    withMachineFields: (fields: object) => ({ machines: [{ ...machine, ...fields }] }),
+    /** A copy of the contents, which `edit` has changed in place. */
+    editedContents: (edit: (bytes: Buffer) => unknown) => {
+      const bytes = Buffer.from(validContents)
+      edit(bytes)
+      return bytes
+    }
+  }
+})
+
+/** Writes a backup whose checksums are correct, whether or not its header and its contents make sense. */
+const writeWithCorrectChecksums = Effect.fnUntraced(function* (
+  file: string,
+  header: Parameters<typeof Backup.encode>[0],
+  contents: Uint8Array
+) {
+  const chunks = yield* Stream.runCollect(Backup.encode(header, Stream.succeed(contents)))
+  NodeFs.writeFileSync(file, Buffer.concat(chunks))
+})
+
+/** Waits until the node has logged a text that matches. If it never does, the test times out. */
+const expectEventuallyLogged = (node: InProcess.Node, text: RegExp) =>
+  until(Effect.map(node.errorLines, (lines) => text.test(lines.join("\n"))))
+
 describe("a backup", () => {
-  scenario("is described as text and as JSON, and inspect refuses it once it is truncated or damaged", () =>
+  scenario("is described by inspect as text and as JSON, and by backup itself as JSON", () =>
     Effect.gen(function* () {
       const { file, spec } = yield* smallBackup
 
@@ -62,16 +103,27 @@ describe("a backup", () => {
         file: `${file}.again`,
         header: { clusterName: "effect-raft" }
       })
+    })
+  )
+
+  scenario("is refused by inspect once it is truncated or damaged", () =>
+    Effect.gen(function* () {
+      const { file } = yield* smallBackup
 
       // Cut off the last few bytes.
       const bytes = NodeFs.readFileSync(file)
       NodeFs.writeFileSync(file, bytes.subarray(0, -7))
-      expectRefused(yield* run(["inspect", file]), 1, /it is incomplete: it ends at byte \d+/)
+      expectRefused(yield* run(["inspect", file]), ExitCode.failed, /it is incomplete: it ends at byte \d+/)
 
       // Flip one bit of the value in the complete file.
-      bytes[bytes.indexOf("value of key")]! ^= 1
+      const valueOffset = bytes.indexOf("value of key")
+      bytes[valueOffset]! ^= 1
       NodeFs.writeFileSync(file, bytes)
-      expectRefused(yield* run(["inspect", file]), 1, /it is damaged in the part that begins at byte \d+/)
+      expectRefused(
+        yield* run(["inspect", file]),
+        ExitCode.failed,
+        /it is damaged in the part that begins at byte \d+/
+      )
     })
   )
 
@@ -82,29 +134,39 @@ describe("a backup", () => {
     })
   )
 
-  scenario("never overwrites a file, and leaves no file if it fails", () =>
-    Effect.gen(function* () {
-      const { file, node, spec } = yield* smallBackup
+  scenario(
+    "leaves no file and changes none if the name is taken, no node answers, or it cannot be written",
+    () =>
+      Effect.gen(function* () {
+        const { file, node, spec } = yield* smallBackup
 
-      // The file exists already.
-      const before = NodeFs.readFileSync(file)
-      expectRefused(yield* run(["backup", file, "-e", spec.url]), 1, /already exists; nothing was changed/)
-      expect(NodeFs.readFileSync(file)).toEqual(before)
+        // The file exists already.
+        const before = NodeFs.readFileSync(file)
+        expectRefused(
+          yield* run(["backup", file, "-e", spec.url]),
+          ExitCode.failed,
+          /already exists; nothing was changed/
+        )
+        expect(NodeFs.readFileSync(file)).toEqual(before)
 
-      // No node answers, which is exit code 3. Not even a temporary file is left.
-      const other = `${file}.other`
-      yield* node.stop
-      const unreachable = yield* run(["backup", other, "-e", spec.url, "--timeout", "1000"])
-      expectRefused(unreachable, 3, new RegExp(`No node can make a backup: ${spec.url}: .*ECONNREFUSED`))
-      expect(NodeFs.readdirSync(NodePath.dirname(file))).toEqual(["small.backup"])
+        // No node answers. Not even a temporary file is left.
+        const other = `${file}.other`
+        yield* node.stop
+        const unreachable = yield* run(["backup", other, "-e", spec.url, "--timeout", "1000"])
+        expectRefused(
+          unreachable,
+          ExitCode.unavailable,
+          new RegExp(`No node can make a backup: ${spec.url}: .*ECONNREFUSED`)
+        )
+        expect(NodeFs.readdirSync(NodePath.dirname(file))).toEqual(["small.backup"])
 
-      // The directory for the file does not exist.
-      const nowhere = yield* run(["backup", "/nowhere/at/all", "-e", spec.url, "--timeout", "1000"])
-      expect([nowhere.code, nowhere.errorLines.join()]).toEqual([
-        1,
-        expect.stringContaining("cannot be written")
-      ])
-    })
+        // The directory for the file does not exist.
+        const nowhere = yield* run(["backup", "/nowhere/at/all", "-e", spec.url, "--timeout", "1000"])
+        expect([nowhere.code, nowhere.errorLines.join()]).toEqual([
+          ExitCode.failed,
+          expect.stringContaining("cannot be written")
+        ])
+      })
   )
 
   scenario("succeeds although killed attempts have left temporary files for the same name", () =>
@@ -133,42 +195,39 @@ describe("a restore", () => {
     () =>
       Effect.gen(function* () {
         const { file, spec } = yield* smallBackup
-        expectRefused(yield* run(restoreArgs(file, spec)), 1, /is not empty: it holds .*nothing was changed/)
+        expectRefused(
+          yield* run(restoreArgs(file, spec)),
+          ExitCode.failed,
+          /is not empty: it holds .*nothing was changed/
+        )
 
         // With a new directory, only the file is at fault.
-        const [other] = yield* Serving.nodeSpecs(1)
+        const other = yield* soleNodeSpec
         const bytes = NodeFs.readFileSync(file)
         NodeFs.writeFileSync(file, bytes.subarray(0, -1))
-        expectRefused(yield* run(restoreArgs(file, other!)), 1, /it is incomplete/)
+        expectRefused(yield* run(restoreArgs(file, other)), ExitCode.failed, /it is incomplete/)
         NodeFs.writeFileSync(file, "a letter")
-        expectRefused(yield* run(restoreArgs(file, other!)), 1, /this is not an effect-raft backup/)
-        expectRefused(yield* run(restoreArgs(`${file}.none`, other!)), 1, /cannot be read/)
-        expect(NodeFs.existsSync(other!.directory)).toBe(false)
+        expectRefused(
+          yield* run(restoreArgs(file, other)),
+          ExitCode.failed,
+          /this is not an effect-raft backup/
+        )
+        expectRefused(yield* run(restoreArgs(`${file}.none`, other)), ExitCode.failed, /cannot be read/)
+        expect(NodeFs.existsSync(other.directory)).toBe(false)
       })
   )
 
   scenario("refuses a backup with correct checksums that no node could load, and creates nothing", () =>
     Effect.gen(function* () {
       const { file } = yield* smallBackup
-      const [spec] = yield* Serving.nodeSpecs(1)
+      const spec = yield* soleNodeSpec
 
-      // Take the backup apart. Its contents are the sessions, the schedule (timers and jobs) and the state of
-      // its only state machine, the key-value store.
-      const backup = yield* Backup.open(Stream.succeed(NodeFs.readFileSync(file)))
-      const { header } = backup
-      const validContents = Buffer.concat(yield* Stream.runCollect(backup.contents))
-      const machine = header.snapshot.machines![0]!
-      const withMachineFields = (fields: object) => ({ machines: [{ ...machine, ...fields }] })
-      const editedContents = (edit: (bytes: Buffer) => unknown) => {
-        const bytes = Buffer.from(validContents)
-        edit(bytes)
-        return bytes
-      }
+      const { editedContents, header, machine, validContents, withMachineFields } = yield* takeApart(file)
 
       // The state begins with the number of keys and the revision, as two float64s. It ends with the sorted
       // keys, each after its length in two bytes (see KvSnapshot.ts in the package `kv`).
       const keyCountOffset = machine.sessionBytes + machine.scheduleBytes
-      const revisionOffset = keyCountOffset + 8
+      const revisionOffset = keyCountOffset + Float64Array.BYTES_PER_ELEMENT
       const lastKeyWithLength = validContents.subarray(-(2 + "key".length))
 
       // Each case overwrites fields that describe the snapshot in the header, or replaces the contents.
@@ -212,14 +271,12 @@ describe("a restore", () => {
       ]
 
       for (const { contents = validContents, fields, message } of cases) {
-        // Encoding the changed backup anew gives it correct checksums.
         const snapshot = { ...header.snapshot, ...fields }
-        const bytes = Backup.encode({ ...header, snapshot }, Stream.succeed(contents))
-        NodeFs.writeFileSync(file, Buffer.concat(yield* Stream.runCollect(bytes)))
-        const ended = yield* run(restoreArgs(file, spec!))
+        yield* writeWithCorrectChecksums(file, { ...header, snapshot }, contents)
+        const ended = yield* run(restoreArgs(file, spec))
         expectRefused(ended, 1, message)
         expect(ended.errorLines[0]).toContain("its checksums are correct, but no node could load it")
-        expect(NodeFs.existsSync(spec!.directory)).toBe(false)
+        expect(NodeFs.existsSync(spec.directory)).toBe(false)
       }
     }).pipe(Effect.provide(Digest.layerWebCrypto))
   )
@@ -234,12 +291,12 @@ describe("a restore", () => {
          * Restores the backup as a new cluster, and returns the revision of its first write, and its term.
          */
         const restoreAndWrite = Effect.gen(function* () {
-          const [spec] = yield* Serving.nodeSpecs(1)
-          const { code, errorLines } = yield* run(restoreArgs(file, spec!))
+          const spec = yield* soleNodeSpec
+          const { code, errorLines } = yield* run(restoreArgs(file, spec))
           expect(code, errorLines.join()).toBe(0)
-          yield* InProcess.serve(spec!)
-          const revision = yield* Http.put(spec!.url, "key", "new")
-          const { text } = yield* Http.request("GET", `${spec!.url}/status`)
+          yield* InProcess.serve(spec)
+          const revision = yield* Http.put(spec.url, "key", "new")
+          const { text } = yield* Http.request("GET", `${spec.url}/status`)
           return { revision, term: (JSON.parse(text) as { term: number }).term }
         })
         const first = yield* restoreAndWrite
@@ -254,10 +311,18 @@ describe("a restore", () => {
     () =>
       Effect.gen(function* () {
         const { file } = yield* smallBackup
-        const [spec] = yield* Serving.nodeSpecs(1)
-        const args = restoreArgs(file, spec!)
-        expectRefused(yield* run([...args, "--continue-after", "0"]), 2, /is not the current time/)
-        expectRefused(yield* run([...args, "--member", "n2=127.0.0.1:1"]), 2, /all members need the same/)
+        const spec = yield* soleNodeSpec
+        const args = restoreArgs(file, spec)
+        expectRefused(
+          yield* run([...args, "--continue-after", "0"]),
+          ExitCode.usage,
+          /is not the current time/
+        )
+        expectRefused(
+          yield* run([...args, "--member", "n2=127.0.0.1:1"]),
+          ExitCode.usage,
+          /all members need the same/
+        )
       })
   )
 
@@ -275,42 +340,44 @@ describe("a restore", () => {
       // Each node logs why it refuses the other.
       const nodes = yield* Effect.forEach(specs, (spec) => InProcess.serve(spec))
       const refusal = /at index \d+.*Restore the same backup/
-      for (const node of nodes)
-        yield* until(Effect.map(node.errorLines, (lines) => refusal.test(lines.join("\n"))))
+      for (const node of nodes) yield* expectEventuallyLogged(node, refusal)
     })
   )
 
-  scenario(
-    "needs a --node-id among the members, and gives the directory to the cluster of --cluster-name",
-    () =>
-      Effect.gen(function* () {
-        const { file } = yield* smallBackup
-        const [spec] = yield* Serving.nodeSpecs(1)
+  scenario("refuses a --node-id that is not among the members", () =>
+    Effect.gen(function* () {
+      const { file } = yield* smallBackup
+      const spec = yield* soleNodeSpec
+      const asN9 = restoreArgs(file, spec).map((argument) => (argument === spec.id ? "n9" : argument))
+      expectRefused(yield* run(asN9), ExitCode.usage, /--member does not list this node: --node-id is n9/)
+    })
+  )
 
-        // The node is not among the members.
-        const asN9 = restoreArgs(file, spec!).map((argument) => (argument === spec!.id ? "n9" : argument))
-        expectRefused(yield* run(asN9), 2, /--member does not list this node: --node-id is n9/)
+  scenario("gives the directory to the cluster that --cluster-name names", () =>
+    Effect.gen(function* () {
+      const { file } = yield* smallBackup
+      const spec = yield* soleNodeSpec
 
-        // The restore gives the cluster a new name.
-        const named = yield* run([...restoreArgs(file, spec!), "--cluster-name", "second", "--json"])
-        expect(named.code, named.errorLines.join()).toBe(0)
-        expect(JSON.parse(String(named.outputLines))).toMatchObject({
-          continuesAfter: expect.any(Number) as number,
-          directory: spec!.directory,
-          owner: { clusterName: "second", nodeId: spec!.id }
-        })
-
-        // A node with the old name, which is the default, cannot use the directory.
-        expectRefused(
-          yield* run(["serve", ...spec!.flags]),
-          1,
-          /holds the data of node n1 of cluster second, group default, not of node n1 of cluster effect-raft/
-        )
-
-        // With the new name, it serves the key at its original revision, which is 2 for the first write of a
-        // store.
-        yield* InProcess.serve(spec!, ["--cluster-name", "second"])
-        yield* expectAll(spec!.url, new Map([["key", 2]]))
+      const named = yield* run([...restoreArgs(file, spec), "--cluster-name", "second", "--json"])
+      expect(named.code, named.errorLines.join()).toBe(0)
+      expect(JSON.parse(String(named.outputLines))).toMatchObject({
+        continuesAfter: expect.any(Number) as number,
+        directory: spec.directory,
+        owner: { clusterName: "second", nodeId: spec.id }
       })
+
+      // A node with the old name, which is the default, cannot use the directory.
+      expectRefused(
+        yield* run(["serve", ...spec.flags]),
+        ExitCode.failed,
+        /holds the data of node n1 of cluster second, group default, not of node n1 of cluster effect-raft/
+      )
+
+      // With the new name, it serves the key at its original revision, which is 2 for the first write of a
+      // store.
+      yield* InProcess.serve(spec, ["--cluster-name", "second"])
+      const revisionsByKey = new Map([["key", 2]])
+      yield* expectAll(spec.url, revisionsByKey)
+    })
   )
 })

@@ -20,6 +20,7 @@ import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as TestConsole from "effect/testing/TestConsole"
+import * as ExitCode from "../../src/ExitCode.ts"
 import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import * as Cli from "../../src/Cli.ts"
 import { scenario, until } from "../../../../tests/support/Command.ts"
@@ -86,6 +87,21 @@ const setUp = Effect.gen(function* () {
   return { startNode, call, url }
 })
 
+/** Runs `call Total --follow` in the background, with a console that the test can read in the meantime. */
+const followTotal = Effect.fnUntraced(function* (url: string) {
+  const console = yield* TestConsole.make
+  const following = yield* Cli.run(["call", "Total", "--follow", "-e", url]).pipe(
+    Effect.provide(NodeServices.layer),
+    Effect.provideService(Console.Console, console),
+    Effect.forkScoped
+  )
+  return {
+    console,
+    awaitAnswers: (count: number) => until(Effect.map(console.logLines, ({ length }) => length >= count)),
+    awaitExit: until(Effect.sync(() => following.pollUnsafe() !== undefined))
+  }
+})
+
 scenario("call prints results and declared errors as JSON, and reports a handler that throws", () =>
   Effect.gen(function* () {
     const { startNode, call } = yield* setUp
@@ -93,10 +109,13 @@ scenario("call prints results and declared errors as JSON, and reports a handler
     expect(yield* call("Add", '{"by":2,"at":"2026-01-01T00:00:00Z"}')).toEqual({ code: 0, text: "2" })
     expect(yield* call("Total")).toEqual({ code: 0, text: "2" })
     expect(yield* call("Add", '{"by":101}')).toEqual({
-      code: 1,
+      code: ExitCode.failed,
       text: 'effect-raft: Add failed: {"_tag":"TooMuch","limit":"100"}'
     })
-    expect(yield* call("Throw")).toEqual({ code: 1, text: expect.stringContaining("a bug") as unknown })
+    expect(yield* call("Throw")).toEqual({
+      code: ExitCode.failed,
+      text: expect.stringContaining("a bug") as unknown
+    })
     expect(yield* call("Reset", "--machine", Counter.key)).toEqual({ code: 0, text: "null" })
   })
 )
@@ -108,20 +127,25 @@ scenario("call explains an invalid name, payload or flag, and appends nothing to
     // Wait for a valid command, so that the entries with which the node starts are already in the log.
     expect((yield* call("Reset", "--machine", Counter.key)).code).toBe(0)
     const { lastIndex } = yield* node.status
-    const invalidCalls = [
-      [["Add"], "by: Missing key"],
-      [["Add", '{"by":"2"}'], "by: Expected"],
-      [["Add", '{"by":2,"when":1}'], "when: "],
-      [["Add", "{by:2}"], "must be a JSON object"],
-      [["Add", '{"by":2}', "--follow"], "only subscribe to a query"],
-      // Every JavaScript object has this method, but no state machine declares it.
-      [["toString"], "test/Counter has Add, Reset, Throw, Total; test/Vault has Lock, Reset, IsLocked"],
-      [["Total", "--machine", Vault.key], "no such command or query in test/Vault"],
-      // Both state machines have this command.
-      [["Reset"], "one of: test/Counter, test/Vault"]
-    ] as const
-    for (const [args, message] of invalidCalls)
-      expect(yield* call(...args)).toEqual({ code: 2, text: expect.stringContaining(message) as unknown })
+    const expectInvalid = (args: ReadonlyArray<string>, message: string) =>
+      Effect.map(call(...args), (ended) => {
+        expect(ended).toEqual({ code: ExitCode.usage, text: expect.stringContaining(message) as unknown })
+      })
+
+    yield* expectInvalid(["Add"], "by: Missing key")
+    yield* expectInvalid(["Add", '{"by":"2"}'], "by: Expected")
+    yield* expectInvalid(["Add", '{"by":2,"when":1}'], "when: ")
+    yield* expectInvalid(["Add", "{by:2}"], "must be a JSON object")
+    yield* expectInvalid(["Add", '{"by":2}', "--follow"], "only subscribe to a query")
+    // Every JavaScript object has this method, but no state machine declares it.
+    yield* expectInvalid(
+      ["toString"],
+      "test/Counter has Add, Reset, Throw, Total; test/Vault has Lock, Reset, IsLocked"
+    )
+    yield* expectInvalid(["Total", "--machine", Vault.key], "no such command or query in test/Vault")
+    // Both state machines have this command.
+    yield* expectInvalid(["Reset"], "one of: test/Counter, test/Vault")
+
     expect((yield* node.status).lastIndex).toBe(lastIndex)
   })
 )
@@ -133,7 +157,7 @@ scenario("call cannot run a command or query that the state machine's `allow` ru
     yield* vault.Lock()
     for (const args of [["Reset", "--machine", Vault.key], ["IsLocked"], ["IsLocked", "--follow"]])
       expect(yield* call(...args)).toEqual({
-        code: 2,
+        code: ExitCode.usage,
         text: expect.stringContaining("it is locked") as unknown
       })
     expect(yield* vault.IsLocked()).toBe(true)
@@ -148,15 +172,7 @@ scenario(
       const firstRunScope = yield* Scope.fork(yield* Effect.scope)
       yield* Scope.provide(startNode, firstRunScope)
 
-      // Follow the total in the background, with a console that the test can read in the meantime.
-      const console = yield* TestConsole.make
-      const following = yield* Cli.run(["call", "Total", "--follow", "-e", url]).pipe(
-        Effect.provide(NodeServices.layer),
-        Effect.provideService(Console.Console, console),
-        Effect.forkScoped
-      )
-      const awaitAnswers = (count: number) =>
-        until(Effect.map(console.logLines, ({ length }) => length >= count))
+      const { awaitAnswers, awaitExit, console } = yield* followTotal(url)
       yield* awaitAnswers(1)
       yield* call("Add", '{"by":1}')
       yield* awaitAnswers(2)
@@ -171,8 +187,7 @@ scenario(
       // without printing the next total, 7.
       yield* Context.get(restarted, Vault).Lock()
       yield* Context.get(restarted, Counter).Add({ by: 4 })
-      const hasEnded = Effect.sync(() => following.pollUnsafe() !== undefined)
-      yield* until(hasEnded)
+      yield* awaitExit
       expect(yield* console.logLines).toEqual(["0", "1", "3"])
       expect(yield* console.errorLines).toEqual([expect.stringContaining("it is locked")])
     })

@@ -42,6 +42,12 @@ const ids = {
 
 const layerStorage = (directory: string) => FileStorage.layer({ directory, segmentBytes: 4096 })
 
+/** The term of the node's vote and of all its entries. */
+const term = 3
+
+/** Two log entries with arbitrary commands, of which the first has this index. */
+const twoEntriesFrom = (firstIndex: number) => block(firstIndex, term, 2)
+
 /**
  * A node's directory with term 3, a vote for n2, and four entries of that term. It is removed with the Scope.
  */
@@ -52,10 +58,8 @@ const storeDirectory = Effect.gen(function* () {
       Effect.gen(function* () {
         const { saveIdentity, write } = yield* open(owner)
         yield* saveIdentity(ids)
-        // Two writes, each of two entries. The arguments of `block` are the first index, the term and the
-        // count.
-        yield* write(vote(3, "n2", block(1, 3, 2)))
-        yield* write(append(block(3, 3, 2)))
+        yield* write(vote(term, "n2", twoEntriesFrom(1)))
+        yield* write(append(twoEntriesFrom(3)))
       })
     )
   ).pipe(Effect.provide(layerStorage(directory)))
@@ -205,45 +209,58 @@ describe("a snapshot of a node that has not passed its start check", () => {
   /** Only its presence matters here. */
   const rejection = { machine: "app/Bank", fromIndex: 1, toIndex: 4, others: ["n2"], isOutvoted: false }
 
-  const cases = [
-    {
-      title: "fails inspect, and recover warns of it, if the check has rejected it",
-      recorded: { uncheckedAfterIndex: 0, rejection },
-      isRejected: true,
-      warning: "start check has rejected"
-    },
-    {
-      title: "passes inspect, but recover warns of it, if the check has no result yet",
-      recorded: { uncheckedAfterIndex: 0 },
-      isRejected: false,
-      warning: "not passed a start check"
-    },
-    {
-      title: "is trusted by inspect and recover if it is older than the rejected state",
-      recorded: { uncheckedAfterIndex: snapshotIndex, rejection },
-      isRejected: false,
-      warning: undefined
-    }
-  ]
+  /** A node's directory with a snapshot at `snapshotIndex`, and with this record of its start check. */
+  const directoryWith = Effect.fnUntraced(function* (recorded: {
+    readonly uncheckedAfterIndex: number
+    readonly rejection?: typeof rejection
+  }) {
+    const directory = yield* storeDirectory
+    yield* Effect.gen(function* () {
+      const storage = yield* RaftStorage
+      const store = yield* storage.open(owner)
+      yield* store.saveIdentity({ ...ids, ...recorded })
+      yield* takeSnapshot(store, snapshotOf(snapshotIndex, { term }))
+    }).pipe(Effect.scoped, Effect.provide(layerStorage(directory)))
+    return directory
+  })
 
-  for (const { isRejected, recorded, title, warning } of cases)
-    it.live(title, () =>
-      Effect.gen(function* () {
-        const directory = yield* storeDirectory
-        yield* Effect.gen(function* () {
-          const storage = yield* RaftStorage
-          const store = yield* storage.open(owner)
-          yield* store.saveIdentity({ ...ids, ...recorded })
-          yield* takeSnapshot(store, snapshotOf(snapshotIndex, { term: 3 }))
-        }).pipe(Effect.scoped, Effect.provide(layerStorage(directory)))
-
-        const { code, text } = yield* inspect(directory)
-        expect(code).toBe(isRejected ? 1 : 0)
-        expect(text.includes("has rejected this snapshot")).toBe(isRejected)
-
-        const { errorLines } = yield* InProcess.run(["recover", "--directory", directory, "--dry-run"])
-        const snapshotWarnings = errorLines.filter((line) => String(line).includes("snapshot"))
-        expect(snapshotWarnings).toEqual(warning === undefined ? [] : [expect.stringContaining(warning)])
-      })
+  /** What a dry run of `effect-raft recover` says about the snapshot on standard error. */
+  const warningsOfRecover = (directory: string) =>
+    Effect.map(InProcess.run(["recover", "--directory", directory, "--dry-run"]), ({ errorLines }) =>
+      errorLines.filter((line) => String(line).includes("snapshot"))
     )
+
+  it.live("fails inspect, and recover warns of it, if the check has rejected it", () =>
+    Effect.gen(function* () {
+      const directory = yield* directoryWith({ uncheckedAfterIndex: 0, rejection })
+      const { code, text } = yield* inspect(directory)
+      expect(code).toBe(1)
+      expect(text).toContain("has rejected this snapshot")
+      expect(yield* warningsOfRecover(directory)).toEqual([
+        expect.stringContaining("start check has rejected")
+      ])
+    })
+  )
+
+  it.live("passes inspect, but recover warns of it, if the check has no result yet", () =>
+    Effect.gen(function* () {
+      const directory = yield* directoryWith({ uncheckedAfterIndex: 0 })
+      const { code, text } = yield* inspect(directory)
+      expect(code).toBe(0)
+      expect(text).not.toContain("has rejected this snapshot")
+      expect(yield* warningsOfRecover(directory)).toEqual([
+        expect.stringContaining("not passed a start check")
+      ])
+    })
+  )
+
+  it.live("is trusted by inspect and recover if it is older than the rejected state", () =>
+    Effect.gen(function* () {
+      const directory = yield* directoryWith({ uncheckedAfterIndex: snapshotIndex, rejection })
+      const { code, text } = yield* inspect(directory)
+      expect(code).toBe(0)
+      expect(text).not.toContain("has rejected this snapshot")
+      expect(yield* warningsOfRecover(directory)).toEqual([])
+    })
+  )
 })

@@ -5,13 +5,12 @@
  * `-e` (`--endpoint`) takes the HTTP URLs of nodes. For keys, the CLI asks a node there for its _client
  * address_, and connects to that over TCP. A node listens for clients at `--clients`, and `--clients-at`
  * makes it advertise another address.
- *
- * The exit codes are: 1, the key does not exist; 2, wrong usage or a refused client; 3, no node could answer.
  */
 import * as Lease from "@effect-raft/kv/Lease"
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Net from "node:net"
+import * as ExitCode from "../../src/ExitCode.ts"
 import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import { scenario, until } from "../../../../tests/support/Command.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
@@ -20,21 +19,46 @@ import * as Serving from "../../../../tests/support/Serving.ts"
 /** A value with every possible byte, which is not valid UTF-8. */
 const allBytes = Uint8Array.from({ length: 256 }, (_, index) => index)
 
+/** The longest key that the key-value store accepts. */
 const maxKeyBytes = 4_096
 
 /** Waits until the node knows a leader and has caught up. */
 const awaitReady = (url: string) => until(Effect.promise(async () => (await fetch(`${url}/readyz`)).ok))
 
+/**
+ * Plans a cluster of one node, n1, with free ports and a new directory. It does not start the node, and
+ * nothing else answers at its ports.
+ */
+const soleNodeSpec = Effect.map(Serving.nodeSpecs(1), ([spec]) => spec!)
+
+/** Listens until the Scope closes. It accepts and counts connections, but never replies. */
+const startSilentServer = Effect.gen(function* () {
+  let connectionCount = 0
+  const ignore = (socket: Net.Socket) => {
+    connectionCount += 1
+    socket.on("error", () => {}).resume()
+  }
+  const server = yield* Effect.acquireRelease(
+    Effect.sync(() => Net.createServer(ignore)),
+    (server) => Effect.sync(() => server.close())
+  )
+  yield* Effect.callback<void>((resume) => {
+    server.listen(0, "127.0.0.1", () => resume(Effect.void))
+  })
+  const { port } = server.address() as Net.AddressInfo
+  return { address: `127.0.0.1:${port}`, countConnections: () => connectionCount }
+})
+
 /** Starts a cluster of one node. `client` runs the CLI against it. */
 const startNode = Effect.gen(function* () {
-  const spec = (yield* Serving.nodeSpecs(1))[0]!
+  const spec = yield* soleNodeSpec
   yield* InProcess.serve(spec)
   const client = (...args: ReadonlyArray<string>) => InProcess.run([...args, "--endpoint", spec.url])
   return { client, url: spec.url }
 })
 
 describe("put, get and delete", () => {
-  scenario("preserve any bytes in values and keys, and report the revision of a write", () =>
+  scenario("preserve any bytes in a value, and report the revision of a write", () =>
     Effect.gen(function* () {
       const { client, url } = yield* startNode
 
@@ -50,6 +74,12 @@ describe("put, get and delete", () => {
 
       const [revision] = (yield* client("get", key, "--revision")).outputLines
       expect(put.outputLines).toEqual([`revision ${String(revision)}`])
+    })
+  )
+
+  scenario("accept a key that is not valid UTF-8", () =>
+    Effect.gen(function* () {
+      const { client } = yield* startNode
 
       // With `--keys json`, a key is a JSON string, in which this escape stands for the byte 0xff.
       const binaryKey = String.raw`"bin/\udcff"`
@@ -59,28 +89,34 @@ describe("put, get and delete", () => {
     })
   )
 
-  scenario(
-    "exit with 1 for a missing key, and with 2 for a key that is too long or a deletion of all keys",
-    () =>
-      Effect.gen(function* () {
-        const { client } = yield* startNode
-        yield* client("put", "kept", "1")
+  scenario("fail for a key that has been deleted", () =>
+    Effect.gen(function* () {
+      const { client } = yield* startNode
+      yield* client("put", "fresh", "1")
+      expect((yield* client("delete", "fresh")).outputLines).toEqual(["deleted"])
+      const gone = yield* client("get", "fresh")
+      expect(gone.code).toBe(ExitCode.failed)
+      expect(gone.bytes).toHaveLength(0)
+      expect(gone.errorLines).toEqual(["effect-raft: fresh has no value"])
+      expect((yield* client("delete", "fresh")).code).toBe(ExitCode.failed)
+    })
+  )
 
-        yield* client("put", "fresh", "1")
-        expect((yield* client("delete", "fresh")).outputLines).toEqual(["deleted"])
-        const gone = yield* client("get", "fresh")
-        expect(gone.code).toBe(1)
-        expect(gone.bytes).toHaveLength(0)
-        expect(gone.errorLines).toEqual(["effect-raft: fresh has no value"])
-        expect((yield* client("delete", "fresh")).code).toBe(1)
+  scenario("refuse to delete all keys without --all, and refuse a key that is too long", () =>
+    Effect.gen(function* () {
+      const { client } = yield* startNode
+      yield* client("put", "kept", "1")
 
-        // The empty prefix matches every key, so the CLI asks for --all, and deletes nothing.
-        const everything = yield* client("delete", "--prefix", "")
-        expect([everything.code, everything.errorLines.join()]).toEqual([2, expect.stringContaining("--all")])
-        expect((yield* client("get", "kept")).code).toBe(0)
+      // The empty prefix matches every key, so the CLI asks for --all, and deletes nothing.
+      const everything = yield* client("delete", "--prefix", "")
+      expect([everything.code, everything.errorLines.join()]).toEqual([
+        ExitCode.usage,
+        expect.stringContaining("--all")
+      ])
+      expect((yield* client("get", "kept")).code).toBe(0)
 
-        expect((yield* client("put", "k".repeat(maxKeyBytes + 1), "v")).code).toBe(2)
-      })
+      expect((yield* client("put", "k".repeat(maxKeyBytes + 1), "v")).code).toBe(ExitCode.usage)
+    })
   )
 
   scenario("list the keys with a prefix, as lines or as JSON", () =>
@@ -103,7 +139,7 @@ describe("put, get and delete", () => {
 
   scenario("attach a key to the lease that --lease names", () =>
     Effect.gen(function* () {
-      const spec = (yield* Serving.nodeSpecs(1))[0]!
+      const spec = yield* soleNodeSpec
       yield* InProcess.serve(spec, Serving.clientsFlag(spec))
       // `connect` returns a client of the library for the key-value store.
       const { leases } = yield* Serving.connect(spec)
@@ -112,7 +148,9 @@ describe("put, get and delete", () => {
       expect((yield* leases.get(id)).keys).toEqual(["workers/7"])
     })
   )
+})
 
+describe("to connect to a cluster, put and get", () => {
   scenario("find the cluster's name and its leader from the HTTP URL of any node", () =>
     Effect.gen(function* () {
       const specs = yield* Serving.nodeSpecs(3)
@@ -127,7 +165,7 @@ describe("put, get and delete", () => {
 
   scenario("reach a node whose HTTP server listens at 0.0.0.0, and that was started without --clients", () =>
     Effect.gen(function* () {
-      const spec = (yield* Serving.nodeSpecs(1))[0]!
+      const spec = yield* soleNodeSpec
       const { httpPort, url } = spec
       const flags = spec.flags.map((flag) =>
         flag === `127.0.0.1:${httpPort}` ? `0.0.0.0:${httpPort}` : flag
@@ -141,52 +179,41 @@ describe("put, get and delete", () => {
     Effect.gen(function* () {
       // Two separate clusters. A user has forwarded only the HTTP port of the remote one, and at the client
       // address that it advertises, the user's own local node happens to listen.
-      const [local] = yield* Serving.nodeSpecs(1)
-      yield* InProcess.serve(local!, Serving.clientsFlag(local!))
-      const [remote] = yield* Serving.nodeSpecs(1)
-      const advertised = ["--clients-at", `127.0.0.1:${local!.clientsPort}`]
-      yield* InProcess.serve(remote!, [...Serving.clientsFlag(remote!), ...advertised])
-      for (const { url } of [local!, remote!]) yield* awaitReady(url)
+      const local = yield* soleNodeSpec
+      yield* InProcess.serve(local, Serving.clientsFlag(local))
+      const remote = yield* soleNodeSpec
+      const advertised = ["--clients-at", `127.0.0.1:${local.clientsPort}`]
+      yield* InProcess.serve(remote, [...Serving.clientsFlag(remote), ...advertised])
+      for (const { url } of [local, remote]) yield* awaitReady(url)
 
-      const { code, errorLines } = yield* InProcess.run(["put", "k", "v", "-e", remote!.url])
-      expect(code).toBe(2)
+      const { code, errorLines } = yield* InProcess.run(["put", "k", "v", "-e", remote.url])
+      expect(code).toBe(ExitCode.usage)
       expect(errorLines.join()).toMatch(/belongs to cluster .* forwarded port/)
-      expect((yield* InProcess.run(["get", "k", "-e", local!.url])).code).toBe(1)
+      expect((yield* InProcess.run(["get", "k", "-e", local.url])).code).toBe(ExitCode.failed)
     })
   )
 
   scenario("name the client address if only HTTP answers, as behind a firewall", () =>
     Effect.gen(function* () {
-      const spec = (yield* Serving.nodeSpecs(1))[0]!
-
-      // The node advertises the address of a server that accepts connections, but never replies.
-      let connectionCount = 0
-      const silent = yield* Effect.acquireRelease(
-        Effect.sync(() => Net.createServer((socket) => socket.on("error", () => {}).resume())),
-        (server) => Effect.sync(() => server.close())
-      )
-      silent.on("connection", () => {
-        connectionCount += 1
-      })
-      yield* Effect.callback<void>((resume) => {
-        silent.listen(0, "127.0.0.1", () => resume(Effect.void))
-      })
-      const address = `127.0.0.1:${(silent.address() as Net.AddressInfo).port}`
+      const spec = yield* soleNodeSpec
+      const { address, countConnections } = yield* startSilentServer
       yield* InProcess.serve(spec, [...Serving.clientsFlag(spec), "--clients-at", address])
       yield* awaitReady(spec.url)
 
       const { code, errorLines } = yield* InProcess.run(["get", "k", "-e", spec.url, "--timeout", "3000"])
-      expect(code).toBe(3)
+      expect(code).toBe(ExitCode.unavailable)
       expect(errorLines.join()).toContain(`${address}: no reply`)
       expect(errorLines.join()).toContain("--clients-at")
       expect(
-        connectionCount,
+        countConnections(),
         "the CLI keeps waiting on its first connection, because the node may only be slow"
       ).toBe(1)
     })
   )
+})
 
-  scenario("read from a node without a majority only with --consistency stale", () =>
+describe("with nodes that do not answer", () => {
+  scenario("get reads from a node without a majority only with --consistency stale", () =>
     Effect.gen(function* () {
       const specs = yield* Serving.nodeSpecs(2)
       const [, other] = yield* Effect.forEach(specs, (spec) => InProcess.serve(spec), { concurrency: 2 })
@@ -196,19 +223,14 @@ describe("put, get and delete", () => {
       yield* client("get", "k")
 
       yield* other!.stop
-      expect((yield* client("get", "k", "--timeout", "1500")).code).toBe(3)
+      expect((yield* client("get", "k", "--timeout", "1500")).code).toBe(ExitCode.unavailable)
       expect((yield* client("get", "k", "--consistency", "stale")).bytes.toString()).toBe("v")
     })
   )
-})
-
-describe("with nodes that do not answer", () => {
-  /** A node that is never started. Its ports are reserved, so that nothing else answers there. */
-  const unusedSpec = Effect.map(Serving.nodeSpecs(1), ([spec]) => spec!)
 
   scenario("put uses the next endpoint, and status shows which one does not answer", () =>
     Effect.gen(function* () {
-      const gone = yield* unusedSpec
+      const gone = yield* soleNodeSpec
       const { url } = yield* startNode
       const both = ["--endpoint", `${gone.url},${url}`]
       expect((yield* InProcess.run(["put", "k", "v", ...both])).code).toBe(0)
@@ -239,10 +261,10 @@ describe("with nodes that do not answer", () => {
 
   scenario("status and put exit with 3, and give the reason, if no endpoint answers", () =>
     Effect.gen(function* () {
-      const gone = yield* unusedSpec
+      const gone = yield* soleNodeSpec
       const unreachable = yield* InProcess.run(["status", "--endpoint", gone.url])
       expect([unreachable.code, unreachable.errorLines]).toEqual([
-        3,
+        ExitCode.unavailable,
         [
           expect.stringMatching(`^effect-raft: ${gone.url} does not answer: .*ECONNREFUSED`),
           "effect-raft: no node answers at these endpoints; try other nodes with --endpoint"
@@ -250,7 +272,7 @@ describe("with nodes that do not answer", () => {
       ])
       const write = yield* InProcess.run(["put", "k", "v", "--endpoint", gone.url, "--timeout", "1000"])
       expect([write.code, write.errorLines]).toEqual([
-        3,
+        ExitCode.unavailable,
         [expect.stringMatching(new RegExp(`^effect-raft: .*${gone.url}: connect ECONNREFUSED`))]
       ])
     })

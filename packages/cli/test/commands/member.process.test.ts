@@ -1,13 +1,11 @@
 /**
  * Tests the subcommands of `effect-raft member`, which change the members of a running cluster. The nodes and
  * the CLI run in the test's process, with real files and sockets.
- *
- * The exit codes are: 1, the change was refused or has not completed; 2, wrong usage; 3, no leader was found,
- * and nothing has changed.
  */
 import { describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as NodeFs from "node:fs"
+import * as ExitCode from "../../src/ExitCode.ts"
 import { scenario, until } from "../../../../tests/support/Command.ts"
 import * as Http from "../../../../tests/support/Http.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
@@ -36,20 +34,34 @@ const rowsOf = ({ outputLines }: InProcess.Ended) =>
     .filter((line) => /^n\d+ {2}/.test(line))
     .map((line) => line.split(/ {2,}/))
 
+/**
+ * Starts n1 as a cluster of its own, and writes the value "v" to the key "k". Also starts n2, n3 and n4,
+ * which wait to be added. `cli` runs the CLI with all four as its endpoints, and `member` is `memberOf` for
+ * an id.
+ */
+const startOneVoterAndThreeWaiting = Effect.gen(function* () {
+  const specs = yield* Serving.nodeSpecs(4)
+  const specOf = (id: string) => specs.find((spec) => spec.id === id)!
+  yield* serveAlone(specOf("n1"))
+  yield* Effect.forEach(specs.slice(1), (spec) => serveJoining(spec))
+  const endpoints = specs.map(({ url }) => url).join(",")
+  const cli = (...args: ReadonlyArray<string>) => InProcess.run([...args, "--endpoint", endpoints])
+  yield* Http.awaitReady(specOf("n1").url)
+  expect((yield* cli("put", "k", "v")).code).toBe(0)
+  return { cli, specOf, member: (id: string) => memberOf(specOf(id)) }
+})
+
+/** Repeats `readLines` until its lines contain the text. If they never do, the test times out. */
+const expectEventually = (readLines: Effect.Effect<ReadonlyArray<unknown>>, text: string) =>
+  until(Effect.map(readLines, (lines) => lines.join().includes(text)))
+
+const outputOf = (run: Effect.Effect<InProcess.Ended>) => Effect.map(run, ({ outputLines }) => outputLines)
+
 describe("effect-raft member", () => {
+  // These steps share one cluster, because it takes many seconds to start.
   scenario("grows a cluster from one voter to three, replaces a voter, and removes one", () =>
     Effect.gen(function* () {
-      const specs = yield* Serving.nodeSpecs(4)
-      const [first, ...others] = specs
-      yield* serveAlone(first!)
-      yield* Effect.forEach(others, (spec) => serveJoining(spec))
-      const endpoints = specs.map(({ url }) => url).join(",")
-      const cli = (...args: ReadonlyArray<string>) => InProcess.run([...args, "--endpoint", endpoints])
-      const member = (name: string) => memberOf(specs.find(({ id }) => id === name)!)
-
-      // Only n1 is a member so far.
-      yield* Http.awaitReady(first!.url)
-      expect((yield* cli("put", "k", "v")).code).toBe(0)
+      const { cli, member, specOf } = yield* startOneVoterAndThreeWaiting
       expect((yield* cli("status")).errorLines.join()).toContain("n2 is unhealthy: it is waiting to be added")
 
       // `add` makes n2 a learner, and waits until it has become a voter.
@@ -66,17 +78,20 @@ describe("effect-raft member", () => {
         ["n3", "learner"]
       ])
 
-      // A second `add` waits in vain for its promotion, and `replace` refuses to remove a learner. `promote`
-      // works.
+      // A second `add` waits in vain for its promotion.
       const addedAgain = yield* cli("member", "add", member("n3"), "--timeout", "1000")
-      expect(addedAgain.code).toBe(1)
+      expect(addedAgain.code).toBe(ExitCode.failed)
       expect(addedAgain.outputLines.join()).toContain("`effect-raft member promote n3` makes it a voter")
+
+      // `replace` refuses to remove a learner.
       const keptLearner = yield* cli("member", "replace", member("n1"), member("n2"), "--remove", "n3")
       expect([keptLearner.code, keptLearner.errorLines.join()]).toEqual([
-        2,
+        ExitCode.usage,
         expect.stringContaining("n3 is a learner")
       ])
-      yield* Http.awaitPromotable(first!.url, "n3")
+
+      // Once n3 has caught up, `promote` works.
+      yield* Http.awaitPromotable(specOf("n1").url, "n3")
       const promoted = yield* cli("member", "promote", "n3")
       expect([promoted.code, promoted.errorLines]).toEqual([0, []])
 
@@ -84,11 +99,11 @@ describe("effect-raft member", () => {
       const replace = ["member", "replace", member("n2"), member("n3"), member("n4")]
       const unconfirmed = yield* cli(...replace)
       expect([unconfirmed.code, unconfirmed.outputLines, unconfirmed.errorLines]).toEqual([
-        2,
-        [`This removes n1 (127.0.0.1:${first!.peerPort}) from the cluster`],
+        ExitCode.usage,
+        [`This removes n1 (127.0.0.1:${specOf("n1").peerPort}) from the cluster`],
         [expect.stringMatching(/Nothing was changed.* repeat the command with --remove n1$/)]
       ])
-      expect((yield* cli(...replace, "--remove", "n1", "--remove", "n2")).code).toBe(2)
+      expect((yield* cli(...replace, "--remove", "n1", "--remove", "n2")).code).toBe(ExitCode.usage)
       expect(rowsOf(yield* cli("member", "list")).map(([id]) => id)).toEqual(["n1", "n2", "n3"])
 
       // n4 replaces n1, and receives the data.
@@ -101,12 +116,12 @@ describe("effect-raft member", () => {
         ["n4", "voter"]
       ])
       expect(newMembers.flat().filter((word) => word === "leader")).toHaveLength(1)
-      expect((yield* InProcess.run(["get", "k", "--endpoint", specs[3]!.url])).bytes.toString()).toBe("v")
+      expect((yield* InProcess.run(["get", "k", "--endpoint", specOf("n4").url])).bytes.toString()).toBe("v")
 
       // A member can be removed only once.
       expect((yield* cli("member", "remove", "n4")).code).toBe(0)
       const gone = yield* cli("member", "remove", "n4")
-      expect(gone.code).toBe(1)
+      expect(gone.code).toBe(ExitCode.failed)
       expect(gone.errorLines.join()).toMatch(/n4 is not a member: it has been removed/)
     })
   )
@@ -132,14 +147,18 @@ describe("effect-raft member", () => {
         yield* member("demote", "n3")
 
         // The operator declines, with "n" or by accepting the default.
-        for (const key of ["n", "return"]) expect((yield* keepOnlyN1(Effect.succeed(key))).code).toBe(1)
+        for (const key of ["n", "return"])
+          expect((yield* keepOnlyN1(Effect.succeed(key))).code).toBe(ExitCode.failed)
         expect(yield* voters).toEqual(["n1", "n2"])
 
         // While the operator is asked about n2, someone else makes n3 a voter again. The promotion is
         // repeated until it succeeds, because a new learner is promoted only once it has answered the leader.
         const promote = until(Effect.map(member("promote", "n3"), ({ code }) => code === 0))
         const raced = yield* keepOnlyN1(Effect.as(promote, "y"))
-        expect([raced.code, raced.errors]).toEqual([1, expect.stringContaining("it would also remove n3")])
+        expect([raced.code, raced.errors]).toEqual([
+          ExitCode.failed,
+          expect.stringContaining("it would also remove n3")
+        ])
         expect(yield* voters).toEqual(["n1", "n2", "n3"])
 
         // The operator confirms both.
@@ -154,37 +173,32 @@ describe("effect-raft member", () => {
     () =>
       Effect.gen(function* () {
         const [first, second] = (yield* Serving.nodeSpecs(2)) as [Serving.NodeSpec, Serving.NodeSpec]
-        const [kept, removed] = yield* Effect.forEach([first, second], (spec) => InProcess.serve(spec))
+        const kept = yield* InProcess.serve(first)
+        const removed = yield* InProcess.serve(second)
         yield* Http.awaitReady(second.url)
 
         // Remove n2, and wait until it knows.
         yield* InProcess.run(["member", "remove", "n2", "--endpoint", first.url])
-        yield* until(
-          Effect.map(InProcess.run(["status", "-e", second.url]), ({ outputLines }) =>
-            outputLines.join().includes("not a member")
-          )
-        )
+        const status = InProcess.run(["status", "-e", second.url])
+        yield* expectEventually(outputOf(status), "not a member")
 
         // Restarted on its own, n2 gives advice in its log, and is reported as unhealthy.
-        yield* Effect.andThen(kept!.stop, removed!.stop)
+        yield* kept.stop
+        yield* removed.stop
         const restarted = yield* InProcess.serve(second)
-        yield* until(
-          Effect.map(restarted.errorLines, (lines) => lines.join().includes("If it was removed, stop it"))
-        )
-        const { errorLines } = yield* InProcess.run(["status", "-e", second.url])
+        yield* expectEventually(restarted.errorLines, "If it was removed, stop it")
+        const { errorLines } = yield* status
         expect(errorLines.join()).toContain("n2 is unhealthy: it is not a member")
 
-        // The original --member flags of n1 still list n2, which is normal and causes no warning. A further
-        // --member suggests that the operator expects the flag to add a node.
-        for (const { extraFlags, isWarned } of [
-          { extraFlags: [], isWarned: false },
-          { extraFlags: ["--member", "n3=127.0.0.1:1"], isWarned: true }
-        ]) {
-          const node = yield* InProcess.serve(first, extraFlags)
-          const log = (yield* node.errorLines).join()
-          expect(log.includes("The list is ignored")).toBe(isWarned)
-          yield* node.stop
-        }
+        // The original --member flags of n1 still list n2, which is normal and causes no warning.
+        const unedited = yield* InProcess.serve(first)
+        expect((yield* unedited.errorLines).join()).not.toContain("The list is ignored")
+        yield* unedited.stop
+
+        // A further --member suggests that the operator expects the flag to add a node.
+        const edited = yield* InProcess.serve(first, ["--member", "n3=127.0.0.1:1"])
+        expect((yield* edited.errorLines).join()).toContain("The list is ignored")
+        yield* edited.stop
       })
   )
 
@@ -202,11 +216,7 @@ describe("effect-raft member", () => {
       yield* node.stop
       NodeFs.rmSync(victim.directory, { recursive: true })
       yield* InProcess.serve(victim)
-      yield* until(
-        Effect.map(cli("member", "list"), ({ outputLines }) =>
-          outputLines.join().includes("different directory")
-        )
-      )
+      yield* expectEventually(outputOf(cli("member", "list")), "different directory")
 
       const added = yield* cli("member", "add", memberOf(victim))
       expect([added.code, added.errorLines]).toEqual([0, []])
@@ -227,7 +237,7 @@ describe("effect-raft member", () => {
       ]) {
         const { code, errorLines } = yield* InProcess.run(["member", ...args, "--endpoint", ours.url])
         expect([code, errorLines.join()]).toEqual([
-          1,
+          ExitCode.failed,
           expect.stringMatching(
             /n2 .*is not receiving data: node n\d belongs to cluster \w+, node n\d to cluster/
           )
@@ -245,15 +255,8 @@ describe("effect-raft member", () => {
       const listed = yield* InProcess.run(["member", "list", "--json", "--endpoint", endpoints])
       const { leader } = JSON.parse(listed.outputLines.join("")) as { readonly leader: string }
       const { url } = specs.find(({ id }) => id === leader)!
-      const removed = yield* InProcess.run([
-        "member",
-        "remove",
-        leader,
-        "--endpoint",
-        url,
-        "--timeout",
-        "3000"
-      ])
+      const flags = ["--endpoint", url, "--timeout", "3000"]
+      const removed = yield* InProcess.run(["member", "remove", leader, ...flags])
       expect([removed.code, removed.errorLines]).toEqual([0, []])
       expect(rowsOf(removed), "the remaining members").toHaveLength(2)
     })
@@ -262,16 +265,9 @@ describe("effect-raft member", () => {
   scenario("exits with 3, and reports that there is no leader, if no node is running", () =>
     Effect.gen(function* () {
       const spec = (yield* Serving.nodeSpecs(1))[0]!
-      const ended = yield* InProcess.run([
-        "member",
-        "remove",
-        "n1",
-        "--endpoint",
-        spec.url,
-        "--timeout",
-        "1000"
-      ])
-      expect(ended.code).toBe(3)
+      const flags = ["--endpoint", spec.url, "--timeout", "1000"]
+      const ended = yield* InProcess.run(["member", "remove", "n1", ...flags])
+      expect(ended.code).toBe(ExitCode.unavailable)
       expect(ended.errorLines.join()).toMatch(/No leader found: .*ECONNREFUSED/)
     })
   )

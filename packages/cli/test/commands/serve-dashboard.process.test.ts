@@ -42,10 +42,27 @@ const postFromPageAt = (url: string, host: string, body: unknown) =>
   )
 
 /**
+ * Returns a function that opens a stream of the node at `url`, and returns the HTTP status. The streams stay
+ * open until the Scope closes.
+ */
+const streamOpener = Effect.fnUntraced(function* (url: string) {
+  const closed = new AbortController()
+  yield* Effect.addFinalizer(() => Effect.sync(() => closed.abort()))
+  // Keep the responses, because the garbage collector would otherwise close their streams.
+  const responses: Array<Response> = []
+  return (path: string) =>
+    Effect.promise(async () => {
+      const response = await fetch(url + path, { signal: closed.signal })
+      responses.push(response)
+      return response.status
+    })
+})
+
+/**
  * Starts three nodes that accept the host name kv.example, opens n1's page, and waits until it shows a
  * leader.
  */
-const start = Effect.gen(function* () {
+const startCluster = Effect.gen(function* () {
   const specs = yield* Serving.nodeSpecs(3)
   const flags = ["--allowed-host", "kv.example"]
   yield* Effect.forEach(specs, (spec) => InProcess.serve(spec, flags), { concurrency: "unbounded" })
@@ -57,7 +74,7 @@ const start = Effect.gen(function* () {
 layer(NodeServices.layer, { excludeTestServices: true })("the dashboard of a node", (it) => {
   it.effect("shows all members, the progress of their logs, and a write that went to another node", () =>
     Effect.gen(function* () {
-      const { page, specs, urlOf } = yield* start
+      const { page, specs, urlOf } = yield* startCluster
       expect(page.hello()).toMatchObject({
         servedBy: "n1",
         hasFaults: false,
@@ -84,7 +101,7 @@ layer(NodeServices.layer, { excludeTestServices: true })("the dashboard of a nod
 
   it.effect("has no route for injecting faults, such as killing a node", () =>
     Effect.gen(function* () {
-      const { urlOf } = yield* start
+      const { urlOf } = yield* startCluster
       for (const headers of [jsonHeaders, {}]) {
         const answer = yield* DashboardClient.post(`${urlOf("n1")}/faults`, headers, {
           _tag: "Kill",
@@ -97,22 +114,23 @@ layer(NodeServices.layer, { excludeTestServices: true })("the dashboard of a nod
 
   it.effect("forwards a leadership transfer to the leader, but no cross-site request and no backup", () =>
     Effect.gen(function* () {
-      const { leader, page, urlOf } = yield* start
+      const { leader, page, urlOf } = yield* startCluster
       const follower = ["n1", "n2", "n3"].find((id) => id !== leader)!
       const url = `${urlOf(follower)}/leader/leadership`
       const transfer = { to: follower }
 
-      // Another site's page could send these two requests: one that is not JSON, and one with a foreign
-      // origin.
-      expect((yield* DashboardClient.post(url, { "content-type": "text/plain" }, transfer)).status).toBe(415)
-      expect(
-        (yield* DashboardClient.post(url, { ...jsonHeaders, origin: "http://evil.example" }, transfer)).status
-      ).toBe(403)
-      // Only certain routes are forwarded.
-      expect((yield* DashboardClient.post(`${urlOf(follower)}/leader/backup`, jsonHeaders, {})).status).toBe(
-        404
-      )
+      // Another site's page could send a request that is not JSON, or one with a foreign origin.
+      const notJson = yield* DashboardClient.post(url, { "content-type": "text/plain" }, transfer)
+      expect(notJson.status).toBe(415)
+      const foreignHeaders = { ...jsonHeaders, origin: "http://evil.example" }
+      const foreign = yield* DashboardClient.post(url, foreignHeaders, transfer)
+      expect(foreign.status).toBe(403)
 
+      // Only certain routes are forwarded.
+      const backup = yield* DashboardClient.post(`${urlOf(follower)}/leader/backup`, jsonHeaders, {})
+      expect(backup.status).toBe(404)
+
+      // The dashboard's own request is forwarded, and the page shows the election.
       expect(yield* DashboardClient.post(url, jsonHeaders, transfer)).toEqual({
         status: 200,
         json: { leader: follower }
@@ -126,7 +144,7 @@ layer(NodeServices.layer, { excludeTestServices: true })("the dashboard of a nod
     "accepts requests from a page that was opened by host name only if --allowed-host lists that name",
     () =>
       Effect.gen(function* () {
-        const { leader, urlOf } = yield* start
+        const { leader, urlOf } = yield* startCluster
         const url = `${urlOf("n1")}/leader/leadership`
         const to = ["n1", "n2", "n3"].find((id) => id !== leader)!
         expect(yield* postFromPageAt(url, "kv.example:7101", { to })).toEqual({
@@ -141,17 +159,7 @@ layer(NodeServices.layer, { excludeTestServices: true })("the dashboard of a nod
     Effect.gen(function* () {
       const spec = (yield* Serving.nodeSpecs(1))[0]!
       yield* InProcess.serve(spec)
-      const closed = new AbortController()
-      yield* Effect.addFinalizer(() => Effect.sync(() => closed.abort()))
-      // Keep the responses, because the garbage collector would otherwise close their streams.
-      const responses: Array<Response> = []
-      /** Opens a stream, leaves it open, and returns the HTTP status. */
-      const openStream = (path: string) =>
-        Effect.promise(async () => {
-          const response = await fetch(spec.url + path, { signal: closed.signal })
-          responses.push(response)
-          return response.status
-        })
+      const openStream = yield* streamOpener(spec.url)
 
       const pages = Array.from({ length: Events.maxPages }, () => openStream("/events"))
       expect(new Set(yield* Effect.all(pages, { concurrency: "unbounded" }))).toEqual(new Set([200]))
@@ -161,26 +169,33 @@ layer(NodeServices.layer, { excludeTestServices: true })("the dashboard of a nod
   )
 })
 
+/**
+ * Until the Scope closes, replaces both of Node's lookup functions with ones that never answer. Returns the
+ * names that have been looked up, as an array that grows.
+ */
+const recordHangingLookups = Effect.gen(function* () {
+  const lookups: Array<string> = []
+  const callbackSpy = vi.spyOn(Dns, "lookup").mockImplementation((host: string) => {
+    lookups.push(host)
+  })
+  const promiseSpy = vi.spyOn(Dns.promises, "lookup").mockImplementation((host) => {
+    lookups.push(host)
+    return new Promise(() => undefined)
+  })
+  yield* Effect.addFinalizer(() =>
+    Effect.sync(() => {
+      callbackSpy.mockRestore()
+      promiseSpy.mockRestore()
+    })
+  )
+  return lookups
+})
+
 // A DNS lookup occupies one of Node's few worker threads until it ends. If each request for a member's
 // reports began a new one, a dead name server would soon take all of them.
 it.live("repeated requests to a member share one DNS lookup while the name server does not answer", () =>
   Effect.gen(function* () {
-    // Replace both of Node's lookup functions with ones that record the name, and never answer.
-    const lookups: Array<string> = []
-    const callbackSpy = vi.spyOn(Dns, "lookup").mockImplementation((host: string) => {
-      lookups.push(host)
-    })
-    const promiseSpy = vi.spyOn(Dns.promises, "lookup").mockImplementation((host) => {
-      lookups.push(host)
-      return new Promise(() => undefined)
-    })
-    yield* Effect.addFinalizer(() =>
-      Effect.sync(() => {
-        callbackSpy.mockRestore()
-        promiseSpy.mockRestore()
-      })
-    )
-
+    const lookups = yield* recordHangingLookups
     const request = HttpClient.get("http://dead.test:1/reports").pipe(Effect.timeoutOption(50))
     yield* Effect.gen(function* () {
       // The first requests may time out before their lookup, while the HTTP client is still being loaded.

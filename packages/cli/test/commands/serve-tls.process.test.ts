@@ -1,8 +1,6 @@
 /**
  * Tests nodes and clients that use TLS: which clients a node serves, and what the others are told. The nodes
  * and the CLI run in the test's process, with real sockets and certificates.
- *
- * The exit codes are: 1, the node has failed; 2, the node refuses this client; 3, no node could be reached.
  */
 import { describe, expect } from "@effect/vitest"
 import { Authority } from "@effect-raft/test-certificates/Authority"
@@ -12,6 +10,7 @@ import * as ConfigProvider from "effect/ConfigProvider"
 import * as Effect from "effect/Effect"
 import * as HttpClient from "effect/http/HttpClient"
 import * as NodeFs from "node:fs"
+import * as ExitCode from "../../src/ExitCode.ts"
 import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import { scenario, temporaryDirectory } from "../../../../tests/support/Command.ts"
 import * as InProcess from "../../../../tests/support/InProcess.ts"
@@ -35,6 +34,9 @@ const serve = (spec: Serving.NodeSpec, files: Files) =>
     url: `https://127.0.0.1:${spec.httpPort}`
   }))
 
+/** Plans a cluster of one node, n1, with free ports and a new directory. It does not start the node. */
+const soleNodeSpec = Effect.map(Serving.nodeSpecs(1), ([spec]) => spec!)
+
 const errorText = ({ errorLines }: InProcess.Ended) => errorLines.join("\n")
 
 describe("a cluster with certificates", () => {
@@ -43,7 +45,7 @@ describe("a cluster with certificates", () => {
     () =>
       Effect.gen(function* () {
         const directory = yield* temporaryDirectory
-        const spec = (yield* Serving.nodeSpecs(1))[0]!
+        const spec = yield* soleNodeSpec
         const files = ca.issue(directory, { name: "n1" })
         const env = {
           EFFECT_RAFT_ENDPOINT: `https://127.0.0.1:${spec.httpPort}`,
@@ -80,67 +82,10 @@ describe("a cluster with certificates", () => {
     })
   )
 
-  scenario(
-    "tells a client with a wrong TLS set-up what is wrong, and logs plain HTTP and untrusted certificates",
-    () =>
-      Effect.gen(function* () {
-        const directory = yield* temporaryDirectory
-        const spec = (yield* Serving.nodeSpecs(1))[0]!
-        const node = yield* serve(spec, ca.issue(directory, { name: "n1" }))
-
-        // The client uses plain HTTP.
-        const plain = yield* InProcess.run(["get", "k", "--endpoint", spec.url, "--timeout", "1000"])
-        expect(plain.code).toBe(3)
-        expect(errorText(plain)).toMatch(/If the node uses TLS, use https: instead of http:$/)
-
-        // The client uses HTTPS, but has no TLS flags.
-        const withoutFlags = yield* InProcess.run(["get", "k", "--endpoint", node.url, "--timeout", "1000"])
-        expect(withoutFlags.code).toBe(3)
-        expect(errorText(withoutFlags)).toMatch(/certificate.*--tls-cert, --tls-key and --tls-ca$/)
-
-        // The client trusts the node's CA, but its own certificate is from another CA.
-        const foreignFiles = new Authority("another authority").issue(directory, { name: "stranger" })
-        NodeFs.writeFileSync(foreignFiles.caFile, ca.pem)
-        const refused = yield* InProcess.run([
-          "put",
-          "k",
-          "v",
-          "--endpoint",
-          node.url,
-          ...tlsFlags(foreignFiles)
-        ])
-        expect(refused.code).toBe(2)
-        expect(errorText(refused)).toMatch(
-          /CN=stranger.* authority that this end does not trust: CN=another auth/
-        )
-
-        // The node has logged the first client and the third.
-        const log = (yield* node.errorLines).join("\n")
-        expect(log).toMatch(/No TLS connection with 127\.0\.0\.1: it uses http: on/)
-        expect(log).toMatch(/Refused a client at 127\.0\.0\.1: its certificate \(CN=stranger/)
-
-        // The client trusts only another CA, and so rejects the node's certificate.
-        const otherCaFlags = tlsFlags(new Authority("a third authority").issue(directory, { name: "lost" }))
-        const untrusted = yield* InProcess.run([
-          "get",
-          "k",
-          "--endpoint",
-          node.url,
-          "--timeout",
-          "2000",
-          ...otherCaFlags
-        ])
-        expect(untrusted.code).toBe(3)
-        expect(errorText(untrusted)).toMatch(
-          /https:.*: self-signed certificate in certificate chain\. .*--tls-ca/
-        )
-      })
-  )
-
   scenario("answers only Kubernetes' liveness and readiness probes for a client without a certificate", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
-      const spec = (yield* Serving.nodeSpecs(1))[0]!
+      const spec = yield* soleNodeSpec
       const { url } = yield* serve(spec, ca.issue(directory, { name: "n1", role: "node" }))
       // Like a probe, this client presents no certificate, and does not check the node's.
       const layerProbeClient = NodeHttpClient.layerNodeHttpOptions({ rejectUnauthorized: false })
@@ -163,22 +108,78 @@ describe("a cluster with certificates", () => {
   scenario("does not start a node with a wrong or missing certificate file, and names the file", () =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
-      const spec = (yield* Serving.nodeSpecs(1))[0]!
+      const spec = yield* soleNodeSpec
       const start = (files: Files) => InProcess.run(["serve", ...spec.flags, ...tlsFlags(files)])
       const good = ca.issue(directory, { name: "n1" })
 
       // The certificate is that of another node.
       const foreign = yield* start(ca.issue(directory, { name: "n2" }))
-      expect(foreign.code).toBe(1)
+      expect(foreign.code).toBe(ExitCode.failed)
       expect(errorText(foreign)).toMatch(
         /^effect-raft: .*this is node n1, but the certificate in .*n2\.crt names CN=n2/m
       )
 
       // The key file does not exist. The message has no stack trace.
       const missing = yield* start({ ...good, keyFile: "/nowhere.key" })
-      expect(missing.code).toBe(1)
+      expect(missing.code).toBe(ExitCode.failed)
       expect(errorText(missing)).toMatch(/^effect-raft: .*\/nowhere\.key cannot be read/m)
       expect(errorText(missing)).not.toMatch(/^\s+at /m)
+    })
+  )
+})
+
+describe("a client with a wrong TLS set-up", () => {
+  /** Starts a node with a certificate of `ca`. `plainUrl` is its URL with `http:` in place of `https:`. */
+  const startNode = Effect.gen(function* () {
+    const directory = yield* temporaryDirectory
+    const spec = yield* soleNodeSpec
+    const node = yield* serve(spec, ca.issue(directory, { name: "n1" }))
+    const readLog = Effect.map(node.errorLines, (lines) => lines.join("\n"))
+    return { directory, plainUrl: spec.url, readLog, url: node.url }
+  })
+
+  scenario("is told to use https: if it uses plain HTTP, and the node logs that", () =>
+    Effect.gen(function* () {
+      const { plainUrl, readLog } = yield* startNode
+      const ended = yield* InProcess.run(["get", "k", "--endpoint", plainUrl, "--timeout", "1000"])
+      expect(ended.code).toBe(ExitCode.unavailable)
+      expect(errorText(ended)).toMatch(/If the node uses TLS, use https: instead of http:$/)
+      expect(yield* readLog).toMatch(/No TLS connection with 127\.0\.0\.1: it uses http: on/)
+    })
+  )
+
+  scenario("is told which flags it needs if it uses HTTPS without them", () =>
+    Effect.gen(function* () {
+      const { url } = yield* startNode
+      const ended = yield* InProcess.run(["get", "k", "--endpoint", url, "--timeout", "1000"])
+      expect(ended.code).toBe(ExitCode.unavailable)
+      expect(errorText(ended)).toMatch(/certificate.*--tls-cert, --tls-key and --tls-ca$/)
+    })
+  )
+
+  scenario("is refused if its certificate is from another CA, and the node logs that", () =>
+    Effect.gen(function* () {
+      const { directory, readLog, url } = yield* startNode
+      const foreignFiles = new Authority("another authority").issue(directory, { name: "stranger" })
+      // The client does trust the node's CA.
+      NodeFs.writeFileSync(foreignFiles.caFile, ca.pem)
+      const ended = yield* InProcess.run(["put", "k", "v", "--endpoint", url, ...tlsFlags(foreignFiles)])
+      expect(ended.code).toBe(ExitCode.usage)
+      expect(errorText(ended)).toMatch(
+        /CN=stranger.* authority that this end does not trust: CN=another auth/
+      )
+      expect(yield* readLog).toMatch(/Refused a client at 127\.0\.0\.1: its certificate \(CN=stranger/)
+    })
+  )
+
+  scenario("rejects the node's certificate, and names --tls-ca, if it trusts only another CA", () =>
+    Effect.gen(function* () {
+      const { directory, url } = yield* startNode
+      const otherFiles = new Authority("a third authority").issue(directory, { name: "lost" })
+      const flags = ["--endpoint", url, "--timeout", "2000", ...tlsFlags(otherFiles)]
+      const ended = yield* InProcess.run(["get", "k", ...flags])
+      expect(ended.code).toBe(ExitCode.unavailable)
+      expect(errorText(ended)).toMatch(/https:.*: self-signed certificate in certificate chain\. .*--tls-ca/)
     })
   )
 })
