@@ -6,7 +6,7 @@
  * `expectedServers` servers apply it within 10 seconds. The _service_ on each server keeps a list of the
  * applied commands, and takes snapshots of it. A log's _base_ is the last entry that has been compacted.
  */
-import { assert } from "@effect/vitest"
+import { assert, describe } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
 import { scaled } from "../../../../../tools/vitest/Scale.ts"
@@ -30,6 +30,7 @@ const snapshotting = {
   config: { snapshotTrailingEntries: 0, snapshotChunkBytes: 100 }
 }
 
+/** The labs run 30 rounds. `scaled` reduces that in quick runs of the suite, but not below 3. */
 const roundCount = scaled(30, 3)
 
 // Options for `lab.one`.
@@ -99,6 +100,9 @@ const runAbsences = (
     yield* assertEqualStates(lab)
   })
 
+const crashAndRestartAll = (lab: Lab) =>
+  Effect.andThen(Effect.forEach(lab.servers, lab.crash), Effect.forEach(lab.servers, lab.restart))
+
 const runDisconnections = (lab: Lab) =>
   runAbsences(lab, {
     leave: (server) => Effect.sync(() => lab.disconnect(server)),
@@ -107,123 +111,127 @@ const runDisconnections = (lab: Lab) =>
 
 const runCrashes = (lab: Lab) => runAbsences(lab, { leave: lab.crash, comeBack: lab.restart })
 
-lab("the stored log stays small with a snapshot every ten entries", snapshotting, (lab) =>
-  Effect.gen(function* () {
-    yield* lab.one(lab.newCommand(), onAllServers)
-    const leader = yield* lab.checkOneLeader
-    for (let round = 0; round < roundCount; round++) {
-      yield* startSomeCommands(lab, leader)
+describe("the size of the log", () => {
+  lab("the stored log stays small with a snapshot every ten entries", snapshotting, (lab) =>
+    Effect.gen(function* () {
       yield* lab.one(lab.newCommand(), onAllServers)
-      yield* assertLogsAreSmall(lab)
-    }
-    // Each round has added more than five entries, nearly all of which must have been compacted.
-    for (const server of lab.servers) assert.isAbove(lab.cluster.state(server).log.base.index, roundCount * 5)
-    yield* assertEqualStates(lab)
-  })
-)
+      const leader = yield* lab.checkOneLeader
+      for (let round = 0; round < roundCount; round++) {
+        yield* startSomeCommands(lab, leader)
+        yield* lab.one(lab.newCommand(), onAllServers)
+        yield* assertLogsAreSmall(lab)
+      }
+      // Each round has added more than five entries, nearly all of which must have been compacted.
+      for (const server of lab.servers)
+        assert.isAbove(lab.cluster.state(server).log.base.index, roundCount * 5)
+      yield* assertEqualStates(lab)
+    })
+  )
 
-for (const [networkKind, network] of [
-  ["reliable", LinkFaults.reliable],
-  ["unreliable", LinkFaults.unreliable]
-] as const) {
-  for (const [who, runRounds] of [
-    ["an isolated follower", runDisconnections],
-    ["a crashed follower", runCrashes]
-  ] as const) {
-    lab(
-      `${who} catches up with a snapshot on a network that is ${networkKind}`,
-      { ...snapshotting, network },
-      (lab) =>
-        Effect.gen(function* () {
-          yield* runRounds(lab)
-          // A server does not need the leader's snapshot in every round. But the test would show nothing
-          // unless that has happened in a fair share of them.
-          assert.isAbove(lab.installs(), roundCount / 6)
-        })
-    )
+  /**
+   * The limit on the log in the next test. Half of it is for the commands since the last snapshot, and half
+   * for the trailing entries, which Raft keeps although a snapshot covers them.
+   */
+  const limitBytes = 1000
+
+  lab(
+    "the log stays within twice its limit in bytes",
+    {
+      size: 3,
+      network: LinkFaults.unreliable,
+      // The log can exceed the limit, because each entry has a header, which the service does not count.
+      snapshotEvery: { bytes: limitBytes / 2 },
+      config: { snapshotTrailingBytes: limitBytes / 2, snapshotChunkBytes: 200 }
+    },
+    (lab) =>
+      Effect.gen(function* () {
+        let largestLogBytes = 0
+        for (let count = 0; count < scaled(150, 60); count++) {
+          // The padding varies the size of the commands.
+          const padding = "x".repeat(count % 60)
+          yield* lab.one(`${lab.newCommand()} ${padding}`, onAllServers)
+          for (const bytes of yield* Effect.forEach(lab.servers, lab.logBytes)) {
+            largestLogBytes = Math.max(largestLogBytes, bytes)
+            assert.isAtMost(bytes, 2 * limitBytes)
+          }
+        }
+
+        // The bound is not trivially met: a log has exceeded half of it, and no log is empty at the end.
+        assert.isAbove(largestLogBytes, limitBytes)
+        for (const bytes of yield* Effect.forEach(lab.servers, lab.logBytes)) assert.isAbove(bytes, 0)
+        yield* assertEqualStates(lab)
+      })
+  )
+})
+
+describe("a server that was absent", () => {
+  const absences = [
+    { who: "an isolated follower", runRounds: runDisconnections },
+    { who: "a crashed follower", runRounds: runCrashes }
+  ]
+  const networks = { reliable: LinkFaults.reliable, unreliable: LinkFaults.unreliable }
+  for (const [networkKind, network] of Object.entries(networks)) {
+    for (const { who, runRounds } of absences) {
+      lab(
+        `${who} catches up with a snapshot on a network that is ${networkKind}`,
+        { ...snapshotting, network },
+        (lab) =>
+          Effect.gen(function* () {
+            yield* runRounds(lab)
+            // `installs` counts the snapshots that servers have received. A server does not need the leader's
+            // snapshot in every round. But the test would show nothing unless that has happened in a fair
+            // share of them.
+            assert.isAbove(lab.installs(), roundCount / 6)
+          })
+      )
+    }
   }
-}
+})
 
-lab(
-  "after all servers crash, their logs still reach the last committed index, and the next command gets a higher one",
-  snapshotting,
-  (lab) =>
+describe("a restart of all servers", () => {
+  lab(
+    "after all servers crash, their logs still reach the last committed index, and the next command gets a higher one",
+    snapshotting,
+    (lab) =>
+      Effect.gen(function* () {
+        yield* lab.one(lab.newCommand(), onAllServers)
+        for (let round = 0; round < 5; round++) {
+          yield* startSomeCommands(lab, yield* lab.checkOneLeader)
+          const indexBeforeCrash = yield* lab.one(lab.newCommand(), onAllServers)
+          yield* crashAndRestartAll(lab)
+          for (const server of lab.servers) {
+            const { log, commitIndex, snapshot } = lab.cluster.state(server)
+            assert.isAtLeast(log.lastIndex, indexBeforeCrash)
+            // The log on disk also says how far it was committed, which may be after the snapshot.
+            assert.isAtLeast(commitIndex, snapshot?.lastIndex ?? 0)
+            assert.isAtMost(commitIndex, log.lastIndex)
+          }
+          const indexAfterCrash = yield* lab.one(lab.newCommand(), onAllServers)
+          assert.isAtLeast(indexAfterCrash, next(indexBeforeCrash))
+        }
+        yield* assertEqualStates(lab)
+      })
+  )
+
+  lab("a snapshot survives two restarts of all servers with a small write in between", snapshotting, (lab) =>
     Effect.gen(function* () {
       yield* lab.one(lab.newCommand(), onAllServers)
-      for (let round = 0; round < 5; round++) {
-        yield* startSomeCommands(lab, yield* lab.checkOneLeader)
-        const indexBeforeCrash = yield* lab.one(lab.newCommand(), onAllServers)
-        yield* Effect.forEach(lab.servers, lab.crash)
-        yield* Effect.forEach(lab.servers, lab.restart)
-        for (const server of lab.servers) {
-          const { log, commitIndex, snapshot } = lab.cluster.state(server)
-          assert.isAtLeast(log.lastIndex, indexBeforeCrash)
-          // The log on disk also says how far it was committed, which may be after the snapshot.
-          assert.isAtLeast(commitIndex, snapshot?.lastIndex ?? 0)
-          assert.isAtMost(commitIndex, log.lastIndex)
-        }
-        const indexAfterCrash = yield* lab.one(lab.newCommand(), onAllServers)
-        assert.isAtLeast(indexAfterCrash, next(indexBeforeCrash))
+      // These commands are enough for a snapshot.
+      const commandCount = entriesPerSnapshot + 2
+      for (let count = 0; count < commandCount; count++) yield* lab.one(lab.newCommand(), onAllServers)
+      yield* crashAndRestartAll(lab)
+
+      // This command makes every server write to its disk, which must not lose the existing snapshot.
+      yield* lab.one(lab.newCommand(), onAllServers)
+      yield* crashAndRestartAll(lab)
+
+      yield* lab.one(lab.newCommand(), onAllServers)
+      for (const server of lab.servers) {
+        // There was one more command at the beginning, and one after each restart.
+        assert.strictEqual(lab.commands(server).length, commandCount + 3)
+        assert.isAtLeast(lab.cluster.state(server).log.base.index, entriesPerSnapshot)
       }
       yield* assertEqualStates(lab)
     })
-)
-
-lab("a snapshot survives two restarts of all servers with a small write in between", snapshotting, (lab) =>
-  Effect.gen(function* () {
-    const restartAll = Effect.andThen(
-      Effect.forEach(lab.servers, lab.crash),
-      Effect.forEach(lab.servers, lab.restart)
-    )
-    yield* lab.one(lab.newCommand(), onAllServers)
-    // These commands are enough for a snapshot.
-    const commandCount = entriesPerSnapshot + 2
-    for (let count = 0; count < commandCount; count++) yield* lab.one(lab.newCommand(), onAllServers)
-    yield* restartAll
-
-    // This command makes every server write to its disk, which must not lose the existing snapshot.
-    yield* lab.one(lab.newCommand(), onAllServers)
-    yield* restartAll
-
-    yield* lab.one(lab.newCommand(), onAllServers)
-    for (const server of lab.servers) {
-      // There was one more command at the beginning, and one after each restart.
-      assert.strictEqual(lab.commands(server).length, commandCount + 3)
-      assert.isAtLeast(lab.cluster.state(server).log.base.index, entriesPerSnapshot)
-    }
-    yield* assertEqualStates(lab)
-  })
-)
-
-/**
- * The limit on the log in the next test. Half of it is for the commands since the last snapshot, and half for
- * the trailing entries, which Raft keeps although a snapshot covers them.
- */
-const limitBytes = 1000
-
-lab(
-  "the log stays within twice its limit in bytes",
-  {
-    size: 3,
-    network: LinkFaults.unreliable,
-    // The log can exceed the limit, because each entry has a header, which the service does not count.
-    snapshotEvery: { bytes: limitBytes / 2 },
-    config: { snapshotTrailingBytes: limitBytes / 2, snapshotChunkBytes: 200 }
-  },
-  (lab) =>
-    Effect.gen(function* () {
-      let largestLogBytes = 0
-      for (let count = 0; count < scaled(150, 60); count++) {
-        yield* lab.one(`${lab.newCommand()} ${"x".repeat(count % 60)}`, onAllServers)
-        for (const bytes of yield* Effect.forEach(lab.servers, lab.logBytes)) {
-          largestLogBytes = Math.max(largestLogBytes, bytes)
-          assert.isAtMost(bytes, 2 * limitBytes)
-        }
-      }
-
-      // The bound is not trivially met: a log has exceeded half of it, and no log is empty at the end.
-      assert.isAbove(largestLogBytes, limitBytes)
-      for (const bytes of yield* Effect.forEach(lab.servers, lab.logBytes)) assert.isAbove(bytes, 0)
-      yield* assertEqualStates(lab)
-    })
-)
+  )
+})

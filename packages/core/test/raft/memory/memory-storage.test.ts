@@ -3,12 +3,9 @@
  * `MemoryDisk` is the test kit's simulated disk, which also crashes, hangs, fails and slows down on request.
  * Both must pass the contract suite that every `RaftStorage` must pass.
  *
- * The batches that the tests write are built with these helpers:
- *
- * - `block(firstIndex, term, count = 1)` is a run of log entries, and `append(block)` a batch that appends
- *   them.
- * - `vote(term, votedFor)` stores a term and a vote.
- * - `beginAfter(index, term)` compacts the log up to that entry.
+ * Three helpers of the test kit build the batches that the tests write. `append` adds log entries, `vote`
+ * stores a term and a vote, and `beginAfter` compacts the log up to an entry. `snapshotOf(index)` makes a
+ * snapshot up to that index, and `expectNewest` asserts that a snapshot is the store's newest.
  */
 import type { LogStore, StoreOwner } from "@effect-raft/core/RaftStorage"
 import { emptyState } from "../../../src/internal/raft/ports/StoredState.ts"
@@ -34,6 +31,16 @@ import { sample } from "../../../../../tools/vitest/Scale.ts"
 
 /** The node whose store the tests open. */
 const owner = { clusterName: ClusterName.make("test"), groupId: defaultGroup, nodeId: NodeId.make("n1") }
+
+/** The term of the tests' entries and snapshots. */
+const term = 1
+
+/** A batch that appends `count` log entries, by default one. */
+const appendEntries = ({ firstIndex, count = 1 }: { readonly firstIndex: number; readonly count?: number }) =>
+  append(block(firstIndex, term, count))
+
+/** Starts a write that will not end at once, and returns its fiber. */
+const startWrite = <A, E>(write: Effect.Effect<A, E>) => Effect.forkChild(write, { startImmediately: true })
 
 /** The number of log entries that a store found when it was opened. */
 const recoveredEntryCount = (store: Pick<LogStore, "recovered">) =>
@@ -72,8 +79,11 @@ describe("MemoryStorage", () => {
       const storage = MemoryStorage.make()
       const closed = yield* Effect.scoped(storage.open(owner))
       const reopened = yield* storage.open(owner)
-      assert.strictEqual((yield* Effect.flip(closed.write(append(block(1, 1))))).reason._tag, "IoFailed")
-      yield* reopened.write(append(block(1, 1)))
+      assert.strictEqual(
+        (yield* Effect.flip(closed.write(appendEntries({ firstIndex: 1 })))).reason._tag,
+        "IoFailed"
+      )
+      yield* reopened.write(appendEntries({ firstIndex: 1 }))
     })
   )
 })
@@ -83,11 +93,9 @@ describe("MemoryDisk", () => {
     Effect.gen(function* () {
       const disk = MemoryDisk.make()
       const store = yield* disk.storage.open(owner)
-      yield* store.write(append(block(1, 1)))
+      yield* store.write(appendEntries({ firstIndex: 1 }))
       yield* disk.hang(owner)
-      const writing = yield* Effect.forkChild(Effect.flip(store.write(append(block(2, 1)))), {
-        startImmediately: true
-      })
+      const writing = yield* startWrite(Effect.flip(store.write(appendEntries({ firstIndex: 2 }))))
       yield* disk.crash(owner)
       assert.strictEqual((yield* Fiber.join(writing)).reason._tag, "IoFailed")
       assert.strictEqual(recoveredEntryCount(yield* disk.storage.open(owner)), 1)
@@ -99,9 +107,7 @@ describe("MemoryDisk", () => {
       const disk = MemoryDisk.make()
       const store = yield* disk.storage.open(owner)
       yield* disk.hang(owner)
-      const writing = yield* Effect.forkChild(Effect.flip(store.write(append(block(1, 1, 3)))), {
-        startImmediately: true
-      })
+      const writing = yield* startWrite(Effect.flip(store.write(appendEntries({ firstIndex: 1, count: 3 }))))
       yield* disk.crash(owner, "Kept")
       assert.strictEqual((yield* Fiber.join(writing)).reason._tag, "IoFailed")
       assert.strictEqual(recoveredEntryCount(yield* disk.storage.open(owner)), 3)
@@ -113,13 +119,13 @@ describe("MemoryDisk", () => {
       const disk = MemoryDisk.make()
       const store = yield* disk.storage.open(owner)
       yield* disk.hang(owner)
-      const writing = yield* Effect.forkChild(store.write(vote(1, "n1")), { startImmediately: true })
+      const writing = yield* startWrite(store.write(vote(term, "n1")))
       assert.strictEqual((yield* disk.durable(owner)).hardState.currentTerm, 0)
       assert.strictEqual(yield* disk.acknowledgedWrites(owner), 0)
 
       yield* disk.release(owner)
       yield* Fiber.join(writing)
-      assert.strictEqual((yield* disk.durable(owner)).hardState.currentTerm, 1)
+      assert.strictEqual((yield* disk.durable(owner)).hardState.currentTerm, term)
       assert.strictEqual(yield* disk.acknowledgedWrites(owner), 1)
     })
   )
@@ -129,7 +135,7 @@ describe("MemoryDisk", () => {
       const disk = MemoryDisk.make()
       const store = yield* disk.storage.open(owner)
       yield* disk.setWriteLatency(owner, 50)
-      const writing = yield* Effect.forkChild(store.write(append(block(1, 1))), { startImmediately: true })
+      const writing = yield* startWrite(store.write(appendEntries({ firstIndex: 1 })))
       yield* TestClock.adjust(49)
       assert.isUndefined(writing.pollUnsafe())
       yield* TestClock.adjust(1)
@@ -144,15 +150,15 @@ describe("MemoryDisk", () => {
       yield* Effect.scoped(
         Effect.gen(function* () {
           const store = yield* disk.storage.open(owner)
-          const first = yield* Effect.flip(store.write(append(block(1, 1))))
-          const second = yield* Effect.flip(store.write(append(block(1, 1))))
+          const first = yield* Effect.flip(store.write(appendEntries({ firstIndex: 1 })))
+          const second = yield* Effect.flip(store.write(appendEntries({ firstIndex: 1 })))
           assert.strictEqual(first.reason._tag, "IoFailed")
           assert.deepStrictEqual(second.reason, first.reason)
         })
       )
       const reopened = yield* disk.storage.open(owner)
       assert.strictEqual(recoveredEntryCount(reopened), 0)
-      yield* reopened.write(append(block(1, 1)))
+      yield* reopened.write(appendEntries({ firstIndex: 1 }))
     })
   )
 
@@ -163,17 +169,38 @@ describe("MemoryDisk", () => {
         Effect.gen(function* () {
           const store = yield* disk.storage.open(owner)
           yield* disk.hang(owner)
-          const writing = yield* Effect.forkChild(store.write(append(block(1, 1))), {
-            startImmediately: true
-          })
+          const writing = yield* startWrite(store.write(appendEntries({ firstIndex: 1 })))
           yield* Fiber.interrupt(writing)
-          assert.strictEqual((yield* Effect.flip(store.write(append(block(2, 1))))).reason._tag, "IoFailed")
+          assert.strictEqual(
+            (yield* Effect.flip(store.write(appendEntries({ firstIndex: 2 })))).reason._tag,
+            "IoFailed"
+          )
         })
       )
       assert.strictEqual(recoveredEntryCount(yield* disk.storage.open(owner)), 1)
     })
   )
 
+  it.effect("is empty after a wipe", () =>
+    Effect.gen(function* () {
+      const disk = MemoryDisk.make()
+      const store = yield* disk.storage.open(owner)
+      const laterTerm = 4
+      const firstIndex = 1
+      yield* store.write(vote(laterTerm, "n2", block(firstIndex, laterTerm)))
+      yield* disk.wipe(owner)
+      const { recovered } = yield* disk.storage.open(owner)
+      assert.deepStrictEqual(recovered, {
+        ...emptyState(),
+        snapshot: undefined,
+        identity: undefined,
+        notes: []
+      })
+    })
+  )
+})
+
+describe("MemoryDisk, with snapshots,", () => {
   /** A snapshot that covers the log up to index 5. */
   const snapshot = snapshotOf(5, { sizeBytes: 1000 })
 
@@ -229,7 +256,7 @@ describe("MemoryDisk", () => {
       yield* disk.release(owner)
       assert.isTrue(Exit.isSuccess(yield* Fiber.join(committing)))
       assert.deepStrictEqual((yield* disk.durable(owner)).snapshot, snapshot.meta)
-      yield* store.write(beginAfter(5, 1))
+      yield* store.write(beginAfter(snapshot.meta.lastIndex, term))
     })
   )
 
@@ -243,25 +270,9 @@ describe("MemoryDisk", () => {
       assert.strictEqual((yield* Effect.flip(takeSnapshot(store, snapshot))).reason._tag, "IoFailed")
       yield* expectNewest(store, previous)
 
-      yield* store.write(append(block(1, 1)))
+      yield* store.write(appendEntries({ firstIndex: 1 }))
       yield* takeSnapshot(store, snapshot)
       yield* expectNewest(store, snapshot)
-    })
-  )
-
-  it.effect("is empty after a wipe", () =>
-    Effect.gen(function* () {
-      const disk = MemoryDisk.make()
-      const store = yield* disk.storage.open(owner)
-      yield* store.write(vote(4, "n2", block(1, 4)))
-      yield* disk.wipe(owner)
-      const { recovered } = yield* disk.storage.open(owner)
-      assert.deepStrictEqual(recovered, {
-        ...emptyState(),
-        snapshot: undefined,
-        identity: undefined,
-        notes: []
-      })
     })
   )
 })
