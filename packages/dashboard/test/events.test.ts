@@ -64,23 +64,45 @@ const describeEvents = (texts: ReadonlyArray<string>): ReadonlyArray<string> =>
     })
 
 /**
+ * The stream for one page. `lastEventId` is the time of the last note that the page already has, and `role`
+ * is that of its client's certificate.
+ */
+const openStream = (
+  hub: Parameters<typeof Events.textsFor>[0],
+  {
+    lastEventId = 0,
+    role = null
+  }: { readonly lastEventId?: number; readonly role?: Contract.Hello["role"] } = {}
+) => Events.textsFor(hub, lastEventId, role)
+
+/**
  * Connects a page at 10 ms, to a server that has two notes: `Up` at 10 ms, and `Down` at 11 ms, because no
- * two notes have the same time. `lastEventId` is the time of the last note that the page already has.
+ * two notes have the same time.
  *
  * A test changes the cluster through `server.picture` and `notes`. `takeEvents` returns the events that have
  * arrived since its last call.
  */
-const connectPage = Effect.fnUntraced(function* (lastEventId: number = 0) {
+const connectPage = Effect.fnUntraced(function* ({
+  lastEventId = 0
+}: { readonly lastEventId?: number } = {}) {
   const server = { picture: { hello, frame: frameWithKeys(0) } }
   const notes = yield* Notes.make
   yield* TestClock.adjust(10)
   notes.add({ _tag: "Up", node: "n1" })
   notes.add({ _tag: "Down", node: "n1" })
   const received: Array<string> = []
-  const texts = Events.textsFor({ notes, picture: () => server.picture }, lastEventId, null)
+  const texts = openStream({ notes, picture: () => server.picture }, { lastEventId })
   yield* Effect.forkScoped(Stream.runForEach(texts, (text) => Effect.sync(() => received.push(text))))
+  // Let the stream send its first events, without moving the clock.
   yield* TestClock.adjust(0)
   return { server, notes, takeEvents: () => describeEvents(received.splice(0)) }
+})
+
+/** Like `connectPage`, but it discards the events that every page gets at once. */
+const connectUpToDatePage = Effect.gen(function* () {
+  const page = yield* connectPage()
+  page.takeEvents()
+  return page
 })
 
 describe("a page", () => {
@@ -99,7 +121,7 @@ describe("a page", () => {
   it.effect("that reconnects gets only the notes that it has missed", () =>
     Effect.gen(function* () {
       const idOfUpNote = 10
-      const { takeEvents } = yield* connectPage(idOfUpNote)
+      const { takeEvents } = yield* connectPage({ lastEventId: idOfUpNote })
       assert.deepStrictEqual(takeEvents(), [
         "hello with 5 members",
         "note Down at 11",
@@ -110,8 +132,7 @@ describe("a page", () => {
 
   it.effect("gets a late note from the leader, although it already has notes with later times", () =>
     Effect.gen(function* () {
-      const { notes, takeEvents } = yield* connectPage()
-      takeEvents()
+      const { notes, takeEvents } = yield* connectUpToDatePage
       notes.merge([{ _tag: "Elected", node: "n1", term: 1, withoutLeaderMillis: 0, atMillis: 5 }])
       yield* TestClock.adjust(1_000)
       assert.deepStrictEqual(takeEvents(), ["note Elected at 5", "frame with keys=0 at 1010"])
@@ -121,11 +142,8 @@ describe("a page", () => {
   it.effect("is told the role of its client's certificate", () =>
     Effect.gen(function* () {
       const notes = yield* Notes.make
-      const texts = Events.textsFor(
-        { notes, picture: () => ({ hello, frame: frameWithKeys(0) }) },
-        0,
-        "reader"
-      )
+      const picture = () => ({ hello, frame: frameWithKeys(0) })
+      const texts = openStream({ notes, picture }, { role: "reader" })
       // The stream's first text is only the `retry` field.
       const [, firstEvents = ""] = yield* Stream.runCollect(Stream.take(texts, 2))
       assert.include(firstEvents, '"role":"reader"')
@@ -144,8 +162,7 @@ describe("a page", () => {
 
   it.effect("gets a frame within 200 ms of a change, and otherwise one per second", () =>
     Effect.gen(function* () {
-      const { notes, server, takeEvents } = yield* connectPage()
-      takeEvents()
+      const { notes, server, takeEvents } = yield* connectUpToDatePage
 
       // While nothing changes, the next frame comes a second after the first.
       yield* TestClock.adjust(800)
@@ -194,7 +211,7 @@ describe("a page", () => {
       }
 
       let bytes = 0
-      yield* Events.textsFor({ notes, picture }, 0, null).pipe(
+      yield* openStream({ notes, picture }).pipe(
         Stream.runForEach((text) =>
           Effect.sync(() => {
             bytes += text.length
@@ -221,7 +238,7 @@ describe("a page", () => {
 
       // The page takes ten seconds for each text. It reads four: the `retry` field, and three updates.
       const reading = yield* Effect.forkScoped(
-        Events.textsFor({ notes, picture }, 0, null).pipe(
+        openStream({ notes, picture }).pipe(
           Stream.mapEffect((text) => Effect.delay(Effect.succeed(text), 10_000)),
           Stream.take(4),
           Stream.runCollect

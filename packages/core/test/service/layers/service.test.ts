@@ -4,7 +4,7 @@
  *
  * The tests run on a simulated cluster with virtual time (`RaftTest.make`), or on `layerMemory`, which has no
  * cluster. `cluster.client(Bank)` is the service as an application has it: it finds the leader, and retries
- * commands in a session.
+ * commands in a session. `Bank` keeps a balance for each name, and refuses a transfer that lacks the funds.
  */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -37,29 +37,7 @@ const resultOfTransfers = {
   state: { ann: 6, bob: 4 }
 }
 
-/**
- * A list of lines that its command changes in place, so the state is always the same object. No test restores
- * a snapshot of it, so `restore` is a stub.
- */
-class Log extends StateMachine.Service<Log>()("test/Log", {
-  state: {
-    snapshot: (lines: Array<string>) => [new TextEncoder().encode(lines.join())],
-    restore: () => ({ add: () => undefined, finish: (): Array<string> => [] })
-  },
-  initial: () => [],
-  commands: {
-    Append: {
-      payload: { line: Schema.String },
-      apply: (state, { line }) => {
-        state.push(line)
-        return { state }
-      }
-    }
-  },
-  queries: { Length: { success: Schema.Natural, read: ({ length }) => length } }
-}) {}
-
-describe("the service of a state machine", () => {
+describe("the service of a state machine in a cluster", () => {
   it.effect("has typed commands, errors and queries in a cluster", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "1" })
@@ -70,40 +48,21 @@ describe("the service of a state machine", () => {
     })
   )
 
-  it.effect("gives the same results without a cluster", () =>
-    Effect.gen(function* () {
-      assert.deepStrictEqual(yield* Effect.provide(transfers, Bank.layerMemory), resultOfTransfers)
-    })
-  )
-
-  it.effect("refuses an invalid command without a cluster, too", () =>
-    Effect.gen(function* () {
-      const bank = yield* Bank
-      const error = yield* Effect.flip(bank.Deposit({ to: "ann", amount: 0.5 }))
-      assert.strictEqual(specificOf(error.reason)._tag, "InvalidCommand")
-      assert.deepStrictEqual(yield* bank.state(), {})
-    }).pipe(Effect.provide(Bank.layerMemory))
-  )
-
-  it.effect("accepts a payload with an undeclared field without a cluster, too", () =>
-    Effect.gen(function* () {
-      const bank = yield* Bank
-      const payload = { to: "ann", amount: 1, more: "x" }
-      yield* bank.Deposit(payload)
-      assert.deepStrictEqual(yield* bank.state(), { ann: 1 })
-    }).pipe(Effect.provide(Bank.layerMemory))
-  )
-
   it.effect.each(Array.from({ length: scaled(10) }, (_, i) => `seed ${i}`))(
     "applies each command exactly once in spite of lost messages and restarts (%s)",
     (seed) =>
       Effect.gen(function* () {
         const cluster = yield* RaftTest.make(Bank, { size: 3, seed, network: Faults.unreliable })
         yield* cluster.client(Bank).Deposit({ to: "ann", amount: 100 })
-        for (let i = 0; i < 20; i++) {
+        const restartAfterTransfer = new Map([
+          [3, "n1"],
+          [10, "n2"],
+          [17, "n3"]
+        ])
+        for (let transfer = 0; transfer < 20; transfer++) {
           yield* cluster.client(Bank).Transfer({ from: "ann", to: "bob", amount: 1 })
-          // After the transfers 3, 10 and 17, which restarts each node once.
-          if (i % 7 === 3) yield* cluster.restart(cluster.nodeIds[i % 3]!)
+          const nodeId = restartAfterTransfer.get(transfer)
+          if (nodeId !== undefined) yield* cluster.restart(nodeId)
         }
         assert.deepStrictEqual(yield* cluster.client(Bank).state(), { ann: 80, bob: 20 })
       })
@@ -135,6 +94,74 @@ describe("the service of a state machine", () => {
       { runs: scaled(2) }
     )
   )
+
+  it.effect("refuses a command with the fencing token of an earlier term", () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "3" })
+      const leader = yield* cluster.awaitLeader()
+      const { term } = yield* cluster.node(leader).status
+      yield* cluster.client(Bank).Deposit({ to: "ann", amount: 1 }, { token: term })
+      // The next leader has a later term.
+      yield* cluster.restart(leader)
+      yield* cluster.awaitLeader()
+      const error = yield* Effect.flip(
+        cluster.client(Bank).Deposit({ to: "ann", amount: 1 }, { token: term })
+      )
+      assert.deepInclude(error.reason, { _tag: "StaleToken", token: term })
+      assert.strictEqual(error.outcome, "none")
+      assert.deepStrictEqual(yield* cluster.client(Bank).state(), { ann: 1 })
+    })
+  )
+})
+
+describe("the service on layerMemory", () => {
+  it.effect("gives the same results without a cluster", () =>
+    Effect.gen(function* () {
+      assert.deepStrictEqual(yield* Effect.provide(transfers, Bank.layerMemory), resultOfTransfers)
+    })
+  )
+
+  it.effect("refuses an invalid command without a cluster, too", () =>
+    Effect.gen(function* () {
+      const bank = yield* Bank
+      const error = yield* Effect.flip(bank.Deposit({ to: "ann", amount: 0.5 }))
+      assert.strictEqual(specificOf(error.reason)._tag, "InvalidCommand")
+      assert.deepStrictEqual(yield* bank.state(), {})
+    }).pipe(Effect.provide(Bank.layerMemory))
+  )
+
+  it.effect("accepts a payload with an undeclared field without a cluster, too", () =>
+    Effect.gen(function* () {
+      const bank = yield* Bank
+      const payload = { to: "ann", amount: 1, more: "x" }
+      yield* bank.Deposit(payload)
+      assert.deepStrictEqual(yield* bank.state(), { ann: 1 })
+    }).pipe(Effect.provide(Bank.layerMemory))
+  )
+})
+
+describe("a live query", () => {
+  /**
+   * A list of lines that its command changes in place, so the state is always the same object. No test
+   * restores a snapshot of it, so `restore` is a stub.
+   */
+  class Log extends StateMachine.Service<Log>()("test/Log", {
+    state: {
+      snapshot: (lines: Array<string>) => [new TextEncoder().encode(lines.join())],
+      restore: () => ({ add: () => undefined, finish: (): Array<string> => [] })
+    },
+    initial: () => [],
+    commands: {
+      Append: {
+        payload: { line: Schema.String },
+        apply: (state, { line }) => {
+          state.push(line)
+          return { state }
+        }
+      }
+    },
+    queries: { Length: { success: Schema.Natural, read: ({ length }) => length } }
+  }) {}
 
   it.effect("streams the answer to a query each time that it differs", () =>
     Effect.gen(function* () {
@@ -200,25 +227,9 @@ describe("the service of a state machine", () => {
 
     // The migration changes the count from -5 to 0, although no command is applied.
     instance.upgrade(1)
-    assert.notDeepEqual(next(), first)
+    const second = next()
+    assert.isDefined(second)
+    assert.notDeepEqual(second, first)
     assert.isUndefined(next())
   })
-
-  it.effect("refuses a command with the fencing token of an earlier term", () =>
-    Effect.gen(function* () {
-      const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "3" })
-      const leader = yield* cluster.awaitLeader()
-      const { term } = yield* cluster.node(leader).status
-      yield* cluster.client(Bank).Deposit({ to: "ann", amount: 1 }, { token: term })
-      // The next leader has a later term.
-      yield* cluster.restart(leader)
-      yield* cluster.awaitLeader()
-      const error = yield* Effect.flip(
-        cluster.client(Bank).Deposit({ to: "ann", amount: 1 }, { token: term })
-      )
-      assert.deepInclude(error.reason, { _tag: "StaleToken", token: term })
-      assert.strictEqual(error.outcome, "none")
-      assert.deepStrictEqual(yield* cluster.client(Bank).state(), { ann: 1 })
-    })
-  )
 })

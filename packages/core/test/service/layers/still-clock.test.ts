@@ -38,7 +38,7 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
         return { state: total }
       }
     },
-    Order: {
+    ScheduleReport: {
       apply: (total, _, meta) => {
         meta.schedule("Report", {})
         return { state: total }
@@ -71,9 +71,15 @@ const test = <E>(name: string, body: () => Effect.Effect<void, E, Memory | Scope
 
 const idsOf = (size: number) => Array.from({ length: size }, (_, at) => `n${at + 1}`)
 
+/** The members of a cluster of `size` nodes, each with its id as its address. */
+const membersOf = (size: number) => Object.fromEntries(idsOf(size).map((id) => [id, id]))
+
+/** Lets other fibers run for `count` turns. That varies the timing of a race without moving the clock. */
+const yieldTimes = (count: number) => Effect.replicateEffect(Effect.yieldNow, count)
+
 /** One member of a cluster of `size` nodes. Its id is also its address, for peers and for clients. */
 const layerNode = (nodeId: string, size: number, config?: RaftConfig.RaftConfig) =>
-  CounterV1.layer({ nodeId, members: Object.fromEntries(idsOf(size).map((id) => [id, id])), config }).pipe(
+  CounterV1.layer({ nodeId, members: membersOf(size), config }).pipe(
     Layer.provide(RaftClientTransport.layerMemoryServer({ listen: nodeId }))
   )
 
@@ -102,6 +108,9 @@ const startNodes = (size: number, config?: RaftConfig.RaftConfig) =>
 
 const startClient = (endpoints: ReadonlyArray<string>) => start(CounterV1.layerClient({ endpoints }))
 
+/** Waits until `counter` has reached a cluster that has a leader. It uses a query, which opens no session. */
+const awaitReady = (counter: CounterV1["Service"]) => counter.Total()
+
 const permutations = <A>(items: ReadonlyArray<A>): ReadonlyArray<ReadonlyArray<A>> =>
   items.length <= 1
     ? [items]
@@ -117,7 +126,7 @@ describe("the first call", () => {
           for (const { counter } of nodes) assert.strictEqual(yield* counter.Total(), size)
           // One election was enough.
           const { role, term } = yield* nodes[0]!.node.status
-          assert.deepStrictEqual([role, term], ["Leader", 1])
+          assert.deepStrictEqual({ role, term }, { role: "Leader", term: 1 })
         }))
 
   for (const endpoints of [["n1"], ["n3"], ["n3", "n2", "n1"]])
@@ -157,69 +166,69 @@ describe("the first call", () => {
 if (includesSlow)
   describe("closing", () => {
     /**
-     * Starts `size` nodes and a client, and returns them with the client last. Each has sent one command, and
-     * so has a session, which it tries to close when it is closed itself.
+     * Starts `size` nodes and a client. Each has sent one command, and so has a session, which it tries to
+     * close when it is closed itself. `named` finds one of them by its node id, or as "the client".
      */
     const startWithSessions = Effect.fnUntraced(function* (size: number, config?: RaftConfig.RaftConfig) {
-      const all = [...(yield* startNodes(size, config)), yield* startClient(idsOf(size))]
+      const nodes = yield* startNodes(size, config)
+      const client = yield* startClient(idsOf(size))
+      const all = [...nodes, client]
       for (const { counter } of all) yield* counter.Increment()
-      return all
+      const named = (name: string) => (name === "the client" ? client : nodes[idsOf(size).indexOf(name)]!)
+      const closeTogether = (names: ReadonlyArray<string>) =>
+        Effect.forEach(names, (name) => named(name).close, { concurrency: "unbounded", discard: true })
+      return { all, client, closeTogether, named, nodes }
     })
 
-    const closeTogether = (
-      all: Effect.Success<ReturnType<typeof startWithSessions>>,
-      positions: ReadonlyArray<number>
-    ) => Effect.forEach(positions, (at) => all[at]!.close, { concurrency: "unbounded", discard: true })
-
-    // An order lists positions in the result of `startWithSessions`.
-    for (const order of permutations([0, 1, 2, 3])) {
-      const names = order.map((at) => ["n1", "n2", "n3", "the client"][at]).join(", ")
+    for (const order of permutations(["n1", "n2", "n3", "the client"])) {
+      const names = order.join(", ")
       test(`completes for ${names}, one after the other`, () =>
         Effect.gen(function* () {
-          const all = yield* startWithSessions(3)
-          for (const at of order) yield* all[at]!.close
+          const { named } = yield* startWithSessions(3)
+          for (const name of order) yield* named(name).close
         }))
 
       test(`completes for ${names}, all at once`, () =>
-        Effect.flatMap(startWithSessions(3), (all) => closeTogether(all, order)))
+        Effect.flatMap(startWithSessions(3), ({ closeTogether }) => closeTogether(order)))
 
       test(`completes for ${names}, two at a time`, () =>
         Effect.gen(function* () {
-          const all = yield* startWithSessions(3)
-          yield* closeTogether(all, order.slice(0, 2))
-          yield* closeTogether(all, order.slice(2))
+          const { closeTogether } = yield* startWithSessions(3)
+          yield* closeTogether(order.slice(0, 2))
+          yield* closeTogether(order.slice(2))
         }))
     }
 
-    for (const order of sample(permutations([0, 1, 2, 3, 4])))
+    const fiveNodeIds = idsOf(5)
+    for (const order of sample(permutations(fiveNodeIds)))
       test(`completes for five nodes that begin to close a moment apart, in the order ${order.join()}`, () =>
         Effect.gen(function* () {
-          const all = yield* startWithSessions(5)
-          for (const at of order) {
-            yield* Effect.forkScoped(all[at]!.close, { uninterruptible: true })
+          const { client, named } = yield* startWithSessions(5)
+          for (const nodeId of order) {
+            yield* Effect.forkScoped(named(nodeId).close, { uninterruptible: true })
             // The gap depends on the node, so that the closings overlap differently in each order.
-            yield* Effect.replicateEffect(Effect.yieldNow, at * 3)
+            yield* yieldTimes(3 * fiveNodeIds.indexOf(nodeId))
           }
-          const client = all[5]!
           yield* client.close
         }))
 
-    for (const [size, leaseReads] of [
-      [3, true],
-      [5, false]
-    ] as const)
-      for (const order of sample(permutations([0, 1, 2, 3])))
+    for (const { firstToCrash, leaseReads, size } of [
+      { size: 3, leaseReads: true, firstToCrash: ["n1", "n2", "n3", "the client"] },
+      { size: 5, leaseReads: false, firstToCrash: ["n1", "n2", "n3", "n4"] }
+    ])
+      for (const order of sample(permutations(firstToCrash)))
         test(`completes after a failed assertion, with ${size} nodes and leaseReads: ${leaseReads}, in the order ${order.join()}`, () =>
           Effect.gen(function* () {
-            const all = yield* startWithSessions(size, { leaseReads })
-            for (const at of order) yield* all[at]!.crash
-            // With five nodes, the order leaves out n5 and the client. Closing a Scope again does nothing.
+            const { all, named } = yield* startWithSessions(size, { leaseReads })
+            for (const name of order) yield* named(name).crash
+            // Crash whatever is left. Closing a Scope again does nothing.
             for (const { crash } of all.toReversed()) yield* crash
           }))
 
     test("the leader hands over its leadership, so the other nodes and the client continue", () =>
       Effect.gen(function* () {
-        const [leader, ...others] = yield* startWithSessions(3)
+        const { all } = yield* startWithSessions(3)
+        const [leader, ...others] = all
         yield* leader!.close
         for (const { counter } of others) yield* counter.Increment()
         // Four increments at the start, and three now.
@@ -229,11 +238,10 @@ if (includesSlow)
     for (let yields = 0; yields < 8; yields++)
       test(`completes for each node, ${yields} yields after a client has sent a command`, () =>
         Effect.gen(function* () {
-          const all = yield* startWithSessions(3)
-          const client = all[3]!
-          for (const { close } of all.slice(0, 3)) {
+          const { client, nodes } = yield* startWithSessions(3)
+          for (const { close } of nodes) {
             yield* Effect.forkChild(Effect.exit(client.counter.Increment({}, { exactlyOnce: false })))
-            yield* Effect.replicateEffect(Effect.yieldNow, yields)
+            yield* yieldTimes(yields)
             yield* close
           }
         }))
@@ -244,7 +252,7 @@ if (includesSlow)
      */
     const slowListener = Layer.succeed(RaftClientListener, {
       address: null,
-      serve: () => Effect.addFinalizer(() => Effect.replicateEffect(Effect.yieldNow, 3))
+      serve: () => Effect.addFinalizer(() => yieldTimes(3))
     })
 
     for (let yields = 0; yields < 12; yields++)
@@ -252,14 +260,14 @@ if (includesSlow)
         Effect.gen(function* () {
           // No node sends a command before it closes. It would then have a session, and closing that would
           // wait for the end of the transfer of leadership.
-          const members = Object.fromEntries(idsOf(5).map((id) => [id, id]))
+          const members = membersOf(5)
           const [leader, successor, survivor] = yield* Effect.forEach(idsOf(5), (nodeId) =>
             start(Layer.provide(CounterV1.layer({ nodeId, members }), slowListener))
           )
-          yield* survivor!.counter.Total()
+          yield* awaitReady(survivor!.counter)
           yield* TestClock.adjust("1 second")
           const leaving = yield* Effect.forkChild(leader!.close, { startImmediately: true })
-          yield* Effect.replicateEffect(Effect.yieldNow, yields)
+          yield* yieldTimes(yields)
           yield* successor!.close
           yield* Fiber.join(leaving)
           assert.strictEqual(yield* survivor!.counter.Increment(), 1)
@@ -267,43 +275,45 @@ if (includesSlow)
 
     test("completes for a client that is pausing between two attempts to connect", () =>
       Effect.gen(function* () {
-        const all = yield* startWithSessions(3)
-        yield* closeTogether(all, [0, 1, 2])
-        const client = all[3]!
+        const { client, closeTogether } = yield* startWithSessions(3)
+        yield* closeTogether(["n1", "n2", "n3"])
         yield* Effect.forkChild(client.counter.Total())
         yield* TestClock.adjust("1 second")
         yield* client.close
       }))
 
+    /** Work that takes an hour. `running` counts the runs that have begun, and have not been interrupted. */
+    const makeLongWork = Effect.gen(function* () {
+      const begun = yield* Deferred.make<void>()
+      let running = 0
+      const countInterruption = Effect.sync(() => {
+        running -= 1
+      })
+      const run = () =>
+        Effect.gen(function* () {
+          running += 1
+          yield* Deferred.succeed(begun, undefined)
+          yield* Effect.sleep("1 hour")
+        }).pipe(Effect.onInterrupt(() => countInterruption))
+      return { run, awaitBegun: Deferred.await(begun), running: () => running }
+    })
+
     test("a node interrupts its running job and its leader task", () =>
       Effect.gen(function* () {
-        const jobBegun = yield* Deferred.make<void>()
-        const taskBegun = yield* Deferred.make<void>()
-        /** How many jobs and leader tasks have begun, and have not been interrupted. */
-        let running = 0
-        const runForAnHour = (begun: Deferred.Deferred<void>) =>
-          Effect.gen(function* () {
-            running += 1
-            yield* Deferred.succeed(begun, undefined)
-            yield* Effect.sleep("1 hour")
-          }).pipe(
-            Effect.onInterrupt(() =>
-              Effect.sync(() => {
-                running -= 1
-              })
-            )
-          )
+        const job = yield* makeLongWork
+        const task = yield* makeLongWork
         const app = Layer.merge(
-          CounterV1.layerJobs({ Report: () => runForAnHour(jobBegun) }),
-          Layer.effectDiscard(Effect.forkScoped(Leadership.run(() => runForAnHour(taskBegun))))
+          CounterV1.layerJobs({ Report: job.run }),
+          Layer.effectDiscard(Effect.forkScoped(Leadership.run(task.run)))
         )
         const all = yield* Effect.forEach(idsOf(3), (id) =>
           start(Layer.provideMerge(Layer.fresh(app), layerNode(id, 3)))
         )
-        yield* all[0]!.counter.Order()
-        yield* Effect.all([Deferred.await(jobBegun), Deferred.await(taskBegun)])
+        yield* all[0]!.counter.ScheduleReport()
+        yield* Effect.all([job.awaitBegun, task.awaitBegun])
         for (const { close } of all) yield* close
-        assert.strictEqual(running, 0)
+        assert.strictEqual(job.running(), 0)
+        assert.strictEqual(task.running(), 0)
       }))
   })
 
@@ -315,7 +325,7 @@ describe("a command with failFast", () => {
     Effect.gen(function* () {
       const [leader, follower, other] = yield* startNodes(3)
       const client = yield* startClient(["n3", "n2", "n1"])
-      yield* client.counter.Total()
+      yield* awaitReady(client.counter)
       yield* other!.close
       for (const { counter } of [leader!, follower!, client]) yield* counter.Increment({}, failFast)
       assert.strictEqual(yield* client.counter.Total(), 3)
@@ -325,7 +335,7 @@ describe("a command with failFast", () => {
     Effect.gen(function* () {
       const [leader, ...followers] = yield* startNodes(3)
       const client = yield* startClient(idsOf(3))
-      yield* client.counter.Total()
+      yield* awaitReady(client.counter)
       for (const { close } of followers) yield* close
       const local = yield* Effect.flip(leader!.counter.Increment({}, failFast))
       assert.deepStrictEqual([local.reason._tag, local.outcome], ["NoLeader", "none"])
@@ -337,7 +347,7 @@ describe("a command with failFast", () => {
   test("has an unknown outcome if the majority goes while the command is under way", () =>
     Effect.gen(function* () {
       const [leader, ...followers] = yield* startNodes(3)
-      yield* leader!.counter.Total()
+      yield* awaitReady(leader!.counter)
       const call = yield* Effect.forkChild(leader!.counter.Increment({}, failFast), {
         startImmediately: true
       })
