@@ -40,16 +40,16 @@ const advertised = {
 
 /** Starts a cluster, waits for its leader, and returns the helpers that make and observe clients. */
 const start = Effect.fnUntraced(function* (seed: string, advertises: keyof typeof advertised) {
-  const nodes = yield* VirtualNodes.make(
-    seed,
-    undefined,
-    {},
-    { attributesOf: advertised[advertises], trace: false }
-  )
+  const defaultHistoryBytes = undefined
+  const defaultConfig = {}
+  const nodes = yield* VirtualNodes.make(seed, defaultHistoryBytes, defaultConfig, {
+    attributesOf: advertised[advertises],
+    trace: false
+  })
   nodes.network.configure({ requestDelayMillis: [1, 15], replyDelayMillis: [1, 15], inOrder: true })
   const leader = yield* nodes.awaitLeader()
-  yield* nodes.advance(500)
-  const [follower, other] = nodes.nodeIds.filter((nodeId) => nodeId !== leader)
+  yield* nodes.advance("500 millis")
+  const [follower, otherFollower] = nodes.nodeIds.filter((nodeId) => nodeId !== leader)
 
   /** The endpoint of each dial that any client has made. */
   const dials: Array<string> = []
@@ -79,19 +79,20 @@ const start = Effect.fnUntraced(function* (seed: string, advertises: keyof typeo
   const randomNode = Effect.map(Random.shuffle(nodes.nodeIds), ([first]) => first!)
 
   /**
-   * Writes four times for each of `seconds`, with pauses of 250 ms. Returns how many milliseconds the slowest
-   * write took.
+   * Writes four times for each of `seconds`, with pauses of 250 ms, and reports the slowest write.
    */
-  const writeFor = (kv: Kv["Service"], seconds: number) => {
-    const timedWrite = Effect.delay(Effect.timed(kv.put("a", value)), 250)
+  const writeFor = (kv: Kv["Service"], { seconds }: { readonly seconds: number }) => {
+    const timedWrite = Effect.delay(Effect.timed(kv.put("a", value)), "250 millis")
     const writes = nodes.drive(Effect.replicateEffect(timedWrite, 4 * seconds), limit)
-    return Effect.map(writes, (timings) => Math.max(...timings.map(([took]) => Duration.toMillis(took))))
+    return Effect.map(writes, (timings) => ({
+      slowestMillis: Math.max(...timings.map(([took]) => Duration.toMillis(took)))
+    }))
   }
 
   /** Writes for a second, and returns whether a follower has forwarded any of these writes to the leader. */
-  const isForwarded = Effect.fnUntraced(function* (kv: Kv["Service"]) {
+  const writesAreForwarded = Effect.fnUntraced(function* (kv: Kv["Service"]) {
     nodes.network.resetTraffic()
-    yield* writeFor(kv, 1)
+    yield* writeFor(kv, { seconds: 1 })
     return nodes.network.traffic({ tag: "ForwardProposal" }).messages > 0
   })
 
@@ -99,13 +100,13 @@ const start = Effect.fnUntraced(function* (seed: string, advertises: keyof typeo
     nodes,
     leader,
     follower: follower!,
-    other: other!,
+    otherFollower: otherFollower!,
     dials,
     connect,
     clientThrough,
     randomNode,
     writeFor,
-    isForwarded
+    writesAreForwarded
   }
 })
 
@@ -156,6 +157,22 @@ const revisionModel = (initial: number): Linearizability.Model<number, Operation
 /** How many pairs of a put and a get each caller makes in the test of linearizability. */
 const roundsPerCaller = 50
 
+const makeRecorder = () => Linearizability.makeRecorder<Operation, number>()
+type Recorder = Effect.Success<ReturnType<typeof makeRecorder>>
+
+/** The work of one caller: it puts and gets the key "a" in turn, and records each call with its revision. */
+const putAndGetInTurn = (kv: Kv["Service"], recorder: Recorder, callerId: number) => {
+  const calls: Record<Operation, Effect.Effect<number, KvError>> = {
+    put: kv.put("a", value),
+    get: Effect.map(kv.get("a"), (entry) => Option.getOrThrow(entry).revision)
+  }
+  const call = (input: Operation) =>
+    recorder
+      .record(calls[input], { client: callerId, input, output: Number, didNotHappen: () => false })
+      .pipe(Effect.delay("50 millis"))
+  return Effect.replicateEffect(Effect.andThen(call("put"), call("get")), roundsPerCaller)
+}
+
 /**
  * Causes one fault after another while `isBusy` returns true, and returns their number. The faults alternate
  * between a crash and an isolation, and each lasts 1.5 seconds. Two of three hit the leader, and the third a
@@ -171,11 +188,11 @@ const causeFaultsWhile = Effect.fnUntraced(function* (
     const victim = faults % 3 === 2 ? yield* randomNode : (nodes.leaders()[0] ?? leader)
     if (faults % 2 === 0) {
       yield* nodes.kill(victim)
-      yield* nodes.advance(1500)
+      yield* nodes.advance("1500 millis")
       yield* nodes.start(victim)
     } else {
       nodes.network.isolate(victim)
-      yield* nodes.advance(1500)
+      yield* nodes.advance("1500 millis")
       nodes.network.heal()
     }
     faults += 1
@@ -192,28 +209,17 @@ describe.each(["their own address", "the shared address", "no address"] as const
           `calls through ${way} are linearizable under faults, and applied once (${seed})`,
           advertises,
           function* (world) {
-            const { clientThrough, follower, nodes, other, randomNode } = world
-            const clients = yield* Effect.forEach([follower, other, follower], (tunnelEnd) =>
+            const { clientThrough, follower, nodes, otherFollower, randomNode } = world
+            const clients = yield* Effect.forEach([follower, otherFollower, follower], (tunnelEnd) =>
               clientThrough(way === "a tunnel" ? Effect.succeed(tunnelEnd) : randomNode)
             )
             const firstRevision = yield* nodes.drive(clients[0]!.put("a", value))
 
-            // Two callers share each client. Each caller puts and gets in turn, and records its calls.
-            const recorder = yield* Linearizability.makeRecorder<Operation, number>()
-            const callers = yield* Effect.forEach([...clients, ...clients], (kv, client) => {
-              const calls: Record<Operation, Effect.Effect<number, KvError>> = {
-                put: kv.put("a", value),
-                get: Effect.map(kv.get("a"), (entry) => Option.getOrThrow(entry).revision)
-              }
-              const call = (input: Operation) =>
-                Effect.delay(
-                  recorder.record(calls[input], { client, input, output: Number, didNotHappen: () => false }),
-                  50
-                )
-              return Effect.forkChild(
-                Effect.replicateEffect(Effect.andThen(call("put"), call("get")), roundsPerCaller)
-              )
-            })
+            // Two callers share each client.
+            const recorder = yield* makeRecorder()
+            const callers = yield* Effect.forEach([...clients, ...clients], (kv, callerId) =>
+              Effect.forkChild(putAndGetInTurn(kv, recorder, callerId))
+            )
 
             const isAnyCallerRunning = () => callers.some((caller) => caller.pollUnsafe() === undefined)
             const faults = yield* causeFaultsWhile(world, isAnyCallerRunning)
@@ -233,8 +239,8 @@ describe.each(["their own address", "the shared address", "no address"] as const
         test(
           `a lock through ${way} survives when the leader is ${fault}`,
           advertises,
-          function* ({ randomNode, leader, nodes, other, clientThrough }) {
-            const kv = yield* clientThrough(way === "a tunnel" ? Effect.succeed(other) : randomNode)
+          function* ({ randomNode, leader, nodes, otherFollower, clientThrough }) {
+            const kv = yield* clientThrough(way === "a tunnel" ? Effect.succeed(otherFollower) : randomNode)
             // The task takes three times the lock's default TTL, so the lease must be renewed under the next
             // leader.
             const locked = Lock.withLock("l")(() => Effect.as(Effect.sleep("30 seconds"), "held"))
@@ -252,10 +258,10 @@ describe.each(["their own address", "the shared address", "no address"] as const
       advertises,
       function* ({ dials, follower, clientThrough, writeFor }) {
         const kv = yield* clientThrough(Effect.succeed(follower))
-        yield* writeFor(kv, 1)
+        yield* writeFor(kv, { seconds: 1 })
         // The first second was for connecting. From now on, a write takes only a few messages of at most 15
         // ms each.
-        expect(yield* writeFor(kv, 60)).toBeLessThan(100)
+        expect((yield* writeFor(kv, { seconds: 60 })).slowestMillis).toBeLessThan(100)
         // The pause between two dials of the search doubles each time.
         expect(dials.length).toBeLessThan(10)
       }
@@ -264,24 +270,24 @@ describe.each(["their own address", "the shared address", "no address"] as const
     test(
       "the client moves to another node when its node is cut off from the leader",
       advertises,
-      function* ({ follower, nodes, other, clientThrough, writeFor }) {
+      function* ({ follower, nodes, otherFollower, clientThrough, writeFor }) {
         let nodeBehindEntry = follower
         const kv = yield* clientThrough(Effect.sync(() => nodeBehindEntry))
-        yield* writeFor(kv, 1)
+        yield* writeFor(kv, { seconds: 1 })
 
         // Cut the client's node off from its peers, while the client keeps writing. The next dial reaches a
         // healthy node.
         nodes.network.isolate(follower)
-        nodeBehindEntry = other
-        expect(yield* writeFor(kv, 1)).toBeLessThan(1000)
+        nodeBehindEntry = otherFollower
+        expect((yield* writeFor(kv, { seconds: 1 })).slowestMillis).toBeLessThan(1000)
         nodes.network.heal()
-        yield* nodes.advance(1000)
+        yield* nodes.advance("1000 millis")
 
         // Do the same to the second node, but let it lose its leader while the client is idle.
-        nodes.network.isolate(other)
+        nodes.network.isolate(otherFollower)
         nodeBehindEntry = follower
-        yield* nodes.advance(1500)
-        expect(yield* writeFor(kv, 1)).toBeLessThan(1000)
+        yield* nodes.advance("1500 millis")
+        expect((yield* writeFor(kv, { seconds: 1 })).slowestMillis).toBeLessThan(1000)
       }
     )
   }
@@ -293,37 +299,37 @@ describe.each(["their own address", "no address"] as const)(
     test(
       "it writes directly to the leader, even after a failover in the middle of many calls",
       advertises,
-      function* ({ connect, follower, isForwarded, leader, nodes, other, writeFor }) {
-        const kv = yield* connect([other, follower, leader], Effect.succeed)
-        expect(yield* isForwarded(kv)).toBe(false)
+      function* ({ connect, follower, writesAreForwarded, leader, nodes, otherFollower, writeFor }) {
+        const kv = yield* connect([otherFollower, follower, leader], Effect.succeed)
+        expect(yield* writesAreForwarded(kv)).toBe(false)
 
         // Start 100 writes, 3 ms apart, and kill the leader in the middle of them.
         const calls = Array.from({ length: 100 }, (_, index) => Effect.delay(kv.put("a", value), 3 * index))
         const writing = yield* Effect.forkChild(Effect.all(calls, { concurrency: "unbounded" }))
-        yield* nodes.advance(30)
+        yield* nodes.advance("30 millis")
         yield* nodes.kill(leader)
         yield* nodes.drive(Fiber.join(writing))
 
         // A second later, the client has found the new leader.
-        yield* writeFor(kv, 1)
-        expect(yield* isForwarded(kv)).toBe(false)
+        yield* writeFor(kv, { seconds: 1 })
+        expect(yield* writesAreForwarded(kv)).toBe(false)
       }
     )
 
     test(
       "it moves to the leader after its first dials there have failed",
       advertises,
-      function* ({ connect, follower, isForwarded, leader, writeFor }) {
+      function* ({ connect, follower, writesAreForwarded, leader, writeFor }) {
         let isBlocked = true
         const kv = yield* connect([follower, leader], (endpoint) =>
           Effect.succeed(isBlocked && endpoint === leader ? "nowhere" : endpoint)
         )
-        expect(yield* isForwarded(kv)).toBe(true)
+        expect(yield* writesAreForwarded(kv)).toBe(true)
 
         isBlocked = false
         // Give the search time for several more dials.
-        yield* writeFor(kv, 15)
-        expect(yield* isForwarded(kv)).toBe(false)
+        yield* writeFor(kv, { seconds: 15 })
+        expect(yield* writesAreForwarded(kv)).toBe(false)
       }
     )
   }

@@ -26,7 +26,7 @@ const allKeys = { from: "", to: null }
 /**
  * Creates an empty state machine. `historyBytes` limits its change history, from which watches are served.
  */
-const makeNode = (historyBytes?: number) => {
+const makeNode = ({ historyBytes }: { readonly historyBytes?: number } = {}) => {
   const instance = Fixture.make(historyBytes)
   return {
     ...instance,
@@ -67,7 +67,8 @@ describe("a watch", () => {
     const nextAfterBackup = restored.watchAfter(backupRevision)
 
     const assertOnlyLostRevisionIsRefused = () => {
-      assert.strictEqual(restored.watchAfter(lostRevision)()?._tag, "Compacted")
+      const next = restored.watchAfter(lostRevision)
+      assert.strictEqual(next()?._tag, "Compacted")
       assert.strictEqual(restored.view().range({ range: allKeys, revision: lostRevision })._tag, "NoHistory")
       assert.strictEqual(restored.view().range({ range: allKeys, revision: backupRevision })._tag, "Entries")
     }
@@ -106,7 +107,7 @@ describe("a watch", () => {
   // etcd #18089 and #19179
   it("from the oldest revision of the change history misses no change, not even a deletion", () => {
     // Put and delete a key in turn, until the small change history has dropped the oldest changes.
-    const node = makeNode(4000)
+    const node = makeNode({ historyBytes: 4000 })
     const lastRevision = 200
     for (let revision = 1; revision <= lastRevision; revision++)
       if (revision % 2 === 1) node.putAt(revision)
@@ -115,7 +116,8 @@ describe("a watch", () => {
     // Watch from every revision. Each watch is either refused, or begins with the very next change.
     let refusedWatches = 0
     for (let after = 0; after < lastRevision; after++) {
-      const item = node.watchAfter(after)()
+      const next = node.watchAfter(after)
+      const item = next()
       if (item?._tag === "Compacted") {
         assert.isAbove(item.oldest, after)
         refusedWatches += 1
@@ -131,8 +133,8 @@ describe("a lease", () => {
   // etcd #6102 and #6093
   it("that ends deletes only the keys that still belong to it, even after a restore", () => {
     const node = makeNode()
-    for (const revision of [1, 2])
-      node.applyAt(revision, { _tag: "LeaseGrant", id: BigInt(revision), ttlMillis: 1000 })
+    node.applyAt(1, { _tag: "LeaseGrant", id: 1n, ttlMillis: 1000 })
+    node.applyAt(2, { _tag: "LeaseGrant", id: 2n, ttlMillis: 1000 })
 
     // All three keys begin with lease 1. Then "moves" goes to lease 2, and "leaves" is rewritten without a
     // lease.

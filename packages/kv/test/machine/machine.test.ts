@@ -2,8 +2,8 @@
  * Tests the key-value store's state machine without a node: its replies to writes, its revisions, its
  * snapshots, and its _digest_, a checksum of the state that nodes compare to detect that they have diverged.
  *
- * `Fixture.make` creates an empty instance, to which a test applies commands by hand. `metaAt(position)`
- * places a command at the log index `position + 1`. A _revision_ is the log index of a write.
+ * `Fixture.make` creates an empty instance, to which a test applies commands by hand. `atIndex` gives a
+ * command its log index. A _revision_ is the log index of a write.
  *
  * A snapshot is a sequence of _chunks_. It has a header, a preamble with the quota, users and leases, a
  * _record_ for each key with its value and revisions, and then all keys again in sorted order.
@@ -31,6 +31,12 @@ const bytes = (text: string) => new TextEncoder().encode(text)
 /** The `meta` of the command at this log index. */
 const atIndex = (index: number) => metaAt(index - 1)
 
+/** Applies a put without a condition or a lease at the log index `index`. */
+const applyPut = (
+  instance: Instance,
+  { index, key, value }: { key: string; value: Uint8Array; index: number }
+) => instance.apply({ _tag: "Put", key, value }, atIndex(index))
+
 const valueAndRevision = (entry: ReturnType<KvState["get"]>) =>
   entry === undefined ? undefined : { value: entry.value, revision: entry.revision }
 
@@ -43,6 +49,14 @@ const restoredFrom = (chunks: Iterable<Uint8Array>): Instance => {
 
 /** Turns a counter into a byte. 251 is prime, so the pattern does not repeat in step with chunks or pages. */
 const patternByte = (counter: number) => counter % 251
+
+/** Cuts `whole` into chunks of `chunkBytes`, each with a buffer of its own. */
+const copyInChunks = (whole: Uint8Array, chunkBytes: number) => {
+  const chunks: Array<Uint8Array> = []
+  for (let start = 0; start < whole.byteLength; start += chunkBytes)
+    chunks.push(Uint8Array.from(whole.subarray(start, start + chunkBytes)))
+  return chunks
+}
 
 /** A model of the store as a plain `Map`. `apply` returns the reply that the state machine must give. */
 const makeModel = () => {
@@ -72,7 +86,7 @@ describe("writes", () => {
       const instance = Fixture.make()
       const model = makeModel()
       commands.forEach((command, position) => {
-        const meta = metaAt(position)
+        const meta = atIndex(position + 1)
         assert.deepStrictEqual(instance.apply(command, meta), model.apply(command, meta.index))
       })
       assert.strictEqual(instance.view().size, model.map.size)
@@ -132,7 +146,7 @@ describe("writes", () => {
 
   it("a put whose condition fails changes nothing, and returns the key's current revision", () => {
     const instance = Fixture.make()
-    instance.apply({ _tag: "Put", key: "a", value: bytes("first") }, atIndex(1))
+    applyPut(instance, { key: "a", value: bytes("first"), index: 1 })
     const late = { _tag: "Put", key: "a", value: bytes("late") } as const
 
     const ifAbsent = instance.apply({ ...late, condition: { _tag: "IfAbsent" } }, atIndex(2))
@@ -155,18 +169,18 @@ describe("writes", () => {
     const put: KvCommand = { _tag: "Put", key: "a", value: bytes("kept") }
     // Unlike that of a `Uint8Array`, the `slice` of a `Buffer` makes no copy.
     const payload = Buffer.from(machine.command.encode(put))
-    instance.apply(machine.command.decode(payload) as KvCommand, metaAt(0))
+    instance.apply(machine.command.decode(payload) as KvCommand, atIndex(1))
     payload.fill(0)
     assert.deepStrictEqual(instance.view().get("a")?.value, bytes("kept"))
   })
 })
 
-describe("snapshots", () => {
+describe("the chunks of a snapshot", () => {
   it("no chunk exceeds the size limit, and a value that is larger than a chunk is restored", () => {
     const instance = Fixture.make()
     const large = new Uint8Array(2 * KvSnapshot.maxChunkBytes + 17).map((_, at) => patternByte(at))
-    instance.apply({ _tag: "Put", key: "large", value: large }, metaAt(0))
-    instance.apply({ _tag: "Put", key: "small", value: bytes("x") }, metaAt(1))
+    applyPut(instance, { key: "large", value: large, index: 1 })
+    applyPut(instance, { key: "small", value: bytes("x"), index: 2 })
     const chunks = Array.from(instance.snapshot())
     assert.isAbove(chunks.length, 2)
     for (const chunk of chunks) assert.isAtMost(chunk.byteLength, KvSnapshot.maxChunkBytes)
@@ -184,16 +198,45 @@ describe("snapshots", () => {
       const value = new Uint8Array(KvSnapshot.maxChunkBytes - headerAndKeyBytes - shortfall).fill(shortfall)
       const instance = Fixture.make()
       for (const [position, key] of ["a", "b"].entries()) {
-        instance.apply({ _tag: "Put", key, value }, metaAt(position))
+        const index = position + 1
+        applyPut(instance, { key, value, index })
         const chunks = Array.from(instance.snapshot())
         for (const chunk of chunks) assert.isAtMost(chunk.byteLength, KvSnapshot.maxChunkBytes)
         const restored = restoredFrom(chunks)
-        assert.strictEqual(restored.view().size, position + 1)
-        assert.deepStrictEqual(valueAndRevision(restored.view().get(key)), { value, revision: position + 1 })
+        assert.strictEqual(restored.view().size, index)
+        assert.deepStrictEqual(valueAndRevision(restored.view().get(key)), { value, revision: index })
       }
     }
   )
 
+  // Encoding a larger state at once would block the event loop for too long.
+  it("a state is encoded at once only up to 2048 keys and 1 MiB, with the same bytes as chunk by chunk", () => {
+    /** The number of chunks that `encodeSmall` makes of such a state, or `undefined` if it declines. */
+    const chunksAtOnce = ({ keys, valueBytes }: { keys: number; valueBytes: number }) => {
+      const store = new KvStore()
+      for (let key = 0; key < keys; key++) store.put(`k${key}`, new Uint8Array(valueBytes), key + 1)
+      const noPreamble = new Uint8Array()
+      const chunks = KvSnapshot.encodeSmall(store.current, noPreamble)
+      if (chunks === undefined) return undefined
+      const chunkByChunk = Array.from(KvSnapshot.encode(store.fork(), noPreamble))
+      assert.isTrue(Buffer.concat(chunks).equals(Buffer.concat(chunkByChunk)))
+      return chunks.length
+    }
+    assert.strictEqual(chunksAtOnce({ keys: 0, valueBytes: 0 }), 1)
+
+    // The limit on keys. These take about 600 KiB, and a chunk has 256 KiB.
+    assert.strictEqual(chunksAtOnce({ keys: 2048, valueBytes: 256 }), 3)
+    assert.isUndefined(chunksAtOnce({ keys: 2049, valueBytes: 256 }))
+
+    // The limit on bytes. Eight records of 128 KiB fill four chunks, and the header and the keys need a
+    // fifth.
+    const valueBytes = 128 * 1024 - RecordFormat.headerBytes - "k0".length
+    assert.strictEqual(chunksAtOnce({ keys: 8, valueBytes }), 5)
+    assert.isUndefined(chunksAtOnce({ keys: 8, valueBytes: valueBytes + 1 }))
+  })
+})
+
+describe("reading a snapshot", () => {
   // A state of up to 2048 keys and 1 MiB is encoded at once. A larger one is encoded as its chunks are read.
   it.each([
     { what: "a small state", keys: 100, valueBytes: 100 },
@@ -201,18 +244,17 @@ describe("snapshots", () => {
     { what: "a state with many bytes", keys: 100, valueBytes: 20_000 }
   ])("a snapshot of $what does not change, however late its chunks are read", ({ keys, valueBytes }) => {
     const instance = Fixture.make()
-    const write = (key: number, position: number) =>
-      instance.apply(
-        { _tag: "Put", key: `k${key}`, value: new Uint8Array(valueBytes).fill(patternByte(position)) },
-        metaAt(position)
-      )
-    for (let key = 0; key < keys; key++) write(key, key)
+    const write = (key: number, { index }: { readonly index: number }) => {
+      const value = new Uint8Array(valueBytes).fill(patternByte(index - 1))
+      applyPut(instance, { key: `k${key}`, value, index })
+    }
+    for (let key = 0; key < keys; key++) write(key, { index: key + 1 })
     const readAtOnce = Array.from(instance.snapshot())
 
     // Take a second snapshot, but overwrite every other key and delete one before reading it.
     const unread = instance.snapshot()
-    for (let key = 0; key < keys; key += 2) write(key, keys + key)
-    instance.apply({ _tag: "Delete", key: "k1" }, metaAt(2 * keys))
+    for (let key = 0; key < keys; key += 2) write(key, { index: keys + key + 1 })
+    instance.apply({ _tag: "Delete", key: "k1" }, atIndex(2 * keys + 1))
     const readLate = Array.from(unread)
 
     assert.isTrue(Buffer.concat(readLate).equals(Buffer.concat(readAtOnce)))
@@ -225,11 +267,11 @@ describe("snapshots", () => {
     it("a snapshot is changed neither by writes while it is read, nor by writes after it is restored", () => {
       const rng = makeRng(7)
       const keys = scaled(4000, 1000)
-      let position = 0
+      let lastIndex = 0
       const write = (instance: Instance, key: number) => {
-        const value = new Uint8Array(1000).fill(patternByte(position))
-        instance.apply({ _tag: "Put", key: `k${key}`, value }, metaAt(position))
-        position += 1
+        const value = new Uint8Array(1000).fill(patternByte(lastIndex))
+        lastIndex += 1
+        applyPut(instance, { key: `k${key}`, value, index: lastIndex })
       }
       const instance = Fixture.make()
       for (let key = 0; key < keys; key++) write(instance, key)
@@ -248,9 +290,7 @@ describe("snapshots", () => {
       // size of the pages that the store allocates and reuses itself (`RecordHeap.ts`), so that they look
       // alike.
       const pageBytes = 64 * 1024
-      const chunks = Array.from({ length: Math.ceil(expected.byteLength / pageBytes) }, (_, at) =>
-        Uint8Array.from(expected.subarray(at * pageBytes, (at + 1) * pageBytes))
-      )
+      const chunks = copyInChunks(expected, pageBytes)
       const restored = restoredFrom(chunks)
       for (let writes = 0; writes < 10 * keys; writes++) write(restored, writes % keys)
       assert.isTrue(Buffer.concat(chunks).equals(expected))
@@ -260,41 +300,15 @@ describe("snapshots", () => {
     // With more than 2048 keys, the chunks are encoded as they are read, and the store then reuses the
     // memory.
     const instance = Fixture.make()
-    for (let key = 0; key < 3000; key++) {
-      const command = { _tag: "Put", key: `k${key}`, value: new Uint8Array(8) } as const
-      instance.apply(command, metaAt(key))
-    }
+    for (let key = 0; key < 3000; key++)
+      applyPut(instance, { key: `k${key}`, value: new Uint8Array(8), index: key + 1 })
     const taken = instance.snapshot()
     assert.isNotEmpty(Array.from(taken))
     assert.throws(() => Array.from(taken), "A snapshot can be read only once")
   })
+})
 
-  // Encoding a larger state at once would block the event loop for too long.
-  it("a state is encoded at once only up to 2048 keys and 1 MiB, with the same bytes as chunk by chunk", () => {
-    /** The number of chunks that `encodeSmall` makes of such a state, or `undefined` if it declines. */
-    const chunksAtOnce = (keys: number, valueBytes: number) => {
-      const store = new KvStore()
-      for (let key = 0; key < keys; key++) store.put(`k${key}`, new Uint8Array(valueBytes), key + 1)
-      const noPreamble = new Uint8Array()
-      const chunks = KvSnapshot.encodeSmall(store.current, noPreamble)
-      if (chunks === undefined) return undefined
-      const chunkByChunk = Array.from(KvSnapshot.encode(store.fork(), noPreamble))
-      assert.isTrue(Buffer.concat(chunks).equals(Buffer.concat(chunkByChunk)))
-      return chunks.length
-    }
-    assert.strictEqual(chunksAtOnce(0, 0), 1)
-
-    // The limit on keys. These take about 600 KiB, and a chunk has 256 KiB.
-    assert.strictEqual(chunksAtOnce(2048, 256), 3)
-    assert.isUndefined(chunksAtOnce(2049, 256))
-
-    // The limit on bytes. Eight records of 128 KiB fill four chunks, and the header and the keys need a
-    // fifth.
-    const valueBytes = 128 * 1024 - RecordFormat.headerBytes - "k0".length
-    assert.strictEqual(chunksAtOnce(8, valueBytes), 5)
-    assert.isUndefined(chunksAtOnce(8, valueBytes + 1))
-  })
-
+describe("restoring a snapshot", () => {
   describe("a snapshot with the keys a and b", () => {
     // The offsets in this snapshot. Its header and its preamble take 24 bytes each, and its values are empty.
     const recordBytes = RecordFormat.headerBytes + "a".length
@@ -304,8 +318,8 @@ describe("snapshots", () => {
 
     const validSnapshot = () => {
       const original = Fixture.make()
-      for (const [position, key] of ["a", "b"].entries())
-        original.apply({ _tag: "Put", key, value: bytes("") }, metaAt(position))
+      applyPut(original, { key: "a", value: bytes(""), index: 1 })
+      applyPut(original, { key: "b", value: bytes(""), index: 2 })
       return Buffer.concat(Array.from(original.snapshot()))
     }
     const assertRefused = (chunks: ReadonlyArray<Uint8Array>, reason: RegExp) =>
@@ -356,10 +370,10 @@ describe("snapshots", () => {
 
   it("a snapshot that is truncated or has additional bytes is refused, and the state does not change", () => {
     const original = Fixture.make()
-    original.apply({ _tag: "Put", key: "a", value: bytes("value") }, metaAt(0))
+    applyPut(original, { key: "a", value: bytes("value"), index: 1 })
     const whole = Array.from(original.snapshot())[0]!
     const instance = Fixture.make()
-    instance.apply({ _tag: "Put", key: "own", value: bytes("mine") }, metaAt(0))
+    applyPut(instance, { key: "own", value: bytes("mine"), index: 1 })
 
     // Truncated at each byte.
     for (let length = 0; length < whole.byteLength; length++) {
@@ -395,28 +409,38 @@ describe("the digest", () => {
   }
   const digestOf = (instance: Instance) => finishDigest(instance.digest())
 
-  it("depends only on the contents that the store has when the computation begins", () => {
-    const put = (instance: Instance, key: number, position: number, value = `${position}`) =>
-      instance.apply({ _tag: "Put", key: `key ${key}`, value: bytes(value) }, metaAt(position))
+  /** Writes a key at the log index `index`. By default, each write has another value. */
+  const put = (
+    instance: Instance,
+    { index, key, text = `${index - 1}` }: { key: number; index: number; text?: string }
+  ) => applyPut(instance, { key: `key ${key}`, value: bytes(text), index })
 
-    // The original writes 5000 keys in a scattered order, most of them twice, and deletes 4000 again. A
-    // restored instance has the same contents, but not the memory layout that those commands have left
-    // behind.
+  /** Two instances with the same contents, but with different layouts in memory. */
+  const makeEqualInstances = () => {
+    // The original writes 5000 keys in a scattered order, most of them twice, and deletes 4000 again. The
+    // restored instance lacks the gaps that those commands have left behind.
     const original = Fixture.make()
-    for (let position = 1; position <= 9000; position++) put(original, (position * 7) % 5000, position)
+    const writes = 9000
+    for (let count = 1; count <= writes; count++) put(original, { key: (count * 7) % 5000, index: count + 1 })
+    const firstDeletionIndex = writes + 2
     for (let key = 0; key < 4000; key++)
-      original.apply({ _tag: "Delete", key: `key ${key}` }, metaAt(9001 + key))
+      original.apply({ _tag: "Delete", key: `key ${key}` }, atIndex(firstDeletionIndex + key))
     const restored = restoredFrom(original.snapshot())
 
-    // After the same further writes, which create some keys and overwrite others, their digests are equal.
+    // Both get the same further writes, which create some keys and overwrite others.
     for (const instance of [original, restored])
-      for (let position = 20_000; position < 23_000; position++) put(instance, position % 4500, position)
+      for (let count = 20_000; count < 23_000; count++) put(instance, { key: count % 4500, index: count + 1 })
+    return { original, restored }
+  }
+
+  it("depends only on the contents that the store has when the computation begins", () => {
+    const { original, restored } = makeEqualInstances()
     assert.strictEqual(digestOf(original), digestOf(restored))
 
     // One more write changes the digest, but not the result of a computation that began before it.
     const digestBeforeWrite = digestOf(original)
     const begunBeforeWrite = original.digest()
-    put(original, 1, 30_000, "another value")
+    put(original, { key: 1, index: 30_001, text: "another value" })
     assert.notStrictEqual(digestOf(original), digestOf(restored))
     assert.strictEqual(finishDigest(begunBeforeWrite), digestBeforeWrite)
   })

@@ -22,25 +22,30 @@ const MiB = 1024 * 1024
 const allKeys = { from: "", to: null }
 const readAll = { _tag: "Range", range: allKeys } as const
 
-const put = (key: string, valueBytes = 1): TxnCommand.Operation => ({
+const put = (
+  key: string,
+  { lease = null, valueBytes = 1 }: { lease?: bigint | null; valueBytes?: number } = {}
+): TxnCommand.Operation => ({
   _tag: "Put",
   key,
   value: new Uint8Array(valueBytes),
-  lease: null,
+  lease,
   previous: false
 })
 
-/** Deletes the keys from `from` up to but excluding `to`. By default, that is only the key `from`. */
-const remove = (from: string, to: string | null = `${from}\0`): TxnCommand.Operation => ({
+/** Deletes the keys from `from` up to but excluding `to`. */
+const removeRange = (from: string, to: string | null): TxnCommand.Operation => ({
   _tag: "Delete",
   range: { from, to },
   previous: false
 })
 
-/** A transaction without comparisons, which therefore runs `then`. */
+const remove = (key: string) => removeRange(key, `${key}\0`)
+
+/** A transaction without comparisons, which therefore runs `then`. `otherwise` is its `else` branch. */
 const txn = (
   then: ReadonlyArray<TxnCommand.Operation>,
-  otherwise: ReadonlyArray<TxnCommand.Operation> = []
+  { otherwise = [] }: { readonly otherwise?: ReadonlyArray<TxnCommand.Operation> } = {}
 ): TxnCommand.TxnOperation => ({ _tag: "Txn", if: [], then, else: otherwise })
 
 /**
@@ -62,44 +67,54 @@ describe("before it reaches the log, a transaction", () => {
 
   // A branch may have 128 operations. A nested transaction gets that limit minus the length of its parent's
   // longest branch, which leaves 126 in the cases with `puts(2)`.
-  it.each([
-    ["has more than 128 operations", txn(puts(129)), "TooManyOperations"],
-    [
-      "nests one with more operations than it leaves unused",
-      txn([txn(puts(127))], puts(2)),
-      "TooManyOperations"
-    ],
-    [
-      "has more than 1,024 operations, including nested ones",
-      txn(Array.from({ length: 32 }, () => txn(puts(32)))),
-      "TooManyOperations"
-    ],
-    ["is nested 9 deep", nested(9), "TooManyOperations"],
-    ["writes a key twice", txn([put("a"), put("a")]), "DuplicateKey"],
-    ["writes a key and deletes it", txn([put("a"), remove("a")]), "DuplicateKey"],
-    ["deletes a range and writes a key in it", txn([remove("a", "c"), put("b")]), "DuplicateKey"],
-    [
-      "writes a key, and then nests one that may write it",
-      txn([put("a"), txn([], [put("a")])]),
-      "DuplicateKey"
-    ],
-    [
-      "nests one that may write a key, and then writes it",
-      txn([txn([], [put("a")]), put("a")]),
-      "DuplicateKey"
-    ]
-  ] as const)("is refused if it %s", (_, transaction, problem) => {
-    assert.strictEqual(TxnValidation.validate(transaction)?._tag, problem)
-    assert.throws(() => Fixture.machine.command.encode(transaction))
-  })
+  const refused = [
+    { what: "has more than 128 operations", transaction: txn(puts(129)), problem: "TooManyOperations" },
+    {
+      what: "nests one with more operations than it leaves unused",
+      transaction: txn([txn(puts(127))], { otherwise: puts(2) }),
+      problem: "TooManyOperations"
+    },
+    {
+      what: "has more than 1,024 operations, including nested ones",
+      transaction: txn(Array.from({ length: 32 }, () => txn(puts(32)))),
+      problem: "TooManyOperations"
+    },
+    { what: "is nested 9 deep", transaction: nested(9), problem: "TooManyOperations" },
+    { what: "writes a key twice", transaction: txn([put("a"), put("a")]), problem: "DuplicateKey" },
+    {
+      what: "writes a key and deletes it",
+      transaction: txn([put("a"), remove("a")]),
+      problem: "DuplicateKey"
+    },
+    {
+      what: "deletes a range and writes a key in it",
+      transaction: txn([removeRange("a", "c"), put("b")]),
+      problem: "DuplicateKey"
+    },
+    {
+      what: "writes a key, and then nests one that may write it",
+      transaction: txn([put("a"), txn([], { otherwise: [put("a")] })]),
+      problem: "DuplicateKey"
+    },
+    {
+      what: "nests one that may write a key, and then writes it",
+      transaction: txn([txn([], { otherwise: [put("a")] }), put("a")]),
+      problem: "DuplicateKey"
+    }
+  ]
+  for (const { problem, transaction, what } of refused)
+    it(`is refused if it ${what}`, () => {
+      assert.strictEqual(TxnValidation.validate(transaction)?._tag, problem)
+      assert.throws(() => Fixture.machine.command.encode(transaction))
+    })
 
   it.each([
-    ["nests one with as many operations as it leaves unused", txn([txn(puts(126))], puts(2))],
-    ["has 128 operations in each branch", txn(puts(128), puts(128))],
+    ["nests one with as many operations as it leaves unused", txn([txn(puts(126))], { otherwise: puts(2) })],
+    ["has 128 operations in each branch", txn(puts(128), { otherwise: puts(128) })],
     ["is nested 8 deep", nested(8)],
-    ["deletes a key twice", txn([remove("a", "c"), remove("b")])],
-    ["writes the same key in both branches", txn([put("a")], [put("a")])],
-    ["nests one that writes the same key in both branches", txn([txn([put("a")], [put("a")])])]
+    ["deletes a key twice", txn([removeRange("a", "c"), remove("b")])],
+    ["writes the same key in both branches", txn([put("a")], { otherwise: [put("a")] })],
+    ["nests one that writes the same key in both branches", txn([txn([put("a")], { otherwise: [put("a")] })])]
   ] as const)("is accepted if it %s", (_, transaction) => {
     assert.isUndefined(TxnValidation.validate(transaction))
     assert.doesNotThrow(() => Fixture.machine.command.encode(transaction))
@@ -109,11 +124,14 @@ describe("before it reaches the log, a transaction", () => {
 describe("when it is applied, a transaction is refused and changes nothing", () => {
   it("if it deletes more than 20,000 keys", () => {
     const { apply, view } = storeOf({ keys: 20_001 })
-    assert.deepStrictEqual(apply(txn([put("a"), remove("k", "l")])), { _tag: "RangeTooLarge", count: 20_001 })
+    assert.deepStrictEqual(apply(txn([put("a"), removeRange("k", "l")])), {
+      _tag: "RangeTooLarge",
+      count: 20_001
+    })
     assert.strictEqual(view.size, 20_001)
 
     // Without the first key, the range is exactly at the limit.
-    assert.strictEqual(apply(txn([remove("k100001", "l")]))._tag, "Done")
+    assert.strictEqual(apply(txn([removeRange("k100001", "l")]))._tag, "Done")
     assert.strictEqual(view.size, 1)
   })
 
@@ -122,7 +140,7 @@ describe("when it is applied, a transaction is refused and changes nothing", () 
     /** Applies a transaction that compares the version of each key from `from` on with 0. */
     const compareVersions = (from: string, relation: ">" | "=") =>
       apply({
-        ...txn([put("a")], [put("b")]),
+        ...txn([put("a")], { otherwise: [put("b")] }),
         if: [{ range: { from, to: null }, field: "version", relation, to: 0 }]
       })
     assert.deepStrictEqual(compareVersions("", ">"), { _tag: "RangeTooLarge", count: 20_001 })
@@ -147,11 +165,11 @@ describe("when it is applied, a transaction is refused and changes nothing", () 
   it("if its own put brings a range that it reads with `complete` above 12 MiB", () => {
     const { apply, view } = storeOf({ keys: 11, valueBytes: MiB })
     const readComplete = { ...readAll, complete: true } as const
-    assert.strictEqual(apply(txn([put("a", MiB), readComplete]))._tag, "ResultTooLarge")
+    assert.strictEqual(apply(txn([put("a", { valueBytes: MiB }), readComplete]))._tag, "ResultTooLarge")
     assert.strictEqual(view.size, 11)
 
     // The range fits if the transaction also deletes a key before it reads.
-    const { results } = apply(txn([put("a", MiB), remove("k100000"), readComplete]))
+    const { results } = apply(txn([put("a", { valueBytes: MiB }), remove("k100000"), readComplete]))
       .value as TxnCommand.TxnDone
     assert.deepInclude(results[2], { count: 11, more: false, next: null })
   })
@@ -181,7 +199,7 @@ describe("when it is applied, a transaction is refused and changes nothing", () 
 
   it("if one of its puts names a lease that does not exist", () => {
     const { apply, view } = storeOf({ keys: 1 })
-    const leased = { ...put("b"), lease: 7n } as TxnCommand.Operation
+    const leased = put("b", { lease: 7n })
     assert.deepStrictEqual(apply(txn([put("a"), leased])), { _tag: "LeaseNotFound", lease: 7n })
     assert.strictEqual(view.size, 1)
   })
@@ -202,27 +220,28 @@ describe("when it is applied, a transaction is refused and changes nothing", () 
     }
 
     // Almost fill the store.
-    for (let key = 0; key < 19; key++) assert.strictEqual(outcomeOf(put(`k${key}`, 1000)), "Done")
+    for (let key = 0; key < 19; key++)
+      assert.strictEqual(outcomeOf(put(`k${key}`, { valueBytes: 1000 })), "Done")
 
     // A new key needs space for its whole record: a header of 38 bytes, 2 bytes for "é", and the value.
     const fittingValueBytes = quotaBytes - usedBytes() - 38 - 2
-    assertOverQuota(put("é", fittingValueBytes + 1))
-    assert.strictEqual(outcomeOf(put("é", fittingValueBytes - 1)), "Done")
+    assertOverQuota(put("é", { valueBytes: fittingValueBytes + 1 }))
+    assert.strictEqual(outcomeOf(put("é", { valueBytes: fittingValueBytes - 1 })), "Done")
 
     // One byte is free now. An existing key needs space only for the growth of its value.
-    assertOverQuota(put("k1", 1002))
-    assert.strictEqual(outcomeOf(put("k1", 1001)), "Done")
+    assertOverQuota(put("k1", { valueBytes: 1002 }))
+    assert.strictEqual(outcomeOf(put("k1", { valueBytes: 1001 })), "Done")
     assert.strictEqual(usedBytes(), quotaBytes)
 
     // A store that is over its quota still accepts puts that add no bytes in total.
     store.quotaBytes = 19_000
-    assert.strictEqual(outcomeOf(put("k1", 1002), put("k2", 999)), "Done")
+    assert.strictEqual(outcomeOf(put("k1", { valueBytes: 1002 }), put("k2", { valueBytes: 999 })), "Done")
 
     // A deletion frees no space for its own transaction. Every release must decide that in the same way, or
     // the nodes of a cluster would diverge during an upgrade.
-    assertOverQuota(remove("k3"), remove("k4"), put("new", 50))
+    assertOverQuota(remove("k3"), remove("k4"), put("new", { valueBytes: 50 }))
     assert.strictEqual(outcomeOf(remove("k3"), remove("k4")), "Done")
-    assert.strictEqual(outcomeOf(put("new", 1000)), "Done")
+    assert.strictEqual(outcomeOf(put("new", { valueBytes: 1000 })), "Done")
   })
 })
 
@@ -237,8 +256,7 @@ describe("the answer", () => {
   it("to a range read has at most 10,000 entries, and says where the rest begins", () => {
     const { view } = storeOf({ keys: 10_001 })
     const answer = view.range({ range: allKeys, limit: 20_000 })
-    assert.isTrue(answer._tag === "Entries")
-    if (answer._tag !== "Entries") return
+    if (answer._tag !== "Entries") assert.fail(`the read was refused with ${answer._tag}`)
     assert.strictEqual(RangeRequest.entriesOf(answer.records).length, 10_000)
     assert.strictEqual(answer.count, 10_001)
     // The rest begins right after the last key that was returned.
@@ -263,8 +281,7 @@ describe("the answer", () => {
   it("to a range read has its first entry even if that is larger than 4 MiB", () => {
     const { view } = storeOf({ keys: 1, valueBytes: 5 * MiB })
     const answer = view.range({ range: allKeys })
-    assert.isTrue(answer._tag === "Entries")
-    if (answer._tag !== "Entries") return
+    if (answer._tag !== "Entries") assert.fail(`the read was refused with ${answer._tag}`)
     assert.isNull(answer.next)
     assert.isAbove(answer.records.byteLength, 5_000_000)
   })
@@ -277,20 +294,21 @@ describe("a long key counts once for each 512 characters towards the limit of 20
   /** This revision is after all writes of `storeWithLongKeys`. */
   const revision = 3000
   const ttlMillis = 1000
+  const grantedAtMillis = 0
 
   /** A store with the lease 1 and `count` long keys, which are attached to `lease`. */
-  const storeWithLongKeys = (count: number, lease: bigint | null = null) => {
+  const storeWithLongKeys = (count: number, { lease = null }: { lease?: bigint | null } = {}) => {
     const store = new KvStore()
-    store.leases.grant(1n, ttlMillis, 0)
+    store.leases.grant(1n, ttlMillis, grantedAtMillis)
     for (let at = 0; at < count; at++) store.put(longKey(at), new Uint8Array(), at + 1, lease)
     return store
   }
 
   it.each<[string, TxnCommand.Txn]>([
-    ["deletes", txn([remove("", null)])],
+    ["deletes", txn([removeRange("", null)])],
     ["compares", { ...txn([]), if: [{ range: allKeys, field: "version", relation: ">", to: 0 }] }],
     ["sorts", txn([{ ...readAll, sortBy: "version", limit: 1 }])]
-  ])("that a transaction %s", (_, transaction) => {
+  ])("when a transaction %s it", (_, transaction) => {
     const atLimit = storeWithLongKeys(longKeysAtLimit)
     assert.notInstanceOf(TxnApply.apply(atLimit, transaction, revision), Error)
 
@@ -299,15 +317,13 @@ describe("a long key counts once for each 512 characters towards the limit of 20
     assert.strictEqual(overLimit.current.size, longKeysAtLimit + 1)
   })
 
-  it("that a lease can have, and that one expiry of leases deletes", () => {
-    const store = storeWithLongKeys(longKeysAtLimit, 1n)
-    const attachOneMore = txn([
-      { _tag: "Put", key: "one more", value: new Uint8Array(), lease: 1n, previous: false }
-    ])
+  it("when it is attached to a lease, and when an expiry of leases deletes it", () => {
+    const store = storeWithLongKeys(longKeysAtLimit, { lease: 1n })
+    const attachOneMore = txn([put("one more", { valueBytes: 0, lease: 1n })])
     assert.propertyVal(TxnApply.apply(store, attachOneMore, revision), "_tag", "LeaseFull")
 
     // `ended` returns the leases for one expiry. Next to the full lease, it has no room for a second one.
-    store.leases.grant(2n, ttlMillis, 0)
+    store.leases.grant(2n, ttlMillis, grantedAtMillis)
     store.put("short", new Uint8Array(), revision + 1, 2n)
     const longAfterTtl = { timestampMillis: 1e6, termStartMillis: 0, uptimeMillis: 1e6 }
     assert.lengthOf(store.leases.ended(longAfterTtl), 1)

@@ -18,6 +18,8 @@ import { KeyProbe } from "../../src/internal/store/KvKey.ts"
 import { KvStore } from "../../src/internal/store/KvStore.ts"
 import * as RecordFormat from "../../src/internal/store/RecordFormat.ts"
 import type { Records } from "../../src/internal/store/Records.ts"
+// `heldBytes` is the memory of a store's pages, `recordsOf` lists its live records, and `newEntry` is the
+// entry of a key that was written once.
 import { newEntry, heldBytes, recordsOf } from "../support/Records.ts"
 
 const pageBytes = 64 * 1024
@@ -39,10 +41,19 @@ const maxHeldBytes = (liveBytes: number) => 2 * liveBytes + 16 * pageBytes
 const valueOf = (bytes: number, revision: number) => new Uint8Array(bytes).fill(revision % 251)
 
 /** Puts a value, and then overwrites the array, so that the tests fail if the store has not copied it. */
-const put = (store: KvStore, key: string, revision: number, bytes = valueBytes): void => {
+const put = (
+  store: KvStore,
+  key: string,
+  { bytes = valueBytes, revision }: { revision: number; bytes?: number }
+): void => {
   const value = valueOf(bytes, revision)
   store.put(key, value, revision)
   value.fill(0xee)
+}
+
+/** Fills pages with records that are not live, by writing the key "hot" again and again. */
+const overwriteHotKey = (store: KvStore, { times }: { readonly times: number }): void => {
+  for (let revision = 0; revision < times; revision++) put(store, "hot", { revision })
 }
 
 /** The buffer of the page that holds a key's record. Unlike `get`, this does not pin the page. */
@@ -53,13 +64,13 @@ const bufferOf = (store: KvStore, key: string): ArrayBufferLike =>
 const assertSameBytes = (actual: Uint8Array | undefined, expected: Uint8Array, message: string): void =>
   assert.isTrue(actual !== undefined && Buffer.compare(actual, expected) === 0, message)
 
-describe("RecordHeap", () => {
+describe("putting and getting records", () => {
   it("returns the values that were put, from empty ones to those that are larger than a page", () => {
     const store = new KvStore()
     const count = scaled(6000)
     const sizes = [0, 1, 255, 4096, 8192, 70_000]
     const bytesOf = (i: number) => sizes[i % sizes.length]!
-    for (let i = 0; i < count; i++) put(store, `k${i}`, i, bytesOf(i))
+    for (let i = 0; i < count; i++) put(store, `k${i}`, { revision: i, bytes: bytesOf(i) })
 
     assert.strictEqual(store.current.size, count)
     for (let i = 0; i < count; i++) {
@@ -78,7 +89,7 @@ describe("RecordHeap", () => {
     const nextRevision = keys.length + 1
     const storeWithKeys = () => {
       const store = new KvStore()
-      for (const [at, key] of keys.entries()) put(store, key, at + 1)
+      for (const [at, key] of keys.entries()) put(store, key, { revision: at + 1 })
       return store
     }
 
@@ -98,17 +109,19 @@ describe("RecordHeap", () => {
 
     it("refuses to put an invalid key", () => {
       const store = storeWithKeys()
-      assert.throws(() => put(store, loneSurrogate, nextRevision), "invalid key")
+      assert.throws(() => put(store, loneSurrogate, { revision: nextRevision }), "invalid key")
       assert.strictEqual(store.current.size, keys.length)
     })
   })
+})
 
+describe("the use of memory", () => {
   it("moves no record and wastes little memory if no key is overwritten", () => {
     const store = new KvStore()
     const count = 6000
-    put(store, "k0", 0)
+    put(store, "k0", { revision: 0 })
     const firstBuffer = bufferOf(store, "k0")
-    for (let i = 1; i < count; i++) put(store, `k${i}`, i)
+    for (let i = 1; i < count; i++) put(store, `k${i}`, { revision: i })
 
     assert.strictEqual(bufferOf(store, "k0"), firstBuffer)
     // The 2 % allow for the unused end of each page, and the 10 pages for those that are not yet full.
@@ -117,17 +130,18 @@ describe("RecordHeap", () => {
 
   it("moves the only live record out of a page when that page leaves the nursery", () => {
     const store = new KvStore()
-    put(store, "old", 7)
+    const revision = 7
+    put(store, "old", { revision })
     const firstBuffer = bufferOf(store, "old")
 
-    // These writes still fit into the nursery.
-    for (let i = 0; i < 430; i++) put(store, "hot", i)
+    // These writes still fit into the nursery, which holds 488 records.
+    overwriteHotKey(store, { times: 430 })
     assert.strictEqual(bufferOf(store, "old"), firstBuffer)
 
     // These push the first page out of it.
-    for (let i = 0; i < 200; i++) put(store, "hot", i)
+    overwriteHotKey(store, { times: 200 })
     assert.notStrictEqual(bufferOf(store, "old"), firstBuffer)
-    assert.deepStrictEqual(store.current.get("old"), newEntry("old", valueOf(valueBytes, 7), 7))
+    assert.deepStrictEqual(store.current.get("old"), newEntry("old", valueOf(valueBytes, revision), revision))
   })
 
   it("reuses a page without live records, unless a read has pinned it", () => {
@@ -136,7 +150,7 @@ describe("RecordHeap", () => {
     const countBuffers = ({ readsEachValue }: { readonly readsEachValue: boolean }) => {
       const buffers = new Set<ArrayBufferLike>()
       for (let i = 0; i < 2400; i++) {
-        put(store, "hot", i)
+        put(store, "hot", { revision: i })
         if (readsEachValue) store.current.get("hot")
         buffers.add(bufferOf(store, "hot"))
       }
@@ -158,13 +172,16 @@ describe("RecordHeap", () => {
       let forkToEnd: Records | undefined
       for (let i = 0; i < scaled(20_000, 5000); i++) {
         const key = `k${i % 1000}`
-        put(store, key, i)
+        put(store, key, { revision: i })
         buffers.add(bufferOf(store, key))
-        if (i % forkInterval === forkInterval / 2 && forkToEnd !== undefined) store.endFork(forkToEnd)
-        if (forks === "None" || i % forkInterval > 0) continue
-        const fork = store.fork()
-        if (forks === "EndedAtOnce") store.endFork(fork)
-        if (forks === "EndedLater") forkToEnd = fork
+        const isHalfwayToNextFork = i % forkInterval === forkInterval / 2
+        if (isHalfwayToNextFork && forkToEnd !== undefined) store.endFork(forkToEnd)
+        const isForkDue = forks !== "None" && i % forkInterval === 0
+        if (isForkDue) {
+          const fork = store.fork()
+          if (forks === "EndedAtOnce") store.endFork(fork)
+          if (forks === "EndedLater") forkToEnd = fork
+        }
       }
       return buffers.size
     }
@@ -194,7 +211,7 @@ describe("RecordHeap", () => {
     for (let revision = 1; revision <= writes; revision++) {
       const key = `key ${rng.below(keyCount)}`
       const bytes = rng.oneOf([40, 300, 4000, 9000])
-      put(store, key, revision, bytes)
+      put(store, key, { revision, bytes })
       valueBytesByKey.set(key, bytes)
       if (revision % 8000 === 0) assertMemoryIsBounded()
     }
@@ -208,7 +225,9 @@ describe("RecordHeap", () => {
     assert.strictEqual(store.current.size, valueBytesByKey.size)
     assertMemoryIsBounded()
   })
+})
 
+describe("while it moves records and reuses pages, the heap", () => {
   // The page to which records are moved can itself be less than half live by the time it is full. The heap
   // then empties it in the middle of moving a record.
   it.each([
@@ -224,7 +243,7 @@ describe("RecordHeap", () => {
       const revisionByKey = new Map<string, number>()
       for (let revision = 1; revision <= scaled(20_000); revision++) {
         const key = `k${rng.below(keyCount)}`
-        put(store, key, revision, bytes)
+        put(store, key, { revision, bytes })
         revisionByKey.set(key, revision)
       }
       const found = recordsOf(store.current.index).map(({ key, revision }) => [key, revision] as const)
@@ -239,6 +258,7 @@ describe("RecordHeap", () => {
       readonly expected: ReadonlyMap<string, number>
     }
     const rng = makeRng(11)
+    const oneIn = (count: number) => rng.below(count) === 0
     const store = new KvStore()
     const revisionByKey = new Map<string, number>()
     const returnedEntries: Array<Entry> = []
@@ -269,17 +289,17 @@ describe("RecordHeap", () => {
     // Write in every step. Now and then, read or delete a key, or take a fork.
     for (let revision = 1; revision < scaled(40_000, 6000); revision++) {
       const key = drawKeyToWrite(revision)
-      put(store, key, revision, bytesOf(revision))
+      put(store, key, { revision, bytes: bytesOf(revision) })
       revisionByKey.set(key, revision)
-      if (rng.below(500) === 0) returnedEntries.push(store.current.get(drawExistingKey())!)
-      if (rng.below(900) === 0) {
+      if (oneIn(500)) returnedEntries.push(store.current.get(drawExistingKey())!)
+      if (oneIn(900)) {
         const keyToDelete = drawExistingKey()
         assert.isTrue(store.delete(keyToDelete, revision))
         revisionByKey.delete(keyToDelete)
       }
       // Most forks end at once, which must not free the pages of the older ones that are still open.
-      if (rng.below(500) === 0) store.endFork(store.fork())
-      if (rng.below(1000) === 0) openForks.push(takeFork())
+      if (oneIn(500)) store.endFork(store.fork())
+      if (oneIn(1000)) openForks.push(takeFork())
       if (openForks.length > 3) {
         const fork = openForks.splice(rng.below(openForks.length), 1)[0]!
         assertIntact(fork)
@@ -301,7 +321,7 @@ describe("a store that was restored from a snapshot", () => {
   /** Writes each key `k<i>` at revision `i`, and restores a new store from the chunks of a snapshot. */
   const restoreStore = () => {
     const original = new KvStore()
-    for (let i = 0; i < keyCount; i++) put(original, `k${i}`, i)
+    for (let i = 0; i < keyCount; i++) put(original, `k${i}`, { revision: i })
     const chunks = Array.from(KvSnapshot.encode(original.fork(), KvSnapshot.makePreamble(original)))
     const decoder = new KvSnapshot.Decoder()
     for (const chunk of chunks) decoder.add(chunk)
@@ -331,11 +351,13 @@ describe("a store that was restored from a snapshot", () => {
 
     // Overwrite nine keys in ten with small values. The keys `k7`, `k17` and so on keep theirs.
     const smallBytes = 10
-    for (let i = 0; i < keyCount; i++) if (i % 10 !== 7) put(store, `k${i}`, 5000 + i, smallBytes)
+    for (let i = 0; i < keyCount; i++)
+      if (i % 10 !== 7) put(store, `k${i}`, { revision: 5000 + i, bytes: smallBytes })
     // These writes would fill any chunk that the heap reused as a page.
-    for (let i = 0; i < 3000; i++) put(store, "hot", i)
+    overwriteHotKey(store, { times: 3000 })
 
-    const liveBytes = 200 * recordBytes() + 1800 * recordBytes(smallBytes)
+    const keptKeys = keyCount / 10
+    const liveBytes = keptKeys * recordBytes() + (keyCount - keptKeys) * recordBytes(smallBytes)
     assert.isAtMost(heldBytes(store.current.index), maxHeldBytes(liveBytes))
     assert.deepStrictEqual(returnedValue, valueOf(valueBytes, 7))
     assert.deepStrictEqual(store.current.get("k17")?.value, valueOf(valueBytes, 17))
