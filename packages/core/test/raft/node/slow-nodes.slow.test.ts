@@ -23,7 +23,15 @@ import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
  * Starts a cluster, lets it settle under its first leader, and returns it with some more methods. `logLines`
  * is the growing list of what its nodes log.
  */
-const start = Effect.fnUntraced(function* (seed: string, size: number, logLines: ReadonlyArray<string>) {
+const start = Effect.fnUntraced(function* ({
+  seed,
+  size,
+  logLines
+}: {
+  readonly seed: string
+  readonly size: number
+  readonly logLines: ReadonlyArray<string>
+}) {
   /** Each node has a clock of its own, so that its timers can be paused. */
   const clocks = new Map<NodeId, NodeClock>()
   const cluster = yield* TestCluster.make(Journal, {
@@ -56,7 +64,10 @@ const start = Effect.fnUntraced(function* (seed: string, size: number, logLines:
     freeze,
     thaw,
     /** Pauses the nodes for one second after another, and lets them run for only 1 ms in between. */
-    starve: Effect.fnUntraced(function* (nodeIds: ReadonlyArray<NodeId>, seconds: number) {
+    starve: Effect.fnUntraced(function* (
+      nodeIds: ReadonlyArray<NodeId>,
+      { seconds }: { readonly seconds: number }
+    ) {
       for (let second = 0; second < seconds; second++) {
         nodeIds.forEach(freeze)
         yield* cluster.advance("1 second")
@@ -78,12 +89,12 @@ type Nodes = Effect.Success<ReturnType<typeof start>>
 const test = <E>(
   name: string,
   body: (nodes: Nodes) => Generator<Effect.Effect<unknown, E>, void, never>,
-  size = 3
+  { size = 3 } = {}
 ) =>
   it.effect(name, () => {
     const logs = LogCapture.make()
     const run = Effect.gen(function* () {
-      const nodes = yield* start(name, size, logs.lines)
+      const nodes = yield* start({ seed: name, size, logLines: logs.lines })
       // The disks are repaired at the end, so that no node has to stop with a write that hangs.
       yield* Effect.ensuring(
         Effect.gen(() => body(nodes)),
@@ -136,11 +147,11 @@ describe("pauses", () => {
 
   test("although all nodes pause again and again, an isolated leader steps down and is replaced", function* (nodes) {
     // Only the unnoticed 100 ms of each pause count towards a timeout, so an election timeout takes about
-    // five pauses.
+    // five pauses. The leader gets seven to step down, and the others get 20 in all to replace it.
     nodes.network.isolate(nodes.leader)
-    yield* nodes.starve(nodes.nodeIds, 7)
+    yield* nodes.starve(nodes.nodeIds, { seconds: 7 })
     assert.notStrictEqual(nodes.state(nodes.leader).role._tag, "Leader")
-    yield* nodes.starve(nodes.nodeIds, 13)
+    yield* nodes.starve(nodes.nodeIds, { seconds: 13 })
     assert.lengthOf(nodes.leaders(), 1)
   })
 
@@ -150,14 +161,15 @@ describe("pauses", () => {
     yield* nodes.disk.hang(nodes.ownerOf(follower))
     yield* nodes.at(nodes.leader).Append({ text: "x" })
     yield* nodes.advance(10)
-    yield* nodes.starve([follower], 5)
+    yield* nodes.starve([follower], { seconds: 5 })
     yield* nodes.disk.release(nodes.ownerOf(follower))
     yield* nodes.advance("1 second")
 
     assert.lengthOf(nodes.linesWith("This process did not run"), 1)
-    // The node notices 900 ms of each pause. The other 500 ms in all count as the time of the write.
-    assert.closeTo(nodes.local(follower).running.health.pausedMillis(), 4500, 100)
-    assert.isBelow((yield* nodes.node(follower).status).health.fsyncMillis, 700)
+    // The node notices 900 ms of each pause. The other 500 ms in all count as the time of the write, and
+    // the bound adds a margin of 200 ms.
+    assert.closeTo(nodes.local(follower).running.health.pausedMillis(), 5 * 900, 100)
+    assert.isBelow((yield* nodes.node(follower).status).health.fsyncMillis, 500 + 200)
     for (const text of ["disk", "unhealthy", "majority"]) assert.isEmpty(nodes.linesWith(text))
   })
 
@@ -180,12 +192,12 @@ describe("pauses", () => {
 })
 
 describe("slow disks", () => {
-  /** A caller at each running node sends `count` commands, one after the other. */
-  const write = (nodes: Nodes, count: number) =>
+  /** A caller at each running node sends this many commands, one after the other. */
+  const writeAtEachNode = (nodes: Nodes, { commands }: { readonly commands: number }) =>
     nodes.drive(
       Effect.forEach(
         nodes.nodeIds.filter(nodes.isRunning),
-        (id) => Effect.repeat(nodes.at(id).Append({ text: "x" }), { times: count - 1 }),
+        (id) => Effect.repeat(nodes.at(id).Append({ text: "x" }), { times: commands - 1 }),
         { concurrency: "unbounded" }
       ),
       { within: "2 minutes" }
@@ -209,7 +221,7 @@ describe("slow disks", () => {
     test(`every fsync takes ${millis} ms: commands succeed without an election, and each node blames its disk`, function* (nodes) {
       const term = nodes.highestTerm()
       yield* nodes.slowDownDisks(millis)
-      yield* write(nodes, 4)
+      yield* writeAtEachNode(nodes, { commands: 4 })
       assert.strictEqual(nodes.highestTerm(), term)
       assert.lengthOf(nodes.linesWith(`The disk is slow: a write to the log took ${millis} ms`), 3)
       for (const text of ["did not run", "unhealthy"]) assert.isEmpty(nodes.linesWith(text))
@@ -223,7 +235,7 @@ describe("slow disks", () => {
           `the leader of ${size} nodes is killed ${hasSeenSlowWrites ? "after" : "before"} the first fsyncs of ${millis} ms: a new leader serves commands`,
           function* (nodes) {
             yield* nodes.slowDownDisks(millis)
-            if (hasSeenSlowWrites) yield* write(nodes, 2)
+            if (hasSeenSlowWrites) yield* writeAtEachNode(nodes, { commands: 2 })
             const term = nodes.highestTerm()
             yield* nodes.kill(nodes.leader)
             yield* nodes.until("a new leader", () => nodes.leaders().length > 0, { within: 12 * millis })
@@ -233,18 +245,18 @@ describe("slow disks", () => {
             // that.
             const mayHaveRival = size === 5 && !hasSeenSlowWrites
             if (mayHaveRival) yield* untilAllFollowLeader(nodes, 12 * millis)
-            yield* write(nodes, 1)
+            yield* writeAtEachNode(nodes, { commands: 1 })
             if (hasSeenSlowWrites) assert.strictEqual(nodes.highestTerm(), term + 1)
           },
-          size
+          { size }
         )
   }
 
   test("a leader whose disk hangs among slow ones transfers leadership", function* (nodes) {
     yield* nodes.slowDownDisks(600)
-    yield* write(nodes, 2)
+    yield* writeAtEachNode(nodes, { commands: 2 })
     yield* nodes.disk.hang(nodes.ownerOf(nodes.leader))
-    yield* write(nodes, 1)
+    yield* writeAtEachNode(nodes, { commands: 1 })
     yield* nodes.advance("5 seconds")
     assert.includeMembers(nodes.followers, [yield* nodes.awaitLeader()])
   })

@@ -6,7 +6,7 @@
  * The state machine is a real `Journal`, whose state is the list of its commands. The disk is a fake that
  * counts the bytes read from it, which shows where a restored state came from.
  */
-import { assert, it } from "@effect/vitest"
+import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
 import type { SnapshotStore } from "../../../src/RaftStorage.ts"
@@ -20,36 +20,47 @@ import { index } from "../../support/consensus/Harness.ts"
 import { standalone } from "../../../../../tests/support/fixtures/Standalone.ts"
 
 /** The bytes of the snapshot of a `Journal` that has applied these commands. */
-const snapshotBytesOf = (...commands: ReadonlyArray<string>): Uint8Array => {
+const snapshotBytesOf = (commands: ReadonlyArray<string>): Uint8Array => {
   const machine = standalone(Journal.internals.machine)
   for (const [position, command] of commands.entries()) machine.apply(append(command), metaAt(position))
   return Uint8Array.from(Array.from(machine.snapshot()).flatMap((chunk) => Array.from(chunk)))
 }
 
-/** The metadata of a snapshot. Chunks belong to the same snapshot if they have the same `id`. */
-const snapshotAt = (lastIndex: number, id: string): SnapshotMeta => ({
-  ...Build.snapshot({ index: lastIndex, term: 1 }),
-  id,
-  machines: [journalSection]
+interface Snapshot {
+  readonly meta: SnapshotMeta
+  readonly bytes: Uint8Array
+}
+
+/**
+ * A snapshot with one entry for each command. Chunks belong to the same snapshot if they have the same `id`.
+ */
+const snapshotOf = (id: string, commands: ReadonlyArray<string>): Snapshot => ({
+  meta: { ...Build.snapshot({ index: commands.length, term: 1 }), id, machines: [journalSection] },
+  bytes: snapshotBytesOf(commands)
 })
 
 /** Chunks and reads are tiny, so that even a snapshot of four words takes several of each. */
 const chunkBytes = 7
 const maxReadBytes = 10
 
+/** Consecutive chunks of a snapshot, counted from 0. It includes `first` and `last`. */
+interface ChunkRange {
+  readonly first?: number
+  readonly last?: number
+}
+
 /**
  * Returns a restorer, the `replica` whose state it replaces, and a `disk` on which the test puts a snapshot.
- * `arrive` gives the restorer the bytes of a snapshot from the offset `from` up to `to`, in chunks.
+ * `arrive` gives the restorer the chunks of a snapshot, by default all of them.
  */
 const setUp = () => {
   const replicas = new Replicas([Journal.internals.machine])
   const replica = replicas.all[0]!
-  const disk = { snapshot: undefined as { meta: SnapshotMeta; bytes: Uint8Array } | undefined, readBytes: 0 }
+  const disk = { snapshot: undefined as Snapshot | undefined, readBytes: 0 }
   const snapshots: Pick<SnapshotStore, "reader"> = {
     reader: Effect.sync(() => {
-      const { snapshot } = disk
-      if (snapshot === undefined) return undefined
-      const { bytes, meta } = snapshot
+      if (disk.snapshot === undefined) return undefined
+      const { bytes, meta } = disk.snapshot
       return {
         meta,
         sizeBytes: bytes.byteLength,
@@ -62,164 +73,150 @@ const setUp = () => {
     })
   }
   const restorer = SnapshotRestorer.make(replicas.restore, snapshots)
-  const arrive = (snapshot: SnapshotMeta, bytes: Uint8Array, from: number, to: number) => {
-    for (let offset = from; offset < to; offset += chunkBytes)
-      restorer.addChunk({ snapshot, offset, data: bytes.subarray(offset, Math.min(offset + chunkBytes, to)) })
+  const arrive = ({ bytes, meta }: Snapshot, { first = 0, last = Infinity }: ChunkRange = {}) => {
+    const endOffset = Math.min((last + 1) * chunkBytes, bytes.byteLength)
+    for (let offset = first * chunkBytes; offset < endOffset; offset += chunkBytes)
+      restorer.addChunk({ snapshot: meta, offset, data: bytes.subarray(offset, offset + chunkBytes) })
   }
   return { replica, disk, restorer, arrive }
 }
 
 /** The snapshot that most tests restore. It ends at index 4. */
 const commands = ["one", "two", "three", "four"]
-const bytes = snapshotBytesOf(...commands)
-const { byteLength } = bytes
+const snapshot = snapshotOf("a", commands)
+const { byteLength } = snapshot.bytes
 
-it.effect("a snapshot whose chunks have all arrived is restored without reading the disk", () =>
-  Effect.gen(function* () {
-    const { arrive, disk, replica, restorer } = setUp()
-    const meta = snapshotAt(4, "a")
-    arrive(meta, bytes, 0, byteLength)
-    // The chunks alone don't replace the state.
-    assert.deepStrictEqual(replica.view().state, [])
+/** Another snapshot with the same index and size, so that only its id tells their chunks apart. */
+const lookalikeCommands = ["one", "two", "three", "FOUR"]
+const lookalike = snapshotOf("b", lookalikeCommands)
 
-    disk.snapshot = { meta, bytes }
-    // The callback must already see the new state.
-    const seenByCallback: Array<unknown> = []
-    yield* restorer.restore(index(4), (restored) => {
-      seenByCallback.push(restored, replica.view().state)
-    })
-    assert.deepStrictEqual(seenByCallback, [{ index: 4, sizeBytes: byteLength }, commands])
-    assert.strictEqual(disk.readBytes, 0)
-  })
-)
-
-it.effect("a snapshot that is not on the disk is not restored from its chunks", () =>
-  Effect.gen(function* () {
-    const { arrive, disk, replica, restorer } = setUp()
-    arrive(snapshotAt(4, "a"), bytes, 0, byteLength)
-    disk.snapshot = { meta: snapshotAt(3, "b"), bytes: snapshotBytesOf("other") }
-    const failure = yield* Effect.flip(restorer.restore(index(4), constVoid))
-    assert.strictEqual(failure._tag, "MachineFailure")
-    assert.deepStrictEqual(replica.view().state, [])
-  })
-)
-
-// Each of `arrivals` is a range of offsets, `[from, to]`, that begins at a multiple of `chunkBytes`.
-for (const { arrivals, what } of [
-  { what: "whose beginning arrived in an earlier transfer", arrivals: [[14, byteLength]] },
-  { what: "whose end has not arrived", arrivals: [[0, 21]] },
-  {
-    what: "with a missing part",
-    arrivals: [
-      [0, 14],
-      [21, byteLength]
-    ]
-  },
-  {
-    what: "with a part that arrived twice",
-    arrivals: [
-      [0, 21],
-      [14, byteLength]
-    ]
-  },
-  {
-    what: "with a part that arrived twice and a missing part",
-    arrivals: [
-      [0, 14],
-      [7, 14],
-      [21, byteLength]
-    ]
-  }
-] as const) {
-  it.effect(`a snapshot ${what} is read from the disk`, () =>
+describe("restoring from the chunks that have arrived", () => {
+  it.effect("a snapshot whose chunks have all arrived is restored without reading the disk", () =>
     Effect.gen(function* () {
       const { arrive, disk, replica, restorer } = setUp()
-      const meta = snapshotAt(4, "a")
-      for (const [from, to] of arrivals) arrive(meta, bytes, from, to)
-      disk.snapshot = { meta, bytes }
+      arrive(snapshot)
+      // The chunks alone don't replace the state.
+      assert.deepStrictEqual(replica.view().state, [])
+
+      disk.snapshot = snapshot
+      // The callback must already see the new state.
+      const seenByCallback: Array<unknown> = []
+      yield* restorer.restore(index(4), (restored) => {
+        seenByCallback.push(restored, replica.view().state)
+      })
+      assert.deepStrictEqual(seenByCallback, [{ index: 4, sizeBytes: byteLength }, commands])
+      assert.strictEqual(disk.readBytes, 0)
+    })
+  )
+
+  it.effect("a newer snapshot that interrupts an incomplete one is restored without reading the disk", () =>
+    Effect.gen(function* () {
+      const { arrive, disk, replica, restorer } = setUp()
+      const newer = snapshotOf("b", [...commands, "five"])
+      arrive(snapshot, { first: 0, last: 2 })
+      arrive(newer)
+      disk.snapshot = newer
+      yield* restorer.restore(index(5), constVoid)
+      assert.deepStrictEqual(replica.view().state, [...commands, "five"])
+      assert.strictEqual(disk.readBytes, 0)
+    })
+  )
+
+  it.effect("arrived chunks are kept while the node has not applied the last entry of their snapshot", () =>
+    Effect.gen(function* () {
+      const { arrive, disk, restorer } = setUp()
+      arrive(snapshot)
+      // `forget` tells the restorer up to which index the node has applied its log.
+      restorer.forget(index(3))
+      disk.snapshot = snapshot
+      yield* restorer.restore(index(4), constVoid)
+      assert.strictEqual(disk.readBytes, 0)
+    })
+  )
+})
+
+describe("restoring from the disk", () => {
+  for (const { arrivals, what } of [
+    { what: "whose beginning arrived in an earlier transfer", arrivals: [{ first: 2 }] },
+    { what: "whose end has not arrived", arrivals: [{ first: 0, last: 2 }] },
+    { what: "with a missing part", arrivals: [{ first: 0, last: 1 }, { first: 3 }] },
+    { what: "with a part that arrived twice", arrivals: [{ first: 0, last: 2 }, { first: 2 }] },
+    {
+      what: "with a part that arrived twice and a missing part",
+      arrivals: [{ first: 0, last: 1 }, { first: 1, last: 1 }, { first: 3 }]
+    }
+  ]) {
+    it.effect(`a snapshot ${what} is read from the disk`, () =>
+      Effect.gen(function* () {
+        const { arrive, disk, replica, restorer } = setUp()
+        for (const range of arrivals) arrive(snapshot, range)
+        disk.snapshot = snapshot
+        yield* restorer.restore(index(4), constVoid)
+        assert.deepStrictEqual(replica.view().state, commands)
+        assert.strictEqual(disk.readBytes, byteLength)
+      })
+    )
+  }
+
+  it.effect("the beginning of one snapshot is not combined with the end of another", () =>
+    Effect.gen(function* () {
+      const { arrive, disk, replica, restorer } = setUp()
+      arrive(snapshot, { first: 0, last: 2 })
+      arrive(lookalike, { first: 3 })
+      disk.snapshot = snapshot
       yield* restorer.restore(index(4), constVoid)
       assert.deepStrictEqual(replica.view().state, commands)
+    })
+  )
+
+  it.effect("the snapshot on the disk is read if the chunks are those of another one", () =>
+    Effect.gen(function* () {
+      const { arrive, disk, replica, restorer } = setUp()
+      arrive(snapshot)
+      disk.snapshot = lookalike
+      yield* restorer.restore(index(4), constVoid)
+      assert.deepStrictEqual(replica.view().state, lookalikeCommands)
+    })
+  )
+
+  it.effect("arrived chunks are dropped once the node has applied the last entry of their snapshot", () =>
+    Effect.gen(function* () {
+      const { arrive, disk, restorer } = setUp()
+      arrive(snapshot)
+      restorer.forget(index(3))
+      restorer.forget(index(4))
+      disk.snapshot = snapshot
+      yield* restorer.restore(index(4), constVoid)
       assert.strictEqual(disk.readBytes, byteLength)
     })
   )
-}
+})
 
-it.effect("a newer snapshot that interrupts an incomplete one is restored without reading the disk", () =>
-  Effect.gen(function* () {
-    const { arrive, disk, replica, restorer } = setUp()
-    const newer = snapshotBytesOf("one", "two", "three", "four", "five")
-    const meta = snapshotAt(5, "b")
-    arrive(snapshotAt(4, "a"), bytes, 0, 21)
-    arrive(meta, newer, 0, newer.byteLength)
-    disk.snapshot = { meta, bytes: newer }
-    yield* restorer.restore(index(5), constVoid)
-    assert.deepStrictEqual(replica.view().state, [...commands, "five"])
-    assert.strictEqual(disk.readBytes, 0)
-  })
-)
-
-it.effect("the beginning of one snapshot is not combined with the end of another", () =>
-  Effect.gen(function* () {
-    const { arrive, disk, replica, restorer } = setUp()
-    const meta = snapshotAt(4, "a")
-    arrive(meta, bytes, 0, 21)
-    // This one has the same index and size, so only its id tells it from the first.
-    arrive(snapshotAt(4, "b"), snapshotBytesOf("one", "two", "three", "FOUR"), 21, byteLength)
-    disk.snapshot = { meta, bytes }
-    yield* restorer.restore(index(4), constVoid)
-    assert.deepStrictEqual(replica.view().state, commands)
-  })
-)
-
-it.effect("the snapshot on the disk is read if the chunks are those of another one", () =>
-  Effect.gen(function* () {
-    const { arrive, disk, replica, restorer } = setUp()
-    arrive(snapshotAt(4, "a"), bytes, 0, byteLength)
-    const other = snapshotBytesOf("one", "two", "three", "FOUR")
-    disk.snapshot = { meta: snapshotAt(4, "b"), bytes: other }
-    yield* restorer.restore(index(4), constVoid)
-    assert.deepStrictEqual(replica.view().state, ["one", "two", "three", "FOUR"])
-  })
-)
-
-it.effect("arrived chunks are kept while the node has not applied the last entry of their snapshot", () =>
-  Effect.gen(function* () {
-    const { arrive, disk, restorer } = setUp()
-    const meta = snapshotAt(4, "a")
-    arrive(meta, bytes, 0, byteLength)
-    // `forget` tells the restorer up to which index the node has applied its log.
-    restorer.forget(index(3))
-    disk.snapshot = { meta, bytes }
-    yield* restorer.restore(index(4), constVoid)
-    assert.strictEqual(disk.readBytes, 0)
-  })
-)
-
-it.effect("arrived chunks are dropped once the node has applied the last entry of their snapshot", () =>
-  Effect.gen(function* () {
-    const { arrive, disk, restorer } = setUp()
-    const meta = snapshotAt(4, "a")
-    arrive(meta, bytes, 0, byteLength)
-    restorer.forget(index(3))
-    restorer.forget(index(4))
-    disk.snapshot = { meta, bytes }
-    yield* restorer.restore(index(4), constVoid)
-    assert.strictEqual(disk.readBytes, byteLength)
-  })
-)
-
-it.effect(
-  "corrupt chunks cause no error when they arrive, but restoring them fails and leaves the state unchanged",
-  () =>
+describe("a restore that fails", () => {
+  it.effect("a snapshot that is not on the disk is not restored from its chunks", () =>
     Effect.gen(function* () {
       const { arrive, disk, replica, restorer } = setUp()
-      const meta = snapshotAt(4, "a")
-      const broken = bytes.slice()
-      broken[3] = 0xff
-      arrive(meta, broken, 0, broken.byteLength)
-      disk.snapshot = { meta, bytes: broken }
+      arrive(snapshot)
+      // The disk has an older snapshot, which ends at index 3.
+      disk.snapshot = { meta: snapshotOf("b", commands.slice(0, 3)).meta, bytes: snapshotBytesOf(["other"]) }
       const failure = yield* Effect.flip(restorer.restore(index(4), constVoid))
       assert.strictEqual(failure._tag, "MachineFailure")
       assert.deepStrictEqual(replica.view().state, [])
     })
-)
+  )
+
+  it.effect(
+    "corrupt chunks cause no error when they arrive, but restoring them fails and leaves the state unchanged",
+    () =>
+      Effect.gen(function* () {
+        const { arrive, disk, replica, restorer } = setUp()
+        const corrupt = { meta: snapshot.meta, bytes: snapshot.bytes.slice() }
+        corrupt.bytes[3] = 0xff
+        arrive(corrupt)
+        disk.snapshot = corrupt
+        const failure = yield* Effect.flip(restorer.restore(index(4), constVoid))
+        assert.strictEqual(failure._tag, "MachineFailure")
+        assert.deepStrictEqual(replica.view().state, [])
+      })
+  )
+})

@@ -4,9 +4,11 @@
  *
  * The nodes are real, but their network, disks and clock are simulated. Their state machine is `Journal`, a
  * list of texts, unless a test says otherwise. The leader's no-op has index 1, so the first command has index 2.
- * `baseOf` is the index up to which a node has compacted its log.
+ *
+ * From `SnapshotKit`: `baseOf` is the index up to which a node has compacted its log, `journalOf` is the list
+ * that it has applied, and `proposeMany` appends a number of short texts.
  */
-import { assert } from "@effect/vitest"
+import { assert, describe } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import { scaled } from "../../../../../tools/vitest/Scale.ts"
@@ -16,7 +18,12 @@ import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import * as Term from "../../../src/internal/raft/model/Term.ts"
 import * as LinkFaults from "@effect-raft/testing/internal/network/LinkFaults"
-import { clusterTest, clusterTestOf, type JournalCluster } from "../../../../../tests/support/ClusterTest.ts"
+import {
+  type ClusterOptions,
+  clusterTest,
+  clusterTestOf,
+  type JournalCluster
+} from "../../../../../tests/support/ClusterTest.ts"
 import * as FakeNode from "../../support/FakeNode.ts"
 import {
   baseOf,
@@ -28,57 +35,6 @@ import {
   frequentSnapshots,
   proposeMany
 } from "../../support/SnapshotKit.ts"
-
-clusterTest(
-  "a follower that gets a snapshot older than its log acknowledges it, and keeps its log and its state",
-  { size: 3, config: { preVote: false } },
-  (cluster) =>
-    Effect.gen(function* () {
-      // The follower applies the log up to index 9, and is then left alone.
-      const { leader, followers } = yield* awaitLeaderAndFollowers(cluster)
-      const [follower, otherFollower] = followers
-      yield* proposeMany(cluster, 8, leader)
-      yield* cluster.until(
-        "the follower has applied all commands",
-        () => cluster.appliedIndex(follower) === 9
-      )
-      yield* cluster.kill(otherFollower)
-      yield* cluster.kill(leader)
-      const { log, commitIndex, currentTerm, membership } = cluster.state(follower)
-      const journal = yield* journalOf(cluster, follower)
-
-      // A fake takes the leader's place, and sends the snapshot of an empty journal that ends at index 4.
-      const fake = yield* FakeNode.start(cluster, leader)
-      const lastIndex = LogIndex.plus(LogIndex.zero, 4)
-      fake.send(follower, {
-        _tag: "InstallSnapshot",
-        term: Term.next(currentTerm),
-        snapshot: {
-          id: "old",
-          lastIndex,
-          lastTerm: RaftLog.termAt(log, lastIndex)!,
-          lastTimestampMillis: 0,
-          termStartMillis: 0,
-          membership
-        },
-        sizeBytes: 2,
-        offset: 0,
-        data: new TextEncoder().encode("[]")
-      })
-      yield* cluster.advance("20 millis")
-
-      const after = cluster.state(follower)
-      assert.deepStrictEqual(
-        [after.log.base, after.log.lastIndex, after.commitIndex],
-        [log.base, log.lastIndex, commitIndex]
-      )
-      assert.deepStrictEqual(yield* journalOf(cluster, follower), journal)
-      const acknowledgedIndexes = fake.received.flatMap((message) =>
-        message._tag === "InstallSnapshotReply" ? [Number(message.matchIndex)] : []
-      )
-      assert.deepStrictEqual(acknowledgedIndexes, [4])
-    })
-)
 
 /**
  * Options with which a transfer takes long enough for a test to interfere: a snapshot every 20 entries,
@@ -95,15 +51,15 @@ const slowTransfer = {
 }
 
 /**
- * Kills the follower `behind`, and writes 20 commands, so that it needs a snapshot of about `kilobytes`. The
- * network's traffic is counted anew from then on.
+ * Kills the follower `behind`, and writes 20 commands, so that it needs a snapshot of about `snapshotBytes`.
+ * The network's traffic is counted anew from then on.
  */
-const leaveBehind = (cluster: JournalCluster, kilobytes: number) =>
+const leaveBehind = (cluster: JournalCluster, { snapshotBytes }: { readonly snapshotBytes: number }) =>
   Effect.gen(function* () {
     const { leader, followers } = yield* awaitLeaderAndFollowers(cluster)
     const [behind, other] = followers
     yield* cluster.kill(behind)
-    const text = "x".repeat((kilobytes * 1000) / 20)
+    const text = "x".repeat(snapshotBytes / 20)
     for (let i = 0; i < 20; i++) yield* cluster.at(leader).Append({ text })
     yield* cluster.until("the leader has compacted its log", () => baseOf(cluster, leader) >= 20)
     cluster.network.resetTraffic()
@@ -115,121 +71,38 @@ const sentSnapshotBytes = (cluster: JournalCluster) =>
   cluster.network.traffic({ tag: "InstallSnapshot" }).bytes
 
 /**
- * An upper bound for the size of one such message: a chunk of `slowTransfer`, and the snapshot's metadata.
+ * The unit of the allowances for such traffic. A message is a little larger: with a chunk of `slowTransfer`
+ * and the snapshot's metadata, the simulated network counts about 1600 bytes.
  */
-const chunkMessageBytes = 1300
+const allowanceBytes = 1300
 
-/** The nodes that have no space for a snapshot in the next test. */
-const nodesWithFullDisk = new Set<string>()
+/** Starts two nodes of a cluster with `startDown`, and waits for their leader. `behind` has never started. */
+const startAllButOne = Effect.fnUntraced(function* (cluster: JournalCluster) {
+  const [first, second, behind] = cluster.nodeIds as [NodeId, NodeId, NodeId]
+  for (const nodeId of [first, second]) yield* cluster.start(nodeId)
+  return { leader: yield* cluster.awaitLeader(), behind }
+})
 
-clusterTest(
-  "a follower without space for its leader's snapshot keeps running and voting, and gets it when there is space",
-  { size: 3, ...slowTransfer, disk: disksWithoutSpace(nodesWithFullDisk) },
-  (cluster) =>
-    Effect.gen(function* () {
-      const { leader, behind, other } = yield* leaveBehind(cluster, 50)
-      nodesWithFullDisk.add(behind)
-      yield* cluster.start(behind)
-      yield* cluster.advance("15 seconds")
-      assert.strictEqual(cluster.appliedIndex(behind), 0)
+/** The cluster option through which a test sees what each node sends and receives. */
+type Observe = NonNullable<ClusterOptions["observe"]>
 
-      // With the other follower down, an election succeeds only if this one still votes.
-      yield* cluster.kill(other)
-      yield* cluster.kill(leader)
-      yield* cluster.start(leader)
-      yield* cluster.awaitLeader()
-
-      // Free the disk, and wait for the follower's backoff after its failed writes to end.
-      nodesWithFullDisk.clear()
-      yield* cluster.advance("30 seconds")
-      yield* assertCatchesUp(cluster, behind, leader)
-    })
-)
-
-// `fate` is what the crash does to the half of the snapshot that the follower has written, but not
-// fsynced. `maxTimesSent` bounds the total traffic, including each message's metadata, in snapshot
-// sizes. A transfer that starts over exceeds the first bound.
-for (const { fate, maxTimesSent, result } of [
-  { fate: "Kept", maxTimesSent: 1.45, result: "resumes the transfer if its half survives" },
-  { fate: "Lost", maxTimesSent: 2, result: "starts over if its half is lost" }
-] as const) {
-  clusterTest(
-    `a follower that crashes halfway through a snapshot ${result}, and the others are not slowed`,
-    { size: 3, ...slowTransfer },
-    (cluster) =>
-      Effect.gen(function* () {
-        const kilobytes = 200
-        const snapshotBytes = kilobytes * 1000
-        const { leader, behind, other } = yield* leaveBehind(cluster, kilobytes)
-        yield* cluster.start(behind)
-        yield* cluster.until("half of it is sent", () => sentSnapshotBytes(cluster) > snapshotBytes / 2)
-        assert.isBelow(cluster.appliedIndex(behind), 5)
-        yield* cluster.kill(behind, fate)
-
-        // While it is down, the others commit each command within three round trips, and little is sent to
-        // it.
-        const sentBeforeCrash = sentSnapshotBytes(cluster)
-        for (let i = 0; i < 5; i++) {
-          yield* cluster.drive(cluster.methods(leader).Append({ text: `meanwhile ${i}` }), {
-            within: "30 millis"
-          })
-        }
-        yield* cluster.advance("2 seconds")
-        assert.deepStrictEqual(cluster.leaders(), [leader])
-        // That is the no-op, the 20 commands of `leaveBehind`, and these five.
-        assert.isAtLeast(cluster.appliedIndex(other), 26)
-        assert.isBelow(sentSnapshotBytes(cluster) - sentBeforeCrash, 20 * chunkMessageBytes)
-
-        // It restarts and catches up. The bound allows for 40 chunks that were sent in vain.
-        yield* cluster.start(behind)
-        yield* assertCatchesUp(cluster, behind, leader)
-        assert.isBelow(sentSnapshotBytes(cluster), maxTimesSent * snapshotBytes + 40 * chunkMessageBytes)
-      })
-  )
+/**
+ * Returns an `observe` option, and the growing list of the chunks that are sent in the cluster that has it.
+ */
+const recordChunks = () => {
+  const chunks: Array<{ to: NodeId; snapshotId: string; lastIndex: number; offset: number }> = []
+  const observe: Observe = () => ({
+    onSend: (to, message) => {
+      if (message._tag !== "InstallSnapshot") return
+      const { offset, snapshot } = message
+      chunks.push({ to, snapshotId: snapshot.id, lastIndex: snapshot.lastIndex, offset })
+    }
+  })
+  return { chunks, observe }
 }
 
-// The follower returns at several moments, which are spread over one election timeout.
-for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
-  let sentChunks = 0
-
-  clusterTest(
-    `a leader sends one chunk to a follower that is down, and the rest when it answers after ${awayMillis} ms`,
-    {
-      size: 3,
-      ...slowTransfer,
-      startDown: true,
-      observe: () => ({
-        onSend: (_to, { _tag }) => {
-          if (_tag === "InstallSnapshot") sentChunks += 1
-        }
-      })
-    },
-    (cluster) =>
-      Effect.gen(function* () {
-        // Two nodes elect a leader and compact their logs, while the third has never started.
-        const [one, other, behind] = cluster.nodeIds as [NodeId, NodeId, NodeId]
-        for (const nodeId of [one, other]) yield* cluster.start(nodeId)
-        const leader = yield* cluster.awaitLeader()
-        for (let i = 0; i < 20; i++) yield* cluster.at(leader).Append({ text: "x".repeat(500) })
-        yield* cluster.until("the leader sends a snapshot", () => sentChunks > 0)
-        yield* cluster.advance(`${awayMillis} millis`)
-        assert.strictEqual(sentChunks, 1)
-
-        // The next heartbeat finds the follower, and a few round trips later it has everything.
-        yield* cluster.start(behind)
-        const { heartbeatIntervalMillis } = cluster.state(leader).config
-        yield* cluster.advance(`${heartbeatIntervalMillis + 80} millis`)
-        assert.isTrue(isCaughtUp(cluster, behind, leader))
-      })
-  )
-}
-
-{
-  const chunkBytes = 64 * 1024
-  /** The most chunks that may be in flight (see `SnapshotWindow`). */
-  const windowChunks = 16
-
-  /** What the test observes of the transfer. */
+/** Returns an `observe` option, and the `flow` in which it keeps the statistics of a single transfer. */
+const measureFlow = () => {
   const flow = {
     /** The offset up to which the leader has sent the snapshot. */
     sentBytes: 0,
@@ -241,6 +114,30 @@ for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
     /** How many `AppendEntries` each node has received. */
     heartbeats: new Map<NodeId, number>()
   }
+  const observe: Observe = (nodeId) => ({
+    onSend: (_to, message) => {
+      if (message._tag !== "InstallSnapshot") return
+      flow.chunks += 1
+      flow.largestChunkBytes = Math.max(flow.largestChunkBytes, message.data.byteLength)
+      flow.sentBytes = Math.max(flow.sentBytes, message.offset + message.data.byteLength)
+      flow.maxInFlightBytes = Math.max(flow.maxInFlightBytes, flow.sentBytes - flow.ackedBytes)
+    },
+    onEvent: (event) => {
+      if (event._tag !== "Received") return
+      const { message } = event
+      if (message._tag === "InstallSnapshotReply") flow.ackedBytes = Math.max(flow.ackedBytes, message.offset)
+      if (message._tag === "AppendEntries")
+        flow.heartbeats.set(nodeId, (flow.heartbeats.get(nodeId) ?? 0) + 1)
+    }
+  })
+  return { flow, observe }
+}
+
+describe("a large snapshot", () => {
+  const chunkBytes = 64 * 1024
+  /** The most chunks that may be in flight (see `SnapshotWindow`). */
+  const windowChunks = 16
+  const { flow, observe } = measureFlow()
 
   clusterTest(
     "a large snapshot is sent in a few bounded chunks at a time, without an election",
@@ -255,23 +152,7 @@ for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
         snapshotChunkBytes: chunkBytes
       },
       trace: false,
-      observe: (nodeId) => ({
-        onSend: (_to, message) => {
-          if (message._tag !== "InstallSnapshot") return
-          flow.chunks += 1
-          flow.largestChunkBytes = Math.max(flow.largestChunkBytes, message.data.byteLength)
-          flow.sentBytes = Math.max(flow.sentBytes, message.offset + message.data.byteLength)
-          flow.maxInFlightBytes = Math.max(flow.maxInFlightBytes, flow.sentBytes - flow.ackedBytes)
-        },
-        onEvent: (event) => {
-          if (event._tag !== "Received") return
-          const { message } = event
-          if (message._tag === "InstallSnapshotReply")
-            flow.ackedBytes = Math.max(flow.ackedBytes, message.offset)
-          if (message._tag === "AppendEntries")
-            flow.heartbeats.set(nodeId, (flow.heartbeats.get(nodeId) ?? 0) + 1)
-        }
-      })
+      observe
     },
     (cluster) =>
       Effect.gen(function* () {
@@ -286,6 +167,7 @@ for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
         yield* cluster.start(behind)
 
         // Throughout the transfer, it keeps getting a heartbeat every 100 ms, and so stays a follower.
+        // A scaled-down snapshot may be complete before the first check.
         yield* cluster.advance("100 millis")
         while (!isCaughtUp(cluster, behind, leader)) {
           const before = flow.heartbeats.get(behind) ?? 0
@@ -305,56 +187,18 @@ for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
         assert.strictEqual((yield* journalOf(cluster, behind)).length, 40)
       })
   )
-}
+})
 
-/** A state machine without a state, whose snapshots have no bytes. */
-class Echo extends StateMachine.Service<Echo>()("test/Echo", {
-  state: {
-    snapshot: () => [],
-    restore: () => ({ add: () => undefined, finish: () => null })
-  },
-  initial: () => null,
-  commands: {
-    Append: {
-      payload: { text: Schema.String },
-      success: Schema.String,
-      apply: (state, { text }) => ({ state, success: text })
-    }
-  }
-}) {}
-
-clusterTestOf(Echo)(
-  "a follower catches up from a snapshot of zero bytes, although messages get lost",
-  { size: 3, config: frequentSnapshots, network: { ...LinkFaults.reliable, requestLoss: 0.3 } },
-  (cluster) =>
-    Effect.gen(function* () {
-      const leader = yield* cluster.awaitLeader()
-      const behind = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      yield* cluster.kill(behind)
-      for (let i = 0; i < 8; i++) yield* cluster.at(yield* cluster.awaitLeader()).Append({ text: `${i}` })
-      yield* cluster.start(behind)
-      yield* cluster.until("it has caught up", () => cluster.appliedIndex(behind) >= 8)
-    })
-)
-
-{
-  const sentSnapshotIds = new Set<string>()
+describe("a newer snapshot during a transfer", () => {
+  const { chunks, observe } = recordChunks()
 
   clusterTest(
     "a leader that takes a newer snapshot during a transfer continues with the older one",
-    {
-      size: 3,
-      ...slowTransfer,
-      observe: () => ({
-        onSend: (_to, message) => {
-          if (message._tag === "InstallSnapshot") sentSnapshotIds.add(message.snapshot.id)
-        }
-      })
-    },
+    { size: 3, ...slowTransfer, observe },
     (cluster) =>
       Effect.gen(function* () {
         // The transfer of a snapshot of 1.5 MB begins.
-        const { leader, behind } = yield* leaveBehind(cluster, 1500)
+        const { leader, behind } = yield* leaveBehind(cluster, { snapshotBytes: 1_500_000 })
         yield* cluster.start(behind)
         yield* cluster.until("some of it is sent", () => sentSnapshotBytes(cluster) > 30_000)
         const firstSnapshotIndex = cluster.state(leader).snapshot!.lastIndex
@@ -367,6 +211,7 @@ clusterTestOf(Echo)(
         )
         assert.isBelow(cluster.appliedIndex(behind), firstSnapshotIndex)
         yield* assertCatchesUp(cluster, behind, leader)
+        const sentSnapshotIds = new Set(chunks.map(({ snapshotId }) => snapshotId))
         assert.strictEqual(sentSnapshotIds.size, 1)
 
         // The follower no longer needs the entries after the first snapshot, so the leader compacts them.
@@ -378,44 +223,228 @@ clusterTestOf(Echo)(
         assert.deepStrictEqual(cluster.leaders(), [leader])
       })
   )
-}
+})
 
-{
-  /** The receiver and the last index of each snapshot of which a chunk was sent, such as "n3 60". */
-  const sent = new Set<string>()
+describe("a transfer that the leader has given up", () => {
+  const { chunks, observe } = recordChunks()
 
   clusterTest(
     "a follower that returns long after its transfer began receives the newest snapshot",
-    {
-      size: 3,
-      ...slowTransfer,
-      startDown: true,
-      observe: () => ({
-        onSend: (to, message) => {
-          if (message._tag === "InstallSnapshot") sent.add(`${to} ${message.snapshot.lastIndex}`)
-        }
-      })
-    },
+    { size: 3, ...slowTransfer, startDown: true, observe },
     (cluster) =>
       Effect.gen(function* () {
         // Two nodes elect a leader and compact their logs, while the third has never started.
-        const [one, other, behind] = cluster.nodeIds as [NodeId, NodeId, NodeId]
-        for (const nodeId of [one, other]) yield* cluster.start(nodeId)
-        const leader = yield* cluster.awaitLeader()
+        const { leader, behind } = yield* startAllButOne(cluster)
         yield* proposeMany(cluster, 30, leader)
-        yield* cluster.until("the leader sends a snapshot", () => sent.size > 0)
+        yield* cluster.until("the leader sends a snapshot", () => chunks.length > 0)
         const firstSnapshotIndex = cluster.state(leader).snapshot!.lastIndex
 
-        // The leader compacts its log again. The follower stays down for more than 60 election timeouts,
-        // after which the leader gives up its transfer.
+        // The leader compacts its log again. The follower stays down for more than 60 election timeouts of
+        // 500 ms, after which the leader gives up its transfer.
         yield* proposeMany(cluster, 30, leader)
         yield* cluster.until("the log begins later", () => baseOf(cluster, leader) > firstSnapshotIndex)
         yield* cluster.advance("31 seconds")
 
-        sent.clear()
+        const chunksBeforeReturn = chunks.length
         yield* cluster.start(behind)
         yield* assertCatchesUp(cluster, behind, leader)
-        assert.deepStrictEqual([...sent], [`${behind} ${cluster.state(leader).snapshot!.lastIndex}`])
+        const newestIndex = cluster.state(leader).snapshot!.lastIndex
+        const chunksAfterReturn = chunks.slice(chunksBeforeReturn)
+        assert.isNotEmpty(chunksAfterReturn)
+        for (const chunk of chunksAfterReturn) assert.include(chunk, { to: behind, lastIndex: newestIndex })
       })
   )
-}
+})
+
+describe("a follower that is down, or has no space", () => {
+  /** The nodes that have no space for a snapshot in the next test. */
+  const nodesWithFullDisk = new Set<string>()
+
+  clusterTest(
+    "a follower without space for its leader's snapshot keeps running and voting, and gets it when there is space",
+    { size: 3, ...slowTransfer, disk: disksWithoutSpace(nodesWithFullDisk) },
+    (cluster) =>
+      Effect.gen(function* () {
+        const { leader, behind, other } = yield* leaveBehind(cluster, { snapshotBytes: 50_000 })
+        nodesWithFullDisk.add(behind)
+        yield* cluster.start(behind)
+        yield* cluster.advance("15 seconds")
+        assert.strictEqual(cluster.appliedIndex(behind), 0)
+
+        // With the other follower down, an election succeeds only if this one still votes.
+        yield* cluster.kill(other)
+        yield* cluster.kill(leader)
+        yield* cluster.start(leader)
+        yield* cluster.awaitLeader()
+
+        // Free the disk, and wait for the follower's backoff after its failed writes to end.
+        nodesWithFullDisk.clear()
+        yield* cluster.advance("30 seconds")
+        yield* assertCatchesUp(cluster, behind, leader)
+      })
+  )
+
+  // The follower crashes when the traffic, which includes each message's metadata, has reached half the
+  // snapshot's size. `fate` is what the crash does to the part that the follower has written, but not
+  // fsynced. `maxTimesSent` bounds the total traffic, in snapshot sizes.
+  for (const { fate, startsOver, maxTimesSent, result } of [
+    {
+      fate: "Kept",
+      startsOver: false,
+      maxTimesSent: 1.45,
+      result: "resumes the transfer if its half survives"
+    },
+    { fate: "Lost", startsOver: true, maxTimesSent: 2, result: "starts over if its half is lost" }
+  ] as const) {
+    const { chunks, observe } = recordChunks()
+
+    clusterTest(
+      `a follower that crashes halfway through a snapshot ${result}, and the others are not slowed`,
+      { size: 3, ...slowTransfer, observe },
+      (cluster) =>
+        Effect.gen(function* () {
+          const snapshotBytes = 200_000
+          const { leader, behind, other } = yield* leaveBehind(cluster, { snapshotBytes })
+          yield* cluster.start(behind)
+          yield* cluster.until(
+            "the traffic is half its size",
+            () => sentSnapshotBytes(cluster) > snapshotBytes / 2
+          )
+          assert.isBelow(cluster.appliedIndex(behind), 5)
+          yield* cluster.kill(behind, fate)
+
+          // While it is down, the others commit each command within three round trips, and little is sent to
+          // it.
+          const sentBeforeCrash = sentSnapshotBytes(cluster)
+          for (let i = 0; i < 5; i++) {
+            yield* cluster.drive(cluster.methods(leader).Append({ text: `meanwhile ${i}` }), {
+              within: "30 millis"
+            })
+          }
+          yield* cluster.advance("2 seconds")
+          assert.deepStrictEqual(cluster.leaders(), [leader])
+          // That is the no-op, the 20 commands of `leaveBehind`, and these five.
+          assert.isAtLeast(cluster.appliedIndex(other), 26)
+          assert.isBelow(sentSnapshotBytes(cluster) - sentBeforeCrash, 20 * allowanceBytes)
+
+          // It restarts and catches up. Only if it starts over does it need the first chunk again.
+          const chunksBeforeRestart = chunks.length
+          yield* cluster.start(behind)
+          yield* assertCatchesUp(cluster, behind, leader)
+          const isFirstChunkResent = chunks.slice(chunksBeforeRestart).some(({ offset }) => offset === 0)
+          assert.strictEqual(isFirstChunkResent, startsOver)
+          // The bound has an allowance for chunks that were sent in vain.
+          assert.isBelow(sentSnapshotBytes(cluster), maxTimesSent * snapshotBytes + 40 * allowanceBytes)
+        })
+    )
+  }
+
+  // The follower returns at several moments, which are spread over one election timeout.
+  for (const awayMillis of [1100, 1200, 1300, 1400, 1500]) {
+    const { chunks, observe } = recordChunks()
+
+    clusterTest(
+      `a leader sends one chunk to a follower that is down, and the rest when it answers after ${awayMillis} ms`,
+      { size: 3, ...slowTransfer, startDown: true, observe },
+      (cluster) =>
+        Effect.gen(function* () {
+          // Two nodes elect a leader and compact their logs, while the third has never started.
+          const { leader, behind } = yield* startAllButOne(cluster)
+          for (let i = 0; i < 20; i++) yield* cluster.at(leader).Append({ text: "x".repeat(500) })
+          yield* cluster.until("the leader sends a snapshot", () => chunks.length > 0)
+          yield* cluster.advance(`${awayMillis} millis`)
+          assert.lengthOf(chunks, 1)
+
+          // The next heartbeat finds the follower, and eight round trips of 10 ms later it has everything.
+          yield* cluster.start(behind)
+          const { heartbeatIntervalMillis } = cluster.state(leader).config
+          yield* cluster.advance(`${heartbeatIntervalMillis + 8 * 10} millis`)
+          assert.isTrue(isCaughtUp(cluster, behind, leader))
+        })
+    )
+  }
+})
+
+describe("unusual snapshots", () => {
+  clusterTest(
+    "a follower that gets a snapshot older than its log acknowledges it, and keeps its log and its state",
+    { size: 3, config: { preVote: false } },
+    (cluster) =>
+      Effect.gen(function* () {
+        // The follower applies the no-op and eight commands, and is then left alone.
+        const { leader, followers } = yield* awaitLeaderAndFollowers(cluster)
+        const [follower, otherFollower] = followers
+        yield* proposeMany(cluster, 8, leader)
+        yield* cluster.until(
+          "the follower has applied all commands",
+          () => cluster.appliedIndex(follower) === 9
+        )
+        yield* cluster.kill(otherFollower)
+        yield* cluster.kill(leader)
+        const { log, commitIndex, currentTerm, membership } = cluster.state(follower)
+        const journal = yield* journalOf(cluster, follower)
+
+        // A fake takes the leader's place, and sends the snapshot of an empty journal that ends at index 4.
+        const fake = yield* FakeNode.start(cluster, leader)
+        const emptyJournal = new TextEncoder().encode("[]")
+        const lastIndex = LogIndex.plus(LogIndex.zero, 4)
+        fake.send(follower, {
+          _tag: "InstallSnapshot",
+          term: Term.next(currentTerm),
+          snapshot: {
+            id: "old",
+            lastIndex,
+            lastTerm: RaftLog.termAt(log, lastIndex)!,
+            lastTimestampMillis: 0,
+            termStartMillis: 0,
+            membership
+          },
+          sizeBytes: emptyJournal.byteLength,
+          offset: 0,
+          data: emptyJournal
+        })
+        yield* cluster.advance("20 millis")
+
+        const after = cluster.state(follower)
+        assert.deepStrictEqual(
+          [after.log.base, after.log.lastIndex, after.commitIndex],
+          [log.base, log.lastIndex, commitIndex]
+        )
+        assert.deepStrictEqual(yield* journalOf(cluster, follower), journal)
+        const acknowledgedIndexes = fake.received.flatMap((message) =>
+          message._tag === "InstallSnapshotReply" ? [Number(message.matchIndex)] : []
+        )
+        assert.deepStrictEqual(acknowledgedIndexes, [4])
+      })
+  )
+
+  /** A state machine without a state, whose snapshots have no bytes. */
+  class Echo extends StateMachine.Service<Echo>()("test/Echo", {
+    state: {
+      snapshot: () => [],
+      restore: () => ({ add: () => undefined, finish: () => null })
+    },
+    initial: () => null,
+    commands: {
+      Append: {
+        payload: { text: Schema.String },
+        success: Schema.String,
+        apply: (state, { text }) => ({ state, success: text })
+      }
+    }
+  }) {}
+
+  clusterTestOf(Echo)(
+    "a follower catches up from a snapshot of zero bytes, although messages get lost",
+    { size: 3, config: frequentSnapshots, network: { ...LinkFaults.reliable, requestLoss: 0.3 } },
+    (cluster) =>
+      Effect.gen(function* () {
+        const leader = yield* cluster.awaitLeader()
+        const behind = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
+        yield* cluster.kill(behind)
+        for (let i = 0; i < 8; i++) yield* cluster.at(yield* cluster.awaitLeader()).Append({ text: `${i}` })
+        yield* cluster.start(behind)
+        yield* cluster.until("it has caught up", () => cluster.appliedIndex(behind) >= 8)
+      })
+  )
+})

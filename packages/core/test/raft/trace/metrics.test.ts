@@ -1,6 +1,7 @@
 /**
  * Tests the metrics that nodes export, and the log lines that go with some of them. The nodes are real, but
- * their network, disks and clock are simulated.
+ * their network, disks and clock are simulated. Most run `Bank`, a state machine whose `Deposit` serves only
+ * to add entries to the log.
  */
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -27,10 +28,15 @@ const metricsOf = (nodeId: string) =>
       assert.strictEqual(group, "default")
       const key = [id, ...Object.values(otherAttributes)].join(" ")
       if ("value" in state) values[key] = state.value
-      else values[key] = "count" in state ? state.count : undefined
+      else if ("count" in state) values[key] = state.count
+      else values[key] = undefined
     }
     return values
   })
+
+/** The current value of one of a node's metrics. */
+const metricOf = (nodeId: string, key: string) =>
+  Effect.map(metricsOf(nodeId), (values) => Number(values[key]))
 
 /** A state machine whose only command throws. */
 class Careless extends StateMachine.Service<Careless>()("test/Careless", {
@@ -54,13 +60,15 @@ const withOwnRegistry = Effect.provideServiceEffect(
 it.effect("a message that finds the node's mailbox full is counted as dropped, but not logged", () => {
   const logs = LogCapture.make()
   return Effect.gen(function* () {
-    const { onQueueFull } = yield* ActionLog.make(() => 0)
+    // `ActionLog` is the part of a node that counts and logs what happens to its messages.
+    const nowMillis = () => 0
+    const { onQueueFull } = yield* ActionLog.make(nowMillis)
     onQueueFull()
     const allSeries = yield* Metric.snapshot
     const dropped = allSeries.filter(({ id }) => id === "raft_messages_dropped_total")
     assert.deepStrictEqual(
-      dropped.map(({ attributes, state }) => [attributes, state]),
-      [[{ reason: "QueueFull" }, { count: 1, incremental: true }]]
+      dropped.map(({ attributes, state }) => ({ attributes, state })),
+      [{ attributes: { reason: "QueueFull" }, state: { count: 1, incremental: true } }]
     )
     assert.isEmpty(logs.lines)
   }).pipe(withOwnRegistry, Effect.provide(logs.layer))
@@ -123,24 +131,20 @@ describe("the metrics of a node", () => {
       }).pipe(withOwnRegistry)
   )
 
-  it.effect("count a command whose handler throws, and each of the three nodes logs the error", () =>
-    Effect.gen(function* () {
-      const logs = LogCapture.make()
-      yield* Effect.gen(function* () {
-        const cluster = yield* TestCluster.make(Careless, { size: 3, seed: "4" })
-        const leader = yield* cluster.awaitLeader()
-        const error = yield* Effect.flip(cluster.at(leader).Fail())
-        assert.strictEqual(error.reason._tag, "CommandFailed")
-        yield* cluster.advance("1 second")
-        for (const nodeId of cluster.nodeIds)
-          assert.deepInclude(yield* metricsOf(nodeId), { raft_command_failures_total: 1 })
-      }).pipe(Effect.provide(logs.layer))
-      assert.lengthOf(
-        logs.lines.filter((line) => line.includes("a mistake")),
-        3
-      )
-    }).pipe(withOwnRegistry)
-  )
+  it.effect("count a command whose handler throws, and each of the three nodes logs the error", () => {
+    const logs = LogCapture.make()
+    return Effect.gen(function* () {
+      const cluster = yield* TestCluster.make(Careless, { size: 3, seed: "4" })
+      const leader = yield* cluster.awaitLeader()
+      const error = yield* Effect.flip(cluster.at(leader).Fail())
+      assert.strictEqual(error.reason._tag, "CommandFailed")
+      yield* cluster.advance("1 second")
+      for (const nodeId of cluster.nodeIds)
+        assert.deepInclude(yield* metricsOf(nodeId), { raft_command_failures_total: 1 })
+      const errorLines = logs.lines.filter((line) => line.includes("a mistake"))
+      assert.lengthOf(errorLines, 3)
+    }).pipe(withOwnRegistry, Effect.provide(logs.layer))
+  })
 
   it.effect("count rejected appends and installed snapshots, which are logged with indexes and terms", () => {
     const logs = LogCapture.make()
@@ -149,18 +153,19 @@ describe("the metrics of a node", () => {
       const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "4", config })
       const leader = yield* cluster.awaitLeader()
       const follower = cluster.nodeIds.find((nodeId) => nodeId !== leader)!
-      /** Cuts the follower off during some commands, so that it rejects the first append afterwards. */
-      const missCommands = Effect.fnUntraced(function* (commands: number) {
+      /** Cuts the follower off during two commands, so that it rejects the first append afterwards. */
+      const missTwoCommands = Effect.gen(function* () {
         yield* cluster.advance("200 millis")
         cluster.network.isolate(follower)
-        for (let i = 0; i < commands; i++) yield* cluster.client.Deposit({ to: "ann", amount: 1 })
+        for (let i = 0; i < 2; i++) yield* cluster.client.Deposit({ to: "ann", amount: 1 })
         cluster.network.heal()
         yield* cluster.advance("1 second")
       })
 
       // Every rejection is counted, but only the first is logged, because the log is throttled.
-      yield* Effect.andThen(missCommands(2), missCommands(2))
-      assert.isAtLeast(Number((yield* metricsOf(follower))["raft_appends_rejected_total"]), 2)
+      yield* missTwoCommands
+      yield* missTwoCommands
+      assert.isAtLeast(yield* metricOf(follower, "raft_appends_rejected_total"), 2)
       assert.lengthOf(logs.lines, 1)
       assert.match(
         logs.lines[0]!,
@@ -183,10 +188,12 @@ describe("the metrics of a node", () => {
       const config = { snapshotEveryEntries: 5, snapshotTrailingBytes: 0 }
       const cluster = yield* TestCluster.make(Bank, { size: 3, seed: "3", config })
       yield* cluster.client.Deposit({ to: "ann", amount: 1 })
-      assert.strictEqual(Number((yield* metricsOf("n1"))["raft_retained_bytes"]), 0)
+      // With this seed, n1 leads, so it is the node that retains entries for n3.
+      assert.strictEqual<string>(yield* cluster.awaitLeader(), "n1")
+      assert.strictEqual(yield* metricOf("n1", "raft_retained_bytes"), 0)
       yield* cluster.stop("n3")
       for (let i = 0; i < 20; i++) yield* cluster.client.Deposit({ to: "ann", amount: 1 })
-      assert.isAbove(Number((yield* metricsOf("n1"))["raft_retained_bytes"]), 0)
+      assert.isAbove(yield* metricOf("n1", "raft_retained_bytes"), 0)
     }).pipe(withOwnRegistry)
   )
 
