@@ -21,7 +21,7 @@ const members = ["n1", "n2", "n3"].map((id) => ({ id, url: `http://${id}`, membe
 const about = { servedBy: "n1", hasFaults: false, group: null, hasWorkflows: false, isReadOnly: false }
 
 /** The status of a state machine. The tests tell two of them apart by `failingJobs`. */
-const shopStatus = (failingJobs: number): Report["machines"][number] => ({
+const shopStatus = ({ failingJobs }: { readonly failingJobs: number }): Report["machines"][number] => ({
   name: "test/Shop",
   state: "Active",
   oldestVersion: 0,
@@ -39,18 +39,14 @@ const shopStatus = (failingJobs: number): Report["machines"][number] => ({
 
 /**
  * A node's report. By default, n2 leads in term 3, and the node has committed all 10 entries of its log.
- * `nodeChanges` overrides fields of the node's own state, and `reportChanges` the other fields.
+ * `nodeChanges` overrides fields of the node's own state.
  *
  * `terms` lists the terms in the log, as pairs of a term and the index of its first entry. `base` is the
  * index up to which the log has been replaced by a snapshot.
  */
-const report = (
-  id: string,
-  nodeChanges: Partial<Report["node"]> = {},
-  reportChanges: Partial<Report> = {}
-): Report => ({
+const report = (id: string, nodeChanges: Partial<Report["node"]> = {}): Report => ({
   clusterName: "shop",
-  machines: [shopStatus(0)],
+  machines: [shopStatus({ failingJobs: 0 })],
   node: {
     id,
     state: "up",
@@ -69,8 +65,7 @@ const report = (
   keys: 4,
   writes: [0, 0],
   sent: {},
-  notes: [],
-  ...reportChanges
+  notes: []
 })
 
 const reportsOfAll = members.map(({ id }) => report(id))
@@ -86,6 +81,7 @@ const startHub = Effect.fnUntraced(function* (
 ) {
   const queues = new Map<string, Queue.Queue<Report>>()
   for (const { id } of members) queues.set(id, yield* Queue.unbounded<Report>())
+  /** Delivers reports, and lets a millisecond pass so that the hub reads them. */
   const send = (reports: ReadonlyArray<Report>) =>
     Effect.andThen(
       Effect.forEach(reports, (report) => Queue.offer(queues.get(report.node.id)!, report)),
@@ -106,10 +102,18 @@ const startHub = Effect.fnUntraced(function* (
   return { hub: yield* Fiber.join(starting), notes, send }
 })
 
+/** Reports once per second for four seconds. The hub allows a node to be silent for only 2.5 seconds. */
+const repeatBeyondSilenceLimit = Effect.fnUntraced(function* (sendReports: Effect.Effect<void>) {
+  for (let seconds = 0; seconds < 4; seconds++) {
+    yield* sendReports
+    yield* TestClock.adjust("1 second")
+  }
+})
+
 /** The state in which each node is shown, such as "n1 up". */
 const statesOf = ({ picture }: Hub.Hub) => picture().frame.nodes.map(({ id, state }) => `${id} ${state}`)
 
-describe("a hub", () => {
+describe("a new hub", () => {
   it.effect("has a complete picture after a second, in which a member that has not reported is unknown", () =>
     Effect.gen(function* () {
       const { hub, notes } = yield* startHub([report("n2"), report("n1", { commit: 9 })])
@@ -146,14 +150,16 @@ describe("a hub", () => {
       assert.deepStrictEqual(yield* Fiber.join(starting), ["n1 up", "n2 up", "n3 up"])
     })
   )
+})
 
+describe("a hub whose nodes report different states", () => {
   it.effect("shows the leader's status of the state machines, even if the followers' reports are newer", () =>
     Effect.gen(function* () {
       // Only the leader knows which jobs are failing.
-      const machines = [shopStatus(1)]
+      const machines = [shopStatus({ failingJobs: 1 })]
       const later = { commit: 14, applied: 14, last: 14 }
       const { hub } = yield* startHub([
-        report("n2", {}, { machines }),
+        { ...report("n2"), machines },
         report("n1", later),
         report("n3", later)
       ])
@@ -196,15 +202,31 @@ describe("a hub", () => {
     })
   )
 
+  it.effect("takes the members from the node with the highest term, and then the highest commit index", () =>
+    Effect.gen(function* () {
+      // n2 is in term 3 and has committed 10 entries. It alone knows that n3 has been removed.
+      const outdated = members.map((member) => ({ ...member, membership: "learner" as const }))
+      const withoutN3 = members.slice(0, 2)
+      const { hub } = yield* startHub([
+        { ...report("n1", { term: 2, commit: 99 }), members: outdated },
+        { ...report("n2"), members: withoutN3 },
+        { ...report("n3", { commit: 9 }), members: outdated }
+      ])
+      assert.deepStrictEqual(hub.picture().hello.members, [
+        ...withoutN3,
+        { id: "n3", url: null, membership: "none" }
+      ])
+    })
+  )
+})
+
+describe("a hub that follows its nodes over time", () => {
   it.effect("shows a silent node as down with its old indexes, and notes its return with a snapshot", () =>
     Effect.gen(function* () {
       const { hub, notes, send } = yield* startHub(reportsOfAll)
 
-      // n3 is silent for longer than the 2.5 seconds that the hub allows.
-      for (let seconds = 0; seconds < 4; seconds++) {
-        yield* send([report("n1"), report("n2", { commit: 20 })])
-        yield* TestClock.adjust(1_000)
-      }
+      // Only n1 and n2 keep reporting.
+      yield* repeatBeyondSilenceLimit(send([report("n1"), report("n2", { commit: 20 })]))
       assert.deepStrictEqual(statesOf(hub), ["n1 up", "n2 up", "n3 down"])
       assert.strictEqual(hub.picture().frame.nodes[2]?.commit, 10)
 
@@ -225,46 +247,38 @@ describe("a hub", () => {
     Effect.gen(function* () {
       // A node reports totals since it started. `writes` is a histogram by latency, of which this test uses
       // the first two buckets.
-      const withCounts = (id: string, writes: ReadonlyArray<number>, messagesToN3: number) =>
-        report(id, {}, { writes, sent: { n3: { AppendEntries: messagesToN3 } } })
+      const withCounts = (
+        id: string,
+        counts: { writes: ReadonlyArray<number>; messagesToN3: number }
+      ): Report => ({
+        ...report(id),
+        writes: counts.writes,
+        sent: { n3: { AppendEntries: counts.messagesToN3 } }
+      })
 
       // What the nodes have counted before their first reports is left out.
       const { hub, send } = yield* startHub([
-        withCounts("n1", [100, 10], 7),
-        withCounts("n2", [0, 0], 0),
+        withCounts("n1", { writes: [100, 10], messagesToN3: 7 }),
+        withCounts("n2", { writes: [0, 0], messagesToN3: 0 }),
         report("n3")
       ])
       const firstThreeBuckets = () => hub.picture().frame.writes.slice(0, 3)
       assert.deepStrictEqual(firstThreeBuckets(), [0, 0, 0])
 
       // The writes grow by [3, 1] at n1, and by [1, 0] at n2. n1 sends two more messages.
-      yield* send([withCounts("n1", [103, 11], 9), withCounts("n2", [1, 0], 0)])
+      yield* send([
+        withCounts("n1", { writes: [103, 11], messagesToN3: 9 }),
+        withCounts("n2", { writes: [1, 0], messagesToN3: 0 })
+      ])
       assert.deepStrictEqual(firstThreeBuckets(), [4, 1, 0])
 
       // n1 has restarted and counts from zero, so all of its new counts are added.
-      yield* send([withCounts("n1", [2, 0], 1)])
+      yield* send([withCounts("n1", { writes: [2, 0], messagesToN3: 1 })])
       assert.deepStrictEqual(firstThreeBuckets(), [6, 1, 0])
       assert.deepStrictEqual(hub.picture().frame.links[0], {
         link: ["n1", "n3"],
         passed: { AppendEntries: 3 }
       })
-    })
-  )
-
-  it.effect("takes the members from the node with the highest term, and then the highest commit index", () =>
-    Effect.gen(function* () {
-      // n2 is in term 3 and has committed 10 entries. It alone knows that n3 has been removed.
-      const outdated = members.map((member) => ({ ...member, membership: "learner" as const }))
-      const withoutN3 = members.slice(0, 2)
-      const { hub } = yield* startHub([
-        report("n1", { term: 2, commit: 99 }, { members: outdated }),
-        report("n2", {}, { members: withoutN3 }),
-        report("n3", { commit: 9 }, { members: outdated })
-      ])
-      assert.deepStrictEqual(hub.picture().hello.members, [
-        ...withoutN3,
-        { id: "n3", url: null, membership: "none" }
-      ])
     })
   )
 
@@ -278,7 +292,7 @@ describe("a hub", () => {
       // The leader reports that it was elected five seconds ago.
       const elected = { _tag: "Elected", node: "n2", term: 3, withoutLeaderMillis: 41 } as const
       const leaderNotes = [{ ...elected, atMillis: leaderNowMillis - 5_000 }]
-      yield* send([report("n2", {}, { atMillis: leaderNowMillis, notes: leaderNotes })])
+      yield* send([{ ...report("n2"), atMillis: leaderNowMillis, notes: leaderNotes }])
       assert.deepStrictEqual(
         notes.after(0).filter(({ _tag }) => _tag === "Elected"),
         [{ ...elected, atMillis: hubNowMillis - 5_000 }]
@@ -305,11 +319,8 @@ describe("the hub of a gateway", () => {
       // For a node that is down, the page would offer to start it, and the user could not kill it.
       const allRunning = { stateOf: () => undefined, cut: () => [] }
       const { hub, send } = yield* startHub(reportsOfAll, allRunning)
-      // n3 is silent for longer than the 2.5 seconds that the hub allows.
-      for (let seconds = 0; seconds < 4; seconds++) {
-        yield* send([report("n1"), report("n2")])
-        yield* TestClock.adjust(1_000)
-      }
+      // Only n1 and n2 keep reporting.
+      yield* repeatBeyondSilenceLimit(send([report("n1"), report("n2")]))
       assert.deepStrictEqual(statesOf(hub), ["n1 up", "n2 up", "n3 unknown"])
     })
   )

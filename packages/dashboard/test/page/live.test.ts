@@ -6,7 +6,9 @@
  * The server's events come from the sample in `moments.ts`. A _hello_ describes the cluster, and a _frame_ is
  * the state of its nodes at one moment. A key's _revision_ is the log index of a write to it.
  *
- * The page keeps its state in module variables, so each test starts with what the previous ones have left.
+ * `state.listen` opens the connection, and `store.start` makes the editor follow the frames and the search
+ * text. The page keeps its state in module variables, so each test starts with what the previous ones have
+ * left.
  */
 import { afterEach, assert, beforeEach, describe, it, vi } from "vitest"
 import * as Actions from "../../page/actions.ts"
@@ -44,8 +46,34 @@ const laterFrame = moments.frames[2]!
 
 const reload = vi.fn<() => void>()
 
-/** The connection that the page has opened last. */
-const connection = () => connections.at(-1)!
+const latestConnection = () => connections.at(-1)!
+
+/** Lets the page finish the requests that it has begun, without moving the clock. */
+const finishRequests = () => vi.advanceTimersByTimeAsync(0)
+
+/**
+ * Makes the server one whose only key was written at the revisions `writtenAt`. It knows the writes up to its
+ * `newestRevision`, which starts at the first write, and can read the key as it was at an earlier revision.
+ */
+const serveVersions = ({ key, writtenAt }: { key: string; writtenAt: ReadonlyArray<number> }) => {
+  const createRevision = writtenAt[0]!
+  const entries = writtenAt.map((revision, index) => ({
+    key,
+    value: `${revision}`,
+    revision,
+    createRevision,
+    version: index + 1,
+    lease: null
+  }))
+  const server = { newestRevision: createRevision }
+  vi.stubGlobal("fetch", async (path: string) => {
+    const query = new URLSearchParams(path.split("?")[1])
+    const readRevision = Number(query.get("revision") ?? server.newestRevision)
+    const entry = entries.findLast(({ revision }) => revision <= readRevision)
+    return Response.json({ revision: server.newestRevision, entries: [entry], count: 1, next: null })
+  })
+  return server
+}
 
 beforeEach(() => {
   connections.length = 0
@@ -67,13 +95,13 @@ afterEach(() => {
   vi.unstubAllGlobals()
 })
 
-describe("a page", () => {
+describe("a page's connection to its server", () => {
   it("reports its server as lost after five silent seconds, and reconnects until a frame arrives", async () => {
     // Pauses of four seconds are tolerated.
     state.listen()
-    connection().emit("frame", frame)
+    latestConnection().emit("frame", frame)
     await vi.advanceTimersByTimeAsync(4_000)
-    connection().emit("frame", frame)
+    latestConnection().emit("frame", frame)
     await vi.advanceTimersByTimeAsync(4_000)
     assert.lengthOf(connections, 1)
     assert.isFalse(state.isLost.value)
@@ -85,21 +113,23 @@ describe("a page", () => {
     assert.strictEqual(connections[0]?.readyState, FakeEventSource.CLOSED)
 
     // The server is back.
-    connection().emit("frame", frame)
+    latestConnection().emit("frame", frame)
     assert.isFalse(state.isLost.value)
   })
 
   it("reloads when a hello has the id of another cluster, but not when it has no id", () => {
     state.listen()
-    connection().emit("hello", moments.hello)
-    connection().emit("hello", { ...moments.hello, clusterId: null })
-    connection().emit("hello", moments.hello)
+    latestConnection().emit("hello", moments.hello)
+    latestConnection().emit("hello", { ...moments.hello, clusterId: null })
+    latestConnection().emit("hello", moments.hello)
     assert.strictEqual(reload.mock.calls.length, 0)
 
-    connection().emit("hello", { ...moments.hello, clusterId: "6f" })
+    latestConnection().emit("hello", { ...moments.hello, clusterId: "6f" })
     assert.strictEqual(reload.mock.calls.length, 1)
   })
+})
 
+describe("a page's editor for keys", () => {
   it("keeps a value's line endings, Windows or Unix, when the user edits its text", () => {
     // `editValue` sets the unsaved value. `editText` gets the content of the text area, in which a browser
     // has turned every line ending into "\n".
@@ -114,37 +144,21 @@ describe("a page", () => {
   })
 
   it("after a commit, reads the open key's new and skipped versions without a second event stream", async () => {
-    // The key is written at the revisions 3, 5 and 9. The fake server knows the writes up to
-    // `newestRevision`, and can read the key as it was at an earlier revision.
-    const entries = [3, 5, 9].map((revision, index) => ({
-      key: "greeting",
-      value: `${revision}`,
-      revision,
-      createRevision: 3,
-      version: index + 1,
-      lease: null
-    }))
-    let newestRevision = 3
-    vi.stubGlobal("fetch", async (path: string) => {
-      const query = new URLSearchParams(path.split("?")[1])
-      const readRevision = Number(query.get("revision") ?? newestRevision)
-      const entry = entries.findLast(({ revision }) => revision <= readRevision)
-      return Response.json({ revision: newestRevision, entries: [entry], count: 1, next: null })
-    })
+    const server = serveVersions({ key: "greeting", writtenAt: [3, 5, 9] })
     const shownRevisions = () => store.versions.value.map(({ revision }) => revision)
 
     // The user opens the key after its first write.
     state.listen()
     store.start()
     store.open("greeting")
-    await vi.advanceTimersByTimeAsync(0)
+    await finishRequests()
     assert.deepStrictEqual(shownRevisions(), [3])
 
     // The other two writes happen during the pause that the page makes after each read.
-    newestRevision = 9
+    server.newestRevision = 9
     await vi.advanceTimersByTimeAsync(1_000)
-    connection().emit("frame", laterFrame)
-    await vi.advanceTimersByTimeAsync(0)
+    latestConnection().emit("frame", laterFrame)
+    await finishRequests()
     assert.deepStrictEqual(shownRevisions(), [9, 5, 3])
     assert.lengthOf(connections, 1)
   })
@@ -153,19 +167,19 @@ describe("a page", () => {
     // The search for "a" succeeds.
     state.listen()
     store.start()
-    connection().emit("frame", frame)
+    latestConnection().emit("frame", frame)
     store.search.value = "a"
     await vi.advanceTimersByTimeAsync(1_000)
 
     // From now on, all requests fail. The first one is a refresh of the same search.
     vi.stubGlobal("fetch", () => Promise.reject(new TypeError("fetch failed")))
-    connection().emit("frame", laterFrame)
-    await vi.advanceTimersByTimeAsync(0)
+    latestConnection().emit("frame", laterFrame)
+    await finishRequests()
     assert.isDefined(store.list.value)
 
     // The keys that were found for "a" must not pass for the result of another search.
     store.search.value = "b"
-    await vi.advanceTimersByTimeAsync(0)
+    await finishRequests()
     assert.isUndefined(store.list.value)
   })
 
@@ -180,7 +194,7 @@ describe("a page", () => {
       )
     )
     store.open("gone")
-    await vi.advanceTimersByTimeAsync(0)
+    await finishRequests()
     assert.deepStrictEqual(store.versions.value, [{ revision: 8, entry: undefined }])
   })
 })
@@ -193,9 +207,10 @@ it("splitting the network puts the leader into a minority of the voters, and doe
   })
   // n1 leads. n4 and n5 still run, but were removed from the cluster. With five voters, a follower would stay
   // on the side of n1. With three, n1 must be cut off alone.
-  const members = moments.hello.members.map((member, index) => ({
+  const removed = new Set(["n4", "n5"])
+  const members = moments.hello.members.map((member) => ({
     ...member,
-    membership: index < 3 ? ("voter" as const) : ("none" as const)
+    membership: removed.has(member.id) ? ("none" as const) : ("voter" as const)
   }))
   await Actions.split(frame, members)
 

@@ -52,17 +52,17 @@ const frameOf = (...nodes: ReadonlyArray<Partial<NodeFrame>>): Frame => ({
   cut: []
 })
 
-/**
- * The headline for a frame. `memberships` are those of n1, n2 and so on. By default, all nodes are voters.
- */
-const headline = (frame: Frame, ...memberships: ReadonlyArray<Membership>): string => {
-  const members = frame.nodes.map(({ id }, index) => ({
-    id,
-    url: null,
-    membership: memberships[index] ?? "voter"
-  }))
-  return Sentences.headline({ ...moments.hello, members }, frame)
-}
+/** The members that are not plain voters, by id. */
+type Memberships = Readonly<Record<string, Membership>>
+
+/** The sample hello of `moments.ts`, with the nodes of a frame as its members. By default, all are voters. */
+const helloFor = (frame: Frame, memberships: Memberships = {}): Hello => ({
+  ...moments.hello,
+  members: frame.nodes.map(({ id }) => ({ id, url: null, membership: memberships[id] ?? "voter" }))
+})
+
+const headline = (frame: Frame, memberships: Memberships = {}): string =>
+  Sentences.headline(helloFor(frame, memberships), frame)
 
 /** The measurements that a node's health must have. They don't affect the headline. */
 const measurements = {
@@ -144,7 +144,7 @@ describe("the headline", () => {
     )
     // A silent learner makes no difference.
     assert.strictEqual(
-      headline(frameOf(leads, follows, follows, silent), "voter", "voter", "voter", "learner"),
+      headline(frameOf(leads, follows, follows, silent), { n4: "learner" }),
       "n1 leads. One node may fail."
     )
   })
@@ -166,9 +166,7 @@ describe("the headline", () => {
   it("says that a leader lacks a majority only if it already led in an earlier frame", () => {
     // n2 leads, but the others have not heard of that yet.
     const frame = frameOf({ leader: "n1" }, { ...leads, leader: "n2" }, { leader: "n1" })
-    const members = frame.nodes.map(({ id }) => ({ id, url: null, membership: "voter" as const }))
-    const headlineAfter = (earlier: Frame) =>
-      Sentences.headline({ ...moments.hello, members }, frame, earlier)
+    const headlineAfter = (earlier: Frame) => Sentences.headline(helloFor(frame), frame, earlier)
     assert.strictEqual(headlineAfter(frameOf(leads, follows, follows)), "n2 leads.")
     assert.strictEqual(headlineAfter(frame), "n2 leads, but does not reach a majority.")
   })
@@ -192,35 +190,29 @@ describe("the headline", () => {
   })
 
   it("says that no node has answered, as long as the server knows no voters", () => {
-    assert.strictEqual(headline(frameOf({ state: "unknown" }), "none"), "No node has answered yet.")
+    assert.strictEqual(headline(frameOf({ state: "unknown" }), { n1: "none" }), "No node has answered yet.")
   })
+})
 
+describe("the headline and the kinds of members", () => {
   it("does not count learners", () => {
     const frame = frameOf(leads, follows, follows, follows)
-    assert.strictEqual(headline(frame, "voter", "voter", "voter", "learner"), "n1 leads. One node may fail.")
+    assert.strictEqual(headline(frame, { n4: "learner" }), "n1 leads. One node may fail.")
   })
 
-  // In the next two tests, the old voters are n1, n2 and n3, and the new ones are n1, n4 and n5.
+  /** The old voters are n1, n2 and n3, and the new ones are n1, n4 and n5. */
+  const replacingN2AndN3: Memberships = { n2: "leaving", n3: "leaving", n4: "joining", n5: "joining" }
+
   it("counts the old voters if only they lack a majority during a membership change", () => {
     assert.strictEqual(
-      headline(
-        frameOf(leaderless, down, down, leaderless, leaderless),
-        "voter",
-        "leaving",
-        "leaving",
-        "joining",
-        "joining"
-      ),
+      headline(frameOf(leaderless, down, down, leaderless, leaderless), replacingN2AndN3),
       "No node leads. 1 of 3 is up, and 2 are needed."
     )
   })
 
   it("needs both majorities while one set of voters replaces another", () => {
     const frame = frameOf(leads, follows, follows, follows, down)
-    assert.strictEqual(
-      headline(frame, "voter", "leaving", "leaving", "joining", "joining"),
-      "n1 leads. No other node may fail."
-    )
+    assert.strictEqual(headline(frame, replacingN2AndN3), "n1 leads. No other node may fail.")
   })
 })
 
@@ -229,7 +221,13 @@ describe("the headline and the links", () => {
    * The nodes of a cluster that n1 leads, for `frameOf`. Each reports a connection to all others, except over
    * the `brokenLinks`. A link is written as "n2 n3", with the lower id first.
    */
-  const nodesWithout = (size: number, ...brokenLinks: ReadonlyArray<string>): Array<Partial<NodeFrame>> => {
+  const linkedNodes = ({
+    size,
+    brokenLinks = []
+  }: {
+    size: number
+    brokenLinks?: ReadonlyArray<string>
+  }): Array<Partial<NodeFrame>> => {
     const ids = Array.from({ length: size }, (_, index) => `n${index + 1}`)
     const isBroken = (...ends: Array<string>) => brokenLinks.includes(ends.toSorted().join(" "))
     return ids.map((id) => ({
@@ -240,40 +238,43 @@ describe("the headline and the links", () => {
   const oneLinkDown = "n1 leads, but the link between n2 and n3 is down."
 
   it("names a link that is down, and counts only nodes that can all reach each other", () => {
-    assert.strictEqual(headline(frameOf(...nodesWithout(3))), "n1 leads. One node may fail.")
+    assert.strictEqual(headline(frameOf(...linkedNodes({ size: 3 }))), "n1 leads. One node may fail.")
     assert.strictEqual(
-      headline(frameOf(...nodesWithout(3, "n2 n3"))),
+      headline(frameOf(...linkedNodes({ size: 3, brokenLinks: ["n2 n3"] }))),
       `${oneLinkDown} No other node may fail.`
     )
-    assert.strictEqual(headline(frameOf(...nodesWithout(5, "n2 n3"))), `${oneLinkDown} One node may fail.`)
+    assert.strictEqual(
+      headline(frameOf(...linkedNodes({ size: 5, brokenLinks: ["n2 n3"] }))),
+      `${oneLinkDown} One node may fail.`
+    )
   })
 
   it("names a link that a fault has cut, even if its ends have not noticed", () => {
-    assert.include(headline({ ...frameOf(...nodesWithout(3)), cut: [["n3", "n2"]] }), oneLinkDown)
+    assert.include(headline({ ...frameOf(...linkedNodes({ size: 3 })), cut: [["n3", "n2"]] }), oneLinkDown)
   })
 
   it("lets more nodes fail if two links that are down have an end in common", () => {
     const twoLinksDown = "n1 leads, but 2 links between voters are down."
     // Without n3, four nodes can all reach each other.
     assert.strictEqual(
-      headline(frameOf(...nodesWithout(5, "n2 n3", "n3 n4"))),
+      headline(frameOf(...linkedNodes({ size: 5, brokenLinks: ["n2 n3", "n3 n4"] }))),
       `${twoLinksDown} One node may fail.`
     )
     // Here at most three can.
     assert.strictEqual(
-      headline(frameOf(...nodesWithout(5, "n2 n3", "n4 n5"))),
+      headline(frameOf(...linkedNodes({ size: 5, brokenLinks: ["n2 n3", "n4 n5"] }))),
       `${twoLinksDown} No other node may fail.`
     )
   })
 
   it("does not mention the links of a node that is down", () => {
-    const [n1, n2, n3] = nodesWithout(3, "n1 n3", "n2 n3")
+    const [n1, n2, n3] = linkedNodes({ size: 3, brokenLinks: ["n1 n3", "n2 n3"] })
     assert.strictEqual(headline(frameOf(n1!, n2!, { ...n3, ...down })), "n1 leads. No other node may fail.")
   })
 
   it("ignores the links of a learner", () => {
     assert.strictEqual(
-      headline(frameOf(...nodesWithout(4, "n2 n4")), "voter", "voter", "voter", "learner"),
+      headline(frameOf(...linkedNodes({ size: 4, brokenLinks: ["n2 n4"] })), { n4: "learner" }),
       "n1 leads. One node may fail."
     )
   })
@@ -289,8 +290,8 @@ describe("the headline and the links", () => {
   })
 
   it("does not count a link as down if one of its ends has only just started", () => {
-    const frame = frameOf(...nodesWithout(3, "n2 n3"))
-    const members = moments.hello.members.slice(0, 3)
+    const frame = frameOf(...linkedNodes({ size: 3, brokenLinks: ["n2 n3"] }))
+    const members = helloFor(frame).members
     const earlier = frameOf(leads, { connected: ["n1"] }, down)
     assert.isEmpty(Quorums.findBrokenLinks(members, frame, earlier))
   })
@@ -298,10 +299,7 @@ describe("the headline and the links", () => {
   it("promises no election if the remaining voters cannot reach each other", () => {
     const alone = { ...leaderless, connected: [] }
     const frame = frameOf(down, alone, alone, leaderless)
-    assert.strictEqual(
-      headline(frame, "voter", "voter", "voter", "learner"),
-      "No node leads, because none reaches a majority."
-    )
+    assert.strictEqual(headline(frame, { n4: "learner" }), "No node leads, because none reaches a majority.")
   })
 })
 
@@ -333,6 +331,14 @@ describe("the line under the headline", () => {
     )
   })
 
+  it("describes the latest note, and counts the nodes that answer if there is no note", () => {
+    const notes: ReadonlyArray<Note> = [elected, { _tag: "Up", atMillis: 99_500, node: "n4" }]
+    assert.strictEqual(NoteTexts.describeLatest(notes, frameOf(leads, follows)), "n4 came up just now.")
+    assert.strictEqual(NoteTexts.describeLatest([], frameOf(leads, down)), "1 of 2 nodes answer.")
+  })
+})
+
+describe("the text of a note", () => {
   it("says whether one link or the whole network was healed", () => {
     // A fault lists both directions of a link.
     const links = [
@@ -355,56 +361,49 @@ describe("the line under the headline", () => {
       "The members became n1 and n2, with n3 as a learner"
     )
   })
+})
 
-  it("describes the latest note, and counts the nodes that answer if there is no note", () => {
-    const notes: ReadonlyArray<Note> = [elected, { _tag: "Up", atMillis: 99_500, node: "n4" }]
-    assert.strictEqual(NoteTexts.describeLatest(notes, frameOf(leads, follows)), "n4 came up just now.")
-    assert.strictEqual(NoteTexts.describeLatest([], frameOf(leads, down)), "1 of 2 nodes answer.")
+describe("the smaller texts of the page", () => {
+  it("a latency is shown with few enough digits for the axis of a plot", () => {
+    assert.strictEqual(Format.inMillis(0.1), "0.1 ms")
+    assert.strictEqual(Format.inMillis(1), "1 ms")
+    assert.strictEqual(Format.inMillis(12.34), "12 ms")
+    assert.strictEqual(Format.inMillis(492.3), "492 ms")
+    assert.strictEqual(Format.inMillis(1_000), "1 s")
+    assert.strictEqual(Format.inMillis(1_234), "1.2 s")
+    assert.strictEqual(Format.inMillis(10_000), "10 s")
   })
-})
 
-it("a latency is shown with few enough digits for the axis of a plot", () => {
-  const durations = [0.1, 1, 12.34, 492.3, 1_000, 1_234, 10_000]
-  assert.deepStrictEqual(durations.map(Format.inMillis), [
-    "0.1 ms",
-    "1 ms",
-    "12 ms",
-    "492 ms",
-    "1 s",
-    "1.2 s",
-    "10 s"
-  ])
-})
+  it("the page says which role the user's certificate lacks for a change, and nothing if it lacks none", () => {
+    const keysBlocker = (role: Hello["role"]) =>
+      Sentences.findBlocker("change keys", { ...moments.hello, role })
+    const membersBlocker = (role: Hello["role"]) =>
+      Sentences.findBlocker("change the members and the leader", { ...moments.hello, role })
 
-it("the page says which role the user's certificate lacks for a change, and nothing if it lacks none", () => {
-  const keysBlocker = (role: Hello["role"]) =>
-    Sentences.findBlocker("change keys", { ...moments.hello, role })
-  const membersBlocker = (role: Hello["role"]) =>
-    Sentences.findBlocker("change the members and the leader", { ...moments.hello, role })
+    assert.strictEqual(
+      keysBlocker("reader"),
+      "To change keys, your certificate needs the role writer. It has the role reader."
+    )
+    assert.strictEqual(
+      membersBlocker("reader"),
+      "To change the members and the leader, your certificate needs the role operator. It has the role reader."
+    )
+    assert.isUndefined(keysBlocker("writer"))
+    assert.isDefined(membersBlocker("writer"))
+    // The role is `null` if the server uses no certificates.
+    for (const role of [null, "operator", "node"] as const) {
+      assert.isUndefined(keysBlocker(role))
+      assert.isUndefined(membersBlocker(role))
+    }
+  })
 
-  assert.strictEqual(
-    keysBlocker("reader"),
-    "To change keys, your certificate needs the role writer. It has the role reader."
-  )
-  assert.strictEqual(
-    membersBlocker("reader"),
-    "To change the members and the leader, your certificate needs the role operator. It has the role reader."
-  )
-  assert.isUndefined(keysBlocker("writer"))
-  assert.isDefined(membersBlocker("writer"))
-  // The role is `null` if the server uses no certificates.
-  for (const role of [null, "operator", "node"] as const) {
-    assert.isUndefined(keysBlocker(role))
-    assert.isUndefined(membersBlocker(role))
-  }
-})
-
-it("a node that went down has a current outage, unless it has come up since", () => {
-  const notes: ReadonlyArray<Note> = [
-    { _tag: "Down", node: "n1", atMillis: 1 },
-    { _tag: "Down", node: "n2", atMillis: 2 },
-    { _tag: "Up", node: "n1", atMillis: 3 }
-  ]
-  assert.isUndefined(NoteTexts.findCurrentOutage(notes, "n1"))
-  assert.strictEqual(NoteTexts.findCurrentOutage(notes, "n2"), notes[1])
+  it("a node that went down has a current outage, unless it has come up since", () => {
+    const notes: ReadonlyArray<Note> = [
+      { _tag: "Down", node: "n1", atMillis: 1 },
+      { _tag: "Down", node: "n2", atMillis: 2 },
+      { _tag: "Up", node: "n1", atMillis: 3 }
+    ]
+    assert.isUndefined(NoteTexts.findCurrentOutage(notes, "n1"))
+    assert.strictEqual(NoteTexts.findCurrentOutage(notes, "n2"), notes[1])
+  })
 })

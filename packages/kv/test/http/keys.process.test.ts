@@ -119,8 +119,14 @@ describe("values", () => {
 })
 
 describe("conditions", () => {
+  /** A put, whose condition is in its query or in its headers. */
+  interface Put {
+    readonly path: string
+    readonly headers?: Record<string, string>
+  }
+
   /** The key `current` has the revision 1, and the key `absent` does not exist. */
-  const putAfterFirstWrite = (path: string, headers: Record<string, string>) =>
+  const putAfterFirstWrite = ({ headers = {}, path }: Put) =>
     serving(({ ask }) =>
       Effect.gen(function* () {
         yield* ask("PUT", "/kv/current", { body: "first" })
@@ -128,54 +134,59 @@ describe("conditions", () => {
       })
     )
 
-  it.live.each([
-    ["/kv/current?ifMatch=1", {}, 200],
-    ["/kv/current?ifMatch=7", {}, 412],
-    ["/kv/absent?ifMatch=1", {}, 412],
-    ["/kv/absent?ifAbsent=true", {}, 200],
-    ["/kv/current?ifAbsent=true", {}, 412],
-    ["/kv/current?ifAbsent=false", {}, 200],
-    ["/kv/current?ifAbsent=false&ifMatch=1", {}, 200],
-    ["/kv/current?ifAbsent=false", { "if-match": '"7"' }, 412],
-    ["/kv/current", { "if-match": '"1"' }, 200],
-    ["/kv/current", { "if-match": '"7"' }, 412],
-    ["/kv/absent", { "if-none-match": "*" }, 200],
-    ["/kv/current", { "if-none-match": "*" }, 412]
-  ] as const)("PUT %s with the headers %j is answered with %i", ([path, headers, status]) =>
+  it.live.each<Put>([
+    { path: "/kv/current?ifMatch=1" },
+    { path: "/kv/absent?ifAbsent=true" },
+    { path: "/kv/current?ifAbsent=false" },
+    { path: "/kv/current?ifAbsent=false&ifMatch=1" },
+    { path: "/kv/current", headers: { "if-match": '"1"' } },
+    { path: "/kv/absent", headers: { "if-none-match": "*" } }
+  ])("a put whose condition holds is answered with 200: %j", (put) =>
     Effect.gen(function* () {
-      const answer = yield* putAfterFirstWrite(path, headers)
-      assert.strictEqual(answer.status, status)
-      if (status === 412) {
-        assert.propertyVal(answer.json as object, "error", "ConditionFailed")
-        const currentRevision = path.includes("current") ? 1 : null
-        assert.propertyVal(answer.json as object, "revision", currentRevision)
-      }
+      const answer = yield* putAfterFirstWrite(put)
+      assert.strictEqual(answer.status, 200)
     })
   )
 
-  it.live.each([
-    ["/kv/a?ifMatch=abc", {}, /ifMatch/],
-    ["/kv/a?ifMatch=", {}, /ifMatch/],
-    ["/kv/a?ifMatch=-1", {}, /ifMatch/],
-    ["/kv/a?ifMatch=1.5", {}, /ifMatch/],
-    ["/kv/a?ifMatch=0", {}, /ifMatch/],
-    ["/kv/a?ifMatch=1&ifMatch=2", {}, /ifMatch/],
-    ["/kv/a?ifAbsent=maybe", {}, /ifAbsent/],
-    ["/kv/a?ifMatch=1&ifAbsent=true", {}, /cannot be used together/],
+  it.live.each<Put & { readonly currentRevision: number | null }>([
+    { path: "/kv/current?ifMatch=7", currentRevision: 1 },
+    { path: "/kv/absent?ifMatch=1", currentRevision: null },
+    { path: "/kv/current?ifAbsent=true", currentRevision: 1 },
+    { path: "/kv/current?ifAbsent=false", headers: { "if-match": '"7"' }, currentRevision: 1 },
+    { path: "/kv/current", headers: { "if-match": '"7"' }, currentRevision: 1 },
+    { path: "/kv/current", headers: { "if-none-match": "*" }, currentRevision: 1 }
+  ])("a put whose condition fails is answered with 412 and the key's revision: %j", (put) =>
+    Effect.gen(function* () {
+      const answer = yield* putAfterFirstWrite(put)
+      assert.strictEqual(answer.status, 412)
+      assert.propertyVal(answer.json as object, "error", "ConditionFailed")
+      assert.propertyVal(answer.json as object, "revision", put.currentRevision)
+    })
+  )
+
+  it.live.each<Put & { readonly problem: RegExp }>([
+    { path: "/kv/a?ifMatch=abc", problem: /ifMatch/ },
+    { path: "/kv/a?ifMatch=", problem: /ifMatch/ },
+    { path: "/kv/a?ifMatch=-1", problem: /ifMatch/ },
+    { path: "/kv/a?ifMatch=1.5", problem: /ifMatch/ },
+    { path: "/kv/a?ifMatch=0", problem: /ifMatch/ },
+    { path: "/kv/a?ifMatch=1&ifMatch=2", problem: /ifMatch/ },
+    { path: "/kv/a?ifAbsent=maybe", problem: /ifAbsent/ },
+    { path: "/kv/a?ifMatch=1&ifAbsent=true", problem: /cannot be used together/ },
     // Unknown parameters. If a misspelled condition were ignored, the write would be unconditional.
-    ["/kv/a?ifmatch=1", {}, /ifmatch/],
-    ["/kv/a?ttl=1", {}, /ttl/],
+    { path: "/kv/a?ifmatch=1", problem: /ifmatch/ },
+    { path: "/kv/a?ttl=1", problem: /ttl/ },
     // An ETag without quotes, one that is too large for a safe integer, and a weak one.
-    ["/kv/a", { "if-match": "17" }, /If-Match/],
-    ["/kv/a", { "if-match": '"9999999999999999"' }, /If-Match/],
-    ["/kv/a", { "if-match": 'W/"17"' }, /If-Match/],
+    { path: "/kv/a", headers: { "if-match": "17" }, problem: /If-Match/ },
+    { path: "/kv/a", headers: { "if-match": '"9999999999999999"' }, problem: /If-Match/ },
+    { path: "/kv/a", headers: { "if-match": 'W/"17"' }, problem: /If-Match/ },
     // On a write, this header can only be "*".
-    ["/kv/a", { "if-none-match": '"17"' }, /If-None-Match/],
+    { path: "/kv/a", headers: { "if-none-match": '"17"' }, problem: /If-None-Match/ },
     // A request may have only one condition.
-    ["/kv/a?ifMatch=1", { "if-match": '"1"' }, /one/]
-  ] as const)(
-    "PUT %s with the headers %j is answered with 400, and the message names the problem",
-    ([path, headers, problem]) =>
+    { path: "/kv/a?ifMatch=1", headers: { "if-match": '"1"' }, problem: /one/ }
+  ])(
+    "an invalid put is answered with 400, and the message names the problem: %o",
+    ({ headers = {}, path, problem }) =>
       serving(({ ask, raft }) =>
         Effect.gen(function* () {
           const answer = yield* ask("PUT", path, { body: "x", headers })
@@ -303,8 +314,11 @@ describe("keys", () => {
 })
 
 describe("the size limit of values", () => {
-  /** The node's default `maxCommandBytes`, minus what a put needs besides its value (`maxOverheadBytes`). */
-  const limit = 1024 * 1024 - 4397
+  /** The node's default. */
+  const maxCommandBytes = 1024 * 1024
+  /** The most that the command of a put needs besides its value. Most of it is for a key of 4096 bytes. */
+  const maxOverheadBytes = 4397
+  const limit = maxCommandBytes - maxOverheadBytes
 
   it.live("the largest value is accepted", () =>
     serving(({ ask }) =>
