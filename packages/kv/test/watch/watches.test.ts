@@ -78,6 +78,9 @@ class Node {
   }
 }
 
+/** A client's first request. `previous` asks for the previous entry with each change. */
+type ClientOptions = Omit<WatchCodec.WatchRequest, "range"> & { readonly range: KeyRange.KeyRange }
+
 /**
  * A client with one watch. It asserts that every item agrees with the model, so a test that only lets it read
  * already checks what arrives.
@@ -100,7 +103,7 @@ class Client {
   private listed: Array<Entry> = []
   private listedRevision = -1
 
-  constructor(model: HistoryModel, range: KeyRange.KeyRange, after: number, request: Client["request"]) {
+  constructor(model: HistoryModel, { after, range, ...request }: ClientOptions) {
     this.model = model
     this.range = KeyRange.from(range)
     this.after = after
@@ -211,7 +214,7 @@ const runRandomly = (seed: number, historyBytes: number) => {
   const isBehind = (node: Node) => node.applied < model.writes.length
   const applyNext = (node: Node) => node.apply(model.writes[node.applied]!)
   const clients = (["None", "IfCompacted", "First"] as const).flatMap((entries) =>
-    ranges.map((range, at) => new Client(model, range, 0, { entries, previous: at % 2 === 0 }))
+    ranges.map((range, at) => new Client(model, { range, after: 0, entries, previous: at % 2 === 0 }))
   )
   for (const client of clients) client.connect(anyNode())
 
@@ -256,7 +259,7 @@ const runRandomly = (seed: number, historyBytes: number) => {
 }
 
 /** Three nodes and their model. `write` and `remove` apply to all of them at once, at revisions 1, 2, 3, … */
-const makeCluster = (historyBytes: number) => {
+const makeCluster = ({ historyBytes = smallHistoryBytes } = {}) => {
   const model = new HistoryModel()
   const nodes = Array.from({ length: 3 }, () => new Node(historyBytes))
   const apply = (key: string, value: Uint8Array | undefined) => {
@@ -267,7 +270,7 @@ const makeCluster = (historyBytes: number) => {
   return {
     model,
     nodes,
-    write: (key: string, valueBytes: number) => apply(key, new Uint8Array(valueBytes).fill(1)),
+    write: (key: string, { bytes = 10 } = {}) => apply(key, new Uint8Array(bytes).fill(1)),
     remove: (key: string) => apply(key, undefined)
   }
 }
@@ -307,29 +310,32 @@ describe("a watch", () => {
   )
 
   it("of an unchanged key can resume at another node, although writes to other keys keep overflowing the history", () => {
-    const { nodes, write } = makeCluster(smallHistoryBytes)
+    const { nodes, write } = makeCluster()
     // The model is empty, because the client must not get any change.
     const model = new HistoryModel()
-    const quiet = new Client(model, "quiet", 0, { entries: "None", previous: false })
+    const quiet = new Client(model, { range: "quiet", after: 0, entries: "None", previous: false })
     quiet.connect(nodes[0]!)
     for (let round = 0; round < 2000; round++) {
-      write("busy", 50)
+      write("busy", { bytes: 50 })
       quiet.readAll()
       // The interval is not a multiple of 3, so the client visits all three nodes.
       if (round % 497 === 0) quiet.connect(nodes[round % 3]!)
     }
+    // The history has dropped more than half of the 2,000 writes.
     assert.isAbove(nodes[0]!.watches.journal.oldest, 1000)
     assert.strictEqual(quiet.counts.compacted, 0)
-    assert.isBelow(quiet.counts.progress, 200, "most writes cause no progress notice")
+    assert.isBelow(quiet.counts.progress, 200, "fewer than a tenth of the writes cause a progress notice")
   })
+})
 
-  it("that has missed no change of its key continues after its node has installed a snapshot", () => {
-    const { model, nodes, write } = makeCluster(smallHistoryBytes)
-    write("a", 10)
-    const quiet = new Client(model, "quiet", 1, { entries: "None", previous: false })
+describe("a watch whose node has lost a part of its history", () => {
+  it("continues after the node has installed a snapshot, if it has missed no change of its key", () => {
+    const { model, nodes, write } = makeCluster()
+    write("a")
+    const quiet = new Client(model, { range: "quiet", after: 1, entries: "None", previous: false })
     quiet.connect(nodes[0]!)
     quiet.readAll()
-    for (let round = 0; round < 5; round++) write("a", 10)
+    for (let round = 0; round < 5; round++) write("a")
 
     // The new history begins at revision 6, while the client still knows only revision 1.
     nodes[0]!.restoreFrom(nodes[1]!)
@@ -337,74 +343,81 @@ describe("a watch", () => {
     quiet.readAll()
     assert.strictEqual(quiet.counts.compacted, 0)
 
-    write("quiet", 10)
+    write("quiet")
     quiet.readAll()
     assert.strictEqual(quiet.counts.changes, 1)
   })
 
-  it("that is idle gets a listing when its node catches up from a snapshot in which its key has changed", () => {
-    const { model, nodes, write } = makeCluster(smallHistoryBytes)
+  it("gets a listing if it is idle, and its node catches up from a snapshot in which its key has changed", () => {
+    const { model, nodes, write } = makeCluster()
     const lagging = new Node(smallHistoryBytes)
-    const client = new Client(model, "a", 0, { entries: "IfCompacted", previous: false })
+    const client = new Client(model, { range: "a", after: 0, entries: "IfCompacted", previous: false })
     client.connect(lagging)
     client.readAll()
-    for (let round = 0; round < 3; round++) write("a", 10)
+    for (let round = 0; round < 3; round++) write("a")
     lagging.restoreFrom(nodes[0]!)
     client.readAll()
     assert.strictEqual(client.after, 3)
     assert.strictEqual(client.counts.listings, 1)
   })
 
-  it("that resumes from before a compaction gets a listing, and then the later changes", () => {
-    const { model, nodes, write } = makeCluster(smallHistoryBytes)
-    for (let round = 0; round < 5; round++) write("a", 10)
+  it("gets a listing, and then the later changes, if it resumes from before a compaction", () => {
+    const { model, nodes, write } = makeCluster()
+    for (let round = 0; round < 5; round++) write("a")
     nodes[0]!.store.compactedRevision = 5
-    const client = new Client(model, "a", 2, { entries: "IfCompacted", previous: false })
+    const client = new Client(model, { range: "a", after: 2, entries: "IfCompacted", previous: false })
     client.connect(nodes[0]!)
     client.readAll()
-    write("a", 10)
+    write("a")
     client.readAll()
     assert.deepInclude(client.counts, { listings: 1, changes: 1 })
   })
 
   it("gets Compacted if the history drops the deletion of its key before the client has read it", () => {
-    const { model, nodes, remove, write } = makeCluster(smallHistoryBytes)
-    const slow = new Client(model, "a", 0, { entries: "None", previous: false })
-    write("a", 10)
+    const { model, nodes, remove, write } = makeCluster()
+    const slow = new Client(model, { range: "a", after: 0, entries: "None", previous: false })
+    write("a")
     slow.connect(nodes[0]!)
     slow.readAll()
     remove("a")
     // Write until the history has dropped the deletion, which is revision 2.
-    while (nodes[0]!.watches.journal.oldest < 2) write("b", 100)
+    while (nodes[0]!.watches.journal.oldest < 2) write("b", { bytes: 100 })
     slow.readAll()
     assert.strictEqual(slow.counts.compacted, 1)
   })
+})
 
-  it("that asks for a listing at a revision that its node has not reached waits until the node has applied it", () => {
-    const { model, nodes, write } = makeCluster(smallHistoryBytes)
+describe("a watch that begins with a listing", () => {
+  it("waits until its node has applied the revision that it asks for", () => {
+    const { model, nodes, write } = makeCluster()
     // The client asks for revision 3 or later, but the node has only two writes when it connects.
-    const late = new Client(model, "a", 3, { entries: "First", previous: false })
-    for (let round = 0; round < 2; round++) write("a", 10)
+    const late = new Client(model, { range: "a", after: 3, entries: "First", previous: false })
+    for (let round = 0; round < 2; round++) write("a")
     late.connect(nodes[0]!)
     assert.isFalse(late.read())
-    write("b", 10)
+    write("b")
     late.readAll()
     assert.strictEqual(late.after, 3)
     assert.strictEqual(late.counts.listings, 1)
   })
 
   it("lists a large range at one revision, and then gets the changes that were made during the listing", () => {
-    const { model, nodes, write } = makeCluster(10_000_000)
+    const { model, nodes, write } = makeCluster({ historyBytes: 10_000_000 })
     // These 500 KB need several items, because an item is full at 64 KiB.
-    for (let at = 0; at < 100; at++) write(`large/${at}`, 5000)
-    const client = new Client(model, { prefix: "large/" }, 0, { entries: "First", previous: false })
+    for (let at = 0; at < 100; at++) write(`large/${at}`, { bytes: 5000 })
+    const client = new Client(model, {
+      range: { prefix: "large/" },
+      after: 0,
+      entries: "First",
+      previous: false
+    })
     client.connect(nodes[0]!)
 
     // After each item, overwrite the key that is listed last.
     let items = 0
     while (client.counts.listings === 0) {
       assert.isTrue(client.read())
-      write("large/99", 100)
+      write("large/99", { bytes: 100 })
       items += 1
     }
     assert.isAbove(items, 5)
@@ -413,18 +426,23 @@ describe("a watch", () => {
   })
 
   it("starts its listing over at the current revision if the client stops reading while the history overflows", () => {
-    const { model, nodes, write } = makeCluster(smallHistoryBytes)
-    for (let at = 0; at < 100; at++) write(`large/${at}`, 2000)
-    const client = new Client(model, { prefix: "large/" }, 0, { entries: "First", previous: false })
+    const { model, nodes, write } = makeCluster()
+    for (let at = 0; at < 100; at++) write(`large/${at}`, { bytes: 2000 })
+    const client = new Client(model, {
+      range: { prefix: "large/" },
+      after: 0,
+      entries: "First",
+      previous: false
+    })
     client.connect(nodes[0]!)
 
     // The client reads the first of several items. Then so much is written that the node gives up the state
     // of that revision (`maxIdleQuarters` in `Listing.ts`).
     client.read()
-    for (let round = 0; round < 1000; round++) write("b", 50)
+    for (let round = 0; round < 1000; round++) write("b", { bytes: 50 })
     client.readAll()
-    // The only complete listing is the one after all 100 + 1,000 writes.
-    assert.strictEqual(client.after, 1100)
+    // The only complete listing is the one after all the writes.
+    assert.strictEqual(client.after, 100 + 1000)
     assert.strictEqual(client.counts.listings, 1)
   })
 })

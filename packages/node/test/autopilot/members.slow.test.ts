@@ -10,7 +10,7 @@
  * learners, as in "n1 n2 | n3". `startWriter` writes through a node every 100 ms.
  *
  * Each node reads the source once a second. A member is removed only when the answer has _settled_, which is
- * when all reads for 5 seconds have agreed. That is why many tests wait for 7 seconds.
+ * when all reads for 5 seconds have agreed.
  */
 import { StoreId } from "@effect-raft/core/Identity"
 import * as LogIndex from "@effect-raft/core/internal/raft/model/LogIndex"
@@ -31,6 +31,9 @@ import * as Piloted from "../support/Piloted.ts"
 
 /** The ids of the first nodes: `firstNodeIds(3)` is n1, n2 and n3. */
 const { firstNodeIds } = Piloted
+
+/** Up to 1 second until the next read of the source, 5 for its answer to settle, and 1 to act on it. */
+const timeToSettle = "7 seconds"
 
 describe("without a member source", () => {
   it.effect(
@@ -178,7 +181,7 @@ describe("without a member source", () => {
 
       // The other two can elect a leader only if n3 is a voter again.
       yield* cluster.kill("n1")
-      yield* cluster.awaitLeader({ among: ["n2", "n3"] })
+      assert.oneOf(yield* cluster.awaitLeader({ among: ["n2", "n3"] }), ["n2", "n3"])
     })
   )
 })
@@ -195,7 +198,7 @@ describe("with a member source", () => {
         const writes = yield* startWriter("n1")
         for (const count of [5, 3, 5, 1]) {
           yield* declare(firstNodeIds(count))
-          yield* cluster.advance("7 seconds")
+          yield* cluster.advance(timeToSettle)
           assert.strictEqual(yield* members, firstNodeIds(count).join(" "))
         }
         assert.strictEqual(writes.failed, 0)
@@ -214,16 +217,17 @@ describe("with a member source", () => {
         )
 
         // The autopilot ignores an answer that names none of the voters, and a read that fails.
-        for (const ignoredAnswer of [[], ["stranger"], undefined]) {
+        const failedRead = undefined
+        for (const ignoredAnswer of [[], ["stranger"], failedRead]) {
           yield* declare(ignoredAnswer)
-          yield* cluster.advance("7 seconds")
+          yield* cluster.advance(timeToSettle)
           assert.deepStrictEqual(yield* listReady, firstNodeIds(3))
         }
 
         // n3 is no longer declared. It stays a voter, because its successor n4 never starts, but is not
         // ready.
         yield* declare(["n1", "n2", "n4"])
-        yield* cluster.advance("7 seconds")
+        yield* cluster.advance(timeToSettle)
         assert.strictEqual(yield* members, "n1 n2 n3 | n4")
         assert.deepStrictEqual(yield* listReady, firstNodeIds(2))
 
@@ -257,13 +261,13 @@ describe("with a member source", () => {
 
       // The restart makes n2 read the source 800 ms after n1. Then wait until its answer has settled, and n1
       // is 100 ms away from its next read.
-      yield* cluster.advance(800)
+      yield* cluster.advance("800 millis")
       yield* cluster.restart("n2")
-      yield* cluster.advance(6_100)
+      yield* cluster.advance("6100 millis")
 
       // n1 reads the new answer and adds n4, before n2 reads again.
       yield* declare(firstNodeIds(4))
-      yield* cluster.advance(300)
+      yield* cluster.advance("300 millis")
       assert.include(yield* members, "n4")
 
       // If n2 went by its settled answer, it would now remove n4, and add it again after its next read.
@@ -301,15 +305,17 @@ describe("with a member source", () => {
       // The slow disk keeps n4 a learner for a while.
       yield* cluster.disk("n4").setWriteLatency("2 seconds")
       yield* declare(["n1", "n2", "n4"])
-      // Watch for 20 seconds that the cluster is never down to two voters.
-      for (let count = 0; count < 200; count++) {
+      // The cluster is never down to two voters.
+      for (let elapsedMillis = 0; elapsedMillis < 20_000; elapsedMillis += 100) {
         yield* cluster.advance("100 millis")
         assert.notStrictEqual(yield* members, "n1 n2 | n4")
       }
       assert.strictEqual(yield* members, "n1 n2 n4")
     })
   )
+})
 
+describe("with a member source, when something is wrong", () => {
   it.effect.each([
     { what: "declares nobody", declared: [], activity: "no member is declared" },
     { what: "declares only non-members", declared: ["a", "b", "c"], activity: "Check the names" },
@@ -325,7 +331,7 @@ describe("with a member source", () => {
       Effect.gen(function* () {
         const { activityOf, cluster, declare, members } = yield* Piloted.make({ declared: firstNodeIds(3) })
         yield* declare(declared)
-        yield* cluster.advance("7 seconds")
+        yield* cluster.advance(timeToSettle)
         yield* cluster.wipe("n3")
         yield* cluster.start("n3")
         yield* cluster.advance("5 seconds")
@@ -407,15 +413,18 @@ describe("with a member source", () => {
   )
 })
 
+/** An autopilot with options that the types forbid, as a caller in JavaScript could pass them. */
+const autopilotWithUnchecked = (options: object) => Autopilot.layer(RaftNode, options)
+
 it.effect.each([
   {
     what: "a `maxStopDelay` that is not a duration",
-    app: Autopilot.layer(RaftNode, { maxStopDelay: "soon" as never }),
+    app: autopilotWithUnchecked({ maxStopDelay: "soon" }),
     message: "a positive, finite duration"
   },
   {
     what: "a source that is not a Layer",
-    app: Autopilot.layer(RaftNode, { source: "kubernetes" as never }),
+    app: autopilotWithUnchecked({ source: "kubernetes" }),
     message: "expected a Layer"
   },
   {
@@ -427,7 +436,7 @@ it.effect.each([
   },
   {
     what: "an unknown option",
-    app: Autopilot.layer(RaftNode, { stopDelay: 1 } as never),
+    app: autopilotWithUnchecked({ stopDelay: 1 }),
     message: "unknown option"
   },
   {

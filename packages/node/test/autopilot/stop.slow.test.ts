@@ -51,31 +51,31 @@ describe("a node that is asked to stop", () => {
     })
   )
 
-  it.effect.each(["n1", "n2"])(
-    "waits while another voter is down, and stops when that one has caught up: %s",
-    (id) =>
-      Effect.gen(function* () {
-        const { activityOf, autopilot, cluster, stopped, startWriter, terminate } = yield* make()
-        const other = id === "n1" ? "n2" : "n1"
-        yield* cluster.kill("n3")
-        const writes = yield* startWriter(other)
+  it.effect.each([
+    { role: "the leader", id: "n1", other: "n2" },
+    { role: "a follower", id: "n2", other: "n1" }
+  ])("waits while another voter is down, and stops when that one has caught up: $role", ({ id, other }) =>
+    Effect.gen(function* () {
+      const { activityOf, autopilot, cluster, stopped, startWriter, terminate } = yield* make()
+      yield* cluster.kill("n3")
+      const writes = yield* startWriter(other)
 
-        // While n3 is down, the node waits and says why. If it is the leader, it hands over all the same.
-        yield* terminate(id)
-        yield* cluster.advance("30 seconds")
-        assert.deepStrictEqual(stopped, [])
-        assert.strictEqual(yield* cluster.awaitLeader(), other)
-        assert.include(yield* activityOf(id), "n3 is not connected")
-        assert.isTrue((yield* autopilot(id).status).isStopping)
+      // While n3 is down, the node waits and says why. If it is the leader, it hands over all the same.
+      yield* terminate(id)
+      yield* cluster.advance("30 seconds")
+      assert.deepStrictEqual(stopped, [])
+      assert.strictEqual(yield* cluster.awaitLeader(), other)
+      assert.include(yield* activityOf(id), "n3 is not connected")
+      assert.isTrue((yield* autopilot(id).status).isStopping)
 
-        // When n3 is back, the node stops. The writer has tried every 100 ms for 32 seconds, and never
-        // failed.
-        yield* cluster.start("n3")
-        yield* cluster.advance("2 seconds")
-        assert.deepStrictEqual(stopped, [id])
-        assert.strictEqual(writes.failed, 0)
-        assert.isAbove(writes.succeeded, 300)
-      })
+      // When n3 is back, the node stops. The writer has tried every 100 ms for 32 seconds, and never
+      // failed.
+      yield* cluster.start("n3")
+      yield* cluster.advance("2 seconds")
+      assert.deepStrictEqual(stopped, [id])
+      assert.strictEqual(writes.failed, 0)
+      assert.isAbove(writes.succeeded, 300)
+    })
   )
 
   it.effect.each([
@@ -105,9 +105,9 @@ describe("a node that is asked to stop", () => {
       const { cluster, stopped, terminate } = yield* make({ maxStopDelay: "10 seconds" })
       yield* cluster.kill("n3")
       yield* terminate("n2")
-      yield* cluster.advance(9_999)
+      yield* cluster.advance("9999 millis")
       assert.deepStrictEqual(stopped, [])
-      yield* cluster.advance(1)
+      yield* cluster.advance("1 milli")
       assert.deepStrictEqual(stopped, ["n2"])
     })
   )
@@ -153,6 +153,19 @@ describe("a node that is asked to stop", () => {
       })
   )
 
+  it.effect("stops waiting when the cluster has no leader", () =>
+    Effect.gen(function* () {
+      const { cluster, stopped, terminate } = yield* make()
+      yield* cluster.kill("n1")
+      yield* cluster.kill("n3")
+      yield* terminate("n2")
+      yield* cluster.advance("3 seconds")
+      assert.deepStrictEqual(stopped, ["n2"])
+    })
+  )
+})
+
+describe("a node that is asked to stop, in a cluster with a member source,", () => {
   it.effect("is removed first if it is no longer declared, so that a further node can stop at once", () =>
     Effect.gen(function* () {
       const { autopilot, cluster, declare, stopped, members, terminate } = yield* make({
@@ -168,9 +181,12 @@ describe("a node that is asked to stop", () => {
     })
   )
 
-  it.effect.each(["n1", "n3"])(
-    "is removed while it drains if the source leaves it out, but others that are left out stay: %s",
-    (id) =>
+  it.effect.each([
+    { role: "the leader", id: "n1" },
+    { role: "a follower", id: "n3" }
+  ])(
+    "is removed while it drains if the source leaves it out, but others that are left out stay: $role",
+    ({ id }) =>
       Effect.gen(function* () {
         const { autopilot, cluster, declare, members } = yield* make({ size: 5, declared: firstNodeIds(5) })
         yield* declare(["n2"])
@@ -188,7 +204,7 @@ describe("a node that is asked to stop", () => {
       Effect.gen(function* () {
         const { cluster, declare, members, terminate } = yield* make({ declared: firstNodeIds(3) })
         yield* terminate("n3")
-        yield* cluster.advance(100)
+        yield* cluster.advance("100 millis")
         yield* cluster.start("n3")
         yield* cluster.advance("1 second")
         yield* declare(firstNodeIds(2))
@@ -209,29 +225,18 @@ describe("a node that is asked to stop", () => {
     })
   )
 
-  it.effect("stops waiting when the cluster has no leader", () =>
-    Effect.gen(function* () {
-      const { cluster, stopped, terminate } = yield* make()
-      yield* cluster.kill("n1")
-      yield* cluster.kill("n3")
-      yield* terminate("n2")
-      yield* cluster.advance("3 seconds")
-      assert.deepStrictEqual(stopped, ["n2"])
-    })
-  )
-
   it.effect.each([
     // Two voters can never spare one, so waiting would not help.
-    { size: 2, count: 2 },
+    { size: 2, declaredCount: 2 },
     // If nobody is declared, the whole cluster is being stopped.
-    { size: 3, count: 0 }
-  ])("does not wait if $count members are declared", ({ count, size }) =>
+    { size: 3, declaredCount: 0 }
+  ])("does not wait if $declaredCount members are declared", ({ declaredCount, size }) =>
     Effect.gen(function* () {
       const { cluster, declare, stopped, terminate } = yield* make({ size, declared: firstNodeIds(size) })
-      yield* declare(firstNodeIds(count))
+      yield* declare(firstNodeIds(declaredCount))
       for (const id of firstNodeIds(size).toReversed()) {
         yield* terminate(id)
-        yield* cluster.advance(10)
+        yield* cluster.advance("10 millis")
       }
       assert.lengthOf(stopped, size)
     })
@@ -268,7 +273,7 @@ describe("nodes that are asked to stop together", () => {
       // too. Its question reaches n3 while that is still waiting for the slow answer of n1. n2 must not count
       // on n3 in turn, or both would stop.
       yield* terminate("n3", { closeMillis: 500 })
-      yield* cluster.advance(11)
+      yield* cluster.advance("11 millis")
       yield* terminate("n2", { closeMillis: 500 })
       yield* cluster.advance("5 seconds")
       assert.deepStrictEqual(stopped, ["n3"])

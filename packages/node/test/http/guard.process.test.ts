@@ -18,16 +18,16 @@ const json = { "content-type": "application/json" }
 const ownNames = ["db-1.internal", "kv.example"]
 
 /** A request, and the status with which the guard refuses it, or "accepted". */
-type Case = readonly [
-  situation: string,
-  method: string,
-  headers: Record<string, string>,
-  expected: 403 | 415 | "accepted"
-]
+interface Case {
+  readonly method: string
+  readonly situation: string
+  readonly headers: Record<string, string>
+  readonly expected: 403 | 415 | "accepted"
+}
 
 /** Declares a test for each case. A POST goes to a route that takes JSON, and other routes take any type. */
 const testCases = (cases: ReadonlyArray<Case>) => {
-  for (const [situation, method, headers, expected] of cases) {
+  for (const { expected, headers, method, situation } of cases) {
     const outcome = expected === "accepted" ? "is accepted" : `is refused with ${expected}`
     it(`a ${method} ${situation} ${outcome}`, () => {
       const rules = {
@@ -43,56 +43,91 @@ const testCases = (cases: ReadonlyArray<Case>) => {
 // A page of another site can send a POST with a type such as text/plain, but not with that of JSON.
 describe("the check of the content type", () => {
   testCases([
-    ["from curl, without a type,", "PUT", { host: "127.0.0.1:7101" }, "accepted"],
-    ["with JSON", "POST", { host: "127.0.0.1:7101", ...json }, "accepted"],
-    [
-      "with JSON and a charset",
-      "POST",
-      { host: "localhost", "content-type": "application/json; charset=utf-8" },
-      "accepted"
-    ],
-    ["without a type", "POST", { host: "127.0.0.1:7101" }, 415],
-    ["with the type of an HTML form", "POST", { host: "127.0.0.1:7101", "content-type": "text/plain" }, 415],
-    [
-      "with a type that only begins like JSON",
-      "POST",
-      { host: "localhost", "content-type": "application/jsonp" },
-      415
-    ]
+    {
+      method: "PUT",
+      situation: "from curl, without a type,",
+      headers: { host: "127.0.0.1:7101" },
+      expected: "accepted"
+    },
+    {
+      method: "POST",
+      situation: "with JSON",
+      headers: { host: "127.0.0.1:7101", ...json },
+      expected: "accepted"
+    },
+    {
+      method: "POST",
+      situation: "with JSON and a charset",
+      headers: { host: "localhost", "content-type": "application/json; charset=utf-8" },
+      expected: "accepted"
+    },
+    { method: "POST", situation: "without a type", headers: { host: "127.0.0.1:7101" }, expected: 415 },
+    {
+      method: "POST",
+      situation: "with the type of an HTML form",
+      headers: { host: "127.0.0.1:7101", "content-type": "text/plain" },
+      expected: 415
+    },
+    {
+      method: "POST",
+      situation: "with a type that only begins like JSON",
+      headers: { host: "localhost", "content-type": "application/jsonp" },
+      expected: 415
+    }
   ])
 })
 
 // A request that changes something must not come from a page of another origin (cross-site request forgery).
 describe("the check of the origin", () => {
   testCases([
-    ["from another site", "POST", { host: "127.0.0.1:7101", origin: "http://evil.example", ...json }, 403],
-    [
-      "from a page without an origin, such as a file,",
-      "POST",
-      { host: "127.0.0.1", origin: "null", ...json },
-      403
-    ],
-    ["from another port of this host", "PUT", { host: "127.0.0.1:7101", origin: "http://127.0.0.1:80" }, 403],
-    ["marked as cross-site", "DELETE", { host: "127.0.0.1:7101", "sec-fetch-site": "cross-site" }, 403],
-    ["marked as only same-site", "DELETE", { host: "127.0.0.1:7101", "sec-fetch-site": "same-site" }, 403],
-    [
-      "from the node's own page",
-      "PUT",
-      { host: "db-1.internal:7101", origin: "http://db-1.internal:7101" },
-      "accepted"
-    ],
-    [
-      "from the node's own page, through a proxy that replaces the host,",
-      "PUT",
-      { host: "10.0.0.1:7101", origin: "https://kv.example", "sec-fetch-site": "same-origin" },
-      "accepted"
-    ],
-    [
-      "from a link on another site",
-      "GET",
-      { host: "127.0.0.1:7101", "sec-fetch-site": "cross-site" },
-      "accepted"
-    ]
+    {
+      method: "POST",
+      situation: "from another site",
+      headers: { host: "127.0.0.1:7101", origin: "http://evil.example", ...json },
+      expected: 403
+    },
+    {
+      method: "POST",
+      situation: "from a page without an origin, such as a file,",
+      headers: { host: "127.0.0.1", origin: "null", ...json },
+      expected: 403
+    },
+    {
+      method: "PUT",
+      situation: "from another port of this host",
+      headers: { host: "127.0.0.1:7101", origin: "http://127.0.0.1:80" },
+      expected: 403
+    },
+    {
+      method: "DELETE",
+      situation: "marked as cross-site",
+      headers: { host: "127.0.0.1:7101", "sec-fetch-site": "cross-site" },
+      expected: 403
+    },
+    {
+      method: "DELETE",
+      situation: "marked as only same-site",
+      headers: { host: "127.0.0.1:7101", "sec-fetch-site": "same-site" },
+      expected: 403
+    },
+    {
+      method: "PUT",
+      situation: "from the node's own page",
+      headers: { host: "db-1.internal:7101", origin: "http://db-1.internal:7101" },
+      expected: "accepted"
+    },
+    {
+      method: "PUT",
+      situation: "from the node's own page, through a proxy that replaces the host,",
+      headers: { host: "10.0.0.1:7101", origin: "https://kv.example", "sec-fetch-site": "same-origin" },
+      expected: "accepted"
+    },
+    {
+      method: "GET",
+      situation: "from a link on another site",
+      headers: { host: "127.0.0.1:7101", "sec-fetch-site": "cross-site" },
+      expected: "accepted"
+    }
   ])
 })
 
@@ -100,20 +135,50 @@ describe("the check of the origin", () => {
 // same origin as the node, and only the `Host` header gives them away.
 describe("the check of the host", () => {
   testCases([
-    ["for another site's name", "GET", { host: "evil.example:7101" }, 403],
-    [
-      "for another site's name, from that site,",
-      "PUT",
-      { host: "evil.example", origin: "http://evil.example" },
-      403
-    ],
-    ["for a name that only ends like the node's", "GET", { host: "evil.db-1.internal" }, 403],
-    ["for a name that only begins like an IP address", "GET", { host: "127.0.0.1.evil.example" }, 403],
-    ["with an empty host", "GET", { host: "" }, 403],
-    ["for the node's name with capitals and a final dot", "GET", { host: "DB-1.internal.:7101" }, "accepted"],
-    ["for a subdomain of localhost", "GET", { host: "n1.localhost:7101" }, "accepted"],
-    ["for an IPv6 address", "GET", { host: "[fd00::1]:7101" }, "accepted"],
-    ["without a host, as in HTTP/1.0,", "GET", {}, "accepted"]
+    {
+      method: "GET",
+      situation: "for another site's name",
+      headers: { host: "evil.example:7101" },
+      expected: 403
+    },
+    {
+      method: "PUT",
+      situation: "for another site's name, from that site,",
+      headers: { host: "evil.example", origin: "http://evil.example" },
+      expected: 403
+    },
+    {
+      method: "GET",
+      situation: "for a name that only ends like the node's",
+      headers: { host: "evil.db-1.internal" },
+      expected: 403
+    },
+    {
+      method: "GET",
+      situation: "for a name that only begins like an IP address",
+      headers: { host: "127.0.0.1.evil.example" },
+      expected: 403
+    },
+    { method: "GET", situation: "with an empty host", headers: { host: "" }, expected: 403 },
+    {
+      method: "GET",
+      situation: "for the node's name with capitals and a final dot",
+      headers: { host: "DB-1.internal.:7101" },
+      expected: "accepted"
+    },
+    {
+      method: "GET",
+      situation: "for a subdomain of localhost",
+      headers: { host: "n1.localhost:7101" },
+      expected: "accepted"
+    },
+    {
+      method: "GET",
+      situation: "for an IPv6 address",
+      headers: { host: "[fd00::1]:7101" },
+      expected: "accepted"
+    },
+    { method: "GET", situation: "without a host, as in HTTP/1.0,", headers: {}, expected: "accepted" }
   ])
 })
 

@@ -17,6 +17,7 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
+import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as HttpApi from "effect/http-api/HttpApi"
@@ -151,26 +152,42 @@ describe("an endpoint of the application", () => {
       const directory = yield* temporaryDirectory
       const authority = new Authority()
       const { url } = (yield* start({ tls: authority.issue(directory, { name: "n1", role: "node" }) })).server
-      const requests = [
-        // A GET without a `Role`.
-        HttpClientRequest.get(`${url}/echo/a`),
-        // A POST for `writer`.
-        HttpClientRequest.bodyText(HttpClientRequest.post(`${url}/add`), addTwo.body, "application/json"),
-        // A POST without a `Role`.
-        HttpClientRequest.post(`${url}/unannotated`),
-        // A GET for `operator`.
-        HttpClientRequest.get(`${url}/secret`)
-      ]
+      const requests = {
+        getWithoutRole: HttpClientRequest.get(`${url}/echo/a`),
+        postForWriter: HttpClientRequest.bodyText(
+          HttpClientRequest.post(`${url}/add`),
+          addTwo.body,
+          "application/json"
+        ),
+        postWithoutRole: HttpClientRequest.post(`${url}/unannotated`),
+        getForOperator: HttpClientRequest.get(`${url}/secret`)
+      }
       /** The status of each of the `requests`, for a client whose certificate has this role. */
       const statusesFor = (role: string) => {
         const client = NodeHttp.layerClient(authority.issue(directory, { name: role, role }))
-        return Effect.forEach(requests, (request) =>
+        const statuses = Record.map(requests, (request) =>
           Effect.map(HttpClient.execute(request), ({ status }) => status)
-        ).pipe(Effect.provide(client))
+        )
+        return Effect.provide(Effect.all(statuses), client)
       }
-      assert.deepStrictEqual(yield* statusesFor("reader"), [200, 403, 403, 403])
-      assert.deepStrictEqual(yield* statusesFor("writer"), [200, 204, 403, 403])
-      assert.deepStrictEqual(yield* statusesFor("operator"), [200, 204, 204, 204])
+      assert.deepStrictEqual(yield* statusesFor("reader"), {
+        getWithoutRole: 200,
+        postForWriter: 403,
+        postWithoutRole: 403,
+        getForOperator: 403
+      })
+      assert.deepStrictEqual(yield* statusesFor("writer"), {
+        getWithoutRole: 200,
+        postForWriter: 204,
+        postWithoutRole: 403,
+        getForOperator: 403
+      })
+      assert.deepStrictEqual(yield* statusesFor("operator"), {
+        getWithoutRole: 200,
+        postForWriter: 204,
+        postWithoutRole: 204,
+        getForOperator: 204
+      })
     })
   )
 
@@ -191,173 +208,183 @@ describe("an endpoint of the application", () => {
   )
 })
 
-it.live("a request whose path fits two routes gets its rules and its handler from the same one", () =>
-  Effect.gen(function* () {
-    const { server } = yield* start()
-    const secret = HttpRouter.route("GET", "/private/*", HttpServerResponse.text("secret"))
-    yield* server.addRoute(secret, { crossSite: false })
-    yield* server.addRoute(HttpRouter.route("GET", "/:page", HttpServerResponse.text("page")))
-
-    // A router could give "/private" to either route. The rules of "/:page" allow a cross-site request, so
-    // those rules together with the other route's handler would reveal the secret.
-    const { text } = yield* ask(`${server.url}/private`, { headers: crossSite })
-    assert.strictEqual(text, "page")
-  })
-)
-
-// The role `anyone` lets in clients without a certificate. An application must confirm with the access `open`
-// that it does not want them to be identified.
-it.live.each([undefined, "caller", "operator", "open"] as const)(
-  "a route with the role `anyone` can be added only if its access is `open`: access %s",
-  (access) =>
+describe("a route that the application adds", () => {
+  it.live("a request whose path fits two routes gets its rules and its handler from the same one", () =>
     Effect.gen(function* () {
       const { server } = yield* start()
+      const secret = HttpRouter.route("GET", "/private/*", HttpServerResponse.text("secret"))
+      yield* server.addRoute(secret, { crossSite: false })
+      yield* server.addRoute(HttpRouter.route("GET", "/:page", HttpServerResponse.text("page")))
 
-      // One way to add a route is as an endpoint of an API, with annotations.
-      const probe = HttpApiEndpoint.get("probe", "/probe").annotate(NodeHttp.Role, "anyone")
-      const group = HttpApiGroup.make("probes").add(probe)
-      const probes = HttpApi.make("probes").add(access ? group.annotate(NodeHttp.Access, access) : group)
-      const handlers = HttpApiBuilder.group(probes, "probes", (all) => all.handle("probe", () => Effect.void))
-      const addEndpoint = Effect.provide(server.addApi(probes), handlers)
-
-      // The other way is as a plain route, with its rules as an argument.
-      const plain = HttpRouter.route("GET", "/plain", HttpServerResponse.empty())
-      const addPlainRoute = server.addRoute(plain, { role: "anyone", ...(access && { access }) })
-
-      for (const [path, addition] of Object.entries({ "/probe": addEndpoint, "/plain": addPlainRoute })) {
-        // Adding a route with invalid rules is a defect.
-        const addedOrDefect = yield* Effect.catchDefect(Effect.as(addition, "added"), Effect.succeed)
-        const { status } = yield* ask(server.url + path)
-        if (access === "open") {
-          assert.include(String(addedOrDefect), "added")
-          assert.strictEqual(status, 204)
-        } else {
-          assert.include(String(addedOrDefect), `GET ${path}: the role "anyone"`)
-          assert.strictEqual(status, 404)
-        }
-      }
+      // A router could give "/private" to either route. The rules of "/:page" allow a cross-site request, so
+      // those rules together with the other route's handler would reveal the secret.
+      const { text } = yield* ask(`${server.url}/private`, { headers: crossSite })
+      assert.strictEqual(text, "page")
     })
-)
-
-it.live(
-  "a node that has not joined a cluster answers a request with a cluster id with 503 and Retry-After",
-  () =>
-    Effect.gen(function* () {
-      // This node waits to be added to a cluster, which never happens.
-      const joining = Layer.provide(Total.layer({ nodeId: "n2", address: "memory:2", join: true }), [
-        RaftTransport.layerMemory,
-        RaftStorage.layerMemory
-      ])
-      const context = yield* Layer.build(Layer.provide(NodeHttp.layer({ listen: "127.0.0.1:0" }), joining))
-      const { url } = Context.get(context, NodeHttp.Server)
-
-      // With this header, a client names the cluster that it expects. Any id will do here.
-      const { headers, status, text } = yield* ask(`${url}/status`, { headers: { "raft-cluster-id": "6f" } })
-      assert.include(text, "does not belong to a cluster yet")
-      assert.deepStrictEqual([status, headers.get("retry-after")], [503, "1"])
-    })
-)
-
-it.live("/metrics runs the application's onScrape effect before it reads the gauges", () =>
-  Effect.gen(function* () {
-    const { server } = yield* start()
-    yield* server.onScrape(Metric.update(Metric.gauge("test_sampled"), 7))
-    assert.match((yield* ask(`${server.url}/metrics`)).text, /^test_sampled 7$/m)
-  })
-)
-
-it.live("/metrics lists each process metric once, even if the application registers one of them itself", () =>
-  Effect.gen(function* () {
-    const { server } = yield* start()
-    const scrapeProcessMetrics = Effect.map(ask(`${server.url}/metrics`), ({ text }) =>
-      text.match(/^(process|nodejs)_.*/gm)!
-    )
-
-    // The server adds three metrics of the process to the page, but not to Effect's registry.
-    const [startTime, residentMemory, usedHeap] = yield* scrapeProcessMetrics
-    assert.strictEqual(startTime, `process_start_time_seconds ${performance.timeOrigin / 1000}`)
-    assert.match(residentMemory!, /^process_resident_memory_bytes [1-9]\d+$/)
-    assert.match(usedHeap!, /^nodejs_heap_size_used_bytes [1-9]\d+$/)
-    assert.notMatch(yield* PrometheusMetrics.format(), /^(process|nodejs)_/m)
-
-    // The application's gauge of the same name replaces the server's.
-    yield* Metric.update(Metric.gauge("process_resident_memory_bytes"), 7)
-    const lines = yield* scrapeProcessMetrics
-    assert.lengthOf(lines, 3)
-    assert.include(lines, "process_resident_memory_bytes 7")
-  }).pipe(
-    // A registry of its own keeps that gauge away from the other tests.
-    Effect.provideService(Metric.MetricRegistry, new Map())
   )
-)
 
-it.live("an endless response from Server.stream ends without an error when the server stops", () =>
-  Effect.gen(function* () {
-    // The server stops at the end of this scope, after the response's headers have arrived.
-    const response = yield* Effect.scoped(
+  // The role `anyone` lets in clients without a certificate. An application must confirm with the access
+  // `open` that it does not want them to be identified.
+  it.live.each([undefined, "caller", "operator", "open"] as const)(
+    "a route with the role `anyone` can be added only if its access is `open`: access %s",
+    (access) =>
       Effect.gen(function* () {
         const { server } = yield* start()
-        const body = Stream.encodeText(Stream.concat(Stream.make("first"), Stream.never))
-        yield* server.addRoute(HttpRouter.route("GET", "/endless", server.stream(body, "text/plain")))
-        return yield* Effect.promise(() => fetch(`${server.url}/endless`))
-      })
-    )
-    assert.strictEqual(yield* Effect.promise(() => response.text()), "first")
-  })
-)
 
-it.live(
-  "a write that is still running when the server stops gets no answer, because a 503 would mean that it had no effect",
-  () =>
+        // One way to add a route is as an endpoint of an API, with annotations.
+        const probe = HttpApiEndpoint.get("probe", "/probe").annotate(NodeHttp.Role, "anyone")
+        const group = HttpApiGroup.make("probes").add(probe)
+        const probes = HttpApi.make("probes").add(access ? group.annotate(NodeHttp.Access, access) : group)
+        const handlers = HttpApiBuilder.group(probes, "probes", (all) =>
+          all.handle("probe", () => Effect.void)
+        )
+        const addEndpoint = Effect.provide(server.addApi(probes), handlers)
+
+        // The other way is as a plain route, with its rules as an argument.
+        const plain = HttpRouter.route("GET", "/plain", HttpServerResponse.empty())
+        const addPlainRoute = server.addRoute(plain, { role: "anyone", ...(access && { access }) })
+
+        for (const [path, addition] of Object.entries({ "/probe": addEndpoint, "/plain": addPlainRoute })) {
+          // Adding a route with invalid rules is a defect.
+          const addedOrDefect = yield* Effect.catchDefect(Effect.as(addition, "added"), Effect.succeed)
+          const { status } = yield* ask(server.url + path)
+          if (access === "open") {
+            assert.include(String(addedOrDefect), "added")
+            assert.strictEqual(status, 204)
+          } else {
+            assert.include(String(addedOrDefect), `GET ${path}: the role "anyone"`)
+            assert.strictEqual(status, 404)
+          }
+        }
+      })
+  )
+})
+
+describe("/metrics", () => {
+  it.live("runs the application's onScrape effect before it reads the gauges", () =>
     Effect.gen(function* () {
-      const begun = yield* Deferred.make<void>()
-      // The server stops at the end of this scope, after the handler has begun.
-      const { answer } = yield* Effect.scoped(
+      const { server } = yield* start()
+      yield* server.onScrape(Metric.update(Metric.gauge("test_sampled"), 7))
+      assert.match((yield* ask(`${server.url}/metrics`)).text, /^test_sampled 7$/m)
+    })
+  )
+
+  it.live("lists each process metric once, even if the application registers one of them itself", () =>
+    Effect.gen(function* () {
+      const { server } = yield* start()
+      const scrapeProcessMetrics = Effect.map(ask(`${server.url}/metrics`), ({ text }) =>
+        text.match(/^(process|nodejs)_.*/gm)!
+      )
+
+      // The server adds three metrics of the process to the page, but not to Effect's registry.
+      const [startTime, residentMemory, usedHeap] = yield* scrapeProcessMetrics
+      assert.strictEqual(startTime, `process_start_time_seconds ${performance.timeOrigin / 1000}`)
+      assert.match(residentMemory!, /^process_resident_memory_bytes [1-9]\d+$/)
+      assert.match(usedHeap!, /^nodejs_heap_size_used_bytes [1-9]\d+$/)
+      assert.notMatch(yield* PrometheusMetrics.format(), /^(process|nodejs)_/m)
+
+      // The application's gauge of the same name replaces the server's.
+      yield* Metric.update(Metric.gauge("process_resident_memory_bytes"), 7)
+      const lines = yield* scrapeProcessMetrics
+      assert.lengthOf(lines, 3)
+      assert.include(lines, "process_resident_memory_bytes 7")
+    }).pipe(
+      // A registry of its own keeps that gauge away from the other tests.
+      Effect.provideService(Metric.MetricRegistry, new Map())
+    )
+  )
+})
+
+describe("starting and stopping the server", () => {
+  it.live(
+    "a node does not start with an unusable `http` option, and its error names the option or address",
+    () =>
+      Effect.gen(function* () {
+        const directory = yield* temporaryDirectory
+        const { n1: peerAddress, n2: listen } = yield* addresses
+        const members = { n1: peerAddress }
+        /** Tries to start a node, and returns the message of its error. */
+        const startError = (http: string | NodeHttp.Options, { insecure = false } = {}) =>
+          Layer.build(NodeRaft.layer(Total, { nodeId: "n1", members, directory, http, insecure })).pipe(
+            Effect.scoped,
+            Effect.flip,
+            Effect.map(({ message }) => message)
+          )
+
+        // A port alone is not an address.
+        assert.match(yield* startError("7101"), /^http\.listen: invalid value "7101": expected an address/)
+        // Other hosts can reach a wildcard address, so it needs `tls` or `insecure`.
+        assert.match(yield* startError("0.0.0.0:7101"), /^http\.listen: .*Set tls, or insecure/)
+        // It also needs `url`, because no URL can be derived from it.
+        assert.match(yield* startError("0.0.0.0:7101", { insecure: true }), /^http\.url: /)
+
+        assert.match(yield* startError({ listen, url: "db-1" }), /^http\.url: invalid value "db-1"/)
+        assert.match(yield* startError({ listen, maxHeldBytes: -1 }), /^http\.maxHeldBytes: /)
+        assert.match(yield* startError({ listen, keepAliveTimeout: NaN }), /^http\.keepAliveTimeout: /)
+
+        // The node itself listens for its peers at this address.
+        assert.match(
+          yield* startError(peerAddress),
+          /^Cannot listen for HTTP clients at .*: the address is in use/
+        )
+      })
+  )
+
+  it.live(
+    "a node that has not joined a cluster answers a request with a cluster id with 503 and Retry-After",
+    () =>
+      Effect.gen(function* () {
+        // This node waits to be added to a cluster, which never happens.
+        const joining = Layer.provide(Total.layer({ nodeId: "n2", address: "memory:2", join: true }), [
+          RaftTransport.layerMemory,
+          RaftStorage.layerMemory
+        ])
+        const context = yield* Layer.build(Layer.provide(NodeHttp.layer({ listen: "127.0.0.1:0" }), joining))
+        const { url } = Context.get(context, NodeHttp.Server)
+
+        // With this header, a client names the cluster that it expects. Any id will do here.
+        const { headers, status, text } = yield* ask(`${url}/status`, {
+          headers: { "raft-cluster-id": "6f" }
+        })
+        assert.include(text, "does not belong to a cluster yet")
+        assert.deepStrictEqual([status, headers.get("retry-after")], [503, "1"])
+      })
+  )
+
+  it.live("an endless response from Server.stream ends without an error when the server stops", () =>
+    Effect.gen(function* () {
+      // The server stops at the end of this scope, after the response's headers have arrived.
+      const response = yield* Effect.scoped(
         Effect.gen(function* () {
           const { server } = yield* start()
-          const write = Effect.andThen(Deferred.succeed(begun, undefined), Effect.never)
-          yield* server.addRoute(HttpRouter.route("POST", "/write", write))
-          const sent = fetch(`${server.url}/write`, { method: "POST" })
-          // This becomes the status of the response, or the text of the error if there is no response.
-          const answer = sent.then(({ status }) => status, String)
-          yield* Deferred.await(begun)
-          return { answer }
+          const body = Stream.encodeText(Stream.concat(Stream.make("first"), Stream.never))
+          yield* server.addRoute(HttpRouter.route("GET", "/endless", server.stream(body, "text/plain")))
+          return yield* Effect.promise(() => fetch(`${server.url}/endless`))
         })
       )
-      assert.strictEqual(yield* Effect.promise(() => answer), "TypeError: fetch failed")
+      assert.strictEqual(yield* Effect.promise(() => response.text()), "first")
     })
-)
+  )
 
-it.live(
-  "a node does not start with an unusable `http` option, and its error names the option or address",
-  () =>
-    Effect.gen(function* () {
-      const directory = yield* temporaryDirectory
-      const { n1: peerAddress, n2: listen } = yield* addresses
-      const members = { n1: peerAddress }
-      /** Tries to start a node, and returns the message of its error. */
-      const startError = (http: string | NodeHttp.Options, { insecure = false } = {}) =>
-        Layer.build(NodeRaft.layer(Total, { nodeId: "n1", members, directory, http, insecure })).pipe(
-          Effect.scoped,
-          Effect.flip,
-          Effect.map(({ message }) => message)
+  it.live(
+    "a write that is still running when the server stops gets no answer, because a 503 would mean that it had no effect",
+    () =>
+      Effect.gen(function* () {
+        const begun = yield* Deferred.make<void>()
+        // The server stops at the end of this scope, after the handler has begun.
+        const { answer } = yield* Effect.scoped(
+          Effect.gen(function* () {
+            const { server } = yield* start()
+            const write = Effect.andThen(Deferred.succeed(begun, undefined), Effect.never)
+            yield* server.addRoute(HttpRouter.route("POST", "/write", write))
+            const sent = fetch(`${server.url}/write`, { method: "POST" })
+            // This becomes the status of the response, or the text of the error if there is no response.
+            const answer = sent.then(({ status }) => status, String)
+            yield* Deferred.await(begun)
+            return { answer }
+          })
         )
-
-      // A port alone is not an address.
-      assert.match(yield* startError("7101"), /^http\.listen: invalid value "7101": expected an address/)
-      // Other hosts can reach a wildcard address, so it needs `tls` or `insecure`.
-      assert.match(yield* startError("0.0.0.0:7101"), /^http\.listen: .*Set tls, or insecure/)
-      // It also needs `url`, because no URL can be derived from it.
-      assert.match(yield* startError("0.0.0.0:7101", { insecure: true }), /^http\.url: /)
-
-      assert.match(yield* startError({ listen, url: "db-1" }), /^http\.url: invalid value "db-1"/)
-      assert.match(yield* startError({ listen, maxHeldBytes: -1 }), /^http\.maxHeldBytes: /)
-      assert.match(yield* startError({ listen, keepAliveTimeout: NaN }), /^http\.keepAliveTimeout: /)
-
-      // The node itself listens for its peers at this address.
-      assert.match(
-        yield* startError(peerAddress),
-        /^Cannot listen for HTTP clients at .*: the address is in use/
-      )
-    })
-)
+        assert.strictEqual(yield* Effect.promise(() => answer), "TypeError: fetch failed")
+      })
+  )
+})

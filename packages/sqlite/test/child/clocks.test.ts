@@ -34,7 +34,13 @@ const forkNow = Effect.forkChild({ startImmediately: true })
  * Makes a database with a table of 20,000 rows. `scan` is a slow query that reads them all. Each row takes
  * `rowMillis` on the stopwatch, of which the share `cpuShare` is CPU time.
  */
-const makeDatabase = Effect.fnUntraced(function* (rowMillis: number, cpuShare: number = 1) {
+const makeDatabase = Effect.fnUntraced(function* ({
+  cpuShare = 1,
+  rowMillis
+}: {
+  readonly rowMillis: number
+  readonly cpuShare?: number
+}) {
   const { advance } = yield* TestStopwatch.install
   const database = inMemory([
     "CREATE TABLE t (v); WITH n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n LIMIT 20000) INSERT INTO t SELECT i FROM n"
@@ -56,7 +62,7 @@ describe("a slow statement of an in-memory database", () => {
     Effect.gen(function* () {
       // All rows together take 5 seconds.
       const rowMillis = 0.25
-      const { database, rowsRead, scan } = yield* makeDatabase(rowMillis)
+      const { database, rowsRead, scan } = yield* makeDatabase({ rowMillis })
       scan()
       expect(database.stats.list(1)).toMatchObject([{ calls: 1, totalMillis: rowsRead() * rowMillis }])
     })
@@ -64,7 +70,7 @@ describe("a slow statement of an in-memory database", () => {
 
   it.effect("ends when the stopwatch passes queryTimeout, although virtual time stands still", () =>
     Effect.gen(function* () {
-      const { rowsRead, scan } = yield* makeDatabase(1)
+      const { rowsRead, scan } = yield* makeDatabase({ rowMillis: 1 })
       expect(scan).toThrow("The query Report exceeded queryTimeout")
       // The abandoned run reads 5,000 rows, and the next 10,000 use up the timeout. The upper bound leaves
       // some room, because the deadline is not checked after every row.
@@ -79,11 +85,24 @@ describe("a slow statement of an in-memory database", () => {
     { cpuShare: 0.3, message: "The query Report exceeded queryTimeout" }
   ])("that times out with $cpuShare of a core fails with: $message", ({ cpuShare, message }) =>
     Effect.gen(function* () {
-      const { scan } = yield* makeDatabase(1, cpuShare)
+      const { scan } = yield* makeDatabase({ rowMillis: 1, cpuShare })
       expect(scan).toThrow(message)
     })
   )
 })
+
+interface QueryOptions {
+  /** How long the query's trial takes on the stopwatch, if it gets one. The default is 0. */
+  readonly trialMillis?: number
+  /** The share of that time which is CPU time. The default is 1. */
+  readonly cpuShare?: number
+  /**
+   * All queries have the same statement. This stands for its bound values, which by default differ each time.
+   */
+  readonly key?: string
+  /** Replaces members of the fake `QueryHost`. */
+  readonly host?: Partial<QueryHost<string>>
+}
 
 /**
  * Sets up `SlowQueries`, which finishes the slow queries of a database in files. They take turns at one child
@@ -92,7 +111,7 @@ describe("a slow statement of an in-memory database", () => {
  * even a lone query gets a trial.
  */
 const startSlowQueries = Effect.gen(function* () {
-  const { advance, database } = yield* makeDatabase(0)
+  const { advance, database } = yield* makeDatabase({ rowMillis: 0 })
   const readers = { isWalLarge: () => true } as Readers
   const onSlowQuery = yield* SlowQueries.make(database, () => ({ path: "unused", readers }))
   const prepared = database.statements.get("SELECT max(v) FROM t", handler)
@@ -101,18 +120,12 @@ const startSlowQueries = Effect.gen(function* () {
   const refusals: Array<string> = []
 
   /**
-   * Finishes a slow query whose trial, if it gets one, takes `trialMillis`. The answer says how it was
-   * produced: "in a trial" or "without a trial".
+   * Finishes a slow query. The answer says how it was produced: "in a trial" or "without a trial".
    *
-   * A fake `QueryHost` plays the node, and `overrides` replaces its members. By default it cannot commit, so
-   * a query without a trial cannot use the child process, and runs on the event loop after all. All queries
-   * have the same statement. `key` stands for its bound values, which by default differ in each query.
+   * A fake `QueryHost` plays the node. By default it cannot commit, so a query without a trial cannot use the
+   * child process, and runs on the event loop after all.
    */
-  const ask = (
-    trialMillis: number,
-    overrides: Partial<QueryHost<string>> = {},
-    { cpuShare = 1, key }: { readonly cpuShare?: number; readonly key?: string } = {}
-  ) => {
+  const ask = ({ cpuShare = 1, host, key, trialMillis = 0 }: QueryOptions = {}) => {
     queryCount += 1
     const statement = { key: key ?? `${queryCount}`, prepared, values: [], isFirstOnly: false }
     const query = onSlowQuery(handler, statement)
@@ -131,7 +144,7 @@ const startSlowQueries = Effect.gen(function* () {
       countRefusals: ({ bound }, _count, explain) => {
         refusals.push(`${bound}: ${explain?.()}`)
       },
-      ...overrides
+      ...host
     })
   }
 
@@ -143,7 +156,7 @@ const startSlowQueries = Effect.gen(function* () {
   const holdChild = Effect.gen(function* () {
     const hasChild = yield* Latch.make()
     const commit = Effect.andThen(hasChild.open, Effect.never)
-    const fiber = yield* forkNow(Effect.flip(ask(0, { ask: () => tooExpensive, commit })))
+    const fiber = yield* forkNow(Effect.flip(ask({ host: { ask: () => tooExpensive, commit } })))
     return { hasChild, fiber }
   })
   return { advance, ask, holdChild, refusals }
@@ -153,12 +166,12 @@ describe("the waits of slow queries, on virtual time", () => {
   it.effect("after a long trial, the next trial waits for three times its duration", () =>
     Effect.gen(function* () {
       const { advance, ask } = yield* startSlowQueries
-      yield* ask(50)
+      yield* ask({ trialMillis: 50 })
 
       // Time on the stopwatch does not count towards the wait of 150 ms.
       advance(1000)
       yield* TestClock.adjust(100)
-      const next = yield* forkNow(ask(0))
+      const next = yield* forkNow(ask())
       yield* TestClock.adjust(49)
       expect(next.pollUnsafe()).toBeUndefined()
       yield* TestClock.adjust(1)
@@ -172,11 +185,11 @@ describe("the waits of slow queries, on virtual time", () => {
   it.effect("a statement whose trial has overrun gets no trial for a thousand times its duration", () =>
     Effect.gen(function* () {
       const { ask } = yield* startSlowQueries
-      yield* ask(overrunMillis)
+      yield* ask({ trialMillis: overrunMillis })
       yield* TestClock.adjust(1000 * overrunMillis - 1)
-      expect(yield* ask(0)).toBe("without a trial")
+      expect(yield* ask()).toBe("without a trial")
       yield* TestClock.adjust(1)
-      expect(yield* ask(0)).toBe("in a trial")
+      expect(yield* ask()).toBe("in a trial")
     })
   )
 
@@ -185,8 +198,8 @@ describe("the waits of slow queries, on virtual time", () => {
     () =>
       Effect.gen(function* () {
         const { ask } = yield* startSlowQueries
-        yield* ask(overrunMillis, {}, { cpuShare: 0.1, key: "same" })
-        const next = yield* forkNow(ask(0, {}, { key: "same" }))
+        yield* ask({ trialMillis: overrunMillis, cpuShare: 0.1, key: "same" })
+        const next = yield* forkNow(ask({ key: "same" }))
         yield* TestClock.adjust(3 * overrunMillis - 1)
         expect(next.pollUnsafe()).toBeUndefined()
         yield* TestClock.adjust(1)
@@ -225,7 +238,7 @@ describe("the waits of slow queries, on virtual time", () => {
         yield* first.hasChild.await
         const second = yield* holdChild
         // The trial of the third query never gets its time slice.
-        const third = yield* forkNow(Effect.flip(ask(0, { inTimeSlice: () => Effect.never })))
+        const third = yield* forkNow(Effect.flip(ask({ host: { inTimeSlice: () => Effect.never } })))
 
         // The second query gets the child process a second later, so it outlasts the third one's deadline.
         yield* TestClock.adjust(1000)
