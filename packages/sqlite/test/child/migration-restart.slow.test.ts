@@ -16,7 +16,7 @@ import { NodeId } from "@effect-raft/core/Identity"
 import { DatabaseFiles } from "@effect-raft/core/internal/machines/database/DatabaseFiles"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import { DatabaseDisk } from "@effect-raft/testing/internal/disk/DatabaseDisk"
-import { expect, it, onTestFinished, vi } from "@effect/vitest"
+import { describe, expect, it, onTestFinished, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
 import * as Latch from "effect/Latch"
@@ -52,9 +52,11 @@ const n3 = NodeId.make("n3")
 const n4 = NodeId.make("n4")
 const voters = [n1, n2, n3]
 
-/** Starts three voters with the old release, and puts one command of the counter into their log. */
-const setUp = Effect.fnUntraced(function* (options: Partial<TestCluster.Options> = {}) {
-  // A node that has run the scripts of `dropPages` stays in the migration until this latch opens.
+/**
+ * Keeps each node that has run the scripts of `dropPages` in that migration until the latch `finished` opens.
+ * `countNodes` tells how many nodes are waiting there.
+ */
+const controlMigration = Effect.gen(function* () {
   const finished = yield* Latch.make()
   let migratingNodes = 0
   // oxlint-disable-next-line typescript/unbound-method -- it is called with its `this`
@@ -74,7 +76,12 @@ const setUp = Effect.fnUntraced(function* (options: Partial<TestCluster.Options>
     )
   })
   onTestFinished(() => spy.mockRestore())
+  return { finished, countNodes: () => migratingNodes }
+})
 
+/** Starts three voters with the old release, and puts one command of the counter into their log. */
+const setUp = Effect.fnUntraced(function* (options: Partial<TestCluster.Options> = {}) {
+  const migration = yield* controlMigration
   const deployed = new Map<NodeId, keyof typeof releases>()
   const cluster = yield* TestCluster.make(
     [Club, Counter],
@@ -122,12 +129,12 @@ const setUp = Effect.fnUntraced(function* (options: Partial<TestCluster.Options>
       yield* restart(n1, "migrating")
       yield* cluster.until(
         "all run the migration",
-        () => migratingNodes === voters.filter(cluster.isUp).length
+        () => migration.countNodes() === voters.filter(cluster.isUp).length
       )
     }),
-    finishMigration: finished.open,
+    finishMigration: migration.finished.open,
     /** Undoes `finishMigration` for the nodes that begin the migration from now on. */
-    holdMigration: finished.close,
+    holdMigration: migration.finished.close,
     /**
      * Expects that the nodes are ready within a second, which is long before a request timeout, and that each
      * answers a query and a live query from the state before the migration.
@@ -145,169 +152,28 @@ const setUp = Effect.fnUntraced(function* (options: Partial<TestCluster.Options>
   }
 })
 
-it.effect(
-  "nodes that restart with the old release during a migration are ready and answer reads throughout it",
-  () =>
-    Effect.gen(function* () {
-      const { beginMigration, cluster, expectServing, finishMigration, isReady, restart } = yield* setUp()
-      yield* beginMigration
+type Cluster = Effect.Success<ReturnType<typeof setUp>>["cluster"]
 
-      // A rolling restart brings the old release back.
-      for (const nodeId of voters) {
-        yield* restart(nodeId)
-        yield* expectServing(...voters)
-      }
-      expect(cluster.local(n1).running.health.current()).toMatchObject({
-        state: "Migrating",
-        isUnchecked: true
-      })
-
-      // The nodes stay ready while the migration takes 30 more seconds.
-      const liveAnswers = yield* Effect.forkChild(
-        Stream.runCollect(Stream.take(cluster.methods(n1).Look.changes(), 2))
-      )
-      for (let steps = 0; steps < 120; steps++) {
-        yield* cluster.advance("250 millis")
-        expect(voters.filter(isReady)).toEqual(voters)
-      }
-
-      // Afterwards, the live query follows the migration, and the cluster takes commands again.
-      yield* finishMigration
-      expect(yield* cluster.drive(Fiber.join(liveAnswers))).toEqual([oldBook, newBook])
-      yield* cluster.until("all are checked", () => voters.every(isReady), { within: "1 second" })
-      yield* cluster.client.Buy({ count: 1 })
-    })
-)
-
-it.effect("when all nodes lose power during a migration, the new leader and its followers become ready", () =>
-  Effect.gen(function* () {
-    const { beginMigration, cluster, expectServing, start } = yield* setUp()
-    yield* beginMigration
-    for (const nodeId of voters) yield* cluster.kill(nodeId)
-    for (const nodeId of voters) yield* start(nodeId)
-    yield* expectServing(...voters)
-  })
-)
-
-it.effect(
-  "leaders and followers stop without delay during a migration, even if they are still unchecked",
-  () =>
-    Effect.gen(function* () {
-      const { beginMigration, cluster, expectServing, start } = yield* setUp()
-      yield* beginMigration
-      const expectQuickStopAndRestart = Effect.fnUntraced(function* (nodeId: NodeId) {
-        const beganMillis = cluster.local(nodeId).running.nowMillis()
-        yield* cluster.stop(nodeId)
-        expect(cluster.local(nodeId).running.nowMillis() - beganMillis).toBeLessThan(100)
-        yield* start(nodeId)
-        yield* expectServing(nodeId)
-      })
-
-      for (const nodeId of voters) yield* expectQuickStopAndRestart(nodeId)
-
-      // Now each node has started during the migration, and so is unchecked.
-      for (const nodeId of voters) {
-        expect(cluster.local(nodeId).running.health.current().isUnchecked).toBe(true)
-        yield* expectQuickStopAndRestart(nodeId)
+/** Makes the next node that starts lose every digest that its peers send it. */
+const dropDigestsAtNextStart = (transport: Cluster["network"]["transport"]) => {
+  const { open } = transport
+  vi.spyOn(transport, "open").mockImplementationOnce(({ handler, ...options }) =>
+    open({
+      ...options,
+      handler: {
+        ...handler,
+        onMessage: (from, message) => {
+          const isDigest =
+            message._tag === "ApplicationMessage" &&
+            PeerMessage.decode(message.payload)?._tag === "StateDigest"
+          // Returning `true` accepts the message, which then goes nowhere.
+          if (isDigest) return true
+          return handler.onMessage(from, message)
+        }
       }
     })
-)
-
-it.effect(
-  "a restarted node whose own release needs the migration is not ready until the migration ends",
-  () =>
-    Effect.gen(function* () {
-      const { beginMigration, cluster, finishMigration, healthOf, isReady, restart } = yield* setUp()
-      yield* beginMigration
-      yield* restart(n2, "migrating")
-      yield* cluster.advance("10 seconds")
-      expect(healthOf(n2)).toBe("MigrationPending")
-      const { reason } = yield* cluster.drive(Effect.flip(cluster.raftNode(n2).ready))
-      expect(specificOf(reason)._tag).toBe("MigrationPending")
-      yield* finishMigration
-      yield* cluster.until("it is ready", () => isReady(n2))
-    })
-)
-
-it.effect("a node that catches up on a migration is not ready if commands have followed it", () =>
-  Effect.gen(function* () {
-    const { beginMigration, cluster, finishMigration, healthOf, holdMigration, isReady, start } =
-      yield* setUp()
-
-    // n2 misses the migration, and a command after it.
-    yield* cluster.stop(n2)
-    yield* beginMigration
-    yield* finishMigration
-    yield* cluster.client.Revoke()
-
-    // While n2 runs the migration alone, its state lacks that command, so it must not serve.
-    yield* holdMigration
-    yield* start(n2)
-    for (let steps = 0; steps < 100; steps++) {
-      yield* cluster.advance("50 millis")
-      expect(isReady(n2)).toBe(false)
-    }
-    expect(healthOf(n2)).toBe("Lagging")
-
-    yield* finishMigration
-    yield* cluster.until("it is ready", () => isReady(n2))
-  })
-)
-
-it.effect(
-  "a node whose replay differs from its own recorded digests does not start, even during a migration",
-  () =>
-    Effect.gen(function* () {
-      const { beginMigration, restart } = yield* setUp()
-      yield* beginMigration
-      // `others` is empty, because the node has noticed the difference without its peers.
-      expect(yield* Effect.flip(restart(n2, "edited"))).toMatchObject({ _tag: "HistoryChanged", others: [] })
-    })
-)
-
-it.effect(
-  "a node that awaits its peers' digests is ready only while a migration holds up its Check entry",
-  () =>
-    Effect.gen(function* () {
-      const { beginMigration, cluster, finishMigration, healthOf, isReady, restart } = yield* setUp()
-
-      // n2 restarts, and loses all digests that its peers send it, so it can never pass its start check.
-      const { transport } = cluster.network
-      const { open } = transport
-      vi.spyOn(transport, "open").mockImplementationOnce(({ handler, ...options }) =>
-        open({
-          ...options,
-          handler: {
-            ...handler,
-            onMessage: (from, message) => {
-              const isDigest =
-                message._tag === "ApplicationMessage" &&
-                PeerMessage.decode(message.payload)?._tag === "StateDigest"
-              // Returning `true` accepts the message, which then goes nowhere.
-              if (isDigest) return true
-              return handler.onMessage(from, message)
-            }
-          }
-        })
-      )
-      yield* restart(n2)
-      yield* cluster.advance("100 millis")
-      expect(healthOf(n2)).toBe("Checking")
-
-      // Its first `Check` entry came before the migration. Only the next one, for which it asks when it gets
-      // no digests, is held up.
-      yield* beginMigration
-      expect(healthOf(n2)).toBe("Checking")
-      yield* cluster.until("its next entry is held up", () => isReady(n2))
-
-      // After the migration, nothing holds up its entries, and it is no longer ready.
-      yield* finishMigration
-      for (let steps = 0; steps < 20; steps++) {
-        yield* cluster.advance("250 millis")
-        expect(healthOf(n2)).toBe("Checking")
-      }
-    })
-)
+  )
+}
 
 /**
  * Delays each message by 150 ms. After the migration, that leaves time for a premature snapshot or promotion
@@ -315,58 +181,216 @@ it.effect(
  */
 const slowLinks = { requestDelayMillis: [150, 150], replyDelayMillis: [150, 150] } as const
 
-it.effect(
-  "an unchecked node with a wrong state serves during a migration, then stops without having taken a snapshot",
-  () =>
-    Effect.gen(function* () {
-      /** The extra configuration of the nodes that start from now on. */
-      let config = {}
-      const { beginMigration, cluster, expectServing, finishMigration, start } = yield* setUp({
-        configOf: () => config
+describe("nodes that can serve the old state", () => {
+  it.effect(
+    "nodes that restart with the old release during a migration are ready and answer reads throughout it",
+    () =>
+      Effect.gen(function* () {
+        const { beginMigration, cluster, expectServing, finishMigration, isReady, restart } = yield* setUp()
+        yield* beginMigration
+
+        // A rolling restart brings the old release back, which is the default of `start` and `restart`.
+        for (const nodeId of voters) {
+          yield* restart(nodeId)
+          yield* expectServing(...voters)
+        }
+        expect(cluster.local(n1).running.health.current()).toMatchObject({
+          state: "Migrating",
+          isUnchecked: true
+        })
+
+        // The nodes stay ready while the migration takes 30 more seconds.
+        const liveAnswers = yield* Effect.forkChild(
+          Stream.runCollect(Stream.take(cluster.methods(n1).Look.changes(), 2))
+        )
+        for (let millis = 0; millis < 30_000; millis += 250) {
+          yield* cluster.advance(250)
+          expect(voters.filter(isReady)).toEqual(voters)
+        }
+
+        // Afterwards, the live query follows the migration, and the cluster takes commands again.
+        yield* finishMigration
+        expect(yield* cluster.drive(Fiber.join(liveAnswers))).toEqual([oldBook, newBook])
+        yield* cluster.until("all are ready", () => voters.every(isReady), { within: "1 second" })
+        yield* cluster.client.Buy({ count: 1 })
       })
-      yield* cluster.expectFailure("HistoryChanged", n2)
+  )
 
-      // A clean stop would record digests that cover the counter's command, and n2 would notice the edit by
-      // itself. After a power failure, only its peers can.
-      yield* cluster.kill(n2)
-      yield* beginMigration
-      config = { snapshotEveryEntries: 2 }
-      yield* start(n2, "edited")
-      yield* expectServing(n2)
+  it.effect(
+    "when all nodes lose power during a migration, the new leader and its followers become ready",
+    () =>
+      Effect.gen(function* () {
+        const { beginMigration, cluster, expectServing, start } = yield* setUp()
+        yield* beginMigration
+        for (const nodeId of voters) yield* cluster.kill(nodeId)
+        for (const nodeId of voters) yield* start(nodeId)
+        yield* expectServing(...voters)
+      })
+  )
 
-      // After the migration, a snapshot would be due, but the comparison with its peers stops n2.
-      cluster.network.configure(slowLinks)
-      yield* finishMigration
-      const { reason } = yield* cluster.drive(Effect.flip(cluster.raftNode(n2).failure))
-      expect(cluster.state(n2).snapshot).toBeUndefined()
-      expect(reason.cause).toMatchObject({ _tag: "HistoryChanged", isOutvoted: true })
-    })
-)
+  it.effect(
+    "leaders and followers stop without delay during a migration, even if they are still unchecked",
+    () =>
+      Effect.gen(function* () {
+        const { beginMigration, cluster, expectServing, start } = yield* setUp()
+        yield* beginMigration
+        const expectQuickStopAndRestart = Effect.fnUntraced(function* (nodeId: NodeId) {
+          const beganMillis = cluster.local(nodeId).running.nowMillis()
+          yield* cluster.stop(nodeId)
+          expect(cluster.local(nodeId).running.nowMillis() - beganMillis).toBeLessThan(100)
+          yield* start(nodeId)
+          yield* expectServing(nodeId)
+        })
 
-it.effect(
-  "a new learner with a wrong state answers reads during a migration, then stops without being promoted",
-  () =>
+        for (const nodeId of voters) yield* expectQuickStopAndRestart(nodeId)
+
+        // Now each node has started during the migration, and so is unchecked.
+        for (const nodeId of voters) {
+          expect(cluster.local(nodeId).running.health.current().isUnchecked).toBe(true)
+          yield* expectQuickStopAndRestart(nodeId)
+        }
+      })
+  )
+})
+
+describe("nodes that must wait", () => {
+  it.effect(
+    "a restarted node whose own release needs the migration is not ready until the migration ends",
+    () =>
+      Effect.gen(function* () {
+        const { beginMigration, cluster, finishMigration, healthOf, isReady, restart } = yield* setUp()
+        yield* beginMigration
+        yield* restart(n2, "migrating")
+        yield* cluster.advance("10 seconds")
+        expect(healthOf(n2)).toBe("MigrationPending")
+        const { reason } = yield* cluster.drive(Effect.flip(cluster.raftNode(n2).ready))
+        expect(specificOf(reason)._tag).toBe("MigrationPending")
+        yield* finishMigration
+        yield* cluster.until("it is ready", () => isReady(n2))
+      })
+  )
+
+  it.effect("a node that catches up on a migration is not ready if commands have followed it", () =>
     Effect.gen(function* () {
-      const { beginMigration, cluster, finishMigration, healthOf, restart } = yield* setUp({ spares: 1 })
-      yield* cluster.expectFailure("HistoryChanged", n4)
+      const { beginMigration, cluster, finishMigration, healthOf, holdMigration, isReady, start } =
+        yield* setUp()
+
+      // n2 misses the migration, and a command after it.
+      yield* cluster.stop(n2)
       yield* beginMigration
-
-      // n4 joins with the edited release. As a new node, it has no recorded digests that could reveal the
-      // edit.
-      yield* restart(n4, "edited")
-      const leader = yield* cluster.awaitLeader()
-      const change = { _tag: "AddLearner", nodeId: n4, address: "memory:n4", autoPromote: true } as const
-      yield* Effect.forkChild(cluster.raftNode(leader).changeMembership(change))
-      yield* cluster.advance("5 seconds")
-      expect(yield* cluster.drive(cluster.methods(n4).Look())).toBe(oldBook)
-      expect(healthOf(n4)).toBe("Joining")
-
-      // After the migration, n4 has caught up, but the comparison with its peers stops it.
-      cluster.network.configure(slowLinks)
       yield* finishMigration
-      const { reason } = yield* cluster.drive(Effect.flip(cluster.raftNode(n4).failure))
-      yield* cluster.advance("1 second")
-      expect(cluster.state(leader).membership.voters.map(({ id }) => id)).toEqual(voters)
-      expect(specificOf(reason)._tag).toBe("HistoryChanged")
+      yield* cluster.client.Revoke()
+
+      // While n2 runs the migration alone, its state lacks that command, so it must not serve.
+      yield* holdMigration
+      yield* start(n2)
+      for (let millis = 0; millis < 5000; millis += 50) {
+        yield* cluster.advance(50)
+        expect(isReady(n2)).toBe(false)
+      }
+      expect(healthOf(n2)).toBe("Lagging")
+
+      yield* finishMigration
+      yield* cluster.until("it is ready", () => isReady(n2))
     })
-)
+  )
+
+  it.effect(
+    "a node that awaits its peers' digests is ready only while a migration holds up its Check entry",
+    () =>
+      Effect.gen(function* () {
+        const { beginMigration, cluster, finishMigration, healthOf, isReady, restart } = yield* setUp()
+
+        // n2 restarts, and loses all digests that its peers send it, so it can never pass its start check.
+        dropDigestsAtNextStart(cluster.network.transport)
+        yield* restart(n2)
+        yield* cluster.advance("100 millis")
+        expect(healthOf(n2)).toBe("Checking")
+
+        // Its first `Check` entry came before the migration. Only the next one, for which it asks when it
+        // gets no digests, is held up.
+        yield* beginMigration
+        expect(healthOf(n2)).toBe("Checking")
+        yield* cluster.until("its next entry is held up", () => isReady(n2))
+
+        // After the migration, nothing holds up its entries, and it is no longer ready.
+        yield* finishMigration
+        for (let millis = 0; millis < 5000; millis += 250) {
+          yield* cluster.advance(250)
+          expect(healthOf(n2)).toBe("Checking")
+        }
+      })
+  )
+})
+
+describe("nodes with an edited handler", () => {
+  it.effect(
+    "a node whose replay differs from its own recorded digests does not start, even during a migration",
+    () =>
+      Effect.gen(function* () {
+        const { beginMigration, restart } = yield* setUp()
+        yield* beginMigration
+        // `others` is empty, because the node has noticed the difference without its peers.
+        expect(yield* Effect.flip(restart(n2, "edited"))).toMatchObject({
+          _tag: "HistoryChanged",
+          others: []
+        })
+      })
+  )
+
+  it.effect(
+    "an unchecked node with a wrong state serves during a migration, then stops without having taken a snapshot",
+    () =>
+      Effect.gen(function* () {
+        /** The extra configuration of the nodes that start from now on. */
+        let config = {}
+        const { beginMigration, cluster, expectServing, finishMigration, start } = yield* setUp({
+          configOf: () => config
+        })
+        yield* cluster.expectFailure("HistoryChanged", n2)
+
+        // A clean stop would record digests that cover the counter's command, and n2 would notice the edit by
+        // itself. After a power failure, only its peers can.
+        yield* cluster.kill(n2)
+        yield* beginMigration
+        config = { snapshotEveryEntries: 2 }
+        yield* start(n2, "edited")
+        yield* expectServing(n2)
+
+        // After the migration, a snapshot would be due, but the comparison with its peers stops n2.
+        cluster.network.configure(slowLinks)
+        yield* finishMigration
+        const { reason } = yield* cluster.drive(Effect.flip(cluster.raftNode(n2).failure))
+        expect(cluster.state(n2).snapshot).toBeUndefined()
+        expect(reason.cause).toMatchObject({ _tag: "HistoryChanged", isOutvoted: true })
+      })
+  )
+
+  it.effect(
+    "a new learner with a wrong state answers reads during a migration, then stops without being promoted",
+    () =>
+      Effect.gen(function* () {
+        const { beginMigration, cluster, finishMigration, healthOf, restart } = yield* setUp({ spares: 1 })
+        yield* cluster.expectFailure("HistoryChanged", n4)
+        yield* beginMigration
+
+        // n4 joins with the edited release. As a new node, it has no recorded digests that could reveal the
+        // edit.
+        yield* restart(n4, "edited")
+        const leader = yield* cluster.awaitLeader()
+        const change = { _tag: "AddLearner", nodeId: n4, address: "memory:n4", autoPromote: true } as const
+        yield* Effect.forkChild(cluster.raftNode(leader).changeMembership(change))
+        yield* cluster.advance("5 seconds")
+        expect(yield* cluster.drive(cluster.methods(n4).Look())).toBe(oldBook)
+        expect(healthOf(n4)).toBe("Joining")
+
+        // After the migration, n4 has caught up, but the comparison with its peers stops it.
+        cluster.network.configure(slowLinks)
+        yield* finishMigration
+        const { reason } = yield* cluster.drive(Effect.flip(cluster.raftNode(n4).failure))
+        yield* cluster.advance("1 second")
+        expect(cluster.state(leader).membership.voters.map(({ id }) => id)).toEqual(voters)
+        expect(specificOf(reason)._tag).toBe("HistoryChanged")
+      })
+  )
+})

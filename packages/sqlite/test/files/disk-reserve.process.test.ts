@@ -8,7 +8,8 @@
  * _moves_ to a child process, which watches the disk with a thread. See `sql/QuerySpace.ts`.
  *
  * The database files and the child process are real. The disk never really fills up: the tests fake its free
- * space, or SQLite's error for a full disk.
+ * space, or SQLite's error for a full disk. Of the helpers in `support/Files.ts`, `addRow` inserts a row into
+ * the table `rows` without a commit, and `commitRow` inserts one and commits. `files.export` makes a copy.
  */
 import { StorageError } from "@effect-raft/core/RaftStorage"
 import { diskReserveBytes } from "@effect-raft/core/unstable"
@@ -71,6 +72,18 @@ const fakeFreeSpace = (firstBytes: number, { lostBytesPerCheck = 0 } = {}) => {
   })
 }
 
+/** Makes `statfsSync` report `freeBytes` in each worker thread that starts from now on. Returns the spy. */
+const fakeFreeSpaceInNewThreads = (freeBytes: number) => {
+  restoreMocksAfterTest()
+  const threads = process.getBuiltinModule("node:worker_threads")
+  const { Worker } = threads
+  const replaceStatfs = `process.getBuiltinModule("node:fs").statfsSync = () => (${JSON.stringify(toStats(freeBytes))});`
+  return vi.spyOn(threads, "Worker").mockImplementation(function (program, options) {
+    const patched = `${replaceStatfs} await import(${JSON.stringify(program)})`
+    return new Worker(new URL(`data:text/javascript,${encodeURIComponent(patched)}`), options)
+  })
+}
+
 /** Opens a new database with the empty table `rows`, without a node. */
 const openFiles = Effect.gen(function* () {
   const directory = yield* temporaryDirectory
@@ -78,11 +91,14 @@ const openFiles = Effect.gen(function* () {
 })
 
 describe("on the event loop", () => {
-  /**
-   * The first argument of `QueryRuns`: none of these queries is a live query. The second one, if it is given,
-   * is a reason why the query cannot use the child process.
-   */
-  const isLive = false
+  /** The state of a query that is not live. A `blocker` is a reason why it cannot use the child process. */
+  const makeRuns = (blocker?: string) => {
+    const isLive = false
+    return new QueryRuns(isLive, blocker)
+  }
+
+  /** The queries have no limit on their rows, so that only the disk can end them. */
+  const noRowLimit = Infinity
 
   // Both may spill, and both count to 100.
   const sort = "SELECT count(*) AS n FROM (SELECT 1 FROM rows GROUP BY id || value)"
@@ -100,7 +116,7 @@ describe("on the event loop", () => {
     for (let row = 0; row < 100; row++) addRow(files)
     let millis = 0
     onTestFinished(TestStopwatch.replace(() => millis++))
-    const query = <A>(read: (sql: ReadSql) => A) => files.state.query(read, Infinity, { name: "Report" })
+    const query = <A>(read: (sql: ReadSql) => A) => files.state.query(read, noRowLimit, { name: "Report" })
     return { files, query, ask: (text: string) => query((sql) => sql.execute(text)) }
   })
 
@@ -108,200 +124,206 @@ describe("on the event loop", () => {
   const shrinkToReserve = () =>
     fakeFreeSpace(diskReserveBytes + 10 * mebibyte, { lostBytesPerCheck: mebibyte })
 
-  it.effect.each([sort, recursion])(
-    "a query that reaches the reserve fails, and the open transaction keeps its rows: %s",
-    (text) =>
+  describe("the checks of free space", () => {
+    it.effect.each([sort, recursion])(
+      "a query that reaches the reserve fails, and the open transaction keeps its rows: %s",
+      (text) =>
+        Effect.gen(function* () {
+          const { ask, files } = yield* start
+          const statfs = shrinkToReserve()
+          expect(() => ask(text)).toThrow(/The query Report was aborted.*64 MiB are reserved for the log/)
+          expect(statfs).toHaveBeenCalledTimes(12)
+
+          // With space again, the query succeeds, and a commit has the 100 rows and a new one.
+          statfs.mockRestore()
+          expect(ask(text)).toEqual([{ n: 100 }])
+          yield* commitRow(files)
+          expect(countRows(files)).toBe(101)
+        })
+    )
+
+    it.effect("an operator's SQL fails when it reaches the reserve", () =>
+      Effect.gen(function* () {
+        const { query } = yield* start
+        shrinkToReserve()
+        // This built-in query runs the statements of `effect-raft sql`.
+        const readAsOperator = (sql: ReadSql) => BuiltIns.queries["~SqlRead"].read(sql, { statement: sort })
+        expect(() => query(readAsOperator)).toThrow(expect.objectContaining(outOfSpace))
+      })
+    )
+
+    it.effect("a query that reaches the reserve fails even if its handler catches the error", () =>
+      Effect.gen(function* () {
+        const { query } = yield* start
+        shrinkToReserve()
+        let caught: unknown
+        const catchError = (sql: ReadSql) => {
+          try {
+            sql.execute(sort)
+          } catch (error) {
+            caught = error
+          }
+        }
+        expect(() => query(catchError)).toThrow(expect.objectContaining(outOfSpace))
+        expect(String(caught)).toContain("nearly full")
+      })
+    )
+
+    it.effect("a query that cannot use the child process fails when it reaches the reserve", () =>
       Effect.gen(function* () {
         const { ask, files } = yield* start
-        const statfs = shrinkToReserve()
-        expect(() => ask(text)).toThrow(/The query Report was aborted.*64 MiB are reserved for the log/)
-        expect(statfs).toHaveBeenCalledTimes(12)
-
-        // With space again, the query succeeds, and a commit has the 100 rows and a new one.
-        statfs.mockRestore()
-        expect(ask(text)).toEqual([{ n: 100 }])
-        yield* commitRow(files)
-        expect(countRows(files)).toBe(101)
+        files.state.earlierRuns = makeRuns("there is no child")
+        shrinkToReserve()
+        expect(() => ask(sort)).toThrow(expect.objectContaining(outOfSpace))
       })
-  )
+    )
 
-  it.effect("an operator's SQL fails when it reaches the reserve", () =>
-    Effect.gen(function* () {
-      const { query } = yield* start
-      shrinkToReserve()
-      // This built-in query runs the statements of `effect-raft sql`.
-      const readAsOperator = (sql: ReadSql) => BuiltIns.queries["~SqlRead"].read(sql, { statement: sort })
-      expect(() => query(readAsOperator)).toThrow(expect.objectContaining(outOfSpace))
-    })
-  )
+    it.effect(
+      "within the reserve, a sort succeeds if it takes no space, and otherwise fails as retryable",
+      () =>
+        Effect.gen(function* () {
+          const { ask } = yield* start
+          fakeFreeSpace(mebibyte)
+          expect(ask(sort)).toEqual([{ n: 100 }])
+          fakeFreeSpace(diskReserveBytes - mebibyte, { lostBytesPerCheck: 100_000 })
+          expect(() => ask(sort)).toThrow(expect.objectContaining(nearlyFull))
+        })
+    )
 
-  it.effect("a query that reaches the reserve fails even if its handler catches the error", () =>
-    Effect.gen(function* () {
-      const { query } = yield* start
-      shrinkToReserve()
-      let caught: unknown
-      const catchError = (sql: ReadSql) => {
-        try {
-          sql.execute(sort)
-        } catch (error) {
-          caught = error
-        }
-      }
-      expect(() => query(catchError)).toThrow(expect.objectContaining(outOfSpace))
-      expect(String(caught)).toContain("nearly full")
-    })
-  )
-
-  it.effect("a query that cannot use the child process fails when it reaches the reserve", () =>
-    Effect.gen(function* () {
-      const { ask, files } = yield* start
-      files.state.earlierRuns = new QueryRuns(isLive, "there is no child")
-      shrinkToReserve()
-      expect(() => ask(sort)).toThrow(expect.objectContaining(outOfSpace))
-    })
-  )
-
-  it.effect(
-    "within the reserve, a sort succeeds if it takes no space, and otherwise fails as retryable",
-    () =>
-      Effect.gen(function* () {
-        const { ask } = yield* start
-        fakeFreeSpace(mebibyte)
-        expect(ask(sort)).toEqual([{ n: 100 }])
-        fakeFreeSpace(diskReserveBytes - mebibyte, { lostBytesPerCheck: 100_000 })
-        expect(() => ask(sort)).toThrow(expect.objectContaining(nearlyFull))
-      })
-  )
-
-  it.effect("within the reserve, a command and an allow rule can sort if that takes no space", () =>
-    Effect.gen(function* () {
-      const { files } = yield* start
-      const statfs = fakeFreeSpace(mebibyte)
-      const outcome = command(files.state, {}, (sql) => ({ success: sql.execute(sort) }))
-      expect(outcome.success).toEqual([{ n: 100 }])
-      const maxRows = 1000
-      expect(files.state.allow((sql) => sql.execute(sort), maxRows, {})).toEqual([{ n: 100 }])
-      expect(statfs).toHaveBeenCalled()
-    })
-  )
-
-  /**
-   * Runs a statement as a query, and tells whether the event loop has left it to the child process. Any other
-   * failure is thrown.
-   */
-  const isMoved = (database: Database, text: string, runs = new QueryRuns(isLive)) => {
-    database.earlierRuns = runs
-    const result = Result.try(() => database.query((sql) => sql.execute(text), Infinity))
-    if (runs.pending !== undefined) return true
-    Result.getOrThrow(result)
-    return false
-  }
-
-  // The function that counts rows and checks the free space does not see the rows of `json_each`, of a table
-  // named with `main.`, or of a subquery's result. In a statement that has a bare `rowid` or `oid`, it sees
-  // no table's rows. A join of such rows could spill any amount unnoticed.
-  it.effect.each([
-    "SELECT max(a.id) AS oid FROM rows a, rows b WHERE a.id < 3 GROUP BY a.value || b.id",
-    "SELECT 1 FROM rows, json_each('[1]') a, json_each('[1]') b WHERE rows.id = 1 GROUP BY a.key || b.key",
-    "SELECT 1 FROM main.rows a, main.rows b WHERE a.id < 3 ORDER BY a.id + b.id",
-    "SELECT 1 FROM (SELECT id FROM rows LIMIT 3) a, (SELECT id FROM rows LIMIT 4) b ORDER BY a.id + b.id"
-  ])("a sorted join of uncounted rows moves to the child process, even if that is busy: %s", (text) =>
-    Effect.gen(function* () {
-      const { files } = yield* start
-      expect(isMoved(files.state, text)).toBe(true)
-
-      // While the child process is busy, a query gets a trial on the event loop. This one has ample time.
-      const trial = new QueryRuns(isLive, "the child process for slow queries is busy")
-      trial.giveUpAtMillis = Number.MAX_VALUE
-      expect(isMoved(files.state, text, trial)).toBe(true)
-    })
-  )
-
-  it.effect.each([
-    "SELECT id FROM rows WHERE id IN (SELECT value FROM json_each('[1, 2]')) ORDER BY value",
-    "SELECT r.id FROM json_each('[1, 2]') j JOIN rows r ON r.id = j.value ORDER BY r.value",
-    "SELECT j.value FROM rows r, json_each(json_array(r.id)) j GROUP BY j.value",
-    "SELECT a.id FROM rows a JOIN rows b ON b.id > a.id WHERE a.id < 3 ORDER BY b.id + 1",
-    "SELECT rank() OVER (PARTITION BY value ORDER BY -id) AS a, sum(id) OVER (ORDER BY value ROWS 2 PRECEDING) AS b FROM rows",
-    "SELECT value FROM rows UNION SELECT id FROM rows ORDER BY 1",
-    "SELECT a.rowid AS oid FROM rows a, rows b WHERE a.id < 3",
-    recursion
-  ])("a cheap statement that cannot spill unnoticed stays here, even on a nearly full disk: %s", (text) =>
-    Effect.gen(function* () {
-      const { files } = yield* start
-      fakeFreeSpace(mebibyte)
-      expect(isMoved(files.state, text)).toBe(false)
-    })
-  )
-
-  // The rows of one table are no larger than the database, but a sort may write them twice.
-  it.effect.each([
-    "SELECT rowid FROM rows ORDER BY -id",
-    "SELECT rowid FROM rows WHERE value IN ('a', 'b', 'c') ORDER BY -id",
-    "SELECT rowid FROM rows WHERE -id IN (SELECT value FROM json_each('[1]')) ORDER BY -id"
-  ])(
-    "an uncounted sort of one table moves only if twice the database does not fit above the reserve: %s",
-    (text) =>
+    it.effect("within the reserve, a command and an allow rule can sort if that takes no space", () =>
       Effect.gen(function* () {
         const { files } = yield* start
-        files.state.db.exec("CREATE INDEX by_value ON rows (value)")
-        const enoughBytes = diskReserveBytes + 2 * files.state.usedBytes()
-        fakeFreeSpace(enoughBytes)
-        expect(isMoved(files.state, text)).toBe(false)
-        fakeFreeSpace(enoughBytes - 1)
-        expect(isMoved(files.state, text)).toBe(true)
+        const statfs = fakeFreeSpace(mebibyte)
+        const outcome = command(files.state, {}, (sql) => ({ success: sql.execute(sort) }))
+        expect(outcome.success).toEqual([{ n: 100 }])
+        const maxRows = 1000
+        expect(files.state.allow((sql) => sql.execute(sort), maxRows, {})).toEqual([{ n: 100 }])
+        expect(statfs).toHaveBeenCalled()
       })
-  )
+    )
 
-  /**
-   * Makes the next run of `sort` fail as on a full disk, where SQLite also rolls back the open transaction.
-   * `sort` must have run before, because only then has its counting (`metered`) form been prepared.
-   */
-  const fillDiskOnce = ({ db, statements }: Database) => {
-    restoreMocksAfterTest()
-    vi.spyOn(statements.get(sort, undefined).metered!, "iterate").mockImplementationOnce(() => {
-      if (db.isTransaction) db.exec("ROLLBACK")
-      throw makeFullDiskError()
-    })
-  }
+    it.effect("a statement without a sort or a temporary table never checks the free space", () =>
+      Effect.gen(function* () {
+        const { ask } = yield* start
+        const statfs = fakeFreeSpace(0)
+        expect(ask("SELECT max(length(value)) AS n FROM rows")).toEqual([{ n: 1 }])
+        expect(statfs).not.toHaveBeenCalled()
+      })
+    )
+  })
 
-  it.effect("if a read fills the disk while no transaction is open, only that read fails", () =>
-    Effect.gen(function* () {
-      const { ask, files } = yield* start
-      yield* commitRow(files)
-      // `commitRow` may have begun the next transaction.
-      files.state.commit()
-      ask(sort)
-      fillDiskOnce(files.state)
-      fakeFreeSpace(2 * diskReserveBytes)
-      expect(() => ask(sort)).toThrow(expect.objectContaining(outOfSpace))
+  describe("the choice between the event loop and the child process", () => {
+    /**
+     * Runs a statement as a query, and tells whether the event loop has left it to the child process. Any
+     * other failure is thrown.
+     */
+    const isMoved = (database: Database, text: string, runs = makeRuns()) => {
+      database.earlierRuns = runs
+      const result = Result.try(() => database.query((sql) => sql.execute(text), noRowLimit))
+      if (runs.pending !== undefined) return true
+      Result.getOrThrow(result)
+      return false
+    }
 
-      // The database still works. It has the first 100 rows, and one from each `commitRow`.
-      yield* commitRow(files)
-      expect(ask(sort)).toEqual([{ n: 102 }])
-    })
-  )
+    // The function that counts rows and checks the free space does not see the rows of `json_each`, of a
+    // table named with `main.`, or of a subquery's result. In a statement that has a bare `rowid` or `oid`,
+    // it sees no table's rows. A join of such rows could spill any amount unnoticed.
+    it.effect.each([
+      "SELECT max(a.id) AS oid FROM rows a, rows b WHERE a.id < 3 GROUP BY a.value || b.id",
+      "SELECT 1 FROM rows, json_each('[1]') a, json_each('[1]') b WHERE rows.id = 1 GROUP BY a.key || b.key",
+      "SELECT 1 FROM main.rows a, main.rows b WHERE a.id < 3 ORDER BY a.id + b.id",
+      "SELECT 1 FROM (SELECT id FROM rows LIMIT 3) a, (SELECT id FROM rows LIMIT 4) b ORDER BY a.id + b.id"
+    ])("a sorted join of uncounted rows moves to the child process, even if that is busy: %s", (text) =>
+      Effect.gen(function* () {
+        const { files } = yield* start
+        expect(isMoved(files.state, text)).toBe(true)
 
-  it.effect(
-    "if a read fills the disk and loses the open transaction, the node stops and names the query",
-    () =>
+        // While the child process is busy, a query gets a trial on the event loop. This one has ample time.
+        const trial = makeRuns("the child process for slow queries is busy")
+        trial.giveUpAtMillis = Number.MAX_VALUE
+        expect(isMoved(files.state, text, trial)).toBe(true)
+      })
+    )
+
+    it.effect.each([
+      "SELECT id FROM rows WHERE id IN (SELECT value FROM json_each('[1, 2]')) ORDER BY value",
+      "SELECT r.id FROM json_each('[1, 2]') j JOIN rows r ON r.id = j.value ORDER BY r.value",
+      "SELECT j.value FROM rows r, json_each(json_array(r.id)) j GROUP BY j.value",
+      "SELECT a.id FROM rows a JOIN rows b ON b.id > a.id WHERE a.id < 3 ORDER BY b.id + 1",
+      "SELECT rank() OVER (PARTITION BY value ORDER BY -id) AS a, sum(id) OVER (ORDER BY value ROWS 2 PRECEDING) AS b FROM rows",
+      "SELECT value FROM rows UNION SELECT id FROM rows ORDER BY 1",
+      "SELECT a.rowid AS oid FROM rows a, rows b WHERE a.id < 3",
+      recursion
+    ])("a cheap statement that cannot spill unnoticed stays here, even on a nearly full disk: %s", (text) =>
+      Effect.gen(function* () {
+        const { files } = yield* start
+        fakeFreeSpace(mebibyte)
+        expect(isMoved(files.state, text)).toBe(false)
+      })
+    )
+
+    // The rows of one table are no larger than the database, but a sort may write them twice.
+    it.effect.each([
+      "SELECT rowid FROM rows ORDER BY -id",
+      "SELECT rowid FROM rows WHERE value IN ('a', 'b', 'c') ORDER BY -id",
+      "SELECT rowid FROM rows WHERE -id IN (SELECT value FROM json_each('[1]')) ORDER BY -id"
+    ])(
+      "an uncounted sort of one table moves only if twice the database does not fit above the reserve: %s",
+      (text) =>
+        Effect.gen(function* () {
+          const { files } = yield* start
+          files.state.db.exec("CREATE INDEX by_value ON rows (value)")
+          const enoughBytes = diskReserveBytes + 2 * files.state.usedBytes()
+          fakeFreeSpace(enoughBytes)
+          expect(isMoved(files.state, text)).toBe(false)
+          fakeFreeSpace(enoughBytes - 1)
+          expect(isMoved(files.state, text)).toBe(true)
+        })
+    )
+  })
+
+  describe("a disk that fills up before a check notices", () => {
+    /**
+     * Makes the next run of `sort` fail as on a full disk, where SQLite also rolls back the open transaction.
+     * `sort` must have run before, because only then has its counting (`metered`) form been prepared.
+     */
+    const fillDiskOnce = ({ db, statements }: Database) => {
+      restoreMocksAfterTest()
+      vi.spyOn(statements.get(sort, undefined).metered!, "iterate").mockImplementationOnce(() => {
+        if (db.isTransaction) db.exec("ROLLBACK")
+        throw makeFullDiskError()
+      })
+    }
+
+    it.effect("if a read fills the disk while no transaction is open, only that read fails", () =>
       Effect.gen(function* () {
         const { ask, files } = yield* start
+        yield* commitRow(files)
+        // `commitRow` may have begun the next transaction.
+        files.state.commit()
         ask(sort)
         fillDiskOnce(files.state)
-        expect(() => ask(sort)).toThrow(StorageError)
-        expect((yield* Effect.flip(files.failure!)).message).toMatch(/disk is full.*statement of Report/)
-      })
-  )
+        fakeFreeSpace(2 * diskReserveBytes)
+        expect(() => ask(sort)).toThrow(expect.objectContaining(outOfSpace))
 
-  it.effect("a statement without a sort or a temporary table never checks the free space", () =>
-    Effect.gen(function* () {
-      const { ask } = yield* start
-      const statfs = fakeFreeSpace(0)
-      expect(ask("SELECT max(length(value)) AS n FROM rows")).toEqual([{ n: 1 }])
-      expect(statfs).not.toHaveBeenCalled()
-    })
-  )
+        // The database still works. It has the first 100 rows, and one from each `commitRow`.
+        yield* commitRow(files)
+        expect(ask(sort)).toEqual([{ n: 102 }])
+      })
+    )
+
+    it.effect(
+      "if a read fills the disk and loses the open transaction, the node stops and names the query",
+      () =>
+        Effect.gen(function* () {
+          const { ask, files } = yield* start
+          ask(sort)
+          fillDiskOnce(files.state)
+          expect(() => ask(sort)).toThrow(StorageError)
+          expect((yield* Effect.flip(files.failure!)).message).toMatch(/disk is full.*statement of Report/)
+        })
+    )
+  })
 })
 
 describe("in the child process", () => {
@@ -345,6 +367,24 @@ describe("in the child process", () => {
     })
   }
 
+  /**
+   * A slow query runs first on the node's main connection, and then again on a read-only one of its own. This
+   * makes the disk full when the second connection prepares the statement `slow`. Returns the spy.
+   */
+  const fillDiskOnSecondConnection = () => {
+    let connections = 0
+    const get = Reflect.get(Statements.prototype, "get")
+    return vi.spyOn(Statements.prototype, "get").mockImplementation(function (this: Statements, ...all) {
+      const prepared = get.apply(this, all)
+      const isFirstUseOnConnection = prepared.text === slow.text && prepared.metered === undefined
+      if (!isFirstUseOnConnection) return prepared
+      connections += 1
+      if (connections !== 2) return prepared
+      this["db"].exec("ROLLBACK")
+      throw makeFullDiskError()
+    })
+  }
+
   it.live("a query that reaches the reserve gets no second attempt, and later calls succeed", () =>
     Effect.gen(function* () {
       const club = yield* start
@@ -362,22 +402,7 @@ describe("in the child process", () => {
   it.live("a query that fills the disk on its read-only connection fails, and the node continues", () =>
     Effect.gen(function* () {
       const club = yield* start
-      // A slow query runs first on the node's main connection, and then again on a read-only one of its own.
-      // The disk is full when the second connection prepares the statement.
-      let connections = 0
-      const get = Reflect.get(Statements.prototype, "get")
-      const spy = vi.spyOn(Statements.prototype, "get").mockImplementation(function (
-        this: Statements,
-        ...all
-      ) {
-        const prepared = get.apply(this, all)
-        const isFirstUseOnConnection = prepared.text === slow.text && prepared.metered === undefined
-        if (!isFirstUseOnConnection) return prepared
-        connections += 1
-        if (connections !== 2) return prepared
-        this["db"].exec("ROLLBACK")
-        throw makeFullDiskError()
-      })
+      const spy = fillDiskOnSecondConnection()
       expect((yield* Effect.flip(club.Read(slow))).reason).toMatchObject(outOfSpace)
 
       spy.mockRestore()
@@ -408,20 +433,14 @@ describe("a copy of the database", () => {
     Effect.gen(function* () {
       const { directory, files } = yield* openFiles
       yield* commitRow(files, 10 * mebibyte)
-      restoreMocksAfterTest()
 
       // A worker thread writes the copy. Only new threads see a full disk, so the check that the node makes
       // before the copy still passes.
-      const threads = process.getBuiltinModule("node:worker_threads")
-      const { Worker } = threads
-      const fillDisk = `process.getBuiltinModule("node:fs").statfsSync = () => (${JSON.stringify(toStats(diskReserveBytes - 1))});`
-      const workerSpy = vi.spyOn(threads, "Worker").mockImplementation(function (program, options) {
-        const patched = `${fillDisk} await import(${JSON.stringify(program)})`
-        return new Worker(new URL(`data:text/javascript,${encodeURIComponent(patched)}`), options)
-      })
+      const workerSpy = fakeFreeSpaceInNewThreads(diskReserveBytes - 1)
       expect((yield* Effect.flip(files.export(Effect.void))).message).toContain("too full for a copy")
       // Only the database and its WAL files are left.
-      expect(namesIn(directory)).toEqual(fileNamesOf(0))
+      const generation = 0
+      expect(namesIn(directory)).toEqual(fileNamesOf(generation))
 
       // With space again, a commit and a copy succeed.
       workerSpy.mockRestore()

@@ -3,8 +3,8 @@
  * no node: the tests commit, copy and install as a node would.
  *
  * - The database is the file `state.N.db`, where N is its _generation_. It begins at 0, and each snapshot that
- *   is installed becomes the next one. `filesOf(N)` lists that file, its `-shm` file and its write-ahead log
- *   (WAL).
+ *   is installed becomes the next one. `fileNamesOf(N)` lists that file, its `-shm` file and its write-ahead
+ *   log (WAL).
  * - Each commit stores a _position_, which tells a node where in the log to continue. `commitRow` adds a row to
  *   the table `rows`, and commits with the number of rows as the position. After a restart, the last position
  *   is in `recovered`.
@@ -45,6 +45,9 @@ const pageBytes = 4096
 const limits = { checkpointFrames: 16, maxFramesDuringCopy: 64 }
 const { open } = withSchema(databasePort(limits))
 
+/** A position in the form that `commitRow` uses, which is one byte. */
+const position = (value: number) => Uint8Array.of(value)
+
 /** Opens a new database, and makes `count` commits of one row each. */
 const openWithRows = Effect.fnUntraced(function* (count: number) {
   const directory = yield* temporaryDirectory
@@ -67,6 +70,14 @@ const failureMessage = <A, E extends { readonly message: string }, R>(effect: Ef
 const awaitNames = (directory: string, names: ReadonlyArray<string>) =>
   Effect.promise(() => vi.waitFor(() => assert.deepStrictEqual(namesIn(directory), names), 60_000))
 
+/**
+ * Waits until this file exists. It looks every millisecond, to return while the file is still being written.
+ */
+const awaitFile = (directory: string, name: string) =>
+  Effect.promise(() =>
+    vi.waitFor(() => assert.include(namesIn(directory), name), { interval: 1, timeout: 60_000 })
+  )
+
 describe("an open database", () => {
   it.effect("shrinks after a delete, and a later copy has no trace of the deleted rows", () =>
     Effect.gen(function* () {
@@ -87,7 +98,8 @@ describe("an open database", () => {
       // Each commit returns at most 4 MiB to the file system, and the file keeps up to 4 MiB of free pages.
       yield* runAndCommit("DELETE FROM rows WHERE id > 1")
       yield* runAndCommit("UPDATE rows SET value = NULL")
-      assert.isBelow(files.sizeBytes(), 4.5e6)
+      const maxFreeBytesAndSlack = 4.5e6
+      assert.isBelow(files.sizeBytes(), maxFreeBytesAndSlack)
 
       // A copy has no free pages at all.
       const copy = Bytes.concat(yield* Stream.runCollect(streamCopy(yield* files.export(Effect.void))))
@@ -121,7 +133,7 @@ describe("an open database", () => {
       Effect.gen(function* () {
         const { directory, files } = yield* openWithRows(1)
         const copy = yield* files.export(Effect.void)
-        yield* files.install(streamCopy(copy), Uint8Array.of(9))
+        yield* files.install(streamCopy(copy), position(9))
         assert.deepStrictEqual(namesIn(directory), [...fileNamesOf(0), ...fileNamesOf(1), "state.export-1"])
         for (const name of namesIn(directory)) {
           assert.strictEqual(NodeFs.statSync(NodePath.join(directory, name)).mode & 0o777, 0o600, name)
@@ -134,7 +146,8 @@ describe("an open database", () => {
       const { directory, files } = yield* openWithRows(1)
       /** Makes 40 commits. A reset of the WAL does not shrink so small a file, so its size is the peak. */
       const writeAndMeasureFrames = Effect.fnUntraced(function* () {
-        yield* Effect.replicateEffect(commitRow(files, 20_000), 40)
+        const rowBytes = 20_000
+        yield* Effect.replicateEffect(commitRow(files, rowBytes), 40)
         return NodeFs.statSync(NodePath.join(directory, "state.0.db-wal")).size / pageBytes
       })
       // An upper bound for a commit with a row of 20 kB. The limits are checked only after a commit, so each
@@ -178,22 +191,35 @@ describe("an open database", () => {
 })
 
 describe("checks for damage", () => {
-  it.effect.each(["a query", "a copy"])("%s that meets a damaged page fails, and stops the node", (reader) =>
-    Effect.gen(function* () {
-      const directory = yield* temporaryDirectory
-      // Write 20 rows that each take a page, and close the database. Then zero one of those pages.
-      yield* Effect.scoped(
-        Effect.flatMap(open(directory), (files) => Effect.replicateEffect(commitRow(files, 3000), 20))
-      )
-      const path = NodePath.join(directory, "state.0.db")
-      NodeFs.writeFileSync(path, NodeFs.readFileSync(path).fill(0, 10 * pageBytes, 11 * pageBytes))
+  /**
+   * Writes 20 rows that each take a page, closes the database, zeroes one of those pages, and opens it again.
+   */
+  const openWithDamagedPage = Effect.gen(function* () {
+    const directory = yield* temporaryDirectory
+    const rowBytes = 3000
+    yield* Effect.scoped(
+      Effect.flatMap(open(directory), (files) => Effect.replicateEffect(commitRow(files, rowBytes), 20))
+    )
+    const path = NodePath.join(directory, "state.0.db")
+    NodeFs.writeFileSync(path, NodeFs.readFileSync(path).fill(0, 10 * pageBytes, 11 * pageBytes))
+    return yield* open(directory)
+  })
+  const damagedPage = /state\.0\.db is damaged.*restart the node with an empty directory/
 
-      const files = yield* open(directory)
-      const message = /state\.0\.db is damaged.*restart the node with an empty directory/
-      if (reader === "a copy") assert.match(yield* failureMessage(files.export(Effect.void)), message)
-      else assert.throws(() => files.state.read((sql) => sql.all`SELECT value FROM rows`), message)
-      // A node stops when `failure` fails.
-      assert.match(yield* failureMessage(files.failure!), message)
+  // A node stops when `files.failure` fails.
+  it.effect("a query that meets a damaged page fails, and stops the node", () =>
+    Effect.gen(function* () {
+      const files = yield* openWithDamagedPage
+      assert.throws(() => files.state.read((sql) => sql.all`SELECT value FROM rows`), damagedPage)
+      assert.match(yield* failureMessage(files.failure!), damagedPage)
+    })
+  )
+
+  it.effect("a copy that meets a damaged page fails, and stops the node", () =>
+    Effect.gen(function* () {
+      const files = yield* openWithDamagedPage
+      assert.match(yield* failureMessage(files.export(Effect.void)), damagedPage)
+      assert.match(yield* failureMessage(files.failure!), damagedPage)
     })
   )
 
@@ -271,22 +297,24 @@ describe("checks for damage", () => {
   )
 
   it.effect(
-    "a snapshot with a changed bit, a missing end or another format is refused, and changes nothing",
+    "a snapshot with a changed byte, a missing end or another format is refused, and changes nothing",
     () =>
       Effect.gen(function* () {
         const { directory, files } = yield* openWithRows(1)
         // A snapshot is a header followed by a SQLite file, here of two pages. The header begins with 8 bytes
         // that identify it, and then has the format's version.
         const good = snapshotOf(2)
+        const versionOffset = 8
+        const offsetInSecondPage = 5000
         const cases = [
-          [good.with(5000, 1), "its checksum does not match"],
-          [good.subarray(0, -pageBytes), "it has 4096 bytes, expected 8192"],
-          [good.with(8, 2), "format version 2"],
-          [good.subarray(1), "another kind of state machine"],
-          [good.subarray(0, 0), "another kind of state machine"]
-        ] as const
-        for (const [bytes, expected] of cases) {
-          assert.include(yield* failureMessage(files.install(Stream.make(bytes), Uint8Array.of(2))), expected)
+          { bytes: good.with(offsetInSecondPage, 1), expected: "its checksum does not match" },
+          { bytes: good.subarray(0, -pageBytes), expected: "it has 4096 bytes, expected 8192" },
+          { bytes: good.with(versionOffset, 2), expected: "format version 2" },
+          { bytes: good.subarray(1), expected: "another kind of state machine" },
+          { bytes: new Uint8Array(), expected: "another kind of state machine" }
+        ]
+        for (const { bytes, expected } of cases) {
+          assert.include(yield* failureMessage(files.install(Stream.make(bytes), position(2))), expected)
           assert.throws(() => CopyFormat.unwrap([bytes]), expected)
         }
 
@@ -305,8 +333,8 @@ describe("a start", () => {
         const { directory, files } = yield* openWithRows(3)
         // Crash when generation 1 is installed, but not yet in use. A commit now would be lost, so it is
         // refused.
-        yield* files.install(Stream.make(snapshotOf(1)), Uint8Array.of(0))
-        assert.throws(() => files.commit(Uint8Array.of(4)), /about to replace the state/)
+        yield* files.install(Stream.make(snapshotOf(1)), position(0))
+        assert.throws(() => files.commit(position(4)), /about to replace the state/)
         const crashed = yield* copyAsAfterCrash(directory)
         // The first three are leftovers of a node, and the last is not.
         for (const name of ["state.install-2", "state.export-1-journal", "state.2.db-wal", "other"]) {
@@ -315,7 +343,7 @@ describe("a start", () => {
 
         // The start finds the position and the single row of the snapshot.
         const reopened = yield* open(crashed)
-        assert.deepStrictEqual([reopened.recovered, countRows(reopened)], [Uint8Array.of(0), 1])
+        assert.deepStrictEqual([reopened.recovered, countRows(reopened)], [position(0), 1])
         // A node that refuses the highest generation must still have the earlier one.
         assert.deepStrictEqual(namesIn(crashed), ["other", ...fileNamesOf(0), ...fileNamesOf(1)])
 
@@ -328,7 +356,7 @@ describe("a start", () => {
   it.effect("advises deleting an earlier generation if it fails, or if the first commit does", () =>
     Effect.gen(function* () {
       const { directory, files } = yield* openWithRows(3)
-      yield* files.install(Stream.make(snapshotOf(1)), Uint8Array.of(0))
+      yield* files.install(Stream.make(snapshotOf(1)), position(0))
       const advice = /If the disk is full, delete the outdated \S+state\.0\.db, unless you put state\.1\.db/
 
       // The start fails, because a directory is in the place of the WAL.
@@ -376,18 +404,17 @@ describe("a start", () => {
       const flushedBytes = walBytes()
       yield* Effect.replicateEffect(commitRow(files), 2)
 
-      // The first cut is within the second commit, and the other takes the last byte of the third.
-      const found = []
-      for (const keptBytes of [flushedBytes + 5000, walBytes() - 1]) {
+      const recoverAfterCut = Effect.fnUntraced(function* (keptBytes: number) {
         const crashed = yield* copyAsAfterCrash(directory)
         NodeFs.truncateSync(NodePath.join(crashed, "state.0.db-wal"), keptBytes)
         const reopened = yield* open(crashed)
-        found.push({ rows: countRows(reopened), position: reopened.recovered?.[0] })
-      }
-      assert.deepStrictEqual(found, [
-        { rows: 1, position: 1 },
-        { rows: 2, position: 2 }
-      ])
+        return { rows: countRows(reopened), position: reopened.recovered?.[0] }
+      })
+      // A commit writes at least two pages, one for its row and one for its position.
+      const withinSecondCommit = flushedBytes + 5000
+      assert.deepStrictEqual(yield* recoverAfterCut(withinSecondCommit), { rows: 1, position: 1 })
+      const withinThirdCommit = walBytes() - 1
+      assert.deepStrictEqual(yield* recoverAfterCut(withinThirdCommit), { rows: 2, position: 2 })
     })
   )
 
@@ -396,7 +423,7 @@ describe("a start", () => {
       const crashed = yield* crashWithRows(1)
       NodeFs.rmSync(NodePath.join(crashed, "state.0.db"))
       assert.match(yield* failureMessage(open(crashed)), /state\.0\.db is damaged.*missing/)
-      assert.deepStrictEqual(namesIn(crashed), fileNamesOf(0).slice(1))
+      assert.deepStrictEqual(namesIn(crashed), ["state.0.db-shm", "state.0.db-wal"])
     })
   )
 
@@ -414,13 +441,13 @@ describe("the removal of a database file", () => {
   it.effect("waits for a running copy of the generation that a snapshot has replaced", () =>
     Effect.gen(function* () {
       const { directory, files } = yield* openWithRows(3)
-      const putIntoUse = yield* files.install(Stream.make(snapshotOf(1)), Uint8Array.of(1))
+      const putIntoUse = yield* files.install(Stream.make(snapshotOf(1)), position(1))
       const exporting = yield* Effect.forkChild(files.export(Effect.void), { startImmediately: true })
       putIntoUse()
 
       // The copy is of generation 0, and is complete: `unwrap` checks its length and its checksum.
       const copy = yield* Fiber.join(exporting)
-      assert.deepStrictEqual(copy.position, Uint8Array.of(3))
+      assert.deepStrictEqual(copy.position, position(3))
       assert.isAbove(CopyFormat.unwrap(yield* Stream.runCollect(streamCopy(copy))).byteLength, 0)
       // Temporary files are numbered, and the installation has used number 1.
       yield* awaitNames(directory, [...fileNamesOf(1), "state.export-2"])
@@ -456,7 +483,7 @@ describe("a copy", () => {
       assert.isEmpty(onBegun.mock.calls)
 
       yield* commitRow(files)
-      assert.deepStrictEqual((yield* files.export(Effect.void)).position, Uint8Array.of(2))
+      assert.deepStrictEqual((yield* files.export(Effect.void)).position, position(2))
     })
   )
 
@@ -464,12 +491,7 @@ describe("a copy", () => {
     Effect.gen(function* () {
       const { directory, files } = yield* openWithRows(1)
       const exporting = yield* Effect.forkChild(files.export(Effect.void))
-      yield* Effect.promise(() =>
-        vi.waitFor(() => assert.include(namesIn(directory), "state.export-1"), {
-          interval: 1,
-          timeout: 60_000
-        })
-      )
+      yield* awaitFile(directory, "state.export-1")
       // On a busy host the copy may have finished already. Its file then stays until the Scope closes.
       const wasRunning = exporting.pollUnsafe() === undefined
       yield* Fiber.interrupt(exporting)

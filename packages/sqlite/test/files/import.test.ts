@@ -94,7 +94,7 @@ describe("SqlBackup.fromFile", () => {
   const createDamaged = (path: string) => {
     createWith("CREATE TABLE t (a UNIQUE); INSERT INTO t VALUES ('marked')")(path)
     const bytes = NodeFs.readFileSync(path)
-    NodeFs.writeFileSync(path, bytes.with(bytes.indexOf("marked"), 0x41))
+    NodeFs.writeFileSync(path, bytes.with(bytes.indexOf("marked"), "A".charCodeAt(0)))
   }
 
   /** Cuts the file off in the middle of a large value. */
@@ -103,26 +103,48 @@ describe("SqlBackup.fromFile", () => {
     NodeFs.truncateSync(path, 20_000)
   }
 
-  it.effect.each<readonly [message: string, create: (path: string) => void]>([
-    ["not a database", (path) => NodeFs.writeFileSync(path, "text ".repeat(100))],
-    ["no tables", (path) => NodeFs.writeFileSync(path, "")],
-    ["it is damaged", createDamaged],
-    ["malformed", createTruncated],
-    ["UTF-8", createWith("PRAGMA encoding = 'UTF-16'; CREATE TABLE t (a)")],
+  it.effect.each<{ what: string; create: (path: string) => void; message: string }>([
+    {
+      what: "a text file",
+      create: (path) => NodeFs.writeFileSync(path, "text ".repeat(100)),
+      message: "not a database"
+    },
+    { what: "an empty file", create: (path) => NodeFs.writeFileSync(path, ""), message: "no tables" },
+    { what: "a row that its index lacks", create: createDamaged, message: "it is damaged" },
+    { what: "a truncated file", create: createTruncated, message: "malformed" },
+    {
+      what: "a database in UTF-16",
+      create: createWith("PRAGMA encoding = 'UTF-16'; CREATE TABLE t (a)"),
+      message: "UTF-8"
+    },
     // Names that begin with raft_ belong to the node.
-    ["it has raft_trips", createWith("CREATE TABLE t (a); CREATE TABLE raft_trips (a)")],
+    {
+      what: "a table with a reserved name",
+      create: createWith("CREATE TABLE t (a); CREATE TABLE raft_trips (a)"),
+      message: "it has raft_trips"
+    },
     // A ROLLBACK would also undo the other commands in the node's transaction.
-    ["use ABORT", createWith("CREATE TABLE t (a UNIQUE ON CONFLICT ROLLBACK)")],
-    [
-      // After the largest possible rowid, SQLite would choose random ones.
-      "smaller ids",
-      createWith("CREATE TABLE t (id INTEGER PRIMARY KEY); INSERT INTO t VALUES (9223372036854775807)")
-    ],
-    [
-      "refers to no row",
-      createWith("CREATE TABLE t (id INTEGER PRIMARY KEY, up REFERENCES t); INSERT INTO t VALUES (1, 2)")
-    ]
-  ])("rejects an unsuitable file with the message $0, and leaves no copy", ([message, create]) =>
+    {
+      what: "ON CONFLICT ROLLBACK",
+      create: createWith("CREATE TABLE t (a UNIQUE ON CONFLICT ROLLBACK)"),
+      message: "use ABORT"
+    },
+    // After the largest possible rowid, SQLite would choose random ones.
+    {
+      what: "the largest rowid",
+      create: createWith(
+        "CREATE TABLE t (id INTEGER PRIMARY KEY); INSERT INTO t VALUES (9223372036854775807)"
+      ),
+      message: "smaller ids"
+    },
+    {
+      what: "a violated foreign key",
+      create: createWith(
+        "CREATE TABLE t (id INTEGER PRIMARY KEY, up REFERENCES t); INSERT INTO t VALUES (1, 2)"
+      ),
+      message: "refers to no row"
+    }
+  ])("rejects $what, and leaves no copy", ({ create, message }) =>
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
       const path = NodePath.join(directory, "app.db")
@@ -151,20 +173,37 @@ describe("the comparison of schemas", () => {
 
   // Each case has a part of `schema`, what the migrations have in its place, and the expected report.
   it.each([
-    [
-      " AUTOINCREMENT",
-      "",
-      'the table p is "(id, name) autoincrement" in the database, but "(id, name)" in the migrations'
-    ],
-    ["n REAL", "n TEXT", 'the column c.n is "REAL DEFAULT 1" in the database, but "TEXT DEFAULT 1"'],
-    ["UNIQUE)", "UNIQUE, age)", "the column p.age is only in the migrations"],
-    [" UNIQUE", "", "the unique constraint on p (name) is only in the database"],
-    [" COLLATE NOCASE", "", "the clause collate nocase of p is only in the database"],
-    ["n > 0", "n > 1", "the clause check (n > 1) of c is only in the migrations"],
-    ["CASCADE", "RESTRICT", 'the foreign key c (p) is "p (id) ON UPDATE NO ACTION ON DELETE CASCADE"'],
-    ["CREATE INDEX", "CREATE UNIQUE INDEX", "the index by_p is"],
-    ["'a'", "'A'", "the view v is"]
-  ])("names the difference when %j becomes %j", (before, after, difference) =>
+    {
+      before: " AUTOINCREMENT",
+      after: "",
+      difference:
+        'the table p is "(id, name) autoincrement" in the database, but "(id, name)" in the migrations'
+    },
+    {
+      before: "n REAL",
+      after: "n TEXT",
+      difference: 'the column c.n is "REAL DEFAULT 1" in the database, but "TEXT DEFAULT 1"'
+    },
+    { before: "UNIQUE)", after: "UNIQUE, age)", difference: "the column p.age is only in the migrations" },
+    { before: " UNIQUE", after: "", difference: "the unique constraint on p (name) is only in the database" },
+    {
+      before: " COLLATE NOCASE",
+      after: "",
+      difference: "the clause collate nocase of p is only in the database"
+    },
+    {
+      before: "n > 0",
+      after: "n > 1",
+      difference: "the clause check (n > 1) of c is only in the migrations"
+    },
+    {
+      before: "CASCADE",
+      after: "RESTRICT",
+      difference: 'the foreign key c (p) is "p (id) ON UPDATE NO ACTION ON DELETE CASCADE"'
+    },
+    { before: "CREATE INDEX", after: "CREATE UNIQUE INDEX", difference: "the index by_p is" },
+    { before: "'a'", after: "'A'", difference: "the view v is" }
+  ])("names the difference when $before becomes $after", ({ after, before, difference }) =>
     assert.include(compare(schema.replace(before, after)).join("; "), difference)
   )
 })

@@ -29,6 +29,9 @@ const makeKey = (fields: Partial<KeptKey> = {}): KeptKey => ({
   ...fields
 })
 
+/** A limit for `removeExpired` that stands for an ordinary batch of keys. */
+const batchKeys = 256
+
 it("usage follows inserts and expiry, and a restarted node computes the same usage from the rows", () => {
   const database = inMemory([])
   const { keys } = database
@@ -43,7 +46,9 @@ it("usage follows inserts and expiry, and a restarted node computes the same usa
   )
   for (const kept of inserted) keys.insert(kept)
   // The size of one key of each owner.
-  const [sizeA, sizeB, sizeC] = inserted.map((kept) => keys.sizeOf(kept)) as [number, number, number]
+  const sizeA = keys.sizeOf(inserted[0]!)
+  const sizeB = keys.sizeOf(inserted[1]!)
+  const sizeC = keys.sizeOf(inserted[2]!)
 
   // Keys 0 to 5 have expired, but the limit lets only keys 0 to 3 go, two of which are the first owner's.
   const limit = 4
@@ -90,7 +95,7 @@ if (includesSlow)
     const nowMillis = 3_000
     let nextMillis = 0
     while (nextMillis <= nowMillis) {
-      const { freedBytes, nextExpiryMillis } = keys.removeExpired(nowMillis, 256)
+      const { freedBytes, nextExpiryMillis } = keys.removeExpired(nowMillis, batchKeys)
       countedBytes -= freedBytes
       nextMillis = nextExpiryMillis
     }
@@ -103,8 +108,11 @@ it("expired keys with large replies are removed a few at a time", () => {
   // Each key counts as about 3 MB, and one call stops when it has reached 4 MiB, so it removes two.
   for (let index = 0; index < 5; index++)
     keys.insert(makeKey({ expiresMillis: index, reply: new Uint8Array(1_500_000) }))
-  const removeSome = () => keys.removeExpired(10, 256).nextExpiryMillis
-  expect([removeSome(), removeSome(), removeSome()]).toEqual([2, 4, Infinity])
+  // All five have expired. Key number n expires at the time n, so the next expiry names the oldest key left.
+  const nowMillis = 10
+  expect(keys.removeExpired(nowMillis, batchKeys).nextExpiryMillis).toBe(2)
+  expect(keys.removeExpired(nowMillis, batchKeys).nextExpiryMillis).toBe(4)
+  expect(keys.removeExpired(nowMillis, batchKeys).nextExpiryMillis).toBe(Infinity)
 })
 
 it.each(["digest = 1", "expires = 0", "size = 1", "reply = x'0002'", "reply = 'text'"])(
@@ -118,7 +126,10 @@ it.each(["digest = 1", "expires = 0", "size = 1", "reply = x'0002'", "reply = 't
       return database.keys
     }
     expect(() => makeDamaged().get(kept.owner, kept.key)).toThrow("does not match its checksum")
-    expect(() => makeDamaged().removeExpired(1, 1)).toThrow("does not match its checksum")
+    const limit = 1
+    expect(() => makeDamaged().removeExpired(kept.expiresMillis, limit)).toThrow(
+      "does not match its checksum"
+    )
   }
 )
 
@@ -126,13 +137,14 @@ it.each(["digest = 1", "expires = 0", "size = 1", "reply = x'0002'", "reply = 't
 // rows once. If it included the keys, a pass might never catch up with them.
 it("a pass of the scrub ends although more keys arrive between its slices than a slice can hash", () => {
   // The application's rows take two slices.
+  const moreThanASlice = 2_500
   const database = inMemory(["CREATE TABLE t (n)"])
   command(database, { index: 1, timestampMillis: 0 }, (sql) => {
-    for (let row = 0; row < 2_500; row++) sql.run`INSERT INTO t VALUES (${row})`
+    for (let row = 0; row < moreThanASlice; row++) sql.run`INSERT INTO t VALUES (${row})`
     return {}
   })
   for (let slice = 0; slice < 2; slice++) {
-    for (let key = 0; key < 2_500; key++) database.keys.insert(makeKey())
+    for (let key = 0; key < moreThanASlice; key++) database.keys.insert(makeKey())
     Digest.scrub(database.db, () => database.begin())
   }
   // The table has the hashes of the last pass and of the next one. An unfinished pass would add its cursor.
