@@ -105,6 +105,33 @@ class InSql extends SqlMachine.Service<InSql>()("test/Gate", {
   }
 }) {}
 
+/**
+ * Follows `Count` as a web page does, which puts all its live queries into one _query set_. Returns a list
+ * that grows with each result: "answer", or the tag of the error.
+ */
+const followCountAsPage = Effect.fnUntraced(function* (
+  Gate: typeof InMemory,
+  gate: Pick<typeof InMemory.Service, "Count">
+) {
+  const count = { _tag: "Count", throws: false }
+  const query = Gate.internals.machine.query.encode(count)
+  // `sourceOf` only looks the function up, so the type of its payload does not matter.
+  const { channel } = Answers.sourceOf(gate.Count.changes as never)!
+  const queryId = 1
+  const shown: Array<string> = []
+  yield* Answers.followSet(channel, {
+    after: 0,
+    onOpen: (change) => change({ _tag: "Add", id: queryId, query })
+  }).pipe(
+    Stream.map(({ results }) => results.get(queryId)!),
+    Stream.runForEach((result) =>
+      Effect.sync(() => shown.push(result instanceof Uint8Array ? "answer" : result.reason._tag))
+    ),
+    Effect.forkScoped({ startImmediately: true })
+  )
+  return shown
+})
+
 describe.each([
   ["in memory", InMemory],
   ["in an inherited handler", Inherited],
@@ -151,22 +178,7 @@ describe.each([
     Effect.gen(function* () {
       const cluster = yield* start
       const gate = cluster.at(Gate, "n1")
-      const query = Gate.internals.machine.query.encode(Object.assign({ _tag: "Count" }, { throws: false }))
-
-      // A web page follows its live queries as one _query set_. Open such a set, and add `Count` to it.
-      const { channel } = Answers.sourceOf(gate.Count.changes as never)!
-      const queryId = 1
-      const shown: Array<string> = []
-      yield* Answers.followSet(channel, {
-        after: 0,
-        onOpen: (change) => change({ _tag: "Add", id: queryId, query })
-      }).pipe(
-        Stream.map(({ results }) => results.get(queryId)!),
-        Stream.runForEach((result) =>
-          Effect.sync(() => shown.push(result instanceof Uint8Array ? "answer" : result.reason._tag))
-        ),
-        Effect.forkScoped({ startImmediately: true })
-      )
+      const shown = yield* followCountAsPage(Gate, gate)
       yield* cluster.advance(100)
 
       // Open the gate, close it, and open it again.

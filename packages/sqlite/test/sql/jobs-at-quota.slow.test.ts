@@ -11,7 +11,7 @@ import { fromReason, QuotaExceeded } from "@effect-raft/core/RaftError"
 import { Heap } from "@effect-raft/core/RaftNode"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
-import { assert, it } from "@effect/vitest"
+import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as SqlMachine from "../../src/SqlMachine.ts"
@@ -79,110 +79,137 @@ const startWithOrder = Effect.fnUntraced(function* <E>(afterCharge: Effect.Effec
   return { cluster, provider, shop }
 })
 
-it.effect.each([
-  ["fails with the refusal", settle],
-  ["dies with the refusal", Effect.orDie(settle)],
-  [
-    "wraps the refusal in its own error",
-    Effect.mapError(settle, (cause) => new Error("could not settle", { cause }))
-  ]
-] as const)("a job that %s runs again only when there is space, and uses up no attempt", ([, afterCharge]) =>
-  Effect.gen(function* () {
-    const { cluster, provider, shop } = yield* startWithOrder<Error>(afterCharge)
-    yield* shop.Fill()
-    yield* cluster.advance("20 minutes")
-    assert.strictEqual(provider.charges, 1)
-    assert.deepEqual(yield* shop.Orders(), [])
+describe("in a SQL machine", () => {
+  it.effect.each([
+    ["fails with the refusal", settle],
+    ["dies with the refusal", Effect.orDie(settle)],
+    [
+      "wraps the refusal in its own error",
+      Effect.mapError(settle, (cause) => new Error("could not settle", { cause }))
+    ]
+  ] as const)(
+    "a job that %s runs again only when there is space, and uses up no attempt",
+    ([, afterCharge]) =>
+      Effect.gen(function* () {
+        const { cluster, provider, shop } = yield* startWithOrder<Error>(afterCharge)
+        yield* shop.Fill()
+        yield* cluster.advance("20 minutes")
+        assert.strictEqual(provider.charges, 1)
+        assert.deepEqual(yield* shop.Orders(), [])
 
-    // Waiting jobs check for space every five seconds.
-    yield* shop.Free()
-    yield* cluster.advance("10 seconds")
-    assert.strictEqual(provider.charges, 2)
-    assert.deepEqual(yield* shop.Orders(), ["paid"])
-  })
-)
+        // Waiting jobs check for space every five seconds.
+        yield* shop.Free()
+        yield* cluster.advance("10 seconds")
+        assert.strictEqual(provider.charges, 2)
+        assert.deepEqual(yield* shop.Orders(), ["paid"])
+      })
+  )
 
-it.effect("each new leader tries a waiting job once, which counts neither as an attempt nor as a crash", () =>
-  Effect.gen(function* () {
-    const { cluster, provider, shop } = yield* startWithOrder(settle)
-    yield* shop.Fill()
+  it.effect(
+    "each new leader tries a waiting job once, which counts neither as an attempt nor as a crash",
+    () =>
+      Effect.gen(function* () {
+        const { cluster, provider, shop } = yield* startWithOrder(settle)
+        yield* shop.Fill()
 
-    // Only the leader knows of a refusal. If its death counted as a crash caused by the job, three of them
-    // would fail the job.
-    const leaderKills = 4
-    for (let kill = 0; kill < leaderKills; kill++) {
-      yield* cluster.advance("2 minutes")
-      const leader = yield* cluster.awaitLeader()
-      yield* cluster.kill(leader)
-      yield* cluster.start(leader)
-    }
-    yield* cluster.advance("2 minutes")
-    assert.strictEqual(provider.charges, 1 + leaderKills)
+        // Only the leader knows of a refusal. If its death counted as a crash caused by the job, three of
+        // them would fail the job.
+        const leaderKills = 4
+        for (let kill = 0; kill < leaderKills; kill++) {
+          yield* cluster.advance("2 minutes")
+          const leader = yield* cluster.awaitLeader()
+          yield* cluster.kill(leader)
+          yield* cluster.start(leader)
+        }
+        yield* cluster.advance("2 minutes")
+        assert.strictEqual(provider.charges, 1 + leaderKills)
 
-    yield* shop.Free()
-    yield* cluster.advance("10 seconds")
-    assert.deepEqual(yield* shop.Orders(), ["paid"])
-  })
-)
+        yield* shop.Free()
+        yield* cluster.advance("10 seconds")
+        assert.deepEqual(yield* shop.Orders(), ["paid"])
+      })
+  )
 
-it.effect("a refusal uses up no attempt even if there is space again by the time that the job ends", () =>
-  Effect.gen(function* () {
-    // The job is refused at second 60, but ends only at second 120. Space is freed in between.
-    const { cluster, shop } = yield* startWithOrder(Effect.tapError(settle, () => Effect.sleep("1 minute")))
-    yield* shop.Fill()
-    yield* cluster.advance("90 seconds")
-    yield* shop.Free()
-    yield* cluster.advance("1 minute")
-    assert.deepEqual(yield* shop.Orders(), ["paid"])
-  })
-)
-
-it.effect(
-  "a job that fills the quota itself in each run, and frees it after the refusal, is retried with a growing delay",
-  () =>
+  it.effect("a refusal uses up no attempt even if there is space again by the time that the job ends", () =>
     Effect.gen(function* () {
-      const fillAndFree = Shop.use((shop) =>
-        shop.Fill().pipe(
-          Effect.andThen(Effect.sleep("1 second")),
-          Effect.andThen(settle),
-          Effect.tapError(() => shop.Free())
-        )
-      )
-      const { cluster, provider, shop } = yield* startWithOrder(fillAndFree)
-      yield* cluster.advance("20 minutes")
-      assert.deepEqual(yield* shop.Orders(), [])
-      // The delay starts at one second and doubles. Ten delays, less their jitter, fill most of the 19
-      // minutes.
-      assert.closeTo(provider.charges, 11, 1)
-    })
-)
-
-it.effect(
-  "if the quota fills up again while waiting jobs resume, those that have not begun keep waiting",
-  () =>
-    Effect.gen(function* () {
-      const defaultConcurrency = 16
-      const jobCount = 3 * defaultConcurrency
-      const { cluster, provider, shop } = yield* startWithOrder(
-        Effect.andThen(Effect.sleep("10 seconds"), settle)
-      )
-      yield* Effect.replicateEffect(shop.Checkout(), jobCount - 1)
-
-      // Each job runs once, and is refused.
+      // The job is refused at second 60, but ends only at second 120. Space is freed in between.
+      const { cluster, shop } = yield* startWithOrder(Effect.tapError(settle, () => Effect.sleep("1 minute")))
       yield* shop.Fill()
-      yield* cluster.advance("2 minutes")
-      assert.strictEqual(provider.charges, jobCount)
-
-      // There is space just long enough for the first jobs to begin again.
+      yield* cluster.advance("90 seconds")
       yield* shop.Free()
-      yield* cluster.until("the jobs run again", () => provider.charges > jobCount)
-      yield* shop.Fill()
-      yield* cluster.advance("2 minutes")
-      assert.strictEqual(provider.charges, jobCount + defaultConcurrency)
+      yield* cluster.advance("1 minute")
+      assert.deepEqual(yield* shop.Orders(), ["paid"])
     })
-)
+  )
 
-it.effect("in memory, a waiting job runs when a new version exempts its command from the quota", () => {
+  it.effect(
+    "a job that fills the quota itself in each run, and frees it after the refusal, is retried with a growing delay",
+    () =>
+      Effect.gen(function* () {
+        const fillAndFree = Shop.use((shop) =>
+          shop.Fill().pipe(
+            Effect.andThen(Effect.sleep("1 second")),
+            Effect.andThen(settle),
+            Effect.tapError(() => shop.Free())
+          )
+        )
+        const { cluster, provider, shop } = yield* startWithOrder(fillAndFree)
+        yield* cluster.advance("20 minutes")
+        assert.deepEqual(yield* shop.Orders(), [])
+        // The delay starts at one second and doubles. Ten delays, less their jitter, fill most of the 19
+        // minutes.
+        assert.closeTo(provider.charges, 11, 1)
+      })
+  )
+
+  it.effect(
+    "if the quota fills up again while waiting jobs resume, those that have not begun keep waiting",
+    () =>
+      Effect.gen(function* () {
+        const defaultConcurrency = 16
+        const jobCount = 3 * defaultConcurrency
+        const { cluster, provider, shop } = yield* startWithOrder(
+          Effect.andThen(Effect.sleep("10 seconds"), settle)
+        )
+        yield* Effect.replicateEffect(shop.Checkout(), jobCount - 1)
+
+        // Each job runs once, and is refused.
+        yield* shop.Fill()
+        yield* cluster.advance("2 minutes")
+        assert.strictEqual(provider.charges, jobCount)
+
+        // There is space just long enough for the first jobs to begin again.
+        yield* shop.Free()
+        yield* cluster.until("the jobs run again", () => provider.charges > jobCount)
+        yield* shop.Fill()
+        yield* cluster.advance("2 minutes")
+        assert.strictEqual(provider.charges, jobCount + defaultConcurrency)
+      })
+  )
+
+  it.effect.each([
+    {
+      what: "the QuotaExceeded of another cluster",
+      isFull: false,
+      error: fromReason(new QuotaExceeded({ resource: "disk" }))
+    },
+    {
+      what: "an unrelated error while the state machine is over its quota",
+      isFull: true,
+      error: new Error("declined")
+    }
+  ])("a job that fails with $what uses up an attempt", ({ error, isFull }) =>
+    Effect.gen(function* () {
+      const { cluster, provider, shop } = yield* startWithOrder<Error>(Effect.fail(error))
+      if (isFull) yield* shop.Fill()
+      yield* cluster.advance("2 minutes")
+      assert.strictEqual(provider.charges, 1)
+      assert.deepEqual(yield* shop.Orders(), ["cancelled"])
+    })
+  )
+})
+
+describe("in an in-memory state machine", () => {
   // `freesSpace` exempts a command from the quota. `Checkout` always has it, and `Settle` only in version 1.
   const definition = { state: Schema.String, initial: "new", jobs: { Pay: {} } }
   const Settle = { apply: () => ({ state: "paid" }) }
@@ -210,39 +237,29 @@ it.effect("in memory, a waiting job runs when a new version exempts its command 
     allocatedBytes: () => 500,
     requestCollection: Effect.void
   }
-  return Effect.gen(function* () {
-    const app = V1.layerJobs({ Pay: () => V1.use((order) => order.Settle()) })
-    const cluster = yield* RaftTest.make(V1, { startWith: V0, app, config: { memoryQuotaBytes: 400 } })
-    const order = cluster.client(V1)
-    const readStatus = Effect.gen(function* () {
-      const { machines } = yield* cluster.node(yield* cluster.awaitLeader()).status
-      return machines[0]
-    })
 
-    // The first job may run before the leader has measured the heap. The second certainly comes after that.
-    yield* order
-      .Checkout()
-      .pipe(Effect.andThen(cluster.advance("1 second")), Effect.andThen(order.Checkout()))
+  it.effect("a waiting job runs when a new version exempts its command from the quota", () =>
+    Effect.gen(function* () {
+      const app = V1.layerJobs({ Pay: () => V1.use((order) => order.Settle()) })
+      const cluster = yield* RaftTest.make(V1, { startWith: V0, app, config: { memoryQuotaBytes: 400 } })
+      const order = cluster.client(V1)
+      const readStatus = Effect.gen(function* () {
+        const { machines } = yield* cluster.node(yield* cluster.awaitLeader()).status
+        return machines[0]
+      })
 
-    // Version 1 becomes active only when all nodes have it. Until then, a job stays in the schedule.
-    for (const nodeId of cluster.nodeIds) {
-      assert.isAbove((yield* readStatus)!.schedule.count, 0)
-      yield* cluster.deploy(nodeId, V1)
-      yield* cluster.advance("10 seconds")
-    }
-    assert.deepNestedInclude(yield* readStatus, { isOverQuota: true, "schedule.count": 0 })
-  }).pipe(Effect.provideService(Heap, heap))
+      // The first job may run before the leader has measured the heap. The second certainly comes after that.
+      yield* order.Checkout()
+      yield* cluster.advance("1 second")
+      yield* order.Checkout()
+
+      // Version 1 becomes active only when all nodes have it. Until then, a job stays in the schedule.
+      for (const nodeId of cluster.nodeIds) {
+        assert.isAbove((yield* readStatus)!.schedule.count, 0)
+        yield* cluster.deploy(nodeId, V1)
+        yield* cluster.advance("10 seconds")
+      }
+      assert.deepNestedInclude(yield* readStatus, { isOverQuota: true, "schedule.count": 0 })
+    }).pipe(Effect.provideService(Heap, heap))
+  )
 })
-
-it.effect.each([
-  ["the QuotaExceeded of another cluster", false, fromReason(new QuotaExceeded({ resource: "disk" }))],
-  ["an unrelated error while the state machine is over its quota", true, new Error("declined")]
-] as const)("a job that fails with %s uses up an attempt", ([, isFull, error]) =>
-  Effect.gen(function* () {
-    const { cluster, provider, shop } = yield* startWithOrder<Error>(Effect.fail(error))
-    if (isFull) yield* shop.Fill()
-    yield* cluster.advance("2 minutes")
-    assert.strictEqual(provider.charges, 1)
-    assert.deepEqual(yield* shop.Orders(), ["cancelled"])
-  })
-)

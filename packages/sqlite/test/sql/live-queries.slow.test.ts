@@ -140,6 +140,22 @@ class Counter extends StateMachine.Service<Counter>()("Counter", {
 const randomBelow = (count: number) => Random.nextIntBetween(0, count, { halfOpen: true })
 const oneOf = <A>(items: ReadonlyArray<A>) => Effect.map(randomBelow(items.length), (index) => items[index]!)
 
+/** Picks one of `writes`, and fills in its numbers. */
+const randomWrite = Effect.gen(function* () {
+  let text = yield* oneOf(writes)
+  while (text.includes("$")) text = text.replace("$", String(yield* randomBelow(4)))
+  return text
+})
+
+const stepsPerPhase = 25
+/** How long a slow subscriber takes for each answer. */
+const slowSubscriberMillis = 15
+/** Enough for a slow subscriber to take the answers to both writes of a step. */
+const catchUpMillis = 40
+const snapshotEveryEntries = 8
+/** More than `snapshotEveryEntries`, so that the connected nodes compact their logs. */
+const writesWhileCutOff = 12
+
 const seeds = Array.from({ length: scaled(8, 2) }, (_, seed) => String(seed))
 
 it.effect.each(seeds)(
@@ -149,7 +165,7 @@ it.effect.each(seeds)(
       const cluster = yield* RaftTest.make([Migrated, Counter], {
         seed,
         startWith: [League, Counter],
-        config: { snapshotEveryEntries: 8, snapshotTrailingEntries: 0 }
+        config: { snapshotEveryEntries, snapshotTrailingEntries: 0 }
       })
       // All subscribers are at this node. It is never restarted, so it keeps the first release.
       const nodeId = "n1"
@@ -172,7 +188,7 @@ it.effect.each(seeds)(
         const seen: Array<string> = []
         const fiber = yield* answers.pipe(
           Stream.tap((answer) => Effect.sync(() => seen.push(answer))),
-          Stream.runForEach(() => (isSlow ? Effect.sleep(15) : Effect.void)),
+          Stream.runForEach(() => (isSlow ? Effect.sleep(slowSubscriberMillis) : Effect.void)),
           Effect.forkChild
         )
         return { texts, seen, fiber }
@@ -183,7 +199,7 @@ it.effect.each(seeds)(
 
       /** Gives even the slow subscribers time to catch up, and then compares each with a fresh query. */
       const checkSubscribers = Effect.gen(function* () {
-        yield* cluster.advance(40)
+        yield* cluster.advance(catchUpMillis)
         for (const { fiber, seen, texts } of subscribers) {
           const options = { consistency: "stale" } as const
           const fresh = texts === undefined ? counter.Read({}, options) : league.Read({ texts }, options)
@@ -196,8 +212,7 @@ it.effect.each(seeds)(
 
       /** Sends a random command to each state machine. One in eight SQL commands is undone on purpose. */
       const writeRandomly = Effect.fnUntraced(function* (leader: string) {
-        let text = yield* oneOf(writes)
-        while (text.includes("$")) text = text.replace("$", String(yield* randomBelow(4)))
+        const text = yield* randomWrite
         yield* cluster
           .at(Migrated, leader)
           .Write({ text, fails: (yield* randomBelow(8)) === 0 })
@@ -213,7 +228,7 @@ it.effect.each(seeds)(
       /** Each step replaces one subscriber, writes once or twice, and checks all subscribers. */
       const randomSteps = Effect.gen(function* () {
         const leader = yield* cluster.awaitLeader()
-        for (let step = 0; step < 25; step++) {
+        for (let step = 0; step < stepsPerPhase; step++) {
           const replaced = yield* randomBelow(subscribers.length)
           yield* Fiber.interrupt(subscribers[replaced]!.fiber)
           subscribers[replaced] = yield* subscribe(yield* oneOf(queries))
@@ -231,7 +246,7 @@ it.effect.each(seeds)(
         yield* cluster.drive(cluster.node(nodeId).transferLeadership())
       const leader = yield* cluster.awaitLeader({ among: ["n2", "n3"] })
       yield* cluster.isolate(nodeId)
-      yield* Effect.replicateEffect(writeRandomly(leader), 12)
+      yield* Effect.replicateEffect(writeRandomly(leader), writesWhileCutOff)
       const traceLengthBefore = cluster.trace().length
       yield* cluster.heal
       yield* cluster.advance(500)
@@ -257,6 +272,7 @@ it.effect(
       const cluster = yield* RaftTest.make(League, { size: 1 })
       const write = (text: string) =>
         Effect.andThen(cluster.client(League).Write({ text, fails: false }), cluster.advance(10))
+      // This write changes nothing. Once it has returned, the node is ready.
       yield* write("DELETE FROM stars")
       queryRuns = 0
 

@@ -25,100 +25,110 @@ import { command } from "../support/Commands.ts"
 /**
  * Runs one statement as a command. Returns its rows as `success`, or a violated constraint as `error`.
  */
-const execute = (database: Database, text: string) =>
+const runCommand = (database: Database, text: string) =>
   command(database, {}, (sql) => ({ success: sql.execute(text) }))
+
+/** 2^63 - 1, the largest id that SQLite has. */
+const largestId = "9223372036854775807"
 
 // A migration runs with foreign keys off, and they are checked at its end. Otherwise, dropping a table in
 // order to rebuild it would be refused, or would delete or change the rows that refer to it.
-describe.each(["NO ACTION", "RESTRICT", "CASCADE", "SET NULL"])("with ON DELETE %s", (action) => {
-  /** A new database in which ann's boss is bob, and post 7 is by ann. */
-  const makeDatabase = () =>
-    inMemory([
-      `CREATE TABLE users (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT, boss INT REFERENCES users (id) ON DELETE ${action});
+describe.each(["NO ACTION", "RESTRICT", "CASCADE", "SET NULL"])(
+  "a foreign key with ON DELETE %s",
+  (action) => {
+    /** A new database in which ann's boss is bob, and post 7 is by ann. */
+    const makeDatabase = () =>
+      inMemory([
+        `CREATE TABLE users (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT, boss INT REFERENCES users (id) ON DELETE ${action});
        CREATE TABLE posts (id INTEGER PRIMARY KEY, author INT REFERENCES users (id) ON DELETE ${action});
        INSERT INTO users VALUES (1, 'ann', 2), (2, 'bob', NULL); INSERT INTO posts VALUES (7, 1)`
-    ])
-  /**
-   * A script that makes `users.name` NOT NULL, in the form that drizzle-kit generates: it copies the rows to
-   * a new table, which then replaces the old one. `where` selects the rows to copy.
-   */
-  const rebuild = (where = "") =>
-    [
-      "PRAGMA foreign_keys=OFF;",
-      "CREATE TABLE `__new_users` (`id` integer PRIMARY KEY AUTOINCREMENT NOT NULL, `name` text NOT NULL, `boss` integer," +
-        `FOREIGN KEY (\`boss\`) REFERENCES \`users\`(\`id\`) ON UPDATE no action ON DELETE ${action});\n`,
-      `INSERT INTO \`__new_users\`("id", "name", "boss") SELECT "id", "name", "boss" FROM \`users\` ${where};`,
-      "DROP TABLE `users`;",
-      "ALTER TABLE `__new_users` RENAME TO `users`;",
-      "PRAGMA foreign_keys=ON;"
-    ].join("--> statement-breakpoint\n")
-  const readAll = (database: Database) => [
-    database.all`SELECT * FROM users`,
-    database.all`SELECT * FROM posts`
-  ]
+      ])
+    /**
+     * A script that makes `users.name` NOT NULL, in the form that drizzle-kit generates: it copies the rows
+     * to a new table, which then replaces the old one. `where` selects the rows to copy.
+     */
+    const rebuild = (where = "") =>
+      [
+        "PRAGMA foreign_keys=OFF;",
+        "CREATE TABLE `__new_users` (`id` integer PRIMARY KEY AUTOINCREMENT NOT NULL, `name` text NOT NULL, `boss` integer," +
+          `FOREIGN KEY (\`boss\`) REFERENCES \`users\`(\`id\`) ON UPDATE no action ON DELETE ${action});\n`,
+        `INSERT INTO \`__new_users\`("id", "name", "boss") SELECT "id", "name", "boss" FROM \`users\` ${where};`,
+        "DROP TABLE `users`;",
+        "ALTER TABLE `__new_users` RENAME TO `users`;",
+        "PRAGMA foreign_keys=ON;"
+      ].join("--> statement-breakpoint\n")
+    const insertPostOfMissingUser = "INSERT INTO posts VALUES (8, 9)"
+    const readAll = (database: Database) => [
+      database.all`SELECT * FROM users`,
+      database.all`SELECT * FROM posts`
+    ]
 
-  it.each([
-    ["as drizzle-kit generates it", rebuild()],
-    ["within BEGIN and COMMIT", `BEGIN; ${rebuild()} COMMIT`],
-    [
-      "as in SQLite's manual",
-      rebuild()
-        .replace("=OFF;", "=OFF; begin immediate transaction;")
-        // In a replacement, `$&` stands for the text that it replaces.
-        .replace(
-          "PRAGMA foreign_keys=ON",
-          `PRAGMA foreign_key_check; PRAGMA main.foreign_key_check("posts"); END TRANSACTION; $&`
-        )
-    ],
-    ["without the PRAGMAs", rebuild().replaceAll(/PRAGMA \S+;/g, "")],
-    ["with deferred keys", rebuild().replaceAll("foreign_keys=OFF", "defer_foreign_keys = on")]
-  ])(
-    "rebuilding a table %s keeps all rows, and commands must obey the constraints afterwards",
-    (_, script) => {
+    it.each([
+      ["as drizzle-kit generates it", rebuild()],
+      ["within BEGIN and COMMIT", `BEGIN; ${rebuild()} COMMIT`],
+      [
+        "as in SQLite's manual",
+        rebuild()
+          .replace("=OFF;", "=OFF; begin immediate transaction;")
+          // In a replacement, `$&` stands for the text that it replaces.
+          .replace(
+            "PRAGMA foreign_keys=ON",
+            `PRAGMA foreign_key_check; PRAGMA main.foreign_key_check("posts"); END TRANSACTION; $&`
+          )
+      ],
+      ["without the PRAGMAs", rebuild().replaceAll(/PRAGMA \S+;/g, "")],
+      ["with deferred keys", rebuild().replaceAll("foreign_keys=OFF", "defer_foreign_keys = on")]
+    ])(
+      "rebuilding a table %s keeps all rows, and commands must obey the constraints afterwards",
+      (_, script) => {
+        const database = makeDatabase()
+        database.migrate([script])
+        database.commit()
+        expect(readAll(database)).toEqual(readAll(makeDatabase()))
+        expect(runCommand(database, "INSERT INTO users (id) VALUES (3)").error).toMatchObject({
+          kind: "NotNull"
+        })
+        expect(runCommand(database, insertPostOfMissingUser).error).toMatchObject({
+          kind: "ForeignKey"
+        })
+      }
+    )
+
+    it("a rebuild fails and changes nothing if it leaves out a row that another row refers to", () => {
       const database = makeDatabase()
-      database.migrate([script])
+      expect(() => database.migrate([rebuild("WHERE id = 2")])).toThrow(
+        "the row of posts with rowid 7 refers to no row of users"
+      )
       database.commit()
       expect(readAll(database)).toEqual(readAll(makeDatabase()))
-      expect(execute(database, "INSERT INTO users (id) VALUES (3)").error).toMatchObject({
-        kind: "NotNull"
-      })
-      expect(execute(database, "INSERT INTO posts VALUES (8, 9)").error).toMatchObject({
-        kind: "ForeignKey"
-      })
-    }
-  )
+      expect(runCommand(database, insertPostOfMissingUser).error).toMatchObject({ kind: "ForeignKey" })
+    })
 
-  it("a rebuild fails and changes nothing if it leaves out a row that another row refers to", () => {
-    const database = makeDatabase()
-    expect(() => database.migrate([rebuild("WHERE id = 2")])).toThrow(
-      "the row of posts with rowid 7 refers to no row of users"
+    it.each([
+      "CREATE TABLE kept AS SELECT * FROM users; DELETE FROM users; INSERT INTO users SELECT * FROM kept",
+      "REPLACE INTO users VALUES (1, 'ann', 2)"
+    ])(
+      "deleting and reinserting a row changes no row that refers to it, even with foreign_keys = ON: %s",
+      (text) => {
+        const database = makeDatabase()
+        database.migrate([`PRAGMA foreign_keys = ON; ${text}`])
+        expect(readAll(database)).toEqual(readAll(makeDatabase()))
+      }
     )
-    database.commit()
-    expect(readAll(database)).toEqual(readAll(makeDatabase()))
-    expect(execute(database, "INSERT INTO posts VALUES (8, 9)").error).toMatchObject({ kind: "ForeignKey" })
-  })
 
-  it.each([
-    "CREATE TABLE kept AS SELECT * FROM users; DELETE FROM users; INSERT INTO users SELECT * FROM kept",
-    "REPLACE INTO users VALUES (1, 'ann', 2)"
-  ])(
-    "deleting and reinserting a row changes no row that refers to it, even with foreign_keys = ON: %s",
-    (text) => {
-      const database = makeDatabase()
-      database.migrate([`PRAGMA foreign_keys = ON; ${text}`])
-      expect(readAll(database)).toEqual(readAll(makeDatabase()))
-    }
-  )
-
-  it.each(["DELETE FROM users WHERE id = 1", "ALTER TABLE posts ADD editor INT DEFAULT 9 REFERENCES users"])(
-    "a reference to a missing row fails the migration, and the error says that nothing cascades: %s",
-    (text) => {
-      const database = makeDatabase()
-      expect(() => database.migrate([text])).toThrow(/refers to no row of users.*nothing cascades/)
-      expect(readAll(database)).toEqual(readAll(makeDatabase()))
-    }
-  )
-})
+    it.each([
+      "DELETE FROM users WHERE id = 1",
+      "ALTER TABLE posts ADD editor INT DEFAULT 9 REFERENCES users"
+    ])(
+      "a reference to a missing row fails the migration, and the error says that nothing cascades: %s",
+      (text) => {
+        const database = makeDatabase()
+        expect(() => database.migrate([text])).toThrow(/refers to no row of users.*nothing cascades/)
+        expect(readAll(database)).toEqual(readAll(makeDatabase()))
+      }
+    )
+  }
+)
 
 it("a full disk during a migration is a fault of the database, and not a failure of the migration", () => {
   const database = inMemory(["CREATE TABLE t (a)"])
@@ -133,8 +143,6 @@ it("a full disk during a migration is a fault of the database, and not a failure
 // When an AUTOINCREMENT table runs out of ids, SQLite reports SQLITE_FULL, just as for a full disk. That
 // would count as a fault, and stop every node. So guards refuse huge ids before it comes to that.
 describe("the guard against using up the ids of AUTOINCREMENT", () => {
-  /** 2^63 - 1, the largest id that SQLite has. */
-  const largestId = "9223372036854775807"
   const schema =
     "CREATE TABLE s (id INTEGER PRIMARY KEY AUTOINCREMENT, a UNIQUE); INSERT INTO s VALUES (1, 1)"
 
@@ -152,7 +160,7 @@ describe("the guard against using up the ids of AUTOINCREMENT", () => {
     expect(() => database.migrate([script])).toThrow(CommandDefect)
     expect(() => database.migrate([script])).toThrow("could run out; use smaller ids")
     // The database still works, and its counter continues after the one row that it had.
-    expect(execute(database, "INSERT INTO s (id) VALUES (NULL) RETURNING id")).toEqual({
+    expect(runCommand(database, "INSERT INTO s (id) VALUES (NULL) RETURNING id")).toEqual({
       success: [{ id: 2 }]
     })
   })
@@ -255,7 +263,7 @@ describe("the guard against using up the ids of AUTOINCREMENT", () => {
   it("lets a migration copy the largest ids that commands can make", () => {
     const database = inMemory([schema])
     // A command may choose an id of up to 9e18, from which AUTOINCREMENT then counts on.
-    execute(database, "INSERT INTO s (id) VALUES (9000000000000000000), (NULL)")
+    runCommand(database, "INSERT INTO s (id) VALUES (9000000000000000000), (NULL)")
     database.migrate([
       `CREATE TABLE t (id INTEGER PRIMARY KEY AUTOINCREMENT); INSERT INTO t SELECT id FROM s;
        DROP TABLE s; ALTER TABLE t RENAME TO s; UPDATE s SET id = id`
@@ -264,30 +272,34 @@ describe("the guard against using up the ids of AUTOINCREMENT", () => {
   })
 })
 
-it("after a failed migration, the guards still refuse a command that inserts the largest rowid", () => {
-  const database = inMemory(["CREATE TABLE t (id INTEGER PRIMARY KEY)"])
-  // The first command creates the guards, and the migration drops them.
-  execute(database, "INSERT INTO t VALUES (1)")
-  expect(() => database.migrate(["INSERT INTO t VALUES (1)"])).toThrow(CommandDefect)
-  expect(execute(database, "INSERT INTO t VALUES (9223372036854775807)").error).toMatchObject({
-    kind: "Trigger"
+describe("the guards for commands", () => {
+  it("after a failed migration, the guards still refuse a command that inserts the largest rowid", () => {
+    const database = inMemory(["CREATE TABLE t (id INTEGER PRIMARY KEY)"])
+    // The first command creates the guards, and the migration drops them.
+    runCommand(database, "INSERT INTO t VALUES (1)")
+    expect(() => database.migrate(["INSERT INTO t VALUES (1)"])).toThrow(CommandDefect)
+    expect(runCommand(database, `INSERT INTO t VALUES (${largestId})`).error).toMatchObject({
+      kind: "Trigger"
+    })
   })
-})
 
-it.effect("a node that starts with six migrations and runs two commands creates its guards only once", () =>
-  Effect.gen(function* () {
-    const Latest = Notes.define(...[1, 2, 3, 4, 5].map((at) => `ALTER TABLE notes ADD c${at}`))
-    const exec = vi.spyOn(DatabaseSync.prototype, "exec")
-    yield* Effect.provide(
-      Latest.use(({ Add }) => Effect.andThen(Add(), Add())),
-      Latest.layerMemory
-    )
-    const guards = exec.mock.calls.filter(([text]) => text.startsWith("CREATE TEMP TRIGGER"))
-    exec.mockRestore()
-    // The one table has two triggers that refuse the largest rowid, and three that report its written rows.
-    expect(guards).toHaveLength(5)
-  })
-)
+  it.effect("a node that starts with six migrations and runs two commands creates its guards only once", () =>
+    Effect.gen(function* () {
+      // `Notes.define` makes a SQL machine whose first migration creates the table `notes`. These five
+      // follow.
+      const Latest = Notes.define(...[1, 2, 3, 4, 5].map((at) => `ALTER TABLE notes ADD c${at}`))
+      const exec = vi.spyOn(DatabaseSync.prototype, "exec")
+      yield* Effect.provide(
+        Latest.use(({ Add }) => Effect.andThen(Add(), Add())),
+        Latest.layerMemory
+      )
+      const guards = exec.mock.calls.filter(([text]) => text.startsWith("CREATE TEMP TRIGGER"))
+      exec.mockRestore()
+      // The one table has two triggers that refuse the largest rowid, and three that report its written rows.
+      expect(guards).toHaveLength(5)
+    })
+  )
+})
 
 // SQLite would take `page_content` for a shadow table of the virtual table `page`, and make it read-only.
 it.each([
@@ -297,5 +309,5 @@ it.each([
 ])("a migration fails if its virtual table would make an ordinary table read-only: %s", (script) => {
   const database = inMemory(["CREATE TABLE page_content (body)"])
   expect(() => database.migrate([script])).toThrow("page_content for part of this virtual table")
-  expect(execute(database, "INSERT INTO page_content VALUES ('a')")).toEqual({ success: [] })
+  expect(runCommand(database, "INSERT INTO page_content VALUES ('a')")).toEqual({ success: [] })
 })

@@ -14,7 +14,7 @@ import type { Evaluation } from "@effect-raft/core/unstable"
 import * as TestCluster from "@effect-raft/testing/internal/cluster/TestCluster"
 import * as MemoryDisk from "@effect-raft/testing/internal/disk/MemoryDisk"
 import { DatabaseDisk } from "@effect-raft/testing/internal/disk/DatabaseDisk"
-import { expect, it } from "@effect/vitest"
+import { describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import type { Database } from "../../../src/internal/sql/Database.ts"
@@ -36,7 +36,12 @@ const selectRows = { text: "SELECT a FROM t" }
  * <version>`, and its function `sign()` returns `version`. Only for `unchangedArgument` does it return the
  * argument itself.
  */
-const onSqlite = (version: number, { internals } = First, unchangedArgument?: number) => {
+const onSqlite = (
+  version: number,
+  options: { readonly release?: typeof First; readonly unchangedArgument?: number } = {}
+) => {
+  const { release = First, unchangedArgument } = options
+  const { internals } = release
   const { machine } = internals
   const real = machine.evaluation!
   const replaceSign = (state: unknown) =>
@@ -56,13 +61,8 @@ const onSqlite = (version: number, { internals } = First, unchangedArgument?: nu
   return { internals: { ...internals, machine: { ...machine, evaluation } } }
 }
 
-/**
- * Starts the members n1 to n3, and the spare n4, which is no member yet. All have the first release and
- * version 1 of SQLite. Afterwards n1 leads, and the table has one row, with the value 0.
- */
-const start = Effect.gen(function* () {
-  /** What each node runs at its next start, if `deploy` has changed that. */
-  const deployed = new Map<string, TestCluster.Version>()
+/** A simulated disk whose snapshots a test can hold back, by closing `mayCompact`. */
+const makePausableDisk = Effect.gen(function* () {
   const disk = MemoryDisk.make()
   /** While it is closed, no node finishes a snapshot or compacts its log. */
   const mayCompact = yield* Latch.make(true)
@@ -76,12 +76,23 @@ const start = Effect.gen(function* () {
         }
       }))
   }
+  return { disk: { ...disk, storage }, mayCompact }
+})
+
+/**
+ * Starts the members n1 to n3, and the spare n4, which is no member yet. All have the first release and
+ * version 1 of SQLite. Afterwards n1 leads, and the table has one row, with the value 0.
+ */
+const start = Effect.gen(function* () {
+  /** What each node runs at its next start, if `deploy` has changed that. */
+  const deployed = new Map<string, TestCluster.Version>()
+  const { disk, mayCompact } = yield* makePausableDisk
   const cluster = yield* TestCluster.make(
     First,
     {
       size: 3,
       spares: 1,
-      disk: { ...disk, storage },
+      disk,
       seed: "engines",
       states: new DatabaseDisk({
         seed: "engines",
@@ -118,6 +129,19 @@ const start = Effect.gen(function* () {
   return { cluster, deploy, makeLeader, mayCompact, stopReason }
 })
 
+/**
+ * Returns a function that lists the warnings about versions that have been added to `lines` since its
+ * previous call, sorted. It keeps only the part of each warning that names the versions.
+ */
+const followWarnings = (lines: ReadonlyArray<string>) => {
+  let seenLines = 0
+  return () => {
+    const newLines = lines.slice(seenLines)
+    seenLines = lines.length
+    return newLines.flatMap((line) => /^This node runs (.*?)\. This/.exec(line)?.[1] ?? []).toSorted()
+  }
+}
+
 type Started = Effect.Success<typeof start>
 
 /** Declares a test whose body gets a newly started cluster, and the growing list of its nodes' log lines. */
@@ -129,146 +153,151 @@ const scenario = (
     withLog((lines) => Effect.flatMap(start, (started) => Effect.gen(() => test(started, lines))))
   )
 
-scenario(
-  "members warn once about each peer with a different SQLite, and apply commands that have the same result on both",
-  function* ({ cluster, deploy, makeLeader }, lines) {
-    let seenLines = 0
-    /** Returns the warnings about versions that any node has logged since the previous call, sorted. */
-    const takeWarnings = () => {
-      const newLines = lines.slice(seenLines)
-      seenLines = lines.length
-      return newLines.flatMap((line) => /^This node runs (.*?)\. This/.exec(line)?.[1] ?? []).toSorted()
+describe("commands", () => {
+  scenario(
+    "members warn once about each peer with a different SQLite, and apply commands that have the same result on both",
+    function* ({ cluster, deploy, makeLeader }, lines) {
+      const takeWarnings = followWarnings(lines)
+      const fromN1AndN2 = ["SQLite 1, but n3 runs SQLite 2", "SQLite 1, but n3 runs SQLite 2"]
+      const fromN3 = ["SQLite 2, but n1 runs SQLite 1", "SQLite 2, but n2 runs SQLite 1"]
+      expect(takeWarnings()).toEqual([])
+
+      yield* deploy("n3", onSqlite(2))
+      expect(takeWarnings()).toEqual([...fromN1AndN2, ...fromN3])
+
+      // After another restart of n3, only its new process warns again.
+      yield* deploy("n3", onSqlite(2))
+      expect(takeWarnings()).toEqual(fromN3)
+
+      // A leader of each version adds a row, and all nodes apply both.
+      for (const id of ["n3", "n1"]) {
+        yield* makeLeader(id)
+        yield* cluster.client.Run(insertZero)
+      }
+      for (const id of ["n1", "n2", "n3"]) expect(yield* cluster.at(id).Ask(selectRows)).toBe("0 0 0")
     }
-    const fromN1AndN2 = ["SQLite 1, but n3 runs SQLite 2", "SQLite 1, but n3 runs SQLite 2"]
-    const fromN3 = ["SQLite 2, but n1 runs SQLite 1", "SQLite 2, but n2 runs SQLite 1"]
-    expect(takeWarnings()).toEqual([])
+  )
 
-    yield* deploy("n3", onSqlite(2))
-    expect(takeWarnings()).toEqual([...fromN1AndN2, ...fromN3])
+  scenario(
+    "if versions disagree, the entry is right even against a majority, which stops until it has the leader's SQLite",
+    function* ({ cluster, deploy, makeLeader, stopReason }) {
+      yield* cluster.expectFailure("EngineMismatch")
+      yield* deploy("n3", onSqlite(2))
+      yield* makeLeader("n3")
+      yield* cluster.at("n3").Run(insertVersion)
+      yield* cluster.advance("300 millis")
 
-    // After another restart of n3, only its new process warns again.
-    yield* deploy("n3", onSqlite(2))
-    expect(takeWarnings()).toEqual(fromN3)
-
-    // A leader of each version adds a row, and all nodes apply both.
-    for (const id of ["n3", "n1"]) {
-      yield* makeLeader(id)
-      yield* cluster.client.Run(insertZero)
+      // The leader has inserted 2, and both followers would insert 1. Their error names the statement and the
+      // fix.
+      for (const id of ["n1", "n2"]) {
+        expect(stopReason(id)?.message).toMatch(
+          /INSERT INTO t VALUES \(sign\(1\)\).*\(2\) Start this node on its directory with Node\.js 2,/
+        )
+        // A restart alone does not help, but one with the leader's version does.
+        expect(yield* deploy(id, onSqlite(1))).toMatchObject({ _tag: "EngineMismatch" })
+        expect(yield* deploy(id, onSqlite(2))).toBeUndefined()
+        expect(yield* cluster.at(id).Ask(selectRows)).toBe("0 2")
+      }
     }
-    for (const id of ["n1", "n2", "n3"]) expect(yield* cluster.at(id).Ask(selectRows)).toBe("0 0 0")
-  }
-)
+  )
 
-scenario(
-  "if versions disagree, the entry is right even against a majority, which stops until it has the leader's SQLite",
-  function* ({ cluster, deploy, makeLeader, stopReason }) {
-    yield* cluster.expectFailure("EngineMismatch")
-    yield* deploy("n3", onSqlite(2))
-    yield* makeLeader("n3")
-    yield* cluster.at("n3").Run(insertVersion)
-    yield* cluster.advance("300 millis")
+  scenario(
+    "a node commits its database where the log changes the SQLite version, so no start has to replay entries of both",
+    function* ({ cluster, deploy, makeLeader, mayCompact }) {
+      yield* cluster.expectFailure("EngineMismatch")
+      // n3 has version 2, but agrees with version 1 about `sign(1)`, so it can apply the first command below.
+      yield* deploy("n3", onSqlite(2, { unchangedArgument: 1 }))
 
-    // The leader has inserted 2, and both followers would insert 1. Their error names the statement and the
-    // fix.
-    for (const id of ["n1", "n2"]) {
-      expect(stopReason(id)?.message).toMatch(
-        /INSERT INTO t VALUES \(sign\(1\)\).*\(2\) Start this node on its directory with Node\.js 2,/
+      // n2 misses one command of each version. The log is not compacted, so it will get entries and no
+      // snapshot.
+      yield* mayCompact.close
+      yield* cluster.stop("n2")
+      yield* cluster.at("n1").Run(insertVersion)
+      yield* makeLeader("n3")
+      yield* cluster.at("n3").Run({ text: "INSERT INTO t VALUES (sign(2))" })
+
+      // n2 gets both commands while it is still starting, and so before any regular commit of its database.
+      // With version 1, it applies the first and stops at the second.
+      expect((yield* deploy("n2", onSqlite(1)))?.message).toContain("sign(2)")
+      // With version 2, it would stop at the first command, had it not committed that.
+      expect(yield* deploy("n2", onSqlite(2))).toBeUndefined()
+      expect(yield* cluster.at("n2").Ask(selectRows)).toBe("0 1 2")
+    }
+  )
+
+  scenario(
+    "after an upgrade of SQLite without any later write, a new and a lagging node get a snapshot instead of the old entries",
+    function* ({ cluster, deploy }) {
+      // n3 and n4 lack a command that only version 1 can replay.
+      yield* cluster.stop("n3")
+      yield* cluster.client.Run(insertVersion)
+      yield* cluster.advance("1 second")
+
+      for (const id of ["n2", "n1", "n4", "n3"]) expect(yield* deploy(id, onSqlite(2))).toBeUndefined()
+      yield* cluster.drive(
+        cluster
+          .node(yield* cluster.awaitLeader())
+          .changeMembership({ _tag: "AddLearner", nodeId: "n4", address: "memory:n4" })
       )
-      // A restart alone does not help, but one with the leader's version does.
-      expect(yield* deploy(id, onSqlite(1))).toMatchObject({ _tag: "EngineMismatch" })
-      expect(yield* deploy(id, onSqlite(2))).toBeUndefined()
-      expect(yield* cluster.at(id).Ask(selectRows)).toBe("0 2")
+
+      // They have version 2, so the row with the value 1 can only have come from a snapshot.
+      for (const id of ["n3", "n4"]) expect(yield* cluster.at(id).Ask(selectRows)).toBe("0 1")
     }
-  }
-)
+  )
 
-scenario(
-  "a node commits its database where the log changes the SQLite version, so no start has to replay entries of both",
-  function* ({ cluster, deploy, makeLeader, mayCompact }) {
-    yield* cluster.expectFailure("EngineMismatch")
-    // n3 has version 2, but agrees with version 1 about `sign(1)`, so it can apply the first command below.
-    yield* deploy("n3", onSqlite(2, First, 1))
+  scenario(
+    "a new leader evaluates no command until the log names its SQLite",
+    function* ({ cluster, deploy }) {
+      yield* deploy("n3", onSqlite(2))
 
-    // n2 misses one command of each version. The log is not compacted, so it will get entries and no
-    // snapshot.
-    yield* mayCompact.close
-    yield* cluster.stop("n2")
-    yield* cluster.at("n1").Run(insertVersion)
-    yield* makeLeader("n3")
-    yield* cluster.at("n3").Run({ text: "INSERT INTO t VALUES (sign(2))" })
+      // Slow followers delay the new leader's first commit, so the command arrives before the log names
+      // version 2.
+      for (const id of ["n1", "n2"]) yield* cluster.disk.setWriteLatency(cluster.ownerOf(id), "50 millis")
+      yield* Effect.forkChild(cluster.raftNode("n1").transferLeadership({ to: "n3" }))
+      yield* cluster.until("n3 leads", () => cluster.leaders().includes("n3"))
+      const { lastIndex } = cluster.state("n3").log
+      yield* cluster.at("n3").Run(insertZero)
 
-    // n2 gets both commands while it is still starting, and so before any regular commit of its database.
-    // With version 1, it applies the first and stops at the second.
-    expect((yield* deploy("n2", onSqlite(1)))?.message).toContain("sign(2)")
-    // With version 2, it would stop at the first command, had it not committed that.
-    expect(yield* deploy("n2", onSqlite(2))).toBeUndefined()
-    expect(yield* cluster.at("n2").Ask(selectRows)).toBe("0 1 2")
-  }
-)
+      // One new entry names the version, and one has the command. Had the command been evaluated too early,
+      // its entry would have had no effect, and it would have needed another.
+      expect(cluster.state("n3").log.lastIndex).toBe(lastIndex + 2)
+    }
+  )
+})
 
-scenario(
-  "after an upgrade of SQLite without any later write, a new and a lagging node get a snapshot instead of the old entries",
-  function* ({ cluster, deploy }) {
-    // n3 and n4 lack a command that only version 1 can replay.
-    yield* cluster.stop("n3")
-    yield* cluster.client.Run(insertVersion)
-    yield* cluster.advance("1 second")
+describe("migrations", () => {
+  scenario(
+    "a release that changes both SQLite and the schema stops its node, but the same changes succeed one after the other",
+    function* ({ cluster, deploy }) {
+      yield* cluster.expectFailure("EngineMismatch", "n3")
+      expect((yield* deploy("n3", onSqlite(2, { release: Second })))?.message).toMatch(
+        /migration 2 .* n1 has SQLite 1 .* separate releases/
+      )
+      const countMigrations = () => cluster.hosted("n1").replica.stateStatus().migrations!.applied
+      expect(countMigrations()).toBe(1)
 
-    for (const id of ["n2", "n1", "n4", "n3"]) expect(yield* deploy(id, onSqlite(2))).toBeUndefined()
-    yield* cluster.drive(
-      cluster
-        .node(yield* cluster.awaitLeader())
-        .changeMembership({ _tag: "AddLearner", nodeId: "n4", address: "memory:n4" })
-    )
+      // The first rollout changes only SQLite, and the second adds the migration.
+      for (const release of [First, Second])
+        for (const id of ["n3", "n2", "n1"])
+          expect(yield* deploy(id, onSqlite(2, { release }))).toBeUndefined()
+      expect(countMigrations()).toBe(2)
+    }
+  )
 
-    // They have version 2, so the row with the value 1 can only have come from a snapshot.
-    for (const id of ["n3", "n4"]) expect(yield* cluster.at(id).Ask(selectRows)).toBe("0 1")
-  }
-)
+  scenario(
+    "a node that was down during a migration runs it only with the SQLite on which the others ran it",
+    function* ({ cluster, deploy }) {
+      yield* cluster.expectFailure("EngineMismatch", "n3")
+      yield* cluster.stop("n3")
+      // The new release on n2 makes the cluster migrate, on version 1.
+      expect(yield* deploy("n2", onSqlite(1, { release: Second }))).toBeUndefined()
+      expect((yield* deploy("n3", onSqlite(2, { release: Second })))?.message).toMatch(
+        /runs migration 2.*with Node\.js 1,/
+      )
 
-scenario(
-  "a release that changes both SQLite and the schema stops its node, but the same changes succeed one after the other",
-  function* ({ cluster, deploy }) {
-    yield* cluster.expectFailure("EngineMismatch", "n3")
-    expect((yield* deploy("n3", onSqlite(2, Second)))?.message).toMatch(
-      /migration 2 .* n1 has SQLite 1 .* separate releases/
-    )
-    const countMigrations = () => cluster.hosted("n1").replica.stateStatus().migrations!.applied
-    expect(countMigrations()).toBe(1)
-
-    // The first rollout changes only SQLite, and the second adds the migration.
-    for (const release of [First, Second])
-      for (const id of ["n3", "n2", "n1"]) expect(yield* deploy(id, onSqlite(2, release))).toBeUndefined()
-    expect(countMigrations()).toBe(2)
-  }
-)
-
-scenario(
-  "a node that was down during a migration runs it only with the SQLite on which the others ran it",
-  function* ({ cluster, deploy }) {
-    yield* cluster.expectFailure("EngineMismatch", "n3")
-    yield* cluster.stop("n3")
-    // The new release on n2 makes the cluster migrate, on version 1.
-    expect(yield* deploy("n2", onSqlite(1, Second))).toBeUndefined()
-    expect((yield* deploy("n3", onSqlite(2, Second)))?.message).toMatch(/runs migration 2.*with Node\.js 1,/)
-
-    // Once n3 has run the migration on version 1, it can move on to version 2.
-    for (const version of [1, 2]) expect(yield* deploy("n3", onSqlite(version, Second))).toBeUndefined()
-  }
-)
-
-scenario("a new leader evaluates no command until the log names its SQLite", function* ({ cluster, deploy }) {
-  yield* deploy("n3", onSqlite(2))
-
-  // Slow followers delay the new leader's first commit, so the command arrives before the log names version
-  // 2.
-  for (const id of ["n1", "n2"]) yield* cluster.disk.setWriteLatency(cluster.ownerOf(id), "50 millis")
-  yield* Effect.forkChild(cluster.raftNode("n1").transferLeadership({ to: "n3" }))
-  yield* cluster.until("n3 leads", () => cluster.leaders().includes("n3"))
-  const { lastIndex } = cluster.state("n3").log
-  yield* cluster.at("n3").Run(insertZero)
-
-  // One new entry names the version, and one has the command. Had the command been evaluated too early, its
-  // entry would have had no effect, and it would have needed another.
-  expect(cluster.state("n3").log.lastIndex).toBe(lastIndex + 2)
+      // Once n3 has run the migration on version 1, it can move on to version 2.
+      for (const version of [1, 2])
+        expect(yield* deploy("n3", onSqlite(version, { release: Second }))).toBeUndefined()
+    }
+  )
 })
