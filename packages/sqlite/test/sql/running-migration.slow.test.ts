@@ -30,6 +30,24 @@ const nodeIds = ["n1", "n2", "n3"]
 /** How the health of a node, or an error, describes the migration. */
 const runningMigration = { machine: "test/Notes", name: "migration 2 (by_text)", position: 2 }
 
+/** Holds each node's migration until the test opens that node's latch. Returns the latches by node id. */
+const holdMigrations = () => {
+  const mayFinish = new Map(nodeIds.map((id) => [id, Latch.makeUnsafe()]))
+  // oxlint-disable-next-line typescript/unbound-method -- it is called with its `this`
+  const { prepareMigration } = DatabaseFiles.prototype
+  const spy = vi.spyOn(DatabaseFiles.prototype, "prepareMigration").mockImplementation(function (
+    this: DatabaseFiles,
+    plan
+  ) {
+    // The attributes of a fiber's metrics tell us its node.
+    return Effect.flatMap(Metric.CurrentMetricAttributes, ({ node }) =>
+      mayFinish.get(node!)!.whenOpen(prepareMigration.call(this, plan))
+    )
+  })
+  onTestFinished(() => spy.mockRestore())
+  return mayFinish
+}
+
 /**
  * Sets up a cluster with two notes, in which n1 leads and all three nodes are running migration 2. n3 has
  * started that migration by deploying `release`, and has then been rolled back to `FirstRelease`. So the
@@ -69,20 +87,7 @@ const startMigrationAndRollBack = Effect.fnUntraced(function* (release: TestClus
   )
   yield* cluster.drive(remoteClient.Add())
 
-  // Hold each node's migration until its latch opens. The attributes of a fiber's metrics tell us its node.
-  const mayFinish = new Map(nodeIds.map((id) => [id, Latch.makeUnsafe()]))
-  // oxlint-disable-next-line typescript/unbound-method -- it is called with its `this`
-  const { prepareMigration } = DatabaseFiles.prototype
-  const spy = vi.spyOn(DatabaseFiles.prototype, "prepareMigration").mockImplementation(function (
-    this: DatabaseFiles,
-    plan
-  ) {
-    return Effect.flatMap(Metric.CurrentMetricAttributes, ({ node }) =>
-      mayFinish.get(node!)!.whenOpen(prepareMigration.call(this, plan))
-    )
-  })
-  onTestFinished(() => spy.mockRestore())
-
+  const mayFinish = holdMigrations()
   const healthOf = (id: string) => cluster.local(id).running.health.current()
   const deployOnN3 = Effect.fnUntraced(function* (version: TestCluster.Version) {
     deployed.set("n3", version)
@@ -105,7 +110,8 @@ const startMigrationAndRollBack = Effect.fnUntraced(function* (release: TestClus
 })
 
 /**
- * Reads a node's two gauges: the position of its running migration, and the seconds for which that has run.
+ * Reads a node's two gauges: the position of its running migration, and then the seconds for which that has
+ * run.
  */
 const readGauges = (node: string) =>
   Effect.map(Metric.snapshot, (all) =>
@@ -117,11 +123,10 @@ const readGauges = (node: string) =>
 /**
  * Checks that the error of a write has this outcome, and names the migration in its reason and its message.
  */
-const expectNamesMigration = (error: Error, outcome: RaftError.Outcome) => {
+const expectNamesMigration = (error: Error, { outcome }: { outcome: RaftError.Outcome }) => {
   expect(error).toMatchObject({ outcome })
-  expect(error instanceof RaftError.RaftError && migrationOf(specificOf(error.reason))).toMatchObject(
-    runningMigration
-  )
+  if (!(error instanceof RaftError.RaftError)) expect.fail(`not a RaftError: ${error.message}`)
+  expect(migrationOf(specificOf(error.reason))).toMatchObject(runningMigration)
   expect(error.message).toMatch(
     /Writes wait for migration 2 \(by_text\) of test\/Notes, which has been running for \d/
   )
@@ -139,14 +144,14 @@ it.effect(
 
         // Each node has logged the start. n3 has logged it twice, and warned when it stopped for the
         // rollback.
-        expect(countLines(/^test\/Notes: running migration 2 \(by_text\)/)).toBe(4)
+        expect(countLines(/^test\/Notes: running migration 2 \(by_text\)/)).toBe(nodeIds.length + 1)
         expect(countLines(/is stopping after .* of migration 2 .*will run it again/)).toBe(1)
 
         // After 10 seconds each node warns. The leader and the two followers describe the wait differently.
         yield* cluster.advance("12 seconds")
         expect(
           countLines(/migration 2 .* has been running for 10\.\d s on this node.*restart runs it again/)
-        ).toBe(3)
+        ).toBe(nodeIds.length)
         expect(countLines(/for 10\.\d s on this node\. Writes wait until it has finished/)).toBe(1)
         expect(countLines(/for 10\.\d s on this node\. Writes wait only while the leader runs it too/)).toBe(
           2
@@ -175,7 +180,9 @@ it.effect(
         yield* finish(...nodeIds)
         for (const id of nodeIds) expect(describeHealth(healthOf(id))).toBe("it is up to date")
         for (const id of nodeIds) expect(yield* readGauges(id)).toEqual([{ value: 0 }, { value: 0 }])
-        expect(countLines(/^test\/Notes: finished migration 2 \(by_text\) after 1\d\.\d s$/)).toBe(3)
+        expect(countLines(/^test\/Notes: finished migration 2 \(by_text\) after 1\d\.\d s$/)).toBe(
+          nodeIds.length
+        )
       })
     )
 )
@@ -199,14 +206,15 @@ it.effect(
     withLog(() =>
       Effect.gen(function* () {
         const { errorAtNewRelease, cluster, finish, healthOf } = yield* startMigrationAndRollBack()
-        expectNamesMigration(errorAtNewRelease, "none")
+        expectNamesMigration(errorAtNewRelease, { outcome: "none" })
 
         // The leader is still running the migration, so writes at n2 must wait too.
         yield* finish("n2")
         expect(healthOf("n2").state).toBe("Healthy")
         // Without a delay, the leader's answer would arrive in the instant in which the follower gives up.
         yield* ClusterControl.make(cluster).setLinks({ requestDelay: [20, 20], replyDelay: [20, 20] })
-        for (const id of nodeIds) expectNamesMigration(yield* Effect.flip(cluster.at(id).Add()), "none")
+        for (const id of nodeIds)
+          expectNamesMigration(yield* Effect.flip(cluster.at(id).Add()), { outcome: "none" })
 
         // None of the refused writes has added to the two notes of the set-up.
         yield* finish(...nodeIds)
@@ -222,12 +230,11 @@ it.effect(
       Effect.gen(function* () {
         const { cluster, finish, remoteClient } = yield* startMigrationAndRollBack()
         // `cluster.client` uses a session inside a node.
-        expectNamesMigration(yield* Effect.flip(cluster.client.Add()), "none")
+        expectNamesMigration(yield* Effect.flip(cluster.client.Add()), { outcome: "none" })
         // The remote client's last attempt ends at its deadline without an answer, so its outcome is unknown.
-        expectNamesMigration(
-          yield* cluster.drive(Effect.flip(remoteClient.Add()), { within: "1 minute" }),
-          "unknown"
-        )
+        expectNamesMigration(yield* cluster.drive(Effect.flip(remoteClient.Add()), { within: "1 minute" }), {
+          outcome: "unknown"
+        })
         yield* finish(...nodeIds)
       })
     )

@@ -14,7 +14,7 @@ import { writeFileSync } from "node:fs"
 import type { LogStore } from "@effect-raft/core/RaftStorage"
 import { ofVoters } from "@effect-raft/core/internal/raft/model/Membership"
 import { snapshotOf } from "@effect-raft/testing/internal/contracts/StorageContractKit"
-import { append, block, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
+import { append, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import * as LogIndex from "@effect-raft/core/internal/raft/model/LogIndex"
 import { Term } from "@effect-raft/core/internal/raft/model/Term"
 import * as FileAdmin from "../../src/FileAdmin.ts"
@@ -28,6 +28,7 @@ import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
 import { fates } from "../support/Fates.ts"
+import { entry } from "../support/Entries.ts"
 import {
   directory,
   expectSnapshot,
@@ -49,7 +50,7 @@ const contents = Stream.fromArray([snapshot.bytes.subarray(0, 700), snapshot.byt
 const options = { directory, segmentBytes, snapshotChunkBytes: 512 }
 
 /** The second of the backup's last entry. It is second 0, in which the `TestClock` starts too. */
-const continueAfter = Math.floor(meta.lastTimestampMillis / 1000)
+const backupSecond = Math.floor(meta.lastTimestampMillis / 1000)
 
 /** That time is before 2026, so a restore with it skips a billion indexes. */
 const skippedIndexes = 1_000_000_000
@@ -61,7 +62,10 @@ const indexesPerSecond = 100_000
 
 /** Restores the backup to these files. */
 const restore = (files: MemoryLogFileSystem.MemoryLogFileSystem) =>
-  Effect.provide(Restore.restore({ ...options, owner, meta, contents, continueAfter }), files.layer)
+  Effect.provide(
+    Restore.restore({ ...options, owner, meta, contents, continueAfter: backupSecond }),
+    files.layer
+  )
 
 /**
  * Restores a backup that ends at `lastIndex` to new files, and returns the index after which the log
@@ -95,7 +99,11 @@ describe("a restored store", () => {
       yield* restore(files)
       yield* withStore(
         files.layer,
-        (store) => Effect.andThen(expectWhole(store), store.write(append(block(restoredIndex + 1, 8)))),
+        (store) =>
+          Effect.andThen(
+            expectWhole(store),
+            store.write(append(entry({ index: restoredIndex + 1, term: 8 })))
+          ),
         options
       )
       const report = yield* Effect.provide(Inspect.inspect(directory), files.layer)
@@ -116,19 +124,20 @@ describe("a restored store", () => {
   it.effect("is complete on real files too, in a directory that did not exist", () =>
     Effect.gen(function* () {
       const path = `${yield* temporaryDirectory}/deep/down`
-      yield* Restore.restore({ directory: path, owner, meta, contents, continueAfter })
+      yield* Restore.restore({ directory: path, owner, meta, contents, continueAfter: backupSecond })
       yield* withStore(NodeLogFileSystem.layer, expectWhole, { directory: path })
     }).pipe(Effect.scoped, Effect.provide(NodeLogFileSystem.layer))
   )
 })
 
-describe("a restore", () => {
-  it.effect("for two members refuses a missing or invalid continueAfter, and changes nothing", () =>
+describe("a restore checks its option continueAfter: it", () => {
+  it.effect("refuses a missing or invalid value for two members, and changes nothing", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
       const nowMillis = 1_800_000_000_000
       yield* TestClock.setTime(nowMillis)
       const nowMicros = nowMillis * 1000
+      // The value is missing, an index instead of a time, a fraction, no number, or in the wrong unit.
       for (const continueAfter of [undefined, meta.lastIndex, 100.5, NaN, nowMicros]) {
         const restoring = Restore.restore({
           ...options,
@@ -145,11 +154,11 @@ describe("a restore", () => {
     })
   )
 
-  it.effect("refuses a string as continueAfter with a typed error", () =>
+  it.effect("refuses a string with a typed error", () =>
     Effect.gen(function* () {
       const path = `${yield* temporaryDirectory}/restored`
       // An environment variable that was not parsed. The public `FileAdmin.restore` checks the types.
-      const fromEnvironment = String(continueAfter) as never
+      const fromEnvironment = String(backupSecond) as never
       const error = yield* Effect.flip(
         FileAdmin.restore({ directory: path, owner, meta, contents, continueAfter: fromEnvironment })
       )
@@ -158,11 +167,11 @@ describe("a restore", () => {
     }).pipe(Effect.scoped)
   )
 
-  it.effect("refuses a continueAfter from before the backup or more than 30 minutes from now", () =>
+  it.effect("refuses a time from before the backup or more than 30 minutes from now", () =>
     Effect.gen(function* () {
       const nowMillis = 1_800_000_000_000
       yield* TestClock.setTime(nowMillis)
-      const isAccepted = (continueAfter: number, backupMillis = 0) =>
+      const isAccepted = (continueAfter: number, { backupMillis = 0 } = {}) =>
         Restore.restore({
           ...options,
           owner,
@@ -178,11 +187,16 @@ describe("a restore", () => {
       assert.isTrue(yield* isAccepted(minutesAgo(29)))
 
       // These backups were taken about a minute ago.
-      assert.isFalse(yield* isAccepted(minutesAgo(2), nowMillis - 60_000))
-      assert.isTrue(yield* isAccepted(minutesAgo(1), nowMillis - 59_500), "in the same second as the backup")
+      assert.isFalse(yield* isAccepted(minutesAgo(2), { backupMillis: nowMillis - 60_000 }))
+      assert.isTrue(
+        yield* isAccepted(minutesAgo(1), { backupMillis: nowMillis - 59_500 }),
+        "in the same second as the backup"
+      )
     })
   )
+})
 
+describe("a restore chooses the new index: it", () => {
   it.effect("continues at an index that follows from the time, and grows by 100,000 each second", () =>
     Effect.gen(function* () {
       const nowMillis = Date.UTC(2027, 0, 1)
@@ -216,21 +230,25 @@ describe("a restore", () => {
   )
 
   // Indexes become revisions in the etcd API, and its Lua clients keep only 14 digits of a revision.
-  it.effect("at the start of 2057 still continues at an index of at most 14 digits", () =>
+  it.effect("still continues at an index of at most 14 digits at the start of 2057", () =>
     Effect.gen(function* () {
       yield* TestClock.setTime(Date.UTC(2057, 0, 1))
       assert.isBelow(yield* indexAfterRestore(backupIndex), 1e14)
     })
   )
 
-  it.effect("of data from another system skips a billion indexes, so two members need no continueAfter", () =>
-    Effect.gen(function* () {
-      yield* TestClock.setTime(Date.UTC(2027, 0, 1))
-      const index = yield* indexAfterRestore(backupIndex, { meta: metaOfTwoVoters, isImport: true })
-      assert.strictEqual(index, restoredIndex)
-    })
+  it.effect(
+    "skips a billion indexes for data from another system, so two members need no continueAfter",
+    () =>
+      Effect.gen(function* () {
+        yield* TestClock.setTime(Date.UTC(2027, 0, 1))
+        const index = yield* indexAfterRestore(backupIndex, { meta: metaOfTwoVoters, isImport: true })
+        assert.strictEqual(index, restoredIndex)
+      })
   )
+})
 
+describe("a restore checks its directory: it", () => {
   it.effect("refuses a directory that is not empty, and changes nothing", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
@@ -259,8 +277,10 @@ describe("a restore", () => {
       assert.match(failure.message, /is not empty: it holds letter\.txt/)
     }).pipe(Effect.scoped, Effect.provide(NodeLogFileSystem.layer))
   )
+})
 
-  it.effect("whose contents fail half-way leaves a directory that no node opens", () =>
+describe("an interrupted restore", () => {
+  it.effect("leaves a directory that no node opens if the backup's stream fails half-way", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
       const broken = Stream.concat(Stream.take(contents, 1), Stream.fail("cut off" as const))

@@ -31,6 +31,55 @@ const replaceFs = (functions: Partial<typeof original>) => {
   )
 }
 
+/** Makes `performance.now` return the result of `now` until the scope closes. */
+const replaceClock = (now: () => number) =>
+  Effect.acquireRelease(
+    Effect.sync(() => vi.spyOn(performance, "now").mockImplementation(now)),
+    (spy) => Effect.sync(() => spy.mockRestore())
+  )
+
+/** Makes SQLite's `exec` throw this error until the scope closes. */
+const failSqliteWith = (error: Error) =>
+  Effect.acquireRelease(
+    Effect.sync(() =>
+      vi.spyOn(DatabaseSync.prototype, "exec").mockImplementation(() => {
+        throw error
+      })
+    ),
+    (spy) => Effect.sync(() => spy.mockRestore())
+  )
+
+/**
+ * Simulates a disk on which an fsync on the event loop takes `fsyncMillis`, and returns a function that
+ * counts those fsyncs. No other time passes. With the real clock of a slow host, a write could be reported
+ * too, and no fsync might be quick enough for the next one to run on the event loop.
+ */
+const simulateSlowFsyncs = Effect.fnUntraced(function* (fsyncMillis: number) {
+  let blockingFsyncs = 0
+  const startMillis = Math.ceil(performance.now())
+  yield* replaceClock(() => startMillis + fsyncMillis * blockingFsyncs)
+  yield* replaceFs({
+    fdatasyncSync: () => {
+      blockingFsyncs += 1
+    },
+    fdatasync: ((_: number, done: Fs.NoParamCallback) => done(null)) as typeof fdatasync
+  })
+  return () => blockingFsyncs
+})
+
+/** Makes each write move the clock forward, as if it had taken `writeMillis`. */
+const simulateSlowWrites = Effect.fnUntraced(function* (writeMillis: number) {
+  let skippedMillis = 0
+  const realNow = performance.now.bind(performance)
+  yield* replaceClock(() => realNow() + skippedMillis)
+  yield* replaceFs({
+    writevSync: (...args) => {
+      skippedMillis += writeMillis
+      return writevSync(...args)
+    }
+  })
+})
+
 /** Opens a store in this directory, writes one batch, and closes the store. */
 const writeOnce = (directory: string) =>
   withStore(NodeLogFileSystem.layer, (store) => store.write(vote(1, "n1")), { directory, segmentBytes })
@@ -53,14 +102,7 @@ describe("a store", () => {
     Effect.gen(function* () {
       const directory = yield* temporaryDirectory
       // The store locks its directory through a SQLite database. In Node, this error would have an `errcode`.
-      yield* Effect.acquireRelease(
-        Effect.sync(() =>
-          vi.spyOn(DatabaseSync.prototype, "exec").mockImplementation(() => {
-            throw new Error("database is locked")
-          })
-        ),
-        (spy) => Effect.sync(() => spy.mockRestore())
-      )
+      yield* failSqliteWith(new Error("database is locked"))
       const { reason } = yield* Effect.flip(writeOnce(directory))
       assert.strictEqual(reason._tag, "StoreLocked")
     })
@@ -81,6 +123,7 @@ describe("a store", () => {
       assert.match(message, /n1.*: Node's permission model forbids it.*start it without --permission/)
     })
   )
+
   it.live("suggests chown if its lock file belongs to another user", () =>
     Effect.gen(function* () {
       // The store sets the lock file's modification time, which only the file's owner may do.
@@ -103,34 +146,20 @@ describe("a disk that blocks the event loop", () => {
       const reportedMillis: Array<number> = []
       /** Well above `FsyncPolicy.slowMillis`. */
       const fsyncMillis = 10
-      let blockingFsyncs = 0
-
-      // Time passes only during an fsync on the event loop. With the real clock of a slow host, a write could
-      // be reported too, and no fsync might be quick enough for the next one to run on the event loop.
-      const startMillis = Math.ceil(performance.now())
-      const clock = vi
-        .spyOn(performance, "now")
-        .mockImplementation(() => startMillis + fsyncMillis * blockingFsyncs)
-      yield* Effect.addFinalizer(() => Effect.sync(() => clock.mockRestore()))
-      yield* replaceFs({
-        fdatasyncSync: () => {
-          blockingFsyncs += 1
-        },
-        fdatasync: ((_: number, done: Fs.NoParamCallback) => done(null)) as typeof fdatasync
-      })
+      const countBlockingFsyncs = yield* simulateSlowFsyncs(fsyncMillis)
 
       // Write until an fsync has run on the event loop. After a slow fsync in an earlier test, the process
       // uses the thread pool until many fsyncs in a row have been quick.
       yield* withStore(
         NodeLogFileSystem.layer,
-        (store) => Effect.repeat(store.write(vote(1, "n1")), { until: () => blockingFsyncs > 0 }),
+        (store) => Effect.repeat(store.write(vote(1, "n1")), { until: () => countBlockingFsyncs() > 0 }),
         { directory, segmentBytes }
       ).pipe(
         Effect.provideService(OnBlockingFsync, (millis) => {
           reportedMillis.push(millis)
         })
       )
-      assert.lengthOf(reportedMillis, blockingFsyncs)
+      assert.lengthOf(reportedMillis, countBlockingFsyncs())
     })
   )
 
@@ -139,18 +168,7 @@ describe("a disk that blocks the event loop", () => {
       const directory = yield* temporaryDirectory
       const reportedMillis: Array<number> = []
       const writeMillis = 60_000
-
-      // Each write moves the clock forward, as if it had taken that long.
-      let skippedMillis = 0
-      const realNow = performance.now.bind(performance)
-      const clock = vi.spyOn(performance, "now").mockImplementation(() => realNow() + skippedMillis)
-      yield* Effect.addFinalizer(() => Effect.sync(() => clock.mockRestore()))
-      yield* replaceFs({
-        writevSync: (...args) => {
-          skippedMillis += writeMillis
-          return writevSync(...args)
-        }
-      })
+      yield* simulateSlowWrites(writeMillis)
 
       yield* Effect.provideService(writeOnce(directory), OnBlockingFsync, (millis) => {
         reportedMillis.push(millis)

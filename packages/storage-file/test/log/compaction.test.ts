@@ -2,9 +2,9 @@
  * How compaction removes _segments_, the numbered files of the write-ahead log, and how a start tells a
  * removed segment from a lost one. The store is real, and its files are in memory.
  *
- * The batch `beginAfter(index, term)` compacts the log, so that it begins after this entry. `writeAll` takes
- * a snapshot before such a batch, because the store requires one. A segment is removed once all its entries
- * are compacted. `block(firstIndex, term, count, payloadBytes)` makes entries.
+ * A batch from `compactUpTo` compacts the log, so that it begins after the given entry. `writeAll` takes a
+ * snapshot before such a batch, because the store requires one. A segment is removed once all its entries are
+ * compacted. Entries have term 1 unless a test gives another.
  */
 import { join } from "node:path"
 import type { WriteBatch } from "@effect-raft/core/RaftStorage"
@@ -15,17 +15,12 @@ import {
   writeAll
 } from "@effect-raft/testing/internal/contracts/StorageContractKit"
 import * as StorageModel from "@effect-raft/testing/internal/contracts/StorageModel"
-import {
-  append,
-  beginAfter,
-  block,
-  truncate,
-  vote
-} from "@effect-raft/testing/internal/contracts/StorageScripts"
+import { append, truncate, vote } from "@effect-raft/testing/internal/contracts/StorageScripts"
 import * as MemoryLogFileSystem from "../../src/internal/testing/MemoryLogFileSystem.ts"
 import { offsetOf } from "../../src/internal/log/SectorFormat.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import { compactUpTo, entries, entry, oneBatchPerEntry } from "../support/Entries.ts"
 import { directory, countRecoveredBatches, scanOf, withStore } from "../support/Stores.ts"
 import { includesSlow } from "../../../../tools/vitest/Scale.ts"
 
@@ -34,11 +29,12 @@ type Files = MemoryLogFileSystem.MemoryLogFileSystem
 const segmentBytes = 4096
 const options = { directory, segmentBytes }
 
-/** How many of `thirtyEntries` fit into a segment. */
+/** The size of most entries in these tests, and how many of those fit into a segment. */
+const payloadBytes = 1000
 const entriesPerSegment = 3
 
 /** One batch for each of the entries 1 to 30. They fill ten segments: 1 to 3, 4 to 6, and so on. */
-const thirtyEntries = Array.from({ length: 30 }, (_, position) => append(block(position + 1, 1, 1, 1000)))
+const thirtyEntries = oneBatchPerEntry({ from: 1, to: 30, payloadBytes })
 
 /** The names of the log's segments, oldest first. The last may be empty, because it is created in advance. */
 const segmentsOf = (files: Files) =>
@@ -63,12 +59,26 @@ const expectRecovered = Effect.fnUntraced(function* (files: Files, batches: Read
   assert.isUndefined(StorageModel.difference(sumOf(batches), recovered))
 })
 
+/** The total size of the store's files. */
+const directoryBytes = (files: Files) =>
+  files.namesOf(directory).reduce((total, name) => total + files.bytesOf(directory, name).byteLength, 0)
+
+/** All subsets of a list, including the empty one and the whole list. */
+const subsetsOf = <A>(list: ReadonlyArray<A>): ReadonlyArray<ReadonlyArray<A>> => {
+  const subsets: Array<ReadonlyArray<A>> = [[]]
+  for (const element of list) {
+    const withElement = subsets.map((subset) => [...subset, element])
+    subsets.push(...withElement)
+  }
+  return subsets
+}
+
 describe("compaction", () => {
-  it.effect("up to any index removes the segments before it, and the rest of the log is recovered", () =>
+  it.effect("up to any index leaves at most two spare segments, and the rest of the log is recovered", () =>
     Effect.gen(function* () {
       for (let index = 1; index <= 30; index++) {
         const files = MemoryLogFileSystem.make()
-        const batches = [...thirtyEntries, beginAfter(index, 1), append(block(31, 1, 1, 1000))]
+        const batches = [...thirtyEntries, compactUpTo({ index }), append(entry({ index: 31, payloadBytes }))]
         yield* writeAndClose(files, batches)
         // Two more segments are allowed: one that is partly compacted, and one that was created in advance.
         const neededSegments = Math.ceil((31 - index) / entriesPerSegment)
@@ -89,8 +99,8 @@ describe("compaction", () => {
         const termOfEntry6 = from > 6 ? 1 : 2
         const batches = [
           ...thirtyEntries.slice(0, 7),
-          truncate(from, block(from, 2, 8)),
-          beginAfter(6, termOfEntry6)
+          truncate(from, entries({ from, to: from + 7, term: 2 })),
+          compactUpTo({ index: 6, term: termOfEntry6 })
         ]
         yield* writeAndClose(files, batches)
         assert.strictEqual(segmentsOf(files)[0], "00000003.wal")
@@ -113,13 +123,17 @@ describe("compaction", () => {
 
             // The write and the fsync of the batch succeed. Taking the first segment out of the log fails.
             files.failAfter(2, "EIO")
-            yield* store.write(beginAfter(20, 1))
+            yield* store.write(compactUpTo({ index: 20 }))
             assert.deepStrictEqual(segmentsOf(files), before)
+            assert.include(before, "00000007.wal")
 
             // Entry 21 is the last one of the seventh segment, so the eighth must stay.
-            yield* writeAll(store, [append(block(31, 1, 1, 100)), beginAfter(21, 1)])
-            assert.isFalse(segmentsOf(files).includes(before[6]!))
-            assert.isTrue(segmentsOf(files).includes(before[7]!))
+            yield* writeAll(store, [
+              append(entry({ index: 31, payloadBytes: 100 })),
+              compactUpTo({ index: 21 })
+            ])
+            assert.isFalse(segmentsOf(files).includes("00000007.wal"))
+            assert.isTrue(segmentsOf(files).includes("00000008.wal"))
           }),
         options
       )
@@ -141,18 +155,14 @@ describe("compaction", () => {
           entriesBytes + (partlyUsedSegments + reusableSegments) * segmentBytes + otherFilesBytes
 
         const files = MemoryLogFileSystem.make()
-        const directoryBytes = () =>
-          files
-            .namesOf(directory)
-            .reduce((total, name) => total + files.bytesOf(directory, name).byteLength, 0)
         yield* withStore(
           files.layer,
           (store) =>
             Effect.gen(function* () {
               for (let index = 1; index <= 500; index++) {
-                yield* store.write(append(block(index, 1, 1, 1000)))
-                if (index % 10 === 0) yield* writeAll(store, [beginAfter(index - 5, 1)])
-                assert.isAtMost(directoryBytes(), maxBytes, `entry ${index}`)
+                yield* store.write(append(entry({ index, payloadBytes })))
+                if (index % 10 === 0) yield* writeAll(store, [compactUpTo({ index: index - 5 })])
+                assert.isAtMost(directoryBytes(files), maxBytes, `entry ${index}`)
               }
             }),
           options
@@ -168,8 +178,8 @@ describe("a start reports the store as damaged", () => {
       // The third batch replaces entry 2, and fills the first segment. The fourth begins the second segment.
       yield* writeAndClose(files, [
         ...thirtyEntries.slice(0, 2),
-        truncate(2, block(2, 2, 1, 1000)),
-        append(block(3, 2, 1, 1000))
+        truncate(2, entry({ index: 2, term: 2, payloadBytes })),
+        append(entry({ index: 3, term: 2, payloadBytes }))
       ])
 
       // Wipe the first segment from its third batch on.
@@ -186,7 +196,11 @@ describe("a start reports the store as damaged", () => {
   it.effect("if any of the segments that a compaction has left is missing, and names that segment", () =>
     Effect.gen(function* () {
       const files = MemoryLogFileSystem.make()
-      yield* writeAndClose(files, [...thirtyEntries, beginAfter(14, 1), append(block(31, 1, 1, 1000))])
+      yield* writeAndClose(files, [
+        ...thirtyEntries,
+        compactUpTo({ index: 14 }),
+        append(entry({ index: 31, payloadBytes }))
+      ])
       for (const name of segmentsOf(files)) {
         const bytes = files.bytesOf(directory, name)
         files.remove(directory, name)
@@ -207,7 +221,7 @@ describe("a start reports the store as damaged", () => {
         Effect.gen(function* () {
           const files = MemoryLogFileSystem.make()
           yield* writeAndClose(files, [
-            vote(term, candidate, block(1, 1, 1, 1000)),
+            vote(term, candidate, entry({ index: 1, payloadBytes })),
             ...thirtyEntries.slice(1, 9)
           ])
           return files
@@ -225,27 +239,22 @@ describe("a start reports the store as damaged", () => {
 })
 
 describe("compacted segments that a crash has brought back", () => {
-  it.effect("are removed by the next start, whichever of them came back", () =>
+  it.effect("are removed by the next start, whichever of the four oldest came back", () =>
     Effect.gen(function* () {
-      const candidateCount = 4
-      const compaction = beginAfter(20, 1)
-      // Bit n of `subset` says whether the segment at index n comes back.
-      for (let subset = 0; subset < 2 ** candidateCount; subset++) {
+      const oldestNames = ["00000001.wal", "00000002.wal", "00000003.wal", "00000004.wal"]
+      const compaction = compactUpTo({ index: 20 })
+      for (const broughtBack of subsetsOf(oldestNames)) {
         // Save the oldest segments, and then have the compaction remove them.
         const files = MemoryLogFileSystem.make()
         yield* writeAndClose(files, thirtyEntries)
-        const oldest = segmentsOf(files)
-          .slice(0, candidateCount)
-          .map((name) => ({ name, bytes: files.bytesOf(directory, name) }))
+        assert.includeMembers(segmentsOf(files), oldestNames)
+        const saved = broughtBack.map((name) => ({ name, bytes: files.bytesOf(directory, name) }))
         yield* writeAndClose(files, [compaction])
         const afterCompaction = segmentsOf(files)
-        assert.isFalse(oldest.some(({ name }) => afterCompaction.includes(name)))
+        for (const name of oldestNames) assert.notInclude(afterCompaction, name)
 
         // Put some back, as if their removal had not reached the disk.
-        for (const [index, { bytes, name }] of oldest.entries()) {
-          const comesBack = (subset & (1 << index)) !== 0
-          if (comesBack) files.replace(directory, name, bytes)
-        }
+        for (const { bytes, name } of saved) files.replace(directory, name, bytes)
         yield* expectRecovered(files, [...thirtyEntries, compaction])
         assert.deepStrictEqual(segmentsOf(files), afterCompaction)
       }
@@ -256,7 +265,7 @@ describe("compacted segments that a crash has brought back", () => {
     Effect.gen(function* () {
       // The compaction removes segments 1 and 2. Only the first comes back, and its contents don't matter.
       const files = MemoryLogFileSystem.make()
-      yield* writeAndClose(files, [...thirtyEntries.slice(0, 7), beginAfter(6, 1)])
+      yield* writeAndClose(files, [...thirtyEntries.slice(0, 7), compactUpTo({ index: 6 })])
       files.replace(directory, "00000001.wal", new Uint8Array(segmentBytes))
       yield* openAndClose(files)
 

@@ -7,7 +7,8 @@
  *
  * The nodes run in virtual time, on simulated disks, and have two state machines. In the SQL machine, the
  * command `Run` and the query `Ask` execute the SQL in their payload. The in-memory machine `Seats` is there
- * for its two versions. In each test n3 is down while the cluster changes, and then returns.
+ * for its two versions, the old `SeatsV0` and the new `Seats`. In each test n3 is down while the cluster
+ * changes, and then returns.
  */
 import { Kind } from "@effect-raft/core/internal/machines/model/EntryKinds"
 import type { MembershipChange } from "@effect-raft/core/internal/raft/model/Membership"
@@ -34,13 +35,8 @@ const OnAnotherSqlite = {
   internals: { ...First.internals, machine: { ...machine, evaluation: { ...machine.evaluation!, engine } } }
 }
 
-/**
- * Starts the members n1 to n3, and the spare n4, which is no member yet. It writes ten rows, stops n3, and
- * writes ten more.
- */
-const start = Effect.gen(function* () {
-  /** The state machines that a node gets when it starts. */
-  let release: ReadonlyArray<TestCluster.Version> = [First, SeatsV0]
+/** A simulated disk that lets a test look into the store of each node. Its maps are keyed by node id. */
+const makeWatchedDisk = () => {
   const disk = MemoryDisk.make()
   /** The log entries in the store of each node, including the retained ones. */
   const storedEntries = new Map<string, StoredEntries>()
@@ -55,6 +51,17 @@ const start = Effect.gen(function* () {
         })
       return { ...store, entries: { ...store.entries, makeRoom } }
     })
+  return { disk: { ...disk, storage: { open } }, requestedRoom, storedEntries }
+}
+
+/**
+ * Starts the members n1 to n3, and the spare n4, which is no member yet. It writes ten rows, stops n3, and
+ * writes ten more.
+ */
+const start = Effect.gen(function* () {
+  /** The state machines that a node gets when it starts. */
+  let release: ReadonlyArray<TestCluster.Version> = [First, SeatsV0]
+  const { disk, requestedRoom, storedEntries } = makeWatchedDisk()
   /**
    * What has been sent to n3: the number of snapshots, and the kinds of entries in _pages_, which are the
    * runs of entries that a leader reads from its store for a peer that is far behind.
@@ -66,7 +73,7 @@ const start = Effect.gen(function* () {
       size: 3,
       spares: 1,
       seed: "retained",
-      disk: { ...disk, storage: { open } },
+      disk,
       states: new DatabaseDisk({
         seed: "retained",
         flakiness: 0,
@@ -110,8 +117,10 @@ const start = Effect.gen(function* () {
      */
     deploy: Effect.fnUntraced(function* (...machines: ReadonlyArray<TestCluster.Version>) {
       release = machines
-      for (const id of ["n4", "n2", "n1"])
-        yield* Effect.andThen(cluster.restart(id), cluster.advance("2 seconds"))
+      for (const id of ["n4", "n2", "n1"]) {
+        yield* cluster.restart(id)
+        yield* cluster.advance("2 seconds")
+      }
       yield* writeTenRows
     }),
     /** Changes the membership, and writes ten rows. */
@@ -122,7 +131,7 @@ const start = Effect.gen(function* () {
     /**
      * Starts n3, whose missing entries are compacted but retained, and expects it to end up like the leader.
      */
-    bringBack: Effect.gen(function* () {
+    expectN3CatchesUp: Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
       // The leader has compacted the first entry that n3 lacks, but its store still has it and the one
       // before.
@@ -151,12 +160,12 @@ const scenario = (
 
 scenario(
   "a node that has missed a migration, consistency checks, and a member's addition and removal needs no snapshot",
-  function* ({ bringBack, changeMembership, cluster, deploy, received }) {
+  function* ({ expectN3CatchesUp, changeMembership, cluster, deploy, received }) {
     yield* changeMembership({ _tag: "AddLearner", nodeId: "n4", address: "memory:n4" })
     yield* changeMembership({ _tag: "Promote", nodeId: "n4" })
     yield* deploy(Second, SeatsV0)
     yield* changeMembership({ _tag: "Remove", nodeId: "n4" })
-    yield* bringBack
+    yield* expectN3CatchesUp
     expect(received.snapshots).toBe(0)
     expect([...received.kindsInPages]).toEqual(
       expect.arrayContaining([Kind.Check, Kind.Migration, "Configuration"])
@@ -169,13 +178,13 @@ scenario(
 
 scenario(
   "a node that has missed the replacement of a member needs no snapshot",
-  function* ({ bringBack, changeMembership, cluster, received }) {
+  function* ({ expectN3CatchesUp, changeMembership, cluster, received }) {
     yield* changeMembership({ _tag: "AddLearner", nodeId: "n4", address: "memory:n4" })
     yield* changeMembership({ _tag: "Promote", nodeId: "n4" })
     yield* changeMembership({ _tag: "Remove", nodeId: "n2" })
     // Make n1 the leader. Unlike n4, it has been a member since before n3 stopped.
     yield* cluster.drive(cluster.raftNode(yield* cluster.awaitLeader()).transferLeadership({ to: "n1" }))
-    yield* bringBack
+    yield* expectN3CatchesUp
     expect(received.snapshots).toBe(0)
     expect(received.kindsInPages).toContain("Configuration")
   }
@@ -183,7 +192,7 @@ scenario(
 
 scenario(
   "a node that has missed a state machine's switch to a new version gets a snapshot",
-  function* ({ bringBack, cluster, deploy, received }) {
+  function* ({ expectN3CatchesUp, cluster, deploy, received }) {
     yield* deploy(First, Seats)
     // The switch waits until every member has connected with the new version. So n3 does that, but with a
     // disk that hangs, so that it stores no entry.
@@ -195,26 +204,26 @@ scenario(
     yield* cluster.kill("n3", "Lost")
     yield* cluster.disk.repair(cluster.ownerOf("n3"))
 
-    yield* bringBack
+    yield* expectN3CatchesUp
     expect(received.snapshots).toBe(1)
   }
 )
 
 scenario(
   "a node that has missed a change of SQLite gets a snapshot",
-  function* ({ bringBack, deploy, received }) {
+  function* ({ expectN3CatchesUp, deploy, received }) {
     yield* deploy(OnAnotherSqlite, SeatsV0)
-    yield* bringBack
+    yield* expectN3CatchesUp
     expect(received.snapshots).toBe(1)
   }
 )
 
 scenario(
-  "before a snapshot is sent, both the leader and the receiver ask their stores to make room for the database's copy",
-  function* ({ bringBack, cluster, deploy, requestedRoom }) {
+  "when a snapshot is sent, both the leader and the receiver ask their stores to make room for the database's copy",
+  function* ({ expectN3CatchesUp, cluster, deploy, requestedRoom }) {
     // The change of SQLite makes n3 need a snapshot.
     yield* deploy(OnAnotherSqlite, SeatsV0)
-    yield* bringBack
+    yield* expectN3CatchesUp
     for (const id of [yield* cluster.awaitLeader(), "n3"]) expect(requestedRoom.get(id)).toBeGreaterThan(0)
   }
 )
