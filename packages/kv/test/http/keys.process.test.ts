@@ -185,7 +185,7 @@ describe("conditions", () => {
     // A request may have only one condition.
     { path: "/kv/a?ifMatch=1", headers: { "if-match": '"1"' }, problem: /one/ }
   ])(
-    "an invalid put is answered with 400, and the message names the problem: %o",
+    "an invalid put is answered with 400, and the message names the problem: %j",
     ({ headers = {}, path, problem }) =>
       serving(({ ask, raft }) =>
         Effect.gen(function* () {
