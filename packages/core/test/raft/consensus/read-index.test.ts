@@ -161,7 +161,7 @@ describe("at a new leader, before its first commit (section 8)", () => {
   })
 
   it("a read at a single voter waits until its no-op is on its disk", () => {
-    // On a slow disk, the first `persists` stores that vote, and the second one the no-op at index 2.
+    // On a slow disk, the first `persists` stores its own vote, and the second one the no-op at index 2.
     const node = follower({ term: 3, log: [3], voters: 1 })
       .withSlowDisk()
       .timesOut()
