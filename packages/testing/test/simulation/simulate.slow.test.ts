@@ -54,7 +54,7 @@ const rarelyOne = (): number => {
 }
 
 /** Its replies sometimes differ between nodes, while its state does not. */
-class Dicing extends StateMachine.Service<Dicing>()("test/Dicing", {
+class RandomReplies extends StateMachine.Service<RandomReplies>()("test/RandomReplies", {
   state: Schema.Int,
   initial: 0,
   commands: {
@@ -73,7 +73,7 @@ const seenTexts = new Set<string>()
  * Its replies depend on `seenTexts`. Once that has more than 20 texts, they include its size, which differs
  * between nodes that apply a command at different times.
  */
-class Remembering extends StateMachine.Service<Remembering>()("test/Remembering", {
+class SharedMemoryReplies extends StateMachine.Service<SharedMemoryReplies>()("test/SharedMemoryReplies", {
   state: Schema.Int,
   initial: 0,
   commands: {
@@ -91,7 +91,7 @@ class Remembering extends StateMachine.Service<Remembering>()("test/Remembering"
 }) {}
 
 /** Its state sometimes differs between nodes, while its replies do not. */
-class Drifting extends StateMachine.Service<Drifting>()("test/Drifting", {
+class DriftingState extends StateMachine.Service<DriftingState>()("test/DriftingState", {
   state: Schema.Int,
   initial: 0,
   commands: {
@@ -125,30 +125,42 @@ describe("RaftTest.simulate", () => {
     })
   )
 
-  // The two state machines have the same state and commands, so one type serves for both.
-  for (const machine of [Dicing, Remembering as unknown as typeof Dicing]) {
-    it.effect(`detects replies that depend on data that is not replicated (${machine.key})`, () =>
-      Effect.gen(function* () {
-        const exit = yield* Effect.exit(
-          RaftTest.simulate(machine, RaftTest.workload(machine, workload), { seed: 1, runs: 20, size: 3 })
+  /** Three nodes, and enough runs for the rare differences between them to show. */
+  const untilDetected = { seed: 1, runs: 20, size: 3 }
+
+  it.effect.each([
+    {
+      cause: "a random number",
+      simulate: () =>
+        RaftTest.simulate(RandomReplies, RaftTest.workload(RandomReplies, workload), untilDetected)
+    },
+    {
+      cause: "a variable outside the state",
+      simulate: () =>
+        RaftTest.simulate(
+          SharedMemoryReplies,
+          RaftTest.workload(SharedMemoryReplies, workload),
+          untilDetected
         )
-        const failed = failureOf(exit)
-        // Either of two checks may notice it first. "Divergence" compares the replies of the nodes, and
-        // "Sessions" compares the reply to a retried command with the original one.
-        assert.include(["Divergence", "Sessions"], failed.report.failure?.property)
-        assert.match(
-          failed.message,
-          /test\/\w+ diverged at index \d+: the reply is \d+ on n\d and \d+ on n\d|repeats the reply of index \d+/
-        )
-        assert.include(failed.message, `seed ${failed.report.seed}`)
-      })
-    )
-  }
+    }
+  ])("detects replies that depend on $cause", ({ simulate }) =>
+    Effect.gen(function* () {
+      const failed = failureOf(yield* Effect.exit(simulate()))
+      // Either of two checks may notice it first. "Divergence" compares the replies of the nodes, and
+      // "Sessions" compares the reply to a retried command with the original one.
+      assert.include(["Divergence", "Sessions"], failed.report.failure?.property)
+      assert.match(
+        failed.message,
+        /test\/\w+ diverged at index \d+: the reply is \d+ on n\d and \d+ on n\d|repeats the reply of index \d+/
+      )
+      assert.include(failed.message, `seed ${failed.report.seed}`)
+    })
+  )
 
   it.effect("detects states that differ between nodes, although the replies are equal", () =>
     Effect.gen(function* () {
       const exit = yield* Effect.exit(
-        RaftTest.simulate(Drifting, RaftTest.workload(Drifting, workload), { seed: 1, runs: 20, size: 3 })
+        RaftTest.simulate(DriftingState, RaftTest.workload(DriftingState, workload), untilDetected)
       )
       const failed = failureOf(exit)
       assert.strictEqual(failed.report.failure?.property, "Divergence")
@@ -159,9 +171,12 @@ describe("RaftTest.simulate", () => {
 
 // `Journal` is a deterministic state machine whose state is the list of the appended texts.
 describe("Simulation.run", () => {
+  /** The plan of the seed "1", for a run of two seconds without faults. */
+  const drawCalmPlan = () =>
+    DrawPlan.draw("1", { faults: "none", durationMillis: 2_000, heartbeatIntervalMillis: 50 })
+
   it("without faults there is one leader, and no command has an unknown outcome", () => {
-    const plan = DrawPlan.draw("1", { faults: "none", durationMillis: 2_000, heartbeatIntervalMillis: 50 })
-    const { counters, failure, history } = Simulation.run(Journal, workload, plan)
+    const { counters, failure, history } = Simulation.run(Journal, workload, drawCalmPlan())
     assert.isUndefined(failure)
     assert.strictEqual(counters.leaders, 1)
     assert.strictEqual(counters.unknownOutcomes, 0)
@@ -205,12 +220,10 @@ describe("Simulation.run", () => {
               })
           })
       },
-      DrawPlan.draw("1", { faults: "none", durationMillis: 2_000, heartbeatIntervalMillis: 50 })
+      drawCalmPlan()
     )
-    assert.deepStrictEqual(
-      [report.failure?.property, report.failure?.detail],
-      ["Subscribers", "they do not like it"]
-    )
+    assert.strictEqual(report.failure?.property, "Subscribers")
+    assert.strictEqual(report.failure?.detail, "they do not like it")
   })
 
   it("the same plan gives the same trace and history, byte for byte", () => {
@@ -262,7 +275,9 @@ describe("VirtualRuntime", () => {
 
     // Stop between two timers.
     execution.runUntil(25)
-    assert.deepStrictEqual([ticks, execution.nowMillis, execution.exit], [[10, 20], 25, undefined])
+    assert.deepStrictEqual(ticks, [10, 20])
+    assert.strictEqual(execution.nowMillis, 25)
+    assert.isUndefined(execution.exit)
 
     // A timer that is due exactly at the given time fires.
     execution.runUntil(30)

@@ -39,6 +39,9 @@ const millisOf = Effect.fnUntraced(function* <A, E>(effect: Effect.Effect<A, E>)
   return Math.round((after - before) * 1000) / 1000
 })
 
+/** Blocks the thread for this much real time, by waiting for a change that never comes. */
+const blockThread = (millis: number) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, millis)
+
 /** The time that a command takes at the leader of `startCluster`: that of one request to the followers. */
 const commandMillis = 2
 
@@ -51,17 +54,24 @@ const startCluster = Effect.gen(function* () {
 })
 
 /** The ways in which a test can let ten seconds pass. */
-const waysToPassTenSeconds: ReadonlyArray<
-  readonly [string, (cluster: Cluster) => Effect.Effect<unknown, unknown>]
-> = [
-  ["advance", (cluster) => cluster.advance("10 seconds")],
-  ["drive", (cluster) => cluster.drive(Effect.sleep("10 seconds"), { within: "1 minute" })],
-  ["TestClock.adjust", () => TestClock.adjust("10 seconds")],
-  ["many calls of TestClock.adjust", () => Effect.replicateEffect(TestClock.adjust("125 millis"), 80)]
+const waysToPassTenSeconds: ReadonlyArray<{
+  readonly way: string
+  readonly passTenSeconds: (cluster: Cluster) => Effect.Effect<unknown, unknown>
+}> = [
+  { way: "advance", passTenSeconds: (cluster) => cluster.advance("10 seconds") },
+  {
+    way: "drive",
+    passTenSeconds: (cluster) => cluster.drive(Effect.sleep("10 seconds"), { within: "1 minute" })
+  },
+  { way: "TestClock.adjust", passTenSeconds: () => TestClock.adjust("10 seconds") },
+  {
+    way: "many calls of TestClock.adjust",
+    passTenSeconds: () => Effect.replicateEffect(TestClock.adjust("125 millis"), 80)
+  }
 ]
 
 // Short test runs leave out some cases: `sample` thins out a list, and `includesSlow` is false.
-describe.each(sample(waysToPassTenSeconds))("while %s lets ten seconds pass", (_, passTenSeconds) => {
+describe.each(sample(waysToPassTenSeconds))("while $way lets ten seconds pass", ({ passTenSeconds }) => {
   if (includesSlow)
     it.effect("forked callers keep calling, and each call takes as long as it would alone", () =>
       Effect.gen(function* () {
@@ -108,92 +118,87 @@ describe.each(sample(waysToPassTenSeconds))("while %s lets ten seconds pass", (_
   )
 })
 
-it.effect("if four clusters each advance by a second concurrently, only one second passes", () =>
-  Effect.gen(function* () {
-    const clusters = yield* Effect.replicateEffect(RaftTest.make(Counter), 4)
-    const all = Effect.forEach(clusters, (cluster) => cluster.advance("1 second"), { concurrency: 4 })
-    assert.strictEqual(yield* millisOf(all), 1000)
-  })
-)
-
-it.effect("a call that needs no timer takes no time, and the clock stands still when nobody waits", () =>
-  Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Counter)
-    // The default network has no delays, so these calls need no timer.
-    yield* Effect.replicateEffect(cluster.client(Counter).Add(), 20)
-
-    // Begin a wait and cancel it at once. Then yield often enough that the clock would move if it still
-    // could.
-    yield* Fiber.interrupt(yield* Effect.forkChild(cluster.advance("1 hour"), { startImmediately: true }))
-    yield* Effect.replicateEffect(Effect.yieldNow, 100)
-    assert.strictEqual(yield* now, 0)
-  })
-)
-
-it.effect("advance also runs the timers that are due at its end, and the work that they start", () =>
-  Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Counter)
-    // The second sleep ends exactly when `advance` does. The command after it must still be applied.
-    const sleepOneSecond = Effect.andThen(Effect.sleep(500), Effect.sleep(500))
-    yield* Effect.forkChild(Effect.andThen(sleepOneSecond, cluster.client(Counter).Add()))
-    yield* cluster.advance("1 second")
-    assert.strictEqual(cluster.stateOf(Counter, yield* cluster.awaitLeader()), 1)
-  })
-)
-
-it.effect("a condition that throws fails its own wait, and no other", () =>
-  Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Counter)
-    let evaluations = 0
-    /** Returns false twice, so that it throws only after the wait has begun. */
-    const throwsTheThirdTime = () => {
-      evaluations += 1
-      return evaluations <= 2 ? false : assert.fail("my mistake")
-    }
-    const other = yield* Effect.forkChild(millisOf(cluster.advance(500)))
-    const broken = cluster.until("broken", throwsTheThirdTime)
-    // `outcomeOf` returns the text with which an effect fails.
-    assert.include(yield* outcomeOf(broken), "my mistake")
-    assert.strictEqual(yield* Fiber.join(other), 500)
-  })
-)
-
-if (includesSlow)
-  it.effect(
-    "advance fails, and says what to do, if an endless loop of calls keeps the clock from moving",
-    () =>
-      Effect.gen(function* () {
-        const outcome = yield* outcomeOf(
-          Effect.gen(function* () {
-            const cluster = yield* RaftTest.make(Counter, { trace: false })
-            yield* Effect.forkChild(Effect.forever(cluster.client(Counter).Add()))
-            yield* cluster.advance("1 second")
-          })
-        )
-        assert.match(outcome, /The clock cannot advance past 0 ms.* add an Effect.sleep/)
-      })
+describe("how far the clock moves", () => {
+  it.effect("if four clusters each advance by a second concurrently, only one second passes", () =>
+    Effect.gen(function* () {
+      const clusters = yield* Effect.replicateEffect(RaftTest.make(Counter), 4)
+      const all = Effect.forEach(clusters, (cluster) => cluster.advance("1 second"), { concurrency: 4 })
+      assert.strictEqual(yield* millisOf(all), 1000)
+    })
   )
 
-it.effect("advance refuses a duration that is NaN, infinite or negative", () =>
-  Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Counter, { size: 1 })
-    for (const duration of [NaN, Infinity, -1])
-      assert.include(yield* outcomeOf(cluster.advance(duration)), "expected a finite duration")
-  })
-)
+  it.effect("a call that needs no timer takes no time, and the clock stands still when nobody waits", () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Counter)
+      // The default network has no delays, so these calls need no timer.
+      yield* Effect.replicateEffect(cluster.client(Counter).Add(), 20)
 
-it.live("a cluster on the real clock says that it needs a TestClock", () =>
-  Effect.map(outcomeOf(RaftTest.make(Counter)), (outcome) => assert.include(outcome, "needs a TestClock"))
-)
+      // Begin a wait and cancel it at once. Then yield often enough that the clock would move if it still
+      // could.
+      const waiting = yield* Effect.forkChild(cluster.advance("1 hour"), { startImmediately: true })
+      yield* Fiber.interrupt(waiting)
+      yield* Effect.replicateEffect(Effect.yieldNow, 100)
+      assert.strictEqual(yield* now, 0)
+    })
+  )
 
-it("on the simulator's runtime too, drive ends exactly with its effect, and until at its deadline", () => {
-  const program = Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Counter)
-    const never = Effect.flip(cluster.until("never", () => false, { within: 33 }))
-    return [yield* millisOf(cluster.drive(Effect.sleep(7.5))), yield* millisOf(never)]
-  })
-  const { exit } = VirtualRuntime.run(Effect.scoped(program), { seed: "1" })
-  assert.deepEqual(Effect.runSync(exit), [7.5, 33])
+  it.effect("advance also runs the timers that are due at its end, and the work that they start", () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Counter)
+      // The second sleep ends exactly when `advance` does. The command after it must still be applied.
+      const sleepOneSecond = Effect.andThen(Effect.sleep(500), Effect.sleep(500))
+      yield* Effect.forkChild(Effect.andThen(sleepOneSecond, cluster.client(Counter).Add()))
+      yield* cluster.advance("1 second")
+      assert.strictEqual(cluster.stateOf(Counter, yield* cluster.awaitLeader()), 1)
+    })
+  )
+})
+
+describe("a wait that is misused", () => {
+  it.effect("a condition that throws fails its own wait, and no other", () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Counter)
+      let evaluations = 0
+      /** Returns false twice, so that it throws only after the wait has begun. */
+      const throwsTheThirdTime = () => {
+        evaluations += 1
+        return evaluations <= 2 ? false : assert.fail("my mistake")
+      }
+      const other = yield* Effect.forkChild(millisOf(cluster.advance(500)))
+      const broken = cluster.until("broken", throwsTheThirdTime)
+      // `outcomeOf` returns the text with which an effect fails.
+      assert.include(yield* outcomeOf(broken), "my mistake")
+      assert.strictEqual(yield* Fiber.join(other), 500)
+    })
+  )
+
+  if (includesSlow)
+    it.effect(
+      "advance fails, and says what to do, if an endless loop of calls keeps the clock from moving",
+      () =>
+        Effect.gen(function* () {
+          const outcome = yield* outcomeOf(
+            Effect.gen(function* () {
+              const cluster = yield* RaftTest.make(Counter, { trace: false })
+              yield* Effect.forkChild(Effect.forever(cluster.client(Counter).Add()))
+              yield* cluster.advance("1 second")
+            })
+          )
+          assert.match(outcome, /The clock cannot advance past 0 ms.* add an Effect.sleep/)
+        })
+    )
+
+  it.effect("advance refuses a duration that is NaN, infinite or negative", () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Counter, { size: 1 })
+      for (const duration of [NaN, Infinity, -1])
+        assert.include(yield* outcomeOf(cluster.advance(duration)), "expected a finite duration")
+    })
+  )
+
+  it.live("a cluster on the real clock says that it needs a TestClock", () =>
+    Effect.map(outcomeOf(RaftTest.make(Counter)), (outcome) => assert.include(outcome, "needs a TestClock"))
+  )
 })
 
 // A `TestClock` waits only `warningDelay` of real time for the fibers that a timer has woken, and then fires
@@ -212,9 +217,7 @@ describe("a process that stands still does not change the run", () => {
     passTime: (cluster: RaftTest.ClusterControl) => Effect.Effect<void>
   ) =>
     Effect.gen(function* () {
-      const blockProcess = Effect.sync(() =>
-        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, blockedMillis)
-      )
+      const blockProcess = Effect.sync(() => blockThread(blockedMillis))
       // The first yield lets the clock start its real timer before the process blocks. The later ones keep
       // the fiber busy when that timer expires.
       const work = Effect.all([Effect.yieldNow, blockProcess, Effect.replicateEffect(Effect.yieldNow, 20)])
@@ -269,8 +272,10 @@ describe("time passes while the cluster waits", () => {
   it.effect("for a node that starts on an empty, slow disk", () =>
     Effect.gen(function* () {
       const cluster = yield* RaftTest.make(Counter, { size: 1 })
-      yield* Effect.andThen(cluster.wipe("n1"), cluster.disk("n1").setWriteLatency(10))
-      assert.isAtLeast(yield* millisOf(cluster.start("n1")), 10)
+      const writeMillis = 10
+      yield* cluster.wipe("n1")
+      yield* cluster.disk("n1").setWriteLatency(writeMillis)
+      assert.isAtLeast(yield* millisOf(cluster.start("n1")), writeMillis)
     })
   )
 
@@ -289,19 +294,34 @@ describe("time passes while the cluster waits", () => {
       assert.strictEqual(yield* Fiber.join(stopping), 10)
 
       // The killed node can start again, and takes commands.
-      yield* Effect.andThen(cluster.start("n2"), cluster.at(Counter, "n2").Add())
+      yield* cluster.start("n2")
+      yield* cluster.at(Counter, "n2").Add()
     })
   )
 })
 
-// Flushing leaves an empty queue among the scheduler's ready ones. If the runtime took that to mean that no
-// task is ready, the program would never return from `yieldNow`, and would end with `Stuck`.
-it("the virtual runtime runs the other ready tasks after a dispatcher was flushed", () => {
-  const program = Effect.withFiber((fiber) => {
-    const dispatcher = fiber.getRef(Scheduler.Scheduler).makeDispatcher()
-    dispatcher.scheduleTask(() => {}, 0)
-    dispatcher.flush()
-    return Effect.yieldNow
+describe("VirtualRuntime, which the simulator uses instead of a TestClock", () => {
+  it("lets drive end exactly with its effect, and until at its deadline", () => {
+    const program = Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(Counter)
+      const never = Effect.flip(cluster.until("never", () => false, { within: 33 }))
+      const driveMillis = yield* millisOf(cluster.drive(Effect.sleep(7.5)))
+      const untilMillis = yield* millisOf(never)
+      return { driveMillis, untilMillis }
+    })
+    const { exit } = VirtualRuntime.run(Effect.scoped(program), { seed: "1" })
+    assert.deepEqual(Effect.runSync(exit), { driveMillis: 7.5, untilMillis: 33 })
   })
-  assert.strictEqual(VirtualRuntime.run(program, { seed: "1" }).exit._tag, "Success")
+
+  // Flushing leaves an empty queue among the scheduler's ready ones. If the runtime took that to mean that no
+  // task is ready, the program would never return from `yieldNow`, and would end with `Stuck`.
+  it("runs the other ready tasks after a dispatcher was flushed", () => {
+    const program = Effect.withFiber((fiber) => {
+      const dispatcher = fiber.getRef(Scheduler.Scheduler).makeDispatcher()
+      dispatcher.scheduleTask(() => {}, 0)
+      dispatcher.flush()
+      return Effect.yieldNow
+    })
+    assert.strictEqual(VirtualRuntime.run(program, { seed: "1" }).exit._tag, "Success")
+  })
 })

@@ -11,7 +11,7 @@ import * as Net from "node:net"
 import { ClusterId } from "@effect-raft/core/Identity"
 import * as RemoteChannel from "@effect-raft/core/internal/service/client/RemoteChannel"
 import type { ClientRequest, RaftClientService } from "@effect-raft/core/unstable"
-import { assert, it } from "@effect/vitest"
+import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Queue from "effect/Queue"
@@ -31,18 +31,18 @@ const query: ClientRequest = { _tag: "Query", id: 1, consistency: "stale", query
 const subscribe: ClientRequest = { _tag: "Subscribe", id: 1, creditBytes: 1, request: empty }
 
 /**
- * Starts a listener with the fake node. The queue `taken` gets each request that reaches the node. The queue
- * `lost` reports each client of `connect` whose connection ends.
+ * Starts a listener with the fake node. The queue `receivedByNode` gets each request that reaches the node.
+ * The queue `lost` reports each client of `connect` whose connection ends.
  */
-const startNode = Effect.fnUntraced(function* (maxConnections: number) {
-  const taken = yield* Queue.unbounded<ClientRequest>()
+const startNode = Effect.fnUntraced(function* ({ maxConnections }: { readonly maxConnections: number }) {
+  const receivedByNode = yield* Queue.unbounded<ClientRequest>()
   const service: RaftClientService["Service"] = {
     handshake: () => ({ ...nodeHandshake, clusterId: ClusterId.make("0".repeat(32)) }),
     accept: ({ answer }) => ({
       take: (requests) => {
         for (const request of requests) {
           if (request._tag === "Propose") answer({ _tag: "Done", id: request.id, bytes: empty })
-          Queue.offerUnsafe(taken, request)
+          Queue.offerUnsafe(receivedByNode, request)
         }
       },
       resume: () => undefined,
@@ -72,52 +72,13 @@ const startNode = Effect.fnUntraced(function* (maxConnections: number) {
     const deliver = (request: ClientRequest) =>
       Effect.suspend(() => {
         send(request)
-        return Queue.take(taken)
+        return Queue.take(receivedByNode)
       })
     yield* deliver(firstRequest)
     return deliver
   })
-  return { address, connect, lost, taken }
+  return { address, connect, lost, receivedByNode }
 })
-
-it.live("a full listener evicts the least recently used idle connection, and never a busy one", () =>
-  Effect.gen(function* () {
-    // Fill the listener with two busy connections and two idle ones.
-    const { connect, lost } = yield* startNode(4)
-    yield* connect("caller", query)
-    const sendAsSubscriber = yield* connect("subscriber", subscribe)
-    const sendAsOlder = yield* connect("older", command)
-    yield* connect("newer", command)
-
-    // The older idle connection is used again, so newcomers displace the newer one first. A newcomer may have
-    // to retry, because a connection is idle only once its last answer has been written.
-    yield* sendAsOlder(command)
-    const connectBusyNewcomer = Effect.eventually(connect("busy", query))
-    for (const name of ["newer", "older"]) {
-      yield* connectBusyNewcomer
-      assert.deepStrictEqual(yield* Queue.take(lost), { name, isEvicted: true })
-    }
-
-    // Now all four are busy, so there is no room for another.
-    const error = yield* Effect.flip(connect("refused", query))
-    assert.strictEqual(error._tag, "ConnectFailed")
-
-    // The subscriber becomes idle when it cancels its subscription.
-    yield* sendAsSubscriber({ _tag: "Cancel", id: 1 })
-    yield* connectBusyNewcomer
-    assert.deepStrictEqual(yield* Queue.take(lost), { name: "subscriber", isEvicted: true })
-  }).pipe(quietly)
-)
-
-// The `TestClock` stands still, so it cannot be the handshake timeout that closes the socket.
-it.effect("a full listener closes a socket that has sent no handshake, to make room for a client", () =>
-  Effect.gen(function* () {
-    const { address, connect } = yield* startNode(1)
-    const silent = yield* dialRaw(address, empty)
-    yield* connect("client", command)
-    yield* silent.closed
-  }).pipe(quietly)
-)
 
 /** A TCP proxy in front of the node, which can delay the node's bytes to its first client. */
 const makeProxy = Effect.fnUntraced(function* (address: string) {
@@ -150,6 +111,47 @@ const makeProxy = Effect.fnUntraced(function* (address: string) {
   }
 })
 
+describe("a full listener", () => {
+  it.live("evicts the least recently used idle connection, and never a busy one", () =>
+    Effect.gen(function* () {
+      // Fill the listener with two busy connections and two idle ones.
+      const { connect, lost } = yield* startNode({ maxConnections: 4 })
+      yield* connect("caller", query)
+      const sendAsSubscriber = yield* connect("subscriber", subscribe)
+      const sendAsOlder = yield* connect("older", command)
+      yield* connect("newer", command)
+
+      // The older idle connection is used again, so newcomers displace the newer one first. A newcomer may
+      // have to retry, because a connection is idle only once its last answer has been written.
+      yield* sendAsOlder(command)
+      const connectBusyNewcomer = Effect.eventually(connect("busy", query))
+      for (const name of ["newer", "older"]) {
+        yield* connectBusyNewcomer
+        assert.deepStrictEqual(yield* Queue.take(lost), { name, isEvicted: true })
+      }
+
+      // Now all four are busy, so there is no room for another.
+      const error = yield* Effect.flip(connect("refused", query))
+      assert.strictEqual(error._tag, "ConnectFailed")
+
+      // The subscriber becomes idle when it cancels its subscription.
+      yield* sendAsSubscriber({ _tag: "Cancel", id: 1 })
+      yield* connectBusyNewcomer
+      assert.deepStrictEqual(yield* Queue.take(lost), { name: "subscriber", isEvicted: true })
+    }).pipe(quietly)
+  )
+
+  // The `TestClock` stands still, so it cannot be the handshake timeout that closes the socket.
+  it.effect("closes a socket that has sent no handshake, to make room for a client", () =>
+    Effect.gen(function* () {
+      const { address, connect } = yield* startNode({ maxConnections: 1 })
+      const silent = yield* dialRaw(address, empty)
+      yield* connect("client", command)
+      yield* silent.closed
+    }).pipe(quietly)
+  )
+})
+
 // Without a session, the node cannot detect a duplicate. So the client may repeat its command only because of
 // the promise that comes with the eviction.
 it.live(
@@ -157,14 +159,14 @@ it.live(
   () =>
     Effect.gen(function* () {
       // A real client takes the listener's only connection, through the proxy, and becomes idle.
-      const { address, connect, taken } = yield* startNode(1)
+      const { address, connect, receivedByNode } = yield* startNode({ maxConnections: 1 })
       const proxy = yield* makeProxy(address)
       const client = yield* RemoteChannel.make(machineName, {
         endpoints: [proxy.address],
         clusterName: nodeHandshake.clusterName
       })
       yield* client.sendCommand(empty)
-      yield* Queue.take(taken)
+      yield* Queue.take(receivedByNode)
 
       // Another client causes its eviction, but the proxy holds back that news.
       proxy.holdUntilClientSends()
@@ -172,7 +174,7 @@ it.live(
 
       // The command goes out on the evicted connection, where it is ignored, and then on a new one.
       yield* client.sendCommand(empty)
-      assert.strictEqual(Queue.sizeUnsafe(taken), 1)
+      assert.strictEqual(Queue.sizeUnsafe(receivedByNode), 1)
     }).pipe(
       // The client must send no pings, because a ping would make the proxy release the eviction too early.
       Effect.provide(TcpClientTransport.layer({ keepAliveInterval: "1 minute", idleTimeout: "1 hour" })),
@@ -185,7 +187,7 @@ it.live(
 it.effect("a stopping listener closes a busy connection even while a TestClock stands still", () =>
   Effect.gen(function* () {
     const scope = yield* Scope.make()
-    const { connect, lost } = yield* Scope.provide(startNode(10), scope)
+    const { connect, lost } = yield* Scope.provide(startNode({ maxConnections: 10 }), scope)
     yield* connect("waiting", query)
     yield* Scope.close(scope, Exit.void)
     // This is no eviction, because the listener cannot promise anything about the unanswered request.

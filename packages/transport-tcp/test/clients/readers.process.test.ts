@@ -83,6 +83,68 @@ const startFloodingNode = Effect.fnUntraced(function* (options: Partial<TcpClien
   return { address, nextClient: Queue.take(clients) }
 })
 
+/**
+ * Starts a node that owes its one client answers of 1 MiB, and sends them as fast as the listener allows.
+ * `awaitFirstWrite` waits until an answer has been written, and `awaitEnd` until the connection has ended.
+ */
+const startOwingNode = Effect.fnUntraced(function* ({ owedAnswers }: { readonly owedAnswers: number }) {
+  const ended = yield* Deferred.make<void>()
+  const hasWritten = yield* Deferred.make<void>()
+  const bytes = new Uint8Array(mebibyte)
+  let answerCount = 0
+  const accept: typeof clientService.accept = ({ answer, capacity }) => {
+    const sendAnswers = () => {
+      while (answerCount < owedAnswers && capacity!() === "Now") {
+        answer({ _tag: "Done", id: answerCount, bytes })
+        answerCount += 1
+      }
+      // One answer fills `maxUnsentBytes`, so a second shows that the first has been written.
+      if (answerCount > 1) Deferred.doneUnsafe(hasWritten, Effect.void)
+    }
+    queueMicrotask(sendAnswers)
+    const end = () => {
+      Deferred.doneUnsafe(ended, Effect.void)
+    }
+    return { take: () => undefined, resume: sendAnswers, end }
+  }
+  const address = yield* listen({}, { ...clientService, accept })
+  return {
+    address,
+    answerCount: () => answerCount,
+    awaitFirstWrite: Deferred.await(hasWritten),
+    awaitEnd: Deferred.await(ended)
+  }
+})
+
+/**
+ * Starts a node that sends nothing by itself. The queue `accepted` gets the node's handle of each new client,
+ * and `drained` gets that handle whenever the listener calls `resume` for the client.
+ */
+const startPassiveNode = Effect.fnUntraced(function* (options: Partial<TcpClientServer.Options>) {
+  const accepted = yield* Queue.unbounded<AcceptOptions>()
+  const drained = yield* Queue.unbounded<AcceptOptions>()
+  const accept: typeof clientService.accept = (client) => {
+    Queue.offerUnsafe(accepted, client)
+    const resume = () => {
+      Queue.offerUnsafe(drained, client)
+    }
+    return { take: () => undefined, resume, end: () => undefined }
+  }
+  const address = yield* listen(options, { ...clientService, accept })
+  return { address, accepted, drained }
+})
+
+/** Sends a client this reply again and again until the listener declines it, and returns how many it sent. */
+const replyWhileAdmitted = ({ admitReply, answer }: AcceptOptions, reply: Uint8Array): number => {
+  let count = 0
+  // The bound only ends the loop if the listener never says no.
+  while (count < 100 && admitReply!(reply.byteLength)) {
+    answer({ _tag: "Done", id: count, bytes: reply })
+    count += 1
+  }
+  return count
+}
+
 /** Connects a client that sends its hello, and reads nothing until the test resumes the returned socket. */
 const connectPaused = (address: string) =>
   Effect.acquireRelease(
@@ -95,11 +157,31 @@ const connectPaused = (address: string) =>
     (socket) => Effect.sync(() => socket.destroy())
   )
 
+/** Lets a paused socket read, and waits until that many bytes have arrived. */
+const readAtLeast = (socket: Net.Socket, wantedBytes: number) =>
+  Effect.callback<void>((resume) => {
+    let readBytes = 0
+    socket.on("data", (chunk) => {
+      readBytes += chunk.length
+      if (readBytes >= wantedBytes) resume(Effect.void)
+    })
+    socket.resume()
+  })
+
+/** Waits until the listener has closed a paused socket. The socket must read to notice that. */
+const readUntilClosed = (socket: Net.Socket) =>
+  Effect.callback<void>((resume) => {
+    socket.resume().once("close", () => resume(Effect.void))
+  })
+
+/** Runs `body` with a queue that gets each line that is logged, in the form "Warn: the text". */
+const withLog = <A, E, R>(body: (lines: Queue.Queue<string>) => Effect.Effect<A, E, R>) =>
+  Effect.flatMap(captureLog, ({ layer, lines }) => Effect.provide(body(lines), layer))
+
 describe("a client that does not read", () => {
   it.live("is sent only a few MiB of answers, and is disconnected although it sends pings", () =>
-    Effect.gen(function* () {
-      const { layer, lines } = yield* captureLog
-      yield* Effect.gen(function* () {
+    withLog((lines) =>
+      Effect.gen(function* () {
         const { address, nextClient } = yield* startFloodingNode({ idleTimeout: 100 })
         const socket = yield* connectPaused(address)
         const flooded = yield* nextClient
@@ -114,14 +196,13 @@ describe("a client that does not read", () => {
         assert.strictEqual(flooded.capacity, "Later")
         // The listener holds 1 MiB (`maxUnsentBytes`). The rest is room for the operating system's buffers.
         assert.isBelow(flooded.answerCount * answerBytes, 24 * mebibyte)
-      }).pipe(Effect.provide(layer))
-    })
+      })
+    )
   )
 
   it.live("is disconnected long before the idle timeout if `maxTotalUnsentBytes` is used up", () =>
-    Effect.gen(function* () {
-      const { layer, lines } = yield* captureLog
-      yield* Effect.gen(function* () {
+    withLog((lines) =>
+      Effect.gen(function* () {
         // The listener checks its clients four times per `handshakeTimeout`, so every 100 ms. This client
         // gets two such periods, instead of the default idle timeout of 15 seconds.
         const { address } = yield* startFloodingNode({
@@ -130,8 +211,8 @@ describe("a client that does not read", () => {
         })
         yield* connectPaused(address)
         assert.match(yield* Queue.take(lines), /read none of its answers for 200 ms/)
-      }).pipe(Effect.provide(layer))
-    })
+      })
+    )
   )
 
   it.live("is sent further answers once it starts to read", () =>
@@ -144,14 +225,7 @@ describe("a client that does not read", () => {
       // Read 20 answers more than the node has sent so far.
       const answersBeforeReading = flooded.answerCount
       const wantedBytes = (answersBeforeReading + 20) * answerBytes
-      let readBytes = 0
-      yield* Effect.callback<void>((resume) => {
-        socket.on("data", (chunk) => {
-          readBytes += chunk.length
-          if (readBytes >= wantedBytes) resume(Effect.void)
-        })
-        socket.resume()
-      })
+      yield* readAtLeast(socket, wantedBytes)
       assert.isAbove(flooded.answerCount, answersBeforeReading)
     })
   )
@@ -175,43 +249,15 @@ describe("a client that resets its connection", () => {
   it.live("stops the node from producing the answers that it still owes", () =>
     Effect.gen(function* () {
       // The node owes the client 2,000 answers of 1 MiB, and sends them as fast as the listener allows.
-      const ended = yield* Deferred.make<void>()
-      const isWriting = yield* Deferred.make<void>()
-      const bytes = new Uint8Array(mebibyte)
-      const owedAnswers = 2000
-      let answerCount = 0
-      const address = yield* listen(
-        {},
-        {
-          ...clientService,
-          accept: ({ answer, capacity }) => {
-            const sendAnswers = () => {
-              while (answerCount < owedAnswers && capacity!() === "Now") {
-                answer({ _tag: "Done", id: answerCount, bytes })
-                answerCount += 1
-              }
-              // One answer fills `maxUnsentBytes`, so a second shows that the first has been written.
-              if (answerCount > 1) Deferred.doneUnsafe(isWriting, Effect.void)
-            }
-            queueMicrotask(sendAnswers)
-            return {
-              take: () => undefined,
-              resume: sendAnswers,
-              end: () => {
-                Deferred.doneUnsafe(ended, Effect.void)
-              }
-            }
-          }
-        }
-      )
+      const node = yield* startOwingNode({ owedAnswers: 2000 })
 
       // The client reads at first, and then dies.
-      const socket = yield* connectPaused(address)
+      const socket = yield* connectPaused(node.address)
       socket.resume()
-      yield* Deferred.await(isWriting)
+      yield* node.awaitFirstWrite
       socket.resetAndDestroy()
-      yield* Deferred.await(ended)
-      assert.isBelow(answerCount, 100, "no more than the operating system's buffers hold")
+      yield* node.awaitEnd
+      assert.isBelow(node.answerCount(), 100, "no more than the operating system's buffers hold")
     }).pipe(Effect.provide(LogCapture.make().layer))
   )
 })
@@ -222,22 +268,10 @@ describe("unread replies to commands", () => {
     () =>
       Effect.gen(function* () {
         // There is room for 16 large replies in all, and so for 2 per client.
-        const accepted = yield* Queue.unbounded<AcceptOptions>()
-        const drained = yield* Queue.unbounded<AcceptOptions>()
         const largeReply = new Uint8Array(128 * kibibyte)
-        const address = yield* listen(
-          { maxTotalUnsentBytes: 16 * largeReply.byteLength },
-          {
-            ...clientService,
-            accept: (client) => {
-              Queue.offerUnsafe(accepted, client)
-              const resume = () => {
-                Queue.offerUnsafe(drained, client)
-              }
-              return { take: () => undefined, resume, end: () => undefined }
-            }
-          }
-        )
+        const { accepted, address, drained } = yield* startPassiveNode({
+          maxTotalUnsentBytes: 16 * largeReply.byteLength
+        })
         const clientCount = 10
         const sockets = yield* Effect.replicateEffect(connectPaused(address), clientCount)
         const [modestClient, ...greedyClients] = yield* Effect.replicateEffect(
@@ -248,15 +282,7 @@ describe("unread replies to commands", () => {
         // Each of nine clients gets as many large replies as the listener admits. This code never yields, so
         // nothing is written meanwhile. The first eight clients use up the limit, and leave nothing for the
         // last.
-        const admittedCounts = greedyClients.map(({ admitReply, answer }) => {
-          let count = 0
-          // The bound only ends the loop if the listener never says no.
-          while (count < 100 && admitReply!(largeReply.byteLength)) {
-            answer({ _tag: "Done", id: count, bytes: largeReply })
-            count += 1
-          }
-          return count
-        })
+        const admittedCounts = greedyClients.map((client) => replyWhileAdmitted(client, largeReply))
         assert.deepStrictEqual(admittedCounts, [2, 2, 2, 2, 2, 2, 2, 2, 0])
 
         // A node asks with the size 0 before it encodes a reply. After one dropped reply, even that is
@@ -275,9 +301,8 @@ describe("unread replies to commands", () => {
 
 describe("clients that send incomplete requests", () => {
   it.live("the connection with the largest incomplete request is closed when the limit is reached", () =>
-    Effect.gen(function* () {
-      const { layer, lines } = yield* captureLog
-      yield* Effect.gen(function* () {
+    withLog((lines) =>
+      Effect.gen(function* () {
         // The listener raises a limit this low to the size of the largest request, which is about 1 MiB.
         const address = yield* Effect.provideService(listen({}), MaxUnfinishedBytes, 320 * kibibyte)
 
@@ -292,12 +317,9 @@ describe("clients that send incomplete requests", () => {
         larger.write(header)
         larger.write(new Uint8Array(768 * kibibyte))
 
-        yield* Effect.callback<void>((resume) => {
-          // A socket notices that it has been closed only if it reads.
-          larger.resume().once("close", () => resume(Effect.void))
-        })
+        yield* readUntilClosed(larger)
         assert.match(yield* Queue.take(lines), /clients need the memory that it holds/)
-      }).pipe(Effect.provide(layer))
-    })
+      })
+    )
   )
 })

@@ -37,15 +37,23 @@ const helloFields = {
   machineName
 }
 
-/** Each end's whole part of a correct handshake. */
-const clientHandshake = Buffer.concat([preamble, ClientHandshake.Hello.encode(helloFields)])
-const handshakeBytes = Buffer.concat([
+/** The client's whole part of a correct handshake. */
+const helloHandshake = Buffer.concat([preamble, ClientHandshake.Hello.encode(helloFields)])
+
+/** The node's whole part of a correct handshake. */
+const welcomeHandshake = Buffer.concat([
   preamble,
   ClientHandshake.Welcome.encode({ ...nodeHandshake, maxAnswerBytes: 1024 })
 ])
 
 /** The header of a frame that announces a body of `bodyBytes`, without that body. */
-const frameHeader = (type: number, bodyBytes: number): Uint8Array => {
+const frameHeader = ({
+  bodyBytes,
+  type
+}: {
+  readonly type: number
+  readonly bodyBytes: number
+}): Uint8Array => {
   const writer = new FrameWriter()
   writer.begin(type, bodyBytes)
   return writer.take()
@@ -120,6 +128,26 @@ const connect = (address: string, options: Omit<TcpClientTransport.Options, "tls
 const withLog = <A, E, R>(body: (lines: Queue.Queue<string>) => Effect.Effect<A, E, R>) =>
   Effect.flatMap(captureLog, ({ layer, lines }) => Effect.provide(body(lines), layer))
 
+/** Blocks the thread for this much real time, by waiting for a change that never comes. */
+const blockThread = (millis: number) => Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, millis)
+
+/** Starts a listener. `accepted` completes when its node gets a client, and `ended` when it loses one. */
+const listenAndWatch = Effect.gen(function* () {
+  const accepted = yield* Deferred.make<void>()
+  const ended = yield* Deferred.make<void>()
+  const accept: typeof clientService.accept = (options) => {
+    Deferred.doneUnsafe(accepted, Effect.void)
+    return {
+      ...clientService.accept(options),
+      end: () => {
+        Deferred.doneUnsafe(ended, Effect.void)
+      }
+    }
+  }
+  const address = yield* listen({}, { ...clientService, accept })
+  return { address, accepted, ended }
+})
+
 // --- the listener ---------------------------------------------------------------------------------------
 
 /** Something that connects to the listener, what it sends, and the warning that the listener must log. */
@@ -143,12 +171,14 @@ const misbehaviors: ReadonlyArray<Misbehavior> = [
   },
   {
     who: "a client that sends a ping before its hello",
-    sends: Buffer.concat([preamble, frameHeader(frameTypes.Ping, 0)]),
+    sends: Buffer.concat([preamble, frameHeader({ type: frameTypes.Ping, bodyBytes: 0 })]),
+    // 99 is the type of `Ping`.
     warning: /Closed.*a frame of type 99 during the handshake/
   },
   {
     who: "a client that sends requests before its hello",
-    sends: Buffer.concat([preamble, frameHeader(frameTypes.Requests, 0)]),
+    sends: Buffer.concat([preamble, frameHeader({ type: frameTypes.Requests, bodyBytes: 0 })]),
+    // 101 is the type of `Requests`.
     warning: /Closed.*a frame of type 101 during the handshake/
   },
   {
@@ -158,7 +188,10 @@ const misbehaviors: ReadonlyArray<Misbehavior> = [
   },
   {
     who: "a client that announces an oversized frame",
-    sends: Buffer.concat([clientHandshake, frameHeader(frameTypes.Requests, 200_000_000)]),
+    sends: Buffer.concat([
+      helloHandshake,
+      frameHeader({ type: frameTypes.Requests, bodyBytes: 200_000_000 })
+    ]),
     // The limit is the node's `maxCommandBytes` of 1 MiB, plus 1 KiB for headers.
     warning: /Closed.*a frame of 200000000 bytes; at most 1049600 are accepted/
   },
@@ -166,14 +199,14 @@ const misbehaviors: ReadonlyArray<Misbehavior> = [
     who: "a client that sends damaged requests",
     // The first four bytes of the body should be the checksum of the rest.
     sends: Buffer.concat([
-      clientHandshake,
+      helloHandshake,
       frame(frameTypes.Requests, Uint8Array.of(0, 0, 0, 0, 0, 0, 0xf0, 0x3f))
     ]),
     warning: /Closed.*bad checksum/
   },
   {
     who: "a client that sends a frame of an unknown type",
-    sends: Buffer.concat([clientHandshake, frameHeader(200, 0)]),
+    sends: Buffer.concat([helloHandshake, frameHeader({ type: 200, bodyBytes: 0 })]),
     warning: /Closed.*a frame of unknown type 200/
   },
   {
@@ -247,7 +280,7 @@ describe("a node's listener for clients", () => {
       Effect.gen(function* () {
         const address = yield* listen({ handshakeTimeout: 40 })
         yield* sendAndAwaitClose(address, "")
-        // This waits for a line that matches.
+        // `awaitLogLine` waits for a line that matches, so the test times out without one.
         yield* awaitLogLine(lines, /did not complete the handshake in 40 ms/)
       })
     )
@@ -257,7 +290,7 @@ describe("a node's listener for clients", () => {
     withLog((lines) =>
       Effect.gen(function* () {
         const address = yield* listen({ idleTimeout: 40 })
-        yield* sendAndAwaitClose(address, clientHandshake)
+        yield* sendAndAwaitClose(address, helloHandshake)
         yield* awaitLogLine(lines, /nothing was received for/)
       })
     )
@@ -275,21 +308,10 @@ describe("a node's listener for clients", () => {
   it.live("logs no warning when a client resets its connection after the handshake", () =>
     withLog((lines) =>
       Effect.gen(function* () {
-        const accepted = yield* Deferred.make<void>()
-        const ended = yield* Deferred.make<void>()
-        const accept: typeof clientService.accept = (options) => {
-          Deferred.doneUnsafe(accepted, Effect.void)
-          return {
-            ...clientService.accept(options),
-            end: () => {
-              Deferred.doneUnsafe(ended, Effect.void)
-            }
-          }
-        }
-        const address = yield* listen({}, { ...clientService, accept })
+        const { accepted, address, ended } = yield* listenAndWatch
 
         const socket = Net.connect({ host: "127.0.0.1", port: portOf(address) })
-        socket.write(clientHandshake)
+        socket.write(helloHandshake)
         yield* Deferred.await(accepted)
         socket.resetAndDestroy()
         yield* Deferred.await(ended)
@@ -308,7 +330,7 @@ describe("a node's listener for clients", () => {
       let handshakeCount = 0
       const handshake = () => {
         handshakeCount += 1
-        Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 3)
+        blockThread(3)
         return nodeHandshake
       }
       const address = yield* listen({}, { ...clientService, handshake })
@@ -369,7 +391,7 @@ describe("a client", () => {
   it.live("gives up on a node that falls silent, although the connection is still open", () =>
     Effect.gen(function* () {
       // Like a suspended process, this node answers no pings.
-      const address = yield* serveRaw(({ socket }) => socket.write(handshakeBytes))
+      const address = yield* serveRaw(({ socket }) => socket.write(welcomeHandshake))
       const { lost } = yield* connect(address, { keepAliveInterval: 10, idleTimeout: 40 })
       assert.match(yield* lost, /^silent: nothing was received/)
     })
@@ -389,7 +411,9 @@ describe("a client", () => {
     Effect.gen(function* () {
       // Read as a frame's header, these bytes announce a body of about 2 GB.
       const garbage = Buffer.alloc(64, 0x7f)
-      const address = yield* serveRaw(({ socket }) => socket.write(Buffer.concat([handshakeBytes, garbage])))
+      const address = yield* serveRaw(({ socket }) =>
+        socket.write(Buffer.concat([welcomeHandshake, garbage]))
+      )
       const { lost } = yield* connect(address)
       assert.match(yield* lost, /^closed: it sent a frame of/)
     })

@@ -41,17 +41,20 @@ interface Node {
   readonly stop: Effect.Effect<void>
 }
 
-/**
- * Starts a cluster in this process. Whenever a node receives a subscription, its id is added to
- * `subscribedAt`.
- */
-const startCluster = Effect.fnUntraced(function* (size: number, subscribedAt: Array<string> = []) {
+/** Starts a cluster in this process. `subscribedAt` gets a node's id whenever it receives a subscription. */
+const startCluster = Effect.fnUntraced(function* ({ size }: { readonly size: number }) {
+  const subscribedAt: Array<string> = []
   const transport = yield* MemoryTransport.make
   const names = Array.from({ length: size }, (_, index) => `n${index + 1}`)
   const members = Object.fromEntries(names.map((name) => [name, name]))
-  return yield* Effect.forEach(names, (nodeId) => startNode(nodeId, members, transport, subscribedAt), {
-    concurrency: "unbounded"
-  })
+  const nodes = yield* Effect.forEach(
+    names,
+    (nodeId) => startNode(nodeId, members, transport, subscribedAt),
+    {
+      concurrency: "unbounded"
+    }
+  )
+  return { nodes, subscribedAt }
 })
 
 /** Starts a node and its listener for clients in a scope of their own, which `stop` closes. */
@@ -106,10 +109,30 @@ const connect = (nodes: ReadonlyArray<Node>) =>
   )
 
 /**
+ * Subscribes to the feed in the fiber `reading`. Each text is added to the list `seen`, and to the queue
+ * `arrived`. Whenever the client subscribes again, it asks for the first item that it has not seen.
+ */
+const followFeed = Effect.fnUntraced(function* ({ channel }: Effect.Success<ReturnType<typeof connect>>) {
+  const seen: Array<string> = []
+  const arrived = yield* Queue.unbounded<string>()
+  const reading = yield* channel.subscribe({ request: () => Feed.requestFrom(seen.length) }).pipe(
+    Stream.runForEach((item) =>
+      Effect.sync(() => {
+        const text = Feed.textOf(item)
+        seen.push(text)
+        Queue.offerUnsafe(arrived, text)
+      })
+    ),
+    Effect.forkScoped
+  )
+  return { seen, arrived, reading }
+})
+
+/**
  * Connects a raw socket that opens `count` subscriptions to the whole feed, and then reads nothing. Their
  * _credit_, the number of bytes that the client says it will accept, is too large to hold the node back.
  */
-const subscribeWithoutReading = (address: string, count: number) =>
+const subscribeWithoutReading = (address: string, { count }: { readonly count: number }) =>
   Effect.acquireRelease(
     Effect.sync(() => {
       const socket = Net.connect({ host: "127.0.0.1", port: portOf(address) })
@@ -140,30 +163,51 @@ const subscribeWithoutReading = (address: string, count: number) =>
     (socket) => Effect.sync(() => socket.destroy())
   )
 
+/**
+ * Connects a real client transport to a real listener with a fake node. The test sends in that node's place,
+ * with `answer`. The queue `received` gets the answers, and the reason as a string if the connection is
+ * lost.
+ */
+const connectToFakeNode = Effect.fnUntraced(function* (listenerOptions: { readonly idleTimeout: number }) {
+  const clients = yield* Queue.unbounded<AcceptOptions>()
+  const endpoint = yield* listen(listenerOptions, {
+    ...clientService,
+    accept: (options) => {
+      Queue.offerUnsafe(clients, options)
+      return { take: () => undefined, resume: () => undefined, end: () => undefined }
+    }
+  })
+
+  const received = yield* Queue.unbounded<ClientAnswer | string>()
+  const transport = yield* makePlainTransport()
+  yield* transport.connect({
+    endpoint,
+    clusterName: nodeHandshake.clusterName,
+    clusterId: null,
+    groupId: defaultGroup,
+    machineName,
+    handler: {
+      onAnswers: (answers) => {
+        Queue.offerAllUnsafe(received, answers)
+      },
+      onLost: (detail) => {
+        Queue.offerUnsafe(received, detail)
+      }
+    }
+  })
+  const { answer } = yield* Queue.take(clients)
+  return { answer, received }
+})
+
 describe("subscriptions over TCP", () => {
   it.live(
     "each item arrives once and in order, although the node that serves the subscription is stopped twice",
     () =>
       Effect.gen(function* () {
-        const subscribedAt: Array<string> = []
-        const nodes = yield* startCluster(5, subscribedAt)
+        // Five nodes keep a majority when two have stopped.
+        const { nodes, subscribedAt } = yield* startCluster({ size: 5 })
         const client = yield* connect(nodes)
-
-        // Subscribe. Whenever the client subscribes again, it asks for the first item that it has not seen.
-        const seen: Array<string> = []
-        const arrived = yield* Queue.unbounded<string>()
-        const reading = yield* client.channel
-          .subscribe({ request: () => Feed.requestFrom(seen.length) })
-          .pipe(
-            Stream.runForEach((item) =>
-              Effect.sync(() => {
-                const text = Feed.textOf(item)
-                seen.push(text)
-                Queue.offerUnsafe(arrived, text)
-              })
-            ),
-            Effect.forkScoped
-          )
+        const { arrived, reading, seen } = yield* followFeed(client)
 
         // Append the items, and twice on the way stop the node at which the client has last subscribed.
         const itemCount = 200
@@ -191,7 +235,7 @@ describe("subscriptions over TCP", () => {
 
   it.live("the node produces only a fraction of the items for a client that reads nothing", () =>
     Effect.gen(function* () {
-      const nodes = yield* startCluster(1)
+      const { nodes } = yield* startCluster({ size: 1 })
       const client = yield* connect(nodes)
 
       // Fill the feed with 5 MB. `takenBytes` counts what the node takes from it for all subscriptions.
@@ -201,7 +245,7 @@ describe("subscriptions over TCP", () => {
       Feed.counts.takenBytes = 0
 
       // One client asks for the feed 20 times, which is 100 MB, and reads none of it.
-      yield* subscribeWithoutReading(nodes[0]!.address, 20)
+      yield* subscribeWithoutReading(nodes[0]!.address, { count: 20 })
 
       // Meanwhile, a healthy client reads the feed 8 times. Connections take turns, so the node has had the
       // opportunity to produce as much for the other client.
@@ -222,42 +266,14 @@ describe("subscriptions over TCP", () => {
   // items show it that the node is alive.
   it.effect("a client that only receives items stays connected beyond the listener's idle timeout", () =>
     Effect.gen(function* () {
-      const clients = yield* Queue.unbounded<AcceptOptions>()
-      const endpoint = yield* listen(
-        { idleTimeout: 10_000 },
-        {
-          ...clientService,
-          accept: (options) => {
-            Queue.offerUnsafe(clients, options)
-            return { take: () => undefined, resume: () => undefined, end: () => undefined }
-          }
-        }
-      )
-
-      // This queue gets the answers, and the reason as a string if the connection is lost.
-      const received = yield* Queue.unbounded<ClientAnswer | string>()
-      const transport = yield* makePlainTransport()
-      yield* transport.connect({
-        endpoint,
-        clusterName: nodeHandshake.clusterName,
-        clusterId: null,
-        groupId: defaultGroup,
-        machineName,
-        handler: {
-          onAnswers: (answers) => {
-            Queue.offerAllUnsafe(received, answers)
-          },
-          onLost: (detail) => {
-            Queue.offerUnsafe(received, detail)
-          }
-        }
-      })
+      const { answer, received } = yield* connectToFakeNode({ idleTimeout: 10_000 })
 
       // Send items for 40 seconds, which is four idle timeouts. They come more often than the client's
       // `keepAliveInterval` of 500 ms, so it never pings for lack of news from the node.
-      const { answer } = yield* Queue.take(clients)
-      for (let id = 0; id < 100; id++) {
-        yield* TestClock.adjust(400)
+      const itemCount = 100
+      const itemIntervalMillis = 400
+      for (let id = 0; id < itemCount; id++) {
+        yield* TestClock.adjust(itemIntervalMillis)
         answer({ _tag: "Item", id, bytes: new Uint8Array(1) })
         const next = yield* Queue.take(received)
         assert.strictEqual(typeof next === "string" ? next : next.id, id)

@@ -80,25 +80,31 @@ const defaults = {
   maxUnsentBytes: 1024 * 1024
 }
 
+interface EndOptions {
+  readonly settings?: Partial<LinkConnection.Settings>
+  /** The pipes that the end reads from and writes to. By default, each is a new one. */
+  readonly incoming?: Pipe
+  readonly outgoing?: Pipe
+  readonly hasChecksums?: boolean
+}
+
 /**
- * Runs one end, which reads from `incoming` and writes to `outgoing`. In the result:
+ * Runs one end of a connection. The result has its two pipes, and:
  *
  * - `fiber` fails with the reason when the connection ends.
  * - `received` collects the peer's messages and _introductions_ (`About`), in which a node describes itself.
  * - `progressReports` counts how often the end has reported that more of a long message has arrived.
- * - `send(n)` queues `numberedMessage(n)`, and returns `false` if it is dropped. A second argument overrides
- *   the size that counts against `maxUnsentBytes`.
+ * - `send(n)` queues `numberedMessage(n)`, and returns `false` if it is dropped. The option `byteLength`
+ *   overrides the size that counts against `maxUnsentBytes`.
  */
-const openEnd = Effect.fnUntraced(function* (
-  incoming: Pipe,
-  outgoing: Pipe,
-  settings: Partial<LinkConnection.Settings> & { readonly hasChecksums?: boolean } = {}
-) {
+const openEnd = Effect.fnUntraced(function* (options: EndOptions = {}) {
+  const incoming = options.incoming ?? (yield* makePipe)
+  const outgoing = options.outgoing ?? (yield* makePipe)
   const received: Array<RaftMessage | About> = []
   const progressReports = { count: 0 }
-  const connection = yield* LinkConnection.make(connectionOver(incoming, outgoing, settings.hasChecksums), {
+  const connection = yield* LinkConnection.make(connectionOver(incoming, outgoing, options.hasChecksums), {
     ...defaults,
-    ...settings
+    ...options.settings
   })
   const fiber = yield* connection
     .run({
@@ -109,40 +115,25 @@ const openEnd = Effect.fnUntraced(function* (
       onIntroduced: (about) => received.push(about)
     })
     .pipe(Effect.forkScoped({ startImmediately: true }))
-  const send = (round: number, byteLength = MessageFrame.encodedBytes(numberedMessage(round))) =>
+  const send = (round: number, { byteLength = MessageFrame.encodedBytes(numberedMessage(round)) } = {}) =>
     connection.send({ message: numberedMessage(round), byteLength })
-  return { send, introduce: connection.introduce, fiber, received, progressReports }
+  return { incoming, outgoing, send, introduce: connection.introduce, fiber, received, progressReports }
 })
+
+type End = Effect.Success<ReturnType<typeof openEnd>>
+
+/** Waits until the connection has ended, and returns the reason. */
+const awaitLoss = <A, E>(fiber: Fiber.Fiber<A, E>) => Effect.flip(Fiber.join(fiber))
 
 /** The bytes of one write that holds the messages with these numbers. */
 const framesOf = (...rounds: ReadonlyArray<number>) =>
   Uint8Array.from(Buffer.concat(rounds.map((round) => frameOf(numberedMessage(round)))))
 
-describe("a connection between two nodes", () => {
-  it.effect("reports progress for each 32 KiB of a long message that arrives, and none for short ones", () =>
+describe("an idle connection", () => {
+  it.effect("stays open as long as both ends run", () =>
     Effect.gen(function* () {
-      const incoming = yield* makePipe
-      const { received, progressReports } = yield* openEnd(incoming, yield* makePipe)
-      const { term } = numberedMessage(1)
-      const frames = [100_000, 30_000, 30_000, 70_000].map((size) =>
-        frameOf({ _tag: "ApplicationMessage", term, payload: new Uint8Array(size) })
-      )
-      const bytes = Buffer.concat(frames)
-      const packetBytes = 1400
-      for (let offset = 0; offset < bytes.byteLength; offset += packetBytes)
-        yield* Queue.offer(incoming.unread, bytes.subarray(offset, offset + packetBytes))
-      yield* Effect.repeat(Effect.yieldNow, { until: () => received.length === frames.length })
-      // 32 KiB fit three times into the first message, twice into the last, and not at all into the others.
-      assert.strictEqual(progressReports.count, 3 + 2)
-    })
-  )
-
-  it.effect("stays open while idle, as long as both ends run", () =>
-    Effect.gen(function* () {
-      const toOther = yield* makePipe
-      const toOne = yield* makePipe
-      const one = yield* openEnd(toOne, toOther)
-      const other = yield* openEnd(toOther, toOne)
+      const one = yield* openEnd()
+      const other = yield* openEnd({ incoming: one.outgoing, outgoing: one.incoming })
       yield* TestClock.adjust(`${scaled(60)} minutes`)
       one.send(1)
       yield* TestClock.adjust(1)
@@ -154,11 +145,11 @@ describe("a connection between two nodes", () => {
 
   it.effect("ends when nothing was received for the idle timeout, and gives that as the reason", () =>
     Effect.gen(function* () {
-      const { fiber } = yield* openEnd(yield* makePipe, yield* makePipe)
+      const { fiber } = yield* openEnd()
       yield* TestClock.adjust(defaults.idleTimeoutMillis - 1)
       assert.isUndefined(fiber.pollUnsafe())
       yield* TestClock.adjust(1)
-      const lost = yield* Effect.flip(Fiber.join(fiber))
+      const lost = yield* awaitLoss(fiber)
       assert.strictEqual(lost.message, "nothing was received for 5000 ms")
     })
   )
@@ -170,7 +161,7 @@ describe("a connection between two nodes", () => {
       const keepAliveCounts = () => pipes.map(({ written }) => written.length)
       // Open connections at 0, 300 and 600 ms. The clock is then at 900 ms.
       for (const outgoing of pipes) {
-        yield* openEnd(yield* makePipe, outgoing)
+        yield* openEnd({ outgoing })
         yield* TestClock.adjust(300)
       }
 
@@ -188,11 +179,12 @@ describe("a connection between two nodes", () => {
       assert.deepStrictEqual(keepAliveCounts(), [2, 2, 1])
     })
   )
+})
 
+describe("a connection that sends", () => {
   it.effect("sends the messages that are queued in one tick of the event loop in one write", () =>
     Effect.gen(function* () {
-      const outgoing = yield* makePipe
-      const { send } = yield* openEnd(yield* makePipe, outgoing)
+      const { outgoing, send } = yield* openEnd()
       const rounds = Array.from({ length: 100 }, (_, round) => round)
       for (const round of rounds) send(round)
       assert.strictEqual(outgoing.written.length, 0, "nothing is written inside `send`")
@@ -202,8 +194,7 @@ describe("a connection between two nodes", () => {
 
   it.effect("holds messages back while a write is blocked, and sends them together afterwards", () =>
     Effect.gen(function* () {
-      const outgoing = yield* makePipe
-      const { send } = yield* openEnd(yield* makePipe, outgoing)
+      const { outgoing, send } = yield* openEnd()
       yield* outgoing.writable.close
       for (const round of [1, 2, 3]) {
         send(round)
@@ -218,50 +209,59 @@ describe("a connection between two nodes", () => {
 
   it.effect("drops a message that would exceed the queue's limits, unless the queue is empty", () =>
     Effect.gen(function* () {
-      const outgoing = yield* makePipe
-      const { send } = yield* openEnd(yield* makePipe, outgoing, {
-        maxUnsentMessages: 3,
-        maxUnsentBytes: 100
-      })
+      const { outgoing, send } = yield* openEnd({ settings: { maxUnsentMessages: 3, maxUnsentBytes: 100 } })
       // Nothing is written until this test yields, so the accepted messages fill the queue.
-      assert.isTrue(send(1, 32))
-      assert.isTrue(send(2, 32))
-      assert.isFalse(send(3, 40), "too many bytes")
-      assert.isTrue(send(4, 32))
-      assert.isFalse(send(5, 1), "too many messages")
+      assert.isTrue(send(1, { byteLength: 32 }))
+      assert.isTrue(send(2, { byteLength: 32 }))
+      assert.isFalse(send(3, { byteLength: 40 }), "too many bytes")
+      assert.isTrue(send(4, { byteLength: 32 }))
+      assert.isFalse(send(5, { byteLength: 1 }), "too many messages")
       assert.deepStrictEqual(yield* Queue.take(outgoing.unread), framesOf(1, 2, 4))
 
       // The queue is empty again, so it takes even a message that exceeds `maxUnsentBytes` by itself.
-      assert.isTrue(send(6, 1000))
+      assert.isTrue(send(6, { byteLength: 1000 }))
     })
   )
 
   it.effect("ends when the peer sends pings and reads no pongs", () =>
     Effect.gen(function* () {
-      const outgoing = yield* makePipe
-      const incoming = yield* makePipe
-      const { fiber } = yield* openEnd(incoming, outgoing)
+      const { fiber, incoming, outgoing } = yield* openEnd()
       yield* outgoing.writable.close
       // At most 1024 pongs may wait to be written.
       yield* Queue.offerAll(
         incoming.unread,
         Array.from({ length: 3000 }, () => ping)
       )
-      assert.strictEqual(
-        (yield* Effect.flip(Fiber.join(fiber))).message,
-        "the peer is not reading what this node sends"
+      assert.strictEqual((yield* awaitLoss(fiber)).message, "the peer is not reading what this node sends")
+    })
+  )
+})
+
+describe("a connection that receives", () => {
+  it.effect("reports progress for each 32 KiB of a long message that arrives, and none for short ones", () =>
+    Effect.gen(function* () {
+      const { incoming, received, progressReports } = yield* openEnd()
+      const { term } = numberedMessage(1)
+      const frames = [100_000, 30_000, 30_000, 70_000].map((size) =>
+        frameOf({ _tag: "ApplicationMessage", term, payload: new Uint8Array(size) })
       )
+      const bytes = Buffer.concat(frames)
+      const packetBytes = 1400
+      for (let offset = 0; offset < bytes.byteLength; offset += packetBytes)
+        yield* Queue.offer(incoming.unread, bytes.subarray(offset, offset + packetBytes))
+      yield* Effect.repeat(Effect.yieldNow, { until: () => received.length === frames.length })
+      // 32 KiB fit three times into the first message, twice into the last, and not at all into the others.
+      assert.strictEqual(progressReports.count, 3 + 2)
     })
   )
 
   it.effect("ends when the peer sends an invalid message, and delivers nothing after it", () =>
     Effect.gen(function* () {
-      const incoming = yield* makePipe
-      const { fiber, received, send } = yield* openEnd(incoming, yield* makePipe)
+      const { incoming, fiber, received, send } = yield* openEnd()
       // A header with a body length of 0 and the type 99, which does not exist.
       const invalidFrame = Uint8Array.of(0, 0, 0, 0, 99, 0, 0, 0)
       yield* Queue.offerAll(incoming.unread, [framesOf(1), invalidFrame, framesOf(1)])
-      const lost = yield* Effect.flip(Fiber.join(fiber))
+      const lost = yield* awaitLoss(fiber)
       assert.include(lost.message, "unknown type 99")
       assert.deepStrictEqual(received, [numberedMessage(1)])
       assert.isFalse(send(2))
@@ -274,21 +274,23 @@ describe("a connection with checksums", () => {
   const about = { attributes: { http: "h" }, introduction: "i" }
 
   /** Opens an end at which `bytes` have arrived. */
-  const receive = Effect.fnUntraced(function* (bytes: Uint8Array, hasChecksums: boolean = true) {
+  const receive = Effect.fnUntraced(function* (
+    bytes: Uint8Array,
+    { hasChecksums = true }: Pick<EndOptions, "hasChecksums"> = {}
+  ) {
     const incoming = yield* makePipe
     yield* Queue.offer(incoming.unread, bytes)
-    return yield* openEnd(incoming, yield* makePipe, { hasChecksums })
+    return yield* openEnd({ incoming, hasChecksums })
   })
 
-  /**
-   * Returns the frame that an end writes for `sent`, which must be `numberedMessage(1)` or an introduction.
-   */
-  const encode = Effect.fnUntraced(function* (sent: RaftMessage | About, hasChecksums: boolean = true) {
-    const outgoing = yield* makePipe
-    const end = yield* openEnd(yield* makePipe, outgoing, { hasChecksums })
-    if ("_tag" in sent) end.send(1)
-    else end.introduce(sent)
-    return yield* Queue.take(outgoing.unread)
+  /** Returns the frame that an end sends when `write` is done to it. */
+  const encode = Effect.fnUntraced(function* (
+    write: (end: End) => void,
+    { hasChecksums = true }: Pick<EndOptions, "hasChecksums"> = {}
+  ) {
+    const end = yield* openEnd({ hasChecksums })
+    write(end)
+    return yield* Queue.take(end.outgoing.unread)
   })
 
   const withFlippedBit = (bytes: Uint8Array, bit: number): Uint8Array => {
@@ -298,8 +300,8 @@ describe("a connection with checksums", () => {
   }
 
   const framesWithBody = [
-    { kind: "a message", sent: numberedMessage(1) },
-    { kind: "an introduction", sent: about }
+    { kind: "a message", sent: numberedMessage(1), write: (end: End) => end.send(1) },
+    { kind: "an introduction", sent: about, write: (end: End) => end.introduce(about) }
   ]
 
   it("keeps the format of its frames, which other releases read", () => {
@@ -314,13 +316,13 @@ describe("a connection with checksums", () => {
   // The clock stands still, so a flipped length that made the reader wait would hang this test.
   it.effect.each(framesWithBody)(
     "ends at once and delivers nothing, whichever bit of $kind is flipped",
-    ({ sent }) =>
+    ({ sent, write }) =>
       Effect.gen(function* () {
-        const frame = yield* encode(sent)
+        const frame = yield* encode(write)
         assert.deepStrictEqual((yield* receive(frame)).received, [sent])
         for (let bit = 0; bit < frame.byteLength * 8; bit++) {
           const { fiber, received } = yield* receive(withFlippedBit(frame, bit))
-          assert.include((yield* Effect.flip(Fiber.join(fiber))).message, "a bad checksum")
+          assert.include((yield* awaitLoss(fiber)).message, "a bad checksum")
           assert.isEmpty(received)
         }
       })
@@ -328,12 +330,12 @@ describe("a connection with checksums", () => {
 
   it.effect.each(framesWithBody)(
     "ends on receiving $kind if only one of the two ends uses checksums",
-    ({ sent }) =>
+    ({ write }) =>
       Effect.gen(function* () {
         for (const senderHasChecksums of [false, true]) {
-          const frame = yield* encode(sent, senderHasChecksums)
-          const { fiber, received } = yield* receive(frame, !senderHasChecksums)
-          assert.isTrue((yield* Effect.flip(Fiber.join(fiber))).isMalformed)
+          const frame = yield* encode(write, { hasChecksums: senderHasChecksums })
+          const { fiber, received } = yield* receive(frame, { hasChecksums: !senderHasChecksums })
+          assert.isTrue((yield* awaitLoss(fiber)).isMalformed)
           assert.isEmpty(received)
         }
       })

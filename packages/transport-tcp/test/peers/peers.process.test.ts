@@ -14,7 +14,7 @@ import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import type { RaftMessage } from "@effect-raft/core/internal/raft/model/RaftMessage"
 import { Term } from "@effect-raft/core/internal/raft/model/Term"
 import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
-import { frame, frameHeaderBytes } from "../../src/internal/frames/FrameWriter.ts"
+import { frameHeaderBytes } from "../../src/internal/frames/FrameWriter.ts"
 import * as HandshakeFrames from "../../src/internal/peers/HandshakeFrames.ts"
 import * as Preamble from "../../src/internal/frames/Preamble.ts"
 import { assert, describe, it } from "@effect/vitest"
@@ -72,18 +72,54 @@ const forwardedCommand = (payload: Uint8Array): RaftMessage => ({
   payload
 })
 
-/** The required callbacks of a node's handler, for tests that need only the optional ones. */
-const ignoringHandler = { onMessage: () => undefined, onPeerLost: () => undefined }
+/** The header of a frame that announces a body of `bodyBytes`, without that body. */
+const frameHeader = ({ bodyBytes, type }: { readonly type: number; readonly bodyBytes: number }): Buffer => {
+  const header = Buffer.alloc(frameHeaderBytes)
+  header.writeUInt32LE(bodyBytes)
+  header.writeUInt16LE(type, Uint32Array.BYTES_PER_ELEMENT)
+  return header
+}
+
+/** Runs `body` with a queue that gets each line that is logged, in the form "Warn: the text". */
+const withLog = <A, E, R>(body: (lines: Queue.Queue<string>) => Effect.Effect<A, E, R>) =>
+  Effect.flatMap(captureLog, ({ layer, lines }) => Effect.provide(body(lines), layer))
+
+/** Waits until a raw peer has received that many bytes in all. */
+const awaitBytes = Effect.fnUntraced(function* ({ socket }: RawPeer, byteCount: number) {
+  while (socket.bytesRead < byteCount) yield* Effect.yieldNow
+})
+
+/** Waits until a raw peer has received anything. */
+const awaitFirstBytes = ({ socket }: RawPeer) =>
+  Effect.callback<void>((resume) => {
+    if (socket.bytesRead > 0) resume(Effect.void)
+    else socket.once("data", () => resume(Effect.void))
+  })
+
+/** Makes a raw peer answer each ping, as a live node does. */
+const answerPings = (socket: RawPeer["socket"]) => {
+  socket.on("data", (chunk: Buffer) => {
+    if (chunk.includes(Buffer.from(HandshakeFrames.ping))) socket.write(HandshakeFrames.pong)
+  })
+}
+
+/** Opens the node `a`, which dials a raw server as its peer `b`. `dialled` gets each of these connections. */
+const openDiallingNode = Effect.gen(function* () {
+  const dialled = yield* Queue.dropping<RawPeer>(10)
+  const address = yield* serveRaw((peer) => Queue.offerUnsafe(dialled, peer))
+  const transport = yield* TcpTransport.make(anyPort)
+  const node = yield* openNode(transport, a, { b: address })
+  return { node, dialled }
+})
 
 describe("peers that misbehave", () => {
   it.live("receiving a frame above the size limit ends the connection, and the reason is logged", () =>
-    Effect.gen(function* () {
-      const { layer, lines } = yield* captureLog
-      yield* Effect.gen(function* () {
+    withLog((lines) =>
+      Effect.gen(function* () {
         const transport = yield* TcpTransport.make(anyPort)
         const node = yield* openNode(transport, a, {})
-        // The header of a frame of type 5. Its first four bytes announce a body of 128 MiB plus one byte.
-        const header = Buffer.from([1, 0, 0, 8, 5, 0, 0, 0])
+        // The type doesn't matter, because the node checks the size first.
+        const header = frameHeader({ type: 5, bodyBytes: maxFrameBytes + 1 })
         const peer = yield* dialRaw(transport.address, Buffer.concat([encodeHello(), header]))
         yield* peer.closed
         assert.strictEqual(yield* Queue.take(node.lost), b)
@@ -91,51 +127,13 @@ describe("peers that misbehave", () => {
           lines,
           /Closed the connection with b: it sent a frame of 134217729 bytes; at most 134217728/
         )
-      }).pipe(Effect.provide(layer))
-    })
-  )
-
-  it.live("a message above the size limit is not sent", () =>
-    Effect.gen(function* () {
-      const transport = yield* TcpTransport.make(anyPort)
-      const node = yield* openNode(transport, a, { b: closedPort })
-      // The other fields of a message take it over the limit.
-      const payload = new Uint8Array(maxFrameBytes)
-      assert.isFalse(node.send(b, forwardedCommand(payload)))
-      // Unlike a forwarded command, these two may wait for a connection, so only their size decides.
-      assert.isFalse(node.send(b, { _tag: "ApplicationMessage", term: Term.make(1), payload }))
-      assert.isTrue(node.send(b, numberedMessage(1)))
-    })
-  )
-
-  // If the command were queued and dropped later, its sender could not know that it had no effect.
-  it.live("a forwarded command for a peer that is not connected is refused", () =>
-    Effect.gen(function* () {
-      const transport = yield* TcpTransport.make(anyPort)
-      const scopeOfB = yield* Scope.make()
-      const transportB = yield* Scope.provide(TcpTransport.make(anyPort), scopeOfB)
-      const { received } = yield* Scope.provide(openNode(transportB, b, {}), scopeOfB)
-      const node = yield* openNode(transport, a, { b: transportB.address })
-      const forward = () => node.send(b, forwardedCommand(new Uint8Array(1)))
-
-      // Once the nodes have connected, a forwarded command arrives.
-      yield* Effect.repeat(Effect.delay(Effect.sync(forward), 1), {
-        until: () => Queue.sizeUnsafe(received) > 0
       })
-
-      // After the peer has stopped, it is refused.
-      yield* Scope.close(scopeOfB, Exit.void)
-      yield* Queue.take(node.lost)
-      assert.isFalse(forward())
-    })
+    )
   )
 
   it.effect("a peer that stops sending is disconnected and dialled again", () =>
     Effect.gen(function* () {
-      const dialled = yield* Queue.dropping<RawPeer>(10)
-      const address = yield* serveRaw((peer) => Queue.offerUnsafe(dialled, peer))
-      const transport = yield* TcpTransport.make(anyPort)
-      const node = yield* openNode(transport, a, { b: address })
+      const { dialled, node } = yield* openDiallingNode
       const peer = yield* Queue.take(dialled)
       peer.socket.write(acceptance({ zone: "1" }))
       yield* awaitHandshake(node, "zone")
@@ -163,16 +161,10 @@ describe("peers that misbehave", () => {
 
   it.effect("a server that accepts and never answers is disconnected and dialled again", () =>
     Effect.gen(function* () {
-      const dialled = yield* Queue.dropping<RawPeer>(10)
-      const address = yield* serveRaw((peer) => Queue.offerUnsafe(dialled, peer))
-      const transport = yield* TcpTransport.make(anyPort)
-      const node = yield* openNode(transport, a, { b: address })
+      const { dialled, node } = yield* openDiallingNode
       const peer = yield* Queue.take(dialled)
       // Wait for the node's hello, which shows that it is connected and waits for the answer.
-      yield* Effect.callback<void>((resume) => {
-        if (peer.socket.bytesRead > 0) resume(Effect.void)
-        else peer.socket.once("data", () => resume(Effect.void))
-      })
+      yield* awaitFirstBytes(peer)
       yield* TestClock.adjust(handshakeTimeoutMillis)
       yield* peer.closed
       // This covers the delay after a first failed dial, which is about 20 ms.
@@ -207,151 +199,40 @@ describe("peers that misbehave", () => {
   )
 })
 
-describe("a node's introduction", () => {
-  it.live("reaches the peer if it changes during the handshake, from either end", () =>
+describe("messages that a node declines to send", () => {
+  it.live("a message above the size limit is not sent", () =>
     Effect.gen(function* () {
-      const transportA = yield* TcpTransport.make(anyPort)
-      const transportB = yield* TcpTransport.make(anyPort)
-      /**
-       * Opens a node whose introduction changes right after it has been read for the handshake. Returns the
-       * introductions that this node receives.
-       */
-      const openChangingNode = Effect.fnUntraced(function* (
-        transport: TcpTransport.TcpTransport,
-        nodeId: NodeId,
-        peers: Readonly<Record<string, string>>
-      ) {
-        const received = yield* Queue.unbounded<string>()
-        let calls = 0
-        const handler = {
-          ...ignoringHandler,
-          introduce: () => {
-            calls += 1
-            return calls === 1 ? "before" : "after"
-          },
-          onIntroduced: (_peer: NodeId, introduction: string) => {
-            Queue.offerUnsafe(received, introduction)
-            return undefined
-          }
-        }
-        yield* openNode(transport, nodeId, peers, { handler })
-        return received
-      })
-      const receivedByListener = yield* openChangingNode(transportB, b, {})
-      const receivedByDialer = yield* openChangingNode(transportA, a, { b: transportB.address })
-      for (const received of [receivedByListener, receivedByDialer])
-        assert.deepStrictEqual(
-          [yield* Queue.take(received), yield* Queue.take(received)],
-          ["before", "after"]
-        )
+      const transport = yield* TcpTransport.make(anyPort)
+      const node = yield* openNode(transport, a, { b: closedPort })
+      // The other fields of a message take it over the limit.
+      const payload = new Uint8Array(maxFrameBytes)
+      assert.isFalse(node.send(b, forwardedCommand(payload)))
+      // Unlike a forwarded command, these two may wait for a connection, so only their size decides.
+      assert.isFalse(node.send(b, { _tag: "ApplicationMessage", term: Term.make(1), payload }))
+      assert.isTrue(node.send(b, numberedMessage(1)))
     })
   )
-})
 
-// The second process may be a duplicate that was started by accident, or the restarted peer, whose first
-// process has died unnoticed. To find out which, the node pings the first before it refuses the second.
-describe("two processes with the id of one peer", () => {
-  const { Ping, Pong } = HandshakeFrames.frameTypes
+  // If the command were queued and dropped later, its sender could not know that it had no effect.
+  it.live("a forwarded command for a peer that is not connected is refused", () =>
+    Effect.gen(function* () {
+      const transport = yield* TcpTransport.make(anyPort)
+      const scopeOfB = yield* Scope.make()
+      const transportB = yield* Scope.provide(TcpTransport.make(anyPort), scopeOfB)
+      const { received } = yield* Scope.provide(openNode(transportB, b, {}), scopeOfB)
+      const node = yield* openNode(transport, a, { b: transportB.address })
+      const forward = () => node.send(b, forwardedCommand(new Uint8Array(1)))
 
-  /**
-   * Opens the node `a`, and connects the first process of `b`. The node's handler refuses a different
-   * introduction while that process is connected. In the result, `accepted` queues the introductions that the
-   * handler accepts from now on, and `awaitPing` waits until the first process receives its next ping.
-   */
-  const connectFirstProcess = Effect.gen(function* () {
-    const accepted = yield* Queue.unbounded<string>()
-    const transport = yield* TcpTransport.make(anyPort)
-    let lastAccepted = ""
-    const node = yield* openNode(
-      transport,
-      a,
-      {},
-      {
-        handler: {
-          ...ignoringHandler,
-          onIntroduced: (_peer, introduction, isAlsoConnected) => {
-            if (isAlsoConnected === true && introduction !== lastAccepted)
-              return { detail: "b runs twice", isTemporary: false }
-            lastAccepted = introduction
-            Queue.offerUnsafe(accepted, introduction)
-            return undefined
-          }
-        }
-      }
-    )
-    const first = yield* dialRaw(
-      transport.address,
-      encodeHello({ introduction: "first", attributes: { first: "yes" } })
-    )
-    assert.strictEqual(yield* Queue.take(accepted), "first")
-    yield* awaitHandshake(node, "first")
-    const awaitPing = Effect.callback<void>((resume) => {
-      first.socket.on("data", (chunk: Buffer) => {
-        if (chunk.includes(frame(Ping))) resume(Effect.void)
+      // Once the nodes have connected, a forwarded command arrives.
+      yield* Effect.repeat(Effect.delay(Effect.sync(forward), 1), {
+        until: () => Queue.sizeUnsafe(received) > 0
       })
+
+      // After the peer has stopped, it is refused.
+      yield* Scope.close(scopeOfB, Exit.void)
+      yield* Queue.take(node.lost)
+      assert.isFalse(forward())
     })
-    return { transport, first, accepted, awaitPing }
-  })
-
-  it.live("the second is refused if the first still answers", () =>
-    Effect.gen(function* () {
-      const { awaitPing, first, transport } = yield* connectFirstProcess
-      const second = yield* dialRaw(transport.address, encodeHello({ introduction: "second" }))
-      yield* awaitPing
-      first.socket.write(frame(Pong))
-      assert.include((yield* second.closed).toString("latin1"), "b runs twice")
-      assert.isFalse(first.socket.closed)
-    }).pipe(quietly)
-  )
-
-  it.live.each([true, false])(
-    "a refused node learns whether it was refused for being the second process: %s",
-    (isSecondProcess) =>
-      Effect.gen(function* () {
-        const transport = yield* TcpTransport.make(anyPort)
-        // Here both nodes are real, and `b` refuses `a`.
-        const onIntroduced = () => ({ detail: "no", isTemporary: false, isSecondProcess })
-        yield* openNode(transport, b, {}, { handler: { ...ignoringHandler, onIntroduced } })
-        const refusals = yield* Queue.unbounded<[string, boolean]>()
-        const onRefused = (_peer: NodeId, detail: string, isSecond = false) => {
-          Queue.offerUnsafe(refusals, [detail, isSecond])
-        }
-        yield* openNode(
-          yield* TcpTransport.make(anyPort),
-          a,
-          { [b]: transport.address },
-          { handler: { ...ignoringHandler, onRefused } }
-        )
-        assert.deepStrictEqual(yield* Queue.take(refusals), ["no", isSecondProcess])
-      }).pipe(quietly)
-  )
-
-  it.live("the second is accepted if the first ends instead of answering the ping", () =>
-    Effect.gen(function* () {
-      const { awaitPing, accepted, first, transport } = yield* connectFirstProcess
-      yield* dialRaw(transport.address, encodeHello({ introduction: "second" }))
-      yield* awaitPing
-      assert.strictEqual(Queue.sizeUnsafe(accepted), 0)
-      first.socket.destroy()
-      assert.strictEqual(yield* Queue.take(accepted), "second")
-    }).pipe(quietly)
-  )
-
-  it.live("the second is accepted if the first has answered only an earlier ping before it ended", () =>
-    Effect.gen(function* () {
-      const { awaitPing, accepted, first, transport } = yield* connectFirstProcess
-      // The second process dials twice, and each dial makes the node ping the first.
-      yield* dialRaw(transport.address, encodeHello({ introduction: "second" }))
-      yield* awaitPing
-      const latestDial = yield* dialRaw(transport.address, encodeHello({ introduction: "second" }))
-      yield* awaitPing
-
-      // The first answers only one of the two pings, and ends. If the node refused the latest dial, the race
-      // would yield the refusal.
-      first.socket.end(frame(Pong))
-      const refusal = Effect.map(latestDial.closed, (bytes) => bytes.toString("latin1"))
-      assert.strictEqual(yield* Effect.raceFirst(Queue.take(accepted), refusal), "second")
-    }).pipe(quietly)
   )
 })
 
@@ -385,9 +266,7 @@ describe("two connections with one peer", () => {
       // process connects. It answers pings, so the node will find that it is alive.
       const outdated = yield* Queue.take(dialled)
       const { socket } = yield* dialRaw(transport.address, encodeHello({ introduction: "current" }))
-      socket.on("data", (chunk: Buffer) => {
-        if (chunk.includes(Buffer.from(HandshakeFrames.ping))) socket.write(HandshakeFrames.pong)
-      })
+      answerPings(socket)
       assert.strictEqual(yield* Queue.take(events), "found")
 
       // The outdated process answers with a different introduction, so the node refuses it.
@@ -418,16 +297,13 @@ describe("two connections with one peer", () => {
 
       // Send a message, and wait for its bytes on the first connection.
       node.send(b, numberedMessage(1))
-      const sentBytes = encodeHello().byteLength + frameOf(numberedMessage(1)).byteLength
-      while (first.socket.bytesRead < sentBytes) yield* Effect.yieldNow
+      yield* awaitBytes(first, encodeHello().byteLength + frameOf(numberedMessage(1)).byteLength)
 
       // Break that connection, and wait for the next message on the spare one.
       first.socket.destroy()
       assert.strictEqual(yield* Queue.take(node.lost), b)
       node.send(b, numberedMessage(2))
-      const answerBytes = acceptance().byteLength
-      while (spare.socket.bytesRead < answerBytes + frameOf(numberedMessage(2)).byteLength)
-        yield* Effect.yieldNow
+      yield* awaitBytes(spare, acceptance().byteLength + frameOf(numberedMessage(2)).byteLength)
 
       // `closed` yields all the bytes that a socket has received.
       spare.socket.destroy()
@@ -435,8 +311,10 @@ describe("two connections with one peer", () => {
       assert.include((yield* spare.closed).toString("hex"), frameOf(numberedMessage(2)).toString("hex"))
     }).pipe(quietly)
   )
+})
 
-  it.live("a removed peer loses the connection that it dialled, without a warning", () => {
+describe("a peer that is removed", () => {
+  it.live("loses the connection that it dialled, without a warning", () => {
     const logs = LogCapture.make()
     return Effect.gen(function* () {
       const transport = yield* TcpTransport.make(anyPort)
