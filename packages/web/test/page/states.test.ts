@@ -43,7 +43,7 @@ const idleQueryMillis = 10_000
 /** How long a page waits, after a command's reply, for its state before it first changes servers. */
 const stateTimeoutMillis = 5_000
 
-/** Longer than the pause after which a page reopens a socket or a stream that has failed. */
+/** Longer than the first few pauses after which a page reopens a socket or a stream that has failed. */
 const reopenMillis = 1_000
 
 /** A query's result as text. Cards are joined by commas. */
