@@ -406,8 +406,9 @@ describe("a read at an older revision", () => {
     const maxUndoneChanges = 16_384
     const state = makeState({ historyBytes: 64 * mebibyte })
     write(state, "quiet")
-    writeRepeatedly(state, { key: "busy", times: maxUndoneChanges + 6 })
-    const lastRevision = state.revision
+    const busyWrites = maxUndoneChanges + 6
+    writeRepeatedly(state, { key: "busy", times: busyWrites })
+    const lastRevision = 1 + busyWrites
 
     // This range has only "quiet", so none of the changes must be undone.
     assert.deepInclude(state.range({ range: { from: "q", to: null }, revision: 1 }), { count: 1 })

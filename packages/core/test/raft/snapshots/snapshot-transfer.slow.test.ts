@@ -137,13 +137,23 @@ describe("a large snapshot", () => {
   const chunkBytes = 64 * 1024
   /** The most chunks that may be in flight (see `SnapshotWindow`). */
   const windowChunks = 16
+  const fullTextBytes = 800_000
+  const textBytes = Math.min(fullTextBytes, scaled(fullTextBytes, 100_000))
+  /**
+   * A scaled-down snapshot gets a slower network, so that its transfer still lasts for several heartbeats.
+   */
+  const delayMillis = Math.round((5 * fullTextBytes) / textBytes)
   const { flow, observe } = measureFlow()
 
   clusterTest(
     "a large snapshot is sent in a few bounded chunks at a time, without an election",
     {
       size: 3,
-      network: slowTransfer.network,
+      network: {
+        ...slowTransfer.network,
+        requestDelayMillis: [delayMillis, delayMillis],
+        replyDelayMillis: [delayMillis, delayMillis]
+      },
       config: {
         snapshotEveryEntries: 40,
         // More than the test writes, so that the log's size causes no earlier snapshot.
@@ -160,15 +170,14 @@ describe("a large snapshot", () => {
         const { leader, followers } = yield* awaitLeaderAndFollowers(cluster)
         const [behind] = followers
         yield* cluster.kill(behind)
-        const textBytes = Math.min(800_000, scaled(800_000, 100_000))
         for (let i = 0; i < 40; i++) yield* cluster.at(leader).Append({ text: "x".repeat(textBytes) })
         yield* cluster.until("the leader has compacted its log", () => baseOf(cluster, leader) >= 40)
         const { currentTerm } = cluster.state(leader)
         yield* cluster.start(behind)
 
         // Throughout the transfer, it keeps getting a heartbeat every 100 ms, and so stays a follower.
-        // A scaled-down snapshot may be complete before the first check.
         yield* cluster.advance("100 millis")
+        assert.isFalse(isCaughtUp(cluster, behind, leader), "the transfer has ended before the first check")
         while (!isCaughtUp(cluster, behind, leader)) {
           const before = flow.heartbeats.get(behind) ?? 0
           yield* cluster.advance("250 millis")
