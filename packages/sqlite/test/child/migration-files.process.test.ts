@@ -104,7 +104,7 @@ it.live(
       // delay, this yardstick holds however slow the host is.
       const opening = yield* Effect.forkChild(open)
       yield* Effect.replicateEffect(openAndCloseUnlockedFiles, 3)
-      expect(opening.pollUnsafe()).toBeUndefined()
+      expect(opening.pollUnsafe()?._tag).toBeUndefined()
 
       orphan.exec("COMMIT")
       orphan.close()
