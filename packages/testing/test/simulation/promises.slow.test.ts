@@ -129,7 +129,9 @@ describe("a job", () => {
   )
 
   /** Creates a promise, and drops it. */
-  const chargeWithoutWaiting = Effect.asVoid(Effect.sync(() => chargeCard()))
+  const chargeWithoutWaiting = Effect.sync(() => {
+    void chargeCard()
+  })
 
   it.effect.each([
     ["waits for a callback that another fiber resumes", resumedByFiber],

@@ -271,9 +271,8 @@ describe("features, crons and options", () => {
     assert.throws(() => afterClub(definition), message)
   )
 
-  it("a feature may be listed again while neither it nor the state has changed", () =>
-    assert.doesNotThrow(() => {
-      const version1 = afterClub(Billing)
-      afterClub({ previous: version1, ...Billing })
-    }))
+  it("a feature may be listed again while neither it nor the state has changed", () => {
+    const version1 = afterClub(Billing)
+    assert.doesNotThrow(() => afterClub({ previous: version1, ...Billing }))
+  })
 })
