@@ -145,14 +145,15 @@ describe("inspect", () => {
       const directory = yield* storeDirectory
       // Each commit stores a _position_, a blob that says up to which entry the database has been applied.
       // Here it is an arbitrary text, which is easy to find in the file.
+      const position = "a log position"
       const open = databasePort().open(directory)
-      yield* Effect.scoped(Effect.map(open, (files) => files.commit(Buffer.from("a timer"))))
+      yield* Effect.scoped(Effect.map(open, (files) => files.commit(Buffer.from(position))))
       expect((yield* inspect(directory)).code).toBe(0)
 
-      // "A" differs from "a" in one bit.
+      // Change the position's first letter from "a" to "A", which differs in one bit.
       const path = NodePath.join(directory, "state.0.db")
       const bytes = NodeFs.readFileSync(path)
-      bytes.write("A", bytes.indexOf("a timer"))
+      bytes.write("A", bytes.indexOf(position))
       NodeFs.writeFileSync(path, bytes)
       const { code, text } = yield* inspect(directory)
       expect(code).toBe(1)
@@ -206,7 +207,7 @@ describe("inspect", () => {
 // state. If the check then fails, it also records a `rejection`.
 describe("a snapshot of a node that has not passed its start check", () => {
   const snapshotIndex = 2
-  /** Only its presence matters here. */
+  /** Only its presence matters. Its indexes don't decide whether a snapshot is trusted. */
   const rejection = { machine: "app/Bank", fromIndex: 1, toIndex: 4, others: ["n2"], isOutvoted: false }
 
   /** A node's directory with a snapshot at `snapshotIndex`, and with this record of its start check. */
@@ -254,13 +255,15 @@ describe("a snapshot of a node that has not passed its start check", () => {
     })
   )
 
-  it.live("is trusted by inspect and recover if it is older than the rejected state", () =>
-    Effect.gen(function* () {
-      const directory = yield* directoryWith({ uncheckedAfterIndex: snapshotIndex, rejection })
-      const { code, text } = yield* inspect(directory)
-      expect(code).toBe(0)
-      expect(text).not.toContain("has rejected this snapshot")
-      expect(yield* warningsOfRecover(directory)).toEqual([])
-    })
+  it.live(
+    "is trusted by inspect and recover despite a rejection, if it is not beyond `uncheckedAfterIndex`",
+    () =>
+      Effect.gen(function* () {
+        const directory = yield* directoryWith({ uncheckedAfterIndex: snapshotIndex, rejection })
+        const { code, text } = yield* inspect(directory)
+        expect(code).toBe(0)
+        expect(text).not.toContain("has rejected this snapshot")
+        expect(yield* warningsOfRecover(directory)).toEqual([])
+      })
   )
 })

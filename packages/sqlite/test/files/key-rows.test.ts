@@ -1,15 +1,16 @@
 /**
  * A SQL machine stores its idempotency keys as rows of the internal table `raft_rows_keys` (see
  * `sql/KeyRows.ts`). Each key is stored with the reply that a retry gets. Its _owner_ is the caller who has
- * used it, and an owner's _usage_ is the total size of its keys.
+ * used it, and an owner's _usage_ is the total size of its keys. The size of a key is `sizeOf`, an upper
+ * bound on its space in the database: about twice its bytes, because SQLite leaves pages partly empty.
  *
  * The last test runs a node on virtual time. The others use an in-memory database directly.
  * `removeExpired(now, limit)` removes up to `limit` of the oldest keys that have expired by the time `now`.
  */
 import * as Caller from "@effect-raft/core/Caller"
-import type { KeptKey } from "@effect-raft/core/unstable"
+import type { KeptKey, KeyStore } from "@effect-raft/core/unstable"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
-import { expect, it } from "@effect/vitest"
+import { describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import { type Database, inMemory } from "../../src/internal/sql/Database.ts"
@@ -32,37 +33,78 @@ const makeKey = (fields: Partial<KeptKey> = {}): KeptKey => ({
 /** A limit for `removeExpired` that stands for an ordinary batch of keys. */
 const batchKeys = 256
 
-it("usage follows inserts and expiry, and a restarted node computes the same usage from the rows", () => {
-  const database = inMemory([])
-  const { keys } = database
+describe("with three owners, who have three keys each", () => {
   // The first owner is a prefix of the second, and the third has more bytes than characters.
-  const owners = ['["web","a"]', '["web","a"]x', '["web","é"]']
-  const readUsage = (store = keys) => owners.map((owner) => store.usedBytes(owner))
-  expect(readUsage()).toEqual([0, 0, 0])
+  const owners = { a: '["web","a"]', b: '["web","a"]x', c: '["web","é"]' }
+  const noUsage = { a: 0, b: 0, c: 0 }
+  const readUsage = (keys: KeyStore) => ({
+    a: keys.usedBytes(owners.a),
+    b: keys.usedBytes(owners.b),
+    c: keys.usedBytes(owners.c)
+  })
 
-  // The owners take turns to insert three keys each. Key number n expires at the time n.
-  const inserted = Array.from({ length: 9 }, (_, index) =>
-    makeKey({ owner: owners[index % 3]!, expiresMillis: index })
-  )
-  for (const kept of inserted) keys.insert(kept)
-  // The size of one key of each owner.
-  const sizeA = keys.sizeOf(inserted[0]!)
-  const sizeB = keys.sizeOf(inserted[1]!)
-  const sizeC = keys.sizeOf(inserted[2]!)
+  /** Each key is named after its owner and the time at which it expires. They are inserted in this order. */
+  const inserted = {
+    a0: makeKey({ owner: owners.a, expiresMillis: 0 }),
+    b1: makeKey({ owner: owners.b, expiresMillis: 1 }),
+    c2: makeKey({ owner: owners.c, expiresMillis: 2 }),
+    a3: makeKey({ owner: owners.a, expiresMillis: 3 }),
+    b4: makeKey({ owner: owners.b, expiresMillis: 4 }),
+    c5: makeKey({ owner: owners.c, expiresMillis: 5 }),
+    a6: makeKey({ owner: owners.a, expiresMillis: 6 }),
+    b7: makeKey({ owner: owners.b, expiresMillis: 7 }),
+    c8: makeKey({ owner: owners.c, expiresMillis: 8 })
+  }
 
-  // Keys 0 to 5 have expired, but the limit lets only keys 0 to 3 go, two of which are the first owner's.
+  /** At `nowMillis`, six keys have expired. The limit lets one call remove only four: a0, b1, c2 and a3. */
+  const nowMillis = 5
   const limit = 4
-  expect(keys.removeExpired(5, limit)).toEqual({ freedBytes: 2 * sizeA + sizeB + sizeC, nextExpiryMillis: 4 })
-  expect(readUsage()).toEqual([sizeA, 2 * sizeB, 2 * sizeC])
-  const afterRestart = KeyRows.open(database)
-  expect(readUsage(afterRestart)).toEqual(readUsage())
-  expect(keys.get(owners[0]!, inserted[3]!.key)).toBeUndefined()
-  expect(keys.get(owners[1]!, inserted[4]!.key)).toMatchObject(inserted[4]!)
 
-  // Remove keys 4 and 5, and then the rest.
-  expect(keys.removeExpired(5, limit).nextExpiryMillis).toBe(6)
-  expect(keys.removeExpired(8, limit).nextExpiryMillis).toBe(Infinity)
-  expect(readUsage()).toEqual([0, 0, 0])
+  /** Returns a database with the nine keys, and the size of one key of each owner. */
+  const setUp = () => {
+    const database = inMemory([])
+    const { keys } = database
+    // Once a usage has been read, the store keeps it up to date in memory, and no longer sums the rows.
+    expect(readUsage(keys)).toEqual(noUsage)
+    for (const kept of Object.values(inserted)) keys.insert(kept)
+    const size = { a: keys.sizeOf(inserted.a0), b: keys.sizeOf(inserted.b1), c: keys.sizeOf(inserted.c2) }
+    return { database, keys, size }
+  }
+
+  it("each call removes expired keys up to its limit, and returns when the oldest remaining key expires", () => {
+    const { keys, size } = setUp()
+    expect(keys.removeExpired(nowMillis, limit)).toEqual({
+      freedBytes: 2 * size.a + size.b + size.c,
+      nextExpiryMillis: inserted.b4.expiresMillis
+    })
+    expect(keys.removeExpired(nowMillis, limit).nextExpiryMillis).toBe(inserted.a6.expiresMillis)
+    expect(keys.removeExpired(inserted.c8.expiresMillis, limit).nextExpiryMillis).toBe(Infinity)
+  })
+
+  it("a removed key is no longer found, but the next one is", () => {
+    const { keys } = setUp()
+    keys.removeExpired(nowMillis, limit)
+    expect(keys.get(owners.a, inserted.a3.key)).toBeUndefined()
+    expect(keys.get(owners.b, inserted.b4.key)).toMatchObject(inserted.b4)
+  })
+
+  it("an owner's usage is the size of its remaining keys", () => {
+    const { keys, size } = setUp()
+    keys.removeExpired(nowMillis, limit)
+    expect(readUsage(keys)).toEqual({ a: size.a, b: 2 * size.b, c: 2 * size.c })
+
+    // Remove b4 and c5, and then the rest.
+    keys.removeExpired(nowMillis, limit)
+    keys.removeExpired(inserted.c8.expiresMillis, limit)
+    expect(readUsage(keys)).toEqual(noUsage)
+  })
+
+  it("a restarted node computes the same usage from the rows", () => {
+    const { database, keys } = setUp()
+    keys.removeExpired(nowMillis, limit)
+    const afterRestart = KeyRows.open(database)
+    expect(readUsage(afterRestart)).toEqual(readUsage(keys))
+  })
 })
 
 if (includesSlow)
@@ -105,7 +147,8 @@ if (includesSlow)
 // Removing many large replies at once would block the node.
 it("expired keys with large replies are removed a few at a time", () => {
   const { keys } = inMemory([])
-  // Each key counts as about 3 MB, and one call stops when it has reached 4 MiB, so it removes two.
+  // `sizeOf` doubles the 1.5 MB of each reply to 3 MB. A call stops once it has reached 4 MiB, so it removes
+  // two keys.
   for (let index = 0; index < 5; index++)
     keys.insert(makeKey({ expiresMillis: index, reply: new Uint8Array(1_500_000) }))
   // All five have expired. Key number n expires at the time n, so the next expiry names the oldest key left.
@@ -133,8 +176,17 @@ it.each(["digest = 1", "expires = 0", "size = 1", "reply = x'0002'", "reply = 't
   }
 )
 
-// The _scrub_ computes the digest of a large database in slices of 2,000 rows, and a _pass_ goes through all
-// rows once. If it included the keys, a pass might never catch up with them.
+/**
+ * Whether the _scrub_ is between two passes. The scrub computes the digest of a large database in slices of
+ * 2,000 rows, and a _pass_ goes through all rows once. Its table then has only two hashes, those of the last
+ * pass and of the next one. During a pass, further rows hold its cursor.
+ */
+const hasScrubPassEnded = ({ db }: Database): boolean => {
+  const hashRows = 2
+  return db.prepare("SELECT value FROM raft_scrub").all().length === hashRows
+}
+
+// If the scrub included the keys, a pass might never catch up with them.
 it("a pass of the scrub ends although more keys arrive between its slices than a slice can hash", () => {
   // The application's rows take two slices.
   const moreThanASlice = 2_500
@@ -147,8 +199,7 @@ it("a pass of the scrub ends although more keys arrive between its slices than a
     for (let key = 0; key < moreThanASlice; key++) database.keys.insert(makeKey())
     Digest.scrub(database.db, () => database.begin())
   }
-  // The table has the hashes of the last pass and of the next one. An unfinished pass would add its cursor.
-  expect(database.db.prepare("SELECT value FROM raft_scrub").all()).toHaveLength(2)
+  expect(hasScrubPassEnded(database)).toBe(true)
 })
 
 /** `Add` inserts a row of `rowBytes`, and returns a reply of `replyBytes`. */
@@ -192,8 +243,12 @@ if (includesSlow)
         expect(yield* add({ rowBytes: 1, replyBytes: 100_000 })).toBe("added")
       expect((cluster.stateOf(Notes, leader) as unknown as Database).usedBytes()).toBeGreaterThan(2_000_000)
 
-      // The keys expire after ten minutes. Then rows of 1.2 MB exceed the quota.
+      // The node discounts the keys by subtracting their `sizeOf` from the database's size. That is 4 MB
+      // here, 2 MB more than they take, which would hide the rows below. So wait out the keys' ten minutes of
+      // life.
       yield* cluster.advance("11 minutes")
+
+      // Rows of 1.2 MB exceed the quota, so the command after them is refused.
       for (let row = 0; row < 3; row++) expect(yield* add({ rowBytes: 400_000, replyBytes: 0 })).toBe("added")
       expect(yield* add({ rowBytes: 1, replyBytes: 0 })).toContain("quota")
     })

@@ -8,7 +8,8 @@
  * Each batch is one _record_. A record is followed by zeros up to the end of its sector, until the next
  * record overwrites them. An orderly close appends an empty record, which proves that the last batch was
  * fsynced. An _offset_ counts the bytes of a file, and a _position_ leaves out the four-byte _stamp_ that
- * ends each sector.
+ * ends each sector. The helpers that change a file take offsets; `SectorFormat.offsetOf` converts a
+ * position.
  */
 import { join } from "node:path"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
@@ -40,7 +41,8 @@ import {
   segmentKinds,
   openWithLastSegment,
   withUnwrittenRange,
-  withZeros
+  withZeros,
+  type WrittenLog
 } from "../support/WrittenLogs.ts"
 
 /** `kind.write` ends its log with this many batches. They are numbered from 0 in `log.boundaries`. */
@@ -65,11 +67,17 @@ const expectDamaged = (opened: Result.Result<unknown, StorageError>, label?: str
   return opened.failure.reason
 }
 
+const stampBytes = 4
+
+/** `expectNoSilentLoss` also flips bits in this many unused bytes after the last record. */
+const trailingBytes = 64
+
 /**
- * A flipped bit is harmless outside the records, for example in a stamp or after the last record. This is a
- * generous limit for the number of such bytes among those that `expectNoSilentLoss` tries.
+ * How many flips a store may overlook in a segment whose records take `usedBytes`. A flip can be harmless
+ * only outside the records, so this counts the stamp of each used sector, and the trailing bytes.
  */
-const maxHarmlessFlips = 144
+const maxHarmlessFlips = (usedBytes: number) =>
+  Math.ceil(usedBytes / SectorFormat.sectorBytes) * stampBytes + trailingBytes
 
 /**
  * Flips one bit at a time in the last segment. Each time, the store must either open with every batch, or
@@ -82,8 +90,7 @@ const expectNoSilentLoss = (kind: SegmentKind, end: End) =>
     const closingRecordBytes = end === "Closed" ? Record.emptyRecordBytes : 0
     const usedBytes = log.boundaries[batchCount]! + closingRecordBytes
     let harmlessFlips = 0
-    // Go a little beyond the last record.
-    for (const offset of bytesToTry({ edges: [0, ...log.boundaries], to: usedBytes + 64 })) {
+    for (const offset of bytesToTry({ edges: [0, ...log.boundaries], to: usedBytes + trailingBytes })) {
       const opened = yield* openWithLastSegment(log, flipped(log.bytes, offset, offset % 8))
       const label = `byte ${offset} of ${usedBytes}`
       if (Result.isSuccess(opened)) {
@@ -93,10 +100,30 @@ const expectNoSilentLoss = (kind: SegmentKind, end: End) =>
         expectDamaged(opened, label)
       }
     }
-    assert.isAtMost(harmlessFlips, maxHarmlessFlips)
+    assert.isAtMost(harmlessFlips, maxHarmlessFlips(usedBytes))
     // The fixture is valid only if all its records are in this one segment.
     assert.isAtMost(usedBytes, segmentBytes)
   })
+
+/** The bytes of the record of batch 0, without stamps. */
+const copyFirstBatch = (log: WrittenLog): Uint8Array => {
+  const { records, scan } = segmentOf(log.segment, log.bytes)
+  const batchPositions = scan.records.slice(-batchCount).map(({ at }) => at)
+  return records.slice(batchPositions[0], batchPositions[1])
+}
+
+/**
+ * The last segment with `record` after its last record, in stamped sectors, as the log itself would write it.
+ */
+const withAppended = (log: WrittenLog, record: Uint8Array): Uint8Array => {
+  const { header, scan } = segmentOf(log.segment, log.bytes)
+  const { stamp } = Record.marksOf(header)
+  const endPosition = scan.end
+  const layOut = SectorFormat.makeLayout()
+  const bytes = log.bytes.slice()
+  for (const portion of layOut([record], endPosition, stamp)) bytes.set(portion.bytes, portion.offset)
+  return bytes
+}
 
 // `kind.write` writes a log, and then kills the process or closes the store. `log.boundaries` has the offset
 // at which each batch begins, and then the end of the last one. `openWithLastSegment` opens the store with
@@ -110,11 +137,11 @@ describe.each(segmentKinds)("$name", (kind) => {
         const log = yield* kind.write("Killed")
         const { boundaries, bytes, files, segment } = log
         for (let batch = 0; batch < batchCount - 1; batch++) {
-          const start = boundaries[batch]!
+          const startOffset = boundaries[batch]!
           // Only the start of the record remains.
-          const damaged = withZeros(bytes, start + recordStartBytes, boundaries[batch + 1]!)
+          const damaged = withZeros(bytes, startOffset + recordStartBytes, boundaries[batch + 1]!)
           const reason = expectDamaged(yield* openWithLastSegment(log, damaged))
-          assert.deepInclude(reason, { location: join(directory, segment), offset: start })
+          assert.deepInclude(reason, { location: join(directory, segment), offset: startOffset })
           assert.deepStrictEqual(files.bytesOf(directory, segment), damaged)
         }
       })
@@ -131,9 +158,11 @@ describe.each(segmentKinds)("$name", (kind) => {
   it.effect("the loss of the whole last batch after an orderly close is reported as damage", () =>
     Effect.gen(function* () {
       const log = yield* kind.write("Closed")
-      const start = log.boundaries[batchCount - 1]!
-      const end = log.boundaries[batchCount]!
-      for (const bytes of [withZeros(log.bytes, start, end), withUnwrittenRange(log, start, end)]) {
+      const startOffset = log.boundaries[batchCount - 1]!
+      const endOffset = log.boundaries[batchCount]!
+      const wiped = withZeros(log.bytes, startOffset, endOffset)
+      const unwritten = withUnwrittenRange(log, startOffset, endOffset)
+      for (const bytes of [wiped, unwritten]) {
         expectDamaged(yield* openWithLastSegment(log, bytes))
       }
     })
@@ -144,9 +173,9 @@ describe.each(segmentKinds)("$name", (kind) => {
       const log = yield* kind.write("Killed")
       // The loss begins within batch 1, and ends within batch 3, the last one. Only the sectors with the rest
       // of that batch show that this is not a torn write of batch 1.
-      const from = roundUpToSector(log.boundaries[1]!)
-      const to = roundUpToSector(log.boundaries[3]!)
-      expectDamaged(yield* openWithLastSegment(log, withUnwrittenRange(log, from, to)))
+      const startOffset = roundUpToSector(log.boundaries[1]!)
+      const endOffset = roundUpToSector(log.boundaries[3]!)
+      expectDamaged(yield* openWithLastSegment(log, withUnwrittenRange(log, startOffset, endOffset)))
     })
   )
 
@@ -161,23 +190,17 @@ describe.each(segmentKinds)("$name", (kind) => {
   it.effect("a whole or partial copy of an earlier record after the last one is reported as damage", () =>
     Effect.gen(function* () {
       const log = yield* kind.write("Killed")
-      const { header, records, scan } = segmentOf(log.segment, log.bytes)
-      const { stamp } = Record.marksOf(header)
-      const [first, second] = scan.records.slice(-batchCount)
-      const wholeCopy = records.slice(first!.at, second!.at)
+      const wholeCopy = copyFirstBatch(log)
       // This one lacks its end mark, as a torn write would.
-      const partialCopy = records.slice(first!.at, second!.at - recordEndBytes)
+      const partialCopy = wholeCopy.slice(0, -recordEndBytes)
       for (const copy of [wholeCopy, partialCopy]) {
-        // Append the copy as the log itself would, in sectors with stamps.
-        const damaged = log.bytes.slice()
-        for (const portion of SectorFormat.makeLayout()([copy], scan.end, stamp))
-          damaged.set(portion.bytes, portion.offset)
-        expectDamaged(yield* openWithLastSegment(log, damaged))
+        expectDamaged(yield* openWithLastSegment(log, withAppended(log, copy)))
       }
     })
   )
 })
 
+// `recordsEndOf` returns the position at which a segment's next record will begin.
 describe("at the end of the log", () => {
   it.effect("a flipped bit is reported as damage if the last record ends exactly with its sector", () =>
     Effect.gen(function* () {
@@ -185,15 +208,17 @@ describe("at the end of the log", () => {
       const files = MemoryLogFileSystem.make()
       const store = yield* openStore(files.layer)
       const { bytes, name } = lastSegment(files)
-      const start = recordsEndOf(name, bytes)
-      const end = SectorFormat.endOf(2)
+      const startPosition = recordsEndOf(name, bytes)
+      const endPosition = SectorFormat.endOf(2)
       const overheadBytes = Record.sizeOf(append(entry({ index: 1, payloadBytes: 0 })))
-      yield* store.write(append(entry({ index: 1, payloadBytes: end - start - overheadBytes })))
+      const payloadBytes = endPosition - startPosition - overheadBytes
+      yield* store.write(append(entry({ index: 1, payloadBytes })))
       files.kill()
       const written = files.bytesOf(directory, name)
-      assert.strictEqual(recordsEndOf(name, written), end)
+      assert.strictEqual(recordsEndOf(name, written), endPosition)
 
-      const offsetInPayload = end - 100
+      // This is an arbitrary byte of the payload in the record's last sector.
+      const offsetInPayload = SectorFormat.offsetOf(endPosition - 104)
       const lowestBit = 0
       files.replace(directory, name, flipped(written, offsetInPayload, lowestBit))
       expectDamaged(yield* Effect.result(openStore(files.layer)))
@@ -205,16 +230,13 @@ describe("at the end of the log", () => {
       const files = MemoryLogFileSystem.make()
       const store = yield* openStore(files.layer)
       const { bytes, name } = lastSegment(files)
-      const start = recordsEndOf(name, bytes)
+      const startOffset = SectorFormat.offsetOf(recordsEndOf(name, bytes))
       yield* writeAll(store, [vote(1, "n1"), vote(2, "n2")])
       files.kill()
 
       // Without its start mark, the first vote looks unwritten. Only the second shows that it was fsynced.
-      files.replace(
-        directory,
-        name,
-        withZeros(files.bytesOf(directory, name), start, start + recordStartBytes)
-      )
+      const damaged = withZeros(files.bytesOf(directory, name), startOffset, startOffset + recordStartBytes)
+      files.replace(directory, name, damaged)
       expectDamaged(yield* Effect.result(openStore(files.layer)))
     })
   )
@@ -226,17 +248,27 @@ describe("in a full segment", () => {
   /** Enough entries for three segments. */
   const batches = oneBatchPerEntry({ from: 1, to: 40, payloadBytes: 1000 })
 
+  /** Trying every byte would be slow. An odd stride reaches each byte of a four-byte field in turn. */
+  const strideBytes = 13
+
+  /**
+   * Offsets throughout the written part of a full segment. They leave out its last bytes, as many as an empty
+   * record has, because such a record ends each full segment. `sample` thins them out in a quick run.
+   */
+  const offsetsToDamage = (bytes: Uint8Array): ReadonlyArray<number> => {
+    const writtenBytes = bytes.findLastIndex((byte) => byte !== 0) + 1
+    const endOffset = writtenBytes - Record.emptyRecordBytes
+    const offsets: Array<number> = []
+    for (let offset = 0; offset < endOffset; offset += strideBytes) offsets.push(offset)
+    return sample(offsets)
+  }
+
   /** Writes `batches`. Returns the bytes of the first segment, and the offsets at which to damage them. */
   const writeLog = Effect.gen(function* () {
     const files = MemoryLogFileSystem.make()
     yield* withStore(files.layer, (store) => writeAll(store, batches))
     const bytes = files.bytesOf(directory, segment).slice()
-    // Every 13th byte, up to the length of an empty record before the end of the last written sector.
-    const stride = 13
-    const writtenEnd = bytes.findLastIndex((byte) => byte !== 0) + 1
-    const length = Math.ceil((writtenEnd - Record.emptyRecordBytes) / stride)
-    const offsets = sample(Array.from({ length }, (_, count) => stride * count))
-    return { files, bytes, offsets }
+    return { files, bytes, offsets: offsetsToDamage(bytes) }
   })
 
   it.effect("a flipped bit is reported as damage, or loses nothing", () =>
