@@ -24,7 +24,12 @@ import * as NodePath from "node:path"
 import * as FileCluster from "../../packages/sqlite/test/support/FileCluster.ts"
 import { temporaryDirectory } from "../../packages/sqlite/test/support/Files.ts"
 import * as Children from "../support/fixtures/SqlChildren.ts"
-import { accountCount, makeLedger, runawayStatement } from "../support/fixtures/Ledger.ts"
+import {
+  accountCount,
+  makeLedger,
+  makeRunawayStatement,
+  runawayStatement
+} from "../support/fixtures/Ledger.ts"
 import { specificOf } from "@effect-raft/core/RaftError"
 
 /** The sum of all balances, which no command changes. Each account begins with 100. */
@@ -33,10 +38,11 @@ const money = 100 * accountCount
 /** A slow statement, which adds up all balances. The column with the balance is called `sum`. */
 const scan = "SELECT sum(sum) AS n FROM accounts"
 
-/**
- * A statement that is slow, but stays within `maxQueryRows`, so a trial can answer it. Its result is 900000.
- */
+/** A statement that is slow, but stays within `maxQueryRows`, so a trial can answer it. */
 const mediumScan = `${scan} WHERE id <= 9000`
+
+/** The result of `mediumScan`: 9,000 accounts with 100 each. */
+const mediumSum = 9000 * 100
 
 /** Starts a cluster of one node, n1, whose database is in files, and waits until it answers queries. */
 const startWithFiles = Effect.fnUntraced(function* (Ledger: ReturnType<typeof makeLedger> = makeLedger()) {
@@ -55,6 +61,10 @@ const errorMessageOf = <A, E extends Error>(call: Effect.Effect<A, E>) =>
   Effect.map(Effect.flip(call), ({ message }) => message)
 
 type LedgerClient = Effect.Success<ReturnType<typeof startWithFiles>>["ledger"]
+
+/** Runs the statements in one query, which must fail, and returns the message of its error. */
+const errorOfRead = (ledger: LedgerClient, texts: ReadonlyArray<string>) =>
+  errorMessageOf(ledger.Read({ texts }))
 
 /** Waits until this process has a child process for SQL, other than the given one, and returns its pid. */
 const awaitChild = (otherThan?: number) =>
@@ -96,19 +106,49 @@ describe.each([
   it.live("a query with slow statements is answered, although it visits more than maxQueryRows", () =>
     Effect.gen(function* () {
       const { ledger } = yield* start()
+      // `Report` adds up all balances, and counts the `Move` commands in two ways. There has been none.
       expect(yield* ledger.Report()).toEqual({ money, counted: 0, recorded: 0 })
-      // This handler catches the exception with which the library interrupts it at a slow statement.
-      expect(yield* ledger.Catching()).toBe(money)
-      // This one needs only the first row of a huge result: the first id above 20,000.
-      expect(yield* ledger.FirstOfMany()).toBe(20_001)
+    })
+  )
+
+  it.live(
+    "a handler that catches the exception which abandons it at a slow statement still gets its rows",
+    () =>
+      Effect.gen(function* () {
+        const { ledger } = yield* start()
+        // `Catching` adds up all balances inside a `try`, and returns -1 from its `catch`.
+        expect(yield* ledger.Catching()).toBe(money)
+      })
+  )
+
+  it.live("a slow statement with a huge result is answered if the handler needs only its first row", () =>
+    Effect.gen(function* () {
+      const { ledger } = yield* start()
+      // `FirstId` calls `sql.get` on a join of all accounts with all accounts.
+      expect(yield* ledger.FirstId({ above: 20_000 })).toBe(20_001)
     })
   )
 
   it.live("blobs and integers keep their types and values on their way through a slow statement", () =>
     Effect.gen(function* () {
       const { ledger } = yield* start()
-      // The 8 is a blob of 7 that the handler has incremented. It would be 9 if the handler's runs shared it.
-      expect(yield* ledger.Values()).toBe(`${money},blob,integer,${2n ** 62n},8 ${money}`)
+      // `Values` binds an empty blob and these integers to a scan. The large one does not fit a `number`.
+      const largeInteger = 2n ** 62n
+      expect(yield* ledger.Values({ smallInteger: 5, largeInteger })).toEqual({
+        money,
+        typeOfEmptyBlob: "blob",
+        typeOfSmallInteger: "integer",
+        largeInteger
+      })
+    })
+  )
+
+  it.live("a handler that changes a blob from a slow statement gets the original in its next run", () =>
+    Effect.gen(function* () {
+      const { ledger } = yield* start()
+      // Two runs of `IncrementBlob` each add 1 to the blob in place. If they shared it, it would end as 7 +
+      // 2.
+      expect(yield* ledger.IncrementBlob({ byte: 7 })).toEqual({ byte: 7 + 1, money })
     })
   )
 
@@ -127,44 +167,62 @@ describe.each([
   it.live("two slow statements that differ only in a Buffer each get their own rows", () =>
     Effect.gen(function* () {
       const { ledger } = yield* start()
-      expect(yield* ledger.Blobs()).toBe("FE,FF")
+      // `HexOfEach` binds each byte as a Buffer to a scan that selects `hex(?)`. Neither byte is valid UTF-8,
+      // so a library that compared the Buffers as text would take them to be equal.
+      expect(yield* ledger.HexOfEach({ bytes: [0xfe, 0xff] })).toEqual(["FE", "FF"])
     })
   )
 
-  it.live(
-    "a query whose statements must stay on the event loop fails at maxQueryRows, and the error says why",
-    () =>
+  describe("a query that must stay on the event loop fails at maxQueryRows, and the error says why", () => {
+    it.live("it has nine slow statements, where eight are allowed", () =>
       Effect.gen(function* () {
         const { ledger } = yield* start()
-        const errorOfRead = (...texts: Array<string>) => errorMessageOf(ledger.Read({ texts }))
-
-        // A query may have eight slow statements, but not nine.
         const nineScans = Array.from({ length: 9 }, (_, threshold) => `${scan} WHERE sum > ${threshold}`)
-        expect(yield* ledger.Read({ texts: nineScans.slice(1) })).toContain(`${money}`)
-        expect(yield* errorOfRead(...nineScans)).toMatch(/query Read exceeded maxQueryRows.*more than 8 slow/)
-
-        // `twice` is a function of the state machine, which a child process does not have.
-        expect(yield* errorOfRead("SELECT sum(twice(sum)) FROM accounts")).toContain(
-          "the machine's functions"
+        const eightScans = nineScans.slice(1)
+        expect(yield* ledger.Read({ texts: eightScans })).toContain(`${money}`)
+        expect(yield* errorOfRead(ledger, nineScans)).toMatch(
+          /query Read exceeded maxQueryRows.*more than 8 slow/
         )
+      })
+    )
 
-        // None of these is slow by itself, but together they visit too many rows.
+    it.live("it calls a function of the state machine, which a child process does not have", () =>
+      Effect.gen(function* () {
+        const { ledger } = yield* start()
+        const scanWithFunction = "SELECT sum(twice(sum)) FROM accounts"
+        expect(yield* errorOfRead(ledger, [scanWithFunction])).toContain("the machine's functions")
+      })
+    )
+
+    it.live("it has many statements that are not slow, but together visit too many rows", () =>
+      Effect.gen(function* () {
+        const { ledger } = yield* start()
         const cheapScans = Array<string>(2000).fill(`${scan} WHERE id < 4000`)
-        expect(yield* errorOfRead(scan, ...cheapScans)).toContain("at most 5000 rows")
+        expect(yield* errorOfRead(ledger, [scan, ...cheapScans])).toContain("at most 5000 rows")
+      })
+    )
 
-        // This handler binds another value each time it runs, so rows that were computed for it never fit.
+    it.live("its handler binds another value in each run, so the rows computed for it never fit", () =>
+      Effect.gen(function* () {
+        const { ledger } = yield* start()
+        // `Changing` binds a counter of its runs. The error names the usual cause, which is a clock.
         expect(yield* errorMessageOf(ledger.Changing())).toContain("'now' instead of Date.now()")
+      })
+    )
 
-        // A live query always runs on the event loop.
+    it.live("it is a live query", () =>
+      Effect.gen(function* () {
+        const { ledger } = yield* start()
         expect(yield* errorMessageOf(Stream.runHead(ledger.Report.changes()))).toContain("a live query")
       })
-  )
+    )
+  })
 
   it.live("a slow statement has the same rules and limits as a cheap one", () =>
     Effect.gen(function* () {
       const { ledger } = yield* start()
       // The scan at the beginning makes the whole query a slow one.
-      const errorAfterScan = (text: string) => errorMessageOf(ledger.Read({ texts: [scan, text] }))
+      const errorAfterScan = (text: string) => errorOfRead(ledger, [scan, text])
 
       // It may not write or open files.
       const file = NodePath.join(yield* temporaryDirectory, "copy.db")
@@ -186,7 +244,7 @@ describe.each([
       const { ledger } = yield* start(makeLedger("500 millis"))
       // On a busy host the query gets the second error, which does not blame it. The tests of the package
       // `sqlite` cover the choice between the two.
-      expect(yield* errorMessageOf(ledger.Read({ texts: [runawayStatement] }))).toMatch(
+      expect(yield* errorOfRead(ledger, [runawayStatement])).toMatch(
         /The query Read exceeded queryTimeout, which is 500 ms|too little CPU time to finish within 500 ms/
       )
       expect(Children.listPids()).toEqual([])
@@ -258,38 +316,57 @@ it.live(
     Effect.gen(function* () {
       const { cluster, ledger } = yield* startWithFiles()
       const walBytes = Effect.sync(() => walBytesIn(cluster.directoryOf("n1")))
+      // The WAL's file shrinks only at a reset, which truncates it to 32 MiB (`keptWalBytes` in the package
+      // `sqlite`). So any drop proves a reset. The two sizes need only be in this order, and above 32 MiB.
+      const grownWalBytes = 80e6
+      const maxBytesAfterReset = 70e6
+
       // This starts the child process.
       yield* ledger.Report()
 
       // The WAL cannot be reset while the endless query reads, so writes make it grow.
       const endlessQuery = yield* occupyChild(ledger)
       const write = ledger.Write({ text: "INSERT INTO filler (bytes) VALUES (zeroblob(900000))" })
-      yield* FileCluster.waitUntil(Effect.andThen(write, walBytes), (bytes) => bytes > 80e6)
+      yield* FileCluster.waitUntil(Effect.andThen(write, walBytes), (bytes) => bytes > grownWalBytes)
       yield* Fiber.interrupt(endlessQuery)
 
       // No write follows, so only the slow queries can make the file shrink.
-      yield* FileCluster.waitUntil(Effect.andThen(ledger.Report(), walBytes), (bytes) => bytes < 70e6)
+      yield* FileCluster.waitUntil(
+        Effect.andThen(ledger.Report(), walBytes),
+        (bytes) => bytes < maxBytesAfterReset
+      )
     })
 )
 
+it.live("a medium query is answered while the child process is busy and a large query waits for it", () =>
+  Effect.gen(function* () {
+    const { ledger } = yield* startWithFiles()
+    yield* occupyChild(ledger)
+    yield* awaitChild()
+
+    // The report is too large for a trial, and has to wait. The medium query overtakes it.
+    yield* Effect.forkChild(reportForAnn(ledger))
+    expect(yield* ledger.Read({ texts: [mediumScan] })).toContain(`${mediumSum}`)
+  })
+)
+
 it.live(
-  "while the child process is busy, a medium query is answered, and a caller who is banned while waiting is denied",
+  "interrupting a query kills its child process, and the next caller, who was banned while waiting, is denied",
   () =>
     Effect.gen(function* () {
+      // Phase 1: Ann is still allowed. Her report fails its trial, and waits behind the endless query.
       const { ledger } = yield* startWithFiles()
       const endlessQuery = yield* occupyChild(ledger)
       const child = yield* awaitChild()
-
-      // Ann's report is too large for a trial, and has to wait. The medium query overtakes it.
       const annsReport = yield* Effect.forkChild(reportForAnn(ledger))
-      expect(yield* ledger.Read({ texts: [mediumScan] })).toContain("900000")
+      yield* awaitEarlierTrials(ledger)
 
-      // Ann was allowed when her query began. She is banned before the child process becomes free.
+      // Phase 2: she is banned before the interruption gives her the turn.
       yield* ledger.Write({ text: "INSERT INTO banned VALUES ('ann')" })
       yield* Fiber.interrupt(endlessQuery)
       expect(specificOf((yield* Effect.flip(Fiber.join(annsReport))).reason)._tag).toBe("AccessDenied")
 
-      // Interrupting the endless query has killed its child process.
+      // Phase 3: the same interruption has killed the child process.
       yield* FileCluster.waitUntil(
         Effect.sync(() => Children.isRunning(child)),
         (isRunning) => !isRunning
@@ -318,7 +395,7 @@ it.live(
       onTestFinished(() => spawn.mockRestore())
       process.kill(yield* awaitChild(first), "SIGKILL")
       expect(yield* errorMessageOf(ledger.Report())).toContain("cannot start its child process")
-      expect(yield* ledger.Read({ texts: [mediumScan] })).toContain("900000")
+      expect(yield* ledger.Read({ texts: [mediumScan] })).toContain(`${mediumSum}`)
     })
 )
 
@@ -326,10 +403,12 @@ it.live(
   "the same child process reads the new database after a snapshot is installed, and the new columns after a migration",
   () =>
     Effect.gen(function* () {
+      // The phases build on each other, because one child process must live through all of them.
       const { cluster, ledger } = yield* startWithFiles()
       const leader = yield* cluster.leader
 
-      // Add the learner n2. Only n2 runs slow queries here, so the one child process is its own.
+      // Phase 1: the learner n2 joins, and starts a child process. Only n2 runs slow queries here, so there
+      // is no other.
       const Ledger = makeLedger()
       const services = yield* cluster.start("n2", Ledger)
       const learner = Context.get(services, Ledger)
@@ -344,8 +423,8 @@ it.live(
       expect(yield* learner.Read({ texts })).toBe('[[{"id":1,"town":"town 1","sum":100,"moves":0}]]')
       const child = yield* awaitChild()
 
-      // n2 loses all messages until the leader has compacted entries that it lacks. It then installs a
-      // snapshot, which replaces its first database file, state.0.db.
+      // Phase 2: a snapshot. n2 loses all messages until the leader has compacted entries that it lacks. It
+      // then installs a snapshot, which replaces its first database file, state.0.db.
       cluster.deaf.add("n2")
       const listFiles = Effect.sync(() => fs.readdirSync(cluster.directoryOf("n2")))
       const { commitIndex } = yield* leader.status
@@ -360,12 +439,14 @@ it.live(
       const { counted } = yield* learner.Report()
       expect(yield* ledger.Read({ texts: ["SELECT moves FROM total"] })).toBe(`[[{"moves":${counted}}]]`)
 
-      // The leader restarts with a migration that drops a column, and makes one more move.
+      // Phase 3: a migration. The leader restarts with one that drops `town`, and makes one more move.
       const NextLedger = makeLedger("1 minute", ["ALTER TABLE accounts DROP COLUMN town"])
       const upgraded = Context.get(yield* cluster.start("n1", NextLedger), NextLedger)
       yield* upgraded.Move()
       const moves = counted + 1
       expect(yield* learner.Read({ texts })).toBe(`[[{"id":1,"sum":${100 - moves},"moves":${moves}}]]`)
+
+      // The child process is still that of phase 1.
       expect(Children.isRunning(child)).toBe(true)
     })
 )
@@ -377,10 +458,8 @@ it.live(
       // The second and third query get trials on the event loop, which only their time limit can end.
       const maxQueryRows = Infinity
       const { ledger } = yield* startWithFiles(makeLedger("2 seconds", [], maxQueryRows))
-      // The appended digit makes the statements differ, because one whose trial has failed gets no other.
-      const calls = [1, 2, 3].map((digit) =>
-        errorMessageOf(ledger.Read({ texts: [`${runawayStatement}${digit}`] }))
-      )
+      // The totals only make the statements differ, because one whose trial has failed gets no other.
+      const calls = [71, 72, 73].map((total) => errorOfRead(ledger, [makeRunawayStatement({ total })]))
       const [first, ...waiting] = yield* Effect.all(calls, { concurrency: 3 })
       expect(first).toMatch(/exceeded queryTimeout|slowQueryCpuShare/)
       // The others may wait only until about the time when the child process is free again. So each of them
@@ -405,6 +484,10 @@ it.live("a search whose trial has blocked the event loop gets no further trial w
     const endlessQuery = yield* occupyChild(ledger)
     yield* awaitChild()
 
+    // `Search` imitates a large full-text index: it joins the word's matches with millions of pairs of
+    // accounts, under a condition that no pair meets. So its answer is the same for any word.
+    const answerOfAnySearch = { accountPairs: 0 }
+
     // The first search is answered by a trial, which cannot be interrupted and far exceeds its time limit.
     yield* ledger.Search({ word: "hello" })
 
@@ -415,7 +498,7 @@ it.live("a search whose trial has blocked the event loop gets no further trial w
     expect(second.pollUnsafe()).toBeUndefined()
 
     yield* Fiber.interrupt(endlessQuery)
-    expect(yield* Fiber.join(second)).toBe(0)
+    expect(yield* Fiber.join(second)).toEqual(answerOfAnySearch)
   })
 )
 
