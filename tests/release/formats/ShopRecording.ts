@@ -21,8 +21,6 @@ import { startingAt } from "./RecordingClock.ts"
 import * as App from "./Shop.ts"
 import { computeDigests } from "./ShopDigests.ts"
 
-export { computeDigests }
-
 /** What tests must find in the recorded files. `record.ts` saves it as `expected.json`. */
 export type Expected = Effect.Success<ReturnType<typeof record>>
 
