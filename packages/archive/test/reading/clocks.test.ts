@@ -112,7 +112,7 @@ it("the warning suggests a time instead of an index if the entry is beyond the l
     lastMillis: 30 * hourMillis,
     aheadMillis: 24 * hourMillis
   }
-  // This backup shows that the log goes on long after that segment.
+  // This backup shows that the log continues long after that segment.
   const backup = { ...unusedFields, lastIndex: 900, lastMillis: 90 * hourMillis }
   const history = { name: "h", backups: [backup], segments: [segment] }
   // Hour 29 by the clock is hour 53 in the log: two days and five hours.

@@ -56,7 +56,7 @@ class Other extends StateMachine.Service<Other>()("test/Other", definition) {}
 interface FollowOptions {
   /** The payload of `Count`. */
   readonly unit: number
-  /** What a subscriber waits for after each answer. By default it goes on at once. */
+  /** What a subscriber waits for after each answer. By default it does not wait. */
   readonly consume?: Effect.Effect<void>
 }
 

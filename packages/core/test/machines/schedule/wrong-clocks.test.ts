@@ -161,7 +161,7 @@ describe("when all clocks jump ahead together", () => {
         for (const nodeId of cluster.nodeIds) jumpClock(nodeId, yearMillis)
         for (const nodeId of cluster.nodeIds) yield* cluster.start(nodeId)
         yield* cluster.advance("4 seconds")
-        // The former leader need not lead again, because any node answers a query.
+        // The old leader need not lead again, because any node answers a query.
         assert.deepEqual(yield* cluster.at(leader).Fired(), ["trial"])
         assert.strictEqual(countLines(/clock/), 0)
       })

@@ -168,15 +168,16 @@ describe("a leader abandons a transfer", () => {
 
 describe("a request for a transfer is refused", () => {
   /** Requests a transfer, and returns why it is refused, or `undefined` if it is not. */
-  const refusalOf = (node: Subject, to?: string) => transfer(node, to).actionsOf("TransferRefused")[0]?.reason
+  const findTransferRefusal = (node: Subject, to?: string) =>
+    transfer(node, to).actionsOf("TransferRefused")[0]?.reason
 
   it("if the target is the leader itself", () => {
-    expect(refusalOf(leading(), "n1")).toBe("AlreadyLeader")
+    expect(findTransferRefusal(leading(), "n1")).toBe("AlreadyLeader")
   })
 
   it("if the target is a learner, or not a member", () => {
-    expect(refusalOf(leading({ learners: 1 }), "n4")).toBe("NotAVoter")
-    expect(refusalOf(leading(), "n9")).toBe("NotAVoter")
+    expect(findTransferRefusal(leading({ learners: 1 }), "n4")).toBe("NotAVoter")
+    expect(findTransferRefusal(leading(), "n9")).toBe("NotAVoter")
   })
 
   it.each([
@@ -184,26 +185,26 @@ describe("a request for a transfer is refused", () => {
     ["no peer has answered this leader yet", () => leader({ term: 4 })],
     ["the leader is the only voter", () => leader({ term: 4, voters: 1 })]
   ])("if it names no target, and %s", (_, makeNode) => {
-    expect(refusalOf(makeNode())).toBe("NoSuccessor")
+    expect(findTransferRefusal(makeNode())).toBe("NoSuccessor")
   })
 
   it("if it names no target and all peers are disconnected, until one answers again", () => {
     const node = leading()
     for (const peer of ["n2", "n3"]) node.happens({ _tag: "PeerLost", peer: Build.id(peer) })
-    expect(refusalOf(node)).toBe("NoSuccessor")
+    expect(findTransferRefusal(node)).toBe("NoSuccessor")
     acknowledge(node, noOpIndex, "n2")
-    expect(refusalOf(node)).toBeUndefined()
+    expect(findTransferRefusal(node)).toBeUndefined()
   })
 
   it("while another transfer is in progress", () => {
     const node = transfer(leading(), "n3")
-    expect(refusalOf(node, "n2")).toBe("InProgress")
+    expect(findTransferRefusal(node, "n2")).toBe("InProgress")
   })
 
   it("by a follower, and by a leader that has stepped down", () => {
-    expect(refusalOf(follower({ term: 4 }))).toBe("NotLeader")
+    expect(findTransferRefusal(follower({ term: 4 }))).toBe("NotLeader")
     const deposed = leading().receives("n2", Build.staleTerm(5))
-    expect(refusalOf(deposed)).toBe("NotLeader")
+    expect(findTransferRefusal(deposed)).toBe("NotLeader")
   })
 })
 
