@@ -3,10 +3,11 @@
  * it: for the shop, which is the project template, and for the key-value store. Each application gets one
  * Helm release, which all its tests share. README.md lists the environment variables.
  */
-import { writeFileSync } from "node:fs"
+import { readFileSync, writeFileSync } from "node:fs"
 import { afterAll, beforeAll, describe, expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
+import { shellBlocks } from "../../tools/check/markdown/shellBlocks.ts"
 import * as Command from "../support/Command.ts"
 import { blocksOf } from "../support/ShellBlocks.ts"
 import * as Namespace from "./Namespace.ts"
@@ -38,15 +39,32 @@ const make = ({ imagesVariable, kind, name, values }: (typeof applications)[numb
     requireVariable("KUBE_ARCHIVE").replace(/(?=\?|$)/, `/${runPrefix}/${releaseName}`)
 
   /**
-   * Returns the one shell block of a guide that contains `text`. The guides are written for the release
-   * `shop` and the bucket `backups`, so the result has this release's name and archive in their place.
+   * The guides are written for the release `shop` and the bucket `backups`. This puts this release's name and
+   * archive in their place.
    */
-  const findBlock = (page: "kubernetes" | "runbook", text: string) => {
-    const blocks = blocksOf(`docs/guides/operate/${page}.md`).filter(({ code }) => code.includes(text))
-    expect(blocks, text).toHaveLength(1)
-    return blocks[0]!.code
+  const adaptToRelease = (code: string) =>
+    code
       .replaceAll("shop", name)
       .replaceAll(/s3:\/\/backups\/(\w+)/g, (_, releaseName: string) => archiveOf(releaseName))
+
+  /** Returns the one shell block of the guide "Deploy to Kubernetes" that contains `text`. */
+  const findBlock = (text: string) => {
+    const blocks = blocksOf("docs/guides/operate/kubernetes.md").filter(({ code }) => code.includes(text))
+    expect(blocks, text).toHaveLength(1)
+    return adaptToRelease(blocks[0]!.code)
+  }
+
+  /**
+   * Returns the shell blocks of the runbook's section with this heading. `steps` gives each block a name, in
+   * the order of the page. It must name them all, so that a new block can't go unnoticed.
+   */
+  const readProcedure = <const Step extends string>(heading: string, steps: ReadonlyArray<Step>) => {
+    const runbook = readFileSync(`${Command.root}/docs/guides/operate/runbook.md`, "utf8")
+    const section = runbook.split(/^## /m).find((text) => text.startsWith(`${heading}\n`))
+    const blocks = shellBlocks(section ?? "")
+    expect(blocks, `the shell blocks of "${heading}"`).toHaveLength(steps.length)
+    const entries = steps.map((step, index) => [step, adaptToRelease(blocks[index]!.code)])
+    return Object.fromEntries(entries) as Record<Step, string>
   }
 
   /**
@@ -63,7 +81,7 @@ const make = ({ imagesVariable, kind, name, values }: (typeof applications)[numb
     }
     writeFileSync(Namespace.pathOf("values.yaml"), JSON.stringify(allValues))
     // The guide's commands expect the bucket's credentials in this file.
-    yield* sh(`(env | grep ^AWS_ || true) >${name}.env\n${findBlock("kubernetes", "helm install")}`)
+    yield* sh(`(env | grep ^AWS_ || true) >${name}.env\n${findBlock("helm install")}`)
     yield* release.awaitHealthy()
     yield* release.startWriter(imageOf("first"))
   })
@@ -72,7 +90,7 @@ const make = ({ imagesVariable, kind, name, values }: (typeof applications)[numb
   const test = <E>(title: string, body: () => Effect.gen.Return<void, E, Scope.Scope>) =>
     Command.scenario(title, () => Effect.onError(Effect.gen(body), () => release.recordDiagnostics), 900_000)
 
-  return { findBlock, imageOf, install, kind, name, release, test }
+  return { findBlock, imageOf, install, kind, name, readProcedure, release, test }
 }
 
 /** Calls `define` for each application, to declare its tests. They are skipped unless KUBE_CONTEXT is set. */

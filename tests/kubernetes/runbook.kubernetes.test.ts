@@ -1,7 +1,8 @@
 /**
  * Runs the procedures of docs/guides/operate/runbook.md on a real Kubernetes cluster, once with the shop of
  * the project template and once with the key-value store. The commands are read from the runbook's own shell
- * blocks. README.md says what the tests need.
+ * blocks: each test follows one procedure from its first block to its last. README.md says what the tests
+ * need.
  *
  * The tests of one application share a release, which the first test installs. Each leaves three healthy
  * pods. Most checks are in two helpers of `Release.ts`, which run an event while a client writes:
@@ -36,27 +37,51 @@ setInterval(check, 500).unref()`
 /** The names of the histories in the output of `effect-raft archive list`, in their order. */
 const findHistories = (text: string) => [...new Set(text.match(/effect-raft_\w+_[0-9a-f]{32}/g))]
 
-Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => {
+/** Runs a block that lists the histories in the archive, and returns the one that ends last. */
+const findLatestHistory = (block: string) => Effect.map(sh(block), (text) => findHistories(text).at(-1))
+
+/** Repeats a block with `effect-raft status` until it shows what the runbook promises after a repair. */
+const awaitHealthyStatus = (block: string) =>
+  until(block, (table) => table.match(/\bHealthy\b/g)?.length === 3 && /\bLeader\b/.test(table))
+
+Suite.forEachApplication(({ findBlock, install, kind, name, readProcedure, release, test }) => {
   const { pods, throughOutage, underWrites, writeAndArchive, writeValues } = release
 
-  /** Runs the one shell block of the runbook that contains this text. */
-  const paste = (text: string) => Effect.suspend(() => sh(findBlock("runbook", text)))
+  const listHistories = Effect.map(
+    sh(`kubectl exec ${name}-0 -- sh -c 'effect-raft archive list "$ARCHIVE"'`),
+    findHistories
+  )
 
-  /** The block of "No pod is ready". It applies values.yaml, and replaces all pods at once. */
-  const upgradeAndDeletePods = paste("values.yaml &&\nkubectl delete pod")
-  /** The block of "One volume is lost". It gives pod 1 a new, empty volume. */
-  const replaceVolumeOfPod1 = paste("delete pod shop-1 --wait")
-  /** The block of "Go back in time". It keeps the pods up without their nodes, and moves their data aside. */
-  const stopNodesAndMoveData = paste("mv /data/node")
-  const listHistories = Effect.map(paste("archive list"), findHistories)
-  const findLatestHistory = Effect.map(listHistories, (histories) => histories.at(-1))
-
-  // Both of these write the file restore.backup, from which the runbook restores.
-  const exportArchive = paste("archive export")
+  /** Takes a backup into the file restore.backup, from which the runbook restores. */
   const takeBackup = Effect.suspend(() => {
     const removeEarlierBackup = `kubectl exec ${name}-0 -- rm -f /tmp/monday.backup`
-    const blockOfGuide = findBlock("kubernetes", "effect-raft backup")
+    const blockOfGuide = findBlock("effect-raft backup")
     return sh(`${removeEarlierBackup}\n${blockOfGuide}mv monday.backup restore.backup`)
+  })
+
+  /** Follows the procedure "No pod is ready", which applies values.yaml and replaces all pods at once. */
+  const applyValuesToAllPods = Effect.gen(function* () {
+    const steps = readProcedure("No pod is ready", ["replacePods", "status"])
+    yield* sh(steps.replacePods)
+    yield* awaitHealthyStatus(steps.status)
+  })
+
+  /** Follows the procedure "Go back in time". Without a time, it restores the latest state. */
+  const goBackInTime = Effect.fnUntraced(function* (time?: string) {
+    const steps = readProcedure("Go back in time", [
+      "stopNodes",
+      "listHistories",
+      "moveData",
+      "startNodes",
+      "status"
+    ])
+    yield* sh(steps.stopNodes)
+    const history = yield* findLatestHistory(steps.listHistories)
+    yield* sh(steps.moveData)
+    // `writeValues` starts from the release's current values, which include the maintenance mode.
+    yield* writeValues({ maintenance: false, restore: time === undefined ? history : `${history}@${time}` })
+    yield* sh(steps.startNodes)
+    yield* awaitHealthyStatus(steps.status)
   })
 
   /** Waits until the log of a pod contains this text, and returns the log. */
@@ -91,10 +116,7 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
     yield* install
   })
 
-  for (const [source, getBackupFile] of [
-    ["the archive", exportArchive],
-    ["a backup", takeBackup]
-  ] as const)
+  for (const source of ["the archive", "a backup"])
     test(`is restored from ${source} into a paused copy, which adds no history to the original's archive`, function* () {
       yield* writeAndArchive
       const writtenKeys = yield* release.listAcknowledged
@@ -104,11 +126,20 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
         kind === "store" ? "get --prefix w" : `sql --json "SELECT group_concat(seat) FROM seats"`
 
       const practiseRestore = Effect.gen(function* () {
-        // The four steps of "Practise a restore", which make a second release, `copy`.
-        yield* paste("helm install copy")
-        yield* getBackupFile
-        yield* paste("--paused")
-        yield* paste("helm upgrade copy")
+        // The drill makes a second release, `copy`.
+        const steps = readProcedure("Practise a restore", [
+          "install",
+          "exportArchive",
+          "loadFile",
+          "startNodes",
+          "status",
+          "uninstall"
+        ])
+        yield* sh(steps.install)
+        yield* source === "the archive" ? sh(steps.exportArchive) : takeBackup
+        yield* sh(steps.loadFile)
+        yield* sh(steps.startNodes)
+        yield* awaitHealthyStatus(steps.status)
 
         // The CLI connects by these names, and DNS may still remember that they did not exist.
         yield* until(`kubectl exec copy-1 -- getent hosts copy-{0,1,2}.copy.${Namespace.name}.svc`)
@@ -116,12 +147,10 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
         // The copy has all keys, and archives its own writes. Only the shop has jobs that could be paused.
         const copiedKeys = yield* sh(`kubectl exec copy-1 -- effect-raft ${listKeys}`)
         expect(copiedKeys.match(/w\d+/g)).toEqual(expect.arrayContaining(writtenKeys))
-        const status = yield* until("kubectl exec copy-0 -- effect-raft status", (text) =>
-          text.includes("all writes are archived")
-        )
+        const status = yield* until(steps.status, (text) => text.includes("all writes are archived"))
         if (kind === "shop") expect(status).toMatch(/paused in the schedule of .*: all items/)
 
-        yield* paste("helm uninstall copy")
+        yield* sh(steps.uninstall)
       })
       yield* underWrites(practiseRestore)
       expect(yield* listHistories).toEqual(historiesBefore)
@@ -133,12 +162,16 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
     yield* writeValues({
       env: { NODE_OPTIONS: `--import=data:text/javascript;base64,${btoa(crashingModule)}` }
     })
-    yield* Effect.andThen(upgradeAndDeletePods, release.awaitHealthy())
+    yield* Effect.andThen(applyValuesToAllPods, release.awaitHealthy())
 
     const crashAndRollBack = Effect.gen(function* () {
       yield* sh(`for at in 0 1 2; do kubectl exec ${name}-$at -- touch /data/poison; done`)
       yield* until(`kubectl get ${pods}`, (table) => table.match(/CrashLoopBackOff|Error/g)?.length === 3)
-      yield* Effect.andThen(sh("mv good.yaml values.yaml"), upgradeAndDeletePods)
+
+      const steps = readProcedure("A release crashes", ["replacePods", "status"])
+      yield* sh("mv good.yaml values.yaml")
+      yield* sh(steps.replacePods)
+      yield* awaitHealthyStatus(steps.status)
     })
     const lostKeys = yield* throughOutage(crashAndRollBack)
     expect(lostKeys).toEqual([])
@@ -147,7 +180,8 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
   test("rebuilds a node that has lost its volume", function* () {
     const readVolumeUid = sh(`kubectl get pvc data-${name}-1 --output 'jsonpath={.metadata.uid}'`)
     const oldUid = yield* readVolumeUid
-    yield* underWrites(replaceVolumeOfPod1)
+    const steps = readProcedure("One volume is lost", ["replaceVolume", "status"])
+    yield* underWrites(Effect.andThen(sh(steps.replaceVolume), awaitHealthyStatus(steps.status)))
     expect(yield* readVolumeUid).not.toBe(oldUid)
   })
 
@@ -155,8 +189,13 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
     yield* writeAndArchive
     const loseAndRestore = Effect.gen(function* () {
       yield* loseTwoVolumes
-      yield* writeValues({ restore: yield* findLatestHistory })
-      yield* Effect.andThen(replaceVolumeOfPod1, upgradeAndDeletePods)
+      // Lose the volume of pod 1 too. This block waits until the new pod has a host.
+      yield* sh(readProcedure("One volume is lost", ["replaceVolume", "status"]).replaceVolume)
+
+      const steps = readProcedure("All volumes are lost", ["listHistories", "replacePods", "status"])
+      yield* writeValues({ restore: yield* findLatestHistory(steps.listHistories) })
+      yield* sh(steps.replacePods)
+      yield* awaitHealthyStatus(steps.status)
     })
     yield* throughOutage(loseAndRestore)
   })
@@ -165,10 +204,29 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
     yield* writeAndArchive
     const loseAndRecover = Effect.gen(function* () {
       yield* loseTwoVolumes
-      yield* paste("effect-raft recover")
-      yield* upgradeAndDeletePods
+
+      const steps = readProcedure("Two volumes are lost", [
+        "replaceVolumes",
+        "stopNodes",
+        "moveData",
+        "recover",
+        "startNodes",
+        "status"
+      ])
+      yield* sh(steps.replaceVolumes)
+      // The runbook tells its reader to look for this output.
+      expect(yield* sh(steps.stopNodes)).toContain('["sleep","infinity"]')
+      yield* sh(steps.moveData)
+      yield* sh(steps.recover)
+      yield* sh(steps.startNodes)
+      yield* awaitHealthyStatus(steps.status)
     })
     yield* throughOutage(loseAndRecover)
+  })
+
+  test("is restored to the archive's latest state after the loss of two volumes, while the third still has data", function* () {
+    yield* writeAndArchive
+    yield* throughOutage(Effect.andThen(loseTwoVolumes, goBackInTime()))
   })
 
   test("does not start empty after the loss of all volumes, and is restored from the history that its log names", function* () {
@@ -178,23 +236,34 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
       const log = yield* awaitLog(0, "has no data but is not creating a cluster")
       expect(yield* release.readPod(0, ".status.containerStatuses[0].ready")).toBe("false")
       const suggestedHistory = / on all nodes to (\S+)/.exec(log)![1]
+
+      const steps = readProcedure("All volumes are lost", ["listHistories", "replacePods", "status"])
+      expect(yield* findLatestHistory(steps.listHistories)).toBe(suggestedHistory)
       yield* writeValues({ restore: suggestedHistory })
-      yield* upgradeAndDeletePods
+      yield* sh(steps.replacePods)
+      yield* awaitHealthyStatus(steps.status)
     })
     yield* throughOutage(loseAndRestore)
   })
 
   test("is restored from a backup file after the loss of all volumes", function* () {
     yield* Effect.andThen(writeAndArchive, takeBackup)
-    // The runbook says to use the block that loads a copy, with the release's own name and without
-    // `--paused`.
-    const loadBackup = findBlock("runbook", "--paused").replaceAll("copy", name).replace("--paused", "")
     const loseAndRestore = Effect.gen(function* () {
       yield* loseVolumes(0, 1, 2)
       yield* awaitLog(0, "has no data")
-      yield* stopNodesAndMoveData
-      yield* sh(loadBackup)
-      yield* upgradeAndDeletePods
+
+      const steps = readProcedure("Restore from a backup file", [
+        "stopNodes",
+        "moveData",
+        "loadFile",
+        "startNodes",
+        "status"
+      ])
+      yield* sh(steps.stopNodes)
+      yield* sh(steps.moveData)
+      expect((yield* sh(steps.loadFile)).match(/restored:/g)).toHaveLength(3)
+      yield* sh(steps.startNodes)
+      yield* awaitHealthyStatus(steps.status)
     })
     yield* throughOutage(loseAndRestore)
   })
@@ -202,13 +271,8 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
   test("is restored to an earlier time, and loses only the writes after that time", function* () {
     yield* writeAndArchive
     const time = yield* sh(`kubectl exec ${name}-0 -- date --utc +%FT%T.%3NZ`)
-    const restore = Effect.gen(function* () {
-      yield* stopNodesAndMoveData
-      yield* writeValues({ maintenance: false, restore: `${yield* findLatestHistory}@${time.trim()}` })
-      yield* upgradeAndDeletePods
-    })
     // `throughOutage` waits for some writes before it runs the restore. They are later than `time`.
-    const lostKeys = yield* throughOutage(restore)
+    const lostKeys = yield* throughOutage(goBackInTime(time.trim()))
     expect(lostKeys.length).toBeGreaterThanOrEqual(Release.awaitedWrites)
   })
 
@@ -216,7 +280,9 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
     const readPodUids = sh(`kubectl get ${pods} --output 'jsonpath={.items[*].metadata.uid}'`)
     const before = yield* readPodUids
     yield* writeValues({ storage: { size: "3Gi" } })
-    yield* underWrites(paste("--cascade=orphan"))
+    // The first block can't run here, because the test's volumes may be unable to grow.
+    const steps = readProcedure("The volumes are full", ["enlargeVolumes", "replaceStatefulSet"])
+    yield* underWrites(sh(steps.replaceStatefulSet))
     expect(yield* readPodUids).toBe(before)
     expect(yield* sh(`kubectl get statefulset ${name} --output yaml`)).toContain("storage: 3Gi")
   })
@@ -233,8 +299,15 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
 
   test("gets a new CA on all pods at once, as after the certificate has expired, and loses no write", function* () {
     const renew = Effect.gen(function* () {
-      yield* sh(`rm ca.key; kubectl delete secret ${name}-tls; bash chart/make-certificate.sh ${name}`)
-      yield* upgradeAndDeletePods
+      yield* sh("rm ca.key")
+      const steps = readProcedure("The certificate has expired, and the CA's key is lost", [
+        "createCa",
+        "replacePods",
+        "status"
+      ])
+      yield* sh(steps.createCa)
+      yield* sh(steps.replacePods)
+      yield* awaitHealthyStatus(steps.status)
       yield* deliverSecret
     })
     const lostKeys = yield* throughOutage(renew)
@@ -246,22 +319,26 @@ Suite.forEachApplication(({ findBlock, install, kind, name, release, test }) => 
     // Lose the CA's files, and keep the certificate that it has issued.
     yield* sh(`rm ca.key ca.crt; kubectl exec ${name}-0 -- cat /tls/tls.crt /tls/tls.key >old.pem`)
 
-    // The three blocks of "Replace the CA".
+    const steps = readProcedure("Replace the CA", ["trustBothCas", "renewCertificate", "dropOldCa", "status"])
     const replaceCa = Effect.gen(function* () {
       // Make a new CA, and let the pods trust both.
-      yield* Effect.andThen(paste("openssl req"), deliverSecret)
+      yield* Effect.andThen(sh(steps.trustBothCas), deliverSecret)
 
       // Give the pods a certificate of the new CA. The old certificate is still accepted.
-      yield* Effect.andThen(paste("make-certificate.sh shop"), deliverSecret)
+      yield* Effect.andThen(sh(steps.renewCertificate), deliverSecret)
       yield* sh(`kubectl cp old.pem ${name}-0:/tmp/old.pem\n${callWithOldCertificate}`)
 
       // Remove the old CA, and wait until the call fails.
-      yield* Effect.andThen(paste("mv new.crt"), deliverSecret)
+      yield* Effect.andThen(sh(steps.dropOldCa), deliverSecret)
       yield* until(`! ${callWithOldCertificate}`)
+      yield* awaitHealthyStatus(steps.status)
     })
     yield* underWrites(replaceCa)
 
     // An ordinary renewal works with the files that the procedure has left.
-    yield* sh(`bash chart/make-certificate.sh ${name}`)
+    const renewal = readProcedure("The certificate expires", ["renew", "showExpiry"])
+    const oldExpiry = yield* sh(renewal.showExpiry)
+    yield* Effect.andThen(sh(renewal.renew), deliverSecret)
+    yield* until(renewal.showExpiry, (expiry) => expiry !== oldExpiry)
   })
 })
