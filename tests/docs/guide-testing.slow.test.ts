@@ -57,6 +57,41 @@ it.effect("a deposit survives a crash of the leader", () =>
 )
 // guide: end
 
+// guide: partition
+it.effect("an isolated leader commits no deposit", () =>
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(Bank, { size: 5, seed: "2" })
+    const isolated = yield* cluster.awaitLeader()
+    yield* cluster.isolate(isolated)
+
+    const error = yield* Effect.flip(cluster.at(Bank, isolated).Deposit({ to: "ann", amount: 10 }))
+    assert.strictEqual(error.outcome, "unknown")
+
+    yield* cluster.heal
+    yield* cluster.awaitLeader()
+    assert.deepStrictEqual(yield* cluster.at(Bank, isolated).state(), {})
+  })
+)
+// guide: end
+
+// guide: disk
+it.effect("an acknowledged deposit is on two of three disks", () =>
+  Effect.gen(function* () {
+    const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "3" })
+    const slow = cluster.nodeIds[0]!
+    yield* cluster.disk(slow).hang
+    yield* cluster.client(Bank).Deposit({ to: "ann", amount: 10 })
+
+    // The power fails on all nodes, before the slow disk has written anything.
+    yield* Effect.forEach(cluster.nodeIds, (nodeId) => cluster.kill(nodeId))
+    yield* cluster.disk(slow).repair
+    yield* Effect.forEach(cluster.nodeIds, cluster.start)
+
+    assert.deepStrictEqual(yield* cluster.at(Bank, slow).state(), { ann: 10 })
+  })
+)
+// guide: end
+
 // In two seconds, about 40 deposits are possible. The election may cost some of them, but not a quarter.
 // guide: callers in the background
 it.effect("deposits go on through a crash of the leader", () =>
@@ -111,41 +146,6 @@ it.effect("a remote client makes a deposit", () =>
     yield* bank.Deposit({ to: "ann", amount: 10 })
     assert.deepStrictEqual(yield* bank.state(), { ann: 10 })
   }).pipe(Effect.provide(client))
-)
-// guide: end
-
-// guide: partition
-it.effect("an isolated leader commits no deposit", () =>
-  Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Bank, { size: 5, seed: "2" })
-    const isolated = yield* cluster.awaitLeader()
-    yield* cluster.isolate(isolated)
-
-    const error = yield* Effect.flip(cluster.at(Bank, isolated).Deposit({ to: "ann", amount: 10 }))
-    assert.strictEqual(error.outcome, "unknown")
-
-    yield* cluster.heal
-    yield* cluster.awaitLeader()
-    assert.deepStrictEqual(yield* cluster.at(Bank, isolated).state(), {})
-  })
-)
-// guide: end
-
-// guide: disk
-it.effect("an acknowledged deposit is on two of three disks", () =>
-  Effect.gen(function* () {
-    const cluster = yield* RaftTest.make(Bank, { size: 3, seed: "3" })
-    const slow = cluster.nodeIds[0]!
-    yield* cluster.disk(slow).hang
-    yield* cluster.client(Bank).Deposit({ to: "ann", amount: 10 })
-
-    // The power fails on all nodes, before the slow disk has written anything.
-    yield* Effect.forEach(cluster.nodeIds, (nodeId) => cluster.kill(nodeId))
-    yield* cluster.disk(slow).repair
-    yield* Effect.forEach(cluster.nodeIds, cluster.start)
-
-    assert.deepStrictEqual(yield* cluster.at(Bank, slow).state(), { ann: 10 })
-  })
 )
 // guide: end
 
