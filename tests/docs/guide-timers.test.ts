@@ -77,6 +77,21 @@ it.effect("a signup expires after a day, unless it is confirmed", () => {
 })
 // guide: end
 
+// guide: dates
+it.effect("the team gets a report on each night of February 2032", () =>
+  Effect.gen(function* () {
+    const sent: Array<string> = []
+    const mailer = Layer.succeed(Mailer, { send: (to) => Effect.sync(() => sent.push(to)) })
+    const app = Jobs.pipe(Layer.provide(mailer), Layer.provideMerge(Signups.layerMemory))
+
+    // Set the date first. The state machine starts only in the next line.
+    yield* TestClock.setTime(Date.parse("2032-02-01T00:00:00Z"))
+    yield* TestClock.adjust("29 days").pipe(Effect.provide(app))
+    assert.strictEqual(sent.length, 29)
+  })
+)
+// guide: end
+
 it.effect("a confirmed signup is removed if its welcome mail fails in every attempt", () => {
   const mailer = Layer.succeed(Mailer, { send: () => Effect.fail(new Error("no such mailbox")) })
   return Effect.gen(function* () {
