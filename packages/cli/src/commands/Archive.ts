@@ -98,8 +98,8 @@ const log = Command.make(
   )
 ).pipe(
   Command.withDescription(
-    "Show the entries around a given time: index, time, machine, command, caller, and the rows changed directly, not counting " +
-      "triggers and cascades. A retried command may be listed twice. For the state before entry N, export at index N-1."
+    "Show the entries around a given time: index, time, machine, command, caller, and the number of changed rows, including " +
+      "those of triggers and cascades. A retried command may be listed twice. For the state before entry N, export at index N-1."
   ),
   Command.withShortDescription("Show the entries around a given time, to find a mistake")
 )
