@@ -199,7 +199,7 @@ const validatePlainText = (input: Input, node: Node.NodeOptions) => {
   const outside = labeledAddresses.find(({ address }) => !isLoopbackAddress(address))
   return outside === undefined
     ? undefined
-    : `${outside.label}${outside.address} is not an address of this host, and unencrypted traffic can be read and modified in transit: ` +
+    : `${outside.label}${outside.address} is not a loopback address, and unencrypted traffic can be read and modified in transit: ` +
         `give --tls-cert, --tls-key and --tls-ca (docs/guides/operate/tls.md), or --insecure if the network can be trusted`
 }
 

@@ -64,7 +64,7 @@ scenario("a flag overrides RAFT_OPTIONS only if it is given", () => {
     {
       options: { insecure: true },
       flags: ["--no-insecure", "--member=n1=db:1"],
-      message: /n1=db:1 is not an address of this host/
+      message: /n1=db:1 is not a loopback address/
     }
   ])
 })
