@@ -54,7 +54,7 @@ describe.each([desktopWidth, phoneWidth])("in a window that is %i px wide", (wid
   })
 
   it("the landing page loads without errors, and nothing on it is cut off or scrolls sideways", async () => {
-    await page.getByRole("heading", { level: 1, name: "survives the loss of a machine" }).waitFor()
+    await page.getByRole("heading", { level: 1, name: "survives the loss of a server" }).waitFor()
     const cutOff = await page.locator(".landing, .landing *").evaluateAll((elements) =>
       elements
         .filter((element) => {
