@@ -40,6 +40,12 @@ const findHistories = (text: string) => [...new Set(text.match(/effect-raft_\w+_
 /** Runs a block that lists the histories in the archive, and returns the one that ends last. */
 const findLatestHistory = (block: string) => Effect.map(sh(block), (text) => findHistories(text).at(-1))
 
+/**
+ * Runs a block that moves data aside, and expects the confirmation that it prints for each of `count` pods.
+ */
+const emptyPods = (block: string, count: number) =>
+  Effect.map(sh(block), (text) => expect(text.match(/is empty/g) ?? []).toHaveLength(count))
+
 /** Repeats a block with `effect-raft status` until it shows what the runbook promises after a repair. */
 const awaitHealthyStatus = (block: string) =>
   until(block, (table) => table.match(/\bHealthy\b/g)?.length === 3 && /\bLeader\b/.test(table))
@@ -75,9 +81,11 @@ Suite.forEachApplication(({ findBlock, install, kind, name, readProcedure, relea
       "startNodes",
       "status"
     ])
+    // Pasted too early, this block must leave the running nodes' data alone. It may fail.
+    yield* emptyPods(`set +e\n${steps.moveData}true`, 0)
     yield* sh(steps.stopNodes)
     const history = yield* findLatestHistory(steps.listHistories)
-    yield* sh(steps.moveData)
+    yield* emptyPods(steps.moveData, 3)
     // `writeValues` starts from the release's current values, which include the maintenance mode.
     yield* writeValues({ maintenance: false, restore: time === undefined ? history : `${history}@${time}` })
     yield* sh(steps.startNodes)
@@ -216,7 +224,7 @@ Suite.forEachApplication(({ findBlock, install, kind, name, readProcedure, relea
       yield* sh(steps.replaceVolumes)
       // The runbook tells its reader to look for this output.
       expect(yield* sh(steps.stopNodes)).toContain('["sleep","infinity"]')
-      yield* sh(steps.moveData)
+      yield* emptyPods(steps.moveData, 2)
       yield* sh(steps.recover)
       yield* sh(steps.startNodes)
       yield* awaitHealthyStatus(steps.status)
@@ -260,7 +268,7 @@ Suite.forEachApplication(({ findBlock, install, kind, name, readProcedure, relea
         "status"
       ])
       yield* sh(steps.stopNodes)
-      yield* sh(steps.moveData)
+      yield* emptyPods(steps.moveData, 3)
       expect((yield* sh(steps.loadFile)).match(/restored:/g)).toHaveLength(3)
       yield* sh(steps.startNodes)
       yield* awaitHealthyStatus(steps.status)
