@@ -31,7 +31,7 @@ export class KvServer extends Context.Service<
   Server & {
     /** A consistent view of all keys and values, for dumps. */
     readonly entries: Effect.Effect<ReadonlyArray<[string, string]>, RaftError | TryAgain>
-    /** Fails when the server has stopped for good, with the node's error or with a defect of our own. */
+    /** Fails when the server stops permanently, with the node's error or with a defect of our own. */
     readonly failure: Effect.Effect<never, RaftError>
   }
 >()("example/KvServer") {}

@@ -94,7 +94,7 @@ it.effect("an acknowledged deposit is on two of three disks", () =>
 
 // In two seconds, about 40 deposits are possible. The election may cost some of them, but not a quarter.
 // guide: callers in the background
-it.effect("deposits go on through a crash of the leader", () =>
+it.effect("deposits continue through a crash of the leader", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Bank)
     let deposits = 0
