@@ -53,6 +53,7 @@ const languageByExtension: Partial<Record<string, string>> = {
   timer: "ini",
   env: "ini",
   conf: "ini",
+  tpl: "text",
   // Some JSON files are generated and so long that highlighting them would slow the build.
   json: "text",
   "": "text"
