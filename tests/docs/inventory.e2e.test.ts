@@ -48,6 +48,11 @@ Command.scenario(
       expect((yield* paste(guide.next())).output).toBe("1 row changed\n")
       expect((yield* paste(guide.next())).output).toContain("2 rows changed")
 
+      // Those statements have deleted the first three orders, which may have been all. Wait until each node
+      // has one again, so that there is something to export.
+      const listCustomers = outputOf("sql", "SELECT DISTINCT customer FROM orders ORDER BY customer")
+      yield* Command.until(Effect.map(listCustomers, (table) => /n1\s+n2\s+n3/.test(table)))
+
       // "Export the database" writes shop.db, which has orders of all three nodes.
       yield* paste(guide.next())
       const db = new DatabaseSync(NodePath.join(directory, "shop.db"))
