@@ -10,13 +10,11 @@ import { accepted } from "./api/Accepted.ts"
 import * as Declarations from "./api/Declarations.ts"
 import * as EarlierRelease from "./EarlierRelease.ts"
 
-/** The commit at which the API was frozen. It is the baseline until there is a release. */
-const frozenCommit = "1a9dd4a4f"
-const baseline = EarlierRelease.findLastRelease() ?? frozenCommit
+const baseline = EarlierRelease.findLastRelease()
 const directory = NodeFs.mkdtempSync(`${NodeOs.tmpdir()}/effect-raft-api-`)
 
 beforeAll(() => {
-  EarlierRelease.checkOut(`${directory}/checkout`, baseline)
+  EarlierRelease.checkOut(`${directory}/checkout`)
   Declarations.unpack(`${directory}/checkout`, directory, "before")
   Declarations.unpack(EarlierRelease.root, directory, "after")
 })

@@ -1,7 +1,7 @@
 /**
  * Runs this commit in one cluster with the last release: a rolling upgrade as docs/compatibility.md describes
- * it, and rollbacks. The nodes are real processes. Those of the last release run from a checkout of it, and
- * EarlierRelease.ts says what stands in for that before the first release.
+ * it, and rollbacks. The nodes are real processes. Those of the last release run from a checkout of it (see
+ * EarlierRelease.ts).
  */
 import { afterAll, beforeAll, describe, expect } from "@effect/vitest"
 import { Kv } from "@effect-raft/kv/Kv"
