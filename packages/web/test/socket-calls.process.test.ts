@@ -90,6 +90,14 @@ describe.each(["node", "client"] as const)("through a %s", (via) => {
       })
   )
 
+  it.effect("a command with an unknown field is invalid, and does not run", () =>
+    Effect.gen(function* () {
+      const { readNotes, request } = yield* start
+      expect(yield* request("Add", { key: "a", input: { text: "a", isDraft: true } })).toMatchObject(invalid)
+      expect(yield* readNotes).toMatchObject(success([]))
+    })
+  )
+
   it.effect(
     "the commands behind an invalid one are skipped, and run when they are sent again without it",
     () =>

@@ -132,6 +132,23 @@ describe("POST /membership", () => {
   )
 })
 
+it.live.each([
+  { path: "/schedule/pause", body: { nmae: "Remind" } },
+  { path: "/schedule/resume", body: { nmae: "Remind" } },
+  { path: "/leadership", body: { target: "n2" } },
+  { path: "/membership", body: { ...removeN2, dryRun: true } },
+  { path: "/call", body: { name: "Reset", paylaod: { dryRun: true } } }
+])("POST $path refuses a body with an unknown field", ({ body, path }) =>
+  serving(({ ask }) =>
+    Effect.gen(function* () {
+      const { json, status } = yield* postJson(ask, path, body)
+      assert.strictEqual(status, 400)
+      assert.deepInclude(json, { error: "BadRequest", in: "body" })
+      assert.include(JSON.stringify(json), Object.keys(body).at(-1)!)
+    })
+  )
+)
+
 // This request retries several failed timers or jobs. Each needs a log entry of its own, so some may be
 // retried while others are refused.
 describe("POST /schedule/failed", () => {

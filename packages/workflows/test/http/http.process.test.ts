@@ -84,6 +84,13 @@ it.live("GET /workflows refuses a parameter that is misspelt or has an invalid v
   }).pipe(Effect.provide(node))
 )
 
+it.live("a retry with a misspelt field is refused, and leaves the workflow failed", () =>
+  Effect.gen(function* () {
+    assert.strictEqual((yield* post("/workflows/a/retry", { from_start: true })).status, 400)
+    expect(yield* getJson("/workflows/a")).toMatchObject({ state: "failed" })
+  }).pipe(Effect.provide(node))
+)
+
 it.live("a workflow can be retried, interrupted and deleted, and an impossible action gets 409 or 404", () =>
   Effect.gen(function* () {
     // A retry makes the failed workflow run again.

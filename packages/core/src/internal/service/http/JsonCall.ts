@@ -8,7 +8,6 @@
  * The _built-in_ methods are those that every SQL machine has for the CLI's `sql`.
  */
 import * as Effect from "effect/Effect"
-import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as Caller from "../../../Caller.ts"
@@ -156,18 +155,15 @@ const toUnknownMethod = (
 
 /**
  * Decodes the payload, and refuses unknown fields. Otherwise a misspelled optional field would silently keep
- * its default. A method without any fields ignores them, except during a deploy.
+ * its default.
  */
 const decodePayload = (service: MachineService, schemas: AnySchemas, { name, payload = {} }: Request) => {
-  const schema = payloadOf(schemas)
-  const decoded = Payloads.makeDecoder(schema, { onExcessProperty: "error" })(payload)
-  if (isBuiltIn(name) || !apisDiffer(service))
-    return Effect.mapError(decoded, ({ message }) => toInvalidArgument(name, message))
-  // A Struct without fields accepts every key, so the decoder would drop the fields that another release has
-  // given the method.
-  if (Record.isEmptyReadonlyRecord(schema.fields) && !Record.isEmptyReadonlyRecord(payload))
-    return Effect.fail(toApiMismatch(service, `${name} has no fields`))
-  return Effect.mapError(decoded, ({ message }) => toApiMismatch(service, message))
+  const decoded = Payloads.makeDecoder(payloadOf(schemas), { onExcessProperty: "error" })(payload)
+  return Effect.mapError(decoded, ({ message }) =>
+    !isBuiltIn(name) && apisDiffer(service)
+      ? toApiMismatch(service, message)
+      : toInvalidArgument(name, message)
+  )
 }
 
 /**

@@ -6,7 +6,7 @@
 import * as Effect from "effect/Effect"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
-import type * as SchemaAST from "effect/SchemaAST"
+import * as SchemaAST from "effect/SchemaAST"
 import * as SchemaIssue from "effect/SchemaIssue"
 import * as PayloadLimits from "../../machines/definition/PayloadLimits.ts"
 
@@ -20,7 +20,18 @@ export interface Invalid {
   readonly field?: string
 }
 
-const listIssues = SchemaIssue.makeFormatterStandardSchemaV1()
+/** Effect's own message for an unknown field does not say which fields there are. */
+const describeUnknownField = (known: ReadonlyArray<string>): string =>
+  known.length === 0
+    ? "Unknown field; expected no fields"
+    : `Unknown field; expected one of: ${known.join(", ")}`
+
+const listIssues = SchemaIssue.makeFormatterStandardSchemaV1({
+  leafHook: (issue) =>
+    issue._tag === "UnexpectedKey" && SchemaAST.isObjects(issue.ast)
+      ? describeUnknownField(issue.ast.propertySignatures.map(({ name }) => String(name)))
+      : SchemaIssue.defaultLeafHook(issue)
+})
 
 /** Describes the first problem: its path, and what was expected there. */
 const toInvalid = (issue: SchemaIssue.Issue): Invalid => {
@@ -74,7 +85,10 @@ export const makeDecoder = (
     yield* checkLimits(fields)
     if (mayCheckSeveralFields)
       yield* Effect.mapErrorEager(payload.makeEffect(fields as Record<string, unknown>), toInvalid)
-    // A Struct without fields keeps every key of its input, so drop them here.
-    return Record.isEmptyRecord(inputFields) ? {} : (fields as object)
+    if (!Record.isEmptyRecord(inputFields)) return fields as object
+    // A Struct without fields accepts and keeps every key of its input, whatever the options say.
+    const [field] = Object.keys(fields as object)
+    if (field === undefined || options?.onExcessProperty !== "error") return {}
+    return yield* Effect.fail<Invalid>({ message: `${field}: ${describeUnknownField([])}`, field })
   })
 }
