@@ -6,6 +6,7 @@
  * The only argument is a JSON object with the node's options, which include the addresses of the first two,
  * and with the fields `etcd` and `web` for the other two.
  */
+import * as Caller from "@effect-raft/core/Caller"
 import * as EtcdServer from "@effect-raft/etcd/EtcdServer"
 import { Kv } from "@effect-raft/kv/Kv"
 import * as KvHttp from "@effect-raft/kv/KvHttp"
@@ -30,7 +31,7 @@ const putRoute = HttpRouter.add("PUT", "/kv/:key", () =>
   Effect.gen(function* () {
     const { key } = yield* HttpRouter.params
     const kv = yield* Kv
-    yield* kv.put(key!, new Uint8Array(1))
+    yield* Caller.asServer(kv.put(key!, new Uint8Array(1)))
     return HttpServerResponse.text("ok")
   })
 )

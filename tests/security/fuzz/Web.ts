@@ -205,7 +205,7 @@ const upgradeHeaders = {
 /** The bytes of a request for a route such as "GET /shop". `extraHeaders` can replace the usual ones. */
 const toRequest = ({ cookie }: Target, route: string, extraHeaders: object = {}, body = "") => {
   const headers = {
-    host: "web",
+    host: "127.0.0.1",
     connection: "close",
     cookie,
     "content-type": "application/json",

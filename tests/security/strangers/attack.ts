@@ -52,7 +52,7 @@ const connect = (request = "") => {
 const toRequest = (client: number, route: string, body = "", announcedBytes = Buffer.byteLength(body)) =>
   [
     `${route} HTTP/1.1`,
-    "Host: shop",
+    "Host: 127.0.0.1",
     "Connection: close",
     `Cookie: ${cookieOf(client)}`,
     "Content-Type: application/json",

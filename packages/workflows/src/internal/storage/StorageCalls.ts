@@ -1,7 +1,11 @@
 /**
  * Helpers for calling `ClusterMachine`, which the message storage, the runner storage and the persisted
  * queues share. They limit how long a call takes, and make its arguments fit into a command or a query.
+ *
+ * The storages call as the server, whoever uses them. A route may start a workflow or offer an element on
+ * behalf of a web user, whom `ClusterMachine` would deny, because its methods are only for operators.
  */
+import * as Caller from "@effect-raft/core/Caller"
 import * as Cause from "effect/Cause"
 import { PersistenceError } from "effect/cluster/ClusterError"
 import * as Duration from "effect/Duration"
@@ -29,7 +33,7 @@ export const limited = <A, E>(
   call: Effect.Effect<A, E>,
   duration: Duration.Input = "5 seconds"
 ): Effect.Effect<A, E | Cause.TimeoutError> =>
-  Effect.timeoutOrElse(Effect.interruptible(withoutRootSpan(call)), {
+  Effect.timeoutOrElse(Effect.interruptible(withoutRootSpan(Caller.asServer(call))), {
     duration,
     orElse: () =>
       Effect.fail(
