@@ -101,3 +101,56 @@ Command.scenario(
       expect(refused.stderr).toMatch(/Cannot copy the key "k+": .*4096 bytes/)
     })
 )
+
+Command.scenario(
+  "an etcd with users is imported only by the role root, and the new cluster admits only root",
+  () =>
+    Effect.gen(function* () {
+      // Ann may read every key, but lacks the role root. Admin has it.
+      const etcdUrl = yield* Programs.startEtcd
+      yield* Programs.connect(etcdUrl)
+      const etcdctl = (url: string, line: string) =>
+        Programs.run("etcdctl", ["--endpoints", url, ...line.split(" ")])
+      for (const line of [
+        "put secret classified",
+        "user add root:root-password",
+        "user grant-role root root",
+        "user add admin:admin-password",
+        "user grant-role admin root",
+        "role add all",
+        // The two spaces give etcdctl the empty prefix.
+        "role grant-permission all read  --prefix",
+        "user add ann:ann-password",
+        "user grant-role ann all",
+        "auth enable"
+      ])
+        yield* etcdctl(etcdUrl, line)
+
+      const file = join(yield* Command.temporaryDirectory, "etcd.backup")
+      const importWith = (...flags: Array<string>) =>
+        Command.run(["import", "--from-etcd", etcdUrl, file, ...flags])
+      for (const flags of [[], ["--user", "ann:ann-password"]]) {
+        const { code, stderr } = yield* importWith(...flags)
+        expect([code, stderr, existsSync(file)]).toEqual([1, expect.stringContaining("--user root"), false])
+      }
+      const imported = yield* importWith("--user", "admin:admin-password")
+      expect(imported.stderr).toContain("admits only the user root, with the password that admin has in etcd")
+
+      const spec = (yield* Serving.nodeSpecs(1))[0]!
+      const memberFlags = ["--node-id", "n1", "--member", `n1=127.0.0.1:${spec.peerPort}`]
+      yield* Command.run(["restore", file, "--directory", spec.directory, ...memberFlags])
+      yield* Programs.serve(spec)
+      const atStore = (line: string) => etcdctl(Programs.etcdUrlOf(spec), line)
+      expect(yield* Programs.eventually(atStore("get secret --user root:admin-password"))).toContain(
+        "classified"
+      )
+      expect(yield* Effect.flip(atStore("get secret"))).toContain("user name is empty")
+      expect(yield* Effect.flip(atStore("get secret --user ann:ann-password"))).toContain(
+        "authentication failed"
+      )
+
+      // Root can add a user again.
+      yield* atStore("user add ann:ann-password --user root:admin-password")
+      expect(yield* Effect.flip(atStore("get secret --user ann:ann-password"))).toContain("permission denied")
+    })
+)
