@@ -404,7 +404,11 @@ it.live(
   () =>
     Effect.gen(function* () {
       // The phases build on each other, because one child process must live through all of them.
-      const { cluster, ledger } = yield* startWithFiles()
+      const { cluster } = yield* startWithFiles()
+      // n1 may add another node only after a restart with `join`.
+      const LedgerOfN1 = makeLedger()
+      const ledger = Context.get(yield* cluster.start("n1", LedgerOfN1, { join: true }), LedgerOfN1)
+      yield* ledger.Read({ texts: [] })
       const leader = yield* cluster.leader
 
       // Phase 1: the learner n2 joins, and starts a child process. Only n2 runs slow queries here, so there

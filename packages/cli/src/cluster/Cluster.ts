@@ -45,6 +45,11 @@ export interface Member {
   readonly ended: Effect.Effect<NodeProcess.Ending>
   /** Sends a signal to the process and waits for it to exit. Does nothing unless the state is `Running`. */
   readonly kill: (signal: "SIGTERM" | "SIGKILL") => Effect.Effect<void>
+  /**
+   * Stops the process, starts it again with `--join`, and waits until the node is ready. Later starts also
+   * have that flag. The node keeps its directory, and so remains a member of its cluster.
+   */
+  readonly restartJoining: Effect.Effect<void, CommandFailed>
   /** Freezes the process with SIGSTOP, if it is running. Its `processState` stays `Running`. */
   readonly pause: Effect.Effect<void>
   /** Continues a paused process. */
@@ -114,6 +119,8 @@ const makeMember = Effect.fnUntraced(function* (options: Omit<StartOptions, "cut
   const processState = yield* SubscriptionRef.make<ProcessState>({ _tag: "NotStarted" })
   const cut = yield* SubscriptionRef.make<ReadonlyArray<string>>([])
   const enter = (to: ProcessState) => SubscriptionRef.set(processState, to)
+  /** Whether the next process starts with `--join`. `restartJoining` sets it. */
+  let join = options.join ?? false
 
   /**
    * Runs one process from its start to its exit, and keeps `processState` up to date. `Ended` is set only
@@ -121,7 +128,7 @@ const makeMember = Effect.fnUntraced(function* (options: Omit<StartOptions, "cut
    * `Running`.
    */
   const runProcess = Effect.gen(function* () {
-    const process = yield* NodeProcess.start({ ...options, cut: SubscriptionRef.changes(cut) })
+    const process = yield* NodeProcess.start({ ...options, join, cut: SubscriptionRef.changes(cut) })
     yield* Effect.forkScoped(Effect.andThen(process.ready, enter({ _tag: "Running", process })))
     return yield* process.ended
   }).pipe(
@@ -156,29 +163,40 @@ const makeMember = Effect.fnUntraced(function* (options: Omit<StartOptions, "cut
     now._tag === "Ended" ? Effect.succeed(now.ending) : undefined
   )
 
+  // An interruption between the claim and the fork would leave the node `Starting` without a process.
+  const start = Effect.uninterruptible(
+    Effect.flatMap(claimStart, (isClaimed) =>
+      isClaimed ? Effect.asVoid(Effect.forkIn(runProcess, scope)) : Effect.void
+    )
+  )
+  const ready = awaitState(processState, (now) => readiness(options.node, now)).pipe(
+    Effect.timeoutOrElse({
+      duration: startTimeoutMillis,
+      orElse: () =>
+        Effect.fail(
+          fail(
+            `Node ${options.node.id} is not ready after ${startTimeoutMillis / 1_000} s; its log is ${options.node.logFile}`
+          )
+        )
+    })
+  )
+  const kill: Member["kill"] = (signal) =>
+    whileRunning((process) => Effect.andThen(process.kill(signal), ended))
+
   return {
     plan: options.node,
     processState,
     cut,
-    // An interruption between the claim and the fork would leave the node `Starting` without a process.
-    start: Effect.uninterruptible(
-      Effect.flatMap(claimStart, (isClaimed) =>
-        isClaimed ? Effect.asVoid(Effect.forkIn(runProcess, scope)) : Effect.void
-      )
-    ),
-    ready: awaitState(processState, (now) => readiness(options.node, now)).pipe(
-      Effect.timeoutOrElse({
-        duration: startTimeoutMillis,
-        orElse: () =>
-          Effect.fail(
-            fail(
-              `Node ${options.node.id} is not ready after ${startTimeoutMillis / 1_000} s; its log is ${options.node.logFile}`
-            )
-          )
-      })
-    ),
+    start,
+    ready,
     ended,
-    kill: (signal) => whileRunning((process) => Effect.andThen(process.kill(signal), ended)),
+    kill,
+    restartJoining: Effect.gen(function* () {
+      join = true
+      // An interruption after the stop would leave the node down.
+      yield* Effect.uninterruptible(Effect.andThen(kill("SIGTERM"), start))
+      yield* ready
+    }),
     pause: whileRunning((process) => {
       pausedProcess = process
       return process.pause

@@ -128,7 +128,8 @@ const add = Command.make(
 ).pipe(
   Command.withDescription(
     "Add a node that was started to join (`join: true`, or `effect-raft serve --join`), or a voter that has lost its directory. It catches up as a learner and then becomes a voter; " +
-      "the command waits for that. " +
+      "the command waits for that. If the cluster's only voter lists just itself as --member, restart it with --join first, " +
+      "unless it has an archive or the autopilot. " +
       codesHelp
   ),
   Command.withShortDescription("Add a node to the cluster")

@@ -41,7 +41,7 @@ export const make = (cluster: Cluster) => {
     pendingPlan = largerPlan
     yield* member.start
     yield* member.ready.pipe(
-      Effect.andThen(join(currentPlan, node, authorization)),
+      Effect.andThen(join(cluster, currentPlan, node, authorization)),
       Effect.onError(() => member.kill("SIGTERM"))
     )
     currentPlan = largerPlan
@@ -55,8 +55,12 @@ export const make = (cluster: Cluster) => {
 /**
  * Asks the leader, through the nodes of `plan`, to add the node as a learner, and to promote it to a voter
  * when it has caught up.
+ *
+ * A cluster of one vetoes that while its node lists only itself as a member. The user cannot change the
+ * settings of a node of `up`, so this restarts the node with `--join`, and asks again.
  */
 const join = (
+  cluster: Cluster,
   plan: ClusterPlan.ClusterPlan,
   { id, peer }: ClusterPlan.NodePlan,
   authorization: string | undefined
@@ -68,8 +72,8 @@ const join = (
       tls: TlsFlags.none,
       user: authorization === undefined ? undefined : { authorization }
     },
-    (admin) =>
-      admin
+    (admin) => {
+      const addLearner = admin
         .changeMembership({
           _tag: "AddLearner",
           nodeId: id,
@@ -82,6 +86,12 @@ const join = (
             ({ reason }) => reason === "AlreadyMember",
             () => Effect.void
           )
-        ),
+        )
+      return Effect.catchIf(
+        addLearner,
+        ({ reason }) => reason === "Vetoed" && plan.nodes.length === 1,
+        () => Effect.andThen(cluster.members[0]!.restartJoining, addLearner)
+      )
+    },
     "effect-raft member list"
   )

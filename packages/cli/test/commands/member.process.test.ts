@@ -18,11 +18,11 @@ const memberOf = ({ id, peerPort }: Serving.NodeSpec) => `${id}=127.0.0.1:${peer
 /** A spec's flags without the `--member` flags, which come last. */
 const flagsWithoutMembers = ({ flags }: Serving.NodeSpec) => flags.slice(0, flags.indexOf("--member"))
 
-/** Starts the node as the only member of a new cluster. */
+/** Starts the node with itself as the only member. On an empty directory, it creates a cluster. */
 const serveAlone = (spec: Serving.NodeSpec) =>
   InProcess.serve({ ...spec, flags: [...flagsWithoutMembers(spec), "--member", memberOf(spec)] })
 
-/** Starts the node without a cluster, so that it waits to be added to one. */
+/** Starts the node with `--join`. On an empty directory, it waits to be added to a cluster. */
 const serveJoining = (spec: Serving.NodeSpec) =>
   InProcess.serve({ ...spec, flags: [...flagsWithoutMembers(spec), "--join"] })
 
@@ -37,18 +37,22 @@ const rowsOf = ({ outputLines }: InProcess.Ended) =>
 /**
  * Starts n1 as a cluster of its own, and writes the value "v" to the key "k". Also starts n2, n3 and n4,
  * which wait to be added. `cli` runs the CLI with all four as its endpoints, and `member` is `memberOf` for
- * an id.
+ * an id. `restartN1Joining` gives n1 the settings with which its cluster may grow.
  */
 const startOneVoterAndThreeWaiting = Effect.gen(function* () {
   const specs = yield* Serving.nodeSpecs(4)
   const specOf = (id: string) => specs.find((spec) => spec.id === id)!
-  yield* serveAlone(specOf("n1"))
+  const n1 = yield* serveAlone(specOf("n1"))
   yield* Effect.forEach(specs.slice(1), (spec) => serveJoining(spec))
   const endpoints = specs.map(({ url }) => url).join(",")
   const cli = (...args: ReadonlyArray<string>) => InProcess.run([...args, "--endpoint", endpoints])
   yield* Http.awaitReady(specOf("n1").url)
   expect((yield* cli("put", "k", "v")).code).toBe(0)
-  return { cli, specOf, member: (id: string) => memberOf(specOf(id)) }
+  const restartN1Joining = n1.stop.pipe(
+    Effect.andThen(serveJoining(specOf("n1"))),
+    Effect.andThen(Http.awaitReady(specOf("n1").url))
+  )
+  return { cli, restartN1Joining, specOf, member: (id: string) => memberOf(specOf(id)) }
 })
 
 /** Repeats `readLines` until its lines contain the text. If they never do, the test times out. */
@@ -61,8 +65,16 @@ describe("effect-raft member", () => {
   // These steps share one cluster, because it takes many seconds to start.
   scenario("grows a cluster from one voter to three, replaces a voter, and removes one", () =>
     Effect.gen(function* () {
-      const { cli, member, specOf } = yield* startOneVoterAndThreeWaiting
+      const { cli, member, restartN1Joining, specOf } = yield* startOneVoterAndThreeWaiting
       expect((yield* cli("status")).errorLines.join()).toContain("n2 is unhealthy: it is waiting to be added")
+
+      // While n1 lists only itself, it refuses a second member, and says how to restart it.
+      const refused = yield* cli("member", "add", member("n2"))
+      expect([refused.code, refused.errorLines.join()]).toEqual([
+        ExitCode.failed,
+        expect.stringContaining("Restart n1 on its directory with --join in place of --member")
+      ])
+      yield* restartN1Joining
 
       // `add` makes n2 a learner, and waits until it has become a voter.
       const added = yield* cli("member", "add", member("n2"))
@@ -227,7 +239,9 @@ describe("effect-raft member", () => {
   scenario("replace and promote say that a node belongs to another cluster, and do not advise to wait", () =>
     Effect.gen(function* () {
       const [ours, theirs] = (yield* Serving.nodeSpecs(2)) as [Serving.NodeSpec, Serving.NodeSpec]
-      yield* serveAlone(ours)
+      // n1 creates its cluster, and is restarted with the flag that lets the cluster grow.
+      yield* (yield* serveAlone(ours)).stop
+      yield* serveJoining(ours)
       yield* serveAlone(theirs)
 
       // `replace` gets as far as adding n2 as a learner, so that `promote` has one to work on.

@@ -35,7 +35,7 @@ const prepareCluster = Effect.fnUntraced(function* () {
     /** The URL of a node's HTTP API. The number of n1 is 1. */
     urlOf: (nodeNumber: number) => `http://127.0.0.1:${dashboardPort + nodeNumber}`,
     /** Sends the request of a button of the dashboard, which answers with 204 if the action has succeeded. */
-    pressButton: (action: "Kill" | "Pause" | "Start", node: string) =>
+    pressButton: (action: "Add" | "Kill" | "Pause" | "Start", node?: string) =>
       DashboardClient.post(
         `http://127.0.0.1:${dashboardPort}/faults`,
         { "content-type": "application/json" },
@@ -161,6 +161,20 @@ describe("up", () => {
       yield* up.waitForOutput(/term 2 +leader n1/)
       up.kill("SIGINT")
       expect(yield* up.ended).toBe(0)
+    })
+  )
+
+  scenario("grows a cluster of one from the dashboard, for which it restarts the first node", () =>
+    Effect.gen(function* () {
+      const { pressButton, upArgs, urlOf } = yield* prepareCluster()
+      const up = yield* start([...upArgs, ...oneNodeFlags])
+      const firstPid = yield* awaitPid(up, "n1")
+      expect((yield* Http.requestKey("PUT", urlOf(1), "kept", "by both")).status).toBe(200)
+
+      expect(yield* pressButton("Add")).toEqual({ status: 204, json: undefined })
+      expect(isAlive(firstPid)).toBe(false)
+      yield* Http.awaitReady(urlOf(2))
+      expect((yield* Http.requestKey("GET", urlOf(2), "kept")).text).toBe("by both")
     })
   )
 

@@ -29,6 +29,7 @@ const makeUnreadyNode = Effect.fnUntraced(function* (plan: ClusterPlan.NodePlan)
     ready: Effect.fail(fail(`${plan.id} is not ready`)),
     ended: Effect.never,
     kill: () => Effect.void,
+    restartJoining: Effect.void,
     pause: Effect.void,
     resume: Effect.void,
     isPaused: () => false

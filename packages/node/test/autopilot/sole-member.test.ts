@@ -161,6 +161,6 @@ clusterTest(
       yield* cluster.drive(node.changeMembership({ _tag: "Remove", nodeId: "n2" }))
       yield* cluster.advance("2 hours")
       assert.lengthOf(logs.lines, 2)
-      assert.match(logs.lines[0]!, /also has n2.*List all members/)
+      assert.match(logs.lines[0]!, /also has n2.*Restart it with --join/)
     })
 )

@@ -20,8 +20,10 @@ const notesPerRound = 20
 it.live("a node installs one snapshot after another, keeps serving, and removes its earlier databases", () =>
   Effect.gen(function* () {
     const cluster = yield* FileCluster.make(["n1"], { snapshotEveryEntries: 5, snapshotTrailingEntries: 0 })
-    // `FirstRelease` is a SQL machine that counts its notes.
-    const { Add } = Context.get(yield* cluster.start("n1", FirstRelease), FirstRelease)
+    // `FirstRelease` is a SQL machine that counts its notes. n1 creates the cluster, and restarts so that it
+    // may add n2.
+    yield* cluster.start("n1", FirstRelease)
+    const { Add } = Context.get(yield* cluster.start("n1", FirstRelease, { join: true }), FirstRelease)
     const leader = yield* cluster.leader
     const databaseFilesOfN2 = () =>
       namesIn(cluster.directoryOf("n2")).filter((name) => name.startsWith("state"))

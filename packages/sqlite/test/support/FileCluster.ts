@@ -83,15 +83,19 @@ export const make = Effect.fnUntraced(function* (
 
   /**
    * Starts or restarts a node with these state machines, and returns its services. A node that is not in
-   * `nodeIds` starts with `join: true`.
+   * `nodeIds` starts with `join: true`. So must the only node of a cluster before it can add another.
    */
-  const start = <const M extends StateMachine.Machines>(nodeId: string, machines: M) =>
+  const start = <const M extends StateMachine.Machines>(
+    nodeId: string,
+    machines: M,
+    { join } = { join: !(nodeId in members) }
+  ) =>
     Effect.gen(function* () {
       yield* stop(nodeId)
       const scope = yield* Scope.fork(clusterScope)
       const layer = StateMachine.layer(machines, {
         nodeId,
-        ...(nodeId in members ? { members } : { join: true, address: nodeId }),
+        ...(join ? { join, address: nodeId } : { members }),
         config: { ...LongTimeouts.configFor(nodeIds.length), ...config }
       }).pipe(Layer.provide([transport, storageOf(nodeId)]))
       // Each start gets a registry of its own, so that the metrics of the nodes don't mix.

@@ -13,6 +13,9 @@ import type { StoreOwner } from "./RaftStorage.ts"
  * effect completes when the node may go on, and is interrupted if the node finds an existing cluster in the
  * meantime. While the guard waits, it calls `report` with the reason, which appears as
  * `bootstrapBlockedReason` in the node's status. A node that was restored from a backup skips the guard.
+ *
+ * Without a guard, a node that is its cluster's only bootstrap member refuses to add others (see
+ * `SoleMemberVeto`).
  */
 export const CreationGuard = Context.Reference<
   ((owner: StoreOwner, report: (reason: string) => void) => Effect.Effect<void>) | undefined
