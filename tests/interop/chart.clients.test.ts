@@ -1,12 +1,14 @@
 /**
  * Tests the Helm chart in `deploy/kubernetes`, as far as that is possible without running pods. Real Helm
- * renders the chart, and the tests read the manifests. One test also applies them to a real API server.
- * `tests/kubernetes` has the tests that need a whole Kubernetes cluster.
+ * renders the chart, and the tests read the manifests. One test also applies them to a real API server, and
+ * one runs the certificate script against such a server. `tests/kubernetes` has the tests that need a whole
+ * Kubernetes cluster.
  *
  * The chart runs either our key-value store (`store=true`) or a user's application. Its `values.yaml`
  * explains all values. "The guide" is docs/guides/operate/kubernetes.md.
  */
 import { cpSync, readFileSync, writeFileSync } from "node:fs"
+import { delimiter, dirname } from "node:path"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { expect } from "@effect/vitest"
 import * as ConfigProvider from "effect/ConfigProvider"
@@ -108,6 +110,51 @@ Command.scenario(
         expect(yield* kubectl("diff --server-side --filename -", manifests)).toBe("")
       }
     })
+)
+
+Command.scenario("make-certificate.sh gives a new release an existing CA only with --reuse-ca", () =>
+  Effect.gen(function* () {
+    const { kubeconfig, kubectl, names } = yield* ApiServer.start(yield* Programs.startEtcd)
+    const env = {
+      KUBECONFIG: kubeconfig.replace("--kubeconfig=", ""),
+      PATH: [dirname(Programs.find("kubectl")), process.env["PATH"]].join(delimiter),
+      // kubectl keeps its cache there.
+      HOME: yield* Command.temporaryDirectory
+    }
+    /** Runs the script in a directory, with this namespace as kubectl's current one. */
+    const runScript = Effect.fnUntraced(function* (directory: string, namespace: string, args: string) {
+      yield* kubectl(`config set-context --current --namespace ${namespace}`)
+      const script = `cd "${directory}" && bash "${chart}/make-certificate.sh" ${args}`
+      const { ended, stderr } = yield* Command.startProgram("bash", ["-c", script], env)
+      return { code: yield* ended, error: stderr() }
+    })
+    const readCa = (namespace: string, release: string) =>
+      kubectl(`get secret ${release}-tls --namespace ${namespace} --output jsonpath={.data.ca\\.crt}`)
+    const succeeded = { code: 0 }
+    const refused = (text: string) => ({ code: 1, error: expect.stringContaining(text) as unknown })
+    for (const namespace of ["production", "staging"]) yield* kubectl(`create namespace ${namespace}`)
+    const project = yield* Command.temporaryDirectory
+    const otherDirectory = yield* Command.temporaryDirectory
+
+    // The first run creates the CA, and the second renews the certificate with it.
+    expect(yield* runScript(project, "production", "shop")).toMatchObject(succeeded)
+    const productionCa = yield* readCa("production", "shop")
+    expect(yield* runScript(project, "production", "shop")).toMatchObject(succeeded)
+    expect(yield* readCa("production", "shop")).toBe(productionCa)
+
+    // Another namespace or another name makes a new release. Nor does the flag work without a CA to reuse.
+    expect(yield* runScript(project, "production", "votes")).toEqual(refused("add --reuse-ca"))
+    expect(yield* runScript(project, "staging", "shop")).toEqual(refused("add --reuse-ca"))
+    expect(yield* runScript(otherDirectory, "staging", "shop --reuse-ca")).toEqual(refused("no ca.key"))
+    expect(yield* runScript(project, "staging", "shop --reuse")).toMatchObject({ code: 2 })
+    expect(yield* names("secrets --all-namespaces")).toEqual(["shop-tls"])
+
+    // A new release gets its own CA in another directory, and the existing one with the flag.
+    expect(yield* runScript(otherDirectory, "staging", "shop")).toMatchObject(succeeded)
+    expect(yield* readCa("staging", "shop")).not.toBe(productionCa)
+    expect(yield* runScript(project, "production", "votes --reuse-ca")).toMatchObject(succeeded)
+    expect(yield* readCa("production", "votes")).toBe(productionCa)
+  })
 )
 
 Command.scenario(

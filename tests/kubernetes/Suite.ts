@@ -80,6 +80,8 @@ const make = ({ imagesVariable, kind, name, values }: (typeof applications)[numb
       secret: name
     }
     writeFileSync(Namespace.pathOf("values.yaml"), JSON.stringify(allValues))
+    // The applications share the working directory, and the script would refuse the previous one's CA.
+    yield* sh("rm -f ca.key ca.crt")
     // The guide's commands expect the bucket's credentials in this file.
     yield* sh(`(env | grep ^AWS_ || true) >${name}.env\n${findBlock("helm install")}`)
     yield* release.awaitHealthy()
