@@ -1,5 +1,5 @@
 /**
- * Tests what a user experiences with the role in a certificate (`reader`, `writer` or `operator`): what the
+ * Tests what a user experiences with the role in a certificate (such as `reader` or `writer`): what the
  * dashboard shows, and which errors the CLI and the native client report. Two real nodes with TLS run
  * `effect-raft serve` in this process.
  *
@@ -95,6 +95,14 @@ describe("a client", () => {
       expect(yield* runAs("writer", ["put", "k", "v"])).toEqual(succeeded)
       expect(yield* runAs("reader", ["get", "k"])).toEqual(succeeded)
       expect(yield* runAs("reader", ["put", "k", "v"])).toEqual(refused("reader", "writer"))
+
+      // A monitor sees the cluster, but no keys.
+      expect((yield* runAs("monitor", ["status"]))[0]).toBe(0)
+      expect(yield* runAs("monitor", ["member", "list"])).toEqual(succeeded)
+      expect(yield* runAs("monitor", ["get", "k"])).toEqual([
+        2,
+        expect.stringContaining("has the role monitor, but this port needs the role reader")
+      ])
 
       // `SetQuota` needs an operator. A native client is refused both with a session and without one.
       const tls = issue("writer", "writer")

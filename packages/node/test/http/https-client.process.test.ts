@@ -62,7 +62,7 @@ const start = Effect.fnUntraced(function* (serverCertificate: CertificateOptions
   }
 })
 
-it.live.each(["reader", "writer", "operator"] as const)(
+it.live.each(["monitor", "reader", "writer", "operator"] as const)(
   "the client sends no request to a server whose certificate has the client role %s",
   (role) =>
     Effect.gen(function* () {

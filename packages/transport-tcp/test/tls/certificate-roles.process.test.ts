@@ -17,7 +17,7 @@ import * as Sites from "../support/Sites.ts"
 const authority = new Authority()
 
 describe("a node", () => {
-  for (const role of ["reader", "writer", "operator"]) {
+  for (const role of ["monitor", "reader", "writer", "operator"]) {
     for (const ownRole of ["node", undefined]) {
       const ownRoleText = ownRole === undefined ? "no role" : `the role ${ownRole}`
       it.live(`with ${ownRoleText} refuses a caller that has a node's name but the role ${role}`, () =>

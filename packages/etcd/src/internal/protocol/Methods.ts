@@ -63,7 +63,7 @@ export const methods = {
   Leader: election(Cluster.LeaderRequest, Cluster.LeaderResponse, "reader", "election/leader"),
   Observe: electionStream(Cluster.LeaderRequest, Cluster.LeaderResponse, "reader", "election/observe"),
 
-  MemberList: cluster(Cluster.MemberListRequest, Cluster.MembersResponse, "reader", "cluster/member/list"),
+  MemberList: cluster(Cluster.MemberListRequest, Cluster.MembersResponse, "monitor", "cluster/member/list"),
   MemberAdd: cluster(Cluster.MemberAddRequest, Cluster.MemberAddResponse, "operator", "cluster/member/add"),
   MemberPromote: cluster(Cluster.MemberId, Cluster.MembersResponse, "operator", "cluster/member/promote"),
   MemberRemove: cluster(Cluster.MemberId, Cluster.MembersResponse, "operator", "cluster/member/remove"),
@@ -74,7 +74,7 @@ export const methods = {
     "cluster/member/update"
   ),
 
-  Status: maintenance(Kv.Empty, Cluster.StatusResponse, "reader", "maintenance/status"),
+  Status: maintenance(Kv.Empty, Cluster.StatusResponse, "monitor", "maintenance/status"),
   /**
    * A reader may call this, because no request changes an alarm. The only alarm, NOSPACE, is on while the
    * store is full.
