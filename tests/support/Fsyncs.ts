@@ -18,7 +18,7 @@ import { join } from "node:path"
 import { setImmediate } from "node:timers/promises"
 import { callbackify } from "node:util"
 import * as Effect from "effect/Effect"
-import { TestRunner, vi } from "vitest"
+import { vi } from "vitest"
 
 /** Changes that are not durable yet, as paths relative to the watched directory. */
 export interface Unsynced {
@@ -97,10 +97,9 @@ const replaceFsyncs = Effect.fnUntraced(function* (fsync: (descriptor: number) =
 
 /**
  * Watches `root` until the Scope closes, except for the paths that match `ignored`. What is already there
- * counts as not durable. On Windows it skips the test.
+ * counts as not durable.
  */
 export const watch = Effect.fnUntraced(function* (root: string, ignored?: RegExp) {
-  TestRunner.getCurrentTest()?.context.skip(process.platform === "win32", "Windows cannot fsync a directory")
   // The entries of each directory at its last fsync. The key is its inode, which survives a rename.
   const durableEntries = new Map<bigint, Entries>()
   // What was not durable just before each fsync.

@@ -39,33 +39,30 @@ const startShortage = (code: string) =>
 /** Each batch nearly fills a segment (a file of the log) of 16 KiB, so the next batch needs a new file. */
 const batches = [1, 2, 3].map((index) => append(block(index, 1, 1, 14_000)))
 
-// On Windows, the store does not fsync directories.
-it.effect.skipIf(process.platform === "win32")(
-  "syncing a directory retries an open that fails in a shortage, but not an fsync that does",
-  () =>
-    Effect.gen(function* () {
-      const path = yield* temporaryDirectory
-      const directory = yield* LogFileSystem.use((files) => files.openDirectory(path))
-      const failure = (code: string, syscall: string) =>
-        Object.assign(new Error(`${code}: injected`), { code, syscall })
+it.effect("syncing a directory retries an open that fails in a shortage, but not an fsync that does", () =>
+  Effect.gen(function* () {
+    const path = yield* temporaryDirectory
+    const directory = yield* LogFileSystem.use((files) => files.openDirectory(path))
+    const failure = (code: string, syscall: string) =>
+      Object.assign(new Error(`${code}: injected`), { code, syscall })
 
-      // The first open fails. The second returns a handle whose fsync fails. A third would be real, and
-      // succeed.
-      const handle = yield* Effect.promise(() => Fs.promises.open(path))
-      handle.sync = () => Promise.reject(failure("ENOMEM", "fsync"))
-      yield* Effect.acquireRelease(
-        Effect.sync(() =>
-          vi
-            .spyOn(Fs.promises, "open")
-            .mockRejectedValueOnce(failure("EMFILE", "open"))
-            .mockResolvedValueOnce(handle)
-        ),
-        (spy) => Effect.sync(() => spy.mockRestore())
-      )
+    // The first open fails. The second returns a handle whose fsync fails. A third would be real, and
+    // succeed.
+    const handle = yield* Effect.promise(() => Fs.promises.open(path))
+    handle.sync = () => Promise.reject(failure("ENOMEM", "fsync"))
+    yield* Effect.acquireRelease(
+      Effect.sync(() =>
+        vi
+          .spyOn(Fs.promises, "open")
+          .mockRejectedValueOnce(failure("EMFILE", "open"))
+          .mockResolvedValueOnce(handle)
+      ),
+      (spy) => Effect.sync(() => spy.mockRestore())
+    )
 
-      const { message } = yield* TestClock.withLive(Effect.flip(directory.sync))
-      assert.include(message, "ENOMEM")
-    }).pipe(Effect.provide(NodeLogFileSystem.layer))
+    const { message } = yield* TestClock.withLive(Effect.flip(directory.sync))
+    assert.include(message, "ENOMEM")
+  }).pipe(Effect.provide(NodeLogFileSystem.layer))
 )
 
 /** Opens a store on real files while `test` runs. */

@@ -44,8 +44,8 @@ export const makeDirectory = (directory: string): Effect.Effect<void, StorageErr
   )
 
 /**
- * Makes a directory's entries durable (fsync), such as the name of a backup that was renamed into it. It does
- * nothing on Windows. Fails with `IoFailed`.
+ * Makes a directory's entries durable (fsync), such as the name of a backup that was renamed into it. Fails
+ * with `IoFailed`.
  */
 export const syncDirectory = (directory: string): Effect.Effect<void, StorageError> =>
   Effect.tryPromise({
