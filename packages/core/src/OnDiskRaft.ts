@@ -68,8 +68,10 @@ export class OnDiskRaft extends Context.Service<
 
     /**
      * Runs `query`, which reads your engine, as soon as the engine has applied every command that was
-     * committed before the call (thesis, section 6.4). With `consistency: "stale"` it runs immediately, on
-     * whatever this node has, and needs no leader.
+     * committed before the call (thesis, section 6.4). With `consistency: "stale"` it runs on whatever this
+     * node has, and needs no leader. After a restart, a stale read first waits until the engine has applied
+     * the commands that this node knew to be committed, and fails with `Lagging` if that takes longer than
+     * `requestTimeout`.
      *
      * Read your engine only through this method. It fails with `Lagging` while an `install` has left the data
      * half replaced, and an `install` waits for running queries, so keep them short. Commands are applied

@@ -8,7 +8,12 @@
 import * as NodeNet from "node:net"
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
+import * as Stream from "effect/Stream"
+import * as FetchHttpClient from "effect/http/FetchHttpClient"
+import * as Remote from "@effect-raft/dashboard/internal/Remote"
+import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import manifest from "../../../node/package.json" with { type: "json" }
 import { scenario } from "../../../../tests/support/Command.ts"
 import * as Http from "../../../../tests/support/Http.ts"
@@ -42,6 +47,34 @@ scenario("status waits for a silent node as long as --timeout says", () =>
     expect(errorLines[0]).toMatch(/no answer within 1200 ms$/)
     // The bound is a little below the timeout, because a timer can fire slightly early.
     expect(waitedMillis).toBeGreaterThan(1150)
+  })
+)
+
+// The dashboard and `status` check their callers with stale reads, which a node must answer without a leader.
+scenario("status, the dashboard and stale reads work on a node that has restarted without its majority", () =>
+  Effect.gen(function* () {
+    const specs = yield* Serving.nodeSpecs(2)
+    const alone = specs[0]!
+    const client = (...args: ReadonlyArray<string>) => InProcess.run([...args, "-e", alone.url])
+    const nodes = yield* Effect.forEach(specs, (spec) => InProcess.serve(spec), { concurrency: 2 })
+    yield* client("put", "k", "v")
+    // This read makes sure that the write has been applied before the nodes stop.
+    yield* client("get", "k")
+    for (const node of nodes) yield* node.stop
+
+    // `InProcess.serve` waits until the node is ready, which it never becomes without a majority.
+    yield* Effect.forkScoped(InProcess.serve(alone))
+    yield* Http.awaitListening(alone.url)
+
+    const stale = yield* client("get", "k", "--consistency", "stale")
+    expect(stale.bytes.toString()).toBe("v")
+    const status = yield* client("status", ...LongTimeouts.clientFlags)
+    expect(status.code).toBe(0)
+    expect(status.outputLines.join("\n")).toMatch(/n1 +voter .* NoLeader/)
+    const report = yield* Stream.runHead(Remote.reports(alone.url)).pipe(
+      Effect.provide(FetchHttpClient.layer)
+    )
+    expect(Option.getOrThrow(report).keys).toBe(1)
   })
 )
 

@@ -1,7 +1,7 @@
 /**
  * Tests that committed entries stay committed after a restart (paper, section 5.4, Leader Completeness). Each
- * write of entries, the action `Persist`, also stores the commit index. So a restarted node can apply entries
- * without waiting for a leader.
+ * write of entries, the action `Persist`, also stores the commit index, and so does the event `LogQuiet`. So
+ * a restarted node can apply entries without waiting for a leader.
  *
  * The tests run the consensus rules of one node, n1, and script its peers, its disk and its clock (see
  * `Harness`). A log is written as the list of its entries' terms. `at(2, 1)` is the entry with index 2 and
@@ -43,6 +43,29 @@ describe("a write of entries", () => {
     node.receives("n2", append({ prev: at(2, 1), entries: [3], commit: 2 }))
     expect(node.actionsOf("Persist")).toMatchObject([{ truncateFrom: 3, committed: 2 }])
     expect(node.crashesAndRestarts().state.commitIndex).toBe(2)
+  })
+})
+
+describe("a quiet log", () => {
+  /**
+   * A follower whose only write has two entries and the commit index 0. It then learns that one is committed.
+   */
+  const afterFirstCommit = () =>
+    followerOf("n2", { term: 3 }).receives(
+      "n2",
+      append({ prev: Build.beforeFirstEntry, entries: [3, 3], commit: 1 })
+    )
+
+  it("gets one write with the commit index and no entries", () => {
+    const node = afterFirstCommit().happens({ _tag: "LogQuiet" })
+    expect(node.actionsOf("Persist")).toMatchObject([{ blocks: [], committed: 1 }])
+    expect(node.happens({ _tag: "LogQuiet" }).actionsOf("Persist")).toEqual([])
+    expect(node.crashesAndRestarts().state.commitIndex).toBe(1)
+  })
+
+  it("gets no write if the last entries were written with the commit index", () => {
+    const node = afterFirstCommit().receives("n2", append({ prev: at(2, 3), entries: [3], commit: 1 }))
+    expect(node.happens({ _tag: "LogQuiet" }).actionsOf("Persist")).toEqual([])
   })
 })
 
@@ -132,7 +155,7 @@ describe("a restarted node", () => {
         "n2",
         Build.appendEntries({ term: 3, prev: Build.beforeFirstEntry, blocks: [removal], commit })
       )
-      // The commit index reaches the disk only with the next entry.
+      // The commit index reaches the disk with the next entry.
       node.receives("n2", append({ prev: at(1, 3), entries: [3], commit }))
       return node.crashesAndRestarts().timesOut().role
     }

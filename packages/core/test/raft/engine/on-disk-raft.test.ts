@@ -258,6 +258,43 @@ describe("applying commands", () => {
   )
 })
 
+describe("a stale read on a node that has come back alone after a power cut", () => {
+  /**
+   * Starts n2 alone. Its engine has lost the three commands of the cluster, and takes `applyMillis` for them.
+   */
+  const restartAlone = Effect.fnUntraced(function* (applyMillis: number) {
+    const cluster = yield* started()
+    yield* cluster.write("n1", 3)
+    yield* advance("1 second")
+    for (const nodeId of ["n1", "n2", "n3"]) yield* cluster.kill(nodeId)
+    const engine = cluster.engine("n2")
+    engine.cutPower()
+    assert.isEmpty(engine.current.texts)
+    const { apply } = engine.machine
+    const slowApply: typeof apply = (...args) => Effect.delay(apply(...args), applyMillis)
+    Object.assign(engine.machine, { apply: slowApply })
+    yield* cluster.start("n2")
+    return { readStale: cluster.raft("n2").read(cluster.textsOf("n2"), { consistency: "stale" }) }
+  })
+
+  it.effect("waits until the engine has the committed commands again", () =>
+    Effect.gen(function* () {
+      const { readStale } = yield* restartAlone(500)
+      assert.deepStrictEqual(yield* drive(readStale), ["0", "1", "2"])
+    })
+  )
+
+  it.effect("fails with Lagging if the replay takes longer than the request timeout", () =>
+    Effect.gen(function* () {
+      const { readStale } = yield* restartAlone(20_000)
+      const error = yield* drive(Effect.flip(readStale))
+      assert.strictEqual(specificOf(error.reason)._tag, "Lagging")
+      yield* advance("20 seconds")
+      assert.deepStrictEqual(yield* drive(readStale), ["0", "1", "2"])
+    })
+  )
+})
+
 describe("stopping and restarting", () => {
   it.effect(
     "after a compaction, a restart continues at the engine's position without any export or install, also after a power cut",

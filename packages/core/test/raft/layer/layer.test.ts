@@ -9,6 +9,7 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Metric from "effect/Metric"
 import * as Queue from "effect/Queue"
@@ -199,7 +200,7 @@ describe("a mix of Raft.layer and nodes with state machines", () => {
         // `Append` returns the number of earlier commands, so 1 shows that the first one is still there.
         const running = yield* Effect.forkChild(appendToJournal)
         yield* TestClock.adjust("2 seconds")
-        assert.deepEqual(running.pollUnsafe(), Exit.succeed(1))
+        assert.strictEqual(yield* Fiber.join(running), 1)
       }).pipe(inMemory)
   )
 

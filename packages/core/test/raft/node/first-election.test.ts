@@ -144,7 +144,8 @@ describe("nodes that start together", () => {
           for (const command of ["a", "b", "c", "d"]) yield* cluster.at().Append({ text: command })
           yield* cluster.advance("1 second")
           for (const nodeId of cluster.nodeIds) yield* cluster.kill(nodeId, "Lost")
-          for (const nodeId of cluster.nodeIds) yield* cluster.start(nodeId)
+          // A start ends only when the node has read its snapshot, so the starts run side by side.
+          for (const nodeId of cluster.nodeIds) yield* Effect.forkChild(cluster.start(nodeId))
           assert.strictEqual(yield* cluster.awaitLeader({ within }), fast)
         })
     )

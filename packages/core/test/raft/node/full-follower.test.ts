@@ -61,7 +61,9 @@ const withFullFollower = Effect.fnUntraced(function* (snapshotTrailingEntries: n
   yield* n1MayReadSnapshot.close
   // Even without `release`, n1 does not stay blocked forever.
   yield* Effect.forkScoped(Effect.delay(n1MayReadSnapshot.open, "1 minute"))
-  yield* cluster.start(n1)
+  // The start ends only when n1 has read its snapshot, but n1 takes part in Raft before that.
+  yield* Effect.forkScoped(cluster.start(n1))
+  yield* cluster.advance("1 milli")
 
   const unappliedBytes = () => Unapplied.bytes(cluster.state(n1), cluster.appliedIndex(n1))
   for (let i = 0; i < 20; i++) {

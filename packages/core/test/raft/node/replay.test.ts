@@ -31,16 +31,19 @@ const makeDiskWithSlowSnapshotAtN1 = () => {
 /** Declares a test whose `body` begins while n2 leads, n3 follows, and n1 is replaying. */
 const whileReplaying = <E>(name: string, body: (cluster: JournalCluster) => Effect.Effect<void, E>) => {
   const disk = makeDiskWithSlowSnapshotAtN1()
-  const config = { snapshotEveryEntries: 5, electionTimeoutMillis: 500 }
+  const config = { snapshotEveryEntries: 5, snapshotTrailingEntries: 0, electionTimeoutMillis: 500 }
   clusterTest(name, { size: 3, config, notifyLost: true, disk }, (cluster) =>
     Effect.gen(function* () {
       yield* cluster.drive(cluster.node(yield* cluster.awaitLeader()).transferLeadership({ to: n2 }))
-      // Eight commands are enough for every node to take a snapshot.
+      // A start ends only when the node has loaded its own snapshot, so n1 gets the leader's instead. Eight
+      // commands are enough for the others to take one, and to compact the entries that n1 has missed.
+      yield* cluster.stop(n1)
       yield* proposeMany(cluster, 8, n2)
       yield* cluster.advance("1 second")
-      yield* cluster.restart(n1)
+      yield* cluster.start(n1)
       yield* cluster.advance("1 second")
       assert.strictEqual(cluster.state(n1).log.lastIndex, cluster.state(n2).log.lastIndex)
+      assert.isBelow(cluster.appliedIndex(n1), cluster.state(n1).log.base.index)
       yield* body(cluster)
     })
   )

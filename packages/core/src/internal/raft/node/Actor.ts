@@ -16,6 +16,7 @@ import type { RaftCalls } from "./RaftCalls.ts"
 import { announce, hasStatusChanged, isPersist, type Node } from "./Node.ts"
 import { Outbox } from "./Outbox.ts"
 import type { Peers } from "./Peers.ts"
+import * as QuietLog from "./QuietLog.ts"
 import * as RoleFibers from "./RoleFibers.ts"
 import type { Snapshots } from "./Snapshots.ts"
 import * as Turn from "./Turn.ts"
@@ -36,6 +37,7 @@ export const run = Effect.fnUntraced(function* (
 ) {
   const outbox = new Outbox(peers.send)
   const roles = yield* RoleFibers.make(node, peers.send, snapshots)
+  const quietLog = yield* QuietLog.start(node)
   // The last index of the snapshot with which the node started, or of the latest one from a leader.
   let { snapshotIndex } = node.recovered
   while (true) {
@@ -55,6 +57,7 @@ export const run = Effect.fnUntraced(function* (
     if (hasStatusChanged(before, after)) yield* announce(node)
     application.onTurn?.(turn)
     snapshots.onTurn(turn)
+    if (after.commitIndex > before.commitIndex) quietLog.onCommitted()
     yield* peers.onTurn(turn)
     yield* roles.reconcile(after)
 
