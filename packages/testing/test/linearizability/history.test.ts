@@ -172,6 +172,12 @@ describe("the text format of a key-value history", () => {
   /** The line of a successful get, with some of its fields replaced. */
   const getLineWith = (changes: object) => `${JSON.stringify({ ...validFields, ...changes })}\n`
 
+  it.effect.each(["\n", "\r\n\r\n", " \n\t"])("may end in the blank lines %j", (blankLines) =>
+    Effect.gen(function* () {
+      assert.lengthOf(yield* KvHistoryText.decode(getLineWith({}) + blankLines), 1)
+    })
+  )
+
   it.effect.each([
     ["is not JSON", "{", /^Line 3 of the history cannot be read: it is not JSON/],
     ["has an invalid status", getLineWith({ status: "maybe" }), /^Line 3 [^]*status/],

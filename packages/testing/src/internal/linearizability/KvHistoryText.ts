@@ -148,7 +148,7 @@ export const encode = (operations: ReadonlyArray<KvOperation>): Effect.Effect<st
   )
 
 /**
- * Parses a history. Empty lines are rejected, except after the last line feed.
+ * Parses a history. Blank lines are ignored at its end, and rejected anywhere else.
  *
  * @since 0.1.0
  * @category encoding
@@ -156,7 +156,7 @@ export const encode = (operations: ReadonlyArray<KvOperation>): Effect.Effect<st
 export const decode = (text: string): Effect.Effect<ReadonlyArray<KvOperation>, MalformedLine> =>
   Effect.suspend(() => {
     let parsedLines = 0
-    return Stream.make(text).pipe(
+    return Stream.make(text.trimEnd()).pipe(
       Stream.pipeThroughChannel(Ndjson.decodeString()),
       Stream.mapEffect((value) => {
         parsedLines++
