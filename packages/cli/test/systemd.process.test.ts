@@ -27,6 +27,10 @@ it("the unit restarts a node without limit, except after the exit codes that a r
   expect(settingOf("RestartPreventExitStatus")).toBe("2 5 126 127")
 })
 
+it("the unit keeps a node running when the kernel kills one of its child processes", () => {
+  expect(settingOf("OOMPolicy")).toBe("continue")
+})
+
 /**
  * Runs the unit's `ExecStart` with the variables of `node.env`, of which `changes` overrides some. Returns
  * the exit code, and the text that the journal would get.
