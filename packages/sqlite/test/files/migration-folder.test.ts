@@ -14,8 +14,8 @@ import { pathToFileURL } from "node:url"
 import { expect, it, onTestFinished } from "vitest"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 
-/** The text of each file, by its path within the folder. */
-type Files = Readonly<Record<string, string>>
+/** The contents of each file, by its path within the folder. */
+type Files = Readonly<Record<string, string | Uint8Array>>
 
 /** Writes the files into a new folder, and reads its migrations. With no files, there is no folder. */
 const read = (files: Files) => {
@@ -122,6 +122,15 @@ it.each([
 // Otherwise a checkout on Windows would make an applied migration look as if it had been edited.
 it("a byte order mark and Windows line ends do not change a script", () =>
   expect(read({ "a.sql": "\uFEFFA;\r\nB" })).toEqual(read({ "a.sql": "A;\nB" })))
+
+const insert = "INSERT INTO cities VALUES ('Zürich');"
+
+it.each([
+  ["Windows-1252", Buffer.from(insert, "latin1")],
+  ["UTF-16", Buffer.from(`\uFEFF${insert}`, "utf16le")]
+])("a script in %s is refused by its name", (_, bytes) =>
+  expect(() => read({ "1_cities.sql": bytes })).toThrow("1_cities.sql is not UTF-8")
+)
 
 it.each<readonly [string, Files]>([
   ["is a bundle, copy the folder", {}],
