@@ -14,6 +14,7 @@ import * as StandardOutput from "../StandardOutput.ts"
 import * as EndpointFlags from "../flags/EndpointFlags.ts"
 import { fail, misuse, untilStopped } from "../ExitCode.ts"
 import * as Operator from "../client/Operator.ts"
+import * as TerminalText from "../output/TerminalText.ts"
 
 const decodePayload = Schema.decodeEffect(Schema.fromJsonString(Schema.Record(Schema.String, Schema.Json)))
 
@@ -51,8 +52,8 @@ export const call = Command.make(
     // 1.
     const printAnswer = ({ isError, value }: Admin.Answer) =>
       isError
-        ? Effect.fail(fail(`${name} failed: ${JSON.stringify(value)}`))
-        : StandardOutput.printLine(JSON.stringify(value))
+        ? Effect.fail(fail(`${name} failed: ${TerminalText.toJson(value)}`))
+        : StandardOutput.printLine(TerminalText.toJson(value))
     yield* Operator.use(
       nodes,
       (admin) =>

@@ -28,6 +28,7 @@ import * as Flags from "../flags/Flags.ts"
 import * as KeyFlags from "../flags/KeyFlags.ts"
 import type { Nodes } from "../client/Operator.ts"
 import * as Store from "../client/Store.ts"
+import * as TerminalText from "../output/TerminalText.ts"
 
 /** The sources of the value for `put`: an argument, standard input if that argument is `-`, or a file. */
 const valueParameters = {
@@ -77,7 +78,7 @@ export const put = Command.make(
     const value = yield* readValue(input)
     const options = Option.match(input.lease, { onNone: () => ({}), onSome: (lease) => ({ lease }) })
     const revision = yield* Store.use(input, (kv) => kv.put(key, value, options))
-    yield* Console.log(input.json ? JSON.stringify({ revision }) : `revision ${revision}`)
+    yield* Console.log(input.json ? TerminalText.toJson({ revision }) : `revision ${revision}`)
   })
 ).pipe(
   Command.validate((input) => requireOneValueSource(input)),
@@ -188,7 +189,7 @@ export const get = Command.make(
   ])
 )
 
-const toJson = (entry: Entry): string => JSON.stringify(entryToJson(entry, "text"))
+const toJson = (entry: Entry): string => TerminalText.toJson(entryToJson(entry, "text"))
 
 const printEntries = (nodes: Nodes, range: KeyRange, json: boolean) =>
   Store.use(nodes, (kv) =>
@@ -219,7 +220,7 @@ export const remove = Command.make(
   Effect.fnUntraced(function* (input) {
     const range = yield* KeyFlags.rangeOf(input)
     const print = (deleted: number, text: string) =>
-      Console.log(input.json ? JSON.stringify({ deleted }) : text)
+      Console.log(input.json ? TerminalText.toJson({ deleted }) : text)
     if (isPrefix(range)) {
       const count = yield* Store.use(input, (kv) => kv.deleteAll(range))
       return yield* print(count, `deleted ${count}`)

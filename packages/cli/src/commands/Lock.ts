@@ -23,6 +23,7 @@ import { CommandFailed, ofLock } from "../ExitCode.ts"
 import * as Flags from "../flags/Flags.ts"
 import { type Nodes, statusMillis } from "../client/Operator.ts"
 import * as Store from "../client/Store.ts"
+import * as TerminalText from "../output/TerminalText.ts"
 
 const parameters = {
   ...EndpointFlags.httpNodes,
@@ -85,7 +86,7 @@ const runLocked = ({ command, name, ttlSeconds, value, waitSeconds, ...nodes }: 
     wait: Option.getOrElse(waitSeconds, () => Infinity) * 1000,
     onWait: (holder) =>
       Console.error(
-        `effect-raft: waiting for ${name}, which is held by ${holder === "" ? "another process" : JSON.stringify(holder)}`
+        `effect-raft: waiting for ${TerminalText.escape(name)}, which is held by ${holder === "" ? "another process" : TerminalText.toJson(holder)}`
       )
   })(runChild).pipe(
     Effect.catchTag("KvError", ({ message, reason }) => {

@@ -13,6 +13,7 @@ import { misuse } from "../ExitCode.ts"
 import * as Flags from "../flags/Flags.ts"
 import * as MachinesText from "../output/MachinesText.ts"
 import * as Operator from "../client/Operator.ts"
+import * as TerminalText from "../output/TerminalText.ts"
 
 const remove = Command.make(
   "remove",
@@ -36,7 +37,7 @@ const remove = Command.make(
     yield* Operator.use(nodes, ({ removeMachine }) => removeMachine(name))
     yield* Console.log(
       json
-        ? JSON.stringify({ removed: name })
+        ? TerminalText.toJson({ removed: name })
         : `removed: ${name}\nnext: take it out of the application's list of state machines, and restart the nodes one at a time`
     )
   })
@@ -78,7 +79,7 @@ const previewRemoval = Effect.fnUntraced(function* (nodes: Operator.Nodes, name:
   if (keptNames.length === 0) return yield* misuse(`${name} is the only state machine in the cluster`)
   yield* Console.log(
     json
-      ? JSON.stringify(target)
+      ? TerminalText.toJson(target)
       : [
           "dry run: nothing was changed",
           `would delete: ${MachinesText.formatContents(target)}`,
@@ -101,7 +102,7 @@ const retryMigration = Command.make(
     const text = hadFailed
       ? `cleared: the failed migration of ${name}\nnext: start a node with the release that includes it`
       : `unchanged: ${name} has no failed migration`
-    yield* Console.log(json ? JSON.stringify({ hadFailed }) : text)
+    yield* Console.log(json ? TerminalText.toJson({ hadFailed }) : text)
   })
 ).pipe(
   Command.withDescription(

@@ -29,6 +29,7 @@ import {
   type Nodes,
   requestChange
 } from "../client/MemberChanges.ts"
+import * as TerminalText from "../output/TerminalText.ts"
 
 /**
  * The usual flags for reaching a cluster, with a longer default timeout, because new members may have much to
@@ -91,9 +92,7 @@ const list = Command.make(
       yield* Console.error(
         `effect-raft: the leader can't be reached, so this list is from ${nodeId}, and may be outdated`
       )
-    yield* json
-      ? Console.log(JSON.stringify({ leader, members }, undefined, 2))
-      : printMembers(members, leader)
+    yield* json ? Console.log(TerminalText.toJson({ leader, members }, 2)) : printMembers(members, leader)
   })
 ).pipe(
   Command.withDescription(
@@ -284,7 +283,7 @@ export const transfer = Command.make(
     const leader = yield* Operator.use(nodes, (admin) =>
       admin.transferLeadership(Option.isNone(to) ? {} : { to: to.value })
     )
-    yield* Console.log(json ? JSON.stringify({ leader }) : `${leader} is the leader`)
+    yield* Console.log(json ? TerminalText.toJson({ leader }) : `${leader} is the leader`)
   })
 ).pipe(
   Command.withDescription(

@@ -31,6 +31,7 @@ import * as ExitCode from "../ExitCode.ts"
 import * as Flags from "../flags/Flags.ts"
 import type { Nodes } from "../client/Operator.ts"
 import * as Table from "../output/Table.ts"
+import * as TerminalText from "../output/TerminalText.ts"
 
 /** Connects to the nodes, runs `f`, and gives each failure its exit code. */
 const withWorkflows = <A>(
@@ -87,7 +88,7 @@ const list = Command.make(
   },
   Effect.fnUntraced(function* ({ json, nodes, ...options }) {
     const page = yield* withWorkflows(nodes, ({ list }) => list(options))
-    if (json) return yield* Console.log(JSON.stringify(page))
+    if (json) return yield* Console.log(TerminalText.toJson(page))
     yield* Console.log(formatList(page.workflows))
     if (page.next !== null) yield* Console.error(`There are more: repeat with --cursor ${page.next}`)
   })
@@ -110,7 +111,7 @@ const show = Command.make(
   },
   Effect.fnUntraced(function* ({ id, json, nodes }) {
     const details = yield* withWorkflows(nodes, ({ show }) => show(id))
-    yield* Console.log(json ? JSON.stringify(details) : formatDetails(details))
+    yield* Console.log(json ? TerminalText.toJson(details) : formatDetails(details))
   })
 ).pipe(
   Command.withDescription(
@@ -129,7 +130,7 @@ const printDone = (
   action: string,
   verb: string,
   { id, json }: { readonly id: string; readonly json: boolean }
-) => Console.log(json ? JSON.stringify({ id, action }) : `${verb} ${id}`)
+) => Console.log(json ? TerminalText.toJson({ id, action }) : `${verb} ${id}`)
 
 const retry = Command.make(
   "retry",

@@ -10,7 +10,7 @@ import type * as Archive from "@effect-raft/archive/Archive"
 import * as ByteSize from "effect/ByteSize"
 import * as Predicate from "effect/Predicate"
 import * as BackupFile from "../client/BackupFile.ts"
-import * as Table from "./Table.ts"
+import * as TerminalText from "./TerminalText.ts"
 
 type BackupReport = Parameters<typeof BackupFile.of>[0]
 
@@ -72,7 +72,7 @@ export const formatLogLine = ({
   machine,
   millis
 }: Archive.LogLine): string =>
-  Table.sanitize(
+  TerminalText.escape(
     [
       index,
       formatTime(millis),
@@ -113,7 +113,7 @@ export const formatExportJson = (
   backup: BackupReport
 ): string => {
   const { lastIndex, lastTimestampMillis: lastMillis } = backup.header.snapshot
-  return JSON.stringify({
+  return TerminalText.toJson({
     file,
     history,
     lastIndex,

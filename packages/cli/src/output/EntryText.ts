@@ -4,22 +4,15 @@
  */
 import type { Change, Entry } from "@effect-raft/kv/Kv"
 import { decodeText } from "@effect-raft/kv/unstable-json"
+import * as TerminalText from "./TerminalText.ts"
 
 /**
- * Matches a control character (`Cc`), such as a tab or a line break, or a lone surrogate (`Cs`). In the
- * string of a key, lone surrogates stand for bytes that are not valid UTF-8.
+ * Formats a key or a value for one column. It is quoted as a JSON string if it could break the layout or
+ * control the terminal, or if it has lone surrogates. In a key, those stand for bytes that are not valid
+ * UTF-8.
  */
-const needsEscapes = /[\p{Cc}\p{Cs}]/u
-
-/**
- * `JSON.stringify` leaves the control characters U+007F to U+009F as they are, but a terminal may act on
- * them.
- */
-const quote = (text: string): string =>
-  JSON.stringify(text).replaceAll(/\p{Cc}/gu, (control) => `\\u00${control.charCodeAt(0).toString(16)}`)
-
-/** Formats a key or a value for one column. Text that could break the layout is quoted as a JSON string. */
-export const ofText = (text: string): string => (needsEscapes.test(text) ? quote(text) : text)
+export const ofText = (text: string): string =>
+  text.isWellFormed() && TerminalText.escape(text) === text ? text : TerminalText.toJson(text)
 
 /** The value as text, or only its size if it is not UTF-8. */
 const ofValue = (value: Uint8Array): string => {
@@ -37,4 +30,4 @@ export const ofChange = (change: Change): string =>
 
 /** Describes this format in the `--help` of the subcommands that use it. */
 export const help =
-  "Text with line breaks or tabs, or a key that is not UTF-8, is printed as a JSON string. For a value that is not UTF-8, only the size is printed. Use --json to see everything."
+  "Text with line breaks, tabs or other control characters, or a key that is not UTF-8, is printed as a JSON string. For a value that is not UTF-8, only the size is printed. Use --json to see everything."

@@ -5,6 +5,7 @@
 import * as NodeUtil from "node:util"
 import * as DateTime from "effect/DateTime"
 import * as Option from "effect/Option"
+import * as TerminalText from "./TerminalText.ts"
 
 /**
  * Lays out the rows as lines, with each column as wide as its widest cell, and two spaces between columns.
@@ -26,15 +27,9 @@ export const format = (rows: ReadonlyArray<ReadonlyArray<string>>): string => {
   return rows.map((row) => row.map(pad).join("  ").trimEnd()).join("\n")
 }
 
-/** Like {@link format}, but sanitizes each cell first. */
+/** Like {@link format}, but escapes each cell first. */
 export const formatUntrusted = (rows: ReadonlyArray<ReadonlyArray<string>>): string =>
-  format(rows.map((row) => row.map(sanitize)))
-
-/**
- * Replaces each run of control characters with a space. Error messages, keys and names come from
- * applications, and could otherwise break a line, or send escape codes to the operator's terminal.
- */
-export const sanitize = (text: string): string => text.replaceAll(/\p{Cc}+/gu, " ")
+  format(rows.map((row) => row.map(TerminalText.escape)))
 
 /**
  * Formats milliseconds since the epoch as a time in UTC, to the second, such as "2026-03-01T14:30:00Z". A

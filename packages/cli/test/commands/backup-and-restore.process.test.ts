@@ -353,6 +353,17 @@ describe("a restore", () => {
     })
   )
 
+  scenario("prints a command in which the directory is quoted, and so does recover", () =>
+    Effect.gen(function* () {
+      const { file } = yield* smallBackup
+      const directory = NodePath.join(yield* temporaryDirectory, "my data")
+      const restored = yield* run(restoreArgs(file, { ...(yield* soleNodeSpec), directory }))
+      const recovered = yield* run(["recover", "--directory", directory, "--dry-run"])
+      for (const { outputLines } of [restored, recovered])
+        expect(outputLines.join()).toMatch(/effect-raft serve .* --directory (['"]).*my data\1 --listen/)
+    })
+  )
+
   scenario("gives the directory to the cluster that --cluster-name names", () =>
     Effect.gen(function* () {
       const { file } = yield* smallBackup

@@ -49,7 +49,10 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
       }
     }
   },
-  queries: { Total: { success: Schema.Int, read: (total) => total } }
+  queries: {
+    Total: { success: Schema.Int, read: (total) => total },
+    Echo: { payload: { text: Schema.String }, success: Schema.String, read: (_, { text }) => text }
+  }
 }) {}
 
 /**
@@ -120,6 +123,32 @@ scenario("call prints results and declared errors as JSON, and reports a handler
   })
 )
 
+scenario("call escapes what could control the terminal, in an answer and in an error", () =>
+  Effect.gen(function* () {
+    const { startNode, call } = yield* setUp
+    yield* startNode
+    // U+009B begins an escape code, and U+202E reverses the rest of the line.
+    const text = "a\u009b\u202e"
+    expect(yield* call("Echo", JSON.stringify({ text }))).toEqual({ code: 0, text: '"a\\u009b\\u202e"' })
+    expect((yield* call("Echo", JSON.stringify({ text, [text]: 1 }))).text).toContain(
+      "a\\u009b\\u202e: Unknown field"
+    )
+  })
+)
+
+scenario("call refuses a payload for a command without fields, and does not run that command", () =>
+  Effect.gen(function* () {
+    const { startNode, call } = yield* setUp
+    yield* startNode
+    yield* call("Add", '{"by":2}')
+    expect(yield* call("Reset", '{"dryRun":true}', "--machine", Counter.key)).toEqual({
+      code: ExitCode.usage,
+      text: expect.stringContaining("dryRun: Unknown field; expected no fields") as unknown
+    })
+    expect(yield* call("Total")).toEqual({ code: 0, text: "2" })
+  })
+)
+
 scenario("call explains an invalid name, payload or flag, and appends nothing to the log", () =>
   Effect.gen(function* () {
     const { startNode, call } = yield* setUp
@@ -140,7 +169,7 @@ scenario("call explains an invalid name, payload or flag, and appends nothing to
     // Every JavaScript object has this method, but no state machine declares it.
     yield* expectInvalid(
       ["toString"],
-      "test/Counter has Add, Reset, Throw, Total; test/Vault has Lock, Reset, IsLocked"
+      "test/Counter has Add, Reset, Throw, Total, Echo; test/Vault has Lock, Reset, IsLocked"
     )
     yield* expectInvalid(["Total", "--machine", Vault.key], "no such command or query in test/Vault")
     // Both state machines have this command.

@@ -81,6 +81,19 @@ scenario("sql writes rows, and prints them as an escaped table or as JSON", () =
   })
 )
 
+scenario("sql refuses standard input that is not UTF-8, and reads the same statement in UTF-8", () =>
+  Effect.gen(function* () {
+    const { sql, url } = yield* startNode
+    const insert = "INSERT INTO notes (text) VALUES ('Zürich')"
+    const write = (bytes: Uint8Array) => InProcess.run(["sql", "--write", "-e", url], bytes)
+
+    const { code, errorLines } = yield* write(Buffer.from(insert, "latin1"))
+    expect([code, errorLines.join()]).toEqual([refused, expect.stringContaining("is not UTF-8")])
+    expect((yield* write(Buffer.from(`\uFEFF${insert}\r\n`))).code).toBe(done)
+    expect(yield* sql("SELECT text FROM notes")).toEqual([done, "text\nZürich"])
+  })
+)
+
 scenario(
   "sql --lines applies input that is too large for one request, and stops at the first failed line",
   () =>

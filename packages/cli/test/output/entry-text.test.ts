@@ -9,10 +9,12 @@ import * as EntryText from "../../src/output/EntryText.ts"
 it.each([
   { name: "line feed", code: 10 },
   { name: "escape", code: 27 },
-  // `JSON.stringify` alone would not escape the following three.
+  // `JSON.stringify` alone would not escape the following ones.
   { name: "delete", code: 127 },
   { name: "next line", code: 133 },
-  { name: "control sequence introducer", code: 155 }
+  { name: "control sequence introducer", code: 155 },
+  { name: "line separator", code: 0x2028 },
+  { name: "right-to-left override", code: 0x202e }
 ])("text with the control character $name is printed as a JSON string in which it is escaped", ({ code }) => {
   const character = String.fromCharCode(code)
   const text = `a${character}ü`
