@@ -155,6 +155,16 @@ describe("pauses", () => {
     assert.lengthOf(nodes.leaders(), 1)
   })
 
+  /**
+   * Lets a node's hanging write finish, and returns the duration that the node reports for it. The status
+   * shows only the latest write, so it is read before the node stores the commit index of its quiet log.
+   */
+  const finishWrite = Effect.fnUntraced(function* (nodes: Nodes, nodeId: Nodes["leader"]) {
+    yield* nodes.disk.release(nodes.ownerOf(nodeId))
+    yield* nodes.advance(10)
+    return (yield* nodes.node(nodeId).status).health.fsyncMillis
+  })
+
   test("a node that pauses five times during a write warns once, and blames neither its disk nor its peers", function* (nodes) {
     const follower = nodes.followers[0]!
     // The follower's write stays in progress for as long as its disk hangs.
@@ -162,14 +172,14 @@ describe("pauses", () => {
     yield* nodes.at(nodes.leader).Append({ text: "x" })
     yield* nodes.advance(10)
     yield* nodes.starve([follower], { seconds: 5 })
-    yield* nodes.disk.release(nodes.ownerOf(follower))
+    const fsyncMillis = yield* finishWrite(nodes, follower)
     yield* nodes.advance("1 second")
 
     assert.lengthOf(nodes.linesWith("This process did not run"), 1)
     // The node notices 900 ms of each pause. The other 500 ms in all count as the time of the write, and
     // the bound adds a margin of 200 ms.
     assert.closeTo(nodes.local(follower).running.health.pausedMillis(), 5 * 900, 100)
-    assert.isBelow((yield* nodes.node(follower).status).health.fsyncMillis, 500 + 200)
+    assert.isBelow(fsyncMillis, 500 + 200)
     for (const text of ["disk", "unhealthy", "majority"]) assert.isEmpty(nodes.linesWith(text))
   })
 
@@ -182,11 +192,11 @@ describe("pauses", () => {
       yield* nodes.advance(140)
       yield* nodes.thaw([follower])
     }
-    yield* nodes.disk.release(nodes.ownerOf(follower))
+    const fsyncMillis = yield* finishWrite(nodes, follower)
     yield* nodes.advance("1 second")
 
     // The write seems to have taken over half an election timeout, which normally causes the warning.
-    assert.isAbove((yield* nodes.node(follower).status).health.fsyncMillis, 250)
+    assert.isAbove(fsyncMillis, 250)
     assert.isEmpty(nodes.linesWith("disk"))
   })
 })
