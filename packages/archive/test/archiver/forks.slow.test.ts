@@ -226,7 +226,10 @@ describe("archiving after a fork", () => {
         // An export still gives the state from before the rollback, and warns about the marker.
         const lines: Array<string> = []
         expect(yield* logTo(lines)(exportState(store))).toEqual(beforeRollback.state)
-        expect(lines.join()).toContain("fork.marker")
+        // The one log could be the copy's, so the warning asks for a check before the marker is deleted.
+        expect(lines.join()).toMatch(
+          /archive log` ends with the real cluster's writes.*delete \S+fork\.marker/
+        )
 
         // With a new store, the node archives again. The old archive is as it was.
         const newStore = yield* ObjectStore.makeMemory
@@ -252,6 +255,9 @@ describe("archiving after a fork", () => {
         yield* cluster.advance("30 seconds")
         expect(yield* listAll(store, backups[0]!.key)).toHaveLength(1)
         expect((yield* status).problem).toContain(`retention is paused, because ${marker}`)
+        expect((yield* status).problem).toMatch(
+          /archive log` ends with the real cluster's writes.*delete the marker/
+        )
         expect(yield* logTo([])(exportState(store))).toEqual(state)
 
         yield* store.delete(marker)
