@@ -30,6 +30,11 @@ export const start = Effect.gen(function* () {
   vi.stubEnv("AWS_SECRET_ACCESS_KEY", "test-secret")
 
   const directory = yield* Command.temporaryDirectory
+  // The client library must use neither the developer's profile nor the metadata service of EC2.
+  vi.stubEnv("AWS_CONFIG_FILE", `${directory}/aws-config`)
+  vi.stubEnv("AWS_SHARED_CREDENTIALS_FILE", `${directory}/aws-credentials`)
+  vi.stubEnv("AWS_EC2_METADATA_DISABLED", "true")
+
   const basePort = yield* Ports.reserve((base) => portFlags.map((_, offset) => base + offset))
   const server = yield* Programs.start("weed", [
     ...["-logtostderr", "server", "-s3", `-dir=${directory}`, "-ip=127.0.0.1", "-ip.bind=127.0.0.1"],

@@ -14,7 +14,8 @@ import * as StoreUrl from "./internal/stores/StoreUrl.ts"
 export {
   /**
    * A call to an object store failed. `reason` is `NotFound` if no object has the key, `Misconfigured` if the
-   * URL, the key or the credentials are wrong, and otherwise `Unavailable`: a later call may succeed.
+   * URL, the key, the credentials or the bucket's settings are wrong, and otherwise `Unavailable`: a later
+   * call may succeed.
    *
    * @since 0.1.0
    * @category errors
@@ -61,11 +62,12 @@ export const makeMemory: Effect.Effect<Service> = Effect.sync(() => withKeyValid
 
 /**
  * Opens an object store without contacting it. Each step of a call, such as one request, times out after a
- * minute. The URL has one of two forms:
+ * minute, except that S3 has 15 minutes to join the parts of a large object. The URL has one of two forms:
  *
  * - `file:DIRECTORY` needs a file system with hard links. The directory is created if its parent exists.
- * - `s3://BUCKET/PREFIX?endpoint=URL&region=NAME`, where all but the bucket is optional, needs the package
- *   `@aws-sdk/client-s3`, which finds the credentials. An object can be up to 78 GiB.
+ * - `s3://BUCKET/PREFIX?endpoint=URL&region=NAME&pathStyle=false`, where all but the bucket is optional, needs
+ *   the package `@aws-sdk/client-s3`, which finds the credentials. An object can be up to 78 GiB. With an
+ *   endpoint, the bucket's name goes into the path of each request, unless `pathStyle` is `false`.
  *
  * **Example**
  *

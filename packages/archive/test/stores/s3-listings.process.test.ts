@@ -26,6 +26,8 @@ const firstPage = page(`${truncated}<NextContinuationToken>t</NextContinuationTo
 const list = Effect.fnUntraced(function* (...answers: Array<string>) {
   vi.stubEnv("AWS_ACCESS_KEY_ID", "test")
   vi.stubEnv("AWS_SECRET_ACCESS_KEY", "test")
+  // With a region, the store doesn't read the developer's AWS profile.
+  vi.stubEnv("AWS_REGION", "us-east-1")
   const server = createServer((_, reply) => reply.end(answers.length > 1 ? answers.shift() : answers[0]))
   onTestFinished(() => {
     vi.unstubAllEnvs()

@@ -12,7 +12,7 @@ import * as S3Store from "./S3Store.ts"
 
 const invalid = (problem: string) =>
   misconfigured(
-    `The archive's URL ${problem}. Expected file:DIRECTORY, or s3://BUCKET/PREFIX with an optional ?endpoint=URL&region=NAME.`
+    `The archive's URL ${problem}. Expected file:DIRECTORY, or s3://BUCKET/PREFIX with an optional ?endpoint=URL&region=NAME&pathStyle=false.`
   )
 
 /** Accepts a standard URL such as `file:///mnt/archive`, and also `file:` followed by a plain path. */
@@ -40,11 +40,14 @@ export const open = Effect.fnUntraced(function* (text: string) {
     return yield* invalid("must not contain credentials: set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY")
   const [, bucket, path, query] = s3UrlPattern.exec(text) ?? []
   if (bucket === undefined) return yield* invalid("is not valid")
-  const { endpoint, region, ...unknownParameters } = Object.fromEntries(new URLSearchParams(query))
+  const { endpoint, pathStyle, region, ...unknownParameters } = Object.fromEntries(new URLSearchParams(query))
   if (Object.keys(unknownParameters).length > 0) return yield* invalid("has an unknown parameter")
   if (endpoint !== undefined && !isHttpUrl(endpoint))
     return yield* invalid("has an endpoint that is not an http:// or https:// URL")
+  if (pathStyle !== undefined && pathStyle !== "true" && pathStyle !== "false")
+    return yield* invalid("has a pathStyle that is neither true nor false")
   // The path "/a/b" becomes the prefix "a/b/", and an empty path an empty prefix.
   const prefix = `${path}/`.slice(1)
-  return yield* S3Store.make({ bucket, prefix, endpoint, region })
+  const isPathStyle = pathStyle === undefined ? undefined : pathStyle === "true"
+  return yield* S3Store.make({ bucket, prefix, endpoint, region, pathStyle: isPathStyle })
 })
