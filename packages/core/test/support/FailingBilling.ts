@@ -19,22 +19,30 @@ export const largeFailingText = "x".repeat(60_000)
 const payload = { text: Schema.String }
 
 /**
- * The payload of the command `Plan`, which schedules `count` equal items. `Renew` is a timer, and `Pay` and
- * `Loop` are jobs.
+ * The payload of the command `Plan`, which schedules `count` equal items. `Renew` is a timer, and `Pay`,
+ * `Loop` and `Wire` are jobs.
  */
 const plan = {
-  name: Schema.Literals(["Renew", "Pay", "Loop"]),
+  name: Schema.Literals(["Renew", "Pay", "Loop", "Wire"]),
   count: Schema.Int,
   afterMillis: Schema.Int,
   ...payload
 }
 
 /** When a `Loop` job has failed, the command `Again` schedules another one that fails, and so on. */
-const jobs = { Pay: { payload }, Loop: { payload, onFailure: "Again" } } as const
+const jobs = {
+  Pay: { payload },
+  Loop: { payload, onFailure: "Again" },
+  Wire: { payload, maxAttempts: 1 }
+} as const
 
 /** The part of a handler's `meta` that both kinds of state machine have. */
 type Meta = Pick<StateMachine.ApplyMeta, "timestampMillis"> & {
-  schedule(name: "Renew" | "Pay" | "Loop", fields: { text: string }, options: { after: number }): void
+  schedule(
+    name: "Renew" | "Pay" | "Loop" | "Wire",
+    fields: { text: string },
+    options: { after: number }
+  ): void
 }
 
 /**
@@ -149,7 +157,7 @@ export const startBilling = Effect.fnUntraced(function* (
   }
   const Billing = defineMachines({ cronCount, world })[kind]
   /**
-   * The handler of both jobs. The job's text says what it does: "hang" never ends, "settle" calls `Settle`,
+   * The handler of all jobs. The job's text says what it does: "hang" never ends, "settle" calls `Settle`,
    * one that begins with "x" fails permanently, and any other succeeds.
    */
   const work = ({ text }: { readonly text: string }) =>
@@ -163,7 +171,7 @@ export const startBilling = Effect.fnUntraced(function* (
   const usedBytes = () => world.heapBytes
   const heap = { limitBytes: 1000, usedBytes, allocatedBytes: usedBytes, requestCollection: Effect.void }
   const cluster = yield* RaftTest.make(Billing, {
-    app: Billing.layerJobs({ Pay: work, Loop: work }),
+    app: Billing.layerJobs({ Pay: work, Loop: work, Wire: work }),
     config: { diskQuotaBytes: "12 MiB", memoryQuotaBytes },
     size,
     timeoutScale: 10,

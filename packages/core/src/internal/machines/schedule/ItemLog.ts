@@ -45,9 +45,9 @@ export const make = (machineName: string) => {
   const markedAsFailed = (item: Item, failure: FinalFailure): Effect.Effect<void> => {
     const { attempt, cause, isLeader, message, onFailureError } = failure
     const note = onFailureError === undefined ? "" : `. Its onFailure cannot run: ${onFailureError}`
-    // If this node no longer leads, the next leader may have begun another attempt. Then this node's report
-    // comes too late to fail the item.
-    const unless = isLeader ? "" : ", unless the next leader is already running it"
+    // If this node no longer leads, the next leader may have begun another attempt, or have failed the item
+    // itself. Then this node's report comes too late.
+    const unless = isLeader ? "" : ", unless the next leader has already taken it over"
     const text = `${describe(item)} is marked as failed after attempt ${attempt}${unless}: ${message}${note}`
     return warn(`failed ${item.name}`, `${text}. ${describeFix(item)}`, cause).pipe(annotateLogs(item))
   }
