@@ -12,24 +12,36 @@ class Notes extends SqlMachine.Service<Notes>()("app/Notes", {
       apply: (sql, { author, text }) => {
         sql.run`INSERT INTO notes (text, author) VALUES (${text.trim()}, ${author ?? null})`
       }
+    },
+    AddLater: {
+      payload: { text: Schema.String },
+      apply: (_, { text }, meta) => {
+        meta.schedule("Add", { text }, { after: "1 minute" })
+      }
     }
   }
 }) {}
 
-it.effect("after a rollback, the authors are kept and the old release can still add notes", () =>
+it.effect("each release runs the other's timers, and a rollback keeps the authors", () =>
   Effect.gen(function* () {
     const cluster = yield* RaftTest.make(Notes, { startWith: Deployed })
+    yield* cluster.remote(Deployed, yield* cluster.awaitLeader()).AddLater({ text: "old timer" })
 
-    // Roll out the new release.
+    // Roll out the new release, and let the old release's timer come due.
     for (const id of cluster.nodeIds) yield* cluster.deploy(id, Notes)
+    yield* cluster.advance("2 minutes")
     yield* cluster.client(Notes).Add({ text: "new", author: "ann" })
+    yield* cluster.client(Notes).AddLater({ text: "new timer" })
 
-    // Roll back.
+    // Roll back, and let the new release's timer come due.
     for (const id of cluster.nodeIds) yield* cluster.deploy(id, Deployed)
-    const leader = yield* cluster.awaitLeader()
-    yield* cluster.remote(Deployed, leader).Add({ text: "old" })
+    yield* cluster.advance("2 minutes")
 
-    const sql = cluster.stateOf(Deployed, leader)
-    assert.deepEqual(sql.all`SELECT author FROM notes`, [{ author: "ann" }, { author: null }])
+    const sql = cluster.stateOf(Deployed, yield* cluster.awaitLeader())
+    assert.deepEqual(sql.all`SELECT text, author FROM notes`, [
+      { text: "old timer", author: null },
+      { text: "new", author: "ann" },
+      { text: "new timer", author: null }
+    ])
   })
 )

@@ -10,6 +10,12 @@ export class Notes extends SqlMachine.Service<Notes>()("app/Notes", {
       apply: (sql, { text }) => {
         sql.run`INSERT INTO notes (text) VALUES (${text})`
       }
+    },
+    AddLater: {
+      payload: { text: Schema.String },
+      apply: (_, { text }, meta) => {
+        meta.schedule("Add", { text }, { after: "1 minute" })
+      }
     }
   }
 }) {}
