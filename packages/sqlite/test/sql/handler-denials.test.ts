@@ -188,6 +188,18 @@ describe.each([
     })
   )
 
+  it.effect("is left out of the stream `committed`", () =>
+    Effect.gen(function* () {
+      const cluster = yield* start
+      const { appliedIndex } = yield* cluster.node("n1").status
+      for (const gate of [cluster.at(Gate, "n1"), cluster.remote(Gate, "n1")])
+        for (const throws of [false, true]) yield* cluster.drive(Effect.flip(gate.Pass({ throws })))
+      yield* cluster.drive(cluster.at(Gate, "n1").Toggle())
+      const feed = cluster.machineNode(Gate, "n1").committed({ from: appliedIndex + 1 })
+      expect(yield* Stream.runCollect(Stream.take(feed, 1))).toMatchObject([{ command: { _tag: "Toggle" } }])
+    })
+  )
+
   it.effect("leaves a timer in the schedule, marked as failed", () =>
     Effect.gen(function* () {
       const cluster = yield* start
