@@ -141,7 +141,9 @@ const Alarms = ({ answer, machine: { isFull, status } }: MachineProps) => {
           share >= almostFull && alarm(`It uses ${Math.round(100 * share)} % of its limit "${limit}".`)
       )}
       {isFull &&
-        alarm("It has reached its quota. Commands that need space fail: delete data, or raise the quota.")}
+        alarm(
+          `It has reached its quota. Commands that need space fail: ${schedule.failed > 0 ? "retry or cancel its failed items, which count against the quota, " : ""}delete data, or raise the quota.`
+        )}
       {worstJob !== null &&
         alarm(
           `${failingJobsPrefix}Attempt ${worstJob.attempts} of ${worstJob.name} (${worstJob.id}) has failed.`,

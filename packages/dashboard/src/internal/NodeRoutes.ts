@@ -91,7 +91,13 @@ export const make = Effect.fnUntraced(function* (
     // node would lock out the other nodes, whose dashboards would then show this one as down.
     reports: Events.limited(Effect.sync(() => server.stream(reportLines, "application/x-ndjson"))),
     leader: forwardOperation(raft, server, "", ["membership", "leadership"]),
-    leaderSchedule: forwardOperation(raft, server, "schedule/", ["retry", "cancel", "pause", "resume"]),
+    leaderSchedule: forwardOperation(raft, server, "schedule/", [
+      "retry",
+      "cancel",
+      "failed",
+      "pause",
+      "resume"
+    ]),
     activity,
     leaderActivity
   }

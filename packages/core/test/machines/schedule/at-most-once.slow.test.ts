@@ -53,6 +53,7 @@ describe.each(["in SQL", "in memory"] as const)("%s", (kind) => {
     return { cluster, client: cluster.client(Wires), items, leader, starts }
   })
   type Cluster = Effect.Success<ReturnType<typeof start>>["cluster"]
+  type Fault = (cluster: Cluster, leaderId: string) => Effect.Effect<unknown, Error>
 
   /** What can happen to the leader. Each fault is over when its Effect ends. */
   const faults = {
@@ -176,7 +177,7 @@ describe.each(["in SQL", "in memory"] as const)("%s", (kind) => {
             // that.
             yield* cluster.setLinks(lossy)
             yield* cluster.advance(yield* Random.nextIntBetween(0, 1_000))
-            const fault = yield* Random.choice(Object.values(faults))
+            const fault: Fault = yield* Random.choice(Object.values(faults))
             yield* Effect.result(fault(cluster, yield* cluster.awaitLeader()))
             yield* cluster.advance(yield* Random.nextIntBetween(0, 1_000))
             yield* cluster.setLinks({ requestLoss: 0, replyLoss: 0, duplication: 0, heldRequests: 0 })

@@ -12,6 +12,8 @@ import type { ApplyMeta } from "../../../src/internal/machines/model/ApplyMeta.t
 import * as DueQueue from "../../../src/internal/machines/schedule/DueQueue.ts"
 import { type Item, makeItem } from "../../../src/internal/machines/schedule/Item.ts"
 import { Planner } from "../../../src/internal/machines/schedule/Planner.ts"
+import * as ScheduleEntry from "../../../src/internal/machines/schedule/ScheduleEntry.ts"
+import * as ScheduleRules from "../../../src/internal/machines/schedule/ScheduleRules.ts"
 import { ScheduleTable } from "../../../src/internal/machines/schedule/ScheduleTable.ts"
 import { QuotaExceeded } from "../../../src/RaftError.ts"
 import { Orders } from "../../support/Orders.ts"
@@ -172,3 +174,22 @@ if (includesSlow)
       expect(table.size).toBe(timersThatFit)
     })
   })
+
+// No leader of this release proposes the entry, but a node that ignored it would diverge from older nodes.
+it("an earlier release's ExpireFailed removes the 256 oldest items that had failed by its time", () => {
+  const table = new ScheduleTable()
+  for (const [index, item] of items.slice(0, 400).entries())
+    table.put({ ...item, state: "Failed", dueMillis: index })
+  table.put({ ...items[400]!, dueMillis: 0 })
+  // These are the bytes that such a leader writes: the code 2, and then JSON.
+  const entry = ScheduleEntry.decode(
+    new TextEncoder().encode('\u0002{"_tag":"ExpireFailed","untilMillis":299}')
+  )
+  if (entry._tag !== "ExpireFailed") throw new Error(`the entry was decoded as ${entry._tag}`)
+  const expire = () => {
+    ScheduleRules.apply(table, entry, { index: 1, term: 1, timestampMillis: 1_000 } as ApplyMeta)
+    return table.scan({ state: "Failed" }, 1)[0]!.dueMillis
+  }
+  expect([expire(), expire(), expire()]).toEqual([256, 300, 300])
+  expect(table.totals({ state: "Pending" }).count).toBe(1)
+})
