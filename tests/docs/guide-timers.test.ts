@@ -25,7 +25,7 @@ class Signups extends StateMachine.Service<Signups>()("app/Signups", {
       payload: { email: Schema.String },
       apply: (users, { email }, meta) => {
         if (users[email] === "confirmed") return { state: users }
-        meta.schedule("Expire", { email }, { after: "1 day", key: email })
+        meta.schedule("Expire", { email }, { after: "1 day", key: `expire/${email}` })
         return { state: { ...users, [email]: "pending" } }
       }
     },
@@ -37,7 +37,7 @@ class Signups extends StateMachine.Service<Signups>()("app/Signups", {
       payload: { email: Schema.String },
       apply: (users, { email }, meta) => {
         if (users[email] !== "pending") return { state: users }
-        meta.cancel(email)
+        meta.cancel(`expire/${email}`)
         meta.schedule("Welcome", { email })
         return { state: { ...users, [email]: "confirmed" } }
       }
