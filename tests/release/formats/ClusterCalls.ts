@@ -174,5 +174,6 @@ export const queries = [
   { _tag: "ShowWorkflow", id: "402" },
   { _tag: "ChildrenToRetry", id: "402", nowMillis: 100_000 },
   { _tag: "RunnersWithShards" },
+  { _tag: "IsPaused" },
   { _tag: "MessageUsage", nowMillis: 100_000 }
 ]

@@ -60,6 +60,13 @@ const outcomeOfExit = (exit: string): Outcome => {
     : { state: "failed", json: cause }
 }
 
+/**
+ * Whether any reason of the failure is a defect. A string can't contain this text, because JSON escapes its
+ * quotes. An error that wraps a cause with a defect counts too.
+ */
+export const hasDefect = ({ json, state }: Outcome): boolean =>
+  state === "failed" && json.includes('{"_tag":"Die"')
+
 /** The text between a prefix and a suffix. It does not check that they are there. */
 const unwrap = (json: string, prefix: string, suffix = "}"): string =>
   json.slice(prefix.length, -suffix.length)

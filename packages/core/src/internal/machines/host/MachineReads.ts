@@ -25,7 +25,7 @@ import { type Machine, stateQuery } from "../definition/Machine.ts"
 import * as Versions from "../definition/Versions.ts"
 import * as RemoteState from "../live/RemoteState.ts"
 import type { AppliedState } from "../model/AppliedState.ts"
-import type { QueryMeta } from "../model/ApplyMeta.ts"
+import type { QueryMeta, SingleQueryMeta } from "../model/ApplyMeta.ts"
 import type { Tagged } from "../model/Handler.ts"
 import type { Replica } from "../replica/Replica.ts"
 import type { MachineHost } from "./MachineHost.ts"
@@ -172,7 +172,10 @@ const withAuthorization =
     return applied.measure(query._tag, () => {
       const forbidden = caller?.role && Authorization.checkQueryRole(caller.role, query)
       if (forbidden !== undefined) throw forbidden
-      const meta = { caller: Authorization.authorizeOrThrow(machine, applied.current, caller, query) }
+      const meta: SingleQueryMeta = {
+        caller: Authorization.authorizeOrThrow(machine, applied.current, caller, query),
+        isSchedulePaused: applied.isSchedulePaused()
+      }
       return answer(machine, applied, query, meta)
     })
   }

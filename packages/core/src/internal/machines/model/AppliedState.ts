@@ -6,6 +6,7 @@
  * Not every entry changes the state, so there are two indexes: `index` is that of the last change, and
  * `appliedIndex` that of the last entry.
  */
+import { constFalse } from "effect/Function"
 import type { Monitor } from "./Monitor.ts"
 
 /** The state after the entry at `index`. It has the form that `version` of the state machine defines. */
@@ -27,6 +28,8 @@ export class AppliedState<State = unknown> {
    * so that the query is counted only once.
    */
   monitor: Monitor | undefined
+  /** Whether the whole schedule of the state machine is paused. The replica connects this to its table. */
+  isSchedulePaused: () => boolean = constFalse
   private readonly changeListeners = new Set<() => void>()
   /** The listeners of `onReached` that have not been called yet. */
   private readonly waiters = new Set<{ readonly index: number; readonly listener: () => void }>()
