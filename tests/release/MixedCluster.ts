@@ -41,12 +41,16 @@ export type MixedCluster = Effect.Success<ReturnType<typeof make>>
 
 /**
  * Starts each node from the directory that `checkouts` names for it, and waits until all are ready. They are
- * killed when the Scope closes.
+ * killed when the Scope closes. `program` is the file in the folder `upgrade` that they run.
  */
-export const make = Effect.fnUntraced(function* (checkouts: Readonly<Record<NodeId, string>>) {
+export const make = Effect.fnUntraced(function* (
+  checkouts: Readonly<Record<NodeId, string>>,
+  program: "node.ts" | "workflow-node.ts" = "node.ts"
+) {
   const root = yield* Command.temporaryDirectory
   const { addresses } = Command
   const [members, clientAddresses, httpAddresses] = yield* Effect.all([addresses, addresses, addresses])
+  const runnerAddresses = yield* addresses
   const urlOf = (nodeId: NodeId) => `http://${httpAddresses[nodeId]}`
   /** The processes that should be running. `stop` removes a process before it sends the signal. */
   const running = new Map<NodeId, Command.Running>()
@@ -62,8 +66,8 @@ export const make = Effect.fnUntraced(function* (checkouts: Readonly<Record<Node
       http: httpAddresses[nodeId],
       config: { ...config, ...extraConfig }
     }
-    const node = yield* Command.start([nodeId, JSON.stringify(options)], "", {
-      program: NodePath.join(checkout, "tests/release/upgrade/node.ts"),
+    const node = yield* Command.start([nodeId, JSON.stringify(options), runnerAddresses[nodeId]], "", {
+      program: NodePath.join(checkout, "tests/release/upgrade", program),
       env: { NODE_COMPILE_CACHE: NodePath.join(checkout, "node_modules/.cache/compiled") }
     })
     running.set(nodeId, node)
@@ -101,6 +105,8 @@ export const make = Effect.fnUntraced(function* (checkouts: Readonly<Record<Node
   }
 
   return {
+    /** The folder that contains the data directories. */
+    root,
     admin,
     clientOptions,
     kv,

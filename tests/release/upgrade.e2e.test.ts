@@ -6,9 +6,15 @@
 import { afterAll, beforeAll, describe, expect } from "@effect/vitest"
 import { Kv } from "@effect-raft/kv/Kv"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
+import { ClusterMachine } from "@effect-raft/workflows/ClusterMachine"
+import * as RaftPersistedQueue from "@effect-raft/workflows/RaftPersistedQueue"
+import * as RaftRunner from "@effect-raft/workflows/RaftRunner"
+import * as RaftWorkflows from "@effect-raft/workflows/RaftWorkflows"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as PersistedQueue from "effect/persistence/PersistedQueue"
+import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as NodeFs from "node:fs"
 import * as NodeOs from "node:os"
@@ -19,6 +25,7 @@ import { scenario, until } from "../support/Command.ts"
 import * as EarlierRelease from "./EarlierRelease.ts"
 import * as MixedCluster from "./MixedCluster.ts"
 import * as Outcomes from "./Outcomes.ts"
+import * as Orders from "./upgrade/Orders.ts"
 import * as Http from "../support/Http.ts"
 import * as Serving from "../support/Serving.ts"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
@@ -194,6 +201,77 @@ describe("a rolling upgrade", () => {
       yield* Effect.raceFirst(steps, cluster.stopped)
 
       expect([...outcomes.reached]).toHaveLength(outcomeCount)
+    })
+  )
+
+  scenario("with a rollback before the switch, lets workflows finish without repeating a step", () =>
+    Effect.gen(function* () {
+      const earlier = lastRelease
+      const current = Command.root
+      const cluster = yield* MixedCluster.make({ n1: earlier, n2: earlier, n3: earlier }, "workflow-node.ts")
+      const client = Layer.merge(
+        RaftWorkflows.layer,
+        Layer.provide(PersistedQueue.layer, RaftPersistedQueue.layer)
+      ).pipe(
+        Layer.provideMerge(RaftRunner.layer({ runner: false })),
+        Layer.provide(NodeRaft.layerClient(ClusterMachine, cluster.clientOptions))
+      )
+      const deployments = [
+        ["n1", current],
+        ["n2", current],
+        ["n1", earlier],
+        ["n2", earlier],
+        ["n3", current],
+        ["n2", current],
+        ["n1", current]
+      ] as const
+
+      /** Starts an order, and waits until it has saved its deposit, which a restart could repeat before. */
+      const startOrder = (id: string) =>
+        Effect.tap(Orders.start({ id, sleepMillis: 500 }), (executionId) =>
+          Orders.awaitState(executionId, "suspended")
+        )
+      const finishOrder = (executionId: string, state: RaftWorkflows.State = "completed") =>
+        Effect.andThen(Orders.approve(executionId), Orders.awaitState(executionId, state))
+
+      const steps = Effect.gen(function* () {
+        // A worker of this commit takes from a queue on nodes of the last release.
+        const queue = yield* PersistedQueue.make({ name: "numbers", schema: Schema.Int })
+        yield* queue.offer(7)
+        expect(yield* queue.take(Effect.succeed)).toBe(7)
+
+        // These two orders stay unfinished throughout.
+        const waiting = yield* startOrder("waiting")
+        const dead = yield* startOrder("dead")
+        yield* finishOrder(dead, "failed")
+
+        // One order spans each restart, and is finished while the restarted node leads.
+        for (const [at, [nodeId, checkout]] of deployments.entries()) {
+          const executionId = yield* startOrder(`${at}`)
+          yield* cluster.deploy(nodeId, checkout)
+          yield* cluster.admin.transferLeadership({ to: nodeId })
+          yield* finishOrder(executionId)
+          yield* cluster.awaitConfirmedDigests
+        }
+
+        // All nodes are upgraded now, so the cluster switches to this commit's version of the state machine.
+        const { name, version } = ClusterMachine.internals.machine
+        yield* until(
+          Effect.map(cluster.admin.status, ({ machines }) =>
+            machines.some((machine) => machine.name === name && machine.version === version)
+          )
+        )
+        NodeFs.writeFileSync(NodePath.join(cluster.root, "fixed"), "")
+        yield* RaftWorkflows.RaftWorkflows.use(({ retry }) => retry(dead))
+        yield* Orders.awaitState(dead, "completed")
+        yield* finishOrder(waiting)
+        yield* cluster.awaitConfirmedDigests
+      })
+      yield* Effect.raceFirst(Effect.provide(steps, client), cluster.stopped)
+
+      const executed = NodeFs.readFileSync(NodePath.join(cluster.root, "steps"), "utf8").trim().split("\n")
+      const ids = ["waiting", "dead", ...deployments.keys()]
+      expect(executed.toSorted()).toEqual(ids.flatMap((id) => [`deposit ${id}`, `charge ${id}`]).toSorted())
     })
   )
 })
