@@ -55,7 +55,7 @@ type Meta = Pick<StateMachine.ApplyMeta, "timestampMillis"> & {
  * - `Fill` takes the database over its quota of 12 MiB, and `Free` undoes that. In memory they change nothing.
  * - The query `Runs` counts the calls of `Renew` and `Settle` that have succeeded.
  */
-export const defineMachines = ({ cronCount, world }: { cronCount: number; world: { isFixed: boolean } }) => {
+const defineMachines = ({ cronCount, world }: { cronCount: number; world: { isFixed: boolean } }) => {
   const crons = Object.fromEntries(
     Array.from({ length: cronCount }, (_, index) => [
       `pay${index}`,
