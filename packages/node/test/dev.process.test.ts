@@ -245,3 +245,33 @@ describe("a development node that cannot start", () => {
     })
   )
 })
+
+it.live("a development node fails the command that stores an undeclared field, and names the field", () =>
+  Effect.gen(function* () {
+    class Payments extends StateMachine.Service<Payments>()("test/Payments", {
+      state: Schema.Array(Schema.Struct({ cents: Schema.Int })),
+      initial: [],
+      commands: {
+        Pay: {
+          payload: { cents: Schema.Int, currency: Schema.optional(Schema.String) },
+          apply: (payments, payment) => ({ state: [...payments, { ...payment }] })
+        }
+      }
+    }) {}
+    const { devNode, resetLines } = yield* setUp
+    const pay = Payments.use(
+      Effect.fnUntraced(function* (payments) {
+        yield* payments.Pay({ cents: 1 })
+        const error = yield* Effect.flip(payments.Pay({ cents: 2, currency: "JPY" }))
+        assert.match(error.message, /state\[\d]\.currency is "JPY" after Pay, but undefined after a snapshot/)
+        // Only the command that has caused the loss fails.
+        yield* payments.Pay({ cents: 3 })
+      })
+    )
+    yield* Effect.provide(pay, devNode(Payments))
+
+    // The check changes no state, so the data still fits after a restart.
+    yield* Effect.provide(pay, devNode(Payments))
+    assert.deepStrictEqual(resetLines(), [])
+  })
+)

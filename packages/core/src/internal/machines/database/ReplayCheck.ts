@@ -17,7 +17,7 @@
  * last.
  */
 import * as Struct from "effect/Struct"
-import type { Difference, EngineVersion } from "../model/DatabasePort.ts"
+import type { ReplayDifference, EngineVersion } from "../model/DatabasePort.ts"
 import { EngineMismatch } from "../../../RaftError.ts"
 import * as ErrorText from "../../util/ErrorText.ts"
 import type { LogIndex } from "../../raft/model/LogIndex.ts"
@@ -102,7 +102,7 @@ export class ReplayCheck {
    * the leader had a different engine version. Otherwise it adds the result to the hash that the digest
    * covers.
    */
-  onDifference(command: string, index: number, { detail, result }: Difference): void {
+  onDifference(command: string, index: number, { detail, result }: ReplayDifference): void {
     const finding = `in the command ${command} at index ${index}, ${detail}`
     if (this.differsFrom()) throw this.toMismatch(finding)
     const bytes = new TextEncoder().encode(`${index} ${result}`)

@@ -1,7 +1,7 @@
 /**
- * Finds where two states differ. The test kit's checks use it to name the one field that is wrong, in place
- * of printing two large states. It descends into containers such as maps, arrays and structs, and compares
- * all other values with `Equal.equals`.
+ * Finds where two states differ. The test kit and `SnapshotLoss` use it to name the one field that is wrong,
+ * in place of printing two large states. It descends into containers such as maps, arrays and structs, and
+ * compares all other values with `Equal.equals`.
  */
 import * as Chunk from "effect/Chunk"
 import * as Equal from "effect/Equal"
