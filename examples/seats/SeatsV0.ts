@@ -20,7 +20,7 @@ export class SeatsV0 extends StateMachine.Service<SeatsV0>()("app/Seats", {
       error: SeatTaken,
       apply: ({ seats }, { id, user }, meta) => {
         if (HashMap.has(seats, id)) return { error: new SeatTaken() }
-        meta.schedule("Release", { id }, { after: "10 minutes", key: id })
+        meta.schedule("Release", { id }, { after: "10 minutes", key: `release/${id}` })
         return { state: { seats: HashMap.set(seats, id, { user, isSold: false }) } }
       }
     },
@@ -30,7 +30,7 @@ export class SeatsV0 extends StateMachine.Service<SeatsV0>()("app/Seats", {
       apply: ({ seats }, { id, user }, meta) => {
         const seat = find(seats, id)
         if (seat?.user !== user || seat.isSold) return { error: new NotHeld() }
-        meta.cancel(id)
+        meta.cancel(`release/${id}`)
         return { state: { seats: HashMap.set(seats, id, { ...seat, isSold: true }) } }
       }
     },
