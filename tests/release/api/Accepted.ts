@@ -7,4 +7,48 @@
  * line as `.ci/run api` prints it, and give users an upgrade step (see docs/compatibility.md). After a
  * release, delete the lines under the previous one.
  */
-export const accepted: Readonly<Record<string, ReadonlyArray<string>>> = {}
+export const accepted: Readonly<Record<string, ReadonlyArray<string>>> = {
+  "85a80ca3c": [
+    // `RaftNode` has a new method.
+    "archive/Archive.Archive.layer(node).Service.cancelFailed is new and required",
+    // The role `monitor` is new.
+    'core/Caller.Caller.role can now also be "monitor"',
+    'core/CertificateRole.CertificateRole can now also be "monitor"',
+    'core/CertificateRole.CertificateRole has a type argument that has changed from "node" to "operator"',
+    'core/CertificateRole.CertificateRole has a type argument that has changed from "operator" to "writer"',
+    'core/CertificateRole.CertificateRole has a type argument that has changed from "reader" to "monitor"',
+    'core/CertificateRole.CertificateRole has a type argument that has changed from "writer" to "reader"',
+    'core/CertificateRole.CertificateRole has a type argument that has changed from nothing to "node"',
+    "core/CertificateRole.CertificateRole has a type argument that has changed from readonly [?, ?, ?, ?] to readonly [?, ?, ?, ?, ?]",
+    'core/CertificateRole.RoleOf() can now also be "monitor"',
+    'core/CertificateRole.includes(needed) can now also be "monitor"',
+    'core/CertificateRole.includes(role) can now also be "monitor"',
+    'core/CertificateRole.layer(roleOf)() can now also be "monitor"',
+    'core/CertificateRole.ofPeer() can now also be "monitor"',
+    'core/RaftError.Forbidden(args).needed can now also be "monitor"',
+    'core/RaftError.Forbidden(args).role can now also be "monitor"',
+    'core/RaftError.Forbidden.Encoded.needed can now also be "monitor"',
+    'core/RaftError.Forbidden.Encoded.role can now also be "monitor"',
+    'core/RaftError.Forbidden.Iso.needed can now also be "monitor"',
+    'core/RaftError.Forbidden.Iso.role can now also be "monitor"',
+    'core/RaftError.Forbidden.needed can now also be "monitor"',
+    'core/RaftError.Forbidden.role can now also be "monitor"',
+    'core/RaftError.fromReason(reason).needed can now also be "monitor"',
+    'core/RaftError.fromReason(reason).role can now also be "monitor"',
+    'core/StateMachine.Allow(caller).role can now also be "monitor"',
+    'core/StateMachine.Commands.role can now also be "monitor"',
+    'core/StateMachine.implement<>.role can now also be "monitor"',
+    'etcd/EtcdClient.EtcdClient.call(request).Range.role can now also be "monitor"',
+    'etcd/EtcdClient.Request.Range.role can now also be "monitor"',
+    'kv/Auth.Auth.Service.identify(credentials).role can now also be "monitor"',
+    'kv/Auth.Credentials.role can now also be "monitor"',
+    'node/NodeHttp.Role.Service can now also be "monitor"',
+    'node/NodeHttp.Role.__@unifySymbol has a type argument that can now also be "monitor"',
+    'node/NodeHttp.Role.~effect/Effect has a type argument that can now also be "monitor"',
+    'node/NodeHttp.Rules.role can now also be "monitor"',
+    'node/NodeHttp.Server.Service.addRoute(rules).role can now also be "monitor"',
+    'node/NodeHttp.Server.Service.roleOf() can now also be "monitor"',
+    'sqlite/SqlMachine.Service()(definition).commands.role can now also be "monitor"',
+    'sqlite/SqlMachine.implement(handlers).role can now also be "monitor"'
+  ]
+}
