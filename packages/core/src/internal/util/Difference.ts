@@ -29,11 +29,13 @@ export const show = (value: unknown): string => {
 
 /**
  * Returns the first difference between two values, or `undefined` if there is none. The order of the keys in
- * maps, sets and structs does not matter. A missing field or element counts as `undefined`. `rootName` is the
- * beginning of the reported path.
+ * maps, sets and structs does not matter, except in a `Map` whose keys are objects. A missing field or
+ * element counts as `undefined`. `rootName` is the beginning of the reported path.
  */
 export const find = (one: unknown, other: unknown, rootName = "state"): Difference | undefined => {
   if (Object.is(one, other)) return undefined
+  // A function is not data. A class may give each of its instances a new one.
+  if (Predicate.isFunction(one) && Predicate.isFunction(other)) return undefined
   const parts = partsOf(one, other)
   if (parts === undefined)
     return Equal.equals(one, other) ? undefined : { path: rootName, values: [show(one), show(other)] }
@@ -62,8 +64,13 @@ const partsOf = (one: unknown, other: unknown): Iterable<Part> | undefined => {
     const keys = [...HashMap.keys(one), ...onlyInOther]
     return partsByKey(keys, one, other, (map, key) => Option.getOrUndefined(HashMap.get(map, key)))
   }
-  if (one instanceof Map && other instanceof Map)
-    return partsByKey([...one.keys(), ...other.keys()], one, other, (map, key) => map.get(key))
+  if (one instanceof Map && other instanceof Map) {
+    const keys = [...one.keys(), ...other.keys()]
+    // A Map finds an object only by its identity, so such entries are paired up by their position.
+    return keys.some(Predicate.isObjectKeyword)
+      ? partsByIndex(Array.from(one), Array.from(other))
+      : partsByKey(keys, one, other, (map, key) => map.get(key))
+  }
   if (HashSet.isHashSet(one) && HashSet.isHashSet(other))
     return partsByKey([...one, ...other], one, other, (set, key) => HashSet.has(set, key))
   if (Option.isOption(one) && Option.isOption(other)) {

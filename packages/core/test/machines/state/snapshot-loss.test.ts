@@ -40,6 +40,50 @@ for (const [name, schema, wrap] of containers)
     assert.include(describe({ cents: 3, currency: "JPY" }), "currency")
   })
 
+class Invoice extends Schema.Class<Invoice>("Invoice")({ cents: Schema.Int }) {
+  readonly euros = this.cents / 100
+  readonly isFree = () => this.cents === 0
+}
+
+/** Each Schema is followed by two values that a snapshot keeps. */
+const keptValues: ReadonlyArray<readonly [string, Schema.Top, unknown, unknown]> = [
+  [
+    "an Option that is stored as an optional key",
+    Schema.Struct({ payment: Schema.OptionFromOptionalKey(Payment) }),
+    { payment: Option.some(first) },
+    { payment: Option.none() }
+  ],
+  [
+    "a Map whose keys are objects",
+    Schema.Array(Schema.ReadonlyMap(Schema.Date, Payment)),
+    [],
+    [new Map([[new Date(0), first]])]
+  ],
+  ["a class that computes some fields", Invoice, new Invoice({ cents: 1 }), new Invoice({ cents: 2 })]
+]
+
+for (const [name, schema, one, other] of keptValues)
+  it(`${name} is no loss`, () => {
+    assert.isUndefined(SnapshotLoss.describe(schema, other, () => "now"))
+    assert.isUndefined(SnapshotLoss.describe(schema, other, () => "now", { state: one }))
+    assert.isUndefined(SnapshotLoss.describe(schema, one, () => "now", { state: other }))
+  })
+
+it("a field that was added to an instance of a class is a loss", () => {
+  const state = Object.assign(new Invoice({ cents: 2 }), { currency: "JPY" })
+  const earlier = { state: new Invoice({ cents: 1 }) }
+  assert.include(
+    SnapshotLoss.describe(Invoice, state, () => "now", earlier),
+    `state.currency is "JPY"`
+  )
+})
+
+it("in a Map whose keys are objects, an undeclared field is a loss", () => {
+  const state = new Map([[new Date(0), { cents: 1, currency: "JPY" }]])
+  const loss = SnapshotLoss.describe(Schema.ReadonlyMap(Schema.Date, Payment), state, () => "now")
+  assert.include(loss, `.currency is "JPY"`)
+})
+
 // This fails if an update of Effect changes the private tree of a `HashMap`.
 it("after one change to a large HashMap, only a few keys are checked", () => {
   const earlier = HashMap.fromIterable(Array.from({ length: 5000 }, (_, key) => [key, key] as const))
