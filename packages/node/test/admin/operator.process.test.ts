@@ -149,6 +149,16 @@ it.live.each([
   )
 )
 
+it.live("POST /schedule/pause refuses a field in its URL, instead of pausing everything", () =>
+  serving(({ ask }) =>
+    Effect.gen(function* () {
+      const { json, status } = yield* postJson(ask, "/schedule/pause?name=Remind", {})
+      assert.strictEqual(status, 400)
+      assert.deepInclude(json, { error: "BadRequest", in: "query" })
+    })
+  )
+)
+
 // This request retries several failed timers or jobs. Each needs a log entry of its own, so some may be
 // retried while others are refused.
 describe("POST /schedule/failed", () => {

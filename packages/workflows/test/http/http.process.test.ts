@@ -84,9 +84,10 @@ it.live("GET /workflows refuses a parameter that is misspelt or has an invalid v
   }).pipe(Effect.provide(node))
 )
 
-it.live("a retry with a misspelt field is refused, and leaves the workflow failed", () =>
+it.live("a retry with a misspelt or misplaced field is refused, and leaves the workflow failed", () =>
   Effect.gen(function* () {
     assert.strictEqual((yield* post("/workflows/a/retry", { from_start: true })).status, 400)
+    assert.strictEqual((yield* post("/workflows/a/retry?fromStart=true", {})).status, 400)
     expect(yield* getJson("/workflows/a")).toMatchObject({ state: "failed" })
   }).pipe(Effect.provide(node))
 )

@@ -9,8 +9,15 @@
 import { CertificateRole } from "@effect-raft/core/CertificateRole"
 import { type AccessDenied, type AnyRaftError, specificOf } from "@effect-raft/core/RaftError"
 import { JsonCall } from "@effect-raft/core/unstable"
+import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
+import { ParsedSearchParams } from "effect/http/HttpServerRequest"
+import * as HttpApi from "effect/http-api/HttpApi"
+import type * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
+import { HttpApiSchemaError } from "effect/http-api/HttpApiError"
+import type * as HttpApiGroup from "effect/http-api/HttpApiGroup"
 import * as HttpApiMiddleware from "effect/http-api/HttpApiMiddleware"
 import * as HttpApiSchema from "effect/http-api/HttpApiSchema"
 
@@ -166,18 +173,39 @@ export class RefuseBadRequests extends HttpApiMiddleware.Service<RefuseBadReques
 /** Maps Effect's names for the parts of a request to those in `BadRequest.in`. */
 const requestParts = { Params: "path", Query: "query", Headers: "headers", Payload: "body" } as const
 
-/** Implements {@link RefuseBadRequests}. */
-export const layerBadRequests = HttpApiMiddleware.layerSchemaErrorTransform(RefuseBadRequests, (error) => {
-  // These two kinds mean that the response does not match its schema. That is a bug in the server, and no
+const badRequest = (part: (typeof BadRequest.Type)["in"], message: string) =>
+  Effect.fail<typeof BadRequest.Type>({ error: "BadRequest", message, in: part })
+
+/** Turns the failure of a request that does not match its schemas into `BadRequest`, and keeps any other. */
+const refuseMismatch = <E>(error: E): Effect.Effect<never, E | typeof BadRequest.Type> =>
+  // The last two kinds mean that the response does not match its schema. That is a bug in the server, and no
   // fault of the client.
-  if (error.kind === "Body" || error.kind === "ResponseHeaders") return Effect.fail(error)
-  const messageOnOneLine = error.cause.message.replaceAll(/\s*\n\s*/g, " ")
-  return Effect.fail<typeof BadRequest.Type>({
-    error: "BadRequest",
-    message: messageOnOneLine,
-    in: requestParts[error.kind]
+  !HttpApiSchemaError.is(error) || error.kind === "Body" || error.kind === "ResponseHeaders"
+    ? Effect.fail(error)
+    : badRequest(requestParts[error.kind], error.cause.message.replaceAll(/\s*\n\s*/g, " "))
+
+/**
+ * Effect ignores the parameters in the URL of an endpoint that declares none. But a group that refuses a
+ * POST's unknown fields must refuse those too, or `/schedule/pause?name=Remind` would pause everything.
+ */
+const refusesParameters = (endpoint: HttpApiEndpoint.Top, group: HttpApiGroup.Top): boolean =>
+  endpoint.method === "POST" &&
+  endpoint.query === undefined &&
+  Context.getOrUndefined(group.annotations, HttpApi.PayloadParseOptions)?.onExcessProperty === "error"
+
+/** Implements {@link RefuseBadRequests}. */
+export const layerBadRequests = Layer.succeed(
+  RefuseBadRequests,
+  Effect.fnUntraced(function* (handle, { endpoint, group }) {
+    const [parameter] = refusesParameters(endpoint, group) ? Object.keys(yield* ParsedSearchParams) : []
+    if (parameter !== undefined)
+      return yield* badRequest(
+        "query",
+        `Expected no parameters in the URL, but got ${JSON.stringify(parameter)}. Send fields in the JSON body`
+      )
+    return yield* Effect.catch(handle, refuseMismatch)
   })
-})
+)
 
 /**
  * The response to a failed call: 504 if it may have taken effect, 401 or 403 if the caller may not make it,
