@@ -59,9 +59,17 @@ export const describeKind = ({ kind }: Item): string => (kind === "Job" ? "job" 
 
 export const describe = (item: Item): string => `the ${describeKind(item)} ${item.name} (${item.id})`
 
-/** Tells an operator what to do about a failed item. */
-export const describeFix = ({ name }: Item): string =>
-  `Once the cause is fixed, run \`effect-raft schedule retry --name ${name}\``
+/**
+ * Tells an operator what to do about a failed item. A job may have had its effect and only lost the reply, so
+ * a retry without a check could pay somebody twice.
+ */
+export const describeFix = ({ kind, name }: Item): string => {
+  const condition =
+    kind === "Job"
+      ? "The job may have done its work. If it is safe to repeat, fix the cause and"
+      : "Once the cause is fixed,"
+  return `${condition} run \`effect-raft schedule retry --name ${name}\``
+}
 
 /**
  * Adds a job's name, id and attempt to log lines, so that a search of the logs can find the failures of one
