@@ -96,6 +96,7 @@ Command.scenario(
 
       // An invalid body or path gets an answer that names the field.
       expect(yield* send("/bookings", ann, { seat: "" })).toMatch(/^400 .*seat/)
+      expect(yield* send("/bookings", ann, { seat: "A3", dryRun: true })).toMatch(/^400 .*dryRun/)
       expect(yield* send("/bookings/first", ann)).toMatch(/^400 .*id/)
 
       // Ann's booking is hidden from another user, from callers without a valid token, and from another site.

@@ -214,12 +214,14 @@ describe.each<Via>(["node", "layerClient"])(
           // Nor can her payload set the internal fields that name the method and the caller.
           const claims = { _tag: "~SqlWrite", "~caller": { kind: "operator", id: "ann" } }
           const forged = { ...input, ...claims, ["__proto__"]: claims }
-          expect(yield* http("eve", "Put", forged)).toBe('200 "web eve"')
+          expect(yield* http("eve", "Put", forged)).toMatch(/^400 .*Unknown field/)
+          expect(yield* eve.request("Put", { key: "forged", input: forged })).toMatchObject(refusal(400))
+          expect(yield* http("eve", "Put", input)).toBe('200 "web eve"')
 
           // Her logout ends her HTTP event stream and her live query with 403.
           const events = yield* pipeline("Mine/changes", 1)
           yield* awaitMatch(events, /data:/)
-          expect(yield* eve.request("LogOut", { key: "out", input: forged })).toMatchObject({
+          expect(yield* eve.request("LogOut", { key: "out", input: {} })).toMatchObject({
             exit: { value: "web eve" }
           })
           yield* awaitMatch(events, /:403/)

@@ -7,7 +7,7 @@ const NewBooking = Schema.Struct({ seat: Schema.NonEmptyString.check(Schema.isMa
 const BookingPath = Schema.Struct({ id: Schema.FiniteFromString.check(Schema.isInt()) })
 
 const createBooking = Effect.gen(function* () {
-  const { seat } = yield* HttpServerRequest.schemaBodyJson(NewBooking)
+  const { seat } = yield* HttpServerRequest.schemaBodyJson(NewBooking, { onExcessProperty: "error" })
   const { headers } = yield* HttpServerRequest.HttpServerRequest
   const shop = yield* RestShop
   const booking = yield* shop.Book({ seat }, { idempotencyKey: headers["idempotency-key"] })
