@@ -11,6 +11,7 @@ import { Overloaded } from "@effect-raft/core/RaftError"
 import type { NodeId } from "@effect-raft/core/internal/raft/model/NodeId"
 import { NodeClock } from "@effect-raft/testing/internal/simulation/NodeProcess"
 import { assert, describe, it } from "@effect/vitest"
+import * as Array from "effect/Array"
 import * as Clock from "effect/Clock"
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
@@ -70,6 +71,61 @@ const makePausableClock = Effect.gen(function* () {
 })
 
 describe("a lock that processes wait for", () => {
+  it.effect.each([
+    ["silently", {}],
+    ["with a limit", { wait: "1 hour" }]
+  ] as const)("sends each process that waits %s only a few entries of the queue", ([, options]) =>
+    Effect.gen(function* () {
+      const { drive, kv } = yield* start
+      const waiters = 10
+      let entriesRead = 0
+      const range: Kv["Service"]["range"] = (...args) =>
+        Effect.tap(kv().range(...args), ({ entries }) =>
+          Effect.sync(() => {
+            entriesRead += entries.length
+          })
+        )
+      yield* Lock.withLock(
+        "deploy",
+        options
+      )(Effect.sleep("10 millis")).pipe(
+        Effect.replicateEffect(waiters, { concurrency: "unbounded" }),
+        Effect.provideService(Kv, { ...kv(), range }),
+        drive
+      )
+      // A waiter reads its own key and its predecessor, perhaps the holder, and at its turn its own key
+      // again.
+      assert.isAtMost(entriesRead, 4 * waiters)
+      assert.isAtLeast(entriesRead, waiters)
+    })
+  )
+
+  // The store refuses to sort more than 20,000 keys.
+  it.effect.each(includesSlow ? [3, 20_001] : [3])(
+    "finds its holder among %i other keys with the same prefix",
+    (otherKeys) =>
+      Effect.gen(function* () {
+        const { advance, drive, events, kv, note, spawn, task } = yield* start
+        // One key is older than the holder's, and the others lie between the holder's and the waiter's.
+        yield* drive(kv().put("deploy/notes", new Uint8Array()))
+        yield* spawn(Lock.withLock("deploy", { value: "first" })(task("first", "5 seconds")))
+        yield* advance("100 millis")
+        const puts = Array.makeBy(otherKeys - 1, (at) => Txn.put(`deploy/notes/${at}`, new Uint8Array()))
+        yield* drive(Effect.forEach(Array.chunksOf(puts, 125), (then) => kv().txn({ then })))
+
+        const onWait = (holder: string) => note(`waits for ${holder}`)
+        yield* spawn(Lock.withLock("deploy", { onWait })(task("second", "1 second")))
+        yield* advance("7 seconds")
+        assert.deepStrictEqual(events, [
+          "first begins",
+          "waits for first",
+          "first ends",
+          "second begins",
+          "second ends"
+        ])
+      })
+  )
+
   if (includesSlow)
     it.effect("fails a waiter with LockBusy when its `wait` is over, and passes to the next one", () =>
       Effect.gen(function* () {
