@@ -132,6 +132,6 @@ export const fromReply = (reply: Omit<NewReply, "isSuspended">): EffectReply.Enc
 /** Converts a request's last reply, if it has one. A stored reply lacks the id of its request. */
 export const fromLastReply = (
   requestId: string,
-  reply: Reply | null | undefined
+  reply: Omit<Reply, "isAcknowledged"> | null | undefined
 ): Option.Option<EffectReply.Encoded> =>
   Option.map(Option.fromNullishOr(reply), (last) => fromReply({ requestId, ...last }))
