@@ -28,12 +28,12 @@ const banks = {
     source: `
       import { StateMachine } from "@effect-raft/core"
       class Bank extends StateMachine.Service<Bank>()("Bank", {
-        state: Schema.Struct({ total: Schema.Int /* field */ }),
-        initial: { total: 0, owner: "" },
+        ...{ state: Schema.Struct({ total: Schema.Int }), initial: { total: 0 } } /* field */,
         commands: { Deposit: { apply: (state) => ({ state: { ...state, total: state.total + 10 } }) } },
         queries: { Total: { success: Schema.Int, read: ({ total }) => total } }
       }) {}`,
-    field: ", owner: Schema.String",
+    field:
+      ', state: Schema.Struct({ total: Schema.Int, owner: Schema.String }), initial: { total: 0, owner: "" }',
     // The node replays its log at each start, so an edit of a command that is in the log causes a reset.
     laterEdits: [
       { from: "Deposit", to: "PayIn", total: 10, resets: 2 },
