@@ -53,9 +53,6 @@ it("a command with many changes causes a bounded number of wake-ups, and each wa
   // The change history is large enough for all changes of this test.
   const watches = new Watches(store, 8 * 1024 * 1024)
   const keyOf = (at: number) => `k/${String(at).padStart(4, "0")}`
-  // The node looks up the matching watches only for the first 128 changes of a command (`maxLookups`). It
-  // then wakes each watch once, to search the rest itself. These ranges lie before, after and across that
-  // boundary.
   const ranges = [
     { prefix: "k/" },
     keyOf(5),
@@ -100,6 +97,71 @@ it("a command with many changes causes a bounded number of wake-ups, and each wa
   // For each of `ranges`, there is one item per command, with all keys that the command wrote in the range.
   const received = subscriptions.map(readChangeCounts)
   assert.deepStrictEqual(received, [[1000, 1000], [1, 1], [1, 1], [1, 1], [100, 100], []])
+})
+
+/** Writes these keys in one revision. Returns how often that has woken the watch of each range. */
+const countWakeUps = (
+  ranges: ReadonlyArray<KeyRange.KeyRange>,
+  keys: ReadonlyArray<string>
+): ReadonlyArray<number> => {
+  const store = new KvStore()
+  // The change history is so large that these writes cause no progress notices.
+  const watches = new Watches(store, 64 * 1024 * 1024)
+  const wakeUps = ranges.map(() => 0)
+  for (const [at, range] of ranges.entries())
+    watches.open({ range: KeyRange.from(range), after: 0, entries: "None", previous: false }, () => {
+      wakeUps[at]! += 1
+    })
+  for (const key of keys) store.put(key, Uint8Array.of(1), 1)
+  return wakeUps
+}
+
+/** A folder with a long name, and 1000 keys in it, in ascending order. */
+const folder = `${"k".repeat(500)}/`
+const ascendingKeys = Array.from({ length: 1000 }, (_, at) => `${folder}${1000 + at}`)
+
+it("a command that changes many long keys in ascending order wakes only their watches, and each of them once", () => {
+  const changed = [
+    { prefix: "" },
+    { prefix: folder },
+    { prefix: `${folder}19` },
+    `${folder}1999`,
+    { from: `${folder}1990`, to: "z" }
+  ]
+  const unchanged = [
+    folder,
+    { prefix: `${folder}2` },
+    `${folder}15000`,
+    { from: "a", to: "c" },
+    { from: "x" }
+  ]
+  assert.deepStrictEqual(countWakeUps(changed, ascendingKeys), [1, 1, 1, 1, 1])
+  assert.deepStrictEqual(countWakeUps(unchanged, ascendingKeys), [0, 0, 0, 0, 0])
+})
+
+it("a command that changes many keys in descending order wakes the watch of a range a bounded number of times", () => {
+  // The node checks the watch for 128 keys (`maxChecksPerWatch`), and then wakes it to search the rest
+  // itself.
+  assert.deepStrictEqual(countWakeUps([{ from: "a", to: "z" }], ascendingKeys.toReversed()), [129])
+})
+
+it("a command wakes exactly the watches of its keys, in whichever order it writes them", () => {
+  // Each text is a prefix of others, or a neighbour of them.
+  const texts = ["a", "aa", "ab", "aba", "b", "ba"]
+  const ranges = texts.flatMap((from) => [
+    from,
+    { prefix: from },
+    { from },
+    ...texts.map((to) => ({ from, to }))
+  ])
+  const commands = texts.flatMap((first) =>
+    texts.flatMap((second) => texts.map((third) => [first, second, third]))
+  )
+  for (const keys of commands) {
+    const expected = ranges.map((range) => keys.some((key) => KeyRange.contains(KeyRange.from(range), key)))
+    const woken = countWakeUps(ranges, keys).map((count) => count > 0)
+    assert.deepStrictEqual(woken, expected, keys.join())
+  }
 })
 
 it("a change history that is too large to allocate is refused before a node starts", () => {

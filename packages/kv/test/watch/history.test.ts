@@ -85,12 +85,15 @@ const summarize = (events: ReadonlyArray<LocalWatch.Event>): ReadonlyArray<strin
     .filter((keys) => keys !== "")
 
 /**
- * Writes the 300 keys from "100" to "399" in one revision. A node looks up the matching watches only for the
- * first 128 changes of a revision (`maxLookups` in `Watches.ts`). The watches must search for the others.
+ * Writes the 300 keys from "399" down to "100" in one revision. In that order, each key must be checked
+ * against every watch of a range that is not a prefix. So the lookups reach their limit (`maxChecksPerWatch`
+ * in `Watches.ts`) before the last key, and the watches must search for the rest.
  */
 const writeManyKeysAtOnce = (state: KvState): void => {
+  // These watches outnumber those of any test, so that they decide the average.
+  for (let count = 0; count < 1000; count++) watch(state, { from: "x", to: "z" }, { after: 0 })
   const revision = state.revision + 1
-  for (let key = 100; key < 400; key++) state.store.put(`${key}`, value, revision)
+  for (let key = 399; key >= 100; key--) state.store.put(`${key}`, value, revision)
 }
 
 describe("a watch of a range in which nothing changes", () => {
@@ -317,7 +320,7 @@ describe("a revision with many keys or bytes", () => {
     writeManyKeysAtOnce(state)
     assert.deepStrictEqual(
       watchers.flatMap((watcher) => summarize(watcher.read())),
-      [...keys, keys.join()]
+      [...keys, keys.toReversed().join()]
     )
   })
 
@@ -341,7 +344,7 @@ describe("a revision with many keys or bytes", () => {
 
 describe("a watch that has not yet read a change ends with Compacted", () => {
   // The node tells the watch about the first key of the revision, but the watch must search for the last one.
-  it.each(["100", "399"])("if its node installs a snapshot (key %s of a large revision)", (key) => {
+  it.each(["399", "100"])("if its node installs a snapshot (key %s of a large revision)", (key) => {
     const state = makeState()
     write(state, "other")
     const openedBefore = watch(state, key, { after: 1 })

@@ -107,7 +107,7 @@ export class Deletions {
     const prefixes = Array.from(this.revisions.keys()).toSorted()
     // The first prefix has no predecessor to join, so -1 ranks it last.
     const commonWithPrevious = prefixes.map((prefix, index) =>
-      index === 0 ? -1 : commonLength(prefixes[index - 1]!, prefix)
+      index === 0 ? -1 : KeyText.commonLength(prefixes[index - 1]!, prefix)
     )
     const mostSimilarFirst = Array.from(prefixes.keys()).toSorted(
       (one, other) => commonWithPrevious[other]! - commonWithPrevious[one]!
@@ -132,11 +132,4 @@ export class Deletions {
     }
     this.revisions = merged
   }
-}
-
-/** The length of the longest common prefix. */
-const commonLength = (one: string, other: string): number => {
-  let length = 0
-  while (length < one.length && one.charCodeAt(length) === other.charCodeAt(length)) length += 1
-  return length
 }

@@ -221,3 +221,10 @@ export const compare = (one: string, other: string): number => {
   if (!isEscape(ours) && !isEscape(theirs)) return ours - theirs
   return toLatin1(one) < toLatin1(other) ? -1 : 1
 }
+
+/** The length of the longest common prefix of two results of `toLatin1`. */
+export const commonLength = (one: string, other: string): number => {
+  let length = 0
+  while (length < one.length && one.charCodeAt(length) === other.charCodeAt(length)) length += 1
+  return length
+}

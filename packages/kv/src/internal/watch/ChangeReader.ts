@@ -2,9 +2,10 @@
  * Reads the changes to a range from the journal, one revision at a time, for one `Watch`. The _journal_ is
  * the node's limited history of recent changes, in which the changes have consecutive _numbers_.
  *
- * A reader finds its changes in two ways. Usually it is told about each of them when it happens, and _notes_
- * its number. But it keeps only a few notes, so that a slow client costs as little memory as a fast one. It
- * must _search_ the journal for any changes beyond those, and for changes from before it was created.
+ * A reader finds its changes in two ways. Usually it is told about the first change of each revision when it
+ * happens, and _notes_ its number. But it keeps only a few notes, so that a slow client costs as little
+ * memory as a fast one. It must _search_ the journal for any changes beyond those, and for changes from
+ * before it was created.
  *
  * So the unread changes are in up to four places, which `read` takes in this order:
  *
