@@ -7,11 +7,11 @@
  * revision `oldest`, but their previous records only after the revision `oldestState`.
  */
 import { makeRng, type Rng } from "@effect-raft/testing/Faults"
-import { assert, describe, it } from "@effect/vitest"
+import { assert, describe, it, vi } from "@effect/vitest"
 import * as Key from "../../src/Key.ts"
 import type { Entry } from "../../src/internal/store/Entry.ts"
 import { Journal } from "../../src/internal/store/Journal.ts"
-import { ByteRange } from "../../src/internal/store/JournalPage.ts"
+import { ByteRange, JournalPage } from "../../src/internal/store/JournalPage.ts"
 import * as KeyRange from "../../src/internal/store/KeyRange.ts"
 import * as RecordFormat from "../../src/internal/store/RecordFormat.ts"
 import { scaled } from "../../../../tools/vitest/Scale.ts"
@@ -147,6 +147,35 @@ describe("the journal", () => {
       assert.strictEqual(journal.oldest > 0, dropsChanges, "it drops changes only at its limit")
     }
   )
+
+  it("serves many searches of its last page without checking each change each time, while the page grows", () => {
+    // Pages have 64 KiB here, so all 1000 changes fit into one.
+    const journal = new Journal(16 * 1024 * 1024, 0)
+    // Multiplying by a prime scrambles the order of the keys.
+    const scrambled = Array.from(
+      { length: 1000 },
+      (_, at) => `${keys[at % keys.length]}${(at * 7919) % 1000}`
+    )
+    using checks = vi.spyOn(JournalPage.prototype, "isWithin")
+    for (const [number, key] of scrambled.entries()) {
+      const revision = number + 1
+      const entry = {
+        key,
+        value: new Uint8Array(0),
+        revision,
+        createRevision: revision,
+        version: 1,
+        lease: null
+      }
+      journal.add(revision, recordOf(entry), undefined)
+      if (revision !== 990 && revision !== 1000) continue
+      // The second round must also find the ten keys that were added after the first.
+      for (const [expected, sought] of scrambled.slice(0, revision).entries())
+        assert.strictEqual(journal.find(new ByteRange(KeyRange.from(sought)), 0, journal.end), expected)
+    }
+    // Linear searches would make about a million checks.
+    assert.isBelow(checks.mock.calls.length, 20_000)
+  })
 
   it("holds records of more than half its limit once it is full, but stays below the limit", () => {
     const maxBytes = 100_000

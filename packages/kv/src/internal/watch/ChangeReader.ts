@@ -21,8 +21,11 @@ import type { Bounds } from "../store/KeyRange.ts"
 /** The most revisions that a reader keeps notes for. */
 const maxNoted = 8
 
-/** The most changes that one call of `read` searches for the next match, so that the call stays short. */
-const maxSearched = 1024
+/**
+ * The most pages of the journal that one call of `read` searches for the next match, so that the call stays
+ * short.
+ */
+const maxSearchedPages = 8
 
 /** A revision whose changes exceed this size is read in parts, so that the items of the stream stay small. */
 const maxPartBytes = 1024 * 1024
@@ -138,7 +141,7 @@ export class ChangeReader {
 
   private search(): ChangesAt | NoChanges {
     if (!this.journal.has(this.searchFrom)) return "Compacted"
-    const end = Math.min(this.searchTo, this.searchFrom + maxSearched)
+    const end = Math.min(this.searchTo, this.journal.endOfPages(this.searchFrom, maxSearchedPages))
     const found = this.journal.find(this.range, this.searchFrom, end)
     if (found < end) return this.readRevisionFrom(found)
     this.searchFrom = end
