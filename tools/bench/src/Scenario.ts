@@ -86,13 +86,8 @@ export interface Variant<E, R> extends Omit<Finding, "round" | "figures"> {
   readonly measure: Effect.Effect<Figures, E, R>
 }
 
-/**
- * A variant that can be measured for any number of seconds, as a warm-up requires. Its figures must include
- * `perSecond` and `serverCpuMicrosPerOp`, from which the warm-up decides when to stop.
- */
-export interface Load<E, R> extends Omit<Variant<E, R>, "measure"> {
-  readonly measure: (seconds: number) => Effect.Effect<Figures, E, R>
-}
+/** A variant that can be measured for any number of seconds, as a warm-up requires. */
+export interface Load<E, R> extends Omit<Variant<E, R>, "measure">, WarmUp.Subject<E, R> {}
 
 /**
  * Measures each variant once per round, and reports the results. The variants take turns (A, B, A, B, …), so
@@ -117,17 +112,24 @@ export const measureInTurns = <E, R>(
  * reported round also gets the figures of its subject's warm-up. `--quick` skips the warm-up.
  *
  * `position` says whether this is the first case that the servers run, which needs a longer warm-up.
+ * `companions` are measured in the same turns, but without a warm-up, so they must run nearly the same code
+ * as `loads`.
  */
 export const warmUpAndMeasure = Effect.fnUntraced(function* <E, R>(
   bench: Bench,
   position: WarmUp.Position,
-  loads: ReadonlyArray<Load<E, R>>
+  loads: ReadonlyArray<Load<E, R>>,
+  companions: ReadonlyArray<Load<E, R>> = []
 ) {
   const warmUpFigures = bench.isQuick
     ? []
-    : yield* WarmUp.untilSteady(position, loads.map(measureWithProgress))
-  const variants = loads.map((load, index) => ({
-    ...load,
+    : yield* WarmUp.untilSteady(
+        position,
+        loads.map((load) => ({ ...load, measure: measureWithProgress(load) }))
+      )
+  const variants = [...loads, ...companions].map((load, index) => ({
+    subject: load.subject,
+    case: load.case,
     measure: Effect.map(load.measure(bench.seconds), (figures) => ({ ...figures, ...warmUpFigures[index] }))
   }))
   yield* measureInTurns(bench, variants)

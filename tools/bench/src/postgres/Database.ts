@@ -14,7 +14,7 @@ import * as Cluster from "../cluster/Cluster.ts"
 import * as Member from "../cluster/Member.ts"
 import * as ProcessUsage from "../cluster/ProcessUsage.ts"
 import { BenchFailed } from "../Scenario.ts"
-import * as Waiting from "./Waiting.ts"
+import * as Waiting from "../Waiting.ts"
 
 const isRoot = process.getuid?.() === 0
 

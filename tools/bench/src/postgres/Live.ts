@@ -22,7 +22,7 @@ import { percentile } from "../Statistics.ts"
 import { randomBelow, type Target } from "./Operations.ts"
 import * as Stack from "./Stack.ts"
 import * as Subscribers from "./Subscribers.ts"
-import * as Waiting from "./Waiting.ts"
+import * as Waiting from "../Waiting.ts"
 
 /** The target for the median latency of a write with live queries, divided by the median without any. */
 export const target: Target = { atMost: 2, aim: 1.2 }
@@ -230,23 +230,11 @@ const writeAtFixedRate = Effect.fnUntraced(function* (
 /** The CPU time that all nodes together have used since they started. */
 const readCpuMicros = (stack: Stack.Stack) => ProcessUsage.ofAll(stack.pids()).cpuMicros
 
-const idleSampleMillis = 150
-/** The nodes count as idle if together they use less than a third of a core during one sample. */
-const idleCpuMicros = (idleSampleMillis * 1000) / 3
-
 /**
  * Waits until the nodes are idle. Otherwise a measurement would include their work on the sockets that were
  * opened or closed just before it.
  */
-const awaitIdle = (stack: Stack.Stack) =>
-  Waiting.until(
-    "the nodes to become idle",
-    Effect.gen(function* () {
-      const cpuMicrosBefore = readCpuMicros(stack)
-      yield* Effect.sleep(idleSampleMillis)
-      return readCpuMicros(stack) - cpuMicrosBefore < idleCpuMicros
-    })
-  )
+const awaitIdle = (stack: Stack.Stack) => Waiting.untilIdle(stack.pids())
 
 const findLeader = (stack: Stack.Stack) =>
   Cluster.findLeader(stack.apps, (app) => Effect.map(Effect.orDie(Stack.probe(app, "isLeader")), Boolean))

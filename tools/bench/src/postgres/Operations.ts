@@ -13,7 +13,7 @@ import { BenchFailed } from "../Scenario.ts"
 import type * as Api from "./Api.ts"
 import * as Stack from "./Stack.ts"
 import { computeTotal, type Sizes } from "./Tables.ts"
-import * as Waiting from "./Waiting.ts"
+import * as Waiting from "../Waiting.ts"
 
 interface Request {
   /** The part of the URL after `/bench/` or `/stored/`. */

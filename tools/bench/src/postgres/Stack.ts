@@ -18,7 +18,7 @@ import { BenchFailed } from "../Scenario.ts"
 import type * as Api from "./Api.ts"
 import * as Database from "./Database.ts"
 import * as Tables from "./Tables.ts"
-import * as Waiting from "./Waiting.ts"
+import * as Waiting from "../Waiting.ts"
 
 export interface App extends Member.Member {
   /**

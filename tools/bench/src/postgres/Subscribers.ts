@@ -15,7 +15,7 @@ import { WebSocket } from "ws"
 import { BenchFailed } from "../Scenario.ts"
 import type * as Api from "./Api.ts"
 import type * as Stack from "./Stack.ts"
-import * as Waiting from "./Waiting.ts"
+import * as Waiting from "../Waiting.ts"
 
 export interface Subscriber {
   /** The node to connect to. */

@@ -21,6 +21,7 @@ import * as LoadRun from "../load/LoadRun.ts"
 import type { LoadSpec } from "../load/LoadSpec.ts"
 import { BenchFailed, measureInTurns, isChosen } from "../Scenario.ts"
 import type { Scenario, Variant } from "../Scenario.ts"
+import * as Waiting from "../Waiting.ts"
 
 /** Each client waits for its write before it sends the next one. */
 const clients = 16
@@ -32,20 +33,16 @@ const paceMillis = 2
 const valueBytes = 256
 const keys = 1000
 const warmUpSeconds = 1
-/** How long the load lasts after its warm-up. This is longer than any of the systems needs for a failover. */
-const loadSeconds = 5
+/** How long the load lasts after its warm-up. That leaves 3 s for a failover, where etcd needs up to 2 s. */
+const loadSeconds = 4
 /** The time from the end of the warm-up to the leader's failure. */
 const failAfterMillis = 1000
-/**
- * The pause after a trial. The old leader replays its log and catches up, which must not slow the next trial.
- */
-const catchUpMillis = 4000
 
 /** The settings that are compared. `name` goes into the field `timing` of the case. */
 const timings = [
   { name: "defaults", serverOptions: {}, clientOptions: {} },
   {
-    name: "heartbeat 10 ms, election 100 ms",
+    name: "heartbeat 10 ms, election 100 ms, stallTimeout 50 ms",
     serverOptions: { timing: { heartbeatMillis: 10, electionMillis: 100 } },
     // With its default `stallTimeout`, our client would wait for a silent leader longer than the election
     // takes.
@@ -157,9 +154,10 @@ const runTrial = Effect.fnUntraced(function* (cluster: Cluster, blow: Blow, clie
   if (!hasLeaderFailed)
     return yield* new BenchFailed({ message: "The load ended before the leader was struck" })
 
-  // Leave a complete cluster with a leader for the next trial.
+  // Leave a complete cluster with a leader for the next trial. The old leader replays its log and catches up,
+  // which must not slow that trial.
   yield* revive(oldLeader, blow)
-  yield* Effect.sleep(catchUpMillis)
+  yield* Waiting.untilIdle(cluster.members.map(({ pid }) => pid()))
   yield* cluster.leader
   return figures
 }, Effect.scoped)

@@ -28,7 +28,7 @@ import type * as Callers from "../overload/Callers.ts"
 import * as CpuLimit from "../overload/CpuLimit.ts"
 import * as Apis from "../overload/Apis.ts"
 import * as Figures from "../overload/Figures.ts"
-import * as Waiting from "../postgres/Waiting.ts"
+import * as Waiting from "../Waiting.ts"
 import { type Bench, BenchFailed, measureInTurns, isChosen, type Scenario } from "../Scenario.ts"
 import * as WarmUp from "../WarmUp.ts"
 
@@ -44,8 +44,12 @@ const mixedSpike = { load: 3, patientCallers: 32 }
 /** The light load after a spike, as a multiple of the capacity. */
 const calmLoad = 0.3
 
-/** The light load runs in periods of this length. After each, we look whether the cluster is normal. */
-const calmPeriodSeconds = 5
+/**
+ * The light load runs in periods of this length. After each, we look whether the cluster is normal. The
+ * budget limits the time of the recovery only for the heaviest spikes. After a lighter one, the cluster merely
+ * has to be normal before the next spike begins, and a short period is enough to see that.
+ */
+const calmPeriodSecondsAfter = (load: number): number => (load === Math.max(...Figures.capacityMultiples) ? 5 : 2)
 
 /** If the cluster is not normal about this long after a spike, we stop waiting for it. */
 const maxRecoverySeconds = 60
@@ -94,7 +98,8 @@ const measureDoor = Effect.fnUntraced(function* (bench: Bench, door: Apis.Door) 
   if (cases.length === 0) return
 
   const servers = yield* door.start(NodePath.resolve(bench.directory, door.name))
-  yield* warmUp(servers, bench.isQuick ? 8000 : WarmUp.minOperations.first)
+  const warmUpShare = door.subject === "etcd" ? WarmUp.etcdShare : 1
+  yield* warmUp(servers, bench.isQuick ? 8000 : warmUpShare * WarmUp.minOperations.first)
   // The limit stays until the scope closes.
   const pids = servers.members.map(({ pid }) => pid())
   yield* CpuLimit.start(pids, door.shareOfCore)
@@ -185,6 +190,7 @@ const measureSpike = Effect.fnUntraced(function* (servers: Apis.Servers, spike: 
   const termBefore = yield* readHighestTerm(servers)
 
   // The spike and the first calm period are one load, so that there is no pause between them.
+  const calmPeriodSeconds = calmPeriodSecondsAfter(spike.load)
   const spikeRates = constantRates(spike.load * spike.capacity, spike.seconds)
   const calmRates = constantRates(calmLoad * spike.capacity, calmPeriodSeconds)
   const spikeEndMillis = performance.now() + spike.seconds * 1000

@@ -33,8 +33,6 @@ export const postgres: Scenario = {
 /** The number of live queries with `--quick`, unless `--subscribers` is given. */
 const quickSubscribers = 30
 const maxFanOutSubscribers = 2000
-/** Without `--quick`, the reconnect case has at least this many rounds, even if `--rounds` is lower. */
-const minReconnectRounds = 5
 /** An unreported round of writes, which warms up the code of live queries. */
 const liveWarmUp = { subscribers: 100, seconds: 6 }
 
@@ -67,11 +65,10 @@ const run = Effect.fnUntraced(function* (bench: Bench) {
     yield* measureInTurns(bench, [{ subject: subjects.ours, case: fanOut, measure }])
   }
   if (hasReconnect) {
-    const rounds = bench.isQuick ? bench.rounds : Math.max(bench.rounds, minReconnectRounds)
     // The scope keeps the sockets open from one round to the next.
     yield* Live.makeReconnect(ours, reconnect.subscribers).pipe(
       Effect.flatMap((measure) =>
-        measureInTurns({ ...bench, rounds }, [{ subject: subjects.ours, case: reconnect, measure }])
+        measureInTurns(bench, [{ subject: subjects.ours, case: reconnect, measure }])
       ),
       Effect.scoped
     )
@@ -99,8 +96,13 @@ const compareLoads = Effect.fnUntraced(function* (
     })
     // Both backends serve the routes `/bench/…`. For some operations, PostgreSQL's also has `/stored/…`,
     // which calls a stored function.
-    const variants = [toVariant(subjects.ours, ours, "bench"), toVariant(subjects.postgres, theirs, "bench")]
-    if (load.storedTarget !== undefined) variants.push(toVariant(subjects.stored, theirs, "stored"))
+    const theirVariants = [toVariant(subjects.postgres, theirs, "bench")]
+    if (load.storedTarget !== undefined) theirVariants.push(toVariant(subjects.stored, theirs, "stored"))
+    // PostgreSQL's variants run in the same processes, so together they need as many operations as ours.
+    const variants = [
+      toVariant(subjects.ours, ours, "bench"),
+      ...theirVariants.map((variant) => ({ ...variant, warmUpShare: 1 / theirVariants.length }))
+    ]
     // The first load gets a longer warm-up, because it also warms up the code that all loads share.
     yield* warmUpAndMeasure(bench, index === 0 ? "first" : "later", variants)
   }
