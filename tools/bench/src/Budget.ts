@@ -1,19 +1,28 @@
 /**
- * The table that compares our key-value store with etcd. `pnpm bench compare` prints it, and `pnpm
- * docs:performance` writes it into docs/PERFORMANCE.md.
+ * The tables that compare our key-value store with etcd. `pnpm bench compare` prints them, and `pnpm
+ * docs:performance` writes them into docs/PERFORMANCE.md. In the table of rates, higher is better. In those
+ * of costs and of growth, lower is better.
  *
  * Each row shows one figure of one case, and the ratio of our value to etcd's. The performance budget is the
  * set of limits that we have chosen for some of these ratios: `{ atLeast: 2.6 }` means "at least 2.6 times
  * etcd's value". A missed limit is marked in the table, and does not fail the benchmark.
  *
  * The measurements have up to three subjects: "now" is this checkout, "etcd" is etcd, and "before" is the
- * earlier checkout given with `--before`. `Measurement.ts` defines subject, case and figure.
+ * earlier checkout given with `--before`. Our CLI is also compared with "node", which is `node -e 0`.
+ * `Measurement.ts` defines subject, case and figure.
  */
+import * as Record from "effect/Record"
 import * as Measurement from "./Measurement.ts"
 import * as Runs from "./Runs.ts"
 
+type Measurements = ReadonlyArray<Measurement.Measurement>
+
+/** The size of the values in a case without `valueBytes`. */
+export const usualValueBytes = 256
+const tenfoldValues = { valueBytes: 10 * usualValueBytes }
+
 /**
- * The cases that `scenarios/Compare.ts` measures for the table. Recorded measurements are matched by these
+ * The cases that `scenarios/Compare.ts` measures for the tables. Recorded measurements are matched by these
  * fields, in this order, so a case that is changed must be measured again.
  *
  * - `clients` is the number of concurrent callers. They share one instance of the client library, unless
@@ -24,6 +33,7 @@ import * as Runs from "./Runs.ts"
 export const cases = {
   put1: { operation: "put", clients: 1 },
   put64: { operation: "put", clients: 64 },
+  put64WithoutSessions: { operation: "put", clients: 64, exactlyOnce: "false" },
   put256: { operation: "put", clients: 256 },
   put64Connections: { operation: "put", clients: 64, connections: 64 },
   get64: { operation: "linearizable get", clients: 64 },
@@ -31,12 +41,15 @@ export const cases = {
   frozenLeader: { blow: "SIGSTOP", timing: "defaults" },
   idle: { servers: 3 },
   httpPut: { api: "http", operation: "put", clients: 64 },
+  httpPutTenfold: { api: "http", operation: "put", clients: 64, ...tenfoldValues },
   httpGet: { api: "http", operation: "linearizable get", clients: 64 },
+  httpGetTenfold: { api: "http", operation: "linearizable get", clients: 64, ...tenfoldValues },
   etcdPut: { api: "etcd", operation: "put", clients: 64 },
   etcdPut256: { api: "etcd", operation: "put", clients: 256 },
   etcdPut64Connections: { api: "etcd", operation: "put", clients: 64, connections: 64 },
   etcdGet: { api: "etcd", operation: "linearizable get", clients: 64 },
-  etcdTxn: { api: "etcd", operation: "kubernetes txn", clients: 64 }
+  etcdTxn: { api: "etcd", operation: "kubernetes txn", clients: 64 },
+  etcdTxnTenfold: { api: "etcd", operation: "kubernetes txn", clients: 64, ...tenfoldValues }
 } as const
 
 /** The cases with values of 2 to 50 KiB, which `scenarios/LargeValues.ts` measures. */
@@ -44,6 +57,21 @@ export const largeCases = [
   { api: "native", operation: "put", clients: 16, values: "large" },
   { api: "etcd", operation: "put", clients: 16, values: "large" }
 ] as const
+
+/** The features that `scenarios/Features.ts` measures, each with a small size and one ten times as large. */
+const featureSizes = {
+  list: [10_000, 100_000],
+  "lease renewals": [1000, 10_000],
+  watches: [1000, 10_000],
+  "cli delete": [1000, 10_000],
+  "cli get": [usualValueBytes, tenfoldValues.valueBytes],
+  lock: [50, 500]
+} as const
+
+export type Feature = keyof typeof featureSizes
+
+export const featureCases: ReadonlyArray<{ readonly feature: Feature; readonly size: number }> =
+  Record.toEntries(featureSizes).flatMap(([feature, sizes]) => sizes.map((size) => ({ feature, size })))
 
 interface Row {
   /** A title that starts with "…" continues that of the row above. */
@@ -54,26 +82,49 @@ interface Row {
   /** The name of the figure that the row shows, such as "perSecond". */
   readonly figure: string
   readonly decimals?: number
-  /** The budget for the ratio of our figure to etcd's, if there is one. */
-  readonly limit?: Runs.Limit
+  /** The subject with which ours is compared. Default: "etcd". */
+  readonly baseline?: string
+  /** The budget for the ratio of our figure to the baseline's, if there is one. */
+  readonly limit?: Runs.Limit | undefined
+  /** The case with a tenth of the size, for the row's growth. */
+  readonly smaller?: Measurement.Case
 }
 
-const throughputRow = (title: string, measured: Measurement.Case, limit?: Runs.Limit): Row => ({
+const rateRow = (title: string, measured: Measurement.Case, limit?: Runs.Limit): Row => ({
   title,
   case: measured,
   figure: "perSecond",
-  ...(limit !== undefined && { limit })
+  limit
 })
 
-/** A row for the throughput, and one below it for the servers' CPU time per operation. */
-const throughputAndCpuRows = (
-  title: string,
-  measured: Measurement.Case,
-  limit?: Runs.Limit
-): ReadonlyArray<Row> => [
-  throughputRow(title, measured, limit),
-  { title: "… server CPU time of each, µs", case: measured, figure: "serverCpuMicrosPerOp" }
+const tenfoldTitle = `… with values of ${Runs.format(tenfoldValues.valueBytes)} bytes`
+const httpLimit = { atLeast: 0.8, aim: 1.2 }
+
+/** The rows for large values follow these; see `toLargeRows`. */
+const rateRows: ReadonlyArray<Row> = [
+  rateRow("puts/s, 1 client", cases.put1, { atLeast: 0.7 }),
+  rateRow("puts/s, 64 callers in one client", cases.put64, { atLeast: 2.6 }),
+  rateRow("… with `exactlyOnce: false`", cases.put64WithoutSessions),
+  rateRow("puts/s, 256 callers in one client", cases.put256, { atLeast: 3.5 }),
+  rateRow("puts/s, 64 clients with a connection each", cases.put64Connections, { atLeast: 1.4 }),
+  rateRow("linearizable reads/s, 64 callers", cases.get64, { atLeast: 4.5 }),
+  rateRow("HTTP puts/s, 64 clients (etcd: JSON gateway)", cases.httpPut, httpLimit),
+  rateRow(tenfoldTitle, cases.httpPutTenfold),
+  rateRow("HTTP gets/s, 64 clients (etcd: JSON gateway)", cases.httpGet, httpLimit),
+  rateRow(tenfoldTitle, cases.httpGetTenfold),
+  rateRow("etcd API: puts/s, 64 callers", cases.etcdPut, { atLeast: 0.8 }),
+  rateRow("etcd API: puts/s, 256 callers", cases.etcdPut256, { atLeast: 0.8 }),
+  rateRow("etcd API: puts/s, 64 connections", cases.etcdPut64Connections, { atLeast: 0.8 }),
+  rateRow("etcd API: gets/s, 64 callers", cases.etcdGet, { atLeast: 0.65 }),
+  rateRow("etcd API: transactions of Kubernetes/s, 64 callers", cases.etcdTxn, { atLeast: 0.62, aim: 0.8 }),
+  rateRow(tenfoldTitle, cases.etcdTxnTenfold)
 ]
+
+const cpuRow = (operation: string, measured: Measurement.Case): Row => ({
+  title: `server CPU time per ${operation}, µs`,
+  case: measured,
+  figure: "serverCpuMicrosPerOp"
+})
 
 /**
  * The servers' CPU time per operation in the first second of the warm-up. Use it only for the case that is
@@ -85,13 +136,8 @@ const coldCpuRow = (measured: Measurement.Case): Row => ({
   figure: "coldCpuMicrosPerOp"
 })
 
-/** The rows that the table always has. Those for large values follow them; see `toLargeRows`. */
-const fixedRows: ReadonlyArray<Row> = [
-  throughputRow("puts/s, 1 client", cases.put1, { atLeast: 0.7 }),
-  throughputRow("puts/s, 64 callers in one client", cases.put64, { atLeast: 2.6 }),
-  throughputRow("puts/s, 256 callers in one client", cases.put256, { atLeast: 3.5 }),
-  throughputRow("puts/s, 64 clients with a connection each", cases.put64Connections, { atLeast: 1.4 }),
-  ...throughputAndCpuRows("linearizable reads/s, 64 callers", cases.get64, { atLeast: 4.5 }),
+const costRows: ReadonlyArray<Row> = [
+  { title: "p50 of a put, 1 client, ms", case: cases.put1, figure: "p50Millis", decimals: 2 },
   {
     title: "p99 of a put, 64 callers, ms",
     case: cases.put64,
@@ -106,31 +152,77 @@ const fixedRows: ReadonlyArray<Row> = [
     limit: { atMost: 0.15 }
   },
   { title: "… and of a frozen leader, ms", case: cases.frozenLeader, figure: "longestGapMillis" },
-  { title: "p50 of a put, 1 client, ms", case: cases.put1, figure: "p50Millis", decimals: 2 },
-  { title: "server CPU time per put, 64 callers, µs", case: cases.put64, figure: "serverCpuMicrosPerOp" },
-  coldCpuRow(cases.put64),
   { title: "CPU time of the client per put, µs", case: cases.put64, figure: "clientCpuMicrosPerOp" },
+  cpuRow("put", cases.put64),
+  coldCpuRow(cases.put64),
+  cpuRow("linearizable read", cases.get64),
+  cpuRow("HTTP put", cases.httpPut),
+  coldCpuRow(cases.httpPut),
+  cpuRow("HTTP get", cases.httpGet),
+  cpuRow("put through etcd's API", cases.etcdPut),
+  coldCpuRow(cases.etcdPut),
+  cpuRow("get through etcd's API", cases.etcdGet),
+  cpuRow("transaction of Kubernetes", cases.etcdTxn),
+  { title: "CPU of an idle server, % of a core", case: cases.idle, figure: "cpuPercentOfACore", decimals: 1 },
+  { title: "RSS of three idle servers, MB", case: cases.idle, figure: "serverResidentMb" },
   {
     title: "RSS of three servers, 256 callers, MB",
     case: cases.put256,
     figure: "serverResidentMb",
     limit: { atMost: 1.7 }
+  }
+]
+
+/** The budget for our cost at ten times the size, divided by that at the small size. */
+const growthLimit = { atMost: 15, aim: 10 }
+
+/**
+ * The rows of a feature at its small and its large size. `describe` returns the title for a size, and `limit`
+ * is the budget for the large one.
+ */
+const featureRows = (
+  feature: Feature,
+  describe: (size: string) => string,
+  limit?: Runs.Limit
+): ReadonlyArray<Row> => {
+  const [small, large] = featureSizes[feature]
+  const toRow = (size: number): Row => ({
+    title: `${describe(Runs.format(size))}, ms`,
+    case: { feature, size },
+    figure: "cpuMillis"
+  })
+  return [toRow(small), { ...toRow(large), limit, smaller: { feature, size: small } }]
+}
+
+/** The row of a request with tenfold values. The table of costs has the row with the usual ones. */
+const tenfoldRow = (operation: string, smaller: Measurement.Case): Row => ({
+  title: `${operation} of ${Runs.format(tenfoldValues.valueBytes)} bytes, µs`,
+  case: { ...smaller, ...tenfoldValues },
+  figure: "serverCpuMicrosPerOp",
+  smaller
+})
+
+const growthRows: ReadonlyArray<Row> = [
+  ...featureRows("list", (size) => `list ${size} keys`, { atMost: 3, aim: 1.5 }),
+  ...featureRows("lease renewals", (size) => `renew ${size} leases`, { atMost: 7.5, aim: 4 }),
+  ...featureRows("watches", (size) => `open ${size} watches`, { atMost: 5, aim: 2 }),
+  ...featureRows("lock", (size) => `pass a lock through ${size} waiters`),
+  ...featureRows("cli delete", (size) => `delete ${size} keys with the CLI`, { atMost: 5, aim: 2 }),
+  ...featureRows("cli get", (size) => `the CLI's own time to get ${size} bytes`),
+  {
+    title: `… ${usualValueBytes} bytes, beside \`node -e 0\` instead of etcd, ms`,
+    case: { feature: "cli get", size: usualValueBytes },
+    figure: "cpuMillis",
+    baseline: "node",
+    limit: { atMost: 7.5, aim: 4 }
   },
-  { title: "CPU of an idle server, % of a core", case: cases.idle, figure: "cpuPercentOfACore", decimals: 1 },
-  { title: "RSS of three idle servers, MB", case: cases.idle, figure: "serverResidentMb" },
-  ...throughputAndCpuRows("HTTP puts/s, 64 clients (etcd: JSON gateway)", cases.httpPut),
-  coldCpuRow(cases.httpPut),
-  ...throughputAndCpuRows("HTTP gets/s, 64 clients (etcd: JSON gateway)", cases.httpGet),
-  ...throughputAndCpuRows("etcd API: puts/s, 64 callers", cases.etcdPut, { atLeast: 0.8 }),
-  coldCpuRow(cases.etcdPut),
-  throughputRow("etcd API: puts/s, 256 callers", cases.etcdPut256, { atLeast: 0.8 }),
-  throughputRow("etcd API: puts/s, 64 connections", cases.etcdPut64Connections, { atLeast: 0.8 }),
-  ...throughputAndCpuRows("etcd API: gets/s, 64 callers", cases.etcdGet, { atLeast: 0.65 }),
-  ...throughputAndCpuRows("etcd API: transactions of Kubernetes/s, 64 callers", cases.etcdTxn)
+  tenfoldRow("HTTP put", cases.httpPut),
+  tenfoldRow("HTTP get", cases.httpGet),
+  tenfoldRow("transaction of Kubernetes", cases.etcdTxn)
 ]
 
 /** The rows for large values: one for each API and each set of Node flags with which it was measured. */
-export const toLargeRows = (measurements: ReadonlyArray<Measurement.Measurement>): ReadonlyArray<Row> =>
+export const toLargeRows = (measurements: Measurements): ReadonlyArray<Row> =>
   largeCases.flatMap((measured) => {
     const flagSets = new Set(
       Measurement.select(measurements, "now", measured).map(({ nodeFlags }) => nodeFlags)
@@ -148,52 +240,77 @@ export const toLargeRows = (measurements: ReadonlyArray<Measurement.Measurement>
  * Returns the measurements of one subject that belong to a row. Node flags do not apply to etcd, so rows that
  * differ only in their flags are compared with the same measurements of etcd.
  */
-export const select = (
-  measurements: ReadonlyArray<Measurement.Measurement>,
-  subject: string,
-  row: Pick<Row, "case" | "nodeFlags">
-) =>
+export const select = (measurements: Measurements, subject: string, row: Pick<Row, "case" | "nodeFlags">) =>
   Measurement.select(measurements, subject, row.case).filter(
     ({ nodeFlags }) => subject === "etcd" || nodeFlags === row.nodeFlags
   )
 
+/** Returns each table for which there are measurements, as Markdown, by its name. */
+export const formatTables = (measurements: Measurements): Readonly<Record<string, string>> => {
+  const tables = {
+    "etcd rates": { better: "higher", rows: [...rateRows, ...toLargeRows(measurements)] },
+    "etcd costs": { better: "lower", rows: costRows },
+    "etcd growth": { better: "lower", rows: growthRows }
+  } as const
+  const formatted: Record<string, string> = {}
+  for (const [name, { better, rows }] of Object.entries(tables)) {
+    const measuredRows = rows.filter((row) => select(measurements, "now", row).length > 0)
+    if (measuredRows.length > 0) formatted[name] = formatTable(measurements, measuredRows, better)
+  }
+  return formatted
+}
+
 /**
- * Formats the table as Markdown. If an earlier checkout was measured, a last column has its ratio to etcd.
+ * Formats one table. If a row has a smaller case, there are columns for the growth. If an earlier checkout
+ * was measured, a last column has its ratio to etcd.
  */
-export const table = (measurements: ReadonlyArray<Measurement.Measurement>): string => {
+const formatTable = (
+  measurements: Measurements,
+  rows: ReadonlyArray<Row>,
+  better: "higher" | "lower"
+): string => {
+  const hasGrowth = rows.some(({ smaller }) => smaller !== undefined)
   const hasBefore = measurements.some(({ subject }) => subject === "before")
   const heading = [
-    "",
+    `${better} is better`,
     "effect-raft",
     "etcd",
     "ratio",
     "result",
     "budget",
+    ...(hasGrowth ? ["growth", "budget for growth"] : []),
     ...(hasBefore ? ["ratio before"] : [])
   ]
 
   const toCells = (row: Row) => {
-    const { decimals, figure, limit, title } = row
+    const { baseline = "etcd", decimals, figure, limit, smaller, title } = row
     const ours = select(measurements, "now", row)
-    const etcd = select(measurements, "etcd", row)
+    const theirs = select(measurements, baseline, row)
     const before = select(measurements, "before", row)
-    const ratios = Runs.ratiosOf(ours, etcd, figure)
-    // Every figure other than the throughput is a time or a use of resources.
-    const better = figure === "perSecond" ? "higher" : "lower"
+    const ratios = Runs.ratiosOf(ours, theirs, figure)
+    const growths =
+      smaller === undefined ? [] : Runs.ratiosOf(ours, select(measurements, "now", { case: smaller }), figure)
+    const growthCells = [
+      Runs.formatRange(growths, 1),
+      smaller === undefined ? "" : Runs.formatBudgetAndAim(growths, growthLimit)
+    ]
     return [
       title,
       Runs.format(Runs.medianOf(ours, figure), decimals),
-      Runs.format(Runs.medianOf(etcd, figure), decimals),
+      Runs.format(Runs.medianOf(theirs, figure), decimals),
       Runs.formatRange(ratios, 2),
       Runs.formatResult(ratios, better),
-      limit === undefined ? "" : Runs.formatBudget(ratios, limit),
-      ...(hasBefore ? [Runs.formatRange(Runs.ratiosOf(before, etcd, figure), 2)] : [])
+      limit === undefined ? "" : Runs.formatBudgetAndAim(ratios, limit),
+      ...(hasGrowth ? growthCells : []),
+      ...(hasBefore ? [Runs.formatRange(Runs.ratiosOf(before, theirs, figure), 2)] : [])
     ]
   }
 
-  const rows = [...fixedRows, ...toLargeRows(measurements)]
-  // Failed operations are listed below the table, except those of a failover, where writes are expected to
-  // fail.
-  const withoutFailovers = measurements.filter((measurement) => !("blow" in measurement.case))
+  // The failed operations of the table's cases are listed below it, except those of a failover, where writes
+  // are expected to fail.
+  const shownCases = new Set(rows.map((row) => Measurement.describe(row.case)))
+  const withoutFailovers = measurements.filter(
+    (measurement) => shownCases.has(Measurement.describe(measurement.case)) && !("blow" in measurement.case)
+  )
   return Runs.markdown(heading, rows.map(toCells), withoutFailovers)
 }

@@ -18,6 +18,8 @@ import * as FileSystem from "effect/FileSystem"
 import * as Option from "effect/Option"
 import * as Os from "node:os"
 import * as NodePath from "node:path"
+import { repositoryRoot } from "./cluster/Program.ts"
+import * as Commit from "./Commit.ts"
 import * as Measurement from "./Measurement.ts"
 import * as MeasurementFile from "./MeasurementFile.ts"
 import { maxSubscribers } from "./postgres/Tables.ts"
@@ -131,6 +133,12 @@ const command = Command.make(
       })
     }
     if (Option.isSome(input.before)) yield* requireCheckout(input.before.value)
+    const commits = {
+      now: yield* Commit.read(repositoryRoot),
+      before: Option.isSome(input.before) ? yield* Commit.read(input.before.value) : undefined
+    }
+    const jsonFile = Option.getOrUndefined(input.json)
+    if (jsonFile !== undefined) yield* MeasurementFile.requirePublishable(jsonFile, commits.now)
     const chosen =
       input.names.length === 0 ? [compare] : scenarios.filter(({ name }) => input.names.includes(name))
     let measurementCount = 0
@@ -145,7 +153,7 @@ const command = Command.make(
         rounds: Option.getOrElse(input.rounds, () => (input.quick ? 1 : rounds)),
         seconds: Option.getOrElse(input.seconds, () => (input.quick ? 1 : seconds))
       }
-      measurementCount += yield* runScenario(scenario, input.runs, Option.getOrUndefined(input.json), options)
+      measurementCount += yield* runScenario(scenario, input.runs, jsonFile, commits, options)
     }
     if (measurementCount === 0) {
       const names = chosen.map(({ name }) => name).join(", ")
@@ -183,6 +191,7 @@ const runScenario = Effect.fnUntraced(function* (
   scenario: Scenario,
   runs: number,
   jsonFile: string | undefined,
+  commits: Record<"now" | "before", string | undefined>,
   options: Omit<Bench, "report">
 ) {
   const fs = yield* FileSystem.FileSystem
@@ -198,7 +207,14 @@ const runScenario = Effect.fnUntraced(function* (
     const directory = yield* fs.makeTempDirectoryScoped({ directory: options.directory, prefix: ".bench-" })
     const countBeforeRun = measurements.length
     const report = (finding: Finding) => {
-      const measurement = { ...finding, scenario: scenario.name, run, machineLoad: Os.loadavg()[0] ?? 0 }
+      const commit = finding.subject === "before" ? commits.before : commits.now
+      const measurement = {
+        ...finding,
+        scenario: scenario.name,
+        ...(commit !== undefined && { commit }),
+        run,
+        machineLoad: Os.loadavg()[0] ?? 0
+      }
       measurements.push(measurement)
       return Console.log(Measurement.encodeLine(measurement))
     }

@@ -27,6 +27,8 @@ export const Measurement = Schema.Struct({
   case: Case,
   /** The flags that Node was given in the servers' processes. Only a scenario that varies them sets this. */
   nodeFlags: Schema.optionalKey(Schema.String),
+  /** The commit of effect-raft that was measured, if git could tell; see `Commit.ts`. */
+  commit: Schema.optionalKey(Schema.String),
   /** The number of the run, from 1. */
   run: Schema.Int,
   /** The number of the round within its run, from 1. */

@@ -5,8 +5,30 @@
  */
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
+import * as NodePath from "node:path"
+import { repositoryRoot } from "./cluster/Program.ts"
+import * as Commit from "./Commit.ts"
 import * as Measurement from "./Measurement.ts"
 import { BenchFailed } from "./Scenario.ts"
+
+/** The folder of the files from which the docs get their tables. */
+export const publishedFolder = NodePath.join(repositoryRoot, "docs/measurements")
+
+/** Fails if `file` is in `publishedFolder`, but its tables could not name the commit that is measured. */
+export const requirePublishable = (
+  file: string,
+  commit: string | undefined
+): Effect.Effect<void, BenchFailed> => {
+  const isPublished = NodePath.dirname(NodePath.resolve(file)) === publishedFolder
+  if (!isPublished || Commit.isReproducible(commit)) return Effect.void
+  const problem =
+    commit === undefined ? "git can't tell this checkout's commit" : "this checkout has uncommitted changes"
+  return Effect.fail(
+    new BenchFailed({
+      message: `The tables from ${file} must name the commit that was measured, but ${problem}. Measure in a clean clone, or use a file in another folder`
+    })
+  )
+}
 
 /**
  * Returns all measurements in the file, or none if it does not exist. Fails with `BenchFailed` if the file

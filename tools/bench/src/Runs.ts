@@ -13,8 +13,11 @@ import * as Summary from "./Summary.ts"
 
 type Measurements = ReadonlyArray<Measurement>
 
-/** A limit of the performance budget, usually for the ratio of our figure to that of the other system. */
-export type Limit = { readonly atLeast: number } | { readonly atMost: number }
+/**
+ * A limit of the performance budget, usually for the ratio of our figure to that of the other system. `aim`
+ * is the ratio that we hope for. Nothing is checked against it.
+ */
+export type Limit = ({ readonly atLeast: number } | { readonly atMost: number }) & { readonly aim?: number }
 
 const groupByRun = (measurements: Measurements) => Map.groupBy(measurements, ({ run }) => run)
 
@@ -77,6 +80,10 @@ export const formatBudget = (ratios: ReadonlyArray<number>, limit: Limit): strin
     ? `${bound}: met`
     : `${bound}: **missed** in ${misses.length} of ${ratios.length}`
 }
+
+/** The same as `formatBudget`, followed by the aim if there is one: "≥0.8: met (aim 1.2)". */
+export const formatBudgetAndAim = (ratios: ReadonlyArray<number>, limit: Limit): string =>
+  `${formatBudget(ratios, limit)}${limit.aim === undefined ? "" : ` (aim ${limit.aim})`}`
 
 /**
  * Formats a Markdown table. Below it comes a note for each of `measurements` in which operations failed,

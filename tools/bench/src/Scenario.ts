@@ -27,7 +27,8 @@ export class BenchFailed extends Schema.TaggedError<BenchFailed>()("BenchFailed"
 }
 
 /**
- * What a scenario reports. `Cli.ts` makes it a `Measurement` by adding the scenario, run and load average.
+ * What a scenario reports. `Cli.ts` makes it a `Measurement` by adding the scenario, commit, run and load
+ * average.
  */
 export interface Finding {
   readonly subject: string

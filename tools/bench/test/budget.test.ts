@@ -1,6 +1,6 @@
 /**
- * Tests the table that `pnpm bench compare` prints, with made-up measurements. It is called the _budget_,
- * because its rows set limits for the ratio of our figure to etcd's. The subject "now" is the current
+ * Tests the tables that `pnpm bench compare` prints, with made-up measurements. They are called the _budget_,
+ * because their rows set limits for the ratio of our figure to etcd's. The subject "now" is the current
  * checkout of effect-raft. Also tests what the benchmark says about the version of etcd that it finds.
  */
 import { describe, expect, it } from "@effect/vitest"
@@ -20,9 +20,9 @@ const makeRun = (subject: string, measured: Case, ...rounds: ReadonlyArray<Measu
     machineLoad: 0
   }))
 
-describe("the table of the budget", () => {
+describe("the tables of the budget", () => {
   const { failover, put1, put64, put64Connections } = Budget.cases
-  const lines = Budget.table([
+  const tables = Budget.formatTables([
     ...makeRun("etcd", put64, { perSecond: 1000, p99Millis: 10 }),
     // Three rounds, whose median is 2,600.
     ...makeRun("now", put64, ...[9000, 2600, 100].map((perSecond) => ({ perSecond, p99Millis: 9 }))),
@@ -32,7 +32,8 @@ describe("the table of the budget", () => {
     ...makeRun("now", put1, { perSecond: 500 }),
     ...makeRun("etcd", failover, { longestGapMillis: 1000, failed: 300 }),
     ...makeRun("now", failover, { longestGapMillis: 50 })
-  ]).split("\n")
+  ])
+  const lines = Object.values(tables).flatMap((table) => table.split("\n"))
 
   // The columns are: title, our median, etcd's median, their ratio, win or loss, and the limit with its
   // verdict. A win or a loss needs three runs, and there is only one.
@@ -63,13 +64,35 @@ describe("the table of the budget", () => {
     const [largePuts] = Budget.largeCases
     const ourRunWith = (nodeFlags: string, perSecond: number) =>
       makeRun("now", largePuts, { perSecond }).map((measurement) => ({ ...measurement, nodeFlags }))
-    const table = Budget.table([
+    const { "etcd rates": table } = Budget.formatTables([
       ...makeRun("etcd", largePuts, { perSecond: 100 }),
       ...ourRunWith("--flag", 200),
       ...ourRunWith("", 90)
     ])
     expect(table).toContain("KiB per second, 16 callers, with `--flag` | 200 | 100 | 2.00 |")
     expect(table).toContain("KiB per second, 16 callers | 90 | 100 | 0.90 |")
+  })
+
+  it("a rate and a time of the same case are in different tables, which say what is better", () => {
+    expect(tables["etcd rates"]).toMatch(/^\| higher is better [^]*puts\/s, 64 callers/)
+    expect(tables["etcd rates"]).not.toContain("p99")
+    expect(tables["etcd costs"]).toMatch(/^\| lower is better [^]*p99 of a put/)
+  })
+
+  it("a feature's large size has the budget, the growth from its small size, and the ratio before", () => {
+    const listOf = (size: number) => ({ feature: "list", size })
+    const { "etcd growth": table = "" } = Budget.formatTables([
+      ...makeRun("etcd", listOf(10_000), { cpuMillis: 10 }),
+      ...makeRun("now", listOf(10_000), { cpuMillis: 10 }),
+      ...makeRun("etcd", listOf(100_000), { cpuMillis: 100 }),
+      ...makeRun("now", listOf(100_000), { cpuMillis: 200 }),
+      ...makeRun("before", listOf(100_000), { cpuMillis: 440 })
+    ])
+    // The first two lines are the heading.
+    expect(table.split("\n").slice(2)).toEqual([
+      "| list 10,000 keys, ms | 10 | 10 | 1.00 | too few runs | | | | |",
+      "| list 100,000 keys, ms | 200 | 100 | 2.00 | too few runs | ≤3: met (aim 1.5) | 20.0 | ≤15: **missed** in 1 of 1 (aim 10) | 4.40 |"
+    ])
   })
 
   it("failed operations are listed, except those of a failover, where they are expected", () => {

@@ -8,11 +8,13 @@ import { expect, layer } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
 import * as NodePath from "node:path"
+import { repositoryRoot } from "../src/cluster/Program.ts"
 import type { Measurement } from "../src/Measurement.ts"
+import { publishedFolder } from "../src/MeasurementFile.ts"
 import * as Published from "../src/publish/Published.ts"
 import * as Recorded from "../src/publish/Recorded.ts"
 
-const readRecorded = Recorded.read(Published.measurementsFolder)
+const readRecorded = (scenario: Recorded.Scenario) => Recorded.read(publishedFolder, scenario)
 
 /** Splits measurements by a field of their case. Those that lack the field form one group. */
 const groupByCaseField = (measurements: ReadonlyArray<Measurement>, field: string) =>
@@ -37,10 +39,33 @@ layer(NodeServices.layer)((it) => {
     (page) =>
       Effect.gen(function* () {
         const fs = yield* FileSystem.FileSystem
-        const markdown = yield* fs.readFileString(NodePath.join(Published.root, page))
-        // This comment marks a generated table. Without any, the comparison below would prove nothing.
-        expect(markdown).toContain("<!-- measured: ")
-        expect(markdown).toBe(Published.fillTables(markdown, yield* readRecorded))
+        const markdown = yield* fs.readFileString(NodePath.join(repositoryRoot, page))
+        const tables: Record<string, string> = {}
+        for (const scenario of Recorded.scenarios)
+          Object.assign(tables, Published.toTables(scenario, yield* readRecorded(scenario)))
+
+        // The comparison below would prove nothing for a page without tables, or about an unknown table.
+        const names = Array.from(markdown.matchAll(Published.tablePattern), ([, name]) => name)
+        expect(names).not.toEqual([])
+        expect(Object.keys(tables)).toEqual(expect.arrayContaining(names))
+        expect(markdown).toBe(Published.fillTables(markdown, tables))
+      })
+  )
+
+  it.effect(
+    "publishing one scenario names its commit below its tables, and leaves the other tables alone",
+    () =>
+      Effect.gen(function* () {
+        const measurements = (yield* readRecorded("overload")).map((measured) => ({
+          ...measured,
+          commit: "abc123"
+        }))
+        const otherTable = "<!-- measured: loads -->\n\nold figures\n\n<!-- end -->"
+        const page = `<!-- measured: overload -->\n<!-- end -->\n${otherTable}`
+
+        const filled = Published.fillTables(page, Published.toTables("overload", measurements))
+
+        expect(filled).toContain(`|\n\nMeasured at commit \`abc123\`.\n\n<!-- end -->\n${otherTable}`)
       })
   )
 
@@ -48,7 +73,7 @@ layer(NodeServices.layer)((it) => {
     "the scenario %s has three recorded runs, with the same number of measurements in each",
     (scenario) =>
       Effect.gen(function* () {
-        const measurements = (yield* readRecorded)[scenario]
+        const measurements = yield* readRecorded(scenario)
         // Some parts of a scenario can be recorded separately, so their runs are counted separately: the
         // cases of `compare` with large values (the field `values`), and each API of `overload` (the field
         // `door`).
@@ -84,18 +109,20 @@ layer(NodeServices.layer)((it) => {
       edit: (text: string) => text.slice(0, -9),
       message: /^Line 24 of .* is no measurement/
     }
-  ])("reading the recorded runs fails, and names the file, if a file $flaw", ({ edit, message, scenario }) =>
-    Effect.gen(function* () {
-      const fs = yield* FileSystem.FileSystem
-      const folder = yield* fs.makeTempDirectoryScoped()
-      yield* fs.copy(Published.measurementsFolder, folder, { overwrite: true })
-      const file = NodePath.join(folder, `${scenario}.jsonl`)
-      if (edit === undefined) yield* fs.remove(file)
-      else yield* fs.writeFileString(file, edit(yield* fs.readFileString(file)))
+  ] as const)(
+    "reading the recorded runs fails, and names the file, if a file $flaw",
+    ({ edit, message, scenario }) =>
+      Effect.gen(function* () {
+        const fs = yield* FileSystem.FileSystem
+        const folder = yield* fs.makeTempDirectoryScoped()
+        yield* fs.copy(publishedFolder, folder, { overwrite: true })
+        const file = NodePath.join(folder, `${scenario}.jsonl`)
+        if (edit === undefined) yield* fs.remove(file)
+        else yield* fs.writeFileString(file, edit(yield* fs.readFileString(file)))
 
-      const failure = yield* Effect.flip(Recorded.read(folder))
-      expect(failure.message).toMatch(message)
-      expect(failure.message).toContain(file)
-    })
+        const failure = yield* Effect.flip(Recorded.read(folder, scenario))
+        expect(failure.message).toMatch(message)
+        expect(failure.message).toContain(file)
+      })
   )
 })

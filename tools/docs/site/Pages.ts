@@ -74,13 +74,13 @@ const folderListing = (folder: string): string => {
     .join("\n")
 }
 
-/** Copies the README's table of benchmark results into the landing page, so that the two cannot differ. */
-const addBenchmarkTable = (markdown: string): string => {
-  const table = /^\|.*PostgreSQL.*\n(?:\|.*\n)+/m.exec(read("README.md"))?.[0]
-  if (table === undefined)
-    throw new Error(`${landingFile}: README.md has no table with PostgreSQL in its heading`)
+/** Copies the README's tables of benchmark results into the landing page, so that the two cannot differ. */
+const addBenchmarkTables = (markdown: string): string => {
+  // The tables are generated between such comments, and follow each other.
+  const tables = /<!-- measured: [^]*<!-- end -->/.exec(read("README.md"))?.[0]
+  if (tables === undefined) throw new Error(`${landingFile}: README.md has no <!-- measured: … --> tables`)
   // With a function as the replacement, a `$` in the table has no special meaning.
-  return markdown.replace("<!-- the README's figures -->", () => table)
+  return markdown.replace("<!-- the README's figures -->", () => `<div>\n\n${tables}\n\n</div>`)
 }
 
 const codeBlock = (file: string): string => {
@@ -92,7 +92,7 @@ const codeBlock = (file: string): string => {
 
 /** The Markdown of the page for a document, a source file or a folder. Its links are not yet rewritten. */
 const toMarkdown = (file: string): string => {
-  if (file === landingFile) return addBenchmarkTable(read(file))
+  if (file === landingFile) return addBenchmarkTables(read(file))
   if (file.endsWith(".md")) return read(file)
   const body = isFolder(file) ? folderListing(file) : codeBlock(file)
   // Sources and folders are left out of the search, and have no outline and no links to neighbouring pages.

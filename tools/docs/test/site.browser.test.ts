@@ -70,9 +70,10 @@ describe.each([desktopWidth, phoneWidth])("in a window that is %i px wide", (wid
     expect(problems).toEqual([])
   })
 
-  it("the landing page shows the table of benchmarks, with a ratio and a result in each row", async () => {
-    const [heading, ...rows] = await page.locator(".landing tr").allInnerTexts()
-    expect(heading).toContain("PostgreSQL")
+  it("the landing page shows the tables of benchmarks, with a ratio and a result in each row", async () => {
+    const headings = await page.locator(".landing thead").allInnerTexts()
+    const rows = await page.locator(".landing tbody tr").allInnerTexts()
+    expect(headings.join()).toContain("PostgreSQL")
     expect(rows).not.toEqual([])
     // Tabs separate the cells, and the last cell reads like "3.02–3.17: win".
     for (const row of rows) expect(row).toMatch(/\t[\d.–]+: (win|mixed|loss)$/)

@@ -3,6 +3,7 @@
  * all servers in the same way, whether they are ours, etcd or PostgreSQL. The formats are described in
  * proc(5).
  */
+import { sumAll } from "effect/Number"
 import * as NodeFs from "node:fs"
 
 export interface Usage {
@@ -35,6 +36,17 @@ export const ofAll = (pids: ReadonlyArray<number>): Usage =>
     cpuMicros: sum.cpuMicros + usage.cpuMicros,
     residentBytes: sum.residentBytes + usage.residentBytes
   }))
+
+/**
+ * Returns the CPU time of a running process without rounding it to 10 ms, for jobs that take little more than
+ * that. Unlike `of`, it leaves out threads that have exited, and child processes.
+ */
+export const readExactCpuMillis = (pid: number): number => {
+  const threads = NodeFs.readdirSync(`/proc/${pid}/task`)
+  // The first field is the time for which the thread has run, in nanoseconds.
+  const nanos = threads.map((id) => Number(readOrEmpty(`/proc/${pid}/task/${id}/schedstat`).split(" ")[0]))
+  return sumAll(nanos) / 1_000_000
+}
 
 /** Returns the ids of the direct children of these processes. */
 export const findChildren = (parents: ReadonlyArray<number>): ReadonlyArray<number> => {

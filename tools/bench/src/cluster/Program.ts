@@ -10,7 +10,7 @@ import * as NodePath from "node:path"
 import type { Plugin } from "rolldown"
 import { BenchFailed } from "../Scenario.ts"
 
-const repositoryRoot = NodePath.resolve(import.meta.dirname, "../../../..")
+export const repositoryRoot = NodePath.resolve(import.meta.dirname, "../../../..")
 
 /**
  * The start of a command line that runs the CLI. The caller appends the CLI's own arguments, such as `serve`.

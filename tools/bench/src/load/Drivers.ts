@@ -68,7 +68,7 @@ const modRevision = 2
  * Decodes only field 4 of a `RangeResponse`, the number of keys found. Decoding the whole response would slow
  * the load generator down.
  */
-const rangeCount = Table.codec(Table.message("RangeCount", { count: [4, Table.int] }))
+export const rangeCount = Table.codec(Table.message("RangeCount", { count: [4, Table.int] }))
 
 const makeEtcdDriver = ({ clients, endpoints }: LoadSpec) =>
   Effect.map(
@@ -100,15 +100,11 @@ const makeEtcdDriver = ({ clients, endpoints }: LoadSpec) =>
     })
   )
 
-/**
- * The driver for our native client. It turns `exactlyOnce` off to match etcd, where a put whose reply is lost
- * is not sent again.
- */
-const makeNativeDriver = ({ endpoints, stallTimeoutMillis }: LoadSpec) => {
+/** The driver for our native client. It has the default settings, unless the load asks for others. */
+const makeNativeDriver = ({ endpoints, exactlyOnce, stallTimeoutMillis }: LoadSpec) => {
   const client = NodeRaft.layerClient(KvMachine, {
     endpoints,
-    queryAt: "leader",
-    exactlyOnce: false,
+    exactlyOnce,
     ...(stallTimeoutMillis !== undefined && { stallTimeout: stallTimeoutMillis })
   })
   return Effect.tap(buildKvDriver(client), connectNow)

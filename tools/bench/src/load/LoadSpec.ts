@@ -44,6 +44,8 @@ export const LoadSpec = Schema.Struct({
    * failover scenario uses it.
    */
   paceMillis: Schema.optionalKey(Schema.Finite),
+  /** Overrides the `exactlyOnce` of our native client. */
+  exactlyOnce: Schema.optionalKey(Schema.Boolean),
   /** Overrides the `stallTimeout` of our native client. */
   stallTimeoutMillis: Schema.optionalKey(Schema.Finite),
   valueBytes: Schema.Int,

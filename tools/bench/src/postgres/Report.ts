@@ -46,7 +46,7 @@ const ratioHeadings = ["ratio", "result", "budget"]
 const formatRatioCells = (ratios: ReadonlyArray<number>, target: Operations.Target) => [
   Runs.formatRange(ratios, 2),
   Runs.formatResult(ratios, "lower"),
-  `${Runs.formatBudget(ratios, target)} (aim ${target.aim})`
+  Runs.formatBudgetAndAim(ratios, target)
 ]
 
 /** Returns a pair for each case: its description, and its rounds. */

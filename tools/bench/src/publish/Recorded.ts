@@ -7,6 +7,7 @@
  * an unreliable figure. Reading then fails, with a message that says how to add the missing runs.
  */
 import * as Effect from "effect/Effect"
+import * as Record from "effect/Record"
 import * as NodePath from "node:path"
 import * as Budget from "../Budget.ts"
 import { type Case, describe, type Measurement } from "../Measurement.ts"
@@ -37,6 +38,11 @@ const postgresCases: ReadonlyArray<Case> = [
   { live: "reconnect" }
 ]
 
+/** The recorded runs have only the cases with the usual values and one setting of `exactlyOnce`. */
+const compareCases: ReadonlyArray<Case> = Object.values(Budget.cases).filter(
+  (measured) => !("valueBytes" in measured || "exactlyOnce" in measured)
+)
+
 const overloadCases = Object.keys(overloadApis).flatMap((door) =>
   capacityMultiples.map((load) => ({ door, load }))
 )
@@ -45,16 +51,25 @@ const overloadCases = Object.keys(overloadApis).flatMap((door) =>
 const hasFields = (measurement: Measurement, fields: Case): boolean =>
   Object.entries(fields).every(([name, value]) => measurement.case[name] === value)
 
-/** Reads the file of one scenario, and fails unless each required case is in at least `minRuns` runs. */
-const readScenario = Effect.fnUntraced(function* (
-  folder: string,
-  scenario: string,
-  requiredCases: ReadonlyArray<Case>,
-  minRuns: number
-) {
+/** The published scenarios, each with the cases that it must have, and in how many runs. */
+const requirements = {
+  postgres: { cases: postgresCases, minRuns: Runs.minRuns },
+  compare: { cases: compareCases, minRuns: Runs.minRuns },
+  overload: { cases: overloadCases, minRuns: Runs.minRuns },
+  // This scenario is a simulation in virtual time. All its runs give the same figures, so one is enough.
+  regions: { cases: [{ regions: 3 }, { regions: 5 }], minRuns: 1 }
+}
+
+export type Scenario = keyof typeof requirements
+
+export const scenarios: ReadonlyArray<Scenario> = Record.keys(requirements)
+
+/** Reads the file of one scenario in `folder`, and fails unless each required case is in enough runs. */
+export const read = Effect.fnUntraced(function* (folder: string, scenario: Scenario) {
+  const { cases, minRuns } = requirements[scenario]
   const file = NodePath.join(folder, `${scenario}.jsonl`)
   const measurements: ReadonlyArray<Measurement> = yield* MeasurementFile.read(file)
-  for (const required of requiredCases) {
+  for (const required of cases) {
     const matching = measurements.filter((measurement) => hasFields(measurement, required))
     const runs = new Set(matching.map(({ run }) => run)).size
     if (runs < minRuns) {
@@ -67,15 +82,3 @@ const readScenario = Effect.fnUntraced(function* (
   }
   return measurements
 })
-
-/** Reads the measurements of all published scenarios from `folder`. */
-export const read = (folder: string) =>
-  Effect.all({
-    postgres: readScenario(folder, "postgres", postgresCases, Runs.minRuns),
-    compare: readScenario(folder, "compare", Object.values(Budget.cases), Runs.minRuns),
-    overload: readScenario(folder, "overload", overloadCases, Runs.minRuns),
-    // This scenario is a simulation in virtual time. All its runs give the same figures, so one is enough.
-    regions: readScenario(folder, "regions", [{ regions: 3 }, { regions: 5 }], 1)
-  })
-
-export type Recorded = Effect.Success<ReturnType<typeof read>>

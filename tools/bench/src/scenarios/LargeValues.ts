@@ -87,7 +87,7 @@ export const measure = Effect.fnUntraced(function* (
     const variants = systems.map(({ clusters, label }) => ({
       ...label,
       case: load,
-      measure: Versus.measure(generate, clusters[load.api], { ...load, sizes }, bench.seconds)
+      measure: Versus.measure(generate, clusters[load.api], { ...load, ...sizes }, bench.seconds)
     }))
     // The warm-up is one whole measurement whose results are discarded. The usual warm-up of
     // `warmUpAndMeasure` can take minutes, in which these values could fill etcd's database.

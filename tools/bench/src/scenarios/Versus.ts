@@ -4,12 +4,11 @@
  * clusters are measured alternately, and each such measurement is called a _turn_.
  */
 import * as Effect from "effect/Effect"
+import * as Budget from "../Budget.ts"
 import type { Cluster } from "../cluster/Cluster.ts"
 import * as LoadRun from "../load/LoadRun.ts"
 import type { LoadSpec, Operation } from "../load/LoadSpec.ts"
 
-/** The size of the values, unless a load has `sizes`. */
-const smallValues = { valueBytes: 256 }
 const keyCount = 1000
 /** Each turn opens new connections, so the counting starts only after this time, when they are all busy. */
 const warmUpSeconds = 0.25
@@ -20,7 +19,12 @@ export interface Load {
   readonly clients: number
   /** The number of instances of the client library among which the callers are divided. Default: 1. */
   readonly connections?: number
-  readonly sizes?: Pick<LoadSpec, "valueBytes" | "maxValueBytes">
+  /** Turns off the native client's `exactlyOnce`. It is a text, because a case can't hold a boolean. */
+  readonly exactlyOnce?: "false"
+  /** The size of the values. Default: `Budget.usualValueBytes`. */
+  readonly valueBytes?: number
+  /** If set, the sizes of the values are spread evenly between `valueBytes` and this. */
+  readonly maxValueBytes?: number
 }
 
 /**
@@ -30,7 +34,14 @@ export interface Load {
 export const measure = Effect.fnUntraced(function* (
   generate: LoadRun.Generate,
   cluster: Cluster,
-  { clients, connections = 1, operation, sizes = smallValues }: Load,
+  {
+    clients,
+    connections = 1,
+    exactlyOnce,
+    maxValueBytes,
+    operation,
+    valueBytes = Budget.usualValueBytes
+  }: Load,
   seconds: number
 ) {
   const leader = yield* cluster.leader
@@ -40,7 +51,9 @@ export const measure = Effect.fnUntraced(function* (
     operation,
     clients,
     connections,
-    ...sizes,
+    ...(exactlyOnce === "false" && { exactlyOnce: false }),
+    valueBytes,
+    ...(maxValueBytes !== undefined && { maxValueBytes }),
     keys: keyCount,
     seconds,
     warmUpSeconds

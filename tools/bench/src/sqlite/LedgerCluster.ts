@@ -55,8 +55,6 @@ export const make = Effect.fnUntraced(function* (options: {
         id: nodeId,
         command: process.execPath,
         args: [
-          // `effect-raft up` starts its nodes with the same flag.
-          "--max-semi-space-size=8",
           NodePath.join(import.meta.dirname, "LedgerProcess.ts"),
           JSON.stringify(nodeOptions),
           // The address of n3, which the process adds to the cluster on SIGUSR2.
