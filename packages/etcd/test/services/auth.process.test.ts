@@ -1,6 +1,7 @@
 /**
- * Authentication in the etcd API of a real node: tokens on long-lived streams, and logins under load. A
- * client logs in with a password and gets a token, which expires when it has not been used for an hour.
+ * Authentication in the etcd API of a real node: tokens on long-lived streams, permissions, and logins under
+ * load. A client logs in with a password and gets a token, which expires when it has not been used for an
+ * hour.
  */
 import { assert, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
@@ -9,6 +10,7 @@ import * as Queue from "effect/Queue"
 import * as Stream from "effect/Stream"
 import * as Http from "node:http"
 import * as Nodes from "../support/Nodes.ts"
+import { bytes } from "../support/Nodes.ts"
 
 const root = { name: "root", password: "secret" }
 
@@ -64,6 +66,40 @@ it.live(
       yield* etcd.call("UserChangePassword", { name: "root", password: "other" }, yield* login)
       assert.propertyVal(yield* Effect.flip(renew), "message", "etcdserver: invalid auth token")
     })
+)
+
+/** Starts a node, and logs in as root, and as Alice, who may read and write only the keys under `a/`. */
+const startWithAlice = Effect.gen(function* () {
+  const { etcd } = yield* start
+  const asRoot = { token: (yield* etcd.call("Authenticate", root)).token }
+  const alice = { name: "alice", password: "wonder" }
+  const perm = { permType: 2, key: bytes("a/"), range_end: bytes("a0") }
+  yield* etcd.call("UserAdd", alice, asRoot)
+  yield* etcd.call("RoleAdd", { name: "a" }, asRoot)
+  yield* etcd.call("RoleGrantPermission", { name: "a", perm }, asRoot)
+  yield* etcd.call("UserGrantRole", { user: "alice", role: "a" }, asRoot)
+  return { etcd, asRoot, asAlice: { token: (yield* etcd.call("Authenticate", alice)).token } }
+})
+
+it.live("a range needs a valid token and the permission for all its keys, also at a past revision", () =>
+  Effect.gen(function* () {
+    const { asAlice, asRoot, etcd } = yield* startWithAlice
+    const { header } = yield* etcd.call("Put", { key: bytes("a/1") }, asRoot)
+
+    for (const revision of [0, header!.revision]) {
+      const own = { key: bytes("a/"), range_end: bytes("a0"), revision }
+      assert.lengthOf((yield* etcd.call("Range", own, asAlice)).kvs, 1)
+      const refusals = yield* Effect.all([
+        Effect.flip(etcd.call("Range", { ...own, range_end: bytes("b") }, asAlice)),
+        Effect.flip(etcd.call("Range", own, { token: "made-up" })),
+        Effect.flip(etcd.call("Range", own))
+      ])
+      assert.deepStrictEqual(
+        refusals.map(({ message }) => message),
+        ["etcdserver: permission denied", "etcdserver: invalid auth token", "etcdserver: user name is empty"]
+      )
+    }
+  })
 )
 
 // Only Linux has further loopback addresses by default.

@@ -140,6 +140,20 @@ export const ruleOut =
     )
   }
 
+/**
+ * Fails a read at a revision that the node does not have. The node has answered with the span of revisions
+ * that it does have, and the requested one is either too new or too old.
+ */
+export const noHistory = (
+  { oldest, revision: current }: { readonly oldest: number; readonly revision: number },
+  requestedRevision = 0
+): Effect.Effect<never, KvError.KvError<KvError.Compacted | KvError.FutureRevision>> =>
+  fail(
+    requestedRevision > current
+      ? new KvError.FutureRevision({ revision: requestedRevision, current })
+      : new KvError.Compacted({ oldest, newest: current })
+  )
+
 export const invalidKey = (detail: string) => refuse(new KvError.InvalidKey({ detail }))
 
 export const invalidRevision = (revision: number) => refuse(new KvError.InvalidRevision({ revision }))

@@ -83,10 +83,9 @@ export const serveCall = Effect.fnUntraced(function* (
   // A unary call: one request and one response.
   if ("unary" in route) {
     const response = yield* route.unary(yield* parseRequest(method.request(), body), call)
-    const range = LargeRanges.split(response)
-    if (range === undefined) return jsonResponse(toJson(response))
-    account.add(range.bytes)
-    return HttpServerResponse.stream(encodeLargeRange(range, toJson), { contentType: "application/json" })
+    if (!LargeRanges.isChunked(response)) return jsonResponse(toJson(response))
+    account.add(response.bytes)
+    return HttpServerResponse.stream(encodeLargeRange(response, toJson), { contentType: "application/json" })
   }
 
   // A call with a stream of responses. All its requests are in the body, so the client cannot send more

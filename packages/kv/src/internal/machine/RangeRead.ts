@@ -56,19 +56,29 @@ export const read = (
   let lastKey: string | undefined
   for (const key of keys) {
     const stored = records.bytesOf(key)!
-    const record = keysOnly ? RecordFormat.withoutValue(stored) : stored
+    const record = keysOnly ? RecordFormat.headOf(stored) : stored
     const isAnswerFull = found.length === limit || (!complete && !usage.pageHasSpaceFor(record))
     if (isAnswerFull) {
       // In any order but that of the keys, the remaining entries do not form a range.
       const next = sortBy === "key" ? restOf(range, lastKey, isReversed) : null
-      return { revision, count, records: RangeRequest.joined(found), more: true, next }
+      return { revision, count, records: joinRecords(found, keysOnly), more: true, next }
     }
     const refusal = usage.addReturned(weigh(key), record.byteLength)
     if (refusal !== undefined) return refusal
     found.push(record)
     lastKey = key
   }
-  return { revision, count, records: RangeRequest.joined(found), more: false, next: null }
+  return { revision, count, records: joinRecords(found, keysOnly), more: false, next: null }
+}
+
+/**
+ * Copies views of the stored records into one buffer. With `keysOnly`, each view ends before its value, but
+ * its header still has that value's length.
+ */
+const joinRecords = (views: ReadonlyArray<Uint8Array>, keysOnly: boolean): Uint8Array => {
+  const records = RangeRequest.joined(views)
+  if (keysOnly) RecordFormat.clearValueLengths(records)
+  return records
 }
 
 /**
