@@ -102,6 +102,23 @@ it.live("a range needs a valid token and the permission for all its keys, also a
   })
 )
 
+it.live("a forbidden renewal ends its stream, after the renewals before it have been answered", () =>
+  Effect.gen(function* () {
+    const { asAlice, asRoot, etcd } = yield* startWithAlice
+    for (const ID of [1n, 2n, 3n]) yield* etcd.call("LeaseGrant", { ID, TTL: 600 }, asRoot)
+    // Alice may not write this key, so she may not renew its lease.
+    yield* etcd.call("Put", { key: bytes("b"), lease: 3n }, asRoot)
+
+    const requests = Stream.fromArray([1n, 2n, 1n, 2n, 3n, 1n].map((ID) => ({ ID })))
+    const received = yield* etcd.stream("LeaseKeepAlive", requests, asAlice).pipe(
+      Stream.map(({ ID }) => String(ID)),
+      Stream.catch(({ message }) => Stream.succeed(message)),
+      Stream.runCollect
+    )
+    assert.deepStrictEqual(received, ["1", "2", "1", "2", "etcdserver: permission denied"])
+  })
+)
+
 // Only Linux has further loopback addresses by default.
 it.live.runIf(process.platform === "linux")(
   "a login does not have to wait for a flood of logins from another address",
