@@ -33,8 +33,8 @@ const paceMillis = 2
 const valueBytes = 256
 const keys = 1000
 const warmUpSeconds = 1
-/** How long the load lasts after its warm-up. That leaves 3 s for a failover, where etcd needs up to 2 s. */
-const loadSeconds = 4
+/** How long the load lasts after its warm-up. This is longer than any of the systems needs for a failover. */
+const loadSeconds = 5
 /** The time from the end of the warm-up to the leader's failure. */
 const failAfterMillis = 1000
 
