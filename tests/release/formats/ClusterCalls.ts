@@ -175,5 +175,6 @@ export const queries = [
   { _tag: "ChildrenToRetry", id: "402", nowMillis: 100_000 },
   { _tag: "RunnersWithShards" },
   { _tag: "IsPaused" },
+  { _tag: "HasElement", queue: "mail", id: "1" },
   { _tag: "MessageUsage", nowMillis: 100_000 }
 ]

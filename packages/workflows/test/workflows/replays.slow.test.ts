@@ -2,6 +2,7 @@
  * A workflow that wakes sends all its earlier requests again, and queries must answer them as a command
  * would. Each test runs one real runner, with an in-memory state machine, on virtual time.
  */
+import { fromReason, VersionNotActive } from "@effect-raft/core/RaftError"
 import { assert, describe, it } from "@effect/vitest"
 import * as Array from "effect/Array"
 import * as Effect from "effect/Effect"
@@ -112,7 +113,11 @@ const loops: Record<string, (rounds: number, fixture: Fixture) => Body> = {
   children: (rounds) => inTurn(rounds, (n) => Child.execute({ n })),
   "concurrent children": (rounds) =>
     Effect.forEach(Array.range(1, rounds), (n) => Child.execute({ n }), { concurrency: "unbounded" }),
-  jobs: (rounds) => inTurn(rounds, (n) => DurableQueue.process(Jobs, { n }))
+  jobs: (rounds) => inTurn(rounds, (n) => DurableQueue.process(Jobs, { n })),
+  "concurrent jobs": (rounds) =>
+    Effect.forEach(Array.range(1, rounds), (n) => DurableQueue.process(Jobs, { n }), {
+      concurrency: "unbounded"
+    })
 }
 
 it.effect.each(Object.keys(loops))("the log grows in proportion to a workflow's %s", (kind) =>
@@ -129,6 +134,16 @@ it.effect.each(Object.keys(loops))("the log grows in proportion to a workflow's 
     assert.isAtMost(among30, 1.2 * among3)
   })
 )
+
+it.effect("a node that lacks the query HasElement runs each job once", () => {
+  const fixture = makeFixture()
+  const refuse = () => Effect.fail(fromReason(new VersionNotActive({ needed: 1, current: 0 })))
+  return fixture.run(
+    () => loops["concurrent jobs"]!(3, fixture),
+    Effect.map(complete(0), () => assert.sameMembers(fixture.worked, [1, 2, 3])),
+    (machine) => ({ ...machine, HasElement: Object.assign(refuse, machine.HasElement) })
+  )
+})
 
 describe("a child that ended more than keepFinished ago", () => {
   it.effect("does not run again for the replay of its parent", () => {

@@ -6,6 +6,7 @@
  * behalf of a web user, whom `ClusterMachine` would deny, because its methods are only for operators.
  */
 import * as Caller from "@effect-raft/core/Caller"
+import { type RaftError, specificOf } from "@effect-raft/core/RaftError"
 import * as Cause from "effect/Cause"
 import { PersistenceError } from "effect/cluster/ClusterError"
 import * as Duration from "effect/Duration"
@@ -51,6 +52,17 @@ export const call = <A, E>(
   effect: Effect.Effect<A, E>,
   duration?: Duration.Input
 ): Effect.Effect<A, PersistenceError> => PersistenceError.refail(limited(effect, duration))
+
+/**
+ * Answers `false` for a query that the cluster does not know yet, because a node runs an earlier release.
+ * Waiting for the query would stop all work during an upgrade.
+ */
+export const falseIfUnknown = (query: Effect.Effect<boolean, RaftError>): Effect.Effect<boolean, RaftError> =>
+  Effect.catchIf(
+    query,
+    ({ reason }) => specificOf(reason)._tag === "VersionNotActive",
+    () => Effect.succeed(false)
+  )
 
 /**
  * The maximum length of a part, in characters. By default, a command or a query may take 1 MiB. A character
