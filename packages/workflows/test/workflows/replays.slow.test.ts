@@ -145,6 +145,42 @@ it.effect("a node that lacks the query HasElement runs each job once", () => {
   )
 })
 
+describe("a child that someone else has started", () => {
+  const detached = { discard: true, detached: true } as const
+
+  it.effect.each([
+    { name: "awaits it after its end", afterSeconds: 10, ask: Child.execute({ n: 5 }) },
+    { name: "detaches it after its end", afterSeconds: 10, ask: Child.execute({ n: 5 }, detached) },
+    { name: "detaches it while it runs", afterSeconds: 0, ask: Child.execute({ n: 5 }, detached) }
+  ])("does not run again for the replay of a parent that $name", ({ afterSeconds, ask }) => {
+    const { run, worked } = makeFixture()
+    const test = Effect.gen(function* () {
+      yield* Child.execute({ n: 5 }, { discard: true })
+      yield* Effect.sleep(afterSeconds * 1000)
+      yield* complete(0)
+      // A detached child that was started again would need this time.
+      yield* Effect.sleep("10 seconds")
+      assert.deepStrictEqual(worked, [5])
+    })
+    return run(() => Effect.andThen(ask, sleep("long", 400)), test)
+  })
+
+  it.effect("costs its parent no log entry at a wake", () =>
+    Effect.gen(function* () {
+      const entriesWith = Effect.fnUntraced(function* (first: Body) {
+        const { logEntries, run } = makeFixture()
+        const sleeps = inTurn(10, (n) => sleep(`${n}`, 1))
+        const test = Effect.andThen(Child.execute({ n: 1 }), Effect.asVoid(complete(0)))
+        yield* run(() => Effect.andThen(first, sleeps), test)
+        return logEntries()
+      })
+      const without = yield* entriesWith(Effect.void)
+      // The one entry is the first request for the child.
+      assert.strictEqual(yield* entriesWith(Child.execute({ n: 1 })), without + 1)
+    })
+  )
+})
+
 describe("a child that ended more than keepFinished ago", () => {
   it.effect("does not run again for the replay of its parent", () => {
     const { run, worked } = makeFixture()
