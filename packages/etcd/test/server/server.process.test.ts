@@ -8,6 +8,7 @@ import { Authority } from "@effect-raft/test-certificates/Authority"
 import { assert, it } from "@effect/vitest"
 import { status as GrpcStatus } from "@grpc/grpc-js"
 import * as Effect from "effect/Effect"
+import * as Stream from "effect/Stream"
 import * as Layer from "effect/Layer"
 import * as EtcdClient from "../../src/EtcdClient.ts"
 import * as EtcdServer from "../../src/EtcdServer.ts"
@@ -81,6 +82,28 @@ it.live("the gateway sends each response of a watch as one line of JSON", () =>
     assert.match(yield* nextLine, /^\{"result":.*"created":true\}\}\n$/)
     yield* kv.put("a", bytes("1"))
     assert.include(yield* nextLine, '"events":[{"kv":{"key":"YQ=="')
+  })
+)
+
+it.live("the gateway creates all watches of a body that has more requests than a stream lets wait", () =>
+  Effect.gen(function* () {
+    const { url } = yield* Nodes.startOne()
+    const signal = yield* Effect.abortSignal
+    // A stream lets 64 requests wait (`maxWaitingRequests` in `WatchService.ts`).
+    const ids = Array.from({ length: 200 }, (_, at) => `${at + 1}`)
+    const body = ids.map((watch_id) => JSON.stringify({ create_request: { key: "YQ==", watch_id } })).join("")
+    const response = yield* Effect.promise(() => fetch(`${url}/v3/watch`, { method: "POST", body, signal }))
+    const createdIds = yield* Stream.fromReadableStream({
+      evaluate: () => response.body!,
+      onError: String
+    }).pipe(
+      Stream.decodeText(),
+      Stream.splitLines,
+      Stream.map((line) => /"watch_id":"(\d+)","created":true/.exec(line)?.[1]),
+      Stream.take(ids.length),
+      Stream.runCollect
+    )
+    assert.deepStrictEqual(createdIds, ids)
   })
 )
 

@@ -59,10 +59,12 @@ export const make = (
         )
 
         // One fiber moves the requests to the inbox. It passes on their failure, but not their end, because
-        // the watches continue after the client has sent its last request.
-        yield* Stream.runForEach(requests, (request) =>
-          Effect.andThen(Queue.offer(inbox, request), hasWork.open)
-        ).pipe(
+        // the watches continue after the client has sent its last request. It offers no more at once than the
+        // inbox holds, or it would wait for space without having woken the stream.
+        yield* Stream.chunks(requests).pipe(
+          Stream.map(Arr.chunksOf(maxWaitingRequests)),
+          Stream.flattenIterable,
+          Stream.runForEach((batch) => Effect.andThen(Queue.offerAll(inbox, batch), hasWork.open)),
           Effect.catch((error) => Effect.andThen(Queue.fail(inbox, error), hasWork.open)),
           Effect.forkScoped
         )
