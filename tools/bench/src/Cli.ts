@@ -84,7 +84,7 @@ const flags = {
       () => "a number above 0"
     ),
     Flag.withDescription(
-      "How long one measurement takes; 4 by default, 3 for `compare` and `postgres`, 8 for `overload`, 1 with --quick"
+      "How long one measurement takes; 4 by default, 2 for `compare` and `postgres`, 8 for `overload`, 1 with --quick"
     ),
     Flag.optional
   ),

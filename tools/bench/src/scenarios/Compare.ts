@@ -36,7 +36,7 @@ type Programs = { readonly before?: Program.Program; readonly now: Program.Progr
 export const compare: Scenario = {
   name: "compare",
   summary: "this checkout beside etcd 3.5 and that of `--before`, with the floors of the budget",
-  defaults: { rounds: 3, seconds: 3 },
+  defaults: { rounds: 3, seconds: 2 },
   layout: (all) => Object.values(Budget.formatTables(all)).join("\n\n"),
   run: Effect.fnUntraced(function* (bench) {
     const etcdVersion = yield* EtcdVersion.requireReference

@@ -3,6 +3,7 @@
  * average server, and the resident memory of all servers of a cluster together.
  */
 import * as Effect from "effect/Effect"
+import { sumAll } from "effect/Number"
 import type { Cluster } from "../cluster/Cluster.ts"
 import * as ProcessUsage from "../cluster/ProcessUsage.ts"
 import { measureInTurns } from "../Scenario.ts"
@@ -29,13 +30,13 @@ export const measure = Effect.fnUntraced(function* (bench: Bench, clusters: Read
 
 const measureUsage = Effect.fnUntraced(function* ({ members }: Cluster, seconds: number) {
   const pids = members.map(({ pid }) => pid())
-  const before = ProcessUsage.ofAll(pids)
-  yield* Effect.sleep(seconds * 1000)
-  const after = ProcessUsage.ofAll(pids)
-  const cpuMicrosPerServer = (after.cpuMicros - before.cpuMicros) / members.length
-  const elapsedMicros = seconds * 1_000_000
+  const readCpuMillis = () => sumAll(pids.map(ProcessUsage.readExactCpuMillis))
+  const elapsedMillis = seconds * 1000
+  const cpuMillisBefore = readCpuMillis()
+  yield* Effect.sleep(elapsedMillis)
+  const cpuMillisPerServer = (readCpuMillis() - cpuMillisBefore) / members.length
   return {
-    cpuPercentOfACore: (100 * cpuMicrosPerServer) / elapsedMicros,
-    serverResidentMb: after.residentBytes / 1_000_000
+    cpuPercentOfACore: (100 * cpuMillisPerServer) / elapsedMillis,
+    serverResidentMb: ProcessUsage.ofAll(pids).residentBytes / 1_000_000
   }
 })

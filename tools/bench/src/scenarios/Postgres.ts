@@ -25,7 +25,7 @@ import { type Bench, measureInTurns, isChosen, type Scenario, warmUpAndMeasure }
 export const postgres: Scenario = {
   name: "postgres",
   summary: "a SQL backend beside PostgreSQL (--only operation) and its live queries (--only live)",
-  defaults: { rounds: 3, seconds: 3 },
+  defaults: { rounds: 3, seconds: 2 },
   layout: (all) => Object.values(formatTables(all)).join("\n\n"),
   run: (bench) => Effect.tapError(run(bench), () => printLogs(bench.directory))
 }
