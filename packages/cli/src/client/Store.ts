@@ -9,41 +9,37 @@
  */
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import type { InvalidOptions } from "@effect-raft/core/RaftConfig"
-import { Kv } from "@effect-raft/kv/Kv"
+import type { Kv } from "@effect-raft/kv/Kv"
 import type { KvError } from "@effect-raft/kv/KvError"
-import { KvMachine } from "@effect-raft/kv/KvMachine"
+import { makeClient } from "@effect-raft/kv/unstable-client"
 import * as Admin from "@effect-raft/node/Admin"
 import { checkSameCluster } from "@effect-raft/node/unstable"
 import type { CredentialsInvalid } from "@effect-raft/transport-tcp/Tls"
+import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
+import type * as Scope from "effect/Scope"
 import * as ClientEndpoint from "./ClientEndpoint.ts"
 import * as Discovery from "./Discovery.ts"
 import * as ExitCode from "../ExitCode.ts"
 import { failureOf, type Nodes, statusMillis } from "./Operator.ts"
 import * as UserFlag from "../flags/UserFlag.ts"
 
-/** Calls `f` with the store at these nodes. This is {@link run} for the common case. */
-export const use = <A>(
-  nodes: Nodes,
-  f: (kv: Kv["Service"]) => Effect.Effect<A, KvError>
-): Effect.Effect<A, ExitCode.CommandFailed> => run(nodes, Kv.use(f))
-
 /**
- * Runs an effect with the store at these nodes. It fails before the effect starts if the nodes report
- * different clusters, because a call would then go to whichever cluster answers first.
+ * Calls `f` with the store at these nodes. It fails before that call if the nodes report different clusters,
+ * because a call would then go to whichever cluster answers first.
  *
  * Once one node has reported its cluster, the others have `graceMillis` to report theirs. The default is
  * short, so that a node that does not answer doesn't slow down every command.
  */
-export const run = <A, R>(
+export const use = <A, R>(
   nodes: Nodes,
-  effect: Effect.Effect<A, KvError | ExitCode.CommandFailed, R | Kv>,
+  f: (kv: Kv["Service"]) => Effect.Effect<A, KvError | ExitCode.CommandFailed, R>,
   graceMillis = 50
-): Effect.Effect<A, ExitCode.CommandFailed, Exclude<R, Kv>> =>
+): Effect.Effect<A, ExitCode.CommandFailed, Exclude<R, Scope.Scope>> =>
   Effect.gen(function* () {
     const http = yield* Layer.build(ClientEndpoint.layerHttp(nodes.tls))
     const endpoints = yield* Effect.provideContext(Effect.forEach(nodes.endpoints, Admin.makeNode), http)
@@ -68,8 +64,8 @@ export const run = <A, R>(
         ...(unanswered.size > 0 ? [Discovery.describeUnanswered(unanswered)] : []),
         ...(surveyTimedOut ? [`Before that, no endpoint reported its cluster within ${surveyMillis} ms`] : [])
       ])
-    return yield* effect.pipe(
-      Effect.provide(layerKv(ordered, { ...nodes, clusterId }, remainingMillis, unanswered)),
+    return yield* connect(ordered, { ...nodes, clusterId }, remainingMillis, unanswered).pipe(
+      Effect.flatMap(f),
       Effect.mapError((error) => explainWaits(commandFailed(error)))
     )
   }).pipe(
@@ -77,41 +73,35 @@ export const run = <A, R>(
     Effect.mapError((error) => withTlsHint(commandFailed(error), nodes))
   )
 
-/** The store on a native client that tries `endpoints` in the given order. */
-const layerKv = (
+/** Makes a native client of the store, which tries `endpoints` in the given order. */
+const connect = Effect.fnUntraced(function* (
   endpoints: ReadonlyArray<Admin.Node>,
   { clusterId, tls, user }: Nodes,
   timeoutMillis: number,
   unanswered: Map<string, string>
-) =>
-  Layer.unwrap(
-    Effect.gen(function* () {
-      const hasCertificate = tls !== undefined && Option.isSome(tls.certificate)
-      const transport = Effect.map(RaftClientTransport, (tcp) =>
-        Discovery.makeTransport(endpoints, tcp, { hasCertificate, timeoutMillis, unanswered })
-      )
-      const client = KvMachine.layerClient({
-        endpoints: endpoints.map(({ url }) => url),
-        clusterId,
-        timeout: timeoutMillis,
-        // At least the client's default of 1 second, and usually more, because here connecting also includes
-        // the request for the node's status and the check of a password.
-        connectTimeout: Math.max(1_000, Math.ceil(timeoutMillis / 4)),
-        // Queries are not redirected to the leader, so that a stale read shows the state of a node that the
-        // user named.
-        queryAt: "any",
-        // Exactly-once commands need a session. Most CLI commands make a single call, for which a session
-        // would triple the number of log entries. Without one, a lost reply ends in `OutcomeUnknown`.
-        exactlyOnce: false
-      })
-      const authorization = user && (yield* UserFlag.toAuthorization(user))
-      return Kv.layer.pipe(
-        Layer.provide(client),
-        Layer.provide(Layer.effect(RaftClientTransport, transport)),
-        Layer.provide(ClientEndpoint.layerTcp(tls, authorization))
-      )
-    })
+) {
+  const hasCertificate = tls !== undefined && Option.isSome(tls.certificate)
+  const authorization = user && (yield* UserFlag.toAuthorization(user))
+  const tcp = Context.get(
+    yield* Layer.build(ClientEndpoint.layerTcp(tls, authorization)),
+    RaftClientTransport
   )
+  const transport = Discovery.makeTransport(endpoints, tcp, { hasCertificate, timeoutMillis, unanswered })
+  return yield* makeClient({
+    endpoints: endpoints.map(({ url }) => url),
+    clusterId,
+    timeout: timeoutMillis,
+    // At least the client's default of 1 second, and usually more, because here connecting also includes
+    // the request for the node's status and the check of a password.
+    connectTimeout: Math.max(1_000, Math.ceil(timeoutMillis / 4)),
+    // Queries are not redirected to the leader, so that a stale read shows the state of a node that the
+    // user named.
+    queryAt: "any",
+    // Exactly-once commands need a session. Most CLI commands make a single call, for which a session
+    // would triple the number of log entries. Without one, a lost reply ends in `OutcomeUnknown`.
+    exactlyOnce: false
+  }).pipe(Effect.provideService(RaftClientTransport, transport))
+})
 
 /**
  * Asks the endpoints concurrently which cluster they belong to, and fails if their answers differ. Nobody is

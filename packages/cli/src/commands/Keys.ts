@@ -7,7 +7,7 @@
  */
 import { entryToJson } from "@effect-raft/kv/unstable-json"
 import * as NodeFs from "node:fs"
-import { defaultMaxValueBytes } from "@effect-raft/kv/Kv"
+import { defaultMaxValueBytes } from "@effect-raft/kv/unstable-client"
 import type { Entry, KeyRange } from "@effect-raft/kv/Kv"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"

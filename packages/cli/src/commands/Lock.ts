@@ -9,6 +9,7 @@
  * use the high codes of `ExitCode.ofLock`, and not the CLI's usual 1 to 4.
  */
 import * as NodeOs from "node:os"
+import { Kv } from "@effect-raft/kv/Kv"
 import * as Lock from "@effect-raft/kv/Lock"
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
@@ -97,7 +98,11 @@ const runLocked = ({ command, name, ttlSeconds, value, waitSeconds, ...nodes }: 
 
   // Before it takes the lock, the client waits up to `statusMillis` for all endpoints to confirm that they
   // belong to the same cluster. That is longer than other commands wait.
-  const connectAndRun = Effect.mapError(Store.run(nodes, runChildWithLock, statusMillis), withLockExitCode)
+  const connectAndRun = Store.use(
+    nodes,
+    (kv) => Effect.provideService(runChildWithLock, Kv, kv),
+    statusMillis
+  ).pipe(Effect.mapError(withLockExitCode))
   // While the child process runs, a signal must not release the lock. The child process gets the signal too,
   // and this process waits until it has exited.
   const awaitChildIdle = Effect.map(childIdle.await, () => childExitCode)

@@ -2,7 +2,7 @@
  * The sample load of `effect-raft up`: a few writers that put counters into the key-value store, so that the
  * dashboard has something to show. A switch on the dashboard turns it on and off (see `FaultServer`).
  */
-import { Kv } from "@effect-raft/kv/Kv"
+import type { Kv } from "@effect-raft/kv/Kv"
 import * as Effect from "effect/Effect"
 import * as FiberHandle from "effect/FiberHandle"
 import * as Schedule from "effect/Schedule"
@@ -19,14 +19,15 @@ const pace = Schedule.jittered(Schedule.spaced("75 millis"))
  */
 const timeoutMillis = 2_000
 
-const put = (key: string, count: number) => Kv.use((kv) => kv.put(key, new TextEncoder().encode(`${count}`)))
+const put = (kv: Kv["Service"], key: string, count: number) =>
+  kv.put(key, new TextEncoder().encode(`${count}`))
 
 /** Writes 1, 2, 3 and so on to the key, until it is interrupted. */
-const keepWriting = (key: string) => {
+const keepWriting = (kv: Kv["Service"], key: string) => {
   let count = 0
   return Effect.suspend(() => {
     count += 1
-    return put(key, count)
+    return put(kv, key, count)
   }).pipe(
     // Writes fail while the cluster is broken on purpose. The dashboard shows that as a gap.
     Effect.catch((error) => Effect.logDebug(`A sample write failed: ${error.message}`)),
@@ -51,10 +52,9 @@ export const make = Effect.fnUntraced(function* (cluster: Cluster) {
     }
     // Make one write before the writers start, so that the page can show why it fails, for example for lack
     // of a permission. This write is not repeated, so it has the usual, longer timeout.
-    yield* Store.run(nodes, put(keys[0], 0))
-    yield* Store.run(
-      { ...nodes, timeoutMillis },
-      Effect.forEach(keys, keepWriting, { concurrency: "unbounded" })
+    yield* Store.use(nodes, (kv) => put(kv, keys[0], 0))
+    yield* Store.use({ ...nodes, timeoutMillis }, (kv) =>
+      Effect.forEach(keys, (key) => keepWriting(kv, key), { concurrency: "unbounded" })
     ).pipe(
       Effect.catch((error) => Effect.logWarning(`The sample load has stopped: ${error.message}`)),
       Effect.annotateLogs({ fiber: "sample load" }),
