@@ -223,6 +223,17 @@ describe("a route that the application adds", () => {
     })
   )
 
+  it.live("serves the next request for its path, although the previous one has found no route", () =>
+    Effect.gen(function* () {
+      const { server } = yield* start()
+      assert.strictEqual((yield* ask(`${server.url}/late`)).status, 404)
+      yield* server.addRoute(HttpRouter.route("GET", "/late", HttpServerResponse.text("here")))
+      assert.strictEqual((yield* ask(`${server.url}/late`)).text, "here")
+      // The same URL with another method does not get that route.
+      assert.strictEqual((yield* ask(`${server.url}/late`, { method: "DELETE" })).status, 405)
+    })
+  )
+
   // The role `anyone` lets in clients without a certificate. An application must confirm with the access
   // `open` that it does not want them to be identified.
   it.live.each([undefined, "caller", "operator", "open"] as const)(
