@@ -1,7 +1,8 @@
 /**
  * Tests a remote client whose node has _stalled_: it accepts requests, but answers none. After the stall
  * timeout, the client asks another node whether there is a different leader, and moves to that leader (see
- * `StalledLeaderProbe.ts`). Calls that it has already sent keep waiting for the stalled node.
+ * `StalledLeaderProbe.ts`). Calls that it has already sent keep waiting for the stalled node, unless they
+ * belong to a session.
  *
  * The cluster and the client are real, and run on virtual time (see `ClientTest.ts`). In most tests the
  * stalled node is a fake, which is the client's first endpoint. A first call that never gets an answer makes
@@ -93,6 +94,32 @@ const freezableNodeOf = (cluster: TallyCluster, nodeId: NodeId) => {
 }
 
 describe("moving to the leader", () => {
+  clientTest(
+    "a session's command that the stalled leader has not answered goes to the new leader, and is applied once",
+    { size: 3 },
+    (cluster, remote) =>
+      Effect.gen(function* () {
+        const oldLeader = yield* cluster.awaitLeader()
+        const others = cluster.nodeIds.filter((nodeId) => nodeId !== oldLeader)
+        const { control, service } = freezableNodeOf(cluster, oldLeader)
+        yield* remote.clientNetwork.listen("old", service)
+        const client = yield* remote.client({
+          endpoints: ["old", ...others.map(addressOf)],
+          exactlyOnce: true
+        })
+        assert.strictEqual(yield* cluster.drive(client.Append({ text: "answered" })), 1)
+
+        // The old leader applies the command, but its answer is dropped.
+        control.isFrozen = true
+        const pending = yield* Effect.forkScoped(client.Append({ text: "unanswered" }))
+        yield* cluster.advance("10 millis")
+        yield* cluster.drive(cluster.raftNode(oldLeader).transferLeadership({ to: others[0]! }))
+
+        assert.strictEqual(yield* cluster.drive(Fiber.join(pending), { within: longerThanStallTimeout }), 2)
+        assert.strictEqual(yield* cluster.drive(client.Count()), 2)
+      })
+  )
+
   clientTest(
     "a client leaves a node that does not answer if another node is the leader",
     { size: 3 },
