@@ -24,6 +24,7 @@ import type {
 import type { NodeId } from "../../../src/internal/raft/model/NodeId.ts"
 import { NotLeader } from "../../../src/RaftError.ts"
 import { addressOf, clientTest, type TallyCluster } from "../../support/ClientTest.ts"
+import { openSession } from "../../support/LocalSessions.ts"
 
 /** Somewhat longer than the client's default `stallTimeout` of 300 ms. */
 const longerThanStallTimeout = "400 millis"
@@ -103,15 +104,13 @@ describe("moving to the leader", () => {
         const others = cluster.nodeIds.filter((nodeId) => nodeId !== oldLeader)
         const { control, service } = freezableNodeOf(cluster, oldLeader)
         yield* remote.clientNetwork.listen("old", service)
-        const client = yield* remote.client({
-          endpoints: ["old", ...others.map(addressOf)],
-          exactlyOnce: true
-        })
-        assert.strictEqual(yield* cluster.drive(client.Append({ text: "answered" })), 1)
+        const client = yield* remote.client({ endpoints: ["old", ...others.map(addressOf)] })
+        const session = yield* cluster.drive(openSession(client.channel))
+        assert.strictEqual(yield* cluster.drive(session.append("answered")), 1)
 
         // The old leader applies the command, but its answer is dropped.
         control.isFrozen = true
-        const pending = yield* Effect.forkScoped(client.Append({ text: "unanswered" }))
+        const pending = yield* Effect.forkScoped(session.append("unanswered"))
         yield* cluster.advance("10 millis")
         yield* cluster.drive(cluster.raftNode(oldLeader).transferLeadership({ to: others[0]! }))
 
