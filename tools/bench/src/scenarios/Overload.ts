@@ -46,10 +46,11 @@ const calmLoad = 0.3
 
 /**
  * The light load runs in periods of this length. After each, we look whether the cluster is normal. The
- * budget limits the time of the recovery only for the heaviest spikes. After a lighter one, the cluster merely
- * has to be normal before the next spike begins, and a short period is enough to see that.
+ * budget limits the time of the recovery only for the heaviest spikes. After a lighter one, the cluster
+ * merely has to be normal before the next spike begins, and a short period is enough to see that.
  */
-const calmPeriodSecondsAfter = (load: number): number => (load === Math.max(...Figures.capacityMultiples) ? 5 : 2)
+const calmPeriodSecondsAfter = (load: number): number =>
+  load === Math.max(...Figures.capacityMultiples) ? 5 : 2
 
 /** If the cluster is not normal about this long after a spike, we stop waiting for it. */
 const maxRecoverySeconds = 60
