@@ -125,7 +125,9 @@ const start = Effect.fnUntraced(function* (
       return Effect.onInterrupt(add, () => countInterruption)
     })
   // The stub has only what these tests make the routes call.
-  const stub = { Add, Get: () => Effect.succeed(0) } as unknown as Counter["Service"]
+  // The web port knows a query by its member `changes`.
+  const Get = Object.assign(() => Effect.succeed(0), { changes: () => Stream.never })
+  const stub = { Add, Get } as unknown as Counter["Service"]
   const routes = MachineWeb.layer(
     "app",
     { commands: { Add: {} }, queries: { Get: { success: Schema.Int } } },
