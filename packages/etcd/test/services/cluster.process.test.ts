@@ -5,6 +5,7 @@
  * The test calls the handlers directly, without a server. The node is real, but all its reads fail.
  */
 import { fromReason, ShuttingDown } from "@effect-raft/core/RaftError"
+import { CreationGuard } from "@effect-raft/core/unstable"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
@@ -21,7 +22,9 @@ const access = { requireRoot: () => Effect.void } as Partial<Access> as Access
 
 it.live("MemberAdd and MoveLeader succeed even if the node can no longer serve reads", () =>
   Effect.gen(function* () {
-    const { context, machine, nodeId, url } = yield* Nodes.startOne()
+    // A cluster's only node may add another only if something, such as an archive, guards its first start.
+    const startGuarded = Effect.provideService(Nodes.startOne(), CreationGuard, () => Effect.void)
+    const { context, machine, nodeId, url } = yield* startGuarded
     const failingRead = () => Effect.fail(fromReason(new ShuttingDown()))
     const backend = yield* Backend.make.pipe(
       Effect.provideService(KvMachine.Node, { ...machine, read: failingRead }),
