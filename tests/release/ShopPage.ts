@@ -14,28 +14,35 @@ import type { Page } from "playwright-core"
 /** Finds the button of a seat by its label, which has its name and its status, such as "A1, your hold". */
 export const seat = (page: Page, label: string) => page.locator(`button[aria-label="${label}"]`)
 
-/**
- * Waits until the page shows the server's reply about a seat, which must be `text`. It also looks for the
- * refusal "Sorry", which a command would get if it were applied twice.
- */
-const expectReply = async (page: Page, seatName: string, text: string) =>
-  expect(await page.getByText(new RegExp(`${text}|Sorry, ${seatName}`)).innerText()).toBe(text)
-
-/** Orders the seat that the customer holds, and waits for the confirmation. */
+/** Orders the seat that the customer holds, and waits until it is paid. */
 export const checkOut = async (page: Page, seatName: string) => {
   await page.locator("#buy").click()
-  await expectReply(page, seatName, `You have ordered ${seatName}.`)
+  await seat(page, `${seatName}, your ticket`).waitFor()
 }
 
 /** Clicks a free seat, and waits until the server has confirmed the hold. */
 export const hold = async (page: Page, seatName: string) => {
   await seat(page, `${seatName}, free`).click()
-  await expectReply(page, seatName, `${seatName} is yours for ten minutes.`)
+  await seat(page, `${seatName}, your hold`).waitFor()
 }
 
 export const buy = async (page: Page, seatName: string) => {
   await hold(page, seatName)
   await checkOut(page, seatName)
+}
+
+/**
+ * Returns a growing list of the declared errors that arrive on the page's future sockets. A command that was
+ * applied twice would get one, but the page does not show it, because the customer does have the seat.
+ */
+export const watchRefusals = (page: Page) => {
+  const refusals: Array<string> = []
+  page.on("websocket", (socket) =>
+    socket.on("framereceived", ({ payload }) => {
+      refusals.push(...(String(payload).match(/SeatTaken|NotHeld/g) ?? []))
+    })
+  )
+  return refusals
 }
 
 /**
@@ -52,21 +59,21 @@ export const watchFlicker = async (page: Page) => {
     }).observe(hall, { subtree: true, attributeFilter: ["class"], attributeOldValue: true })
     return seen
   })
-  // The CSS classes of a seat, in the order in which it may go through them. "mine" and "bought" are this
-  // customer's hold and ticket, and "held" and "sold" are somebody else's.
-  const looks = ["free", "mine", "held", "bought", "sold"]
+  // The CSS classes of a seat, in the order in which it may go through them. "held" and "sold" are somebody
+  // else's. A seat is "pending" twice: before its hold is confirmed, and before its order is.
+  const looks = ["free", "pending", "mine", "pending", "paying", "bought", "held", "sold"]
   return async () => {
     const seen = await changes.jsonValue()
     expect(seen).not.toEqual([])
-    return seen.filter(({ from, to }) => looks.indexOf(to) <= looks.indexOf(from))
+    return seen.filter(({ from, to }) => looks.lastIndexOf(to) <= looks.indexOf(from))
   }
 }
 
 /**
  * Starts to check that the page never contradicts itself, in every frame and after every change of the DOM:
  *
- * - The seat of each listed order must be shown as the customer's ticket.
- * - An order that the page has confirmed must be listed.
+ * - The seat of each listed order must be shown as the customer's ticket if it is paid, and else as not paid.
+ * - A seat that is shown in one of these two ways must have a listed order.
  *
  * The returned function waits until a frame has shown an order, and then lists the violations.
  */
@@ -75,16 +82,16 @@ export const watchOrders = async (page: Page) => {
     const seen = { framesWithOrders: 0, conflicts: [] as Array<string> }
     /** Records the current violations, and returns whether the page lists any order. */
     const check = () => {
-      const ordered = Array.from(
-        document.querySelectorAll(".ticket"),
-        ({ textContent }) => /seat (\w+)/.exec(textContent)![1]!
+      // Both lists have entries such as "A1, your ticket" and "A2, not paid yet".
+      const ordered = Array.from(document.querySelectorAll(".ticket"), ({ textContent }) =>
+        textContent.replace(/.*seat /, "").replace(", paid", ", your ticket")
       )
-      for (const name of ordered) {
-        const label = document.querySelector(`#hall [aria-label^="${name},"]`)!.ariaLabel!
-        if (!label.endsWith("your ticket")) seen.conflicts.push(`${label} beside its order`)
-      }
-      for (const [, name] of document.body.textContent.matchAll(/You have ordered (\w+)/g))
-        if (!ordered.includes(name!)) seen.conflicts.push(`${name} is confirmed without an order`)
+      const drawn = Array.from(
+        document.querySelectorAll("#hall :is(.paying, .bought)"),
+        ({ ariaLabel }) => ariaLabel!
+      )
+      for (const label of ordered) if (!drawn.includes(label)) seen.conflicts.push(`only listed: ${label}`)
+      for (const label of drawn) if (!ordered.includes(label)) seen.conflicts.push(`only drawn: ${label}`)
       return ordered.length > 0
     }
     const onFrame = () => {
@@ -105,6 +112,12 @@ export const watchOrders = async (page: Page) => {
     await page.waitForFunction((seen) => seen.framesWithOrders > 0, watched)
     return [...new Set((await watched.jsonValue()).conflicts)]
   }
+}
+
+/** Presses "Log out", and confirms the question that follows. */
+export const logOut = async (page: Page) => {
+  page.once("dialog", (dialog) => void dialog.accept())
+  await page.getByRole("button", { name: "Log out" }).click()
 }
 
 /**

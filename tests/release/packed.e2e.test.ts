@@ -27,7 +27,18 @@ import * as Ports from "@effect-raft/cli/cluster/Ports"
 import * as Http from "../support/Http.ts"
 import { addresses, root, type Running, scenario, start, temporaryDirectory } from "../support/Command.ts"
 import * as Registry from "./Registry.ts"
-import { buy, checkBundle, checkOut, hold, loseReplies, seat, watchFlicker, watchOrders } from "./ShopPage.ts"
+import {
+  buy,
+  checkBundle,
+  checkOut,
+  hold,
+  logOut,
+  loseReplies,
+  seat,
+  watchFlicker,
+  watchOrders,
+  watchRefusals
+} from "./ShopPage.ts"
 
 /** `pnpm packages` writes the archives here, and lists them in `order.txt` in the order of publication. */
 const packed = NodePath.join(root, "packed")
@@ -389,7 +400,7 @@ const sellThroughFaults = async (openTab: OpenTab, cluster: Running, directory: 
   // Ann holds a seat in each tab, and buys all of them in the first.
   await Promise.all(annsTabs.map((tab, at) => hold(tab, `A${at + 1}`)))
   await ann.getByText("Buy 8 seats").click()
-  await ann.getByText(annsTabs.map((_, at) => `You have ordered A${at + 1}.`).join(" ")).waitFor()
+  await ann.getByText("You have bought A1, A2, A3, A4, A5, A6, A7, A8.").waitFor()
 
   // Bob's purchase succeeds, although a reply to each of its two commands, the hold and the checkout, is
   // lost.
@@ -401,7 +412,7 @@ const sellThroughFaults = async (openTab: OpenTab, cluster: Running, directory: 
   const killedPid = pidOf(leader)
   await ann.locator("#buy").click()
   process.kill(killedPid, "SIGKILL")
-  await ann.getByText("You have ordered B2.").waitFor()
+  await seat(ann, "B2, your ticket").waitFor()
   await buy(ann, "B3")
   await restart(leader, killedPid)
 
@@ -410,9 +421,7 @@ const sellThroughFaults = async (openTab: OpenTab, cluster: Running, directory: 
   await hold(ann, "B4")
   const frozenPid = pidOf(annsServer)
   process.kill(frozenPid, "SIGSTOP")
-  const reply = checkOut(ann, "B4")
-  await seat(ann, "B4, your ticket").waitFor()
-  await reply
+  await checkOut(ann, "B4")
   process.kill(frozenPid, "SIGCONT")
 
   // Deploy the next release one node at a time, while Ann buys a seat during each restart.
@@ -450,7 +459,7 @@ const sellThroughFaults = async (openTab: OpenTab, cluster: Running, directory: 
   // A logout reaches the other tabs, and a copy of the cookie is refused afterwards.
   const cookies = await ann.context().cookies()
   expect(cookies).toMatchObject([{ name: "session", httpOnly: true }])
-  await ann.getByRole("button", { name: "Log out" }).click()
+  await logOut(ann)
   for (const tab of annsTabs) await seat(tab, "C4, sold").waitFor()
   await bob.context().addCookies(cookies)
   expect(await query(bob, "Orders")).toMatchObject({ status: 401 })
@@ -466,12 +475,14 @@ scenario(
       )
       const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 3)))
       const pageErrors: Array<string> = []
+      const refusalsByTab: Array<Array<string>> = []
       const openTab: OpenTab = async (offset, context) => {
         const url = `http://127.0.0.1:${base + offset}`
         await Effect.runPromise(Http.awaitListening(url))
         const page = await (context ?? (await browser.newContext(phone))).newPage()
         page.setDefaultTimeout(120_000)
         page.on("pageerror", ({ message }) => pageErrors.push(message))
+        refusalsByTab.push(watchRefusals(page))
         await page.goto(url)
         return page
       }
@@ -514,10 +525,11 @@ scenario(
       yield* Effect.promise(async () => {
         const page = await openTab(devPageOffset)
         await buy(page, "A1")
-        // Hot reload keeps the state of the page.
+        // Hot reload keeps the elements of the page, and so its state.
+        const hall = await page.locator("#hall").elementHandle()
         edit(NodePath.join(directory, "page/Page.tsx"), "at eight", "at nine")
         await page.getByText("Tonight at nine").waitFor()
-        await page.getByText("You have ordered A1.").waitFor()
+        expect(await hall.evaluate((element) => element.isConnected)).toBe(true)
         await page.close()
       })
       const seconds = Math.round((performance.now() - startedMillis) / 1000)
@@ -546,6 +558,7 @@ scenario(
       yield* Console.log(`The page has ${checkBundle(NodePath.join(directory, "bundle/public/assets"))}`)
       yield* Effect.promise(() => sellThroughFaults(openTab, cluster, directory))
       expect(pageErrors).toEqual([])
+      expect(refusalsByTab.flat()).toEqual([])
       cluster.kill("SIGINT")
       yield* cluster.ended
       expect(cluster.stdout()).toContain("all nodes have stopped")

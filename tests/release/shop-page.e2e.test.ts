@@ -3,30 +3,33 @@
  * The template is built with the workspace's packages, runs as three real processes, and is opened in
  * Chromium. `packed.e2e.test.ts` takes the same page through further faults.
  *
- * A guest first _holds_ a seat, and then buys it. The page shows "A1, your hold" optimistically, as soon as
- * the seat is clicked, and "A1 is yours" when the server has replied. `seat` finds a seat by such a label,
- * and `buy` does both steps and waits for their replies.
+ * A guest first _holds_ a seat, and then buys it. The page shows "A1, not confirmed" as soon as the seat is
+ * clicked, and "A1, your hold" when the server has replied. `seat` finds a seat by such a label, and `buy`
+ * does both steps and waits for their replies.
  */
 import * as ClusterPlan from "@effect-raft/cli/cluster/ClusterPlan"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import { type BrowserContext, chromium, type Cookie } from "playwright-core"
+import { type BrowserContext, chromium, type Cookie, type Page, type WebSocketRoute } from "playwright-core"
 import * as Chromium from "../../tools/vitest/Chromium.ts"
 import * as Template from "../docs/Template.ts"
+import { checkAccessibility } from "../support/Browser.ts"
 import * as Command from "../support/Command.ts"
 import * as Http from "../support/Http.ts"
 import * as Shell from "../support/Shell.ts"
-import { buy, seat, watchOrders } from "./ShopPage.ts"
+import { buy, hold, logOut, seat, watchFlicker, watchOrders, watchRefusals } from "./ShopPage.ts"
 
 /** The small window of a phone, without animations, which are slow to draw in software. */
 const phone = { viewport: { width: 360, height: 720 }, reducedMotion: "reduce" } as const
 
 /**
- * Opens the shop in a new tab. Besides the page, it returns two functions:
+ * Opens the shop in a new tab. Besides the page and its `refusals` (see `watchRefusals`), it returns these
+ * functions:
  *
  * - `delayHolds` keeps the tab's `Hold` commands from reaching the server, as a slow link would, until the
  *   function that it returns is called.
+ * - `cutOff` closes the tab's socket, and refuses new ones until the function that it returns is called.
  * - `listConflicts` lists the cases in which the page's seats and its orders have contradicted each other.
  */
 const openTab = async (context: BrowserContext, url: string) => {
@@ -34,20 +37,33 @@ const openTab = async (context: BrowserContext, url: string) => {
   page.setDefaultTimeout(Chromium.timeoutMillis)
   /** Pending while the holds are delayed. */
   let holdsReleased = Promise.resolve()
-  await page.routeWebSocket(/\/shop$/, (client) => {
+  let isCutOff = false
+  let latestSocket: WebSocketRoute | undefined
+  await page.routeWebSocket(/\/shop$/, async (client) => {
+    if (isCutOff) return client.close()
+    latestSocket = client
     const server = client.connectToServer()
     client.onMessage((frame) => {
       if (String(frame).includes('"tag":"Hold"')) void holdsReleased.then(() => server.send(frame))
       else server.send(frame)
     })
   })
+  const refusals = watchRefusals(page)
   await page.goto(url)
   const delayHolds = () => {
     const { promise, resolve } = Promise.withResolvers<void>()
     holdsReleased = promise
     return resolve
   }
-  return { page, delayHolds, listConflicts: await watchOrders(page) }
+  const cutOff = async () => {
+    isCutOff = true
+    await latestSocket!.close()
+    await page.locator("#outage").waitFor()
+    return () => {
+      isCutOff = false
+    }
+  }
+  return { page, refusals, delayHolds, cutOff, listConflicts: await watchOrders(page) }
 }
 
 type Tab = Awaited<ReturnType<typeof openTab>>
@@ -59,13 +75,13 @@ type Tab = Awaited<ReturnType<typeof openTab>>
 const buyDuringPendingHold = async (row: string, buyer: Tab, delayed: Tab) => {
   const releaseHolds = delayed.delayHolds()
   await seat(delayed.page, `${row}8, free`).click()
-  await seat(delayed.page, `${row}8, your hold`).waitFor()
+  await seat(delayed.page, `${row}8, not confirmed`).waitFor()
 
   await buy(buyer.page, `${row}1`)
   await delayed.page.getByText(`seat ${row}1, paid`).waitFor()
 
   releaseHolds()
-  await delayed.page.getByText(`${row}8 is yours`).waitFor()
+  await seat(delayed.page, `${row}8, your hold`).waitFor()
   await delayed.page.locator("#buy").click()
   await buyer.page.getByText(`seat ${row}8, paid`).waitFor()
 }
@@ -116,12 +132,22 @@ const startShop = Effect.gen(function* () {
     (launched) => Effect.promise(() => launched.close())
   )
   const context = yield* Effect.promise(() => browser.newContext(phone))
-  const leaderPid = Number(new RegExp(`^n${leader} .*pid (\\d+)`, "m").exec(cluster.stdout())![1])
+  const kill = (nodeNumber: number) => {
+    const pid = Number(new RegExp(`^n${nodeNumber} .*pid (\\d+)`, "m").exec(cluster.stdout())![1])
+    process.kill(pid, "SIGKILL")
+  }
   return {
     context,
     leaderUrl: toUrl(leader),
     followerUrl: toUrl(follower),
-    killLeader: () => process.kill(leaderPid, "SIGKILL"),
+    killLeader: () => kill(leader),
+    killAll: () => [1, 2, 3].forEach(kill),
+    /** Runs the command of a hold's timer now, through the leader's admin API. */
+    expireHold: (seatName: string) => {
+      const endpoint = `http://127.0.0.1:${base + 100 + leader}`
+      const args = ["call", "Release", JSON.stringify({ seat: seatName }), "-e", endpoint]
+      return Effect.runPromise(Command.run(args))
+    },
     stop: Effect.andThen(
       Effect.sync(() => cluster.kill("SIGINT")),
       cluster.ended
@@ -157,9 +183,10 @@ Command.scenario(
         expect(await readOrders()).toHaveProperty("status", 200)
 
         // The node that served the page dies. The guest logs out, and buys again as a new guest.
+        const moved = page.waitForEvent("websocket")
         killLeader()
-        await page.getByRole("button", { name: "Log out" }).click()
-        await page.getByText("You are now a new guest.").waitFor()
+        await moved
+        await logOut(page)
         await seat(page, "A1, sold").waitFor()
         await buy(page, "A2")
         // The logout has ended the session in the cluster, so a copy of the old cookie is refused.
@@ -195,7 +222,7 @@ Command.scenario(
         // While the hold is pending, closing the tab opens a dialog. Dismissing it keeps the tab open.
         const releaseHolds = delayHolds()
         await seat(page, "A1, free").click()
-        await seat(page, "A1, your hold").waitFor()
+        await seat(page, "A1, not confirmed").waitFor()
         const [dialog] = await Promise.all([
           page.waitForEvent("dialog"),
           page.close({ runBeforeUnload: true })
@@ -205,7 +232,7 @@ Command.scenario(
 
         // After the reply, the tab closes without a dialog.
         releaseHolds()
-        await page.getByText("A1 is yours").waitFor()
+        await seat(page, "A1, your hold").waitFor()
         const outcome = Promise.race([
           page.waitForEvent("dialog").then(() => "asked"),
           page.waitForEvent("close").then(() => "closed")
@@ -215,4 +242,152 @@ Command.scenario(
       })
       yield* stop
     })
+)
+
+/** The page's warnings, from top to bottom. */
+const readAlerts = (page: Page) => page.getByRole("alert").allInnerTexts()
+
+/** Lets the two minutes pass for which a command is retried. The test must have installed the clock. */
+const skipRetries = (page: Page) => page.clock.fastForward("02:01")
+
+Command.scenario(
+  "while all nodes are down, a notice is in view, and a purchase looks pending until the page says that it has failed",
+  () =>
+    Effect.gen(function* () {
+      const { context, killAll, leaderUrl, stop } = yield* startShop
+      yield* Effect.promise(async () => {
+        await context.clock.install()
+        const { page } = await openTab(context, leaderUrl)
+        await buy(page, "A1")
+        expect(await readAlerts(page)).toEqual([])
+
+        killAll()
+        await page.locator("#outage").waitFor()
+        await seat(page, "A2, free").click()
+        await page.locator("#buy").click()
+        await seat(page, "A2, not confirmed").waitFor()
+        expect(await page.getByRole("status").innerText()).toBe(
+          "Waiting for the shop to confirm A2. You have bought A1."
+        )
+        expect(await page.getByRole("button", { name: "Log out" }).isDisabled()).toBe(true)
+        await checkAccessibility(page)
+
+        // The window of a phone on its side is much lower than the page.
+        await page.setViewportSize({ width: 720, height: 360 })
+        for (const top of [0, 10_000]) {
+          await page.evaluate((y) => window.scrollTo(0, y), top)
+          const { height, y } = (await page.locator("#outage").boundingBox())!
+          expect(y).toBeGreaterThanOrEqual(0)
+          expect(y + height).toBeLessThanOrEqual(360)
+        }
+
+        // The commands were never sent, so the page knows that they have had no effect.
+        await skipRetries(page)
+        await page.getByText("Sorry, A2 could not be bought.").waitFor()
+        await seat(page, "A2, free").waitFor()
+      })
+      yield* stop
+    })
+)
+
+Command.scenario("two guests buy the same seat during an outage, and only one ever sees a ticket", () =>
+  Effect.gen(function* () {
+    const { context, followerUrl, leaderUrl, stop } = yield* startShop
+    yield* Effect.promise(async () => {
+      const ann = await openTab(context, leaderUrl)
+      const bob = await openTab(await context.browser()!.newContext(phone), followerUrl)
+      const listAnnsFlickers = await watchFlicker(ann.page)
+      const listBobsFlickers = await watchFlicker(bob.page)
+      const buyWhileCutOff = async ({ cutOff, page }: Tab) => {
+        const restore = await cutOff()
+        await seat(page, "A1, free").click()
+        await page.locator("#buy").click()
+        await seat(page, "A1, not confirmed").waitFor()
+        return restore
+      }
+      const restoreAnn = await buyWhileCutOff(ann)
+      const restoreBob = await buyWhileCutOff(bob)
+
+      restoreAnn()
+      await seat(ann.page, "A1, your ticket").waitFor()
+      expect(await readAlerts(ann.page)).toEqual([])
+
+      restoreBob()
+      await seat(bob.page, "A1, sold").waitFor()
+      await expect
+        .poll(() => bob.refusals, { timeout: Chromium.timeoutMillis })
+        .toEqual(["SeatTaken", "NotHeld"])
+      await bob.page.getByText("Sorry").waitFor()
+      expect(await readAlerts(bob.page)).toEqual(["Sorry, somebody else has taken A1."])
+      expect([...(await listAnnsFlickers()), ...(await listBobsFlickers())]).toEqual([])
+    })
+    yield* stop
+  })
+)
+
+Command.scenario(
+  "a click gives up without a reply: the page says that it may have worked, until the shop shows that it has",
+  () =>
+    Effect.gen(function* () {
+      const { context, expireHold, leaderUrl, stop } = yield* startShop
+      yield* Effect.promise(async () => {
+        await context.clock.install()
+        const { cutOff, delayHolds, page } = await openTab(context, leaderUrl)
+
+        // The hold is sent, but does not arrive before the page loses its server.
+        delayHolds()
+        await seat(page, "A1, free").click()
+        await seat(page, "A1, not confirmed").waitFor()
+        const restore = await cutOff()
+        await skipRetries(page)
+        await page.getByText("You may have held A1.").waitFor()
+
+        restore()
+        await page.getByText("the shop does not list A1 as held by you").waitFor()
+
+        // A request from outside the page stands in for the hold that arrives late.
+        const response = await context.request.post(`${leaderUrl}/shop/Hold`, { data: { seat: "A1" } })
+        expect(response.status()).toBe(204)
+        await page.getByText("You are holding A1.").waitFor()
+        expect(await readAlerts(page)).toEqual([])
+
+        // When the hold expires, its message goes away, and the failure does not return.
+        expect(await expireHold("A1")).toHaveProperty("code", 0)
+        await seat(page, "A1, free").waitFor()
+        expect(await page.getByRole("status").innerText()).not.toContain("A1")
+        expect(await readAlerts(page)).toEqual([])
+      })
+      yield* stop
+    })
+)
+
+Command.scenario("a logout asks first, and draws no seats while it waits for the shop", () =>
+  Effect.gen(function* () {
+    const { context, leaderUrl, stop } = yield* startShop
+    yield* Effect.promise(async () => {
+      const { page } = await openTab(context, leaderUrl)
+      await buy(page, "A1")
+
+      // The guest declines, and keeps the ticket.
+      const questions: Array<string> = []
+      page.once("dialog", (dialog) => {
+        questions.push(dialog.message())
+        void dialog.dismiss()
+      })
+      await page.getByRole("button", { name: "Log out" }).click()
+      await hold(page, "A2")
+      expect(questions).toEqual([expect.stringContaining("lose all your tickets")])
+      expect(await seat(page, "A1, your ticket").count()).toBe(1)
+
+      // The guest agrees, just as the shop stops answering.
+      await context.route("**/session", (route) => route.abort())
+      await logOut(page)
+      await page.getByText("The shop has not answered yet. This page keeps trying.").waitFor()
+      expect(await page.locator("#hall").count()).toBe(0)
+
+      await context.unroute("**/session")
+      await seat(page, "A1, sold").waitFor()
+    })
+    yield* stop
+  })
 )

@@ -1,40 +1,16 @@
-import type { ApiError } from "@effect-raft/web/ApiError"
 import { useAtomValue } from "@effect/atom-react"
 import * as Exit from "effect/Exit"
 import * as Option from "effect/Option"
 import * as AsyncResult from "effect/reactivity/AsyncResult"
 import { useEffect, useState } from "react"
-import type { NotHeld, Seat, SeatTaken } from "../src/contract.ts"
+import type { Order } from "../src/contract.ts"
 import { buySeat, holdSeat, logIn, logOut, shop } from "./atoms.ts"
+import * as Display from "./display.ts"
 
 /** The names of all seats, from A1 to E8. */
 const hall = ["A", "B", "C", "D", "E"].flatMap((row) =>
   Array.from({ length: 8 }, (_, index) => `${row}${index + 1}`)
 )
-
-/** The ways in which a seat can look. Each key is also a class in `style.css`. */
-const labels = { free: "Free", mine: "Your hold", held: "Held", bought: "Your ticket", sold: "Sold" }
-
-/** The `Seats` query lists only seats that are taken, so `taken` is undefined for a free one. */
-const toLook = (taken: typeof Seat.Type | undefined) => {
-  if (taken === undefined) return "free"
-  if (taken.status === "held") return taken.isMine ? "mine" : "held"
-  return taken.isMine ? "bought" : "sold"
-}
-
-const toMessage = (
-  exit: Exit.Exit<unknown, SeatTaken | NotHeld | ApiError>,
-  seat: string,
-  successMessage: string
-) => {
-  if (Exit.isSuccess(exit)) return successMessage
-  const error = Option.getOrUndefined(Exit.findErrorOption(exit))
-  if (error?._tag === "SeatTaken" || error?._tag === "NotHeld")
-    return `Sorry, ${seat} is no longer available.`
-  // "none" means that the command has had no effect. After any other failure, it may have had one.
-  if (error?.outcome === "none") return error.message
-  return `The shop does not answer. When it is back, the plan shows whether you have ${seat}.`
-}
 
 /** Pending commands live only in this tab, so the browser asks before it closes or reloads the tab. */
 const useUnloadWarning = () => {
@@ -52,11 +28,16 @@ export const Page = () => {
   // The seats and the orders come from the same state of the shop, so they always agree.
   const orders = AsyncResult.getOrElse(useAtomValue(shop.live("Orders", {})), () => [])
   const isConnected = useAtomValue(shop.isConnected)
-  const hold = useAtomValue(holdSeat)
-  const buy = useAtomValue(buySeat)
   const reconnect = useAtomValue(shop.reconnect)
-  const [message, setMessage] = useState("Pick a seat. It is yours for ten minutes.")
   useUnloadWarning()
+
+  // There is no answer at the start, or after a logout. A plan would then show sold seats as free.
+  if (AsyncResult.isInitial(answer))
+    return (
+      <p role="status">
+        Connecting… <span className="late">The shop has not answered yet. This page keeps trying.</span>
+      </p>
+    )
 
   if (AsyncResult.isFailure(answer)) {
     const isDenied = Option.exists(
@@ -71,21 +52,9 @@ export const Page = () => {
     )
   }
 
-  const takenSeats = AsyncResult.getOrElse(answer, () => [])
-  const myHolds = takenSeats.filter((taken) => toLook(taken) === "mine")
-
-  const onHold = async (seat: string) => {
-    const exit = await hold({ seat })
-    setMessage(toMessage(exit, seat, `${seat} is yours for ten minutes.`))
-  }
-  const onLogOut = () => reconnect(logOut).then(() => setMessage("You are now a new guest."))
-  const onBuy = async () => {
-    const purchases = myHolds.map(async ({ seat }) => {
-      const exit = await buy({ seat })
-      return toMessage(exit, seat, `You have ordered ${seat}.`)
-    })
-    const messages = await Promise.all(purchases)
-    setMessage(messages.join(" "))
+  const onLogOut = () => {
+    if (confirm("A guest cannot log in again, so you will lose all your tickets. Log out anyway?"))
+      void reconnect(logOut)
   }
 
   return (
@@ -95,24 +64,59 @@ export const Page = () => {
         <p>Tonight at eight. The show goes on if one of them drops out.</p>
       </header>
       <p id="stage">STAGE</p>
+      <Booking takenSeats={answer.value} />
+      <Orders orders={orders} />
+      <footer>
+        <button disabled={!isConnected} onClick={onLogOut}>
+          Log out
+        </button>
+      </footer>
+    </>
+  )
+}
+
+/** The seat plan, and below it the messages and the button to buy. */
+const Booking = ({ takenSeats }: { takenSeats: ReadonlyArray<Display.TakenSeat> }) => {
+  const isConnected = useAtomValue(shop.isConnected)
+  const commands = { held: useAtomValue(holdSeat), bought: useAtomValue(buySeat) }
+  const [failures, setFailures] = useState<ReadonlyArray<Display.Failure>>([])
+  const lookOf = (seat: string) => Display.toLook(takenSeats, seat)
+  // This includes pending holds. Commands run in order, so a purchase need not wait for its hold's reply.
+  const myHolds = takenSeats.filter(({ isMine, status }) => isMine && status === "held")
+
+  // Forget an outdated failure. If it were only hidden, it could return when its seat changes again.
+  const currentFailures = failures.filter((failure) => !Display.isOutdated(failure, lookOf(failure.seat)))
+  if (currentFailures.length < failures.length) setFailures(currentFailures)
+
+  const send = async (seat: string, goal: Display.Failure["goal"]) => {
+    // A new click clears the messages, except about a purchase that is still in doubt.
+    setFailures((all) => (isConnected ? [] : all.filter(Display.mayHaveBought)))
+    const exit: Exit.Exit<unknown, Display.Failure["error"]> = await commands[goal]({ seat })
+    if (Exit.isSuccess(exit)) return
+    const error = Option.getOrUndefined(Exit.findErrorOption(exit))
+    setFailures((all) => Display.addFailure(all, { seat, goal, error }))
+  }
+  const onBuy = () => {
+    for (const { seat } of myHolds) void send(seat, "bought")
+  }
+
+  return (
+    <>
       <div id="hall" role="group" aria-label="Seats">
-        {hall.map((seat) => {
-          const look = toLook(takenSeats.find((taken) => taken.seat === seat))
-          return (
-            <button
-              key={seat}
-              className={look}
-              aria-label={`${seat}, ${labels[look].toLowerCase()}`}
-              disabled={look !== "free" || AsyncResult.isInitial(answer)}
-              onClick={() => void onHold(seat)}
-            >
-              {seat}
-            </button>
-          )
-        })}
+        {hall.map((seat) => (
+          <button
+            key={seat}
+            className={lookOf(seat)}
+            aria-label={`${seat}, ${Display.labels[lookOf(seat)].toLowerCase()}`}
+            disabled={lookOf(seat) !== "free"}
+            onClick={() => void send(seat, "held")}
+          >
+            {seat}
+          </button>
+        ))}
       </div>
       <ul>
-        {Object.entries(labels).map(([look, label]) => (
+        {Object.entries(Display.labels).map(([look, label]) => (
           <li key={look}>
             <span className={look} />
             {label}
@@ -120,28 +124,38 @@ export const Page = () => {
         ))}
       </ul>
       <div id="order">
-        <span role="status">{message}</span>
-        <button id="buy" className="mine" disabled={myHolds.length === 0} onClick={() => void onBuy()}>
+        {!isConnected && (
+          <p id="outage" role="alert">
+            <b>The shop is not answering.</b> This page may be out of date. A click waits for up to two
+            minutes.
+          </p>
+        )}
+        {currentFailures.map((failure) => (
+          <p key={failure.seat} role="alert">
+            {Display.describeFailure(failure, lookOf(failure.seat), isConnected)}
+          </p>
+        ))}
+        <span role="status">{Display.summarize(takenSeats)}</span>
+        <button id="buy" className="mine" disabled={myHolds.length === 0} onClick={onBuy}>
           {myHolds.length > 1 ? `Buy ${myHolds.length} seats` : "Buy"}
         </button>
       </div>
-      <div id="orders">
-        {orders.map(({ orderId, seat, status }) =>
-          status === "failed" ? (
-            <p key={orderId} role="alert">
-              The payment of order {orderId} has failed, so {seat} was released.
-            </p>
-          ) : (
-            <p key={orderId} className="ticket">
-              Order {orderId}: seat {seat}, {status}
-            </p>
-          )
-        )}
-      </div>
-      <footer>
-        <p role="status">{isConnected ? "Live" : "Connecting…"}</p>
-        <button onClick={() => void onLogOut()}>Log out</button>
-      </footer>
     </>
   )
 }
+
+const Orders = ({ orders }: { orders: ReadonlyArray<typeof Order.Type> }) => (
+  <div id="orders">
+    {orders.map(({ orderId, seat, status }) =>
+      status === "failed" ? (
+        <p key={orderId} role="alert">
+          The payment of order {orderId} has failed, so {seat} was released.
+        </p>
+      ) : (
+        <p key={orderId} className="ticket">
+          Order {orderId}: seat {seat}, {status === "paid" ? "paid" : "not paid yet"}
+        </p>
+      )
+    )}
+  </div>
+)
