@@ -38,10 +38,7 @@ const postgresCases: ReadonlyArray<Case> = [
   { live: "reconnect" }
 ]
 
-/** The recorded runs have only the cases with the usual values and one setting of `exactlyOnce`. */
-const compareCases: ReadonlyArray<Case> = Object.values(Budget.cases).filter(
-  (measured) => !("valueBytes" in measured || "exactlyOnce" in measured)
-)
+const compareCases: ReadonlyArray<Case> = [...Object.values(Budget.cases), ...Budget.featureCases]
 
 const overloadCases = Object.keys(overloadApis).flatMap((door) =>
   capacityMultiples.map((load) => ({ door, load }))
