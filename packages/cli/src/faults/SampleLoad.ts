@@ -2,6 +2,7 @@
  * The sample load of `effect-raft up`: a few writers that put counters into the key-value store, so that the
  * dashboard has something to show. A switch on the dashboard turns it on and off (see `FaultServer`).
  */
+import * as Caller from "@effect-raft/core/Caller"
 import type { Kv } from "@effect-raft/kv/Kv"
 import * as Effect from "effect/Effect"
 import * as FiberHandle from "effect/FiberHandle"
@@ -66,9 +67,9 @@ export const make = Effect.fnUntraced(function* (cluster: Cluster) {
     isOn: () => FiberHandle.getUnsafe(writers)._tag === "Some",
     /**
      * Turns the load on or off. `authorization` is the Authorization header of the page's request, with which
-     * the writers log in.
+     * the writers log in. The nodes check that login, so the route that calls this passes on no caller.
      */
     set: (isOn: boolean, authorization: string | undefined) =>
-      lock.withPermit(isOn ? start(authorization) : FiberHandle.clear(writers))
+      lock.withPermit(isOn ? Caller.asServer(start(authorization)) : FiberHandle.clear(writers))
   }
 })
