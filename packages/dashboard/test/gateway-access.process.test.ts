@@ -127,7 +127,7 @@ it.live("the gateway has the same limit on a body as the nodes of `effect-raft u
       })
     // The fake node never reports its state, so the gateway finds no node to forward to. That error shows
     // that it has accepted the body.
-    expect(yield* put(Kv.maxCommandBytes)).toContain("No node is responding")
+    expect(yield* put(Kv.maxCommandBytes)).toContain("No member of the cluster is responding")
     expect(yield* put(Kv.maxCommandBytes + 1)).toContain("BodyTooLarge")
   })
 )

@@ -114,6 +114,7 @@ export const start = Effect.fnUntraced(function* (options: GatewayOptions) {
 
   const authorized = GatewayAccess.make({
     runningNodes: () => nodes().filter(({ id }) => stateOf(id) === undefined),
+    nonMembers: Effect.scoped(Effect.map(RcRef.get(hub), listNonMembers)),
     isAnyStarting: () => nodes().some(({ id }) => stateOf(id) === "starting")
   })
   const { files, page } = yield* Site.make()
@@ -167,9 +168,9 @@ const injectFault = (fault: Fault, cause: CauseFault, notes: Notes.Notes, gatewa
 }
 
 /**
- * The handler of all other requests, which forwards them to the leader, or to any node that is up if there is
- * no leader. That node may have stopped a moment ago, so if it is unreachable, a read is tried at the other
- * nodes. A write is sent only once, because it may have taken effect without an answer.
+ * The handler of all other requests, which forwards them to the leader, or to any member that is up if there
+ * is no leader. That node may have stopped a moment ago, so if it is unreachable, a read is tried at the
+ * other nodes. A write is sent only once, because it may have taken effect without an answer.
  */
 const forwardToNode = (options: {
   readonly nodes: GatewayOptions["nodes"]
@@ -186,7 +187,7 @@ const forwardToNode = (options: {
       const ranked = rankNodes(hub).flatMap((id) => options.nodes().find((node) => node.id === id) ?? [])
       const targets = isRead ? ranked : ranked.slice(0, 1)
       const body = yield* readBody(request)
-      let answer = Remote.unreachable("No node is responding. Start one", "none")
+      let answer = Remote.unreachable("No member of the cluster is responding. Start one", "none")
       for (const { id, url } of targets) {
         const giveUp = Effect.raceFirst(options.stopping, awaitNotUp(hub, id))
         answer = yield* Remote.passOn(request, url, request.url, body, giveUp)
@@ -240,12 +241,21 @@ const readBody = (request: HttpServerRequest.HttpServerRequest) =>
 
 const listNodesUp = (hub: Hub.Hub) => hub.picture().frame.nodes.filter(({ state }) => state === "up")
 
+/** The ids of the nodes that are up, but have been removed from the cluster, or have not joined it yet. */
+const listNonMembers = (hub: Hub.Hub): ReadonlyArray<string> => {
+  const { members } = hub.picture().hello
+  return listNodesUp(hub)
+    .map(({ id }) => id)
+    .filter((id) => members.some((member) => member.id === id && member.membership === "none"))
+}
+
 /**
- * The ids of the nodes that are up, in the order in which to try them: leaders first, by descending term. A
+ * The ids of the members that are up, in the order in which to try them: leaders first, by descending term. A
  * leader of an older term may be cut off from the others, and could then not serve the request.
  */
 const rankNodes = (hub: Hub.Hub): ReadonlyArray<string> => {
-  const up = listNodesUp(hub)
+  const nonMembers = listNonMembers(hub)
+  const up = listNodesUp(hub).filter(({ id }) => !nonMembers.includes(id))
   const leaders = up.filter(({ role }) => role === "Leader").toSorted((a, b) => b.term - a.term)
   return Array.from(new Set([...leaders, ...up].map(({ id }) => id)))
 }

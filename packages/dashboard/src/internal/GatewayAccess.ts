@@ -25,7 +25,9 @@ import type { Handler } from "./Routes.ts"
 
 export interface Options {
   /** The nodes whose processes have started, and are neither paused nor down. */
-  readonly runningNodes: () => ReadonlyArray<{ readonly url: string }>
+  readonly runningNodes: () => ReadonlyArray<{ readonly id: string; readonly url: string }>
+  /** The ids of the running nodes that do not belong to the cluster. */
+  readonly nonMembers: Effect.Effect<ReadonlyArray<string>>
   readonly isAnyStarting: () => boolean
 }
 
@@ -44,7 +46,7 @@ const askNextNodeMillis = 500
  * Returns a function that wraps a handler in the access check. The wrapped handler answers 401 or 403 if a
  * node rejects the client, and 503 if no node answers and the client is not trusted.
  */
-export const make = ({ isAnyStarting, runningNodes }: Options) => {
+export const make = ({ isAnyStarting, nonMembers, runningNodes }: Options) => {
   /** One element for each open event stream, even if several belong to the same client. */
   const openStreams = new Set<Client>()
   /**
@@ -60,10 +62,19 @@ export const make = ({ isAnyStarting, runningNodes }: Options) => {
     return stoppedBy !== undefined && stoppedBy.authorization === authorization && runningNodes().length === 0
   }
 
+  /**
+   * The nodes to ask. A removed node still has the users and passwords of the time of its removal, so it is
+   * asked only if no member runs.
+   */
+  const nodesToAsk = Effect.map(nonMembers, (ids) => {
+    const members = runningNodes().filter(({ id }) => !ids.includes(id))
+    return members.length > 0 ? members : runningNodes()
+  })
+
   /** Returns the HTTP status of the first node that gives a verdict, or `None` if no node does so in time. */
-  const askNodes = (authorization: string | undefined) => {
+  const askNodes = (nodes: ReadonlyArray<{ readonly url: string }>, authorization: string | undefined) => {
     const headers = authorization === undefined ? {} : { authorization }
-    const requests = runningNodes().map(({ url }, index) =>
+    const requests = nodes.map(({ url }, index) =>
       HttpClient.head(url, { headers }).pipe(
         Effect.map(({ status }) => status),
         Effect.filterOrFail(isVerdict),
@@ -87,7 +98,7 @@ export const make = ({ isAnyStarting, runningNodes }: Options) => {
    */
   const checkClient = (authorization: string | undefined) =>
     Effect.map(
-      Effect.suspend(() => askNodes(authorization)),
+      Effect.flatMap(nodesToAsk, (nodes) => askNodes(nodes, authorization)),
       Option.match({
         onNone: () => (isTrusted(authorization) ? undefined : noNodeAnswers),
         onSome: (status) => {
