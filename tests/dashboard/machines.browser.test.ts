@@ -165,6 +165,10 @@ it("a follower's page shows the queries that it has run, and the plan of its mos
   await mostExpensive.locator("summary").click()
   await mostExpensive.getByText("SCAN accounts").waitFor()
 
+  // The longest heading fits into its column.
+  const heading = page.getByRole("columnheader", { name: "in child process" })
+  expect(await heading.evaluate((cell) => cell.scrollWidth - cell.clientWidth)).toBe(0)
+
   await checkAccessibility(page)
   await resize(page, phone)
   await checkAccessibility(page)
@@ -270,13 +274,14 @@ it("an operator can read why a job has failed, retry it, cancel another, and pau
   await click("Retry")
   await row("ann").waitFor({ state: "detached" })
 
-  // Cancel bob's job, on a phone.
+  // Cancel bob's job, on a phone. A double click must not try to cancel it twice.
   await resize(page, phone)
   await row("bob").click()
   await click("Cancel item…")
   await checkAccessibility(page)
-  await click("Cancel it")
+  await page.getByRole("button", { name: "Cancel it", exact: true }).dblclick()
   await dialog.getByText("No items match.").waitFor()
+  expect(await dialog.getByRole("status").textContent()).toBe("Deliver was cancelled.")
 
   // While Deliver is paused, a new job waits. It runs when the operator resumes that name.
   await dialog.getByLabel("State").selectOption("Pending")

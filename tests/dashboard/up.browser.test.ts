@@ -91,7 +91,7 @@ describe("on the dashboard of effect-raft up, a user can kill the leader, write 
     await waitUntilHealthy(page)
 
     // Create a key.
-    await tabTo(page, "Find a key, or name a new one")
+    await tabTo(page, "Find keys by prefix, or name a new one")
     await page.keyboard.type("farewell")
     await page.keyboard.press("Enter")
     await tabTo(page, "Value of farewell")

@@ -8,8 +8,9 @@
  * the server of a local cluster can do. It is _broken_ if it is cut, or if two running voters have lost their
  * connection.
  */
-import type { Frame, Hello, NodeFrame } from "@effect-raft/dashboard/internal/Contract"
+import type { Frame, Hello, Link, NodeFrame } from "@effect-raft/dashboard/internal/Contract"
 import { useMemo } from "preact/hooks"
+import { useAction } from "./ActionButton.tsx"
 import * as Actions from "./actions.ts"
 import { frameBefore, isCut } from "./frames.ts"
 import {
@@ -22,7 +23,7 @@ import {
   Ring
 } from "./picture/Ring.tsx"
 import { colourOf, tick } from "./picture/shapes.tsx"
-import { findBrokenLinks } from "./quorums.ts"
+import { findBrokenLinks, idsOf } from "./quorums.ts"
 import * as state from "./state.ts"
 
 // Sizes, in the units of the SVG.
@@ -45,10 +46,11 @@ const absenceLabels = {
   down: "down"
 }
 
-const lookOf = ({ id, role, state, term }: NodeFrame): NodeLook => ({
+/** A running node that is not a member, such as a removed one, is drawn as absent, and not as a follower. */
+const lookOf = ({ id, role, state, term }: NodeFrame, isMember: boolean): NodeLook => ({
   nodeId: id,
-  isUp: state === "up" && role !== "Shutdown",
-  absence: absenceLabels[state],
+  isUp: state === "up" && role !== "Shutdown" && isMember,
+  absence: state === "up" && !isMember ? "outside" : absenceLabels[state],
   role: role === "Shutdown" ? "Follower" : role,
   term,
   // Frames don't say which votes a candidate has received.
@@ -62,12 +64,22 @@ export const Cluster = ({ frame, hello }: { readonly frame: Frame; readonly hell
   const earlier = frameBefore(state.frames.value, frame, lookBackMillis)
   const broken = [...cut, ...findBrokenLinks(hello.members, frame, earlier)]
   const canCutLinks = hello.hasFaults && !hello.hasFixedLinks
-  const up = nodes.filter(({ state }) => state === "up").map(({ id }) => id)
+  const memberIds = idsOf(hello.members.filter(({ membership }) => membership !== "none"))
+  const looks = nodes.map((node) => lookOf(node, memberIds.includes(node.id)))
+  const up = looks.filter(({ isUp }) => isUp).map(({ nodeId }) => nodeId)
   return (
     <figure class="ring">
-      <Ring nodes={nodes.map(lookOf)} isCut={(one, other) => isCut(broken, one, other)} geometry={geometry}>
-        {canCutLinks && <ClickableLinks up={up} cut={cut} geometry={geometry} />}
-        <Traffic frame={frame} geometry={geometry} />
+      <Ring nodes={looks} isCut={(one, other) => isCut(broken, one, other)} geometry={geometry}>
+        {canCutLinks &&
+          pairsOf(up).map(([one, other]) => (
+            <ClickableLink
+              key={`${one} ${other}`}
+              ends={[one, other]}
+              wasCut={isCut(cut, one, other)}
+              geometry={geometry}
+            />
+          ))}
+        <Traffic frame={frame} up={up} geometry={geometry} />
       </Ring>
       {frame.links.length > 0 && (
         <figcaption class="soft">
@@ -80,34 +92,24 @@ export const Cluster = ({ frame, hello }: { readonly frame: Frame; readonly hell
 }
 
 /**
- * Lays a wide, transparent line over each link between running nodes. A click on it cuts the link, or heals
- * it if it is cut. Keyboard users find the same actions in `NodeDialog`.
+ * A wide, transparent line over a link. A click on it cuts the link, or heals it if it is cut. Keyboard users
+ * find the same actions in `NodeDialog`.
  */
-const ClickableLinks = (props: {
-  readonly up: ReadonlyArray<string>
-  readonly cut: Frame["cut"]
+const ClickableLink = (props: {
+  readonly ends: Link
+  readonly wasCut: boolean
   readonly geometry: Geometry
 }) => {
-  const { cut, geometry, up } = props
+  const { ends, geometry, wasCut } = props
+  const [one, other] = ends
+  const { onClick } = useAction(() => Actions.toggleLink(one, other, wasCut))
+  const sideways = 0
+  const [x1, y1] = onTheWay(geometry, one, other, 0, clickableGap, sideways)
+  const [x2, y2] = onTheWay(geometry, one, other, 1, clickableGap, sideways)
   return (
-    <>
-      {pairsOf(up).map(([one, other]) => {
-        const sideways = 0
-        const [x1, y1] = onTheWay(geometry, one, other, 0, clickableGap, sideways)
-        const [x2, y2] = onTheWay(geometry, one, other, 1, clickableGap, sideways)
-        const wasCut = isCut(cut, one, other)
-        return (
-          <line
-            key={`${one} ${other}`}
-            class={wasCut ? "press heal" : "press"}
-            {...{ x1, y1, x2, y2 }}
-            onClick={() => void Actions.toggleLink(one, other, wasCut)}
-          >
-            <title>{`${wasCut ? "Heal" : "Cut"} the link between ${one} and ${other}`}</title>
-          </line>
-        )
-      })}
-    </>
+    <line class={wasCut ? "press heal" : "press"} {...{ x1, y1, x2, y2, onClick }}>
+      <title>{`${wasCut ? "Heal" : "Cut"} the link between ${one} and ${other}`}</title>
+    </line>
   )
 }
 
@@ -116,13 +118,17 @@ const ClickableLinks = (props: {
  * a tenth of a millisecond, which is too fast to show, so a dot stands for many messages. Dots have the
  * colour of the sender's term.
  */
-const Traffic = ({ frame, geometry }: { readonly frame: Frame; readonly geometry: Geometry }) => {
+const Traffic = (props: {
+  readonly frame: Frame
+  readonly up: ReadonlyArray<string>
+  readonly geometry: Geometry
+}) => {
+  const { frame, geometry, up } = props
   const earlier = frameBefore(state.frames.value, frame, lookBackMillis)
-  const up = new Set(frame.nodes.filter((node) => node.state === "up").map(({ id }) => id))
   return (
     <>
       {frame.links.map(({ link: [sender, receiver], passed }) => {
-        if (!up.has(sender) || !up.has(receiver)) return null
+        if (!up.includes(sender) || !up.includes(receiver)) return null
         // `passed` has running totals, so the recent messages are the difference between two frames.
         const passedEarlier =
           earlier?.links.find(({ link }) => link[0] === sender && link[1] === receiver)?.passed ?? {}

@@ -6,10 +6,11 @@
  * A value's _revision_ is the log index of the entry that wrote it. That lets the page look up the value's
  * age and term in the _frames_, the recent states of the cluster that the server has sent (see `frames.ts`).
  */
+import { ActionButton } from "./ActionButton.tsx"
 import { leaderOf, committedMillis } from "./frames.ts"
 import { beginningOf, labelOf, textOf, type Value, valueOf } from "./kvValues.ts"
 import { colourOf } from "./picture/shapes.tsx"
-import { inShortTime } from "./format.ts"
+import { asSentence, inShortTime } from "./format.ts"
 import { termOf } from "./squares.ts"
 import * as state from "./state.ts"
 import * as store from "./store.ts"
@@ -50,9 +51,10 @@ const KeyList = ({ blocker }: Permissions) => {
   const { value: search } = store.search
   const entries = list?.entries ?? []
   const isReadOnly = blocker !== undefined
-  const offersNewKey =
-    !isReadOnly && search !== "" && list !== undefined && !entries.some(({ key }) => key === search)
-  const searchLabel = isReadOnly ? "Find a key" : "Find a key, or name a new one"
+  // Only a current list proves that a key does not exist.
+  const isCurrent = list !== undefined && store.listProblem.value === ""
+  const offersNewKey = !isReadOnly && search !== "" && isCurrent && !entries.some(({ key }) => key === search)
+  const searchLabel = isReadOnly ? "Find keys by prefix" : "Find keys by prefix, or name a new one"
   return (
     <div>
       <h2>Keys</h2>
@@ -76,6 +78,7 @@ const KeyList = ({ blocker }: Permissions) => {
           }}
         />
       </form>
+      <ListStatus />
       <ol class="keys">
         {offersNewKey && (
           <li>
@@ -91,11 +94,23 @@ const KeyList = ({ blocker }: Permissions) => {
       {list !== undefined && list.count > entries.length && (
         <p class="soft">{`${entries.length} of ${list.count.toLocaleString("en")}`}</p>
       )}
-      {list?.count === 0 && search === "" && (
-        <p class="soft">{`There are no keys yet.${isReadOnly ? "" : " Name the first one above."}`}</p>
-      )}
+      {isCurrent && list.count === 0 && <p class="soft">{describeEmptyList(search, isReadOnly)}</p>}
     </div>
   )
+}
+
+const describeEmptyList = (search: string, isReadOnly: boolean): string => {
+  if (search !== "") return "No key begins with this text."
+  return isReadOnly ? "There are no keys yet." : "There are no keys yet. Name the first one above."
+}
+
+/** Says why the list is missing, or why it may be out of date. */
+const ListStatus = () => {
+  const hasList = store.list.value !== undefined
+  const { value: problem } = store.listProblem
+  if (problem === "") return hasList ? null : <p class="soft">Searching…</p>
+  const consequence = hasList ? "This list may be out of date" : "The keys cannot be read"
+  return <p class="failure" role="alert">{`${consequence}: ${asSentence(problem)}`}</p>
 }
 
 const KeyRow = ({
@@ -141,6 +156,7 @@ const Editor = ({ name, blocker }: Permissions & { readonly name: string }) => {
   const value = store.draft.value ?? (current === undefined ? { value: "" } : valueOf(current))
   const valueProblem = whyNotEditable(value)
   const hint = blocker ?? valueProblem ?? (store.draft.value === undefined ? undefined : "Not saved yet.")
+  const { value: status } = store.status
   return (
     <>
       <h2 class="name">{labelOf(name)}</h2>
@@ -157,8 +173,8 @@ const Editor = ({ name, blocker }: Permissions & { readonly name: string }) => {
             onInput={({ currentTarget }) => store.editText(currentTarget.value)}
           />
           {blocker === undefined && <SaveControls />}
-          <p class="soft" role="status">
-            {store.statusText.value || hint}
+          <p class={status?._tag === "Failure" ? "failure" : "soft"} role="status">
+            {status?.text ?? hint}
           </p>
         </div>
         <Versions />
@@ -184,12 +200,12 @@ const SaveControls = () => {
         />
         Only if it has not changed since it was read
       </label>
-      <button disabled={!isReady || current === undefined} onClick={() => void store.remove()}>
+      <ActionButton isDisabled={!isReady || current === undefined} action={store.remove}>
         Delete
-      </button>
-      <button class="main" disabled={!isReady || !hasSomethingToSave} onClick={() => void store.save()}>
+      </ActionButton>
+      <ActionButton class="main" isDisabled={!isReady || !hasSomethingToSave} action={store.save}>
         Save
-      </button>
+      </ActionButton>
     </div>
   )
 }

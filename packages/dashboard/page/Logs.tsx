@@ -10,6 +10,7 @@
  * report.
  */
 import type { Frame, Hello, Member, NodeFrame } from "@effect-raft/dashboard/internal/Contract"
+import { ActionButton } from "./ActionButton.tsx"
 import * as Actions from "./actions.ts"
 import { commitOf, isUp } from "./frames.ts"
 import * as NodeDialog from "./NodeDialog.tsx"
@@ -68,9 +69,11 @@ interface NodeRowProps {
 const NodeRow = ({ behind, extent, hello, member, node }: NodeRowProps) => {
   const { id, role, term } = node
   const healthProblem = describeHealth(node)
-  const isHealthy = isUp(node) && healthProblem === undefined
+  const takesPart = isUp(node) && member?.membership !== "none"
+  // A node without a leader gets no new entries, so it must not be called up to date, whatever its log holds.
+  const isHealthy = takesPart && node.leader !== null && healthProblem === undefined
   return (
-    <li class={`${colourOf(term)} ${isUp(node) ? role : "gone"}`}>
+    <li class={`${colourOf(term)} ${takesPart ? role : "gone"}`}>
       <span class="lamp" aria-hidden="true" />
       <span class="owner">
         <b>{id}</b>{" "}
@@ -181,15 +184,15 @@ const Log = ({ extent, node }: { readonly node: NodeFrame; readonly extent: Exte
  */
 const FaultButtons = ({ node: { id, state } }: { readonly node: NodeFrame }) => {
   const button = (key: string, _tag: "Kill" | "Start" | "Pause" | "Continue") => (
-    <button
+    <ActionButton
       key={key}
-      disabled={state === "starting"}
+      isDisabled={state === "starting"}
       class={_tag === "Kill" || _tag === "Pause" ? "harm" : ""}
       aria-label={`${_tag} ${id}`}
-      onClick={() => void Actions.cause({ _tag, node: id })}
+      action={() => Actions.cause({ _tag, node: id })}
     >
       {_tag}
-    </button>
+    </ActionButton>
   )
   return (
     <>

@@ -14,6 +14,7 @@
 import type { Frame, Hello, Member } from "@effect-raft/dashboard/internal/Contract"
 import { batch, signal } from "@preact/signals"
 import { useEffect, useRef } from "preact/hooks"
+import { ActionButton } from "./ActionButton.tsx"
 import * as Actions from "./actions.ts"
 import { isCut, leaderOf } from "./frames.ts"
 import type { Answer } from "./request.ts"
@@ -108,13 +109,9 @@ const Confirmation = ({ change }: { readonly change: Change }) => {
         <button ref={focusOnMount} onClick={close}>
           {isWaiting ? "Close" : "Cancel"}
         </button>
-        <button
-          class={change.isHarmful ? "main harm" : "main"}
-          disabled={isWaiting}
-          onClick={() => void requestChange(change)}
-        >
+        <ActionButton class={change.isHarmful ? "main harm" : "main"} action={() => requestChange(change)}>
           {change.label}
-        </button>
+        </ActionButton>
       </div>
     </>
   )
@@ -158,13 +155,13 @@ const Menu = (props: {
           {others.map((other) => {
             const wasCut = isCut(frame.cut, id, other)
             return (
-              <button
+              <ActionButton
                 key={other}
                 class={wasCut ? "" : "harm"}
-                onClick={() => void Actions.toggleLink(id, other, wasCut)}
+                action={() => Actions.toggleLink(id, other, wasCut)}
               >
                 {`${wasCut ? "Heal" : "Cut"} ${id} – ${other}`}
-              </button>
+              </ActionButton>
             )
           })}
         </fieldset>

@@ -12,6 +12,7 @@
  * the latter can offer _faults_, such as killing a node or cutting a link.
  */
 import type { Frame, Hello } from "@effect-raft/dashboard/internal/Contract"
+import { ActionButton } from "./ActionButton.tsx"
 import { Cluster } from "./Cluster.tsx"
 import { Archive, Migration, Releases } from "./Deployment.tsx"
 import * as Actions from "./actions.ts"
@@ -146,33 +147,30 @@ const ClusterFaults = ({ frame, hello }: { readonly frame: Frame; readonly hello
         {Actions.problem.value ||
           `This cluster is yours to break.${hello.hasFixedLinks ? "" : " Press a line between two nodes to cut their link."}`}
       </p>
-      <button
+      <ActionButton
         class="harm"
-        disabled={leader === undefined}
-        onClick={() => leader !== undefined && void Actions.cause({ _tag: "Kill", node: leader.id })}
+        isDisabled={leader === undefined}
+        action={() => Actions.cause({ _tag: "Kill", node: leader!.id })}
       >
         Kill the leader
-      </button>
+      </ActionButton>
       {!hello.hasFixedLinks && (
         <>
-          <button
+          <ActionButton
             class="harm"
-            disabled={!Actions.canSplit(frame, hello.members)}
-            onClick={() => void Actions.split(frame, hello.members)}
+            isDisabled={!Actions.canSplit(frame, hello.members)}
+            action={() => Actions.split(frame, hello.members)}
           >
             Split the network
-          </button>
-          <button disabled={!hasCutLinks} onClick={() => void Actions.cause({ _tag: "Heal" })}>
+          </ActionButton>
+          <ActionButton isDisabled={!hasCutLinks} action={() => Actions.cause({ _tag: "Heal" })}>
             Heal
-          </button>
+          </ActionButton>
         </>
       )}
-      <button
-        disabled={leader === undefined || Actions.isAddingNode.value}
-        onClick={() => void Actions.addNode()}
-      >
+      <ActionButton isDisabled={leader === undefined || Actions.isAddingNode.value} action={Actions.addNode}>
         {Actions.isAddingNode.value ? "Adding a node" : "Add a node"}
-      </button>
+      </ActionButton>
     </div>
   )
 }

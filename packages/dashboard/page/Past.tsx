@@ -12,6 +12,7 @@
  */
 import type { Frame, Note } from "@effect-raft/dashboard/internal/Contract"
 import { signal } from "@preact/signals"
+import { ActionButton } from "./ActionButton.tsx"
 import * as Actions from "./actions.ts"
 import { latencyQuantileMillis, reignsOf, windowMillis, writesPerSecond } from "./frames.ts"
 import { colourOf } from "./picture/shapes.tsx"
@@ -84,15 +85,15 @@ export const Past = ({ frame }: { readonly frame: Frame }) => {
  * see.
  */
 const SampleLoad = ({ isOn }: { readonly isOn: boolean }) => (
-  <button
+  <ActionButton
     class="switch"
     role="switch"
     aria-checked={isOn}
     title="Writes about 50 times per second to the keys below sample/"
-    onClick={() => void Actions.cause({ _tag: "SampleLoad", isOn: !isOn })}
+    action={() => Actions.cause({ _tag: "SampleLoad", isOn: !isOn })}
   >
     Sample load
-  </button>
+  </ActionButton>
 )
 
 /** Names one line of the latency plot, and shows its value under the mouse if there is one. */

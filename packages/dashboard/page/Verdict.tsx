@@ -27,10 +27,18 @@ export const Verdict = () => {
   // The headline reports some problems only if they existed a second ago too, because nodes need a moment to
   // connect, or to follow a new leader.
   const earlier = frameBefore(state.frames.value, frame, 1_000)
+  const sentences = headline(hello, frame, earlier).split(/(?<=\.) /)
   return (
     <div class="verdict">
       <div>
-        <h1 aria-live="polite">{headline(hello, frame, earlier)}</h1>
+        <h1 aria-live="polite">
+          {sentences.flatMap((sentence) => [
+            <span key={sentence} class="sentence">
+              {sentence}
+            </span>,
+            " "
+          ])}
+        </h1>
         <p class="soft">{describeLatest(state.notes.value, frame)}</p>
       </div>
       <dl>

@@ -108,12 +108,15 @@ export interface Reign {
 export const reignsOf = (notes: ReadonlyArray<Note>, frames: ReadonlyArray<Frame>): ReadonlyArray<Reign> => {
   const nowMillis = frames.at(-1)!.atMillis
   const framesWithLeader = frames.filter((frame) => knownLeaderOf(frame) !== undefined)
-  const lastLedMillis = framesWithLeader.at(-1)?.atMillis ?? 0
+  const lastLedMillis = (beforeTerm = Infinity) =>
+    framesWithLeader.findLast((frame) => knownLeaderOf(frame)!.term < beforeTerm)?.atMillis ?? 0
   const elections = notes.filter((note) => note._tag === "Elected")
   const reigns = elections.map(({ atMillis, node, term }, index): Reign => {
-    // No note records the end of a reign, but the next election says how long there was no leader before it.
+    // No note records the end of a reign, but the next election may say how long there was no leader before
+    // it. Otherwise the reign is known to have lasted only until the last frame that shows it.
     const next = elections[index + 1]
-    const toMillis = next === undefined ? lastLedMillis : next.atMillis - next.withoutLeaderMillis
+    const isEndNoted = next !== undefined && next.isGapUnknown !== true
+    const toMillis = isEndNoted ? next.atMillis - next.withoutLeaderMillis : lastLedMillis(next?.term)
     return { node, term, fromMillis: atMillis, toMillis }
   })
   // If the server began to watch after the last election, it may have no note of it. The frames still show
@@ -121,7 +124,7 @@ export const reignsOf = (notes: ReadonlyArray<Note>, frames: ReadonlyArray<Frame
   const firstLed = framesWithLeader[0]
   if (reigns.length === 0 && firstLed !== undefined) {
     const { id, term } = knownLeaderOf(firstLed)!
-    reigns.push({ node: id, term, fromMillis: firstLed.atMillis, toMillis: lastLedMillis })
+    reigns.push({ node: id, term, fromMillis: firstLed.atMillis, toMillis: lastLedMillis() })
   }
   // Drop the reigns that are empty, or that ended before the window.
   return reigns.filter(

@@ -11,36 +11,47 @@ import type { Fault, Frame, Link, Note } from "@effect-raft/dashboard/internal/C
 import { ago, inTime, listed } from "./format.ts"
 import { isUp } from "./frames.ts"
 
+type Election = Extract<Note, { readonly _tag: "Elected" }>
+
 /**
- * The line under the headline, which says what has happened last. If that is an election with a likely cause,
- * the line names the cause instead: "n4 went down 12 seconds ago. There was no leader for 41 ms." `notes` are
- * ordered by time.
+ * The line under the headline, which says what has happened last. If that is an election after the leader's
+ * failure, the line names the failure instead: "n4 went down 12 seconds ago. There was no leader for 41 ms."
+ * `notes` are ordered by time.
  */
 export const describeLatest = (notes: ReadonlyArray<Note>, frame: Frame): string => {
   const relevant = notes.filter((note) => note._tag !== "Snapshot" && !isResultOfFault(note, notes))
   const latest = relevant.at(-1)
   if (latest === undefined) return `${frame.nodes.filter(isUp).length} of ${frame.nodes.length} nodes answer.`
 
-  const subject = latest._tag === "Elected" ? (findCause(latest, relevant) ?? latest) : latest
-  const sentence = `${describeNote(subject)} ${ago(frame.atMillis - subject.atMillis)}.`
-  const election = relevant.findLast((note) => note._tag === "Elected")
-  // An election before the subject has nothing to do with it. A leadership transfer has no leaderless time.
-  if (election === undefined || election.atMillis < subject.atMillis || election.withoutLeaderMillis === 0)
-    return sentence
-  return `${sentence} There was no leader for ${inTime(election.withoutLeaderMillis)}.`
+  const describe = (note: Note) => `${describeNote(note)} ${ago(frame.atMillis - note.atMillis)}.`
+  if (latest._tag !== "Elected" || latest.isGapUnknown === true) return describe(latest)
+  const sentence = describe(findLeaderFailure(latest, relevant) ?? latest)
+  if (latest.withoutLeaderMillis === 0) return sentence
+  return `${sentence} There was no leader for ${inTime(latest.withoutLeaderMillis)}.`
 }
 
-/** Notes don't say what caused them. One is taken for the cause of another only if they are this close. */
-const causeWindowMillis = 30_000
+/** The time without a leader is an estimate, so the leader may have failed this much before it begins. */
+const gapToleranceMillis = 1_000
 
-/** The last fault or failure of a node shortly before an election. */
-const findCause = (election: Note, notes: ReadonlyArray<Note>): Note | undefined =>
-  notes.findLast(
-    (note) =>
-      (note._tag === "Fault" || note._tag === "Down") &&
-      note.atMillis <= election.atMillis &&
-      note.atMillis > election.atMillis - causeWindowMillis
-  )
+/**
+ * The note which says that the previous leader went down, or was killed or paused, in the time without a
+ * leader before `election`. Notes don't record their causes, so no other note is taken for one.
+ */
+const findLeaderFailure = (election: Election, notes: ReadonlyArray<Note>): Note | undefined => {
+  const previous = notes.findLast((note): note is Election => note._tag === "Elected" && note !== election)
+  if (previous === undefined) return undefined
+  const sinceMillis = election.atMillis - election.withoutLeaderMillis - gapToleranceMillis
+  return notes.find((note) => note.atMillis >= sinceMillis && failedNodeOf(note) === previous.node)
+}
+
+const failedNodeOf = (note: Note): string | undefined => {
+  if (note._tag === "Down") return note.node
+  if (note._tag !== "Fault") return undefined
+  return note.fault._tag === "Kill" || note.fault._tag === "Pause" ? note.fault.node : undefined
+}
+
+/** A fault is taken for the cause of a node's going down or coming up only if the two are this close. */
+const causeWindowMillis = 30_000
 
 /**
  * Whether a note only says that a node went down or came up around the time of a fault on that node. The

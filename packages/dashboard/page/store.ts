@@ -7,8 +7,8 @@
  * - A _draft_ is a value that the user has entered but not saved.
  *
  * The page polls: when a frame (the server's periodic report on the nodes) shows a new commit index, it reads
- * the list and the open key again. If a read fails, what was read before stays on the page, and a later poll
- * tries again. If a save fails, the draft is kept, and {@link statusText} says why.
+ * the list and the open key again. If the list cannot be read, {@link listProblem} says why, and a later poll
+ * tries again. If a save fails, the draft is kept, and {@link status} says why.
  *
  * The user can open another key during any request. So code that follows an `await` must check that its key
  * is still open before it changes the editor's signals.
@@ -16,6 +16,7 @@
 import type { JsonEntry } from "@effect-raft/kv/KvHttp"
 import { batch, computed, effect, signal } from "@preact/signals"
 import { commitOf, knownLeaderOf } from "./frames.ts"
+import * as KeyStatus from "./keyStatus.ts"
 import {
   type Change,
   type ExpectedRevision,
@@ -26,9 +27,8 @@ import {
   readList,
   sendChange
 } from "./kvRequests.ts"
-import { beginningOf, isSameValue, type Value, valueOf } from "./kvValues.ts"
+import { applyEdit, isSameValue, type Value, valueOf } from "./kvValues.ts"
 import * as Request from "./request.ts"
-import { asSentence } from "./format.ts"
 import * as state from "./state.ts"
 
 /** A key after one write or deletion. */
@@ -52,11 +52,23 @@ interface Draft {
 
 /** The text in the search field. The list shows the keys that have it as their prefix. */
 export const search = signal("")
-/**
- * The last list that was read successfully, with truncated values. It is dropped if the read for a new search
- * text fails.
- */
-export const list = signal<Range | undefined>(undefined)
+/** The last list that was read successfully, with truncated values, and the prefix that it is for. */
+const lastList = signal<{ readonly prefix: string; readonly range: Range } | undefined>(undefined)
+/** The keys that were found for the search text; `undefined` until that search has succeeded. */
+export const list = computed(() =>
+  lastList.value?.prefix === search.value ? lastList.value.range : undefined
+)
+
+/** Why the last read of the list has failed; empty if it has succeeded. */
+const readProblem = signal("")
+/** Why the store cannot answer, so that the page does not even ask; empty if it should be able to. */
+const outage = computed(() => {
+  if (state.isLost.value) return "The server is not responding"
+  const { value: frame } = state.frame
+  return frame !== undefined && knownLeaderOf(frame) === undefined ? "No leader is known" : ""
+})
+/** Why {@link list} is missing or may be out of date; empty if nothing is wrong. */
+export const listProblem = computed(() => outage.value || readProblem.value)
 
 /** Whether a request for the list is in flight. There is at most one. */
 let isReadingList = false
@@ -64,16 +76,29 @@ let isReadingList = false
 let nextPollMillis = 0
 /**
  * The prefix of the last request for the list, and the cluster's commit index at that time. `commit` is
- * `undefined` after a failed read, so that the page polls again even if nothing new is committed.
+ * `undefined` after a failed request, so that the page polls again even if nothing new is committed.
  */
 let lastPoll: { readonly prefix: string; readonly commit: number | undefined } | undefined
+
+/** Has a later frame read the list and the open key, even if nothing new is committed. */
+const pollAgain = (): void => {
+  if (lastPoll !== undefined) lastPoll = { ...lastPoll, commit: undefined }
+}
 
 /** Starts to poll. The effect runs for each frame, and whenever the search text changes. */
 export const start = (): void => {
   effect(() => {
     const { value: frame } = state.frame
-    // `keys` is `null` if the cluster has no key-value store. Without a leader, the store cannot answer.
-    if (frame?.keys != null && knownLeaderOf(frame) !== undefined) void poll(search.value, commitOf(frame))
+    // `keys` is `null` if the cluster has no key-value store.
+    if (frame?.keys == null) return
+    // A read that hung as the outage began has set a long pause, which must not delay the first read after
+    // it.
+    if (outage.value !== "") lastPoll = undefined
+    else void poll(search.value, commitOf(frame))
+  })
+  // When the store answers again, the error of a change that failed in the outage is out of date.
+  listProblem.subscribe((problem) => {
+    if (problem === "" && lastStatus.value?._tag === "Failure") lastStatus.value = undefined
   })
 }
 
@@ -90,12 +115,11 @@ const poll = async (prefix: string, commit: number): Promise<void> => {
   const answer = await readList(prefix)
   isReadingList = false
   nextPollMillis = Request.nextPollMillis(startedMillis)
-  // The keys of the previous prefix must not pass for the result of the new search.
-  if ("problem" in answer && lastPoll?.prefix !== prefix) list.value = undefined
   lastPoll = { prefix, commit: "result" in answer ? commit : undefined }
+  readProblem.value = "problem" in answer ? answer.problem : ""
 
   if ("result" in answer) {
-    list.value = answer.result
+    lastList.value = { prefix, range: answer.result }
     const [first] = answer.result.entries
     // If no key is open yet, open the first one, so that a new visitor sees the editor.
     if (openKey.value === undefined && first !== undefined) open(first.key)
@@ -118,8 +142,16 @@ export const current = computed(() => versions.value[0]?.entry)
  * disabled.
  */
 export const isRead = signal(false)
-/** The status line of the editor: the outcome of the last change, or why the key cannot be read. */
-export const statusText = signal("")
+/** The outcome of the last change of the open key, or why the key cannot be read. */
+const lastStatus = signal<KeyStatus.KeyStatus | undefined>(undefined)
+/** The status line of the editor. A success is no longer shown once somebody has changed the key again. */
+export const status = computed(() => {
+  const { value: last } = lastStatus
+  const isOutdated = last?._tag === "Success" && last.revision !== revisionOf(current.value)
+  return isOutdated ? undefined : last
+})
+
+const revisionOf = (entry: JsonEntry | undefined): ExpectedRevision => entry?.revision ?? "absent"
 
 const maxVersions = 7
 /** Whether the open key's change history was read. A missing key then needs no such request on each poll. */
@@ -139,7 +171,7 @@ export const open = (name: string): void => {
     openKey.value = name
     versions.value = []
     isRead.value = false
-    statusText.value = ""
+    lastStatus.value = undefined
   })
   void refreshVersions(name)
 }
@@ -159,15 +191,16 @@ const refreshVersions = async (name: string): Promise<void> => {
   const found = await readKey(name)
   if (openKey.value !== name) return
   if ("problem" in found) {
-    // The read may have failed because the cluster has lost its leader. Have a later frame try again.
-    if (lastPoll !== undefined) lastPoll = { ...lastPoll, commit: undefined }
-    if (!isRead.value) statusText.value = `It cannot be read: ${asSentence(found.problem)}`
+    // The read may have failed because the cluster has lost its leader.
+    pollAgain()
+    if (!isRead.value) lastStatus.value = KeyStatus.unreadable(found.problem)
     return
   }
   if (!isRead.value) {
     isRead.value = true
-    statusText.value = ""
+    lastStatus.value = undefined
   }
+  if (!isChanging.value) confirmOwnChange(name, found.entry)
 
   if (found.entry !== undefined) await addVersionsBackTo(name, found.entry, knownRevision)
   else if (!isHistoryRead || didExist) await addVersionsFromHistory(name, knownRevision)
@@ -225,14 +258,10 @@ export const isConditional = signal(true)
 /** Whether a save or a deletion is in progress. */
 export const isChanging = signal(false)
 
-/**
- * Makes the text of the editor the draft. A text area turns every line ending into "\n", so if the value had
- * "\r\n", this puts them back. Otherwise a small edit would change every line of a Windows file.
- */
+/** Makes the text of the editor the draft, with the line endings that the value had before. */
 export const editText = (text: string): void => {
   const before = draft.value ?? (current.value === undefined ? undefined : valueOf(current.value))
-  const hasWindowsLineEndings = before !== undefined && "value" in before && before.value.includes("\r\n")
-  editValue({ value: hasWindowsLineEndings ? text.replaceAll("\n", "\r\n") : text })
+  editValue({ value: before !== undefined && "value" in before ? applyEdit(before.value, text) : text })
 }
 
 /**
@@ -246,9 +275,9 @@ export const editValue = (value: Value): void => {
   // A change in progress is about to replace the stored value. If the user goes back to that value
   // meanwhile, it has to remain as a draft.
   const isStored = !isChanging.value && stored !== undefined && isSameValue(value, valueOf(stored))
-  const seenRevision = drafts.value.get(name)?.seenRevision ?? stored?.revision ?? "absent"
+  const seenRevision = drafts.value.get(name)?.seenRevision ?? revisionOf(stored)
   setDraft(name, isStored ? undefined : { value, seenRevision })
-  statusText.value = ""
+  lastStatus.value = undefined
 }
 
 /** Replaces the draft of a key, or removes it if `next` is `undefined`. */
@@ -259,18 +288,23 @@ const setDraft = (name: string, next: Draft | undefined): void => {
 
 // --- Saving and deleting ---
 
+/**
+ * The changes with an unknown outcome, by key. If the key later turns out to be as one of them would have
+ * left it, that is taken for the user's own write, and not for somebody else's.
+ */
+const unconfirmed = new Map<string, ReadonlyArray<Change>>()
+
 /** Saves the draft of the open key, or an empty value if there is no draft. */
 export const save = (): Promise<void> => {
   // Keep the key attached to its lease. Otherwise it would no longer be deleted when its owner goes away.
   const lease = current.value === undefined ? deletedLease : current.value.lease
-  return changeOpenKey({ _tag: "Put", value: draft.value ?? { value: "" }, lease }, "Saved.")
+  return changeOpenKey({ _tag: "Put", value: draft.value ?? { value: "" }, lease })
 }
 
-export const remove = (): Promise<void> =>
-  changeOpenKey({ _tag: "Delete" }, "Deleted. To bring it back, choose an earlier value and save it.")
+export const remove = (): Promise<void> => changeOpenKey({ _tag: "Delete" })
 
 /** Writes or deletes the open key, and shows the outcome. */
-const changeOpenKey = async (change: Change, successText: string): Promise<void> => {
+const changeOpenKey = async (change: Change): Promise<void> => {
   const name = openKey.value
   if (name === undefined) return
   const entryBefore = current.value
@@ -278,26 +312,29 @@ const changeOpenKey = async (change: Change, successText: string): Promise<void>
   const expected = isConditional.value ? expectedRevisionOf(change, draftBefore, entryBefore) : undefined
 
   isChanging.value = true
+  lastStatus.value = undefined
   const answer = await sendChange(name, change, expected)
 
   if ("problem" in answer) {
     // After a conflict, read the key to show the user what it has become.
     const found = answer.isConflict === true ? await readKey(name) : undefined
     isChanging.value = false
-    if (found === undefined || "problem" in found) showStatusIfOpen(name, asSentence(answer.problem))
-    else onConflict(name, found.entry)
+    if (found === undefined || "problem" in found) onFailure(name, change, answer)
+    else onConflict(name, change, found.entry)
     return
   }
 
+  unconfirmed.delete(name)
   const isDeletion = change._tag === "Delete"
   if (isDeletion) await addVersionsFromHistory(name, entryBefore?.revision ?? 0)
   isChanging.value = false
   const { revision } = answer.result
-  const keptDraft = draftToKeep(draftBefore, drafts.value.get(name), isDeletion ? "absent" : revision)
+  const newRevision = isDeletion ? "absent" : revision
+  const keptDraft = draftToKeep(draftBefore, drafts.value.get(name), newRevision)
   batch(() => {
     setDraft(name, keptDraft)
     if (openKey.value !== name) return
-    statusText.value = keptDraft === undefined ? successText : ""
+    lastStatus.value = keptDraft === undefined ? KeyStatus.changed(newRevision) : undefined
     deletedLease = isDeletion ? (entryBefore?.lease ?? null) : null
     if (!isDeletion) addVersion({ revision, entry: entryAfterPut(name, change, revision) })
   })
@@ -309,7 +346,7 @@ const expectedRevisionOf = (
   unsaved: Draft | undefined,
   shown: JsonEntry | undefined
 ): ExpectedRevision => {
-  const shownRevision = shown?.revision ?? "absent"
+  const shownRevision = revisionOf(shown)
   const seenRevision = unsaved?.seenRevision ?? shownRevision
   // The draft may date from before the key was created, but a deletion cannot expect the key to be absent.
   return change._tag === "Delete" && seenRevision === "absent" ? shownRevision : seenRevision
@@ -329,24 +366,55 @@ const draftToKeep = (
   return isEditedSince ? { ...after, seenRevision: newRevision } : undefined
 }
 
-/**
- * A conditional change was refused, because someone else has changed the key to `entry` (`undefined` if they
- * have deleted it). Tells the user, and counts that entry as seen, so that a second attempt overwrites it.
- */
-const onConflict = (name: string, entry: JsonEntry | undefined): void => {
-  const unsaved = drafts.value.get(name)
-  if (unsaved !== undefined) setDraft(name, { ...unsaved, seenRevision: entry?.revision ?? "absent" })
-  if (entry !== undefined && openKey.value === name) addVersion({ revision: entry.revision, entry })
-  const change = entry === undefined ? "was deleted" : `is now “${beginningOf(valueOf(entry))}”`
-  // The value ends the message, because right-to-left characters in it could reorder any text after it.
-  showStatusIfOpen(
-    name,
-    `Someone else has changed this key, so your change was not made. Press the button again to make it anyway. The value ${change}`
-  )
+const onFailure = (name: string, change: Change, failure: Request.Failure): void => {
+  if (failure.isOutcomeUnknown === true) unconfirmed.set(name, [...(unconfirmed.get(name) ?? []), change])
+  showStatusIfOpen(name, KeyStatus.failed(change, failure))
+  pollAgain()
 }
 
-const showStatusIfOpen = (name: string, text: string): void => {
-  if (openKey.value === name) statusText.value = text
+/**
+ * A conditional change was refused, because the key has become `entry` (`undefined` if it was deleted). Tells
+ * the user, and counts that entry as seen, so that a second attempt overwrites it.
+ */
+const onConflict = (name: string, change: Change, entry: JsonEntry | undefined): void => {
+  if (entry !== undefined && openKey.value === name) addVersion({ revision: entry.revision, entry })
+  markAsSeen(name, entry)
+  const isOwnChange = confirmOwnChange(name, entry)
+  if (!isOwnChange) showStatusIfOpen(name, KeyStatus.conflictWithOthers(entry))
+  else if (!isResultOf(change, entry)) showStatusIfOpen(name, KeyStatus.conflictWithOwnChange)
+  pollAgain()
+}
+
+/**
+ * Returns whether `entry`, which was just read, is the result of an {@link unconfirmed} change. If so, the
+ * editor now shows that change as made.
+ */
+const confirmOwnChange = (name: string, entry: JsonEntry | undefined): boolean => {
+  if (unconfirmed.get(name)?.some((change) => isResultOf(change, entry)) !== true) return false
+  unconfirmed.delete(name)
+  // A draft that differs from the entry was typed after the change, and is still to be saved.
+  const unsaved = drafts.value.get(name)
+  const isDraftPending = unsaved !== undefined && !hasValue(entry, unsaved.value)
+  if (isDraftPending) markAsSeen(name, entry)
+  else setDraft(name, undefined)
+  showStatusIfOpen(name, isDraftPending ? undefined : KeyStatus.changed(revisionOf(entry)))
+  return true
+}
+
+const isResultOf = (change: Change, entry: JsonEntry | undefined): boolean =>
+  change._tag === "Put" ? hasValue(entry, change.value) : entry === undefined
+
+const hasValue = (entry: JsonEntry | undefined, value: Value): boolean =>
+  entry !== undefined && isSameValue(valueOf(entry), value)
+
+/** Makes `entry` the version that the key's draft is meant to replace. */
+const markAsSeen = (name: string, entry: JsonEntry | undefined): void => {
+  const unsaved = drafts.value.get(name)
+  if (unsaved !== undefined) setDraft(name, { ...unsaved, seenRevision: revisionOf(entry) })
+}
+
+const showStatusIfOpen = (name: string, next: KeyStatus.KeyStatus | undefined): void => {
+  if (openKey.value === name) lastStatus.value = next
 }
 
 /** Derives the open key's entry after a successful write, so that the editor need not wait for a poll. */

@@ -3,7 +3,7 @@
  * so that a page that is opened later can show them. A note's time is also its id, so it must be unique.
  *
  * `add` records a note of this node, and `merge` takes over those that the leader reports. `after(0)` returns
- * all notes. The last test uses a simulated cluster, and the others only the `TestClock`.
+ * all notes. The last tests use a simulated cluster, and the others only the `TestClock`.
  */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
@@ -122,6 +122,7 @@ describe("a node on which no page is open", () => {
       const { term } = yield* cluster.node(newLeader).status
       const [elected] = notes.newest()
       assert.deepInclude(elected, { _tag: "Elected", node: newLeader, term })
+      assert.notProperty(elected, "isGapUnknown")
       assert.isAbove(elected?._tag === "Elected" ? elected.withoutLeaderMillis : 0, 0)
 
       // The new leader removes the dead node.
@@ -131,6 +132,42 @@ describe("a node on which no page is open", () => {
       const voters = cluster.nodeIds.filter((id) => id !== oldLeader)
       const [, membersNote] = notes.newest()
       assert.deepInclude(membersNote, { _tag: "Members", voters, learners: [] })
+    })
+  )
+
+  it.effect("does not claim to know the time without a leader if it was down itself", () =>
+    Effect.gen(function* () {
+      const cluster = yield* RaftTest.make(KvMachine, { size: 3, seed: "1" })
+      yield* cluster.awaitLeader()
+      for (const id of cluster.nodeIds) yield* cluster.kill(id)
+      yield* cluster.advance("38 seconds")
+
+      // Any node may win, and only the winner notes the election, so all write to the same notes.
+      const notes = yield* Notes.make
+      for (const id of cluster.nodeIds) {
+        yield* cluster.start(id)
+        yield* Effect.forkScoped(Notes.follow(cluster.node(id), notes))
+      }
+      const leader = yield* cluster.awaitLeader()
+      yield* cluster.advance(100)
+      assert.deepInclude(notes.newest()[0], { _tag: "Elected", node: leader, isGapUnknown: true })
+    })
+  )
+
+  it.effect("does not count the time since the last heartbeat as leaderless after a transfer", () =>
+    Effect.gen(function* () {
+      const config = { electionTimeout: "10 seconds", heartbeatInterval: "1 second" } as const
+      const cluster = yield* RaftTest.make(KvMachine, { size: 3, seed: "1", config })
+      const oldLeader = yield* cluster.awaitLeader({ within: "1 minute" })
+      const successor = cluster.nodeIds.find((id) => id !== oldLeader)!
+      const notes = yield* Notes.make
+      yield* Effect.forkScoped(Notes.follow(cluster.node(successor), notes))
+
+      // The transfer happens between two heartbeats. Messages take no time in this cluster.
+      yield* cluster.advance(2_500)
+      yield* cluster.drive(cluster.node(oldLeader).transferLeadership({ to: successor }))
+      yield* cluster.advance(100)
+      assert.deepInclude(notes.newest()[0], { _tag: "Elected", node: successor, withoutLeaderMillis: 0 })
     })
   )
 })

@@ -6,6 +6,7 @@
 import type { Details } from "@effect-raft/workflows/RaftWorkflows"
 import { useSignal } from "@preact/signals"
 import { useEffect, useRef } from "preact/hooks"
+import { ActionButton } from "../ActionButton.tsx"
 import * as data from "./data.ts"
 import { capitalized } from "./texts.ts"
 
@@ -90,7 +91,6 @@ const ConfirmationDialog = (props: {
   }, [])
 
   const confirm = async (): Promise<void> => {
-    if (isWaiting.value) return
     problem.value = ""
     isWaiting.value = true
     const options = option === undefined ? {} : { [option.name]: checkbox.current?.checked }
@@ -117,10 +117,9 @@ const ConfirmationDialog = (props: {
         <button ref={cancelButton} onClick={() => dialog.current?.close()}>
           {isWaiting.value ? "Close" : "Cancel"}
         </button>
-        {/* With `disabled`, the button would lose the keyboard focus. `confirm` ignores a second press. */}
-        <button class="main" aria-disabled={isWaiting.value} onClick={() => void confirm()}>
+        <ActionButton class="main" action={confirm}>
           {capitalized(action)}
-        </button>
+        </ActionButton>
       </div>
     </dialog>
   )

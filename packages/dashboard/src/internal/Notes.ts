@@ -9,6 +9,7 @@
 import type { RaftError } from "@effect-raft/core/RaftError"
 import { Membership, Monotonic } from "@effect-raft/core/unstable"
 import type { RaftNode, RaftStatus } from "@effect-raft/core/RaftNode"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
 import type { Note } from "./Contract.ts"
@@ -104,7 +105,7 @@ const isSameElection = (one: Note, other: Note): one is Extract<Note, { _tag: "E
 /** A note without its time, as text that can be compared. */
 const contentOf = ({ atMillis: _, ...event }: Note): string => JSON.stringify(event)
 
-type Node = Pick<RaftNode["Service"], "status" | "statusChanges">
+type Node = Pick<RaftNode["Service"], "config" | "status" | "statusChanges">
 
 /**
  * Records elections and membership changes, as this node sees them. It ends, or fails, when the node does.
@@ -132,7 +133,9 @@ export const follow = (raft: Node, notes: Notes): Effect.Effect<void, RaftError>
         const canDateElection = lastTermWithLeader !== undefined || role === "Leader"
         if (term !== lastTermWithLeader && canDateElection) {
           const withoutLeaderMillis = Math.round(nowMillis - (leaderlessSinceMillis ?? nowMillis))
-          notes.add({ _tag: "Elected", node: leader, term, withoutLeaderMillis })
+          // A node that has known no leader since it started cannot tell when the last one was lost.
+          const gap = { withoutLeaderMillis, ...(lastTermWithLeader === undefined && { isGapUnknown: true }) }
+          notes.add({ _tag: "Elected", node: leader, term, ...gap })
         }
         lastTermWithLeader = term
         leaderlessSinceMillis = undefined
@@ -146,11 +149,16 @@ export const follow = (raft: Node, notes: Notes): Effect.Effect<void, RaftError>
   })
 
 /**
- * Estimates for how many milliseconds this node has not heard from a leader, by how long ago it was last
- * known to be up to date. Returns 0 if it has not been up to date since it started.
+ * Estimates for how many milliseconds the leader had been gone when this node noticed, by how long ago the
+ * node was last known to be up to date. If that is less than an election timeout, the node has not waited for
+ * one: it has noticed at once, through a closed connection or a transfer of the leadership. Its lag is then
+ * only the time since the last heartbeat, during which there was a leader.
  */
 const estimateLeaderSilence = (raft: Node): Effect.Effect<number> =>
-  Effect.map(raft.status, ({ health }) => health.lagMillis ?? 0)
+  Effect.map(raft.status, ({ health }) => {
+    const lagMillis = health.lagMillis ?? 0
+    return lagMillis < Duration.toMillis(raft.config.electionTimeout) ? 0 : lagMillis
+  })
 
 const idsOf = ({ learners, voters }: Membership.Membership) => ({
   voters: voters.map(({ id }) => id),

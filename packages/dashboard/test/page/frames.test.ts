@@ -117,6 +117,20 @@ describe("the period in which a node was the leader", () => {
     ])
   })
 
+  it("ends with the last frame that shows it, if the next leader does not know how long there was none", () => {
+    const afterRestart: Note = {
+      _tag: "Elected",
+      atMillis: moments.startMillis + 48_000,
+      node: "n2",
+      term: 7,
+      withoutLeaderMillis: 1_000,
+      isGapUnknown: true
+    }
+    const nextLed = { ...lastFrame, atMillis: afterRestart.atMillis }
+    const [first] = reignsOf([moments.notes[0]!, afterRestart], [firstFrame, frameAfterTenSeconds, nextLed])
+    assert.deepStrictEqual(first, { node: "n1", term: 5, from: -60_000, to: 10_000 })
+  })
+
   it("is taken from the frames if there is no note of the election", () => {
     const frames = [firstFrame, frameAfterTenSeconds]
     assert.deepStrictEqual(reignsOf([], frames), [{ node: "n1", term: 5, from: 0, to: 10_000 }])

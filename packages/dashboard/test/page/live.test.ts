@@ -143,6 +143,19 @@ describe("a page's editor for keys", () => {
     assert.deepStrictEqual(store.draft.value, { value: "a\nc" })
   })
 
+  it.for([
+    ["changes a character", "a\nb\nX\nd", "a\r\nb\nX\rd"],
+    ["adds a line", "a\nb\nc\nd\ne", "a\r\nb\nc\rd\r\ne"],
+    ["joins two lines", "ab\nc\nd", "ab\nc\rd"],
+    ["repeats a character", "a\nbb\nc\nd", "a\r\nbb\nc\rd"],
+    ["removes everything", "", ""]
+  ] as const)("keeps the other line endings of a mixed value when the user %s", ([, typed, expected]) => {
+    store.open("text")
+    store.editValue({ value: "a\r\nb\nc\rd" })
+    store.editText(typed)
+    assert.deepStrictEqual(store.draft.value, { value: expected })
+  })
+
   it("after a commit, reads the open key's new and skipped versions without a second event stream", async () => {
     const server = serveVersions({ key: "greeting", writtenAt: [3, 5, 9] })
     const shownRevisions = () => store.versions.value.map(({ revision }) => revision)
@@ -181,6 +194,7 @@ describe("a page's editor for keys", () => {
     store.search.value = "b"
     await finishRequests()
     assert.isUndefined(store.list.value)
+    assert.strictEqual(store.listProblem.value, "The server did not respond")
   })
 
   it("finds out from the server's change history at which revision a missing key was deleted", async () => {

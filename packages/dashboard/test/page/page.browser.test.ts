@@ -68,6 +68,19 @@ const holdRequests = async (page: Page, url: RegExp): Promise<() => void> => {
   return resolve
 }
 
+/**
+ * Makes the page's next write of a key end without an answer. If `isApplied`, the server has received it.
+ */
+const loseNextWrite = (page: Page, { isApplied }: { readonly isApplied: boolean }) =>
+  page.route(
+    /kv\//,
+    async (route) => {
+      if (isApplied) await route.fetch()
+      await route.abort("aborted")
+    },
+    { times: 1 }
+  )
+
 /** Clicks the button with exactly this name. */
 const press = (page: Page, name: string) => page.getByRole("button", { name, exact: true }).click()
 
@@ -117,6 +130,13 @@ const leaderlessFrame: Frame = {
   ]
 }
 
+/** Follows `lastFrame`. No node has a leader any more. */
+const outageFrame: Frame = {
+  ...lastFrame,
+  atMillis: lastFrame.atMillis + 200,
+  nodes: lastFrame.nodes.map((node) => ({ ...node, role: "PreCandidate", leader: null }))
+}
+
 /** The stories of which screenshots are taken. The name becomes part of the file's name. */
 const situations: ReadonlyArray<readonly [name: string, story: Partial<FakeServer.Story>]> = [
   ["loaded", { frames: moments.frames }],
@@ -132,7 +152,7 @@ describe.for(looks)("at $width pixels, $colorScheme", ({ width, ...look }) => {
       // This is the revision of the key's oldest version, which the page reads last.
       await page.getByText("1,046,000").waitFor()
     } else {
-      await page.getByText("There are no keys yet").waitFor()
+      await page.getByText("No leader is known.").waitFor()
     }
     await page.evaluate(() => document.fonts.ready)
     const file = `${name}-${width}-${look.colorScheme}.png`
@@ -234,6 +254,13 @@ it("the page of a node that gets no status from the others still names the leade
   // The indexes of 0 are placeholders, so the page must not say that those nodes are behind.
   assert.strictEqual(await page.getByText(/behind/).count(), 0)
   assert.match(await page.title(), /^n2 leads/)
+})
+
+it("an empty store and a search without matches each say why no key is listed", async ({ open }) => {
+  const page = await open((await serve({ writes: [] })).url)
+  await page.getByText("There are no keys yet.").waitFor()
+  await page.getByRole("searchbox").fill("pears")
+  await page.getByText("No key begins with this text.").waitFor()
 })
 
 it("the page works if a proxy serves it below a path", async ({ open }) => {
@@ -376,7 +403,168 @@ it("after a very slow read of the keys, the next is due within ten seconds", asy
   await awaitListed("second")
 })
 
+it("a fault's button is disabled while its request runs, and a double click sends one request", async ({
+  open
+}) => {
+  const server = await serve()
+  const page = await open(server.url)
+  const kill = page.getByRole("button", { name: "Kill the leader" })
+  const awaitEnabled = () => kill.and(page.locator("[aria-disabled=false]")).waitFor()
+  const release = await holdRequests(page, /faults/)
+
+  // The user presses the button again while its request is held back.
+  await kill.click()
+  assert.isTrue(await kill.isDisabled())
+  await page.keyboard.press("Enter")
+  release()
+  await awaitEnabled()
+
+  // The second click of a double click comes after the answer to the first.
+  await page.mouse.down({ clickCount: 2 })
+  await page.mouse.up({ clickCount: 2 })
+  await awaitAnimationFrame(page)
+  await awaitEnabled()
+  assert.deepStrictEqual(server.changes, [["/faults", { _tag: "Kill", node: "n2" }]])
+})
+
+it("a removed node that still runs is not drawn as a follower, and is not called up to date", async ({
+  open
+}) => {
+  const members = moments.hello.members.map((member) =>
+    member.id === "n3" ? { ...member, membership: "none" as const } : member
+  )
+  const page = await open((await serve({ hello: { ...moments.hello, members } })).url)
+  await page.locator(".ring .node.down", { hasText: /n3.*outside/ }).waitFor()
+  // n4 is down, so only n1, n2 and n5 are linked.
+  assert.strictEqual(await page.locator(".ring .link").count(), 3)
+  assert.notInclude(await page.locator(".nodes li", { hasText: "n3" }).innerText(), "up to date")
+})
+
+describe("without a leader", () => {
+  it("the page says that writes have stopped, and calls no node up to date", async ({ open }) => {
+    const server = await serve()
+    const page = await open(server.url)
+    await page.getByText("up to date").first().waitFor()
+    server.frame(outageFrame)
+    await page.getByRole("heading", { name: /^Writes have stopped/ }).waitFor()
+    assert.strictEqual(await page.getByText("up to date").count(), 0)
+  })
+
+  it("a search shows why it has no result, and its keys once a node leads again", async ({ open }) => {
+    const server = await serve()
+    const page = await open(server.url)
+    const search = page.getByRole("searchbox", { name: "Find keys by prefix" })
+    await search.fill("cart/")
+    await page.getByRole("button", { name: /^cart\/ a new key/ }).waitFor()
+
+    // The keys of the last search stay, but they no longer prove that there is no key "cart/".
+    server.frame(outageFrame)
+    await page.getByText("This list may be out of date: No leader is known.").waitFor()
+    assert.deepStrictEqual(await page.locator(".keys b").allTextContents(), ["cart/8812", "cart/8813"])
+
+    await search.fill("stock/pears")
+    await page.getByText("The keys cannot be read: No leader is known.").waitFor()
+    assert.strictEqual(await page.locator(".keys li").count(), 0)
+    await checkAccessibility(page)
+
+    server.frame(frameWithNewCommit)
+    await page.getByRole("button", { name: /^stock\/pears 96/ }).waitFor()
+  })
+
+  it("a failed Save is shown as a failure, until a node leads again", async ({ open }) => {
+    const server = await serve()
+    const page = await open(server.url)
+    await openKey(page, "stock/pears")
+    await editorOf(page, "stock/pears").fill("90")
+    server.frame(outageFrame)
+    await loseNextWrite(page, { isApplied: false })
+    await press(page, "Save")
+    await page.locator(".failure", { hasText: "Not confirmed: The server did not respond." }).waitFor()
+
+    server.frame(frameWithNewCommit)
+    await page.getByText("Not saved yet.").waitFor()
+    assert.strictEqual(await page.locator(".failure").count(), 0)
+    assert.strictEqual(await editorOf(page, "stock/pears").inputValue(), "90")
+  })
+})
+
+describe("a Save that has taken effect, but whose answer was lost,", () => {
+  /** Saves "90" in this way. No leader is known afterwards, so the page does not read the key by itself. */
+  const saveWithoutAnswer = async (server: FakeServer.FakeServer, page: Page) => {
+    await openKey(page, "stock/pears")
+    await editorOf(page, "stock/pears").fill("90")
+    server.frame(outageFrame)
+    await page.getByText("No leader is known.").waitFor()
+    await loseNextWrite(page, { isApplied: true })
+    await press(page, "Save")
+    await page.getByText("The change may have been made.").waitFor()
+  }
+
+  it("is shown as saved once the page has read the key", async ({ open }) => {
+    const server = await serve()
+    const page = await open(server.url)
+    await saveWithoutAnswer(server, page)
+    server.frame(frameWithNewCommit)
+    await page.getByText("Saved.", { exact: true }).waitFor()
+    assert.isTrue(await page.getByRole("button", { name: "Save" }).isDisabled())
+  })
+
+  it("is not blamed on someone else when the user saves the same value again", async ({ open }) => {
+    const server = await serve()
+    const page = await open(server.url)
+    await saveWithoutAnswer(server, page)
+    await press(page, "Save")
+    await page.getByText("Saved.", { exact: true }).waitFor()
+  })
+
+  it("is named as the reason why the Save of another value is refused at first", async ({ open }) => {
+    const server = await serve()
+    const page = await open(server.url)
+    await saveWithoutAnswer(server, page)
+    await editorOf(page, "stock/pears").fill("91")
+    await press(page, "Save")
+    await page.getByText("Your earlier change took effect after all").waitFor()
+    await press(page, "Save")
+    await versionButton(page, "91").waitFor()
+  })
+})
+
 describe("a value", () => {
+  it.for([
+    ["Save", "Saved."],
+    ["Delete", "Deleted."]
+  ] as const)(
+    "keeps the focus on %s, and loses the note of success when another client writes it",
+    async ([button, success], { open }) => {
+      const server = await serve()
+      const page = await open(server.url)
+      await openKey(page, "stock/pears")
+      await editorOf(page, "stock/pears").fill("90")
+      await press(page, button)
+      await page.getByText(success).waitFor()
+      // A browser takes the focus from a disabled button when it draws the next frame.
+      await awaitAnimationFrame(page)
+      await awaitAnimationFrame(page)
+      assert.deepStrictEqual(await page.locator(":focus").allTextContents(), [button])
+
+      await fetch(`${server.url}kv/"stock/pears"`, { method: "PUT", body: "95" })
+      server.frame(frameWithNewCommit)
+      await versionButton(page, "95").waitFor()
+      assert.strictEqual(await page.getByText(success).count(), 0)
+    }
+  )
+
+  it("keeps its mixed line endings when the user types into it", async ({ open }) => {
+    const server = await serve({ writes: [{ key: "text", value: "a\r\nb\nc", revision: 7 }] })
+    const page = await open(server.url)
+    await versionButton(page, "a b c").waitFor()
+    await editorOf(page, "text").press("Control+Home")
+    await page.keyboard.type("xy")
+    await press(page, "Save")
+    await page.getByText("Saved.", { exact: true }).waitFor()
+    assert.deepStrictEqual(server.changes, [["PUT", { key: "text", value: "xya\r\nb\nc", expected: "7" }]])
+  })
+
   it("that another client has changed is shown first, and overwritten by a second Save", async ({ open }) => {
     const server = await serve()
     const page = await open(server.url)
@@ -387,7 +575,7 @@ describe("a value", () => {
     await fetch(`${server.url}kv/"stock/pears"`, { method: "PUT", body: "95" })
 
     await page.getByRole("button", { name: "Save" }).click()
-    await page.getByText("The value is now “95”").waitFor()
+    await page.getByText("The value became “95”").waitFor()
 
     await page.getByRole("button", { name: "Save" }).click()
     await page.getByText("Saved.").waitFor()

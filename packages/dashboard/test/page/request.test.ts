@@ -16,12 +16,18 @@ const readKeys = () => Request.get("/kv", {})
 const deleteKey = () => Request.writeValue("/kv/a", undefined)
 const postFault = () => Request.post("/faults", {})
 
+/** The answer to a write that has failed with this message, and may have taken effect. */
+const unknownOutcome = (message: string): Request.Failure => ({
+  problem: `${message}. The change may have been made`,
+  isOutcomeUnknown: true
+})
+
 describe("an answer that is not JSON", () => {
   it("is described by its status, with a warning only for a write", async () => {
     answerWith(async () => new Response("<html>", { status: 502 }))
     const problem = "The response has status 502 and is not JSON"
     assert.deepStrictEqual(await readKeys(), { problem })
-    assert.deepStrictEqual(await deleteKey(), { problem: `${problem}. The change may have been made` })
+    assert.deepStrictEqual(await deleteKey(), unknownOutcome(problem))
   })
 
   it("is a problem even with the status 200, as when a response is cut off after its headers", async () => {
@@ -34,16 +40,12 @@ describe("an error in JSON", () => {
   it("with a 5xx status warns that a write may have been made, unless it states the outcome `none`", async () => {
     // An error of a proxy states no outcome.
     answerWith(async () => Response.json({ message: "upstream timed out" }, { status: 504 }))
-    assert.deepStrictEqual(await deleteKey(), {
-      problem: "upstream timed out. The change may have been made"
-    })
+    assert.deepStrictEqual(await deleteKey(), unknownOutcome("upstream timed out"))
 
     answerWith(async () =>
       Response.json({ message: "the leader stepped down", outcome: "unknown" }, { status: 504 })
     )
-    assert.deepStrictEqual(await deleteKey(), {
-      problem: "the leader stepped down. The change may have been made"
-    })
+    assert.deepStrictEqual(await deleteKey(), unknownOutcome("the leader stepped down"))
 
     answerWith(async () => Response.json({ message: "no leader", outcome: "none" }, { status: 503 }))
     assert.deepStrictEqual(await deleteKey(), { problem: "no leader" })
@@ -57,18 +59,14 @@ describe("an error in JSON", () => {
   it("without a message is described by its status", async () => {
     answerWith(async () => Response.json({ error: "Bad Gateway" }, { status: 502 }))
     assert.deepStrictEqual(await readKeys(), { problem: "The response has status 502" })
-    assert.deepStrictEqual(await deleteKey(), {
-      problem: "The response has status 502. The change may have been made"
-    })
+    assert.deepStrictEqual(await deleteKey(), unknownOutcome("The response has status 502"))
   })
 })
 
 it("a network error is reported as a server that did not respond, with a warning only for a write", async () => {
   answerWith(() => Promise.reject(new TypeError("fetch failed")))
   assert.deepStrictEqual(await readKeys(), { problem: "The server did not respond" })
-  assert.deepStrictEqual(await postFault(), {
-    problem: "The server did not respond. The change may have been made"
-  })
+  assert.deepStrictEqual(await postFault(), unknownOutcome("The server did not respond"))
 })
 
 it("if a proxy serves the page below a path such as /raft/, its requests go below that path too", async () => {

@@ -140,7 +140,7 @@ describe("the headline", () => {
     )
     assert.strictEqual(
       headline(frameOf(leaderless, silent, silent)),
-      "This server knows no leader. This server gets no status from n2 and n3."
+      "This server knows no leader, and gets no status from n2 and n3."
     )
     // A silent learner makes no difference.
     assert.strictEqual(
@@ -176,16 +176,33 @@ describe("the headline", () => {
     assert.strictEqual(headline(frame), "n2 leads. No other node may fail.")
   })
 
-  it("says whether a leader can be elected, if there is none", () => {
+  it("says that writes have stopped if no node leads, and whether one can be elected", () => {
     const frame = frameOf(down, leaderless, leaderless)
-    assert.strictEqual(headline(frame), "No node leads. An election is under way.")
+    assert.strictEqual(headline(frame), "Writes have stopped. An election is under way.")
     assert.strictEqual(
       headline({ ...frame, cut: [["n2", "n3"]] }),
-      "No node leads, because none reaches a majority."
+      "Writes have stopped. No node reaches a majority."
     )
     assert.strictEqual(
       headline(frameOf(down, down, leaderless)),
-      "No node leads. 1 of 3 is up, and 2 are needed."
+      "Writes have stopped. 1 of 3 voters is up, and 2 are needed."
+    )
+  })
+
+  it("speaks only for the node that serves the page, if that node gets no reports from a majority", () => {
+    const seenFromN1 = (frame: Frame) => Sentences.headline({ ...helloFor(frame), servedBy: "n1" }, frame)
+    assert.strictEqual(
+      seenFromN1(frameOf(leaderless, down, down)),
+      "Writes have stopped on n1. It reaches 1 of 3 voters, and needs 2."
+    )
+    assert.strictEqual(
+      seenFromN1(frameOf(leaderless, { state: "unknown" }, { state: "unknown" })),
+      "Writes have stopped on n1. It knows no leader, and gets no status from n2 and n3."
+    )
+    // Only the reports of the others have stopped. n1 still hears from its leader, so writes may continue.
+    assert.strictEqual(
+      seenFromN1(frameOf({ leader: "n2" }, down, down)),
+      "n1 follows n2, but gets no status from it."
     )
   })
 
@@ -206,7 +223,7 @@ describe("the headline and the kinds of members", () => {
   it("counts the old voters if only they lack a majority during a membership change", () => {
     assert.strictEqual(
       headline(frameOf(leaderless, down, down, leaderless, leaderless), replacingN2AndN3),
-      "No node leads. 1 of 3 is up, and 2 are needed."
+      "Writes have stopped. 1 of 3 voters is up, and 2 are needed."
     )
   })
 
@@ -299,19 +316,41 @@ describe("the headline and the links", () => {
   it("promises no election if the remaining voters cannot reach each other", () => {
     const alone = { ...leaderless, connected: [] }
     const frame = frameOf(down, alone, alone, leaderless)
-    assert.strictEqual(headline(frame, { n4: "learner" }), "No node leads, because none reaches a majority.")
+    assert.strictEqual(headline(frame, { n4: "learner" }), "Writes have stopped. No node reaches a majority.")
   })
 })
 
 describe("the line under the headline", () => {
   // `frameOf` is at 100,000 ms, so this election was about 12 seconds ago.
-  const elected: Note = { _tag: "Elected", atMillis: 88_041, node: "n2", term: 7, withoutLeaderMillis: 41 }
+  const elected = { _tag: "Elected", atMillis: 88_041, node: "n2", term: 7, withoutLeaderMillis: 41 } as const
+  const n4Led: Note = { ...elected, atMillis: 1_000, node: "n4", term: 6 }
 
   it("names the crash that has led to an election, and the time without a leader", () => {
-    const notes: ReadonlyArray<Note> = [{ _tag: "Down", atMillis: 88_000, node: "n4" }, elected]
+    const notes: ReadonlyArray<Note> = [n4Led, { _tag: "Down", atMillis: 88_000, node: "n4" }, elected]
     assert.strictEqual(
       NoteTexts.describeLatest(notes, frameOf(leads, follows)),
       "n4 went down 12 seconds ago. There was no leader for 41 ms."
+    )
+  })
+
+  it.for<readonly [string, Note]>([
+    ["the sample load", { _tag: "Fault", atMillis: 88_000, fault: { _tag: "SampleLoad", isOn: true } }],
+    ["the crash of a follower", { _tag: "Fault", atMillis: 88_000, fault: { _tag: "Kill", node: "n3" } }],
+    [
+      "an earlier pause of the leader",
+      { _tag: "Fault", atMillis: 70_000, fault: { _tag: "Pause", node: "n4" } }
+    ]
+  ])("does not blame a transfer of the leadership on %s", ([, unrelated]) => {
+    assert.strictEqual(
+      NoteTexts.describeLatest([n4Led, unrelated, elected], frameOf(leads, follows)),
+      "n2 was elected 11 seconds ago. There was no leader for 41 ms."
+    )
+  })
+
+  it("gives no time without a leader if the new leader was down for a part of it", () => {
+    assert.strictEqual(
+      NoteTexts.describeLatest([n4Led, { ...elected, isGapUnknown: true }], frameOf(leads, follows)),
+      "n2 was elected 11 seconds ago."
     )
   })
 
