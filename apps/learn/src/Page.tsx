@@ -6,6 +6,7 @@
  * class `wide` are shown only on a wide screen, and those with the class `phone` only on a narrow one.
  */
 import { computed } from "@preact/signals"
+import { useLayoutEffect, useRef } from "preact/hooks"
 import { Changes } from "./Changes.tsx"
 import { Cluster } from "./picture/Cluster.tsx"
 import { Logs } from "./picture/Logs.tsx"
@@ -26,7 +27,10 @@ export const Page = () => (
       <aside>
         <section>
           <h2>Their logs</h2>
-          <p class="key soft">Filled is committed, open may still be lost. A dot begins a term.</p>
+          <p class="key soft">
+            Filled is committed, open may still be lost. A dot begins a term.
+            {state.isSimulated.value && " At =, a starting node compares its state with the others."}
+          </p>
           <Logs nodes={logNodes} columns={logColumns} />
         </section>
         {state.isChanging.value ? <Changes /> : <RecentMessages />}
@@ -102,6 +106,8 @@ const Header = () => {
 const StoryText = () => {
   const sections = state.sections.value
   const sectionIndex = state.sectionIndex.value
+  const list = useRef<HTMLOListElement>(null)
+  useLayoutEffect(() => keepInView(list.current!, sectionIndex), [sections, sectionIndex])
   return (
     <section class="text">
       {state.isLinkDamaged.value && <p role="alert">This link is damaged. Here is the first story.</p>}
@@ -120,7 +126,7 @@ const StoryText = () => {
           </span>
         </p>
       )}
-      <ol class="sections">
+      <ol class="sections" ref={list}>
         {sections.map(({ prose }, index) => (
           <li
             key={index}
@@ -143,6 +149,22 @@ const StoryText = () => {
       )}
     </section>
   )
+}
+
+/**
+ * Scrolls the list so that an item is in its middle, or at its top if the item is too high. That is repeated
+ * whenever a size changes, as when the font has loaded, until the returned function is called.
+ */
+const keepInView = (list: HTMLElement, index: number): (() => void) | undefined => {
+  const item = list.children[index]
+  if (!(item instanceof HTMLElement)) return undefined
+  const observer = new ResizeObserver(() => {
+    const spareHeight = Math.max(0, list.clientHeight - item.offsetHeight)
+    list.scrollTop = item.offsetTop - list.offsetTop - spareHeight / 2
+  })
+  observer.observe(list)
+  observer.observe(item)
+  return () => observer.disconnect()
 }
 
 /**
@@ -173,7 +195,7 @@ const RecentMessages = () => {
             {text}
           </li>
         ))}
-        {lines.length === 0 && <li class="soft">Nothing yet. Press Play, or drag the line.</li>}
+        {lines.length === 0 && <li class="soft">No messages in this step so far.</li>}
       </ol>
     </section>
   )

@@ -9,6 +9,8 @@
  * A reader can change a story at any moment. The changed story consists of the commands that lead to that
  * moment ({@link commandsUntil}), followed by those for the reader's action ({@link toCommands}).
  */
+import * as LostElection from "./LostElection.ts"
+import type { Recording } from "./recording/Recording.ts"
 import * as ScriptRecording from "./recording/ScriptRecording.ts"
 import type { Act } from "./recording/SimulatedRun.ts"
 
@@ -39,12 +41,27 @@ export const labelOf = ({ text }: Story): string => /^## (.*)$/m.exec(text)?.[1]
  * Runs a story to its end, and returns its recording. If `changedCommands` is not empty, these commands are
  * run instead of the story's own, under a single paragraph. Throws if a command is unknown or fails.
  */
-export const play = (story: Story, changedCommands: ReadonlyArray<string>): ScriptRecording.ScriptRecording =>
-  ScriptRecording.record(changedCommands.length === 0 ? story.text : changedScript(story, changedCommands))
+export const play = (
+  story: Story,
+  changedCommands: ReadonlyArray<string>
+): ScriptRecording.ScriptRecording => {
+  if (changedCommands.length === 0) return ScriptRecording.record(story.text)
+  const commandLines = changedCommands.map((command) => `> ${command}`)
+  const played = ScriptRecording.record([`# ${titleOf(story)}`, ...commandLines].join("\n"))
+  const section = played.sections[0]!
+  return { ...played, sections: [{ ...section, prose: describeChange(section, played.recording) }] }
+}
 
-const changedScript = (story: Story, commands: ReadonlyArray<string>): string =>
-  `# ${titleOf(story)}\n\nYou have changed this story. Nothing happens by itself: choose what happens next.\n\n` +
-  commands.map((command) => `> ${command}\n`).join("")
+/** The paragraph of a changed story. If the last action is a timeout that elects nobody, it says why. */
+const describeChange = ({ commands }: ScriptRecording.Section, recording: Recording): string => {
+  const usualProse = "You have changed this story. Nothing happens by itself: choose what happens next."
+  // `toCommands` puts one more command after a timeout.
+  const action = commands.at(-2)
+  const candidate = /^(n\d+) times out$/.exec(action?.line ?? "")?.[1]
+  if (action === undefined || candidate === undefined || commands.at(-1)?.line !== "let it run")
+    return usualProse
+  return LostElection.explain(recording, candidate, action.atMillis) ?? usualProse
+}
 
 /**
  * Returns commands that bring a new cluster into the state that the recording shows at `atMillis`, including
@@ -98,7 +115,9 @@ export const toCommands = (action: UserAction): ReadonlyArray<string> => {
     case "Heal":
       return ["heal"]
     case "TimeOut":
-      return [`${action.node} times out`, "let it run"]
+      // A timeout takes much longer than a message, so those in transit arrive first. Otherwise the last
+      // messages of a crashed leader would arrive during the election, and make all nodes follow it again.
+      return ["let it run", `${action.node} times out`, "let it run"]
     case "Heartbeat":
       return [`${action.node} sends heartbeats`, "let it run"]
     case "Flush":

@@ -214,11 +214,16 @@ export const startSimulation = (): void => {
 
 // --- The player ---
 
-/** Shows another time. A simulation first runs until then, if it has not come that far yet. */
+/**
+ * Shows another time. A simulation first runs until then, if it has not come that far yet. The URL follows
+ * the section and not the time, because browsers limit how often a page may change its URL.
+ */
 export const go = (toMillis: number): void =>
   batch(() => {
+    const previousSectionIndex = sectionIndex.value
     advanceSimulation(Math.min(maxSimulationMillis, toMillis))
     atMillis.value = Math.min(Math.max(0, toMillis), recording.value.endMillis)
+    if (sectionIndex.value !== previousSectionIndex) saveInUrl()
   })
 
 const advanceSimulation = (untilMillis: number): void => {
@@ -227,8 +232,11 @@ const advanceSimulation = (untilMillis: number): void => {
   recording.value = simulation.recording
 }
 
+/** Stops the player, and saves its time in the URL, so that a reload shows the same moment. */
 export const pause = (): void => {
+  if (!isPlaying.value) return
   isPlaying.value = false
+  saveInUrl()
 }
 
 /** Plays from the current time until `untilMillis`. A story that is at its end starts again. */

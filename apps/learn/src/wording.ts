@@ -1,9 +1,10 @@
 /**
- * Describes Raft messages for the panel "What they say". Each message gets a sentence that a beginner can
- * understand, and its name in the Raft paper. A `Flight` is a recorded message, with its sender, receiver and
- * times.
+ * Describes Raft messages for the panel "What they say", and labels log entries. Each message gets a sentence
+ * that a beginner can understand, and its name in the Raft paper. A `Flight` is a recorded message, with its
+ * sender, receiver and times.
  */
-import type { Flight } from "./recording/Recording.ts"
+import { Kind } from "@effect-raft/core/internal/machines/model/EntryKinds"
+import type { Entry, Flight } from "./recording/Recording.ts"
 
 /** One line of the panel. */
 export interface Line {
@@ -97,7 +98,7 @@ const describeAppendEntries = ({ entries }: Flight): string => {
 }
 
 /** Joins words as in `a, b and c`. */
-const joinWithAnd = (words: ReadonlyArray<string>): string =>
+export const joinWithAnd = (words: ReadonlyArray<string>): string =>
   words.length < 2 ? words.join("") : `${words.slice(0, -1).join(", ")} and ${words.at(-1)}`
 
 /** The messages that the Raft paper or Ongaro's thesis names differently than the library does. */
@@ -111,4 +112,20 @@ const paperNames: Partial<Record<Flight["message"]["_tag"], string>> = {
   ReadIndexReply: "ReadIndex reply",
   RequestVoteReply: "RequestVote reply",
   StaleTerm: "reply with a higher term"
+}
+
+/** The text on the square that stands for an entry. The key above the logs explains "·" and "=". */
+export const labelOf = ({ kind, term, text }: Entry): string => {
+  switch (kind) {
+    case "NoOp":
+      return "·"
+    case "Configuration":
+      return "M"
+    // A starting node asks for this entry, at which all nodes compare their states.
+    case Kind.Check:
+      return "="
+    default:
+      // An entry with a placeholder text such as `3@2` shows its term instead.
+      return text.includes("@") ? `${term}` : text.slice(0, 2)
+  }
 }

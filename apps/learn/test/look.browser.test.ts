@@ -5,8 +5,10 @@
  */
 import * as path from "node:path"
 import { checkAccessibility, it, looks, phone } from "../../../tests/support/Browser.ts"
+import type { Page } from "playwright-core"
 import { assert, describe, expect, inject } from "vitest"
 import { stateOf } from "./browser/stateOf.ts"
+import { stories } from "./browser/stories.ts"
 
 const screenshots = path.resolve(import.meta.dirname, "../screenshots")
 
@@ -65,6 +67,60 @@ it("every section of every story fits the screen of a phone", async ({ open }) =
   })
   // Compared as one text, so that a failure names all sections that are too high.
   assert.strictEqual(tooHigh.join("\n"), "")
+})
+
+/**
+ * Returns the text of each element that matches the selector, but whose top or bottom the reader can't see,
+ * because it is outside the window, scrolled away or covered. Fails if nothing matches.
+ */
+const findHidden = async (page: Page, selector: string): Promise<Array<string>> => {
+  const elements = await page.evaluate(async (selector) => {
+    // The page scrolls in a `ResizeObserver`, which runs after the callbacks of the first frame.
+    await new Promise(requestAnimationFrame)
+    await new Promise(requestAnimationFrame)
+    return Array.from(document.querySelectorAll(selector), (element) => {
+      const { bottom, left, top, width } = element.getBoundingClientRect()
+      const isSeenAt = (y: number) => element.contains(document.elementFromPoint(left + width / 2, y))
+      return { text: element.textContent, isSeen: isSeenAt(top + 2) && isSeenAt(bottom - 2) }
+    })
+  }, selector)
+  assert.isNotEmpty(elements)
+  return elements.filter(({ isSeen }) => !isSeen).map(({ text }) => text)
+}
+
+// The first is what a browser leaves of a screen of 1366 × 768. The second is the lowest window in which the
+// buttons are below the logs (see `look.css`).
+describe.for([
+  { width: 1366, height: 657 },
+  { width: 1440, height: 880 }
+])("in a window of $width × $height", (viewport) => {
+  it("every section shows its paragraph, Back, Next, the logs and the messages", async ({ open }) => {
+    const page = await open("", { viewport, reducedMotion: "reduce" })
+    await page.evaluate(() => document.fonts.ready)
+    const state = await stateOf(page)
+    const hidden: Array<string> = []
+    for (const { name, sectionCount } of stories) {
+      await state.evaluate(({ openLink }, name) => openLink(`#${name}`), name)
+      for (let index = 0; index < sectionCount; index++) {
+        await state.evaluate(({ showSection }, index) => showSection(index), index)
+        const texts = await findHidden(page, ".sections .now, .turns > *, .logs li, .said li")
+        hidden.push(...texts.map((text) => `${name}, part ${index + 1}: ${text}`))
+      }
+    }
+    assert.strictEqual(hidden.join("\n"), "")
+  })
+
+  it("the buttons of all five nodes are in view, in a story and in a simulation", async ({ open }) => {
+    // This is in the last section, so the link alone must bring the paragraph into view.
+    const page = await open("#figure-8?at=99999", { viewport })
+    await page.evaluate(() => document.fonts.ready)
+    await page.getByRole("button", { name: "Break it from here" }).click()
+    assert.deepStrictEqual(await findHidden(page, ".sections .now, .logs li, .changes button"), [])
+    await checkAccessibility(page)
+
+    await page.getByRole("button", { name: "Try it yourself" }).click()
+    assert.deepStrictEqual(await findHidden(page, ".logs li, .changes button"), [])
+  })
 })
 
 it("each pattern of the Go page has code of the real node, and a link in the contents", async ({ open }) => {

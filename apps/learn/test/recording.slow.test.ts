@@ -19,6 +19,7 @@ import { scaled } from "../../../tools/vitest/Scale.ts"
 import * as Recording from "../src/recording/Recording.ts"
 import * as ScriptRecording from "../src/recording/ScriptRecording.ts"
 import * as SimulatedRun from "../src/recording/SimulatedRun.ts"
+import { labelOf } from "../src/wording.ts"
 
 const n1 = NodeId.make("n1")
 const n2 = NodeId.make("n2")
@@ -218,6 +219,25 @@ describe("a simulated run", () => {
     // Those that are still in transit are not overdue.
     const inTransit = flights.filter(({ endMillis }) => endMillis === undefined)
     for (const { dueMillis } of inTransit) assert.isAtLeast(dueMillis!, run.nowMillis)
+  })
+
+  it("has a dot only at the beginning of a term, and another label for the entry of a restart", () => {
+    const run = SimulatedRun.start({ seed: "1", settings, acts: [] })
+    // Each of these phases is several election timeouts long.
+    run.runUntil(3_000)
+    const finalNodes = () => Recording.at(run.recording, run.nowMillis).nodes
+    const { nodeId: follower, entries: before } = finalNodes().find(({ role }) => role === "Follower")!
+    run.act({ _tag: "Crash", node: follower })
+    run.runUntil(6_000)
+    run.act({ _tag: "Restart", node: follower })
+    run.runUntil(9_000)
+
+    const { entries } = finalNodes().find(({ role }) => role === "Leader")!
+    assert.deepStrictEqual(entries.slice(before.length).map(labelOf), ["="])
+    assert.deepStrictEqual(
+      entries.filter((entry) => labelOf(entry) === "·"),
+      entries.filter(({ term }, position) => term !== entries[position - 1]?.term)
+    )
   })
 
   it("shows which nodes are down and which are cut off", () => {

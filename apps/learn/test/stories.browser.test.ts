@@ -78,6 +78,25 @@ it("a story opens at the moment that its first section describes", async ({ open
   await page.locator(".logs li", { hasText: "n1 leader" }).waitFor()
 })
 
+it("a reload shows the same section, while it plays and after it has come to rest", async ({ open }) => {
+  const page = await open("#figure-8")
+  const shownMillis = async () => (await stateOf(page)).evaluate(({ atMillis }) => atMillis.value)
+  // While the clock stands still, a section stays at its beginning.
+  await page.clock.install({ time: 0 })
+  await page.clock.pauseAt(3_600_000)
+
+  await button(page, "Next").click()
+  await page.reload()
+  assert.strictEqual(await currentSection(page), 2)
+
+  await button(page, "Next").click()
+  await playOut(page)
+  const restingMillis = await shownMillis()
+  await page.reload()
+  assert.strictEqual(await currentSection(page), 3)
+  assert.strictEqual(await shownMillis(), restingMillis)
+})
+
 it("a section links to the source of its rule, and the back button returns to that section", async ({
   open
 }) => {

@@ -34,10 +34,15 @@ const clusterAt = (recording: Recording.Recording, atMillis: number) => {
   return { apart, nodes: nodes.map((node) => ({ ...node, atMillis: 0 })) }
 }
 
-/** Plays a story until a time, and then the reader's actions. Returns the nodes as they are in the end. */
-const nodesAfterChange = (story: Story.Story, atMillis: number, actions: ReadonlyArray<Story.UserAction>) => {
+/** Plays a story until a time, and then the reader's actions. */
+const playChanged = (story: Story.Story, atMillis: number, actions: ReadonlyArray<Story.UserAction>) => {
   const keptCommands = Story.commandsUntil(Story.play(story, []), atMillis)
-  const { recording } = Story.play(story, [...keptCommands, ...actions.flatMap(Story.toCommands)])
+  return Story.play(story, [...keptCommands, ...actions.flatMap(Story.toCommands)])
+}
+
+/** The nodes as they are at the end of `playChanged`. */
+const nodesAfterChange = (story: Story.Story, atMillis: number, actions: ReadonlyArray<Story.UserAction>) => {
+  const { recording } = playChanged(story, atMillis, actions)
   return Recording.at(recording, recording.endMillis).nodes
 }
 
@@ -129,6 +134,60 @@ describe("a story that the reader changes", () => {
       leaders.map(({ nodeId }) => nodeId),
       [NodeId.make("n3")]
     )
+  })
+})
+
+describe("a timeout that the reader causes", () => {
+  const crash = (node: string): Story.UserAction => ({ _tag: "Crash", node: NodeId.make(node) })
+  const timeOut = (node: string): Story.UserAction => ({ _tag: "TimeOut", node })
+  /** Plays a story until the page comes to rest in the section with this number, and then the actions. */
+  const playFromSection = (file: string, number: number, actions: ReadonlyArray<Story.UserAction>) => {
+    const story = readStory(file)
+    return playChanged(story, restingMillisOf(Story.play(story, []).sections[number - 1]!), actions)
+  }
+
+  it("elects a node at the first click, although messages of the crashed leader are in transit", () => {
+    // The section ends with n1's heartbeats on their way.
+    const { recording, sections } = playFromSection("02-first-election.txt", 6, [crash("n1"), timeOut("n2")])
+    const [, n2] = Recording.at(recording, recording.endMillis).nodes
+    assert.strictEqual(n2!.role, "Leader")
+    assert.include(sections[0]!.prose, "choose what happens next")
+  })
+
+  it("elects a node at the first click, although it has timed out before in the same term", () => {
+    // n3 timed out during the partition, and follows n1 again in this section.
+    const { recording } = playFromSection("01-why-a-majority.txt", 6, [crash("n1"), timeOut("n3")])
+    const [, , n3] = Recording.at(recording, recording.endMillis).nodes
+    assert.strictEqual(n3!.role, "Leader")
+  })
+
+  it.each([
+    {
+      file: "01-why-a-majority.txt",
+      section: 2,
+      actions: [crash("n4"), timeOut("n3")],
+      prose: "It lacks the votes of n1 (unreachable), n2 (unreachable) and n4 (down)."
+    },
+    {
+      file: "07-figure-8.txt",
+      section: 1,
+      actions: [timeOut("n2")],
+      prose: "votes of n3 (already in term 3), n4 (already in term 3) and n5 (newer log)."
+    },
+    {
+      file: "08-disk-first.txt",
+      section: 1,
+      actions: [timeOut("n3")],
+      prose: "n3 times out, but asks for votes only when its own vote is on its disk."
+    },
+    {
+      file: "13-other-members.txt",
+      section: 1,
+      actions: [timeOut("n4")],
+      prose: "n4 times out, but only a voter may start an election."
+    }
+  ])("says why it elects nobody in $file", ({ actions, file, prose, section }) => {
+    assert.include(playFromSection(file, section, actions).sections[0]!.prose, prose)
   })
 })
 

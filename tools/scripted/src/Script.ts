@@ -287,6 +287,9 @@ export class ScriptedCluster {
     if (role._tag !== "Leader") {
       this.cluster.nowMillis = Math.max(this.cluster.nowMillis, role.electionDeadlineMillis)
     }
+    // A node that has followed its leader again since its last timeout is in the same term and attempt as
+    // then, so its new requests would be taken for repetitions.
+    this.forgetVoteRequests(node)
     node.handle({ _tag: "ElectionDue" })
   }
 

@@ -4,18 +4,7 @@
  */
 import type { Entry, Flight } from "../recording/Recording.ts"
 import { colourOf, cross, tick } from "@effect-raft/dashboard/picture/shapes"
-
-/**
- * The text on a tile: the first two characters of a command, "M" for a change of members, or a dot for the
- * empty entry with which a leader begins its term.
- */
-const labelOf = ({ kind, term, text }: Entry): string => {
-  if (kind === "Configuration") return "M"
-  if (kind !== "Command") return "·"
-  // The entries that a script puts on a disk before it starts have placeholder texts such as `3@2` (index 3,
-  // term 2). They show their term instead.
-  return text.includes("@") ? `${term}` : text.slice(0, 2)
-}
+import { labelOf } from "../wording.ts"
 
 /** One entry, centred on `x` and `y`, in the colour of its term. It is filled only if it is committed. */
 export const Tile = (props: {

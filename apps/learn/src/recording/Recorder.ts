@@ -83,6 +83,7 @@ export class Recorder<Key> {
       commitIndex: state.commitIndex,
       baseIndex: state.log.base.index,
       lastIndex: state.log.lastIndex,
+      lastTerm: state.log.lastTerm,
       entries: hasSameLog ? last!.entries : lastEntriesOf(state.log, this.options)
     }
     if (known === undefined) {

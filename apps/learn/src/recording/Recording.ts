@@ -47,6 +47,8 @@ export interface Moment {
   /** The log begins after this index. A snapshot covers the entries up to it. */
   readonly baseIndex: number
   readonly lastIndex: number
+  /** The term of the entry at `lastIndex`, even if a snapshot has replaced that entry. */
+  readonly lastTerm: number
   /** The last entries of the log, at most {@link maxRecordedEntries}. */
   readonly entries: ReadonlyArray<Entry>
 }
