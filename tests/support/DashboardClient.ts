@@ -9,6 +9,7 @@
 import * as Contract from "@effect-raft/dashboard/internal/Contract"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
+import type * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
@@ -36,8 +37,14 @@ const applyEvent = (seen: Seen, name: string, data: unknown): Seen => {
   }
 }
 
-/** Reads the events of the dashboard at this URL in the background, until the Scope closes. */
-export const open = Effect.fnUntraced(function* (url: string) {
+/**
+ * Reads the events of the dashboard at this URL in the background, until the Scope closes. Pass a `client` to
+ * send a certificate or other headers.
+ */
+export const open = Effect.fnUntraced(function* (
+  url: string,
+  client: Layer.Layer<HttpClient.HttpClient> = FetchHttpClient.layer
+) {
   const seen = yield* SubscriptionRef.make<Seen>({ notes: [] })
   // An event arrives as a line "event: <name>", followed by a line "data: <JSON>". This is the latest name.
   let eventName = ""
@@ -53,7 +60,7 @@ export const open = Effect.fnUntraced(function* (url: string) {
       if (field !== "data") return Effect.void
       return SubscriptionRef.update(seen, (before) => applyEvent(before, eventName, JSON.parse(value)))
     }),
-    Effect.provide(FetchHttpClient.layer),
+    Effect.provide(client),
     Effect.forkScoped
   )
   const now = () => SubscriptionRef.getUnsafe(seen)
