@@ -4,7 +4,8 @@
  *
  * - The pool _ticks_ once a second. A worker that sends no heartbeat for 15 ticks is _marked down_, and its
  *   task goes back into the queue.
- * - For 15 seconds after an election, the _grace period_, no ticks are counted, so that workers can reconnect.
+ * - For 15 seconds after an election, the _grace period_, no ticks are counted, so that workers can
+ *   reconnect.
  * - The _feed_ lists what has happened, in events such as "ann has done a task" and "bob is down".
  */
 import { RaftTest } from "@effect-raft/testing"

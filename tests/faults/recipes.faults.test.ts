@@ -3,8 +3,8 @@
  * killed or suspended.
  *
  * - `flags` stores feature flags, which other programs can follow and set.
- * - `ticks` runs a task on the leader, in numbered _turns_, one every half second. It prints each turn that it
- *   begins.
+ * - `ticks` runs a task on the leader, in numbered _turns_, one every half second. It prints each turn that
+ *   it begins.
  *
  * In both, a leader prints its fencing _token_, a number that grows with each new leader. That is how the
  * tests find the leader.

@@ -6,8 +6,8 @@
  * A link delivers messages in order, as TCP does, so heartbeats wait behind a long message. Two mechanisms of
  * `@effect-raft/core` deal with that:
  *
- * - `SlowLink` counts each 32 KiB that arrive from a peer as _contact_ with it, which prevents an election even
- *   though no whole message has arrived.
+ * - `SlowLink` counts each 32 KiB that arrive from a peer as _contact_ with it, which prevents an election
+ *   even though no whole message has arrived.
  * - `ByteWindow` limits the bytes of commands that are on a link. Further commands wait at their node. The
  *   limit, or _window_, starts at 256 KiB, and grows with the rate at which the link delivers.
  */

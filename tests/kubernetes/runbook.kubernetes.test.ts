@@ -9,8 +9,8 @@
  *
  * - `underWrites` is for an event without an outage. No acknowledged write may be lost, and two pods must
  *   always run.
- * - `throughOutage` is for a disaster and its repair. It allows only the loss of writes that it has itself made
- *   up to the end of the event, and returns their keys. Afterwards, writes must succeed again.
+ * - `throughOutage` is for a disaster and its repair. It allows only the loss of writes that it has itself
+ *   made up to the end of the event, and returns their keys. Afterwards, writes must succeed again.
  *
  * The _archive_ is the bucket to which the cluster uploads its backups and its log. A _history_ is all that
  * one cluster has stored there. A restored cluster begins a new history.

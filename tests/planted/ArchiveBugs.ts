@@ -5,8 +5,8 @@
  * - A _history_ is everything that one cluster has uploaded, and a _segment_ is one uploaded part of its log.
  * - The _retention_ is how far back the archive can restore. Older objects are deleted.
  * - An _export_ builds a backup of the state at a _target_, which is a time or a log index.
- * - The setting `restore` makes empty nodes restore a history. They record that with a _marker_ in the archive,
- *   so that the history cannot be restored again. The setting is then _spent_.
+ * - The setting `restore` makes empty nodes restore a history. They record that with a _marker_ in the
+ *   archive, so that the history cannot be restored again. The setting is then _spent_.
  */
 import type { Bug } from "./Bug.ts"
 

@@ -40,8 +40,8 @@ export interface Bug {
    * - "Alarms": two state machines in one group that both schedule timers.
    * - "Chain": a SQL machine whose handler gives another result each time it runs.
    * - "Agenda": a state machine with timers, jobs and a cron.
-   * - "Journals", "SqlJournals": web callers who retry with idempotency keys while their access is revoked and
-   *   granted. The state is in memory or in SQL.
+   * - "Journals", "SqlJournals": web callers who retry with idempotency keys while their access is revoked
+   *   and granted. The state is in memory or in SQL.
    * - "Autopilot": a cluster whose members the autopilot manages.
    * - "OverloadedStore": the real key-value store under overload.
    * - "SlowLinks": `Shelf` with large commands on slow links.

@@ -5,8 +5,8 @@
  * and for each the number of changed rows and their checksum. Every node _replays_ those statements, and
  * compares its results with the leader's. What a difference means depends on the node's version of SQLite:
  *
- * - With the leader's version, some node's files are damaged. The node adds the difference to its _digest_, the
- *   hash by which nodes compare their states, so that the minority is stopped.
+ * - With the leader's version, some node's files are damaged. The node adds the difference to its _digest_,
+ *   the hash by which nodes compare their states, so that the minority is stopped.
  * - With a different version, the node stops, because the caller has already been told the leader's result.
  */
 import type { Bug } from "./Bug.ts"

@@ -40,8 +40,8 @@ export const looks = [
  *
  * - `args` are the command-line flags of Chromium.
  * - `browser` is one Chromium for all tests of a file.
- * - `open(address, options)` loads a page in a new browser context, which is closed after the test. A relative
- *   address is resolved against `pageUrl`. The default screen is `desktop`.
+ * - `open(address, options)` loads a page in a new browser context, which is closed after the test. A
+ *   relative address is resolved against `pageUrl`. The default screen is `desktop`.
  */
 export const it = test
   .extend("args", { scope: "file" }, ["--disable-gpu"])

@@ -6,8 +6,8 @@
  * `watch` replaces Node's fsync functions with one that only records what has become durable:
  *
  * - The fsync of a directory remembers its entries. A name that differs from them later is not durable.
- * - The fsync of a file sets its modification time to 0. The next write sets that time again, whoever makes it
- *   and however coarse the system's clock is. So a file with any other time has contents that are not
+ * - The fsync of a file sets its modification time to 0. The next write sets that time again, whoever makes
+ *   it and however coarse the system's clock is. So a file with any other time has contents that are not
  *   durable.
  *
  * It does not see the fsyncs of SQLite itself, or those of other threads.

@@ -1,8 +1,8 @@
 /**
  * Generates the three text pages that accompany the interactive learn page (see `site.ts`):
  *
- * - `go.html` shows each _pattern_ of `examples/go-patterns`: a concurrency idiom in Go, and its counterpart in
- *   Effect. Below them are the _places_, the functions of the real node that use the pattern (see
+ * - `go.html` shows each _pattern_ of `examples/go-patterns`: a concurrency idiom in Go, and its counterpart
+ *   in Effect. Below them are the _places_, the functions of the real node that use the pattern (see
  *   `patterns/places.ts`).
  * - `rules.html` shows the source of each _rule_, a function of the node that a step of a story links to (see
  *   `rules.ts`).

@@ -3,8 +3,8 @@
  *
  * - publint finds nothing wrong with the library's tarball.
  * - The library exports exactly the files that are directly in `src`.
- * - It declares every package that it imports. Our other libraries are peers, and so are Effect's packages, of
- *   which it accepts only the minor release that we test.
+ * - It declares every package that it imports. Our other libraries are peers, and so are Effect's packages,
+ *   of which it accepts only the minor release that we test.
  *
  * The script also checks the changesets, and prints a few figures about the size of the project. It exits
  * with 1 if it finds a problem.

@@ -2,8 +2,8 @@
  * Converts between what the learn page shows and the fragment of its URL, so that a copied link opens the
  * same thing at the same moment. A fragment has one of these forms:
  *
- * - `#two-leaders?at=1200` is a story, at 1200 ms of its recording. If the reader has changed the story, there
- *   is also one `do` parameter for each command.
+ * - `#two-leaders?at=1200` is a story, at 1200 ms of its recording. If the reader has changed the story,
+ *   there is also one `do` parameter for each command.
  * - `#try?at=1200&run=…&check=…` is a simulated cluster. `run` is the JSON from which it can be repeated.
  */
 import type { Recording } from "./recording/Recording.ts"

@@ -4,8 +4,8 @@
  *
  * The page shows one of two things:
  *
- * - A _story_ is a script of paragraphs and cluster commands (see `Story.ts`). It is run to its end as soon as
- *   it is opened. A _section_ is one paragraph together with its commands.
+ * - A _story_ is a script of paragraphs and cluster commands (see `Story.ts`). It is run to its end as soon
+ *   as it is opened. A _section_ is one paragraph together with its commands.
  * - A _simulation_ ("Try it yourself") is a cluster with real timers on a simulated network. It runs only as
  *   far as the reader has watched.
  *

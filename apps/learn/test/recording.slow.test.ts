@@ -5,8 +5,8 @@
  *
  * A recording has one of two sources:
  *
- * - A _script_ is prose with commands for a cluster in which nothing happens by itself. A _section_ is a piece
- *   of prose with the commands that follow it.
+ * - A _script_ is prose with commands for a cluster in which nothing happens by itself. A _section_ is a
+ *   piece of prose with the commands that follow it.
  * - A _simulated run_ has real nodes, on a simulated network and on virtual time. An _act_ is something that
  *   the reader does to them, such as a crash.
  */

@@ -65,9 +65,9 @@ export const makeMemory: Effect.Effect<Service> = Effect.sync(() => withKeyValid
  * minute, except that S3 has 15 minutes to join the parts of a large object. The URL has one of two forms:
  *
  * - `file:DIRECTORY` needs a file system with hard links. The directory is created if its parent exists.
- * - `s3://BUCKET/PREFIX?endpoint=URL&region=NAME&pathStyle=false`, where all but the bucket is optional, needs
- *   the package `@aws-sdk/client-s3`, which finds the credentials. An object can be up to 78 GiB. With an
- *   endpoint, the bucket's name goes into the path of each request, unless `pathStyle` is `false`.
+ * - `s3://BUCKET/PREFIX?endpoint=URL&region=NAME&pathStyle=false`, where all but the bucket is optional,
+ *   needs the package `@aws-sdk/client-s3`, which finds the credentials. An object can be up to 78 GiB. With
+ *   an endpoint, the bucket's name goes into the path of each request, unless `pathStyle` is `false`.
  *
  * **Example**
  *

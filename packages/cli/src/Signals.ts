@@ -8,8 +8,8 @@
  * These signals are special:
  *
  * - SIGINT and SIGTERM belong to `NodeRuntime.runMain`, which interrupts the subcommand.
- * - SIGUSR1 would open a debugger that every local user can reach. `main.ts` prevents that with a listener that
- *   does nothing, before this module is loaded.
+ * - SIGUSR1 would open a debugger that every local user can reach. `main.ts` prevents that with a listener
+ *   that does nothing, before this module is loaded.
  * - SIGQUIT gets no default listener, so that it still ends a process whose event loop is blocked.
  */
 import * as Effect from "effect/Effect"

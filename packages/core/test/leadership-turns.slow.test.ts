@@ -2,8 +2,8 @@
  * Runs the simulations of `support/FencingRuns.ts`, in which a cluster suffers random faults. They check two
  * properties, and throw if one does not hold:
  *
- * - The leader runs a task that sends commands, called _turns_, with its fencing token. A turn is applied only
- *   in the term of its token.
+ * - The leader runs a task that sends commands, called _turns_, with its fencing token. A turn is applied
+ *   only in the term of its token.
  * - Every node has a subscriber to a live query of a counter. The answers of one subscription only increase.
  */
 import { assert, describe, it } from "@effect/vitest"

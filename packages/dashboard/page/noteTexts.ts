@@ -3,8 +3,8 @@
  * pure, and their inputs come from the server's event stream (see `Contract.ts`):
  *
  * - A _note_ records something that has happened, such as an election.
- * - A _fault_ is something that a user has done to a local test cluster with a button, such as killing a node,
- *   cutting a _link_ (the connection between two nodes), or undoing either.
+ * - A _fault_ is something that a user has done to a local test cluster with a button, such as killing a
+ *   node, cutting a _link_ (the connection between two nodes), or undoing either.
  * - A _frame_ is the state of all nodes at one moment.
  */
 import type { Fault, Frame, Link, Note } from "@effect-raft/dashboard/internal/Contract"

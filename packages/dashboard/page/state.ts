@@ -158,8 +158,8 @@ const onNote = (note: Contract.Note): void => {
  * An event can be reported twice for two reasons:
  *
  * - The server may repeat its notes after a reconnection. A note's time is its id.
- * - A node notes an election as it has seen it, and later passes on the leader's note of the same election. The
- *   leader's note is better, because a node that was cut off does not know how long there was no leader.
+ * - A node notes an election as it has seen it, and later passes on the leader's note of the same election.
+ *   The leader's note is better, because a node that was cut off does not know how long there was no leader.
  */
 const isSameEvent = (one: Contract.Note, other: Contract.Note): boolean =>
   one.atMillis === other.atMillis ||

@@ -38,8 +38,8 @@ const workload: Workload<number, StateMachine.CommandOf<typeof Total>> = {
  *
  * - The leader's disk reports an error twice. Few drawn plans have this fault, and only some of those errors
  *   hit an fsync.
- * - With an even seed, the nodes compact their logs often and completely, so that a node that was down needs a
- *   snapshot.
+ * - With an even seed, the nodes compact their logs often and completely, so that a node that was down needs
+ *   a snapshot.
  */
 const planFor = (seed: number) => {
   const drawn = DrawPlan.draw(`${seed}`, { durationMillis: 5_000, operationsPerSecond: 50 })

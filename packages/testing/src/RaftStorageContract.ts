@@ -61,8 +61,8 @@ export interface ContractOptions<R = never> {
    * Whose stores the service can hold. The owner of a store is a cluster name, a group and a node id.
    *
    * - "Many": the service keeps a separate store for each owner.
-   * - "One": its stores belong to the first node that opens one, as in a data directory. It must refuse another
-   *   node or cluster with `ForeignStore`.
+   * - "One": its stores belong to the first node that opens one, as in a data directory. It must refuse
+   *   another node or cluster with `ForeignStore`.
    */
   readonly homes: "Many" | "One"
   /** Simulates a power failure: everything that was not durable is lost, and the open store is closed. */

@@ -70,14 +70,14 @@ interface Requirement {
 /**
  * The cases are written with the helpers of `TransportContractNode`:
  *
- * - `a`, `b` and `c` are node ids. `open(site, id, peers)` opens a node, and `pair` opens and connects `a` and
- *   `b`.
+ * - `a`, `b` and `c` are node ids. `open(site, id, peers)` opens a node, and `pair` opens and connects `a`
+ *   and `b`.
  * - A _probe_ is a message that only tests whether a link works. `connect` sends probes until they arrive in
  *   both directions. A node's `receive` and `waiting` ignore them, but its `hasReceivedFrom` counts them.
- * - `node.send` is the transport's own method, which returns whether it has accepted the message. The function
- *   `send` repeats it until the message is accepted.
- * - `numbered(n)` is a small message, and `append(n, size)` one with a payload of `size` bytes. Both differ for
- *   each `n`.
+ * - `node.send` is the transport's own method, which returns whether it has accepted the message. The
+ *   function `send` repeats it until the message is accepted.
+ * - `numbered(n)` is a small message, and `append(n, size)` one with a payload of `size` bytes. Both differ
+ *   for each `n`.
  */
 const requirements: ReadonlyArray<Requirement> = [
   {

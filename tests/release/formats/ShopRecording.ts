@@ -2,8 +2,8 @@
  * Runs the application of `Shop.ts` on a real node, for `record.ts`, and leaves these files in a directory:
  *
  * - `data`: the node's data directory, after a clean stop.
- * - `earlier.db`: the database as it was before the second migration. A test puts it into a copy of `data`, as
- *   if the database had lost its last commits, so that the node must replay the log when it starts.
+ * - `earlier.db`: the database as it was before the second migration. A test puts it into a copy of `data`,
+ *   as if the database had lost its last commits, so that the node must replay the log when it starts.
  * - `shop.backup`: a backup of the final state.
  * - `archive`: the first backup, and the log that follows it.
  *

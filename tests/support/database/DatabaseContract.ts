@@ -5,8 +5,8 @@
  *
  * - A _commit_ is a transaction of the database, and not Raft's commit. It need not survive a power failure
  *   until a _flush_ has made it durable.
- * - A _position_ is the bytes that are stored with a commit. A node uses them to record how much of the log it
- *   has applied.
+ * - A _position_ is the bytes that are stored with a commit. A node uses them to record how much of the log
+ *   it has applied.
  * - A _copy_ is the state of one commit as bytes, which `export` makes for a follower or for a backup.
  * - An _installation_ replaces the state with such bytes, in two steps: `install` stores them, and returns a
  *   function that switches to the new state.
@@ -17,8 +17,8 @@
  * - `addAndCommit(files, 1, 3)` appends those from 1 to 3, and commits with the position 3.
  * - `expectItems(files, 3, …)` expects the numbers from 1 to 3 in the open state.
  * - `expectCopy(copy, 3)` expects those numbers and the position 3 in a copy.
- * - `expectReopened(directory, 3)` expects the same after opening the files again. With several numbers, any of
- *   them will do, and `undefined` stands for the initial state.
+ * - `expectReopened(directory, 3)` expects the same after opening the files again. With several numbers, any
+ *   of them will do, and `undefined` stands for the initial state.
  * - `copyOf(3)` makes the bytes of another node's copy with the numbers from 1 to 3.
  *
  * The files are closed with the Scope in which they were opened, so `Effect.scoped` is how a case closes

@@ -9,8 +9,8 @@
  * - A _range_ of indexes can be restored if it begins with a backup, and segments cover the rest. Missing
  *   entries are a _gap_, which lasts until the next backup.
  * - The _lag_ is the age of the oldest write that cannot be restored yet.
- * - The _retention_ is how far back a restore must be possible. The leader looks for expired objects four times
- *   in that period, but at least once an hour.
+ * - The _retention_ is how far back a restore must be possible. The leader looks for expired objects four
+ *   times in that period, but at least once an hour.
  */
 import type { RaftConfig } from "@effect-raft/core/RaftConfig"
 import { RaftNode } from "@effect-raft/core/RaftNode"

@@ -5,9 +5,9 @@
  *
  * Two fields of a member's status matter here:
  *
- * - `hasWrongStore` is set for a voter that has come back with a different data directory. It has forgotten its
- *   log and its votes, so it does not count towards a majority until it has been made a learner and promoted
- *   again.
+ * - `hasWrongStore` is set for a voter that has come back with a different data directory. It has forgotten
+ *   its log and its votes, so it does not count towards a majority until it has been made a learner and
+ *   promoted again.
  * - `refusal` is the reason why the member and the reporting node refuse to talk to each other, or `null`.
  */
 import type { MembershipChange } from "@effect-raft/core/Membership"

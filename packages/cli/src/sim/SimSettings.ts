@@ -25,8 +25,8 @@ export const stateKinds = ["memory", "database", "mixed"] as const
  * The values of `--faults`:
  *
  * - "swarm": a selection of faults that depends on the seed.
- * - "overload": load spikes, imports, slowness and pauses. Most of these runs also check that the cluster makes
- *   progress.
+ * - "overload": load spikes, imports, slowness and pauses. Most of these runs also check that the cluster
+ *   makes progress.
  * - "none": no faults, to measure the speed of the simulator.
  */
 export const faultKinds = ["swarm", "overload", "none"] as const

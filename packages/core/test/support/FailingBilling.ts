@@ -52,7 +52,8 @@ type Meta = Pick<StateMachine.ApplyMeta, "timestampMillis"> & {
  * - `Plan` schedules items. It has `freesSpace`, so that it also works over the quota.
  * - `Renew` throws if its text begins with "x", until a test sets `world.isFixed`.
  * - `Settle` is an ordinary command, which is refused over the quota.
- * - `Fill` takes the database over its quota of 12 MiB, and `Free` undoes that. In memory they change nothing.
+ * - `Fill` takes the database over its quota of 12 MiB, and `Free` undoes that. In memory they change
+ *   nothing.
  * - The query `Runs` counts the calls of `Renew` and `Settle` that have succeeded.
  */
 const defineMachines = ({ cronCount, world }: { cronCount: number; world: { isFixed: boolean } }) => {

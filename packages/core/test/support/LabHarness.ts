@@ -9,8 +9,8 @@
  * - A leader's first entry is a no-op, so the first command is not at index 1. `commandCountUpTo` converts an
  *   index.
  * - The labs count RPCs. Here a request and its reply are two messages, so `rpcs` counts the requests.
- * - Our transports normally tell a node when it has lost a peer. The labs' network does not, so that is turned
- *   off (`notifyLost: false`).
+ * - Our transports normally tell a node when it has lost a peer. The labs' network does not, so that is
+ *   turned off (`notifyLost: false`).
  *
  * Every step of every server is also checked against the safety properties in figure 3 of the Raft paper.
  */

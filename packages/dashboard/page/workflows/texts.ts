@@ -27,7 +27,8 @@ export const capitalized = (word: string): string => word.charAt(0).toUpperCase(
  * Indents JSON, but returns it unchanged in two cases:
  *
  * - The server has truncated it, which it marks with a final "…". Such a text cannot be parsed.
- * - It is nested very deeply. The indentation grows with the square of the depth, and could exhaust the memory.
+ * - It is nested very deeply. The indentation grows with the square of the depth, and could exhaust the
+ *   memory.
  */
 export const indented = (json: string): string =>
   json.endsWith("…") || isNestedTooDeeply(json) ? json : JSON.stringify(JSON.parse(json), undefined, 2)

@@ -6,8 +6,8 @@
  * A node serves watches from its _change history_ (`journal`), the recent changes that it keeps in a limited
  * amount of memory. It sends a client these _items_:
  *
- * - `Changes`: those of one revision. Without any changes, the item is a _progress notice_, which says that the
- *   range is unchanged up to its revision.
+ * - `Changes`: those of one revision. Without any changes, the item is a _progress notice_, which says that
+ *   the range is unchanged up to its revision.
  * - `Entries`: a part of a _listing_, which is all entries of the range at one revision.
  * - `Compacted`: the node no longer has the changes that the client needs, and the watch ends.
  *

@@ -2,12 +2,12 @@
  * Tests how `files/Files.ts` keeps a SQL machine's database in a directory. The files are real, but there is
  * no node: the tests commit, copy and install as a node would.
  *
- * - The database is the file `state.N.db`, where N is its _generation_. It begins at 0, and each snapshot that
- *   is installed becomes the next one. `fileNamesOf(N)` lists that file, its `-shm` file and its write-ahead
- *   log (WAL).
- * - Each commit stores a _position_, which tells a node where in the log to continue. `commitRow` adds a row to
- *   the table `rows`, and commits with the number of rows as the position. After a restart, the last position
- *   is in `recovered`.
+ * - The database is the file `state.N.db`, where N is its _generation_. It begins at 0, and each snapshot
+ *   that is installed becomes the next one. `fileNamesOf(N)` lists that file, its `-shm` file and its
+ *   write-ahead log (WAL).
+ * - Each commit stores a _position_, which tells a node where in the log to continue. `commitRow` adds a row
+ *   to the table `rows`, and commits with the number of rows as the position. After a restart, the last
+ *   position is in `recovered`.
  * - `export` makes a _copy_ of the last commit, for a snapshot or a backup, in a file `state.export-N`.
  * - `install` makes a snapshot the next generation, and returns a function that puts it into use.
  *   `snapshotOf(N)` is a snapshot with N rows.

@@ -2,10 +2,10 @@
  * Runs a load of the overload benchmark, and records the outcome of each call. There are two kinds of
  * callers:
  *
- * - A _patient_ caller waits for each answer before it calls again (a closed loop). Patient callers never send
- *   more than the servers can handle, so they show the cluster's capacity.
- * - An _impatient_ caller makes a single call, and gives up after `timeoutMillis`. Impatient callers arrive at
- *   a fixed rate whatever the servers do (an open loop), so they can overload the cluster.
+ * - A _patient_ caller waits for each answer before it calls again (a closed loop). Patient callers never
+ *   send more than the servers can handle, so they show the cluster's capacity.
+ * - An _impatient_ caller makes a single call, and gives up after `timeoutMillis`. Impatient callers arrive
+ *   at a fixed rate whatever the servers do (an open loop), so they can overload the cluster.
  *
  * How a call reaches the cluster is up to `Apis.ts`.
  */

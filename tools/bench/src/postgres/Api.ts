@@ -7,7 +7,8 @@
  *
  * - pgbench: `aid`, `tid` and `bid` are the ids of an account, a teller and a branch. `abalance` is an
  *   account's balance, and `filler` pads its row.
- * - TPC-C: `w`, `d`, `c`, `i` and `o` are the ids of a warehouse, a district, a customer, an item and an order.
+ * - TPC-C: `w`, `d`, `c`, `i` and `o` are the ids of a warehouse, a district, a customer, an item and an
+ *   order.
  */
 import * as Schema from "effect/Schema"
 

@@ -4,8 +4,8 @@
  *
  * - A transfer uses pgbench's `branches`, `tellers`, `accounts` and `history`. The ids of the first three are
  *   `bid`, `tid` and `aid`, and their balances are `bbalance`, `tbalance` and `abalance`.
- * - An order uses a part of TPC-C, from `warehouses` to `lines`. There, `w` is the id of a warehouse, `d` of a
- *   district, `c` of a customer and `i` of an item, and `o` is the number of an order in its district.
+ * - An order uses a part of TPC-C, from `warehouses` to `lines`. There, `w` is the id of a warehouse, `d` of
+ *   a district, `c` of a customer and `i` of an item, and `o` is the number of an order in its district.
  *
  * Two tables are our own. `signups` gets a row for each background job. `notes` is read by the live queries:
  * each `owner` has several notes, which `slot` numbers from 0.

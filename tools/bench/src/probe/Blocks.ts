@@ -14,8 +14,8 @@ const threadCpuMillis = (): number => {
  * Starts watching, until the process ends. Returns a function that reports these figures:
  *
  * - `blockMillis`: the longest block since the function's previous call, by the clock.
- * - `blockCpuMillis`: the same in CPU time of this thread. It leaves out the time for which other processes of
- *   the host had the CPU.
+ * - `blockCpuMillis`: the same in CPU time of this thread. It leaves out the time for which other processes
+ *   of the host had the CPU.
  * - `residentMegabytes`: the current resident memory of the process.
  */
 export const watch = () => {

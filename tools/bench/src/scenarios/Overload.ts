@@ -12,8 +12,8 @@
  * 1. Patient callers warm up the servers.
  * 2. The servers get a CPU limit, so that a load generator on the same host can overload them.
  * 3. Patient callers measure the capacity, in answers per second.
- * 4. For each case, impatient callers offer a multiple of the capacity for some seconds, which is a "spike". A
- *    light load follows, until the cluster is normal again. That means that it answers nearly all calls
+ * 4. For each case, impatient callers offer a multiple of the capacity for some seconds, which is a "spike".
+ *    A light load follows, until the cluster is normal again. That means that it answers nearly all calls
  *    promptly; `overload/Figures.ts` has the thresholds.
  */
 import * as Console from "effect/Console"

@@ -8,7 +8,8 @@
  * - Its "own log": after the replay, it compares with the digest that it recorded before it stopped. This
  *   happens before the node has caught up, so it cannot be timed by itself. Instead, a second restart skips
  *   it with the option `acceptHistory`, and the difference in CPU time is its cost.
- * - Its "peers": it then compares with the other nodes. This is the time from having caught up to being ready.
+ * - Its "peers": it then compares with the other nodes. This is the time from having caught up to being
+ *   ready.
  */
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import * as Duration from "effect/Duration"

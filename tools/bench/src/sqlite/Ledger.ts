@@ -7,8 +7,8 @@ import * as Schema from "effect/Schema"
  *
  * - `entries` holds the bulk of the data. Its `name` has no unique constraint, so a command that is applied
  *   twice leaves its rows twice.
- * - `accounts` has rows that are updated in place. `token` gets a random value with each update, and must still
- *   be the same on all nodes.
+ * - `accounts` has rows that are updated in place. `token` gets a random value with each update, and must
+ *   still be the same on all nodes.
  * - `pairs` holds markers, such as the one by which a scenario recognizes its last command.
  */
 export class Ledger extends SqlMachine.Service<Ledger>()("bench/Ledger", {

@@ -6,11 +6,11 @@
  * A restore starts from a backup, and replays the segments after it. So the latest state needs a new backup
  * in two cases:
  *
- * - There is a _gap_: the archive has no backup yet, or lacks some entries after the newest one. Later segments
- *   are still uploaded, but they can only be replayed on top of a backup that covers the gap.
- * - There has been a _change_ since the newest backup. Either the state machines have changed, and the running
- *   release may be unable to replay the entries before that. Or a member was found to have a wrong state, and
- *   the newest backup may be a copy of that state.
+ * - There is a _gap_: the archive has no backup yet, or lacks some entries after the newest one. Later
+ *   segments are still uploaded, but they can only be replayed on top of a backup that covers the gap.
+ * - There has been a _change_ since the newest backup. Either the state machines have changed, and the
+ *   running release may be unable to replay the entries before that. Or a member was found to have a wrong
+ *   state, and the newest backup may be a copy of that state.
  */
 import type { RaftNode } from "@effect-raft/core/RaftNode"
 import type { BackupObject, SegmentObject } from "../Catalog.ts"

@@ -5,10 +5,10 @@
  *
  * A starting node compares the digests (hashes) of its state twice:
  *
- * 1. With its _own record_: the digests that it stored at a clean stop, or when a majority last confirmed them.
- *    If they differ, the start itself fails.
- * 2. With its peers, after a `Check` entry that it asks the leader for. If they differ, the node stops after it
- *    has started. `others` in its error lists the peers that differ.
+ * 1. With its _own record_: the digests that it stored at a clean stop, or when a majority last confirmed
+ *    them. If they differ, the start itself fails.
+ * 2. With its peers, after a `Check` entry that it asks the leader for. If they differ, the node stops after
+ *    it has started. `others` in its error lists the peers that differ.
  *
  * A node is _unchecked_ until it has passed both, and _checked_ from then on. It is _outvoted_ if a majority
  * shares a different state. A _rollback_ is a restart with the previous binary. With the option

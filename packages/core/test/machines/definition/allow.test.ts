@@ -5,8 +5,8 @@
  * - An _operator_ is a client that passes the rule `allow.operate`, and may do everything. Any other caller
  *   needs the `allow` rule of the method.
  * - A client's certificate may have a _role_. A command needs the role `writer`, unless it names another.
- * - A _session_ keeps a client's replies for retries. Its _owner_ is the caller that has opened it. A _record_
- *   is an encoded request within a session.
+ * - A _session_ keeps a client's replies for retries. Its _owner_ is the caller that has opened it. A
+ *   _record_ is an encoded request within a session.
  *
  * Tests that forge requests pass them directly to a node's client service. Others call a test cluster as an
  * application would, or call the functions of `Authorization.ts` without a node. For those, `standalone`

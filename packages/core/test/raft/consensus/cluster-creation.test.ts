@@ -3,8 +3,8 @@
  * are pure functions, so no nodes run here.
  *
  * - A node's _store_ is its data directory, which has a random id. An _empty_ node's store has no cluster id.
- * - The _bootstrap members_ are the first nodes of a cluster. Each computes the cluster's id from the store ids
- *   of all of them. The cluster is _created_ once they have all stored that id.
+ * - The _bootstrap members_ are the first nodes of a cluster. Each computes the cluster's id from the store
+ *   ids of all of them. The cluster is _created_ once they have all stored that id.
  * - An _introduction_ is what a node tells a peer about itself when they connect.
  */
 import * as ClusterCreation from "../../../src/internal/raft/consensus/ClusterCreation.ts"

@@ -6,8 +6,8 @@
  * `Harness`). A log is written as the list of its entries' terms. `at(2, 1)` is the entry with index 2 and
  * term 1.
  *
- * - `settledLeader()` is the leader of term 2, with the voters n1 to n3. Its no-op at index 1 is committed, so
- *   the next configuration gets index 2.
+ * - `settledLeader()` is the leader of term 2, with the voters n1 to n3. Its no-op at index 1 is committed,
+ *   so the next configuration gets index 2.
  * - `node.members` lists the voters, and after a "|" the learners. A new member begins as a learner.
  */
 import { describe, expect, it } from "vitest"

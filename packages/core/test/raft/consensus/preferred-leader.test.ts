@@ -2,15 +2,15 @@
  * Tests how the leadership moves to the nodes that the operator prefers (thesis, section 3.10;
  * `raft/consensus/PreferredLeader`), and the order in which voters succeed a leader (`Succession`).
  *
- * - The _preferred leaders_ are a list of nodes, best first. A leader transfers its leadership to a better one
- *   once that has kept up for five election timeouts.
+ * - The _preferred leaders_ are a list of nodes, best first. A leader transfers its leadership to a better
+ *   one once that has kept up for five election timeouts.
  * - A voter _keeps up_ while it completes its _rounds_ on time. A round begins at a heartbeat. Within an
  *   election timeout, the voter must acknowledge the entries that the leader had then, and must have applied
  *   those that the leader had applied a round earlier.
  * - A _drain_ is the transfer of a leader that is about to stop. It names no target, so the leader chooses a
  *   _successor_.
- * - An _override_ suspends the transfers to preferred leaders. A leader has one if it was elected by a drain or
- *   by an operator's transfer, which should not be undone at once.
+ * - An _override_ suspends the transfers to preferred leaders. A leader has one if it was elected by a drain
+ *   or by an operator's transfer, which should not be undone at once.
  *
  * The real rules run on the single node n1 of `Harness.ts`. The test delivers its peers' messages and moves
  * its clock. An election timeout is 100 ms. A restart of a peer appears as a broken connection.

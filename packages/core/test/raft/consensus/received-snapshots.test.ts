@@ -8,7 +8,8 @@
  *
  * - A snapshot of n2 that ends at index 5 has the id "n2-5".
  * - A log is written as the list of its entries' terms. It begins after its _base_, the last compacted entry.
- * - After `withSlowDisk`, writes stay unfinished. `persists()` finishes all, and `persists(1)` only the oldest.
+ * - After `withSlowDisk`, writes stay unfinished. `persists()` finishes all, and `persists(1)` only the
+ *   oldest.
  * - `storedBase` and `storedLog` are what would survive a crash.
  */
 import { describe, expect, it } from "vitest"

@@ -7,8 +7,8 @@
  * - After the _connect timeout_ (1 second), a client tries the next endpoint. But it lets the handshake
  *   continue, for up to eight connect timeouts in all.
  * - A _spare_ is an open connection that the client is not using. It is closed after 5 seconds.
- * - After the _stall timeout_ (300 ms) without an answer, a client asks another node for a new leader, with the
- *   request `AwaitLeader`.
+ * - After the _stall timeout_ (300 ms) without an answer, a client asks another node for a new leader, with
+ *   the request `AwaitLeader`.
  */
 import { assert, describe } from "@effect/vitest"
 import * as Clock from "effect/Clock"

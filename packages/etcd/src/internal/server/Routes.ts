@@ -4,8 +4,8 @@
  *
  * A route does the following:
  *
- * 1. It refuses the call without running the handler if the client's certificate does not allow the method, if
- *    the call requires a leader and the node is cut off, or if too many calls are open.
+ * 1. It refuses the call without running the handler if the client's certificate does not allow the method,
+ *    if the call requires a leader and the node is cut off, or if too many calls are open.
  * 2. It ends a call that could otherwise last forever, such as a watch, when the server stops. If the call
  *    requires a leader, it also ends when the node is cut off. The client can then try another node.
  * 3. It records the call in the metrics, and logs a defect of the handler.

@@ -2,8 +2,8 @@
  * The format of `Caller.id` for clients of the key-value store.
  *
  * - For a client that has only a certificate, the id is the certificate's common name.
- * - After a login with a password or a token, the id is the user's name, U+0000, and the password's _epoch_, a
- *   number that changes whenever the password is set. `Rules.ts` compares it with the user's current epoch
+ * - After a login with a password or a token, the id is the user's name, U+0000, and the password's _epoch_,
+ *   a number that changes whenever the password is set. `Rules.ts` compares it with the user's current epoch
  *   for each call, so changing a password also locks out the clients that are already logged in.
  */
 import type { User } from "./AuthState.ts"

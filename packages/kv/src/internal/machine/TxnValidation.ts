@@ -4,8 +4,8 @@
  *
  * - It is within the limits on its depth and on the number of its comparisons and operations.
  * - Its keys, ranges, numbers and lease ids are valid.
- * - No _path_ puts a key twice, or both puts and deletes it. A path is the sequence of operations that runs for
- *   one outcome of the comparisons. That outcome depends on the state, so all paths are checked.
+ * - No _path_ puts a key twice, or both puts and deletes it. A path is the sequence of operations that runs
+ *   for one outcome of the comparisons. That outcome depends on the state, so all paths are checked.
  *
  * A problem is returned, and not thrown.
  */

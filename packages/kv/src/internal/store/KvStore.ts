@@ -5,7 +5,8 @@
  * - `RecordHeap` has the newest _record_ of each key, which is its entry in the form of bytes.
  * - `KeyOrder` has the keys in sorted order, for ranges.
  * - `Leases` has the leases and the keys that belong to them.
- * - `Deletions` summarizes which keys have been deleted, so that a watch can resume without the change history.
+ * - `Deletions` summarizes which keys have been deleted, so that a watch can resume without the change
+ *   history.
  *
  * A _revision_ is the log index of a write. The methods that write do not check the quota or the lease, so a
  * command must do that before its first write.

@@ -6,15 +6,15 @@
  * A write appends a new record, and leaves the old one behind, dead. The space is reclaimed as in a copying
  * garbage collector:
  *
- * 1. New records go to the _nursery_, which consists of the few newest pages. Many values are overwritten soon,
- *    so it would be wasteful to move records out of these pages.
+ * 1. New records go to the _nursery_, which consists of the few newest pages. Many values are overwritten
+ *    soon, so it would be wasteful to move records out of these pages.
  * 2. A page that leaves the nursery is _sealed_.
- * 3. As soon as a sealed page is _sparse_, which means less than half live, it is _evacuated_: its live records
- *    are copied to another page, the _to-space_. So the pages take at most about twice the size of the live
- *    records.
- * 4. An evacuated page is reused, unless it is _pinned_, because someone may have kept a view of its bytes. If a
- *    _fork_ (a copy-on-write view of the heap, as for a snapshot) can still read the page, the reuse must
- *    wait.
+ * 3. As soon as a sealed page is _sparse_, which means less than half live, it is _evacuated_: its live
+ *    records are copied to another page, the _to-space_. So the pages take at most about twice the size of
+ *    the live records.
+ * 4. An evacuated page is reused, unless it is _pinned_, because someone may have kept a view of its bytes.
+ *    If a _fork_ (a copy-on-write view of the heap, as for a snapshot) can still read the page, the reuse
+ *    must wait.
  *
  * The chunks of a restored snapshot become pages without being copied.
  */

@@ -5,12 +5,12 @@
  * An item consists of one byte for its kind, a revision (float64), and records. A _record_ is an entry in the
  * form of bytes (`RecordFormat`). The kinds are:
  *
- * - 0, changes: the changes of that revision. Each consists of the new record, a byte that is 1 if the previous
- *   record follows, and then that record. A deletion is a record with version 0.
+ * - 0, changes: the changes of that revision. Each consists of the new record, a byte that is 1 if the
+ *   previous record follows, and then that record. A deletion is a record with version 0.
  * - 1, entries: some of the records that the range has at that revision, in key order. More entries follow.
  * - 2, last entries: like 1, but no more entries follow.
- * - 3, compacted: the node does not have what the client needs next. The revision is the lowest `after` that it
- *   could have served, and there are no records.
+ * - 3, compacted: the node does not have what the client needs next. The revision is the lowest `after` that
+ *   it could have served, and there are no records.
  * - 4, part of the changes: like 0, but more changes of the same revision follow. The last part has kind 0.
  */
 import { ByteSlab } from "@effect-raft/core/unstable"

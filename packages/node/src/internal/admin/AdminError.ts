@@ -13,8 +13,8 @@ export class AdminError extends Data.TaggedError("AdminError")<{
    *
    * - `Invalid`: the request, the certificate or the endpoints are wrong.
    * - `Refused`: the cluster does not allow the operation in its current state.
-   * - `Unavailable`: no leader could be reached in time, or it has refused the operation only for the moment. A
-   *   retry is safe.
+   * - `Unavailable`: no leader could be reached in time, or it has refused the operation only for the moment.
+   *   A retry is safe.
    * - `OutcomeUnknown`: the operation may have taken effect. Check the status to find out.
    */
   readonly kind: "Invalid" | "Refused" | "Unavailable" | "OutcomeUnknown"

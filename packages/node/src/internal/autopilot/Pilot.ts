@@ -2,8 +2,8 @@
  * Starts a node's autopilot, for `Autopilot.layer`. It sets the hooks through which the node consults the
  * autopilot, and runs up to three fibers:
  *
- * - One reads the _member source_, if there is one. That source declares which members the cluster is meant to
- *   have (`DeclaredMembers.ts`).
+ * - One reads the _member source_, if there is one. That source declares which members the cluster is meant
+ *   to have (`DeclaredMembers.ts`).
  * - One changes the members while this node leads (`Reconciler.ts`).
  * - One answers the peers that ask whether they can stop (`DelayedStop.ts`).
  *

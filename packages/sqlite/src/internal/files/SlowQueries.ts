@@ -4,8 +4,8 @@
  * these steps:
  *
  * 1. It joins the queue for the one child process that all slow queries share (`ChildQueue`).
- * 2. While it waits, it may get a _trial_: a run on the event loop with a short time limit (`Trials`). If that
- *    answers it, it leaves the queue.
+ * 2. While it waits, it may get a _trial_: a run on the event loop with a short time limit (`Trials`). If
+ *    that answers it, it leaves the queue.
  * 3. When its turn comes, it runs on a snapshot, and the child process computes its slow statements
  *    (`ChildRuns`).
  * 4. If the child process cannot be used, the query runs on the event loop after all, under `maxQueryRows`.

@@ -7,8 +7,8 @@
  *
  * - After a long trial, the node _rests_: the next trial waits for some time.
  * - A statement whose trial was too expensive gets no further trial with the same values.
- * - A statement whose trial has overrun the time limit by far is _suspended_: for a while it gets no trial with
- *   any values.
+ * - A statement whose trial has overrun the time limit by far is _suspended_: for a while it gets no trial
+ *   with any values.
  */
 import { type QueryHost, Starvation } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"

@@ -4,11 +4,11 @@
  *
  * The files cannot all be moved at once, so a crash may leave the work half done. Two things make that safe:
  *
- * - While files are removed and moved, the directory contains the marker `store.restoring`, and no node starts
- *   on it.
- * - The identity file is moved first, so a second call can tell how far the first one got. If the source still
- *   has that file, nothing has been moved, and all store files in the directory belong to the previous store.
- *   Otherwise they all belong to the restored one.
+ * - While files are removed and moved, the directory contains the marker `store.restoring`, and no node
+ *   starts on it.
+ * - The identity file is moved first, so a second call can tell how far the first one got. If the source
+ *   still has that file, nothing has been moved, and all store files in the directory belong to the previous
+ *   store. Otherwise they all belong to the restored one.
  */
 import * as Fs from "node:fs"
 import { join } from "node:path"

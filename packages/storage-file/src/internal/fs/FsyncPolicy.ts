@@ -7,8 +7,8 @@
  *
  * - It is large, which mostly happens for a snapshot.
  * - A large fsync is under way, and keeps the disk busy.
- * - A recent fsync on the event loop was slow, or a large one was. The policy then waits for a _streak_ of fast
- *   fsyncs in the pool.
+ * - A recent fsync on the event loop was slow, or a large one was. The policy then waits for a _streak_ of
+ *   fast fsyncs in the pool.
  *
  * The required streak doubles with each slow fsync on the event loop, so that a disk which is often slow
  * rarely blocks the process. It shrinks again while fsyncs on the event loop are fast, because the cause may

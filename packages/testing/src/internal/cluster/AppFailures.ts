@@ -3,8 +3,8 @@
  * `NodeFailures` makes one watcher each time a node starts its application. The watcher looks for two
  * problems:
  *
- * - **A fiber dies, and its defect is never observed.** A defect is _observed_ if another fiber was waiting for
- *   the exit of that very fiber, or if it is raised again in another fiber, as by `Fiber.join`,
+ * - **A fiber dies, and its defect is never observed.** A defect is _observed_ if another fiber was waiting
+ *   for the exit of that very fiber, or if it is raised again in another fiber, as by `Fiber.join`,
  *   `Effect.timeout` or `Effect.all`. As a Supervisor, the watcher sees fibers start, wait and end. It also
  *   needs a Tracer, to see a defect being raised again.
  * - **A service on `Raft` stops reading `applyCh`.** A _reader_ is a fiber that has used that queue, or an

@@ -2,8 +2,8 @@
  * The lines of a test's trace, and their text. `TraceLog` records them. Each line begins with its time in
  * milliseconds, and is one of two kinds:
  *
- * - A _node line_ shows a node's state in columns, followed by an event, a decision or a message. `<< n2` marks
- *   a message from n2, and `>> n2` one to n2.
+ * - A _node line_ shows a node's state in columns, followed by an event, a decision or a message. `<< n2`
+ *   marks a message from n2, and `>> n2` one to n2.
  * - A _note_ is free text, such as an injected fault, a call to a service, or a line that the test's code has
  *   logged.
  */

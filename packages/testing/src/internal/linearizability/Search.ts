@@ -17,11 +17,11 @@
  * The rules are:
  *
  * 1. A read-only operation is placed as soon as it fits, because a later place has no advantage.
- * 2. Optional operations are tried after the required ones, and only if they matter to an operation that could
- *    come next.
+ * 2. Optional operations are tried after the required ones, and only if they matter to an operation that
+ *    could come next.
  * 3. Of the unused optional operations with the same effect, only the one that was called first is tried.
- * 4. A configuration is skipped if the search has already entered one that is the same, except that it may have
- *    used only some of the optional operations (see `Visited`).
+ * 4. A configuration is skipped if the search has already entered one that is the same, except that it may
+ *    have used only some of the optional operations (see `Visited`).
  * 5. A configuration is skipped if a state that is still needed can no longer occur (see `Demand`).
  *
  * No rule changes the verdict: if a valid order breaks a rule, it can be rewritten into one that follows it.

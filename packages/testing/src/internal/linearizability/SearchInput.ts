@@ -3,8 +3,8 @@
  * `Demand` and `Zones`. Operations are sorted by their outcome:
  *
  * - A successful operation is _required_: it must appear in the order.
- * - An operation with an unknown outcome is _optional_: it may have taken effect at any time after its call, or
- *   never.
+ * - An operation with an unknown outcome is _optional_: it may have taken effect at any time after its call,
+ *   or never.
  * - A failed operation had no effect, and is left out.
  */
 import type { Operation } from "./History.ts"

@@ -4,8 +4,8 @@
  *
  * - A _mild_ plan (`withMildFaults`) combines conditions that a cluster meets on ordinary days. The cluster
  *   must stay useful, so the run is also judged on its progress (see `ProgressChecks`).
- * - `amongFaults` adds overload to a plan that already has arbitrary faults. No progress can be expected then,
- *   so the run checks only safety, and that the cluster recovers afterwards.
+ * - `amongFaults` adds overload to a plan that already has arbitrary faults. No progress can be expected
+ *   then, so the run checks only safety, and that the cluster recovers afterwards.
  *
  * `Callers` explains the three kinds of load: load spikes, workers and holders. An _import_ is a group of
  * workers that write large commands.

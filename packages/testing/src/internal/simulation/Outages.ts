@@ -5,8 +5,8 @@
  * - An _outage_ is a fault that takes nodes down, or that may cause an election.
  * - A node is _down_ while an outage hits it, or if it is not a member.
  * - A node _lags_ if it has not applied what another node had applied a second ago.
- * - A node is _behind_ while it is down, and for as long as it lags afterwards. So is a node that lags because
- *   it is slower than the others. Any other lag has no excuse.
+ * - A node is _behind_ while it is down, and for as long as it lags afterwards. So is a node that lags
+ *   because it is slower than the others. Any other lag has no excuse.
  * - The cluster is _stalled_ while it has a reason to lack a leader or a majority.
  *
  * The callers in the process of a node are _excused_ while that node is behind. All callers are excused while

@@ -5,8 +5,8 @@
  * Answers to a client that reads too slowly would pile up in memory. Each kind of answer has its own limit:
  *
  * - The items of streams wait while the outbox holds `drainedBytes`.
- * - Queries wait, and no more requests are read, once the outbox holds `maxUnsentBytes`. They are refused while
- *   all outboxes together hold `maxTotalUnsentBytes`.
+ * - Queries wait, and no more requests are read, once the outbox holds `maxUnsentBytes`. They are refused
+ *   while all outboxes together hold `maxTotalUnsentBytes`.
  * - The reply to a command cannot wait, because the command is applied in any case. If there is no memory for
  *   the reply, the client gets `OutcomeUnknown` instead (`hasCapacityForReply`).
  */

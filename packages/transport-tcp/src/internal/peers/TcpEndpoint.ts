@@ -5,8 +5,8 @@
  * The endpoint keeps a `PeerLink` for each peer, which holds the connections with that peer and the messages
  * that wait for them. A link exists for one of two reasons:
  *
- * - The peer is _configured_: the node has given us its address, at the start or with `setPeers`. The link then
- *   has an `address`, and a fiber dials it whenever there is no connection.
+ * - The peer is _configured_: the node has given us its address, at the start or with `setPeers`. The link
+ *   then has an `address`, and a fiber dials it whenever there is no connection.
  * - The peer has dialled this node, although it is not configured. It may be a member of which this node has
  *   not heard yet. Such a link has no `address`, and is removed with its last connection.
  *

@@ -10,10 +10,10 @@
  * To load a page, we first need to know where it ends:
  *
  * 1. A temporary query, the _probe_, asks for the `limit` rows after the last range.
- * 2. The last row of its first answer gives the end of the new range. If the answer has fewer rows than a page,
- *    the new range has no end, and the list is `done`.
- * 3. The range replaces the probe. In that state, both have the same rows, so the range starts with the probe's
- *    answer. The `View` keeps that state until the server has answered the range itself.
+ * 2. The last row of its first answer gives the end of the new range. If the answer has fewer rows than a
+ *    page, the new range has no end, and the list is `done`.
+ * 3. The range replaces the probe. In that state, both have the same rows, so the range starts with the
+ *    probe's answer. The `View` keeps that state until the server has answered the range itself.
  */
 import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"

@@ -23,7 +23,8 @@ export type Query = number | "feed" | "version"
 /**
  * What a page shows for one query:
  *
- * - The ids of the posts in a room or in the feed. An optimistic update appears as the negated id of its post.
+ * - The ids of the posts in a room or in the feed. An optimistic update appears as the negated id of its
+ *   post.
  * - A number, which is the answer of `Version`.
  * - "closed", "denied" or "exception", if the query has failed because of one of the `flags` of `Rooms.ts`.
  * - "nothing", if it is still loading, or if a full server has refused it.

@@ -7,8 +7,8 @@
  *
  * 1. A runner's process is suspended for longer than its lock lasts.
  * 2. Another runner takes the lock, and starts the singleton.
- * 3. The first process resumes. Its singleton's timers and sockets are ready before the renewal is answered, so
- *    the singleton acts concurrently with its successor.
+ * 3. The first process resumes. Its singleton's timers and sockets are ready before the renewal is answered,
+ *    so the singleton acts concurrently with its successor.
  *
  * To prevent step 3, we _fence_ the singleton: before each of their steps, its fibers check by the local
  * clock that the lock can't have expired yet.

@@ -2,8 +2,8 @@
  * Wraps the `MachineApplier` of a node that has a database. It adds four things:
  *
  * - The database's files are locked while entries are applied, so that a commit falls between two batches.
- * - After a restart the files may be ahead of the stored snapshot, so the in-memory state machines first replay
- *   the log up to the files' last commit.
+ * - After a restart the files may be ahead of the stored snapshot, so the in-memory state machines first
+ *   replay the log up to the files' last commit.
  * - A `Migration` entry is postponed until the files are prepared for it.
  * - If the replay of a SQL command has a different result than it had on the leader, that is logged, and the
  *   members compare their states.

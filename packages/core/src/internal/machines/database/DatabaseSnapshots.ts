@@ -5,8 +5,8 @@
  *
  * - A _commit_ stores the changes in the files, together with their _position_ in the log. It needs no fsync,
  *   and happens up to ten times a second.
- * - A _mark_ is the snapshot in the node's own store. It has only the in-memory machines, and promises that the
- *   files are durable up to its index.
+ * - A _mark_ is the snapshot in the node's own store. It has only the in-memory machines, and promises that
+ *   the files are durable up to its index.
  * - A _copy_ of the files is made for a backup, or for a peer that needs a snapshot.
  *
  * Locks are taken in this order: `copyLock`, `commitLock`, and then the state's lock in `DatabaseFiles`. A

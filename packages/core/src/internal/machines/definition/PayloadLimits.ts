@@ -2,11 +2,11 @@
  * Protects a node from payloads that are small in bytes, but very costly to process. The limits are the same
  * in every encoding.
  *
- * - Depth: Schemas, handlers and snapshots recurse into a value, and a stack overflow in a handler stops every
- *   node.
+ * - Depth: Schemas, handlers and snapshots recurse into a value, and a stack overflow in a handler stops
+ *   every node.
  * - Digits: the time to decode, encode or reduce a number grows with the square of its length.
- * - Repeated text: the binary encoding refers to an earlier string with a few bytes, so 1 MiB can stand for 50
- *   GB.
+ * - Repeated text: the binary encoding refers to an earlier string with a few bytes, so 1 MiB can stand for
+ *   50 GB.
  * - Items without bytes: a list of nulls is encoded as only its length, so a few bytes can stand for millions
  *   of items. A Schema with such a list is refused altogether.
  *

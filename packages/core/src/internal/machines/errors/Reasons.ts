@@ -3,8 +3,8 @@
  * and defines their Schemas. A failure has two forms:
  *
  * - Inside a node and on the wire, it is a `SpecificReason`, such as `CommandTooLarge`.
- * - A caller gets a `RaftErrorReason`. There, reasons that callers handle in the same way are wrapped in one of
- *   four _groups_, such as `InvalidInput`, whose `cause` is the specific reason.
+ * - A caller gets a `RaftErrorReason`. There, reasons that callers handle in the same way are wrapped in one
+ *   of four _groups_, such as `InvalidInput`, whose `cause` is the specific reason.
  *
  * Each reason's base class decides its group (see `raft/errors/Reason.ts`). A new reason must be added to
  * `SpecificReason`, or it can't be sent to another process.

@@ -1,11 +1,11 @@
 /**
  * How a SQL machine moves a slow query off the event loop.
  *
- * 1. A query first runs synchronously, like any other. If it would block the event loop, the database abandons
- *    that run by throwing {@link SlowQuery}.
+ * 1. A query first runs synchronously, like any other. If it would block the event loop, the database
+ *    abandons that run by throwing {@link SlowQuery}.
  * 2. The code that ran the query catches the error, and passes it to `database/SlowQueries.ts`.
- * 3. That module calls the error's `finish` with a {@link QueryHost}. The database then runs the query again, as
- *    often as it needs to, and on a snapshot of its choice.
+ * 3. That module calls the error's `finish` with a {@link QueryHost}. The database then runs the query again,
+ *    as often as it needs to, and on a snapshot of its choice.
  *
  * See docs/decisions/slow-sql.md.
  */

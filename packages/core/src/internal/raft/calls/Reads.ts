@@ -2,8 +2,8 @@
  * Makes reads linearizable, by letting them wait until this node's state is recent enough (Raft thesis,
  * section 6.4). A read waits in two steps:
  *
- * 1. The leader confirms with a quorum that it still leads, and names the _read index_: the log index that the
- *    read must observe (see `consensus/ReadIndex.ts`).
+ * 1. The leader confirms with a quorum that it still leads, and names the _read index_: the log index that
+ *    the read must observe (see `consensus/ReadIndex.ts`).
  * 2. This node applies its log up to that index.
  *
  * Callers use {@link confirm}, and then run their query themselves. {@link PendingReads} holds the reads that

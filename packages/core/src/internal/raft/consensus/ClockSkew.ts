@@ -6,11 +6,11 @@
  * leader whose clock is a year ahead would fire a year's worth of timers, and leave the log's time in the
  * future. A clock that is behind does no lasting harm.
  *
- * - A voter refuses a candidate whose clock is far ahead of both the voter's own clock and its last entry. The
- *   last entry alone is no measure, because the cluster may have been shut down for a year. Nor is the
+ * - A voter refuses a candidate whose clock is far ahead of both the voter's own clock and its last entry.
+ *   The last entry alone is no measure, because the cluster may have been shut down for a year. Nor is the
  *   voter's clock alone, because it may be the one that is wrong.
- * - The refused candidate may be the only one that can win, so the voter gives in if no leader is elected for a
- *   while.
+ * - The refused candidate may be the only one that can win, so the voter gives in if no leader is elected for
+ *   a while.
  * - A leader learns its peers' clocks from their acknowledgements. It does not transfer leadership to a node
  *   that the voters would refuse, and it tells each peer how far its clock is from the majority's.
  *

@@ -10,8 +10,8 @@
  * - If the leader goes silent, each follower waits t, plus one _slot_ for each voter before it. A slot is
  *   normally a heartbeat interval long. This puts every voter's deadline between t and 2t after the leader's
  *   last message.
- * - If there is no reason to wait for t, because the connection to the leader has broken or the nodes have just
- *   started, the voters are _staggered_ by a fifth of a heartbeat interval.
+ * - If there is no reason to wait for t, because the connection to the leader has broken or the nodes have
+ *   just started, the voters are _staggered_ by a fifth of a heartbeat interval.
  *
  * If nodes disagree about the order, or the first ones are down, the later ones still time out. A node's
  * second attempt uses a random timeout, as in the paper.

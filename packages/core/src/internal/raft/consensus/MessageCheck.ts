@@ -6,11 +6,11 @@
  * cluster, or a faulty member, must not be able to stop the cluster. So a message is accepted only if all of
  * these hold:
  *
- * - The sender is a member in a configuration that is, or may again be, in effect on this node. Alternatively,
- *   the message contains a newer configuration with both nodes, because the sender may have joined while this
- *   node was behind (thesis, section 4.1).
- * - Its term is not implausibly high. A term is durable and never decreases, so a node that had stored one near
- *   the largest safe integer could never start another election.
+ * - The sender is a member in a configuration that is, or may again be, in effect on this node.
+ *   Alternatively, the message contains a newer configuration with both nodes, because the sender may have
+ *   joined while this node was behind (thesis, section 4.1).
+ * - Its term is not implausibly high. A term is durable and never decreases, so a node that had stored one
+ *   near the largest safe integer could never start another election.
  * - A correct node could have sent it.
  * - It leaves this node's committed entries intact (see `Contradiction`).
  */

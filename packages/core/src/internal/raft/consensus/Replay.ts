@@ -8,8 +8,8 @@
  *
  * - A follower with unapplied entries lets the others start an election first
  *   (`ElectionTimeout.deadlineWhileReplaying`).
- * - A transfer without a target goes to a preferred leader that keeps up, or else to the voter that has applied
- *   the most (`LeadershipTransfer.bestSuccessor`).
+ * - A transfer without a target goes to a preferred leader that keeps up, or else to the voter that has
+ *   applied the most (`LeadershipTransfer.bestSuccessor`).
  * - A node that becomes the leader anyway, because it alone had the newest entries, transfers leadership as
  *   soon as a voter can serve ({@link onHeartbeatDue}).
  *

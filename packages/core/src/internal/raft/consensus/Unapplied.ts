@@ -8,11 +8,12 @@
  * votes. The reply to every heartbeat repeats whether it is full, so a lost or delayed reply does no lasting
  * harm.
  *
- * - Only committed entries count. Applying them needs nothing from the leader, so a full follower always frees
- *   up capacity eventually, even if it is needed for every commit, including a new leader's first entry.
+ * - Only committed entries count. Applying them needs nothing from the leader, so a full follower always
+ *   frees up capacity eventually, even if it is needed for every commit, including a new leader's first
+ *   entry.
  * - The follower does the measuring, because the leader may have compacted the entries in question.
- * - The follower still appends whatever arrives, so it can exceed the limit by the entries that were in flight
- *   or not committed.
+ * - The follower still appends whatever arrives, so it can exceed the limit by the entries that were in
+ *   flight or not committed.
  */
 import * as LogIndex from "../model/LogIndex.ts"
 import type { NodeState } from "./NodeState.ts"

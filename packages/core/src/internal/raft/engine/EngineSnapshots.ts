@@ -2,8 +2,8 @@
  * Snapshots for a node whose state is in the user's storage _engine_, an `OnDiskStateMachine`.
  * `EngineApplication` passes these functions to Raft. There are two kinds of snapshot:
  *
- * - A _mark_ holds no data. It only records up to which log index the engine has flushed its state, so that the
- *   log can be compacted without copying anything. All snapshots that a node takes for itself are marks.
+ * - A _mark_ holds no data. It only records up to which log index the engine has flushed its state, so that
+ *   the log can be compacted without copying anything. All snapshots that a node takes for itself are marks.
  * - A _copy_ holds the bytes of an export of the engine. The leader makes one for a follower that needs
  *   compacted entries. The follower stores it as an ordinary snapshot, installs it in its engine, and then
  *   replaces it with a mark.

@@ -22,11 +22,11 @@ import { chunkBytes } from "../snapshots/SnapshotRestorer.ts"
  * What `applyCh` delivers. The bytes are your own copy.
  *
  * - `Command`: the bytes that some node passed to `start`.
- * - `Internal`: one of Raft's own entries, either a new leader's first entry or a membership change. It changes
- *   no state, but it counts as applied: `readIndex` may return its index, and it may have replaced your
- *   command.
- * - `Snapshot`: the bytes that some node passed to `snapshot`. Replace your whole state with them. The snapshot
- *   covers all entries up to `index`, so those are not delivered. `term` is the term of the entry at
+ * - `Internal`: one of Raft's own entries, either a new leader's first entry or a membership change. It
+ *   changes no state, but it counts as applied: `readIndex` may return its index, and it may have replaced
+ *   your command.
+ * - `Snapshot`: the bytes that some node passed to `snapshot`. Replace your whole state with them. The
+ *   snapshot covers all entries up to `index`, so those are not delivered. `term` is the term of the entry at
  *   `index`.
  *
  * @since 0.1.0

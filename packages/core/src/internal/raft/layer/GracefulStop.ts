@@ -4,8 +4,8 @@
  *
  * 1. A leader transfers its leadership, so that the other nodes do not wait for an election timeout (thesis,
  *    section 3.10).
- * 2. A node with state machines refuses new commands, and waits for those that are in its log or on their way to
- *    the leader. Otherwise its clients could not know whether it is safe to send them to another node.
+ * 2. A node with state machines refuses new commands, and waits for those that are in its log or on their way
+ *    to the leader. Otherwise its clients could not know whether it is safe to send them to another node.
  *
  * The successor may be stopping too, as when a whole cluster is closed. If it has not begun its election, it
  * declines, and the leader tries the next successor. If it has begun, it finishes that election and then

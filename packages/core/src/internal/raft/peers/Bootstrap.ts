@@ -5,8 +5,8 @@
  *
  * The progress is in the node's stored `identity.cluster`, so that it survives a restart:
  *
- * 1. It is `null` while the node waits for an introduction from each of the _bootstrap members_, the first nodes
- *    of the new cluster.
+ * 1. It is `null` while the node waits for an introduction from each of the _bootstrap members_, the first
+ *    nodes of the new cluster.
  * 2. It has an id, computed from their stores, while the node waits until all have reported the same id.
  * 3. It `isCreated`, and the node may take part in Raft.
  *

@@ -4,8 +4,8 @@
  * - A peer is _connected_ while its connection is open. Every node notices a closed connection immediately.
  *   Finalizers, and commands with the option `failFast`, give up when no quorum is connected, instead of
  *   waiting for their timeout (see docs/decisions/still-clock.md).
- * - A peer is _reachable_ if it is connected and has answered within an election timeout. This is known only to
- *   the leader, which shows it in its status.
+ * - A peer is _reachable_ if it is connected and has answered within an election timeout. This is known only
+ *   to the leader, which shows it in its status.
  *
  * The rules of Raft don't use this module. A connection may be back a moment later, and a leader that had
  * stepped down for it would have caused a needless election.

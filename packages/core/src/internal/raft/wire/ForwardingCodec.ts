@@ -2,8 +2,8 @@
  * Encodes the messages with which followers forward commands to the leader, and the leader's replies.
  * `MessageCodec` writes the message's type and term first, and then calls these functions for the rest:
  *
- * - A proposal has its request id, one byte for its kind, the id of its state machine, optionally the caller's
- *   tracing span, and the payload.
+ * - A proposal has its request id, one byte for its kind, the id of its state machine, optionally the
+ *   caller's tracing span, and the payload.
  * - A reply has the request id, and one byte for the outcome. `Applied` is followed by the entry's index and
  *   term and the application's reply, and `Failed` by the reason.
  *
