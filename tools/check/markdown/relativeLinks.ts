@@ -1,21 +1,30 @@
 /** Finds the relative links of a Markdown text, so that a check can see whether they lead anywhere. */
+import { withoutCodeBlocks } from "./codeBlocks.ts"
 
-/** The end of a link or an image, `](target)`. It captures the target. */
-const linkTarget = /\]\(([^)\s]+)\)/g
-const anchor = /#.*$/
+export interface Link {
+  /** The decoded path. It is empty in a link to a heading of the same page. */
+  readonly path: string
+  /** What follows the `#`, if the link has one. */
+  readonly anchor: string | undefined
+}
+
+/** The end of a link or an image, `](path#anchor)`. It captures the path and the optional anchor. */
+const linkTarget = /\]\(([^)\s#]*)(?:#([^)\s]*))?\)/g
 const urlScheme = /^[a-z]+:/i
-
-const codeBlock = /^```[\s\S]*?^```/gm
 const inlineCode = /`[^`\n]*`/g
 
-/**
- * Returns the paths to which the links and images of `markdown` lead, decoded and without their anchors. It
- * leaves out URLs, links to an anchor on the same page, and anything inside code.
- */
-export const relativeLinks = (markdown: string): ReadonlyArray<string> => {
-  const prose = markdown.replaceAll(codeBlock, "").replaceAll(inlineCode, "")
-  const targets = Array.from(prose.matchAll(linkTarget), ([, target]) => target ?? "")
-  return targets
-    .map((target) => decodeURI(target.replace(anchor, "")))
-    .filter((target) => target !== "" && !urlScheme.test(target))
+/** Returns the links and images of `markdown`. It leaves out URLs, and anything inside code. */
+export const findLinks = (markdown: string): ReadonlyArray<Link> => {
+  const prose = withoutCodeBlocks(markdown).replaceAll(inlineCode, "")
+  const links = Array.from(prose.matchAll(linkTarget), ([, path = "", anchor]) => ({
+    path: decodeURI(path),
+    anchor
+  }))
+  return links.filter(({ path }) => !urlScheme.test(path))
 }
+
+/** Returns the paths of the other files to which `markdown` links. */
+export const relativeLinks = (markdown: string): ReadonlyArray<string> =>
+  findLinks(markdown)
+    .map(({ path }) => path)
+    .filter((path) => path !== "")

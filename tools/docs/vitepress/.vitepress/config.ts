@@ -5,15 +5,8 @@
  * This file imports nothing from VitePress, not even `defineConfig`, because the workspace type-checks it
  * without having VitePress installed.
  */
+import { slugify } from "../../../check/markdown/anchors.ts"
 import { sidebar, summary } from "../../site/Pages.ts"
-
-/** Makes a heading's anchor as GitHub does, so that the same links work in the repository and on the site. */
-const slugify = (heading: string): string =>
-  heading
-    .trim()
-    .toLowerCase()
-    .replaceAll(/[^\p{L}\p{N} _-]/gu, "")
-    .replaceAll(" ", "-")
 
 /**
  * The factor for the score of a search result, whose `id` is its path and anchor. It ranks guides above the
