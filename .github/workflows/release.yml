@@ -21,6 +21,9 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
       - name: Check that the tag is the version, and that no changeset is left
         run: |
           version="$(jq -r .version packages/cli/package.json)"
@@ -49,7 +52,7 @@ jobs:
     steps:
       - uses: actions/setup-node@v5
         with:
-          node-version: 24
+          node-version: 26
       - uses: actions/download-artifact@v5
         with:
           name: packed

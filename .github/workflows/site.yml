@@ -20,6 +20,9 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
       - uses: actions/configure-pages@v5
         id: pages
       - run: npx -y pnpm@12 install --frozen-lockfile

@@ -19,6 +19,9 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: actions/setup-node@v5
+        with:
+          node-version: 26
       - name: Install effect@latest, and the packages that are released with it
         run: |
           pinned="$(sed -n 's/^  effect: //p' pnpm-workspace.yaml)"
@@ -48,8 +51,7 @@ jobs:
           node-version: latest
           check-latest: true
       - run: npx -y pnpm@12 install --frozen-lockfile
-      # Not through pnpm, whose scripts use the workspace's Node.
       - name: Run the SQL tests on the newest Node
         run: |
           node --print '"Node " + process.versions.node + ", SQLite " + process.versions.sqlite' >>"$GITHUB_STEP_SUMMARY"
-          TEST_SCALE=1 node node_modules/vitest/vitest.mjs run --project test --project processes --project e2e packages/sqlite sql- slow-queries tests/release/formats.test.ts
+          TEST_SCALE=1 npx -y pnpm@12 exec vitest run --project test --project processes --project e2e packages/sqlite sql- slow-queries tests/release/formats.test.ts

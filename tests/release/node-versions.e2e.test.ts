@@ -101,9 +101,9 @@ const startCluster = Effect.fnUntraced(function* (firstVersion: string) {
       return reply.value
     })
 
-  /** Runs the CLI, which must succeed, with a version of Node. Returns its output. */
-  const runCli = Effect.fnUntraced(function* (args: ReadonlyArray<string>, version: string = current) {
-    const { code, stderr, stdout } = yield* Command.run(args, "", { node: binaries.get(version)! })
+  /** Runs the CLI, which must succeed. Returns its output. */
+  const runCli = Effect.fnUntraced(function* (args: ReadonlyArray<string>) {
+    const { code, stderr, stdout } = yield* Command.run(args)
     expect(code, stderr).toBe(0)
     return stdout
   })
@@ -115,16 +115,16 @@ const startCluster = Effect.fnUntraced(function* (firstVersion: string) {
   /** Gives each export a file of its own. */
   let exportCount = 0
   /**
-   * Waits until all writes are archived, and exports the latest state with this version of Node. Then runs
-   * `sql` on the exported database, and returns the first value of its first row.
+   * Waits until all writes are archived, and exports the latest state. Then runs `sql` on the exported
+   * database, and returns the first value of its first row.
    */
-  const queryArchive = Effect.fnUntraced(function* (version: string, sql: string) {
+  const queryArchive = Effect.fnUntraced(function* (sql: string) {
     yield* Command.until(
       Effect.map(operate("status"), (status) => status.includes("all writes are archived"))
     )
     exportCount++
     const backup = `${root}/${exportCount}.backup`
-    yield* runCli(["archive", "export", archive, backup, "--at", "latest"], version)
+    yield* runCli(["archive", "export", archive, backup, "--at", "latest"])
     yield* runCli(["inspect", backup, "--sqlite", `${backup}.db`])
     const db = new DatabaseSync(`${backup}.db`)
     const [value] = Object.values(db.prepare(sql).get()!)
@@ -200,7 +200,7 @@ Command.scenario(
           // Every node has every payment, and so has the archive. The short form skips one export of three.
           for (const at of allNodes) expect(yield* call(at, "Payments")).toBe(acknowledged)
           if (isLongForm || restarted !== n2)
-            expect(yield* queryArchive(version, "SELECT count(*) FROM payments")).toBe(acknowledged)
+            expect(yield* queryArchive("SELECT count(*) FROM payments")).toBe(acknowledged)
         }
     })
 )
@@ -235,7 +235,7 @@ Command.scenario(
       yield* restart(allNodes, current)
       const bobsSeat = yield* call(n1, "Draw", { holder: "bob" })
       yield* expectHeld(`ann,${annsSeat},0 bob,${bobsSeat},0`)
-      expect(yield* queryArchive(current, "SELECT id FROM seats WHERE holder = 'ann'")).toBe(annsSeat)
+      expect(yield* queryArchive("SELECT id FROM seats WHERE holder = 'ann'")).toBe(annsSeat)
     })
 )
 
@@ -284,6 +284,6 @@ Command.scenario(
 
       // All nodes and the archive have the result of the majority, in which the visit counts.
       yield* cluster.expectHeld(`bernard,${seat},1`)
-      expect(yield* cluster.queryArchive(current, "SELECT sum(visits) FROM seats")).toBe(1)
+      expect(yield* cluster.queryArchive("SELECT sum(visits) FROM seats")).toBe(1)
     })
 )

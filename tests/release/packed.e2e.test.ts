@@ -296,24 +296,17 @@ scenario(
     })
 )
 
-scenario(
-  "after `init` with pnpm and a Node that is too old, the project gets its own Node, passes its tests and builds",
-  () =>
-    Effect.gen(function* () {
-      const folder = yield* temporaryDirectory
-      // This script comes first on the PATH. It reports an old version, but otherwise runs the real Node.
-      const oldNode = `#!/bin/sh\n[ "$1" = --version ] && echo v22.19.0 || exec "${process.execPath}" "$@"\n`
-      NodeFs.writeFileSync(NodePath.join(folder, "node"), oldNode, { mode: 0o755 })
-      const withOldNode = (line: string) => shell(folder, `PATH=${folder}:$PATH && ${line}`)
-      expect(yield* withOldNode("pnpm dlx effect-raft init shop")).toMatch(/needs Node 24\.16 .* 26\.1/)
-      expect(yield* withOldNode("cd shop && pnpm install && pnpm exec node --version")).toMatch(/^v26\./m)
-      expect(yield* withOldNode("cd shop && pnpm test")).toMatch(templateTestsPassed)
-      // The bundler only warns about an import that it cannot find.
-      expect(yield* withOldNode("cd shop && pnpm build 2>&1")).not.toContain("UNRESOLVED_IMPORT")
-      expect(NodeFs.readdirSync(NodePath.join(folder, "shop/bundle"))).toEqual(
-        expect.arrayContaining(["main.mjs", "public"])
-      )
-    })
+scenario("after `init` with pnpm, the project passes its tests and builds", () =>
+  Effect.gen(function* () {
+    const folder = yield* temporaryDirectory
+    yield* shell(folder, "pnpm dlx effect-raft init shop")
+    expect(yield* shell(folder, "cd shop && pnpm install && pnpm test")).toMatch(templateTestsPassed)
+    // The bundler only warns about an import that it cannot find.
+    expect(yield* shell(folder, "cd shop && pnpm build 2>&1")).not.toContain("UNRESOLVED_IMPORT")
+    expect(NodeFs.readdirSync(NodePath.join(folder, "shop/bundle"))).toEqual(
+      expect.arrayContaining(["main.mjs", "public"])
+    )
+  })
 )
 
 /**

@@ -50,7 +50,7 @@ const make = Effect.gen(function* () {
 
   const start = Effect.fnUntraced(function* (id: Node.Id) {
     const program = join(import.meta.dirname, "NodeProcess.ts")
-    const args = ["--disable-warning=ExperimentalWarning", program, id, join(root, id), ...addresses]
+    const args = [program, id, join(root, id), ...addresses]
     const child = yield* spawner.spawn(
       ChildProcess.make(process.execPath, args, { stderr: "inherit", killSignal: "SIGKILL" })
     )

@@ -4,11 +4,8 @@
  * nothing, so that an older Node can run it.
  */
 
-/**
- * The oldest supported version. The CLI needs type stripping, and `node:sqlite`, with which a node locks its
- * data directory.
- */
-const oldest = { major: 22, minor: 19 }
+/** The oldest supported version, as in `engines`. Node 26.0 lacks parts of `node:sqlite` that we need. */
+const oldest = { major: 26, minor: 1 }
 
 /**
  * Returns why the CLI cannot run on this runtime, or `undefined` if it can. `versions` is `process.versions`.
@@ -26,5 +23,5 @@ export const check = (
   const [major = 0, minor = 0] = node.split(".").map(Number)
   const isSupported = major > oldest.major || (major === oldest.major && minor >= oldest.minor)
   if (isSupported) return undefined
-  return `this is Node ${node}, and ${needed}. In the repository, \`npx -y pnpm@12 effect-raft\` uses its own Node`
+  return `this is Node ${node}, and ${needed}. Install it from https://nodejs.org`
 }

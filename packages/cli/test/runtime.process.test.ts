@@ -16,17 +16,17 @@ const cases = [
   {
     runtime: "Bun",
     versions: { bun: "1.5.0" },
-    message: "this is Bun 1.5.0, and Node 22.19 or newer is needed"
+    message: "this is Bun 1.5.0, and Node 26.1 or newer is needed"
   },
   {
     runtime: "Deno",
     versions: { deno: "2.9.6" },
-    message: "this is Deno 2.9.6, and Node 22.19 or newer is needed"
+    message: "this is Deno 2.9.6, and Node 26.1 or newer is needed"
   },
   {
-    runtime: "Node 20",
-    versions: { node: "20.20.2" },
-    message: "this is Node 20.20.2, and 22.19 or newer is needed"
+    runtime: "Node 24",
+    versions: { node: "24.16.0" },
+    message: "this is Node 24.16.0, and 26.1 or newer is needed"
   }
 ] as const
 

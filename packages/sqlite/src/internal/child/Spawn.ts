@@ -15,7 +15,7 @@ const bootstrap = 'process.once("message", ([url]) => import(url))'
  * By default, SIGUSR1 would make Node open a debugger. The last argument has no effect, but identifies the
  * process to an operator who lists the processes.
  */
-const nodeArguments = ["--no-warnings", "--disable-sigusr1", "-e", bootstrap, "effect-raft-sql"]
+const nodeArguments = ["--disable-sigusr1", "-e", bootstrap, "effect-raft-sql"]
 
 /**
  * The environment variables that Node itself may need in order to start. The child process gets no others, so
