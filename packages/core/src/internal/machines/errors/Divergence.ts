@@ -152,7 +152,7 @@ export class HistoryChanged extends Stop<HistoryChanged>()("HistoryChanged", {
         `Give this node, and any other that is down, the binary and version of Node.js of ${this.others.join(" or ")}${processorClause(this)}`,
         `${ifOthersHaveLeader}, rebuild this node on an empty directory (docs/guides/operate/repair.md). If they can't form a majority, restore a backup as a new cluster`,
         "As a last resort, if no other node and no backup is left, recover from this directory and start once with acceptHistory, which changes what clients were told",
-        'If the nodes named above are not a majority, this node may be the one that is right: see "Other cases" in docs/guides/machines/rolling-upgrade.md'
+        'If the nodes named above are not a majority, this node may be the one that is right: see "Other cases" in docs/guides/machines/edited-handler.md'
       )
     if (this.isOutvoted)
       return withSteps(`${finding} on ${others} (a majority): ${cause}`, ...stepsIfOutvoted(this))
@@ -162,7 +162,7 @@ export class HistoryChanged extends Stop<HistoryChanged>()("HistoryChanged", {
         `${finding} on ${others}: ${cause}`,
         "No majority has confirmed a state, so leave the running nodes as they are, and keep all directories",
         `Start this node, and any other that is down, with the binary and version of Node.js of ${this.others.join(" or ")}${processorClause(this)}`,
-        'If it stops again, see "An edited handler" in docs/guides/machines/rolling-upgrade.md'
+        "If it stops again, see docs/guides/machines/edited-handler.md"
       )
     // The node differs from its own previous run.
     return withSteps(
