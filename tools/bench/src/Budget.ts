@@ -222,7 +222,7 @@ const growthRows: ReadonlyArray<Row> = [
 ]
 
 /** The rows for large values: one for each API and each set of Node flags with which it was measured. */
-export const toLargeRows = (measurements: Measurements): ReadonlyArray<Row> =>
+const toLargeRows = (measurements: Measurements): ReadonlyArray<Row> =>
   largeCases.flatMap((measured) => {
     const flagSets = new Set(
       Measurement.select(measurements, "now", measured).map(({ nodeFlags }) => nodeFlags)
