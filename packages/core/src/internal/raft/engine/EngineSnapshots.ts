@@ -11,12 +11,14 @@
  * An export is a stream, but a snapshot transfer must know the size in advance, and be able to rewind to any
  * offset. So the leader first writes the export into a temporary file, the _spool_ file.
  */
+import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Scope from "effect/Scope"
 import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
+import { describeError } from "../../util/ErrorText.ts"
 import * as RaftLog from "../consensus/RaftLog.ts"
 import type { SnapshotMeta } from "../model/Snapshot.ts"
 import type { SnapshotReader, SnapshotWriter, StorageError } from "../ports/RaftStorage.ts"
@@ -24,7 +26,6 @@ import type { Raft } from "../Raft.ts"
 import { chunkBytes } from "../snapshots/SnapshotRestorer.ts"
 import * as Snapshotter from "../snapshots/Snapshotter.ts"
 import type { Engine } from "./Engine.ts"
-import * as EngineSize from "./EngineSize.ts"
 import { toIoFailed } from "./Position.ts"
 
 /**
@@ -61,7 +62,7 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
    */
   const writerLock = Semaphore.makeUnsafe(1)
 
-  const size = EngineSize.make(engine, node.state().snapshot?.ownFileBytes ?? 0)
+  const size = trackSize(engine, node.state().snapshot?.ownFileBytes ?? 0)
 
   /**
    * The metadata of a mark at the same index as `meta`, which may be that of a copy. A mark is recognized by
@@ -173,6 +174,57 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
       const copyScope = yield* Effect.acquireRelease(Scope.fork(supervisor.scope), closeInBackground)
       const spoolFiber = yield* Effect.forkIn(Scope.provide(spoolExport, copyScope), copyScope)
       return yield* Fiber.join(spoolFiber)
+    })
+  }
+}
+
+/** An engine that does not report its size is assumed to have at least this much. */
+const minAssumedBytes = 64 * 1024 * 1024
+
+/**
+ * Tracks the size of the engine's state, which decides how much log the node retains for peers that are
+ * behind. The size is refreshed for each mark, and stored in the mark for the next start.
+ *
+ * An engine need not report its size, and a failure to do so is only logged.
+ */
+const trackSize = (engine: Pick<Engine, "sizeBytes">, bytesAtStart: number) => {
+  /** The latest size that the engine has reported, or that a copy of its state had. */
+  let ownFileBytes = bytesAtStart
+  /**
+   * Whether `ownFileBytes` is only a guess, because the engine has no `sizeBytes`, or its last call failed.
+   */
+  let isSizeUnknown = engine.sizeBytes === undefined
+
+  /** Throws if the user's code has returned something other than a size. */
+  const onSizeReported = (bytes: number): void => {
+    if (typeof bytes !== "number" || !(bytes >= 0 && bytes <= Number.MAX_SAFE_INTEGER))
+      throw new Error(`expected a number of bytes, but got the ${typeof bytes} ${String(bytes)}`)
+    ownFileBytes = Math.ceil(bytes)
+    isSizeUnknown = false
+  }
+
+  /** Warns about the first of a series of failures. An interruption is not a failure of the engine. */
+  const onSizeFailed = (cause: Cause.Cause<unknown>): Effect.Effect<void> => {
+    if (isSizeUnknown || Cause.hasInterruptsOnly(cause)) return Effect.void
+    isSizeUnknown = true
+    return Effect.logWarning(
+      `The state machine's sizeBytes failed: ${describeError(Cause.squash(cause))}. Until it works again, this node may retain too little log for peers that are behind`
+    )
+  }
+
+  return {
+    bytes: () => ownFileBytes,
+    /** Asks the engine for its size, if it reports one. It never fails. */
+    refresh:
+      engine.sizeBytes?.pipe(Effect.map(onSizeReported), Effect.catchCause(onSizeFailed)) ?? Effect.void,
+    /** Records the size of a copy of the state that this node has made or received. */
+    onCopy: (sizeBytes: number): void => {
+      ownFileBytes = sizeBytes
+    },
+    /** For `Application.snapshotHints`. */
+    hints: (): Snapshotter.SnapshotHints => ({
+      ownFileBytes: isSizeUnknown ? Math.max(ownFileBytes, minAssumedBytes) : ownFileBytes,
+      isSizeUnknown
     })
   }
 }
