@@ -13,6 +13,8 @@
 import { globSync, readFileSync } from "node:fs"
 import { posix, resolve, sep } from "node:path"
 import { assert, it } from "@effect/vitest"
+import { codeBlocks } from "../../tools/check/markdown/codeBlocks.ts"
+import * as Guide from "./Guide.ts"
 
 const root = resolve(import.meta.dirname, "../..")
 const textOf = (file: string) => readFileSync(resolve(root, file), "utf8")
@@ -25,7 +27,7 @@ const withoutIndent = (text: string) => text.replaceAll(/^ +/gm, "")
 
 /** The code of all regions. */
 const regions = findFiles("tests/docs/guide*.test.ts").flatMap((test) =>
-  Array.from(textOf(test).matchAll(/^\/\/ guide: (?!end).*\n([^]*?)\/\/ guide: end/gm), ([, code]) => code)
+  Guide.readRegions(resolve(root, test))
 )
 
 /** The sources of the tests. This file is left out, because it names examples without running them. */
@@ -66,17 +68,16 @@ for (const file of ["web/Page.tsx", "web/atoms.ts", "chat/Channel.tsx", "chat/Se
 const isRunByTest = (file: string) =>
   testedExamples.has(file) || /^(packages\/[^/]+|apps\/demo)\/src\//.test(file) || file.endsWith(".test.ts")
 
-/**
- * Matches a block with its optional marker. The three groups are the kind of marker, the marker's file, and
- * the code.
- */
-const codeBlock =
-  /^(?: *<!-- (fragment|example:|lines of) ?(\S*) -->\n+)? *```(?:[tj]sx?|(?:type|java)script)\b.*\n([^]*?)^ *```/gm
+const languages = ["ts", "tsx", "js", "jsx", "typescript", "javascript"]
+
+/** Captures the kind of a block's marker, and the file that the marker names. */
+const markerPattern = /^(fragment|example:|lines of) ?(\S*)$/
 
 it.each(findFiles("*.md", "docs/**/*.md", "{apps,packages}/*/README.md", "tools/docs/*.md"))(
   "each code block in %s is a copy of tested code, or is marked as a fragment",
   (page) => {
-    for (const [, marker, file = "", code = ""] of textOf(page).matchAll(codeBlock)) {
+    for (const { code, marker: comment = "" } of codeBlocks(textOf(page), ...languages)) {
+      const [, marker, file = ""] = markerPattern.exec(comment) ?? []
       if (marker === "fragment") continue
       if (marker === undefined) {
         assert.isTrue(

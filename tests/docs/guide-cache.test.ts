@@ -4,7 +4,7 @@
  */
 import { assert, it } from "@effect/vitest"
 import { TestClock } from "effect/testing"
-import { readFileSync } from "node:fs"
+import * as Guide from "./Guide.ts"
 import { Kv } from "@effect-raft/kv/Kv"
 
 // guide: cache
@@ -50,11 +50,7 @@ it.effect(
 )
 
 it("the guide shows the same code that this file tests", () => {
-  const thisFile = readFileSync(new URL(import.meta.url), "utf8")
-  const [, code] = /^\/\/ guide: cache\n([^]*?)\/\/ guide: end/m.exec(thisFile)!
-  const guide = readFileSync(
-    new URL("../../docs/guides/workflows/queues-and-caches.md", import.meta.url),
-    "utf8"
-  )
-  assert.include(guide, `\`\`\`ts\n${code}\`\`\``)
+  const regions = Guide.readRegions(import.meta.filename)
+  assert.lengthOf(regions, 1)
+  assert.includeMembers(Guide.readUnmarkedBlocks("docs/guides/workflows/queues-and-caches.md"), regions)
 })

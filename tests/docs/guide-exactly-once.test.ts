@@ -8,7 +8,7 @@ import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import * as References from "effect/References"
 import * as Schema from "effect/Schema"
-import { readFileSync } from "node:fs"
+import * as Guide from "./Guide.ts"
 
 /** The state machine that the examples call. */
 class Counter extends StateMachine.Service<Counter>()("app/Counter", {
@@ -103,13 +103,7 @@ it.effect("the guide's examples apply each increment once, and their queries see
 )
 
 it("the guide shows the same code that this file tests, in the same order", () => {
-  const thisFile = readFileSync(new URL(import.meta.url), "utf8")
-  const regions = Array.from(
-    thisFile.matchAll(/^\/\/ guide: (?!end).*\n([^]*?)\/\/ guide: end/gm),
-    ([, code]) => code
-  )
-  const guide = readFileSync(new URL("../../docs/guides/machines/remote-clients.md", import.meta.url), "utf8")
-  // Skip the blocks that follow an HTML comment, which marks them as fragments or as copies of other files.
-  const shown = Array.from(guide.matchAll(/(?<!-->\n)^```ts\n([^]*?)^```/gm), ([, code]) => code)
-  assert.deepStrictEqual(shown, regions)
+  const regions = Guide.readRegions(import.meta.filename)
+  assert.isNotEmpty(regions)
+  assert.deepStrictEqual(Guide.readUnmarkedBlocks("docs/guides/machines/remote-clients.md"), regions)
 })

@@ -26,7 +26,7 @@ const release = (version: string) =>
 
 import { assert, it } from "@effect/vitest"
 import * as Option from "effect/Option"
-import { readFileSync } from "node:fs"
+import * as Guide from "./Guide.ts"
 import { getText } from "@effect-raft/kv/Kv"
 
 /** The calls of `startServers`, oldest first. */
@@ -52,8 +52,7 @@ it.effect("two releases in a row both get the lock, and the second has a higher 
 )
 
 it("the guide shows the example exactly as it is in this file", () => {
-  const file = readFileSync(new URL(import.meta.url), "utf8")
-  const guide = readFileSync(new URL("../../docs/guides/store/locks.md", import.meta.url), "utf8")
-  const [, code] = /^\/\/ guide: program\n([^]*?)\/\/ guide: end/m.exec(file)!
-  assert.include(guide, `\`\`\`ts\n${code}\`\`\``)
+  const regions = Guide.readRegions(import.meta.filename)
+  assert.lengthOf(regions, 1)
+  assert.includeMembers(Guide.readUnmarkedBlocks("docs/guides/store/locks.md"), regions)
 })

@@ -41,7 +41,7 @@ const app = Layer.effectDiscard(Effect.forkScoped(worker)).pipe(
 import { assert, it } from "@effect/vitest"
 import * as Deferred from "effect/Deferred"
 import { TestClock } from "effect/testing"
-import { readFileSync } from "node:fs"
+import * as Guide from "./Guide.ts"
 
 const sentMails: Array<{ readonly to: string; readonly attempts: number }> = []
 const firstMailSent = Deferred.makeUnsafe<void>()
@@ -70,15 +70,7 @@ it.effect("the worker continues after a mail has failed, and sends only one mail
 )
 
 it("the guide shows the three examples exactly as they are in this file", () => {
-  const file = readFileSync(new URL(import.meta.url), "utf8")
-  const guide = readFileSync(
-    new URL("../../docs/guides/workflows/queues-and-caches.md", import.meta.url),
-    "utf8"
-  )
-  const examples = Array.from(
-    file.matchAll(/^\/\/ guide: \w+\n([^]*?)\/\/ guide: end/gm),
-    ([, code]) => code!
-  )
-  assert.strictEqual(examples.length, 3)
-  for (const code of examples) assert.include(guide, `\`\`\`ts\n${code}\`\`\``)
+  const regions = Guide.readRegions(import.meta.filename)
+  assert.lengthOf(regions, 3)
+  assert.includeMembers(Guide.readUnmarkedBlocks("docs/guides/workflows/queues-and-caches.md"), regions)
 })

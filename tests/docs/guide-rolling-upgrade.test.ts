@@ -5,6 +5,7 @@
  * The guide shows the code between each pair of `guide:` comments word for word, so change both together.
  */
 import { readFileSync } from "node:fs"
+import * as Guide from "./Guide.ts"
 
 // Version 1 fixes the handler of version 0, which lets the total become negative.
 // guide: versions
@@ -121,12 +122,7 @@ it.effect(
 )
 
 it("the guide shows the examples exactly as they are in this file, and in the same order", () => {
-  const file = readFileSync(new URL(import.meta.url), "utf8")
-  const examples = Array.from(
-    file.matchAll(/^\/\/ guide: (?!end).*\n([^]*?)\/\/ guide: end/gm),
-    ([, code]) => code
-  )
-  // A block that follows an HTML comment comes from another file or is a fragment; see code-blocks.test.ts.
-  const shown = Array.from(guide.matchAll(/(?<!-->\n)^```ts\n([^]*?)^```/gm), ([, code]) => code)
-  assert.deepStrictEqual(shown, examples)
+  const regions = Guide.readRegions(import.meta.filename)
+  assert.isNotEmpty(regions)
+  assert.deepStrictEqual(Guide.readUnmarkedBlocks("docs/guides/machines/rolling-upgrade.md"), regions)
 })

@@ -36,7 +36,7 @@ import { Heap } from "@effect-raft/core/RaftNode"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import { readFileSync } from "node:fs"
+import * as Guide from "./Guide.ts"
 
 it.effect("an owner that does not renew its lease is replaced after ten seconds, and not before", () =>
   Effect.gen(function* () {
@@ -78,8 +78,7 @@ it.effect("an owner that renews its lease keeps it while the heap is over its qu
 )
 
 it("the guide shows the example exactly as it is in this file", () => {
-  const file = readFileSync(new URL(import.meta.url), "utf8")
-  const guide = readFileSync(new URL("../../docs/guides/machines/recipes.md", import.meta.url), "utf8")
-  const [, code] = /^\/\/ guide: machine\n([^]*?)\/\/ guide: end/m.exec(file)!
-  assert.include(guide, `\`\`\`ts\n${code}\`\`\``)
+  const regions = Guide.readRegions(import.meta.filename)
+  assert.lengthOf(regions, 1)
+  assert.includeMembers(Guide.readUnmarkedBlocks("docs/guides/machines/recipes.md"), regions)
 })

@@ -15,11 +15,12 @@ import * as Http from "../support/Http.ts"
 import * as Shell from "../support/Shell.ts"
 import { blocksOf } from "../support/ShellBlocks.ts"
 import * as Template from "./Template.ts"
+import { codeBlocks } from "../../tools/check/markdown/codeBlocks.ts"
 
 const guide = NodeFs.readFileSync(`${Command.root}/docs/guides/operate/one-server.md`, "utf8")
 
 /** The contents of n1.env, which are the guide's only `ini` block. */
-const settingsInGuide = guide.split("```ini\n")[1]!.split("```")[0]!
+const settingsInGuide = codeBlocks(guide, "ini")[0]!.code
 
 /** The shop's port moves into the range that `localize` replaces, and the archive moves from S3 to files. */
 const settings = settingsInGuide.replace("3000", "7301").replace(/s3:.*/, "file:archive")

@@ -16,6 +16,7 @@ import * as Effect from "effect/Effect"
 import * as Command from "../support/Command.ts"
 import * as ApiServer from "./ApiServer.ts"
 import * as Programs from "./Programs.ts"
+import { codeBlocks } from "../../tools/check/markdown/codeBlocks.ts"
 
 const chart = `${Command.root}/deploy/kubernetes`
 /** The two values that have no default, in the syntax of Helm's `--set`. */
@@ -76,9 +77,9 @@ const renderEnv = Effect.fnUntraced(function* (values: string) {
 
 /** The first YAML block of the guide that contains this text. */
 const findGuideExample = (text: string) =>
-  readFileSync(`${Command.root}/docs/guides/operate/kubernetes.md`, "utf8")
-    .match(/(?<=```yaml\n)[^`]*/g)!
-    .find((block) => block.includes(text))!
+  codeBlocks(readFileSync(`${Command.root}/docs/guides/operate/kubernetes.md`, "utf8"), "yaml").find(
+    ({ code }) => code.includes(text)
+  )!.code
 
 /** Sets of values that together use most of the chart's features. */
 const variants = [

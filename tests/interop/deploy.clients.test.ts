@@ -26,6 +26,7 @@ import * as Shell from "../support/Shell.ts"
 import { blocksOf } from "../support/ShellBlocks.ts"
 import * as Programs from "./Programs.ts"
 import * as S3 from "./S3.ts"
+import { codeBlocks } from "../../tools/check/markdown/codeBlocks.ts"
 
 /**
  * A shell in the project's directory. Its `paste` runs commands, and its `localize` replaces the addresses
@@ -51,7 +52,7 @@ const guide = readWithTestPorts(`${Command.root}/docs/guides/operate/deploy.md`)
 const dockerfile = readWithTestPorts(`${templateDirectory}/Dockerfile`)
 
 /** The guide's first code block in this language. */
-const guideBlock = (language: string) => guide.split(`\`\`\`${language}\n`)[1]!.split("```")[0]!
+const guideBlock = (language: string) => codeBlocks(guide, language)[0]!.code
 const guideEnvFile = guideBlock("ini")
 const guideComposeFile = guideBlock("yaml")
 const guideCaddyfile = guideBlock("text")

@@ -39,6 +39,7 @@ import {
   watchOrders,
   watchRefusals
 } from "./ShopPage.ts"
+import { codeBlocks } from "../../tools/check/markdown/codeBlocks.ts"
 
 /** `pnpm packages` writes the archives here, and lists them in `order.txt` in the order of publication. */
 const packed = NodePath.join(root, "packed")
@@ -97,10 +98,10 @@ const listReadmePackages = () => {
 
 /** The file name and the text of each code block that a README marks with `<!-- example: FILE -->`. */
 const programsIn = (readme: string) =>
-  Array.from(
-    NodeFs.readFileSync(readme, "utf8").matchAll(/^<!-- example: (.*) -->\n```ts\n([\s\S]*?)^```/gm),
-    ([, file = "", text = ""]) => [NodePath.basename(file), text] as const
-  )
+  codeBlocks(NodeFs.readFileSync(readme, "utf8"), "ts").flatMap(({ code, marker = "" }) => {
+    const file = /^example: (.*)/.exec(marker)?.[1]
+    return file === undefined ? [] : [[NodePath.basename(file), code] as const]
+  })
 
 /** The relative links that lead nowhere, in the Markdown files of our packages in this `node_modules`. */
 const brokenLinks = (modules: string) =>

@@ -9,22 +9,27 @@
 import { spawnSync } from "node:child_process"
 import * as fs from "node:fs"
 import * as path from "node:path"
+import { codeBlocks } from "./markdown/codeBlocks.ts"
 
 const root = path.resolve(import.meta.dirname, "../..")
 const directory = fs.mkdtempSync(path.join(root, ".examples-"))
 
-/** Matches the bold heading "Example" in a docstring, and captures the code of the `ts` block after it. */
-const examplePattern = /\*\*Example\*\*[^`]*```ts\n([^]*?)^ *\* ```/gm
+/**
+ * Matches the bold heading "Example" in a docstring, and the rest of that docstring up to the next example.
+ */
+const examplePattern = /\*\*Example\*\*[^]*?(?=\*\*Example\*\*|^ *\*\/)/gm
 
 let count = 0
 for (const file of fs.globSync("packages/*/src/**/*.ts", { cwd: root })) {
   const text = fs.readFileSync(path.join(root, file), "utf8")
   for (const match of text.matchAll(examplePattern)) {
-    const codeWithoutAsterisks = match[1]!.replaceAll(/^ *\* ?/gm, "")
+    const markdown = match[0].replaceAll(/^ *\* ?/gm, "")
+    const [block] = codeBlocks(markdown, "ts")
+    if (block === undefined) continue
     // The compiler's errors show this name, so it says where the example comes from.
     const line = text.slice(0, match.index).split("\n").length
     const name = `${file.replaceAll("/", "-")}-line-${line}.ts`
-    fs.writeFileSync(path.join(directory, name), codeWithoutAsterisks)
+    fs.writeFileSync(path.join(directory, name), block.code)
     count += 1
   }
 }

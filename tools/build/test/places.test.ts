@@ -17,6 +17,7 @@ import * as path from "node:path"
 import { declarationOf, linesBetween } from "../patterns/excerpt.ts"
 import { codeOf, labelOf, places } from "../patterns/places.ts"
 import { rulesIn, sourceOf } from "../rules.ts"
+import { codeBlocks } from "../../check/markdown/codeBlocks.ts"
 
 const root = path.resolve(import.meta.dirname, "../../..")
 const read = (file: string): string => fs.readFileSync(path.join(root, file), "utf8")
@@ -63,7 +64,7 @@ describe("the tutorial", () => {
   })
 
   it("has the current code of a place in each of its TypeScript blocks", () => {
-    const blocks = Array.from(tutorial.matchAll(/^```ts\n([^]*?)\n```$/gm), ([, code]) => code)
+    const blocks = codeBlocks(tutorial, "ts").map(({ code }) => code.trimEnd())
     assert.isNotEmpty(blocks)
     assert.includeMembers(places.map(codeOf), blocks)
   })

@@ -1,5 +1,6 @@
 /** Formats a Markdown page for `pnpm format` (see `main.ts`). */
 import { format } from "oxfmt"
+import { rewriteProse } from "../markdown/codeBlocks.ts"
 
 /**
  * Wraps the prose of a page with oxfmt, and then undoes two things for which oxfmt has no option:
@@ -14,20 +15,12 @@ export const formatMarkdown = async (file: string, text: string, printWidth: num
   const options = { printWidth, proseWrap: "always", embeddedLanguageFormatting: "off" } as const
   const { code: formatted, errors } = await format(file, text, options)
   if (errors.length > 0) throw new Error(`Cannot format ${file}: ${errors[0]!.message}`)
-  return attachMarkers(unpadTables(formatted))
+  return attachMarkers(rewriteProse(formatted, unpadTables))
 }
 
-/**
- * Matches a whole code block, and captures its fence, or else a table row. Matching the blocks keeps a line
- * of code that looks like a table row from being taken for one.
- */
-const codeBlockOrTableRow = /^ *(`{3,})[^]*?^ *\1$|^ *\|.*\|$/gm
+const tableRow = /^ *\|.*\|$/gm
 
-const unpadTables = (page: string): string =>
-  page.replaceAll(codeBlockOrTableRow, (match, fence?: string) => {
-    const isCodeBlock = fence !== undefined
-    return isCodeBlock ? match : unpadRow(match)
-  })
+const unpadTables = (prose: string): string => prose.replaceAll(tableRow, unpadRow)
 
 /** The spaces before or after a `|`, except for the indentation of the row. */
 const cellPadding = /(?<=\S) +(?=\|)|(?<=\|) +/g

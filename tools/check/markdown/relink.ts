@@ -2,14 +2,14 @@
  * Rewrites the relative links of a Markdown text that is copied to another location, where they would break.
  * The builds of the packages and of the documentation site use it.
  */
+import { rewriteProse } from "./codeBlocks.ts"
 
-const codeBlock = /^```[\s\S]*?^```/
 const inlineCode = /`[^`\n]*`/
 /** A link or an image, `[text](target#anchor)`. It captures these three parts; the anchor is optional. */
 const link = /!?\[([^\]]*)\]\(([^)\s#]+)(#[^)\s]*)?\)/
 
-/** Code is matched too, so that the search skips over anything in it that looks like a link. */
-const codeOrLink = new RegExp(`${codeBlock.source}|${inlineCode.source}|${link.source}`, "gm")
+/** Inline code is matched too, so that the search skips over anything in it that looks like a link. */
+const codeOrLink = new RegExp(`${inlineCode.source}|${link.source}`, "g")
 
 const urlScheme = /^[a-z]+:/i
 
@@ -19,15 +19,17 @@ const urlScheme = /^[a-z]+:/i
  * links within the page and code stay as they are.
  */
 export const relink = (markdown: string, toNewTarget: (target: string) => string | undefined): string =>
-  markdown.replaceAll(
-    codeOrLink,
-    (match: string, text: string | undefined, target: string | undefined, anchor = "") => {
-      const isCode = text === undefined || target === undefined
-      if (isCode || urlScheme.test(target)) return match
+  rewriteProse(markdown, (prose) =>
+    prose.replaceAll(
+      codeOrLink,
+      (match: string, text: string | undefined, target: string | undefined, anchor = "") => {
+        const isCode = text === undefined || target === undefined
+        if (isCode || urlScheme.test(target)) return match
 
-      const newTarget = toNewTarget(decodeURI(target))
-      if (newTarget === undefined) return text
-      // The replacement is a function, because `replace` would interpret a `$` in a string.
-      return match.replace(`(${target}${anchor})`, () => `(${newTarget}${anchor})`)
-    }
+        const newTarget = toNewTarget(decodeURI(target))
+        if (newTarget === undefined) return text
+        // The replacement is a function, because `replace` would interpret a `$` in a string.
+        return match.replace(`(${target}${anchor})`, () => `(${newTarget}${anchor})`)
+      }
+    )
   )

@@ -2,6 +2,7 @@
  * Finds the shell blocks of a Markdown text, and checks that readers can paste them at their prompt.
  * `main.ts` checks the blocks, and the tests of the docs run them (see `tests/support/ShellBlocks.ts`).
  */
+import { codeBlocks } from "./codeBlocks.ts"
 
 export interface Block {
   /** The lines between the fences, without the indentation of the block. */
@@ -10,13 +11,10 @@ export interface Block {
   readonly isMarked: boolean
 }
 
-/** It captures the optional "not run" marker, the indentation of the opening fence, and the code. */
-const shellBlock = /^( *<!-- not run: \S.* -->\n)?( *)```(?:sh|bash|zsh|shell|console)\b.*\n([^]*?)^ *```/gm
-
 export const shellBlocks = (markdown: string): ReadonlyArray<Block> =>
-  Array.from(markdown.matchAll(shellBlock), ([, marker, indent, code = ""]) => ({
-    code: code.replaceAll(new RegExp(`^${indent}`, "gm"), ""),
-    isMarked: marker !== undefined
+  codeBlocks(markdown, "sh", "bash", "zsh", "shell", "console").map(({ code, marker = "" }) => ({
+    code,
+    isMarked: /^not run: \S/.test(marker)
   }))
 
 /** The parts of a command in which `#`, `?`, `*` and `[` are harmless. */
