@@ -5,7 +5,7 @@
  * If it lost its directory after the cluster had grown, it would serve an empty state beside the real one,
  * and acknowledge writes that the other members never get. The node cannot remember the growth, because it
  * loses that knowledge with the directory. So its settings must change first, and until then `Administration`
- * refuses an operator's request for more members. See docs/decisions/irreversible-steps.md.
+ * refuses an operator's request for more members. See docs/decisions/cluster-identity.md.
  */
 import * as Membership from "../model/Membership.ts"
 import type { NodeId } from "../model/NodeId.ts"
