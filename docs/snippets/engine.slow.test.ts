@@ -1,6 +1,6 @@
 /**
- * The examples of the guides `testing-a-service.md` and `own-storage-engine.md`: a ticket dispenser with a
- * storage engine of its own, its tests, a task that runs only on the leader, and a backup.
+ * The examples of the guides to writing, testing and operating your own storage engine: a ticket dispenser
+ * with a storage engine of its own, its tests, a task that runs only on the leader, and a backup.
  */
 import { OnDiskRaft } from "@effect-raft/core"
 import { OnDiskStateMachine } from "@effect-raft/core/OnDiskRaft"

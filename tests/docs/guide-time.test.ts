@@ -1,6 +1,6 @@
 /**
- * Runs the recipe "Leases" of docs/guides/machines/recipes.md in simulated clusters, on virtual time. A
- * client stays the owner for ten seconds after its last `Claim`.
+ * Runs the example of docs/guides/machines/leases.md in simulated clusters, on virtual time. A client stays
+ * the owner for ten seconds after its last `Claim`.
  *
  * The guide shows the code between the `guide:` comments word for word, so change both together.
  */
@@ -80,5 +80,5 @@ it.effect("an owner that renews its lease keeps it while the heap is over its qu
 it("the guide shows the example exactly as it is in this file", () => {
   const regions = Guide.readRegions(import.meta.filename)
   assert.lengthOf(regions, 1)
-  assert.includeMembers(Guide.readUnmarkedBlocks("docs/guides/machines/recipes.md"), regions)
+  assert.includeMembers(Guide.readUnmarkedBlocks("docs/guides/machines/leases.md"), regions)
 })

@@ -1,5 +1,5 @@
 /**
- * Tests the example programs of docs/guides/machines/recipes.md, each as three real processes whose leader is
+ * Tests the example programs of the folder examples/recipes, each as three real processes whose leader is
  * killed or suspended.
  *
  * - `flags` stores feature flags, which other programs can follow and set.
