@@ -3,7 +3,7 @@
  * cannot miss a new one. A parameter counts as options if its type is an object with fields that we have
  * declared, and either one of those is optional or the parameter is named `options`.
  */
-import { SignatureKind, type Symbol, SymbolFlags, type Type } from "typescript/unstable/sync"
+import { SignatureKind, type Symbol, SymbolFlags, type Type } from "typescript/sync"
 import { withPublicExports } from "../../tools/check/publicExports.ts"
 
 /**

@@ -35,7 +35,7 @@ describe.each([
   { name: "Bun", version: "1.5.0", printArgs: ["--print"], runArgs: ["run"] },
   {
     name: "Deno",
-    version: "2.9.6",
+    version: "2.9.10",
     printArgs: ["eval", "--print"],
     runArgs: ["run", "--allow-all", "--no-lock"]
   }

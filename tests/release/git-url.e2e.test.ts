@@ -45,7 +45,7 @@ scenario(
       yield* shell(
         directory,
         `${NodePath.join(root, "node_modules/.bin/tsc")} --noEmit --strict --skipLibCheck --module nodenext ` +
-          "--target es2024 --types node --allowImportingTsExtensions *.ts"
+          "--target es2025 --types node --allowImportingTsExtensions *.ts"
       )
     }),
   timeoutMillis

@@ -129,7 +129,7 @@ const listPublicModules = (packageDirectory: string) => {
 const typeCheck = [
   NodePath.join(root, "node_modules/.bin/tsc"),
   "--noEmit --declaration --strict",
-  "--target es2024 --types node --allowImportingTsExtensions *.ts"
+  "--target es2025 --types node --allowImportingTsExtensions *.ts"
 ].join(" ")
 
 // These checks share one test, because they share a slow installation.

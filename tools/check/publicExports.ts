@@ -7,7 +7,7 @@
  */
 import { globSync } from "node:fs"
 import * as path from "node:path"
-import { API, type Checker, type Symbol } from "typescript/unstable/sync"
+import { API, type Checker, type Symbol } from "typescript/sync"
 
 const root = path.resolve(import.meta.dirname, "../..")
 
@@ -31,7 +31,7 @@ export const withPublicExports = <A>(
   try {
     // This project includes the sources of all libraries.
     const [project] = compiler
-      .updateSnapshot({ openProject: `${root}/tools/api/tsconfig.json` })
+      .createSnapshot({ openProjects: [`${root}/tools/api/tsconfig.json`] })
       .getProjects()
     const { checker, program } = project!
     const moduleFiles = globSync("!(cli)/src/[A-Z]*.ts", { cwd: `${root}/packages` }).toSorted()

@@ -6,7 +6,7 @@
  * TypeChanges.ts compare their types.
  */
 import * as NodeFs from "node:fs"
-import { API, type Symbol } from "typescript/unstable/sync"
+import { API, type Symbol } from "typescript/sync"
 import { root, run } from "../EarlierRelease.ts"
 import * as TypeChanges from "./TypeChanges.ts"
 
@@ -79,14 +79,14 @@ export const findChanges = (directory: string): ReadonlyArray<string> => {
     NodeFs.symlinkSync(`${root}/node_modules`, `${directory}/node_modules`)
   const config = {
     extends: `${root}/tsconfig.base.json`,
-    compilerOptions: { lib: ["es2024", "dom"], types: ["node"] },
+    compilerOptions: { lib: ["es2025", "dom"], types: ["node"] },
     files: [...before, ...after].map(({ declarationFile }) => declarationFile)
   }
   NodeFs.writeFileSync(`${directory}/tsconfig.json`, JSON.stringify(config))
   const api = new API({ cwd: directory })
   try {
     const { checker, program } = api
-      .updateSnapshot({ openProject: `${directory}/tsconfig.json` })
+      .createSnapshot({ openProjects: [`${directory}/tsconfig.json`] })
       .getProjects()[0]!
     const symbolsByName = (modules: ReadonlyArray<PublicModule>): ReadonlyMap<string, Symbol> =>
       new Map(

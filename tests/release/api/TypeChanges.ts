@@ -17,7 +17,7 @@ import type {
   PropertyDeclaration,
   TypeNode,
   TypeParameterDeclaration
-} from "typescript/unstable/ast"
+} from "typescript/ast"
 import {
   type Checker,
   ModifierFlags,
@@ -28,7 +28,7 @@ import {
   SymbolFlags,
   type Type,
   TypeFlags
-} from "typescript/unstable/sync"
+} from "typescript/sync"
 
 /** Where in the API the walk has found a type. */
 interface Location {

@@ -37,7 +37,7 @@ const maxBodyBytes = 1024 * 1024
 /**
  * The format of one frame. `encode` returns the whole frame, and `decode` reads its body from a reader.
  */
-export const frameFormat = <A>(example: A, { decode, encode }: SchemaFrame<A>): Format =>
+export const frameFormat = <A>(example: NoInfer<A>, { decode, encode }: SchemaFrame<A>): Format =>
   format(example, {
     encode,
     decode: (bytes) => {
@@ -215,7 +215,7 @@ const examples: Examples = {
 
 /** The format of the frame that carries a Raft message. */
 const message = (example: RaftMessage): Format =>
-  frameFormat(example, {
+  frameFormat<RaftMessage>(example, {
     encode: (value) => bytesWrittenBy((writer) => MessageFrame.encode(writer, value)),
     decode: (reader) => {
       const decoded = MessageFrame.decode(reader)

@@ -5,13 +5,15 @@
  * A node's `probe` asks its process for its current figures (see `../probe/ProbedNode.ts`). The answer is
  * empty if the process is down or doesn't reply in time.
  */
-import type { RaftConfig } from "@effect-raft/core/RaftConfig"
+import type { InvalidOptions, RaftConfig } from "@effect-raft/core/RaftConfig"
 import type { Class } from "@effect-raft/core/StateMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
+import type { CredentialsInvalid } from "@effect-raft/transport-tcp/Tls"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schedule from "effect/Schedule"
+import type * as Scope from "effect/Scope"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import type { DatabaseSync } from "node:sqlite"
@@ -89,7 +91,7 @@ export const startAll = (nodes: ReadonlyArray<Node>) =>
 export const connect = <Self, Name extends string, State, Command, Methods>(
   machine: Class<Self, Name, State, Command, Methods>,
   nodes: ReadonlyArray<Node>
-) =>
+): Effect.Effect<Methods, InvalidOptions | CredentialsInvalid, Scope.Scope> =>
   Effect.map(
     Layer.build(
       NodeRaft.layerClient(machine, { endpoints: nodes.map(({ clientAddress }) => clientAddress) })
