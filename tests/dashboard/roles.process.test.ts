@@ -60,7 +60,10 @@ const startCluster = Effect.gen(function* () {
 })
 
 /** The answer to a request for which the certificate's role is not enough. */
-const refusal = (needed: string) => ({ status: 403, text: expect.stringContaining(`"needed":"${needed}"`) })
+const refusal = (needed: string) => ({
+  status: 403,
+  text: expect.stringContaining(`"needed":"${needed}"`) as string
+})
 
 scenario("a monitor, and a certificate without a role, get no part of the dashboard", () =>
   Effect.gen(function* () {
@@ -68,7 +71,7 @@ scenario("a monitor, and a certificate without a role, get no part of the dashbo
     for (const role of ["monitor", undefined]) {
       const { follower, visitor } = yield* visitFollower(role)
       // A certificate without a role is refused whatever it asks for.
-      const withoutRole = { status: 403, text: expect.stringContaining("has no role") }
+      const withoutRole = { status: 403, text: expect.stringContaining("has no role") as string }
       const expected = (needed: string) => (role === undefined ? withoutRole : refusal(needed))
       for (const path of [...readPaths, "/activity", "/events", "/reports"])
         expect(yield* visitor.get(path), `${role}: ${path}`).toEqual(expected("reader"))

@@ -84,7 +84,7 @@ Command.scenario("a request from another site's page is still refused behind the
   Effect.gen(function* () {
     const { host, url, visitor } = yield* startCluster
     const foreign = yield* Visitor.make(url, { host, origin: "http://other.example" })
-    const refusal = { status: 403, text: expect.stringContaining("CrossSiteRequest") }
+    const refusal = { status: 403, text: expect.stringContaining("CrossSiteRequest") as string }
     expect(yield* foreign.save("greeting", "hello")).toEqual(refusal)
     expect(yield* foreign.post("/leader/leadership", {})).toEqual(refusal)
     expect(yield* visitor.get("/kv/greeting")).toMatchObject({ status: 404 })
@@ -118,6 +118,9 @@ Command.scenario("a node without --allowed-host refuses the proxy's host name, a
     yield* Serving.serve(spec)
     const { host, url } = yield* startCaddy(spec)
     const visitor = yield* Visitor.make(url, { host })
-    expect(yield* visitor.get("/")).toEqual({ status: 403, text: expect.stringContaining("--allowed-host") })
+    expect(yield* visitor.get("/")).toEqual({
+      status: 403,
+      text: expect.stringContaining("--allowed-host") as string
+    })
   })
 )

@@ -31,7 +31,7 @@ const maxFieldDepth = 3
  */
 export const findPublicOptions = (): Map<string, ReadonlyArray<string>> =>
   withPublicExports((publicExports, checker) => {
-    const typeOf = (symbol: Symbol) => checker.getTypeOfSymbol(symbol)!
+    const typeOf = (symbol: Symbol) => checker.getTypeOfSymbol(symbol)
     const signaturesOf = (type: Type) => checker.getSignaturesOfType(type, SignatureKind.Call)
 
     /** The object types, including functions, that a value of this type can have. */
