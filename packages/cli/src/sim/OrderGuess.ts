@@ -3,8 +3,9 @@
  * linearizability checker needs no search, which makes it much faster. A wrong guess does not change the
  * verdict.
  *
- * Each operation gets a _position_ in the log. That of a command is its log index. A read has no log entry,
- * so its position may lie between two indexes: a read that saw the write of entry 7 gets 7.5.
+ * Each operation gets a _sort key_, which places it in the log. That of a command is its log index. A read
+ * has no log entry, so its sort key may lie between two indexes: a read that saw the write of entry 7 gets
+ * 7.5.
  */
 import type { KvOperation } from "@effect-raft/testing/Linearizability"
 
@@ -25,56 +26,54 @@ interface Read {
 }
 
 /**
- * Sorts the operations by position, and puts the earlier call first if two positions are equal. `byCall` must
+ * Sorts the operations by sort key, and puts the earlier call first if two sort keys are equal. `byCall` must
  * be in the order in which the operations were called.
  */
 export const guessOrder = (byCall: ReadonlyArray<Answered>): ReadonlyArray<KvOperation> => {
   const byKey = Map.groupBy(byCall, ({ operation }) => operation.input.key)
-  const positions = new Map(Array.from(byKey.values()).flatMap((ofKey) => Array.from(findPositions(ofKey))))
+  const sortKeys = new Map(Array.from(byKey.values()).flatMap((ofKey) => Array.from(findSortKeys(ofKey))))
   return byCall
-    .map((answered) => ({ operation: answered.operation, position: positions.get(answered)! }))
-    .sort(
-      (one, other) => one.position - other.position || one.operation.callNanos - other.operation.callNanos
-    )
+    .map((answered) => ({ operation: answered.operation, sortKey: sortKeys.get(answered)! }))
+    .sort((one, other) => one.sortKey - other.sortKey || one.operation.callNanos - other.operation.callNanos)
     .map(({ operation }) => operation)
 }
 
 /**
- * The position of each operation on one key. A read gets the earliest position that meets two conditions:
+ * The sort key of each operation on one key. A read gets the earliest sort key that meets two conditions:
  *
  * - It is after the write that the read saw. If the read found nothing, it is after the start of a period in
  *   which the key was absent.
  * - It is not before any operation that had returned when the read was called.
  */
-const findPositions = (byCall: ReadonlyArray<Answered>): ReadonlyMap<Answered, number> => {
-  const positions = new Map<Answered, number>()
+const findSortKeys = (byCall: ReadonlyArray<Answered>): ReadonlyMap<Answered, number> => {
+  const sortKeys = new Map<Answered, number>()
   const absences = findAbsences(byCall)
   const byReturn = byCall.toSorted((one, other) => one.operation.returnNanos - other.operation.returnNanos)
   /** How many operations had returned before the current one was called. */
   let returnedCount = 0
-  /** The highest position among those operations. */
-  let minPosition = 0
-  /** The index of the first absence that has not ended by `minPosition`, or else of the last one. */
+  /** The highest sort key among those operations. */
+  let minSortKey = 0
+  /** The index of the first absence that has not ended by `minSortKey`, or else of the last one. */
   let absenceIndex = 0
 
   for (const current of byCall) {
     // No operation returns before it is called. So this loop stops at `current` at the latest, and visits
-    // only operations that were called earlier, which have a position.
+    // only operations that were called earlier, which have a sort key.
     while (byReturn[returnedCount]!.operation.returnNanos < current.operation.callNanos) {
-      minPosition = Math.max(minPosition, positions.get(byReturn[returnedCount]!)!)
+      minSortKey = Math.max(minSortKey, sortKeys.get(byReturn[returnedCount]!)!)
       returnedCount++
     }
     if (current._tag === "Command") {
-      positions.set(current, current.index)
+      sortKeys.set(current, current.index)
       continue
     }
-    while (absenceIndex < absences.length - 1 && hasEndedBy(absences[absenceIndex]!, minPosition)) {
+    while (absenceIndex < absences.length - 1 && hasEndedBy(absences[absenceIndex]!, minSortKey)) {
       absenceIndex++
     }
     const seenIndex = current.seenRevision ?? absences[absenceIndex]!.from
-    positions.set(current, Math.max(minPosition, seenIndex + 0.5))
+    sortKeys.set(current, Math.max(minSortKey, seenIndex + 0.5))
   }
-  return positions
+  return sortKeys
 }
 
 /** A period in which a key did not exist. */
@@ -85,7 +84,7 @@ interface Absence {
   to: number | undefined
 }
 
-const hasEndedBy = ({ to }: Absence, position: number): boolean => to !== undefined && to <= position
+const hasEndedBy = ({ to }: Absence, sortKey: number): boolean => to !== undefined && to <= sortKey
 
 /** The periods in which a key was absent, in order. There is at least the one before the first write. */
 const findAbsences = (operationsOfKey: ReadonlyArray<Answered>): ReadonlyArray<Absence> => {

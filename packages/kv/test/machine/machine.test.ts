@@ -85,8 +85,8 @@ describe("writes", () => {
     ([commands]) => {
       const instance = Fixture.make()
       const model = makeModel()
-      commands.forEach((command, position) => {
-        const meta = atIndex(position + 1)
+      commands.forEach((command, at) => {
+        const meta = atIndex(at + 1)
         assert.deepStrictEqual(instance.apply(command, meta), model.apply(command, meta.index))
       })
       assert.strictEqual(instance.view().size, model.map.size)
@@ -197,8 +197,8 @@ describe("the chunks of a snapshot", () => {
       const headerAndKeyBytes = RecordFormat.headerBytes + "a".length
       const value = new Uint8Array(KvSnapshot.maxChunkBytes - headerAndKeyBytes - shortfall).fill(shortfall)
       const instance = Fixture.make()
-      for (const [position, key] of ["a", "b"].entries()) {
-        const index = position + 1
+      for (const [at, key] of ["a", "b"].entries()) {
+        const index = at + 1
         applyPut(instance, { key, value, index })
         const chunks = Array.from(instance.snapshot())
         for (const chunk of chunks) assert.isAtMost(chunk.byteLength, KvSnapshot.maxChunkBytes)

@@ -54,8 +54,8 @@ const txn = (
  */
 const storeOf = ({ keys, valueBytes = 1 }: { readonly keys: number; readonly valueBytes?: number }) => {
   const instance = Fixture.make()
-  let position = 0
-  const apply = (command: KvCommand) => instance.apply(command, metaAt(position++))
+  let nextIndex = 0
+  const apply = (command: KvCommand) => instance.apply(command, metaAt(nextIndex++))
   for (let key = 0; key < keys; key++)
     apply({ _tag: "Put", key: `k${100_000 + key}`, value: new Uint8Array(valueBytes) })
   return { apply, view: instance.view() }

@@ -33,7 +33,7 @@ const makeTable = (hashOf?: (key: string) => number) => {
   }
   return {
     index,
-    /** Returns the position of the key's previous record, or `undefined` if the key is new. */
+    /** Returns the location of the key's previous record, or `undefined` if the key is new. */
     set: (key: string, revision: number) => {
       const start = page.write(probeOf(key), value, revision)
       return index.set(probeOf(key), page, start)

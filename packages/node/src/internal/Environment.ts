@@ -94,7 +94,7 @@ const expectedObject = 'expected an object of node options, such as {"nodeId":"n
 const parse = (text: string) =>
   Effect.try({
     try: (): unknown => JSON.parse(text),
-    catch: (error) => toError(`RAFT_OPTIONS: invalid JSON${describePosition(text, error)}; ${expectedObject}`)
+    catch: (error) => toError(`RAFT_OPTIONS: invalid JSON${describeLocation(text, error)}; ${expectedObject}`)
   }).pipe(Effect.filterOrFail(Predicate.isObject, () => toError(`RAFT_OPTIONS: ${expectedObject}`)))
 
 /**
@@ -107,10 +107,10 @@ const leadingTokens = /^(?:"(?:[^"\\]|\\.)*"|true|false|null|-?\d[\d.eE+-]*|[\s{
 /**
  * Says where the syntax error is that made `JSON.parse` fail.
  *
- * V8's message has either a position or an excerpt of the text. The excerpt may contain a secret, so we never
- * show that message. If it has no position, we take the point where the valid tokens end.
+ * V8's message has either an offset or an excerpt of the text. The excerpt may contain a secret, so we never
+ * show that message. If it has no offset, we take the point where the valid tokens end.
  */
-const describePosition = (text: string, error: unknown): string => {
+const describeLocation = (text: string, error: unknown): string => {
   // An excerpt is in quotation marks, so `[^"]*$` keeps the pattern from matching within one.
   const reportedOffset = /at position (\d+)[^"]*$/.exec(String(error))?.[1]
   const offset = reportedOffset === undefined ? leadingTokens.exec(text)![0].length : Number(reportedOffset)

@@ -41,7 +41,7 @@ it.live("a killed process loses nothing that it acknowledged, and leaves no lock
         lastAcknowledged + maxUnseenEntries,
         "too many entries were not seen acknowledged"
       )
-      entries.forEach(({ index }, position) => assert.strictEqual(index, position + 1))
+      entries.forEach(({ index }, at) => assert.strictEqual(index, at + 1))
     }
   })
 )

@@ -3,9 +3,9 @@
  * files are byte arrays, and the records are arbitrary bytes.
  *
  * Sector 0 is the file's header. Each other sector holds 508 bytes of records and a _stamp_ of four bytes,
- * which shows that it has been written. An _offset_ counts all bytes of the file, and a _position_ leaves out
- * the stamps. `endOf(sector)` is the position just after a sector. To limit the use of memory, a large batch
- * is written in _portions_, and a file is read in _chunks_.
+ * which shows that it has been written. An _offset_ counts all bytes of the file, and a _logical offset_
+ * leaves out the stamps. `endOf(sector)` is the logical offset just after a sector. To limit the use of
+ * memory, a large batch is written in _portions_, and a file is read in _chunks_.
  */
 import * as SectorFormat from "../../src/internal/log/SectorFormat.ts"
 import { assert, describe, it } from "@effect/vitest"
@@ -26,17 +26,17 @@ const maxChunkBytes = 512 * 1024
 const makeRecord = (sizeBytes: number) => new Uint8Array(sizeBytes).map((_, at) => (at * 31) % 251)
 
 /**
- * Lays out these parts of a batch from `position` on, in an empty file. Asserts that the portions follow each
- * other without a gap, up to the end of the last sector. Returns the file, the position after the batch, and
- * the sizes and buffers of the portions.
+ * Lays out these parts of a batch from `logicalOffset` on, in an empty file. Asserts that the portions follow
+ * each other without a gap, up to the end of the last sector. Returns the file, the logical offset after the
+ * batch, and the sizes and buffers of the portions.
  */
-const write = (layOut: SectorFormat.Layout, parts: ReadonlyArray<Uint8Array>, position: number) => {
+const write = (layOut: SectorFormat.Layout, parts: ReadonlyArray<Uint8Array>, logicalOffset: number) => {
   const portionSizes: Array<number> = []
   const buffers = new Set<ArrayBufferLike>()
-  const end = position + parts.reduce((total, part) => total + part.byteLength, 0)
+  const end = logicalOffset + parts.reduce((total, part) => total + part.byteLength, 0)
   const file = new Uint8Array((sectorOf(end - 1) + 1) * sectorBytes)
-  let nextOffset = offsetOf(position)
-  for (const { bytes, offset } of layOut(parts, position, stamp)) {
+  let nextOffset = offsetOf(logicalOffset)
+  for (const { bytes, offset } of layOut(parts, logicalOffset, stamp)) {
     assert.strictEqual(offset, nextOffset)
     file.set(bytes, offset)
     nextOffset += bytes.byteLength
@@ -49,33 +49,35 @@ const write = (layOut: SectorFormat.Layout, parts: ReadonlyArray<Uint8Array>, po
   return { buffers, end, file, portionSizes }
 }
 
-/** Reads a whole file. Returns its `records`, indexed by position, and its `stamps`, indexed by sector. */
+/**
+ * Reads a whole file. Returns its `records`, indexed by logical offset, and its `stamps`, indexed by sector.
+ */
 const read = (file: Uint8Array) =>
   Effect.runSync(SectorFormat.read(fileOf(file), { bytes: file.byteLength, stamp }))
 
 describe("SectorFormat", () => {
-  it("writes a record of any size at any position in portions of limited size, and reads it back", () => {
+  it("writes a record of any size at any logical offset in portions of limited size, and reads it back", () => {
     // One byte; around the capacity of a sector; many sectors; around one portion; three portions.
     const recordSizes = [1, 507, 508, 509, 70_000, 520_000, 524_288, 530_000, 1_100_003]
     // The first two bytes after the header; both sides of the end of a sector; the middle of a sector.
-    const positions = [sectorBytes, sectorBytes + 1, endOf(3) - 1, endOf(3), endOf(3) + 200]
+    const logicalOffsets = [sectorBytes, sectorBytes + 1, endOf(3) - 1, endOf(3), endOf(3) + 200]
     const layOut = SectorFormat.makeLayout()
     for (const size of recordSizes) {
       const record = makeRecord(size)
       const half = Math.floor(size / 2)
       const parts = [record.subarray(0, half), record.subarray(half, size - 1), record.subarray(size - 1)]
-      for (const position of positions) {
-        const { end, file, portionSizes } = write(layOut, parts, position)
-        const label = `${size} bytes at ${position}, in portions of ${portionSizes.join(", ")}`
+      for (const logicalOffset of logicalOffsets) {
+        const { end, file, portionSizes } = write(layOut, parts, logicalOffset)
+        const label = `${size} bytes at ${logicalOffset}, in portions of ${portionSizes.join(", ")}`
         assert.isAtMost(Math.max(...portionSizes), maxPortionBytes, label)
         // Several portions are about equally large, so none is much smaller than half the limit.
         if (portionSizes.length !== 1)
           assert.isAbove(Math.min(...portionSizes), maxPortionBytes / 2 - sectorBytes, label)
 
         const { records, stamps } = read(file)
-        assert.isTrue(Buffer.from(records.subarray(position, end)).equals(record), label)
+        assert.isTrue(Buffer.from(records.subarray(logicalOffset, end)).equals(record), label)
         assert.isTrue(
-          stamps.subarray(sectorOf(position)).every((found) => found === stamp),
+          stamps.subarray(sectorOf(logicalOffset)).every((found) => found === stamp),
           label
         )
       }

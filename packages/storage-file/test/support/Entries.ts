@@ -28,9 +28,7 @@ export const entry = ({ index, ...contents }: { readonly index: number } & Conte
 
 /** Batches that append the entries of the range one at a time. */
 export const oneBatchPerEntry = ({ from, to, ...contents }: Range & Contents): ReadonlyArray<WriteBatch> =>
-  Array.from({ length: to - from + 1 }, (_, position) =>
-    append(entry({ index: from + position, ...contents }))
-  )
+  Array.from({ length: to - from + 1 }, (_, at) => append(entry({ index: from + at, ...contents })))
 
 /** A batch that compacts the log up to and including this entry, and then appends `blocks`. */
 export const compactUpTo = (

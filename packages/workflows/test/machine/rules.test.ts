@@ -7,7 +7,7 @@
  * - A client sends a _request_ to an entity. The runner answers with a final reply, which may be preceded by
  *   the _chunks_ of a stream. A _reset_ discards the replies, so that the request is processed again.
  * - A _signal_ is an interrupt, or the acknowledgement of a chunk, which the client sends for its request.
- * - The _position_ of a request or signal is the log index at which it became available.
+ * - The _delivery index_ of a request or signal is the log index at which it became available.
  * - A workflow is an entity. Its _run_ is the request that executes it, and has the tag "run".
  *
  * The messages come from `support/Messages.ts`. `request()` has a new id, and is for the entity "a" of the
@@ -157,7 +157,8 @@ describe("a runner that reads messages", () => {
     state.messages.reply([storedReply], null, nextMeta())
     saveInterrupt(interrupted)
     save(unrelated)
-    // A reset that names the last reply keeps the interrupt, and gives the request a later position than it.
+    // A reset that names the last reply keeps the interrupt, and gives the request a later delivery index
+    // than it.
     state.messages.reset(interrupted.requestId, storedReply.id, nextMeta())
     reply(unrelated)
     assert.deepStrictEqual(

@@ -3,9 +3,9 @@
  * `ClusterSnapshot` directly. There is no Raft node.
  *
  * The state holds _requests_ to entities, their replies, and their _signals_: the interrupts and
- * acknowledgements that a client sends for a running request. The _position_ of a request or signal is the
- * log index at which it became available. `support/Messages.ts` builds these messages; by default they are
- * for the entity type "Counter" on the shard "default:1".
+ * acknowledgements that a client sends for a running request. The _delivery index_ of a request or signal is
+ * the log index at which it became available. `support/Messages.ts` builds these messages; by default they
+ * are for the entity type "Counter" on the shard "default:1".
  */
 import type { ApplyMeta } from "@effect-raft/core/StateMachine"
 import * as Bytes from "effect/Bytes"
@@ -88,8 +88,8 @@ describe("a snapshot", () => {
     assert.deepStrictEqual(restored.records(), original.records())
   })
 
-  // A runner learns of a new message because the last position of its shards rises.
-  it("restores the last position of a shard whose latest message is an interrupt", () => {
+  // A runner learns of a new message because the last delivery index of its shards rises.
+  it("restores the last delivery index of a shard whose latest message is an interrupt", () => {
     const original = makeFilledState()
     // This index is above those of all commands that have filled the state.
     const requestIndex = 1000
@@ -103,8 +103,8 @@ describe("a snapshot", () => {
     saveSignal(original, interrupt(message), metaAt(1, interruptIndex))
 
     const restored = restore(bytesOf(original), 1000)
-    assert.strictEqual(original.messages.lastPosition(["default:1"]), interruptIndex)
-    assert.strictEqual(restored.messages.lastPosition(["default:1"]), interruptIndex)
+    assert.strictEqual(original.messages.lastDeliveryIndex(["default:1"]), interruptIndex)
+    assert.strictEqual(restored.messages.lastDeliveryIndex(["default:1"]), interruptIndex)
   })
 
   it("is not changed by commands that are applied after it was taken, but before it is encoded", () => {

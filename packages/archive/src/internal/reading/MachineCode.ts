@@ -96,7 +96,7 @@ export const selectForReplay = Effect.fnUntraced(function* (
     const versionInBackup = meta.machines?.find(({ name }) => name === machine.name)?.version ?? 0
     return findCode(options, machine, versionInBackup)
   })
-  const missing = wanted.filter((_, position) => codeOfWanted[position] === undefined).map(({ name }) => name)
+  const missing = wanted.filter((_, at) => codeOfWanted[at] === undefined).map(({ name }) => name)
   if (missing.length > 0) {
     const detail =
       `The replay needs the code of ${missing.join(", ")}. Add each class to machines (--module FILE, a module that exports it)` +

@@ -66,7 +66,7 @@ const partsOf = (one: unknown, other: unknown): Iterable<Part> | undefined => {
   }
   if (one instanceof Map && other instanceof Map) {
     const keys = [...one.keys(), ...other.keys()]
-    // A Map finds an object only by its identity, so such entries are paired up by their position.
+    // A Map finds an object only by its identity, so such entries are paired up by their order.
     return keys.some(Predicate.isObjectKeyword)
       ? partsByIndex(Array.from(one), Array.from(other))
       : partsByKey(keys, one, other, (map, key) => map.get(key))

@@ -1,7 +1,7 @@
 /**
  * Tests `RaftLog`, the immutable log in memory. Most tests build logs with random operations from a fixed
  * seed, and compare them with a model: a plain array with the term of each entry. The entry with index 1 is
- * at position 0 of that array.
+ * at the start of that array.
  *
  * A log keeps its entries in _blocks_, which are runs of consecutive encoded entries. Each operation returns
  * a new _version_ of the log, which may share arrays with the old one. The _base_ is the entry just before
@@ -28,7 +28,7 @@ const logOf = (terms: ReadonlyArray<number>): ModeledLog => ({
 
 /** The term of each entry, according to the real log. */
 const termsOf = ({ log }: ModeledLog): Array<number> =>
-  Array.from({ length: log.lastIndex }, (_, position) => Number(RaftLog.termAt(log, index(position + 1))))
+  Array.from({ length: log.lastIndex }, (_, at) => Number(RaftLog.termAt(log, index(at + 1))))
 
 /**
  * Appends one to five entries. Half of the time they get one block for each term. Otherwise they share one
@@ -98,9 +98,7 @@ const howManyFit = (
   options: { readonly from: number; readonly maxEntries: number; readonly maxBytes: number }
 ): number => {
   // `Build.blocks` gives each entry the payload "<index>@<term>".
-  const sizes = terms.map((entryTerm, position) =>
-    LogEntry.encodedBytes(`${position + 1}@${entryTerm}`.length)
-  )
+  const sizes = terms.map((entryTerm, at) => LogEntry.encodedBytes(`${at + 1}@${entryTerm}`.length))
   const offered = sizes.slice(options.from - 1, options.from - 1 + options.maxEntries)
   let count = 0
   let bytes = 0
@@ -133,8 +131,8 @@ describe("the functions of a log agree with a plain array", () => {
 
   it("firstIndexOfTermAt finds the first entry with the same term as a given entry", () => {
     for (const [{ log, terms }] of randomLogs(500)) {
-      terms.forEach((entryTerm, position) => {
-        expect(RaftLog.firstIndexOfTermAt(log, index(position + 1))).toBe(terms.indexOf(entryTerm) + 1)
+      terms.forEach((entryTerm, at) => {
+        expect(RaftLog.firstIndexOfTermAt(log, index(at + 1))).toBe(terms.indexOf(entryTerm) + 1)
       })
     }
   })
@@ -157,7 +155,7 @@ describe("the functions of a log agree with a plain array", () => {
       const maxBytes = rng.oneOf([1, 30, 60, 100, 1000])
       const blocks = RaftLog.blocksFrom(log, index(from), { maxBytes, maxEntries })
       const entries = blocks.flatMap(LogEntry.entries)
-      expect(entries.map((entry) => entry.index)).toEqual(entries.map((_, position) => from + position))
+      expect(entries.map((entry) => entry.index)).toEqual(entries.map((_, at) => from + at))
       expect(entries.map((entry) => entry.term)).toEqual(terms.slice(from - 1, from - 1 + entries.length))
       expect(entries.length).toBe(howManyFit(terms, { from, maxEntries, maxBytes }))
     }
@@ -189,7 +187,7 @@ describe("the functions of a log agree with a plain array", () => {
         const first = index(base.index + 1)
         const entries = RaftLog.blocksBetween(log, first, lastIndex).flatMap(LogEntry.entries)
         expect([lastIndex, base.term]).toEqual([terms.length, terms[base.index - 1] ?? 0])
-        expect(entries.map((entry) => entry.index)).toEqual(entries.map((_, position) => first + position))
+        expect(entries.map((entry) => entry.index)).toEqual(entries.map((_, at) => first + at))
         expect(entries.map((entry) => entry.term)).toEqual(terms.slice(base.index))
         expect(RaftLog.bytesBetween(log, first, lastIndex)).toBe(encodedBytesOf(entries))
       }

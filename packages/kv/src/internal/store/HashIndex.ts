@@ -32,7 +32,7 @@ const initialCapacity = 256
 export type Pages = ReadonlyArray<Page | undefined>
 
 /** Where a record is: its page, and its offset in that page. */
-export interface Position {
+export interface RecordLocation {
   readonly page: Page
   readonly start: number
 }
@@ -102,7 +102,7 @@ export class Bucket {
     return -1 - low
   }
 
-  /** Sets the new position of a key's record. */
+  /** Sets the new location of a key's record. */
   move(at: number, pageNumber: number, start: number): void {
     this.integers[intsPerKey * at + pageField] = pageNumber
     this.integers[intsPerKey * at + startField] = start
@@ -176,7 +176,7 @@ export class Bucket {
 const minKeysPerSlot = 32
 
 /**
- * The position of each key's record. It also counts the bytes of those records, in total and for each page
+ * The location of each key's record. It also counts the bytes of those records, in total and for each page
  * (`Page.liveBytes`).
  */
 export class HashIndex {
@@ -235,7 +235,7 @@ export class HashIndex {
   }
 
   /**
-   * Calls `found` with the position of the key's record, and returns its result. Returns `undefined` if the
+   * Calls `found` with the location of the key's record, and returns its result. Returns `undefined` if the
    * key does not exist.
    */
   find<A>(key: KeyProbe, found: (page: Page, start: number) => A): A | undefined {
@@ -245,10 +245,10 @@ export class HashIndex {
   }
 
   /**
-   * Points the key to the record at `start` in `page`. Returns the position of its previous record, or
+   * Points the key to the record at `start` in `page`. Returns the location of its previous record, or
    * `undefined` if the key is new.
    */
-  set(key: KeyProbe, page: Page, start: number): Position | undefined {
+  set(key: KeyProbe, page: Page, start: number): RecordLocation | undefined {
     const bucket = this.writableBucketOf(key)
     const at = bucket.find(key, this.pages)
     this.addLiveBytes(page, page.lengthOf(start))
@@ -263,8 +263,8 @@ export class HashIndex {
     return previous
   }
 
-  /** Removes a key. Returns the position of its record, or `undefined` if the key did not exist. */
-  delete(key: KeyProbe): Position | undefined {
+  /** Removes a key. Returns the location of its record, or `undefined` if the key did not exist. */
+  delete(key: KeyProbe): RecordLocation | undefined {
     // Look first, so that deleting a missing key does not copy a shared bucket. The key must then be found
     // again, because `writableBucketOf` may split its bucket.
     if (this.bucketOf(key).find(key, this.pages) < 0) return undefined
@@ -290,8 +290,8 @@ export class HashIndex {
     return this.pages[bucket.pageNumberAt(at)]!
   }
 
-  /** Stops counting a key's current record as live, and returns its position. */
-  private release(bucket: Bucket, at: number): Position {
+  /** Stops counting a key's current record as live, and returns its location. */
+  private release(bucket: Bucket, at: number): RecordLocation {
     const page = this.pageOf(bucket, at)
     const start = bucket.startAt(at)
     this.addLiveBytes(page, -page.lengthOf(start))

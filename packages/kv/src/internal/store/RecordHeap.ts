@@ -18,7 +18,7 @@
  *
  * The chunks of a restored snapshot become pages without being copied.
  */
-import { HashIndex, type Position } from "./HashIndex.ts"
+import { HashIndex, type RecordLocation } from "./HashIndex.ts"
 import { reject } from "./Invalid.ts"
 import { KeyProbe } from "./KvKey.ts"
 import { Page } from "./Page.ts"
@@ -281,8 +281,8 @@ class ForkEpochs {
   }
 }
 
-const recordAt = (position: Position | undefined): Uint8Array | undefined =>
-  position?.page.record(position.start)
+const recordAt = (location: RecordLocation | undefined): Uint8Array | undefined =>
+  location?.page.record(location.start)
 
 const keepForReuse = (page: Page, pages: Array<Page>): void => {
   if (pages.length < maxFreePages) pages.push(page)

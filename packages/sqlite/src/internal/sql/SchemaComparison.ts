@@ -70,7 +70,7 @@ const describeTable = (db: DatabaseSync, name: string, sql: string, parts: Parts
   parts.set(table, { definition: normalize(`(${columnNames}) ${options.toSorted().join(" ")}`) })
 
   // A primary key has an index, unless it is a single INTEGER PRIMARY KEY, which is the rowid. A rowid is
-  // never NULL, so it does not matter whether it is declared NOT NULL. `pk` is the position of a column in
+  // never NULL, so it does not matter whether it is declared NOT NULL. `pk` is the rank of a column in
   // the primary key, or 0.
   const isKeyRowid = select("SELECT 1 FROM pragma_index_list(?) WHERE origin = 'pk'").length === 0
   for (const { dflt_value: defaultValue, name: column, notnull, pk, type } of columns)

@@ -98,7 +98,7 @@ const findMismatch = (
 /** The verdict on an intact store, which depends on whether its log ends with a torn write. */
 const judgeTail = (
   directory: ReadableDirectory,
-  { ahead, position, segment, tornBytes }: Recovery.RecoveredLog
+  { ahead, logicalOffset, segment, tornBytes }: Recovery.RecoveredLog
 ): Verdict => {
   const pathOf = (number: number) => join(directory.path, SegmentHeader.nameOf(number))
   // `ahead` is the next segment, if it was created in advance and has no complete record. A torn write in it
@@ -108,7 +108,7 @@ const judgeTail = (
     return { _tag: "TornTail", file: pathOf(ahead.number), offset, bytes: ahead.tornBytes }
   }
   if (tornBytes === 0) return { _tag: "Sound" }
-  const offset = SectorFormat.offsetOf(position)
+  const offset = SectorFormat.offsetOf(logicalOffset)
   return { _tag: "TornTail", file: pathOf(segment.number), offset, bytes: tornBytes }
 }
 

@@ -94,13 +94,13 @@ const toLogFile = (path: string, descriptor: number, options: LogFileOptions): L
   /** The bytes written since the last fsync began, by which `FsyncPolicy` judges the next one. */
   let { unsyncedBytes } = options
 
-  const writeSync = (parts: ReadonlyArray<Uint8Array>, position: number): void => {
+  const writeSync = (parts: ReadonlyArray<Uint8Array>, offset: number): void => {
     expectLock()
     const bytes = lengthOf(parts)
-    const end = position + bytes
+    const end = offset + bytes
     const zeros = zerosAfter({ allocatedBytes, sizeBytes }, end, bytes)
     const startMillis = performance.now()
-    writeAll(descriptor, zeros.byteLength === 0 ? parts : [...parts, zeros], position)
+    writeAll(descriptor, zeros.byteLength === 0 ? parts : [...parts, zeros], offset)
     // A write usually just goes to the page cache, but on a frozen volume it blocks the event loop. Tell the
     // node, which would otherwise only see that its process has paused.
     const millis = performance.now() - startMillis
@@ -113,14 +113,14 @@ const toLogFile = (path: string, descriptor: number, options: LogFileOptions): L
   const close = makeClose(path, descriptor, sizeBytes)
   return {
     sizeBytes: attempt("look at", path, () => Fs.fstatSync(descriptor).size),
-    read: (position, bytes, into = allocateUninitialized(bytes)) =>
-      readUpTo(path, descriptor, position, into.subarray(0, bytes)),
+    read: (offset, bytes, into = allocateUninitialized(bytes)) =>
+      readUpTo(path, descriptor, offset, into.subarray(0, bytes)),
     truncate: (bytes) =>
       attempt("truncate", path, () => {
         expectLock()
         Fs.ftruncateSync(descriptor, bytes)
       }),
-    write: (parts, position) => attempt("write", path, () => writeSync(parts, position)),
+    write: (parts, offset) => attempt("write", path, () => writeSync(parts, offset)),
     sync: Effect.suspend(() => {
       const bytes = unsyncedBytes
       unsyncedBytes = 0
@@ -205,14 +205,14 @@ const allocateUninitialized = (bytes: number): Uint8Array =>
 const readUpTo = Effect.fnUntraced(function* (
   path: string,
   descriptor: number,
-  position: number,
+  offset: number,
   buffer: Uint8Array
 ) {
   let filledBytes = 0
   while (filledBytes < buffer.byteLength) {
     const from = filledBytes
     const readBytes = yield* inPool<number>("read", path, (done) =>
-      Fs.read(descriptor, buffer, from, buffer.byteLength - from, position + from, done)
+      Fs.read(descriptor, buffer, from, buffer.byteLength - from, offset + from, done)
     )
     if (readBytes === 0) break
     filledBytes += readBytes
@@ -224,12 +224,12 @@ const readUpTo = Effect.fnUntraced(function* (
  * Writes all of `parts`. A single system call may write fewer bytes than requested, without saying why. The
  * call for the rest then either makes progress or throws the error.
  */
-const writeAll = (descriptor: number, parts: ReadonlyArray<Uint8Array>, position: number): void => {
+const writeAll = (descriptor: number, parts: ReadonlyArray<Uint8Array>, offset: number): void => {
   let unwritten = parts
-  let nextPosition = position
+  let nextOffset = offset
   while (unwritten.length > 0) {
-    const writtenBytes = Fs.writevSync(descriptor, unwritten, nextPosition)
-    nextPosition += writtenBytes
+    const writtenBytes = Fs.writevSync(descriptor, unwritten, nextOffset)
+    nextOffset += writtenBytes
     unwritten = dropFirstBytes(unwritten, writtenBytes)
   }
 }

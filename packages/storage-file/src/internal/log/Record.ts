@@ -8,7 +8,8 @@
  * - The _seal_ is the last record of a finished segment. It is empty, and says that the log continues in the
  *   next segment.
  *
- * A record begins at a position (see `SectorFormat`) that is a multiple of 8. Numbers are little-endian:
+ * A record begins at a logical offset (see `SectorFormat`) that is a multiple of 8. Numbers are
+ * little-endian:
  *
  * | offset | bytes | what                                                                               |
  * | ------ | ----- | ---------------------------------------------------------------------------------- |

@@ -10,9 +10,9 @@
  * the segment was created, even if the file is reused and still contains an earlier segment. `TornWrite`
  * relies on that to tell an incomplete write from damage.
  *
- * There are two ways to count bytes. An _offset_ counts all bytes of the file. A _position_ leaves out the
- * stamps, so each record occupies consecutive positions. For example, the records of sector 2 begin at
- * position 1020, which is offset 1024.
+ * There are two ways to count bytes. An _offset_ counts all bytes of the file. A _logical offset_ leaves out
+ * the stamps, so each record occupies consecutive logical offsets. For example, the records of sector 2 begin
+ * at logical offset 1020, which is offset 1024.
  */
 import * as Effect from "effect/Effect"
 import { lengthOf, type LogFile, type ReadableFile } from "../fs/LogFileSystem.ts"
@@ -27,30 +27,31 @@ const stampBytes = 4
  */
 const payloadBytes = sectorBytes - stampBytes
 
-/** The number of the sector that contains a position after the header. */
-export const sectorOf = (position: number): number => Math.floor((position - sectorBytes) / payloadBytes) + 1
+/** The number of the sector that contains a logical offset after the header. */
+export const sectorOf = (logicalOffset: number): number =>
+  Math.floor((logicalOffset - sectorBytes) / payloadBytes) + 1
 
-/** One past the last position in a sector. */
+/** One past the last logical offset in a sector. */
 export const endOf = (sector: number): number => sectorBytes + sector * payloadBytes
 
-/** One past the last position in a file of this size. */
+/** One past the last logical offset in a file of this size. */
 export const capacityBytes = (fileBytes: number): number => endOf(Math.floor(fileBytes / sectorBytes) - 1)
 
 /**
- * Converts a position to an offset. The position at the end of a sector's records maps to the beginning of
- * the next sector, and not to the stamp.
+ * Converts a logical offset to an offset. The logical offset at the end of a sector's records maps to the
+ * beginning of the next sector, and not to the stamp.
  */
-export const offsetOf = (position: number): number => {
-  const sector = sectorOf(position)
-  return sector * sectorBytes + position - endOf(sector - 1)
+export const offsetOf = (logicalOffset: number): number => {
+  const sector = sectorOf(logicalOffset)
+  return sector * sectorBytes + logicalOffset - endOf(sector - 1)
 }
 
 // --- reading --------------------------------------------------------------------------------------
 
 export interface Sectors {
   /**
-   * The header and the records, without the stamps, so an index into this array is a position. The unused
-   * part of the segment may be zeros here, or be missing.
+   * The header and the records, without the stamps, so an index into this array is a logical offset. The
+   * unused part of the segment may be zeros here, or be missing.
    */
   readonly records: Uint8Array
   /** The last four bytes of each sector. They are the segment's stamp if the sector has been written. */
@@ -95,7 +96,10 @@ export const read = Effect.fnUntraced(function* (
   return { records, stamps } satisfies Sectors
 })
 
-/** Reads the bytes from position `start` up to position `end`. Returns fewer if the file ends before that. */
+/**
+ * Reads the bytes from logical offset `start` up to logical offset `end`. Returns fewer if the file ends
+ * before that.
+ */
 export const readBetween = (file: ReadableFile, start: number, end: number) => {
   const firstSector = sectorOf(start)
   const sectorCount = sectorOf(end - 1) + 1 - firstSector
@@ -152,12 +156,12 @@ export interface Portion {
 
 /**
  * Lays out records in stamped sectors, and yields them in portions. `parts` are the bytes of the records,
- * which begin at `position`. The last sector is padded with zeros. All portions share one buffer, so each is
- * valid only until the next one is requested.
+ * which begin at `logicalOffset`. The last sector is padded with zeros. All portions share one buffer, so
+ * each is valid only until the next one is requested.
  */
 export type Layout = (
   parts: ReadonlyArray<Uint8Array>,
-  position: number,
+  logicalOffset: number,
   stamp: number
 ) => Generator<Portion, void>
 
@@ -171,11 +175,11 @@ export const makeLayout = (): Layout => {
     return sharedBuffer.subarray(0, bytes)
   }
 
-  return function* (parts, position, stamp) {
-    const end = position + lengthOf(parts)
-    const sectorCount = sectorOf(end - 1) + 1 - sectorOf(position)
+  return function* (parts, logicalOffset, stamp) {
+    const end = logicalOffset + lengthOf(parts)
+    const sectorCount = sectorOf(end - 1) + 1 - sectorOf(logicalOffset)
     // The offset in the file at which the current portion is to be written.
-    let offset = offsetOf(position)
+    let offset = offsetOf(logicalOffset)
     const offsetInSector = offset % sectorBytes
     // The buffer stands for whole sectors, of which the current portion is the range from `portionStart` to
     // `cursor`. The first portion may begin inside a sector, after the records that are already there.

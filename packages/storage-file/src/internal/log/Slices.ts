@@ -32,9 +32,9 @@ export interface Slice {
   readonly firstIndex: number
   /** The last valid entry. The records may contain later ones, which have been truncated. */
   lastIndex: number
-  /** The position (`SectorFormat`) of the first record. */
+  /** The logical offset (`SectorFormat`) of the first record. */
   readonly start: number
-  /** The position after the last record. */
+  /** The logical offset after the last record. */
   end: number
   /** How many records with entries have been added to the slice. */
   recordCount: number
@@ -59,8 +59,8 @@ const maxSliceBytes = 4 * 1024 * 1024
 const maxSliceRecords = 2048
 
 /**
- * Applies a batch to the slices. Its record is between the positions `start` and `end` of the segment with
- * this header. Its entries extend the last slice if they fit, and otherwise begin a new one.
+ * Applies a batch to the slices. Its record is between the logical offsets `start` and `end` of the segment
+ * with this header. Its entries extend the last slice if they fit, and otherwise begin a new one.
  */
 export const add = (
   slices: Array<Slice>,
@@ -128,13 +128,13 @@ export interface OpenSegment {
   readonly header: SegmentHeader.SegmentHeader
 }
 
-const unreadableAt = ({ location }: OpenSegment, position: number) =>
-  damaged(location, SectorFormat.offsetOf(position), "a record is incomplete or has changed")
+const unreadableAt = ({ location }: OpenSegment, logicalOffset: number) =>
+  damaged(location, SectorFormat.offsetOf(logicalOffset), "a record is incomplete or has changed")
 
 /**
- * Reads the batches between two positions, up to the first record that is damaged or reaches beyond `end`. It
- * also returns where it stopped, and as `nextRecordBytes` the length of the record there. If that record has
- * no readable header, this is the length of an empty record.
+ * Reads the batches between two logical offsets, up to the first record that is damaged or reaches beyond
+ * `end`. It also returns where it stopped, and as `nextRecordBytes` the length of the record there. If that
+ * record has no readable header, this is the length of an empty record.
  */
 const readBatches = Effect.fnUntraced(function* (segment: OpenSegment, start: number, end: number) {
   const bytes = yield* SectorFormat.readBetween(segment.file, start, end)
@@ -183,16 +183,20 @@ const scanStepBytes = 1024 * 1024
 export const scan = Effect.fnUntraced(function* (segment: OpenSegment, { firstIndex, lastIndex }: Slice) {
   const slices: Array<Slice> = []
   const capacityBytes = SectorFormat.capacityBytes(segment.header.fileBytes)
-  let position = SegmentHeader.headerBytes
+  let logicalOffset = SegmentHeader.headerBytes
   let stepBytes = scanStepBytes
   while (true) {
-    const found = yield* readBatches(segment, position, Math.min(capacityBytes, position + stepBytes))
+    const found = yield* readBatches(
+      segment,
+      logicalOffset,
+      Math.min(capacityBytes, logicalOffset + stepBytes)
+    )
     for (const { batch, end, start } of found.batches) add(slices, batch, segment.header, start, end)
     if (found.isSealed) break
     // If a step finds no record, the next one is either damaged, or too large and needs a larger step.
-    const isDamaged = found.end === position && found.nextRecordBytes <= stepBytes
-    if (isDamaged) return yield* unreadableAt(segment, position)
-    position = found.end
+    const isDamaged = found.end === logicalOffset && found.nextRecordBytes <= stepBytes
+    if (isDamaged) return yield* unreadableAt(segment, logicalOffset)
+    logicalOffset = found.end
     stepBytes = Math.max(scanStepBytes, found.nextRecordBytes)
   }
   // A later segment may have truncated some of the entries. The placeholder knows the last valid one from the

@@ -19,7 +19,7 @@ export type UnsyncedBytes =
   | { readonly sectors: (sector: number) => boolean }
 
 type Change =
-  | { readonly position: number; readonly bytes: Uint8Array }
+  | { readonly offset: number; readonly bytes: Uint8Array }
   /** The file was truncated to this length. */
   | { readonly truncatedTo: number }
 
@@ -41,14 +41,14 @@ export const make = (bytes: number): Inode => {
   return {
     visible: zeros,
     durable: new Uint8Array(0),
-    unsynced: [{ position: 0, bytes: zeros.slice() }]
+    unsynced: [{ offset: 0, bytes: zeros.slice() }]
   }
 }
 
-export const write = (inode: Inode, parts: ReadonlyArray<Uint8Array>, position: number): void => {
+export const write = (inode: Inode, parts: ReadonlyArray<Uint8Array>, offset: number): void => {
   const bytes = Bytes.concat(parts)
-  inode.visible = put(inode.visible, bytes, position)
-  inode.unsynced.push({ position, bytes })
+  inode.visible = put(inode.visible, bytes, offset)
+  inode.unsynced.push({ offset, bytes })
 }
 
 export const truncate = (inode: Inode, bytes: number): void => {
@@ -93,10 +93,10 @@ const keepFirst = (inode: Inode, budget: number): number => {
       if (remaining > 0) inode.durable = inode.durable.slice(0, change.truncatedTo)
       continue
     }
-    const { bytes, position } = change
+    const { bytes, offset } = change
     const isTorn = remaining < bytes.byteLength
-    const keptBytes = isTorn ? roundDownToWord(position + remaining) - position : bytes.byteLength
-    if (keptBytes > 0) inode.durable = put(inode.durable, bytes.subarray(0, keptBytes), position)
+    const keptBytes = isTorn ? roundDownToWord(offset + remaining) - offset : bytes.byteLength
+    if (keptBytes > 0) inode.durable = put(inode.durable, bytes.subarray(0, keptBytes), offset)
     remaining = isTorn ? 0 : remaining - bytes.byteLength
   }
   return remaining
@@ -106,18 +106,18 @@ const keepFirst = (inode: Inode, budget: number): number => {
  * A write can be torn between any two words of four bytes. Real disks write whole sectors, so this is a
  * harder test for the log.
  */
-const roundDownToWord = (position: number): number => Math.floor(position / wordBytes) * wordBytes
+const roundDownToWord = (offset: number): number => Math.floor(offset / wordBytes) * wordBytes
 
 /** Applies to the disk those pieces of the unsynced writes that lie in the chosen sectors. */
 const keepSectors = (inode: Inode, isKept: (sector: number) => boolean): void => {
   for (const change of inode.unsynced) {
     if ("truncatedTo" in change) continue
-    const { bytes, position } = change
+    const { bytes, offset } = change
     let at = 0
     while (at < bytes.byteLength) {
-      const sector = Math.floor((position + at) / sectorBytes)
-      const pieceEnd = Math.min(bytes.byteLength, (sector + 1) * sectorBytes - position)
-      if (isKept(sector)) inode.durable = put(inode.durable, bytes.subarray(at, pieceEnd), position + at)
+      const sector = Math.floor((offset + at) / sectorBytes)
+      const pieceEnd = Math.min(bytes.byteLength, (sector + 1) * sectorBytes - offset)
+      if (isKept(sector)) inode.durable = put(inode.durable, bytes.subarray(at, pieceEnd), offset + at)
       at = pieceEnd
     }
   }
@@ -126,10 +126,10 @@ const keepSectors = (inode: Inode, isKept: (sector: number) => boolean): void =>
 /**
  * Writes into `target` and returns it. If `target` is too short, writes into a longer copy and returns that.
  */
-const put = (target: Uint8Array, bytes: Uint8Array, position: number): Uint8Array => {
-  const end = position + bytes.byteLength
+const put = (target: Uint8Array, bytes: Uint8Array, offset: number): Uint8Array => {
+  const end = offset + bytes.byteLength
   const result = end <= target.byteLength ? target : new Uint8Array(end)
   if (result !== target) result.set(target)
-  result.set(bytes, position)
+  result.set(bytes, offset)
   return result
 }

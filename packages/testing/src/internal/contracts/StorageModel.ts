@@ -100,8 +100,8 @@ export const difference = (expected: StorageModel, found: StorageModel): string 
   if (expected.entries.length !== found.entries.length) {
     return `the log has ${found.entries.length} entries, not ${expected.entries.length}`
   }
-  for (const [position, entry] of expected.entries.entries()) {
-    const problem = entryDifference(entry, found.entries[position]!)
+  for (const [at, entry] of expected.entries.entries()) {
+    const problem = entryDifference(entry, found.entries[at]!)
     if (problem !== undefined) return `entry ${entry.index}: ${problem}`
   }
   return undefined

@@ -30,9 +30,9 @@ const payloadOf = (index: number, term: number, sizeBytes: number): Uint8Array =
 /** A block of `count` commands of one term, beginning at `firstIndex`. */
 export const block = (firstIndex: number, term: number, count = 1, payloadBytes = 24): EntryBlock =>
   LogEntry.encodeBlock(
-    Array.from({ length: count }, (_, position) => ({
+    Array.from({ length: count }, (_, at) => ({
       kind: "Command" as const,
-      payload: payloadOf(firstIndex + position, term, payloadBytes)
+      payload: payloadOf(firstIndex + at, term, payloadBytes)
     })),
     {
       firstIndex: firstIndex as LogIndex,

@@ -70,8 +70,8 @@ export const membershipSafety = (): Invariant => {
       const indexes = uncommitted.map(({ index }) => index).join(" and ")
       throw new Violation(property, nodeId, `its log has uncommitted configurations at ${indexes}`)
     }
-    later.forEach(({ index, membership }, position) => {
-      const previous = position === 0 ? first : later[position - 1]!
+    later.forEach(({ index, membership }, at) => {
+      const previous = at === 0 ? first : later[at - 1]!
       const problem = findInvalidChange(previous.membership, membership)
       if (problem !== undefined)
         throw new Violation(property, nodeId, `the configuration at ${index} ${problem}`)

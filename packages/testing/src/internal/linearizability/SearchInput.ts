@@ -84,9 +84,9 @@ const groupOptional = <State, Input, Output>(
   const byCall = operations
     .filter(({ outcome }) => outcome._tag === "Unknown")
     .sort((a, b) => a.callNanos - b.callNanos)
-  for (const [position, operation] of byCall.entries()) {
+  for (const [at, operation] of byCall.entries()) {
     // Without `inputKey`, each operation gets a group of its own.
-    const key = model.inputKey?.(operation.input) ?? `${position}`
+    const key = model.inputKey?.(operation.input) ?? `${at}`
     const group = groups.get(key)
     if (group !== undefined) group.operations.push(operation)
     else

@@ -60,9 +60,9 @@ export class RemainingOperations {
       this.next[entry] = entry === lastEntry ? sentinel : entry + 1
       this.previous[entry] = entry === sentinel ? lastEntry : entry - 1
     }
-    for (const [position, event] of events.entries()) {
+    for (const [at, event] of events.entries()) {
       // Entry 0 is the sentinel.
-      const entry = position + 1
+      const entry = at + 1
       this.event[entry] = event
       if (isCall(event)) this.callEntry[event] = entry
       else this.returnEntry[idOfReturn(event)] = entry

@@ -26,7 +26,7 @@ export interface NetworkEvent {
   readonly atMillis: number
   readonly from: NodeId
   readonly to: NodeId
-  /** The position of the message among those that were sent on its link, from 0. */
+  /** The number of the message among those that were sent on its link, from 0. */
   readonly number: number
   readonly message: RaftMessage.RaftMessage
   /** In a `Sent` event, when the message is to arrive. `undefined` if it is lost from the start. */

@@ -160,8 +160,8 @@ export const withWrongClocks = (plan: Plan, wrongClocks: boolean | undefined): P
 
 /** One random node, and each of the others with the probability `shareOfOthers`. */
 const drawSomeNodes = (rng: Rng, size: number, shareOfOthers: number): ReadonlyArray<NodeId> => {
-  const chosenPosition = rng.within([0, size - 1])
-  return namesOf(size).filter((_, position) => position === chosenPosition || rng.happens(shareOfOthers))
+  const chosenIndex = rng.within([0, size - 1])
+  return namesOf(size).filter((_, nodeIndex) => nodeIndex === chosenIndex || rng.happens(shareOfOthers))
 }
 
 // --- faulty peers --------------------------------------------------------------------------------------

@@ -160,8 +160,8 @@ const scheduleRound = (
     add(afterMillis, { _tag: "ChangeMembership", change })
 
   add(0, { _tag: "Transfer", to: leader })
-  for (const [position, nodeId] of newVoters.entries())
-    request(100 + 50 * position, { _tag: "AddLearner", nodeId, address: `memory:${nodeId}` })
+  for (const [voterIndex, nodeId] of newVoters.entries())
+    request(100 + 50 * voterIndex, { _tag: "AddLearner", nodeId, address: `memory:${nodeId}` })
   request(replaceAfterMillis, { _tag: "ReplaceVoters", voters: newVoters, mayRemove: nodes })
   if (isolation !== undefined) {
     const { canSendMillis } = isolation

@@ -30,8 +30,8 @@ const during = (atMillis: number, untilMillis: number, fault: Fault): ScheduledF
   fault
 })
 
-/** The id of the node at a position that counts from 0. */
-const nameOf = (position: number) => NodeId.make(`n${position + 1}`)
+/** The id of a node, where `nodeIndex` counts from 0. */
+const nameOf = (nodeIndex: number) => NodeId.make(`n${nodeIndex + 1}`)
 
 /** Adds mild conditions to a plan without faults that has at least three nodes. */
 export const withMildFaults = (healthy: Plan): Plan => {

@@ -1,6 +1,7 @@
 /**
  * A live list that grows page by page, for the `list` of `MachineAtoms.make`. In this file, a _page_ is a
- * part of a list, and not a web page. A row's _cursor_ is its position in the list, such as its id.
+ * part of a list, and not a web page. A row's _cursor_ is the value by which the list is ordered, such as its
+ * id.
  *
  * If a page were defined by its size, it would lose its last row when another is inserted, and overlap the
  * next page when one is deleted. So each page is a live query for a _range_: the rows `after` one cursor, up

@@ -2,8 +2,8 @@
  * Builds the answers to the queries of `Messages`: which messages a runner gets next and in what order, and
  * how many messages or replies fit into one answer. Nothing here changes the state.
  *
- * `Message.ts` defines the records, and the terms _chunk_, _signal_ and _position_. A request is _open_ while
- * it has no final reply.
+ * `Message.ts` defines the records, and the terms _chunk_, _signal_ and _delivery index_. A request is _open_
+ * while it has no final reply.
  */
 import { isReadonlyArrayNonEmpty, type NonEmptyReadonlyArray } from "effect/Array"
 import type { Mailboxes } from "./Mailboxes.ts"
@@ -28,7 +28,9 @@ export interface Wanted {
   readonly entities: ReadonlyArray<string> | null
   /** The runner's time, which decides which delayed requests are due. */
   readonly nowMillis: number
-  /** The positions of the messages that the runner has already read. They are left out of the answer. */
+  /**
+   * The delivery indexes of the messages that the runner has already read. They are left out of the answer.
+   */
   readonly known: ReadonlyArray<number>
   /** The maximum number of messages in the answer. */
   readonly limit: number
@@ -81,14 +83,14 @@ function* unread(
 ): Generator<Message> {
   // How many more delayed requests may be yielded.
   let delayedAllowance = maxDelayed
-  const knownPositions = new Set(known)
+  const knownIndexes = new Set(known)
   const wantedEntities = entities === null ? undefined : new Set(entities)
   let queues = shards.flatMap((shard) => [mailboxes.immediate(shard), mailboxes.due(shard, nowMillis)])
   while (queues.length > 0) {
     const queuesForNextRound: typeof queues = []
     const round: Array<NonEmptyReadonlyArray<Message>> = []
     for (const queue of queues) {
-      const messages = advanceToUnread(requests, queue, knownPositions, wantedEntities)
+      const messages = advanceToUnread(requests, queue, knownIndexes, wantedEntities)
       if (messages === undefined) continue
       round.push(messages)
       // Once the allowance is used up, stop scanning a queue that offers delayed requests.
@@ -115,7 +117,7 @@ function* unread(
 const advanceToUnread = (
   requests: RequestsById,
   queue: Generator<string>,
-  knownPositions: ReadonlySet<number>,
+  knownIndexes: ReadonlySet<number>,
   wantedEntities: ReadonlySet<string> | undefined
 ): NonEmptyReadonlyArray<Message> | undefined => {
   // Returning from a `for … of` loop would close the generator, which the next round still needs.
@@ -123,7 +125,7 @@ const advanceToUnread = (
     const request = requests.get(next.value)!
     const isWanted = wantedEntities === undefined || wantedEntities.has(addressKey(request.shard, request))
     if (!isWanted || !isReady(request)) continue
-    const messages = [request, ...request.signals].filter(({ position }) => !knownPositions.has(position))
+    const messages = [request, ...request.signals].filter(({ position }) => !knownIndexes.has(position))
     if (isReadonlyArrayNonEmpty(messages)) return messages
   }
   return undefined

@@ -42,15 +42,15 @@ export const layer: Layer.Layer<never, never, Sharding | LocalRunner | ClusterMa
     const local = yield* LocalRunner
 
     /**
-     * Requests a read when the runner's shards have a message that is newer than all that it has read. A
-     * message's _position_ is the log index at which it became available.
+     * Requests a read when the runner's shards have a message that is newer than all that it has read.
+     * `LastPosition` gives the log index at which their newest message became available.
      */
     const wakeForNew = (runner: string) =>
       cluster.LastPosition.changes({ runner }).pipe(
-        Stream.runForEach((position) =>
+        Stream.runForEach((lastIndex) =>
           Effect.andThen(
             Effect.sleep(pollDelayMillis),
-            Effect.suspend(() => (position > local.highestPositionRead ? sharding.pollStorage : Effect.void))
+            Effect.suspend(() => (lastIndex > local.highestIndexRead ? sharding.pollStorage : Effect.void))
           )
         )
       )

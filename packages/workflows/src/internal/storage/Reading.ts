@@ -48,7 +48,7 @@ export const make = (cluster: ClusterMachine["Service"], runner: RunnerState) =>
 
   /**
    * Reads the messages that the runner has not read yet, and records them as read. The state machine does not
-   * know what was read, so each query lists those messages by their _positions_ (see `LocalRunner.ts`).
+   * know what was read, so each query lists those messages by their delivery indexes (see `LocalRunner.ts`).
    */
   const unprocessedMessages: MessageStorage.Encoded["unprocessedMessages"] = Effect.fnUntraced(
     function* (shards, nowMillis, options) {
@@ -58,7 +58,7 @@ export const make = (cluster: ClusterMachine["Service"], runner: RunnerState) =>
       )
       // A long list of entities takes several queries. `null` stands for all entities.
       const entityLists = addresses === undefined ? [null] : splitIntoParts(addresses, ({ length }) => length)
-      const readEarlier = runner.positionsRead(nowMillis)
+      const readEarlier = runner.indexesRead(nowMillis)
       const found: Array<Message> = []
       // How many more delayed requests this read may return.
       let maxDelayed = runner.delayedCapacity(nowMillis)

@@ -1,7 +1,7 @@
 /**
  * The limits on the list of migrations in a SQL machine's definition, and the names that migrations have in
- * messages. A migration's _position_ is its number in the list, counted from 1. A _batch_ is a run of
- * consecutive migrations that is applied as one log entry.
+ * messages. A migration's _number_ is its place in the list, counted from 1. Logs and statuses have it in the
+ * field `position`. A _batch_ is a run of consecutive migrations that is applied as one log entry.
  */
 import type { Migration } from "../model/DatabasePort.ts"
 import type { MigrationBatch } from "../model/PeerMessage.ts"

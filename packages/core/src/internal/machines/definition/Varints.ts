@@ -36,10 +36,10 @@ export const decodeBounded = <A>(decode: (bytes: Uint8Array) => A, bytes: Uint8A
 const hasLongRun = (bytes: Uint8Array): boolean => {
   let windowStart = 0
   while (windowStart + maxRunBytes < bytes.length) {
-    let position = windowStart + maxRunBytes
-    while (position >= windowStart && bytes[position]! >= highBit) position--
-    if (position < windowStart) return true
-    windowStart = position + 1
+    let offset = windowStart + maxRunBytes
+    while (offset >= windowStart && bytes[offset]! >= highBit) offset--
+    if (offset < windowStart) return true
+    windowStart = offset + 1
   }
   return false
 }

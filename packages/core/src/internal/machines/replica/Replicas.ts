@@ -212,7 +212,7 @@ export class Replicas {
         ? { add: constVoid, finish: constVoid }
         : replica.restore(section, lastIndex)
     })
-    const splitter = new Sections.Splitter(parts.length, (position, bytes) => parts[position]!.add(bytes))
+    const splitter = new Sections.Splitter(parts.length, (partIndex, bytes) => parts[partIndex]!.add(bytes))
     return {
       add: (chunk: Uint8Array) => splitter.add(chunk),
       step: () => parts.some((part) => part.step?.() === true),

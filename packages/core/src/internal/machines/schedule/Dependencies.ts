@@ -17,7 +17,7 @@ import type { ScheduleTable } from "./ScheduleTable.ts"
 export interface AttemptingNode extends Proposals.ForwardingNode<Reply> {
   readonly proposeAll: (
     entries: ReadonlyArray<NewEntry>,
-    report: (position: number, outcome: Proposals.Outcome) => void
+    report: (at: number, outcome: Proposals.Outcome) => void
   ) => Effect.Effect<void>
   readonly wallMillis: () => number
   readonly onDefect: OnDefect

@@ -4,7 +4,7 @@
  */
 import type { Group, Item } from "./Item.ts"
 
-/** A position in the order of items, which is by `dueMillis` and then by `sequence`. */
+/** A point in the order of items, which is by `dueMillis` and then by `sequence`. */
 export interface Cursor {
   readonly dueMillis: number
   /**

@@ -93,7 +93,7 @@ export class AppendedProposals implements TimedCalls {
   }
 
   /**
-   * Waits for several proposals in one fiber, and reports each outcome with the proposal's position in the
+   * Waits for several proposals in one fiber, and reports each outcome with the proposal's index in the
    * array. Each is reported as soon as it is known, and not in order, because commands may overtake each
    * other in the admission queue. An interruption abandons those that have not ended.
    *
@@ -101,17 +101,17 @@ export class AppendedProposals implements TimedCalls {
    */
   awaitEach(
     proposals: ReadonlyArray<PendingProposal>,
-    report: (position: number, outcome: Outcome) => void
+    report: (at: number, outcome: Outcome) => void
   ): Effect.Effect<void> {
-    /** The positions of the proposals whose outcomes have not been reported yet. */
-    let unreported = proposals.map((_, position) => position)
+    /** The indexes into `proposals` of those whose outcomes have not been reported yet. */
+    let unreported = proposals.map((_, at) => at)
 
     /** Reports the proposals that have ended, and removes them from `unreported`. */
     const reportEnded = (): void => {
-      unreported = unreported.filter((position) => {
-        const proposal = proposals[position]!
+      unreported = unreported.filter((at) => {
+        const proposal = proposals[at]!
         if (proposal.outcome === undefined) return true
-        report(position, proposal.outcome)
+        report(at, proposal.outcome)
         // The array keeps this proposal alive until all the others have ended. Drop its references to the
         // reply, which may be large.
         proposal.outcome = unwanted
@@ -124,7 +124,7 @@ export class AppendedProposals implements TimedCalls {
     const awaitRemaining = (): Effect.Effect<void> => {
       // The proposals share one Deferred, because a race would need a fiber for each.
       const anyEnded = Deferred.makeUnsafe<Applied, Reason>()
-      for (const position of unreported) proposals[position]!.waiter = anyEnded
+      for (const at of unreported) proposals[at]!.waiter = anyEnded
       reportEnded()
       if (unreported.length === 0) return Effect.void
       const awaitAny: Effect.Effect<unknown> = Effect.exit(Deferred.await(anyEnded))
@@ -138,7 +138,7 @@ export class AppendedProposals implements TimedCalls {
       // A stopping node completes its proposals, and interrupts this fiber before it runs again. Those
       // outcomes must still be reported.
       reportEnded()
-      for (const position of unreported) abandon(proposals[position]!)
+      for (const at of unreported) abandon(proposals[at]!)
     }
 
     // Without `suspend`, the returned effect would retain the first Deferred, and with it a reply.

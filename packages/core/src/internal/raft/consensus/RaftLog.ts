@@ -2,7 +2,7 @@
  * The log in memory: entries by index, with the term of each (paper, section 5.3).
  *
  * The entries are kept in _blocks_, which are runs of consecutive entries in their encoded form (see
- * `LogEntry.EntryBlock`). In this file, an _index_ is the log index of an entry, and a _position_ is the
+ * `LogEntry.EntryBlock`). In this file, an _index_ is the log index of an entry, and a _block number_ is the
  * place of a block in the array `blocks`.
  *
  * A `RaftLog` is immutable, but appending to it must not copy the log. So successive versions share their
@@ -81,10 +81,10 @@ export const append = (log: RaftLog, block: EntryBlock): RaftLog => {
 /** The log without the entry at `index` and all later entries. */
 export const truncateFrom = (log: RaftLog, index: LogIndex.LogIndex): RaftLog => {
   if (index > log.lastIndex) return log
-  const position = positionOf(log, index)
-  const kept = log.blocks.slice(0, position)
+  const blockNumber = blockNumberOf(log, index)
+  const kept = log.blocks.slice(0, blockNumber)
   // The block that contains `index` may begin with entries that stay.
-  const block = log.blocks[position]!
+  const block = log.blocks[blockNumber]!
   if (block.firstIndex < index) kept.push(LogEntry.slice(block, block.firstIndex, LogIndex.plus(index, -1)))
   return fromBlocks(kept, log.base)
 }
@@ -100,21 +100,21 @@ export const compactTo = (log: RaftLog, index: LogIndex.LogIndex): RaftLog => {
   const base: EntryId = { index, term: termAt(log, index)! }
   if (index === log.lastIndex) return empty(base)
   const firstKeptIndex = LogIndex.plus(index, 1)
-  const position = positionOf(log, firstKeptIndex)
-  const blocks = log.blocks.slice(position, log.blockCount)
+  const blockNumber = blockNumberOf(log, firstKeptIndex)
+  const blocks = log.blocks.slice(blockNumber, log.blockCount)
   const firstBlock = blocks[0]!
   blocks[0] = LogEntry.slice(firstBlock, firstKeptIndex, LogEntry.lastIndex(firstBlock))
   // Everything up to the end of the first remaining block is dropped, except for what is left of that block.
-  const droppedBytes = log.blockEnds[position]! - blocks[0].bytes.byteLength
-  const blockEnds = log.blockEnds.slice(position, log.blockCount).map((end) => end - droppedBytes)
+  const droppedBytes = log.blockEnds[blockNumber]! - blocks[0].bytes.byteLength
+  const blockEnds = log.blockEnds.slice(blockNumber, log.blockCount).map((end) => end - droppedBytes)
   return { ...log, base, blocks, blockEnds, blockCount: blocks.length }
 }
 
 /**
- * The position of the block that contains `index`, which must be in the log. Usually it is one of the last,
- * so the search starts at the end with doubling steps, followed by a binary search.
+ * The number of the block that contains `index`, which must be in the log. Usually it is one of the last, so
+ * the search starts at the end with doubling steps, followed by a binary search.
  */
-const positionOf = (log: RaftLog, index: LogIndex.LogIndex): number => {
+const blockNumberOf = (log: RaftLog, index: LogIndex.LogIndex): number => {
   // The block is never after `high`. Once the first loop has ended, it is not before `low` either.
   let high = log.blockCount - 1
   let low = high
@@ -135,12 +135,12 @@ export const termAt = (log: RaftLog, index: LogIndex.LogIndex): Term.Term | unde
   if (index === log.lastIndex) return log.lastTerm
   if (index === log.base.index) return log.base.term
   if (index < log.base.index || index > log.lastIndex) return undefined
-  return LogEntry.termAt(log.blocks[positionOf(log, index)]!, index)
+  return LogEntry.termAt(log.blocks[blockNumberOf(log, index)]!, index)
 }
 
 /** The entry at `index`, which must be in the log. */
 export const entryAt = (log: RaftLog, index: LogIndex.LogIndex): LogEntry.LogEntry =>
-  LogEntry.entryAt(log.blocks[positionOf(log, index)]!, index)
+  LogEntry.entryAt(log.blocks[blockNumberOf(log, index)]!, index)
 
 /**
  * The size in bytes of the entries from `from` to `to` inclusive; 0 when there are none. Entries up to the
@@ -151,9 +151,9 @@ export const bytesBetween = (log: RaftLog, from: LogIndex.LogIndex, to: LogIndex
 
 const bytesUpTo = (log: RaftLog, index: LogIndex.LogIndex): number => {
   if (index <= log.base.index) return 0
-  const position = positionOf(log, index)
-  const block = log.blocks[position]!
-  const bytesBeforeBlock = position === 0 ? 0 : log.blockEnds[position - 1]!
+  const blockNumber = blockNumberOf(log, index)
+  const block = log.blocks[blockNumber]!
+  const bytesBeforeBlock = blockNumber === 0 ? 0 : log.blockEnds[blockNumber - 1]!
   return bytesBeforeBlock + LogEntry.bytesBetween(block, block.firstIndex, index)
 }
 
@@ -173,11 +173,11 @@ export const blocksFrom = (
   let nextIndex = from
   const lastAllowedIndex = Math.min(log.lastIndex, from + bounds.maxEntries - 1)
   for (
-    let position = positionOf(log, from);
-    position < log.blockCount && nextIndex <= lastAllowedIndex;
-    position++
+    let blockNumber = blockNumberOf(log, from);
+    blockNumber < log.blockCount && nextIndex <= lastAllowedIndex;
+    blockNumber++
   ) {
-    const block = log.blocks[position]!
+    const block = log.blocks[blockNumber]!
     const lastWantedIndex = Math.min(LogEntry.lastIndex(block), lastAllowedIndex) as LogIndex.LogIndex
     const fittingIndex = lastFittingIndex(block, nextIndex, lastWantedIndex, bounds.maxBytes - takenBytes)
     const doesNothingFit = fittingIndex < nextIndex
@@ -228,7 +228,7 @@ export const firstIndexOfTermAt = (log: RaftLog, index: LogIndex.LogIndex): LogI
   const term = termAt(log, index)
   let first = index
   while (first > log.base.index + 1 && termAt(log, LogIndex.plus(first, -1)) === term) {
-    const block = log.blocks[positionOf(log, LogIndex.plus(first, -1))]!
+    const block = log.blocks[blockNumberOf(log, LogIndex.plus(first, -1))]!
     // If the block begins in this term, its entries up to here are all of this term, and are skipped in one
     // step.
     first = block.firstTerm === term ? block.firstIndex : LogIndex.plus(first, -1)

@@ -106,8 +106,8 @@ export class PauseDetector {
   pausedSince(sinceMillis: number, nowMillis: number): number {
     this.totalAt(nowMillis)
     let pausedMillis = 0
-    for (let position = this.recentPauses.length - 1; position >= 0; position--) {
-      const { fromMillis, untilMillis } = this.recentPauses[position]!
+    for (let at = this.recentPauses.length - 1; at >= 0; at--) {
+      const { fromMillis, untilMillis } = this.recentPauses[at]!
       if (untilMillis <= sinceMillis) break
       pausedMillis += untilMillis - Math.max(fromMillis, sinceMillis)
     }
