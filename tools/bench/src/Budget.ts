@@ -1,7 +1,7 @@
 /**
  * The tables that compare our key-value store with etcd. `pnpm bench compare` prints them, and `pnpm
- * docs:performance` writes them into docs/PERFORMANCE.md. In the table of rates, higher is better. In those
- * of costs and of growth, lower is better.
+ * docs:performance` writes them into docs/PERFORMANCE.md. Each table covers one subject, and says whether a
+ * higher or a lower figure is better in all its rows. tools/bench/README.md lists the limits.
  *
  * Each row shows one figure of one case, and the ratio of our value to etcd's. The performance budget is the
  * set of limits that we have chosen for some of these ratios: `{ atLeast: 2.6 }` means "at least 2.6 times
@@ -100,14 +100,17 @@ const rateRow = (title: string, measured: Measurement.Case, limit?: Runs.Limit):
 const tenfoldTitle = `… with values of ${Runs.format(tenfoldValues.valueBytes)} bytes`
 const httpLimit = { atLeast: 0.8, aim: 1.2 }
 
-/** The rows for large values follow these; see `toLargeRows`. */
-const rateRows: ReadonlyArray<Row> = [
+const nativeRateRows: ReadonlyArray<Row> = [
   rateRow("puts/s, 1 client", cases.put1, { atLeast: 0.7 }),
   rateRow("puts/s, 64 callers in one client", cases.put64, { atLeast: 2.6 }),
   rateRow("… with `exactlyOnce: false`", cases.put64WithoutSessions),
   rateRow("puts/s, 256 callers in one client", cases.put256, { atLeast: 3.5 }),
   rateRow("puts/s, 64 clients with a connection each", cases.put64Connections, { atLeast: 1.4 }),
-  rateRow("linearizable reads/s, 64 callers", cases.get64, { atLeast: 4.5 }),
+  rateRow("linearizable reads/s, 64 callers", cases.get64, { atLeast: 4.5 })
+]
+
+/** The rates through HTTP and etcd's API. */
+const otherRateRows: ReadonlyArray<Row> = [
   rateRow("HTTP puts/s, 64 clients (etcd: JSON gateway)", cases.httpPut, httpLimit),
   rateRow(tenfoldTitle, cases.httpPutTenfold),
   rateRow("HTTP gets/s, 64 clients (etcd: JSON gateway)", cases.httpGet, httpLimit),
@@ -136,7 +139,7 @@ const coldCpuRow = (measured: Measurement.Case): Row => ({
   figure: "coldCpuMicrosPerOp"
 })
 
-const costRows: ReadonlyArray<Row> = [
+const nativeCostRows: ReadonlyArray<Row> = [
   { title: "p50 of a put, 1 client, ms", case: cases.put1, figure: "p50Millis", decimals: 2 },
   {
     title: "p99 of a put, 64 callers, ms",
@@ -145,24 +148,34 @@ const costRows: ReadonlyArray<Row> = [
     decimals: 1,
     limit: { atMost: 0.6 }
   },
-  {
-    title: "`kill -9` of the leader to the next write, ms",
-    case: cases.failover,
-    figure: "longestGapMillis",
-    limit: { atMost: 0.15 }
-  },
-  { title: "… and of a frozen leader, ms", case: cases.frozenLeader, figure: "longestGapMillis" },
   { title: "CPU time of the client per put, µs", case: cases.put64, figure: "clientCpuMicrosPerOp" },
   cpuRow("put", cases.put64),
   coldCpuRow(cases.put64),
-  cpuRow("linearizable read", cases.get64),
+  cpuRow("linearizable read", cases.get64)
+]
+
+/** The CPU times through HTTP and etcd's API. */
+const otherCostRows: ReadonlyArray<Row> = [
   cpuRow("HTTP put", cases.httpPut),
   coldCpuRow(cases.httpPut),
   cpuRow("HTTP get", cases.httpGet),
   cpuRow("put through etcd's API", cases.etcdPut),
   coldCpuRow(cases.etcdPut),
   cpuRow("get through etcd's API", cases.etcdGet),
-  cpuRow("transaction of Kubernetes", cases.etcdTxn),
+  cpuRow("transaction of Kubernetes", cases.etcdTxn)
+]
+
+const failoverRows: ReadonlyArray<Row> = [
+  {
+    title: "`kill -9` of the leader to the next write, ms",
+    case: cases.failover,
+    figure: "longestGapMillis",
+    limit: { atMost: 0.15 }
+  },
+  { title: "… and of a frozen leader, ms", case: cases.frozenLeader, figure: "longestGapMillis" }
+]
+
+const footprintRows: ReadonlyArray<Row> = [
   { title: "CPU of an idle server, % of a core", case: cases.idle, figure: "cpuPercentOfACore", decimals: 1 },
   { title: "RSS of three idle servers, MB", case: cases.idle, figure: "serverResidentMb" },
   {
@@ -194,7 +207,7 @@ const featureRows = (
   return [toRow(small), { ...toRow(large), limit, smaller: { feature, size: small } }]
 }
 
-/** The row of a request with tenfold values. The table of costs has the row with the usual ones. */
+/** The row of a request with tenfold values. `otherCostRows` has the row with the usual ones. */
 const tenfoldRow = (operation: string, smaller: Measurement.Case): Row => ({
   title: `${operation} of ${Runs.format(tenfoldValues.valueBytes)} bytes, µs`,
   case: { ...smaller, ...tenfoldValues },
@@ -207,15 +220,21 @@ const growthRows: ReadonlyArray<Row> = [
   ...featureRows("lease renewals", (size) => `renew ${size} leases`, { atMost: 7.5, aim: 4 }),
   ...featureRows("watches", (size) => `open ${size} watches`, { atMost: 5, aim: 2 }),
   ...featureRows("lock", (size) => `pass a lock through ${size} waiters`),
-  ...featureRows("cli delete", (size) => `delete ${size} keys with the CLI`, { atMost: 5, aim: 2 }),
+  ...featureRows("cli delete", (size) => `delete ${size} keys with the CLI`, { atMost: 5, aim: 2 })
+]
+
+const cliRows: ReadonlyArray<Row> = [
   ...featureRows("cli get", (size) => `the CLI's own time to get ${size} bytes`),
   {
-    title: `… ${usualValueBytes} bytes, beside \`node -e 0\` instead of etcd, ms`,
+    title: `the CLI's own time to get ${usualValueBytes} bytes, beside \`node -e 0\` instead of etcd, ms`,
     case: { feature: "cli get", size: usualValueBytes },
     figure: "cpuMillis",
     baseline: "node",
     limit: { atMost: 7.5, aim: 4 }
-  },
+  }
+]
+
+const requestGrowthRows: ReadonlyArray<Row> = [
   tenfoldRow("HTTP put", cases.httpPut),
   tenfoldRow("HTTP get", cases.httpGet),
   tenfoldRow("transaction of Kubernetes", cases.etcdTxn)
@@ -248,9 +267,16 @@ export const select = (measurements: Measurements, subject: string, row: Pick<Ro
 /** Returns each table for which there are measurements, as Markdown, by its name. */
 export const formatTables = (measurements: Measurements): Readonly<Record<string, string>> => {
   const tables = {
-    "etcd rates": { better: "higher", rows: [...rateRows, ...toLargeRows(measurements)] },
-    "etcd costs": { better: "lower", rows: costRows },
-    "etcd growth": { better: "lower", rows: growthRows }
+    "etcd native rates": { better: "higher", rows: nativeRateRows },
+    "etcd native costs": { better: "lower", rows: nativeCostRows },
+    "etcd other rates": { better: "higher", rows: otherRateRows },
+    "etcd other costs": { better: "lower", rows: otherCostRows },
+    "etcd request growth": { better: "lower", rows: requestGrowthRows },
+    "etcd large values": { better: "higher", rows: toLargeRows(measurements) },
+    "etcd failover": { better: "lower", rows: failoverRows },
+    "etcd footprint": { better: "lower", rows: footprintRows },
+    "etcd growth": { better: "lower", rows: growthRows },
+    "etcd CLI": { better: "lower", rows: cliRows }
   } as const
   const formatted: Record<string, string> = {}
   for (const [name, { better, rows }] of Object.entries(tables)) {

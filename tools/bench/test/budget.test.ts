@@ -64,7 +64,7 @@ describe("the tables of the budget", () => {
     const [largePuts] = Budget.largeCases
     const ourRunWith = (nodeFlags: string, perSecond: number) =>
       makeRun("now", largePuts, { perSecond }).map((measurement) => ({ ...measurement, nodeFlags }))
-    const { "etcd rates": table } = Budget.formatTables([
+    const { "etcd large values": table } = Budget.formatTables([
       ...makeRun("etcd", largePuts, { perSecond: 100 }),
       ...ourRunWith("--flag", 200),
       ...ourRunWith("", 90)
@@ -74,9 +74,9 @@ describe("the tables of the budget", () => {
   })
 
   it("a rate and a time of the same case are in different tables, which say what is better", () => {
-    expect(tables["etcd rates"]).toMatch(/^\| higher is better [^]*puts\/s, 64 callers/)
-    expect(tables["etcd rates"]).not.toContain("p99")
-    expect(tables["etcd costs"]).toMatch(/^\| lower is better [^]*p99 of a put/)
+    expect(tables["etcd native rates"]).toMatch(/^\| higher is better [^]*puts\/s, 64 callers/)
+    expect(tables["etcd native rates"]).not.toContain("p99")
+    expect(tables["etcd native costs"]).toMatch(/^\| lower is better [^]*p99 of a put/)
   })
 
   it("a feature's large size has the budget, the growth from its small size, and the ratio before", () => {

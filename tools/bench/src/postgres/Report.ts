@@ -159,14 +159,7 @@ const formatLiveWrites = (all: Rounds) => {
  */
 const formatBursts = (all: Rounds) =>
   Runs.markdown(
-    [
-      "at the leader",
-      "rounds",
-      "all answered, ms",
-      "retries",
-      "longest block, CPU ms",
-      "elections (budget 0)"
-    ],
+    ["at the leader", "rounds", "all answered, ms", "retries", "longest block, CPU ms", "elections"],
     groupByCase(all).map(([description, rounds]) => [
       description,
       `${rounds.length}`,
