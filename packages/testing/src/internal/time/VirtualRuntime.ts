@@ -22,7 +22,7 @@ import type * as Fiber from "effect/Fiber"
 import { constVoid, identity } from "effect/Function"
 import { ReadyTasks, SimulationScheduler } from "./SimulationScheduler.ts"
 import { Endless, endWaits, inside, OfRuntime, type Time, type Wait } from "./Time.ts"
-import { TimerHeap } from "./TimerHeap.ts"
+import { TimerQueue } from "./TimerQueue.ts"
 import * as Timers from "./Timers.ts"
 
 /** No task is ready, no timer is set, and the program has not ended. */
@@ -96,7 +96,7 @@ export class Execution<A, E> {
   private stepsInMoment = 0
   /** Set when the program has exceeded `maxStepsPerMoment`. It then replaces the fiber's result. */
   private endlessExit: Exit.Exit<never> | undefined
-  private readonly timers = new TimerHeap()
+  private readonly timers = new TimerQueue()
   /** The pending calls of `Time.until`. */
   private readonly waits = new Set<Wait>()
   private readonly ready: ReadyTasks
@@ -205,7 +205,7 @@ export class Execution<A, E> {
 const dueMillisOf = (nowMillis: number, afterMillis: number): number =>
   (Math.round(nowMillis * 1_000) + Math.max(1, Math.ceil(afterMillis * 1_000))) / 1_000
 
-const makeClock = (timers: TimerHeap, nowMillis: () => number): Clock.Clock => {
+const makeClock = (timers: TimerQueue, nowMillis: () => number): Clock.Clock => {
   // Cache the time in nanoseconds. The clock is read often and rarely changes, and creating a bigint is
   // expensive.
   let cachedMillis = 0
