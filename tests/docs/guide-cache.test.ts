@@ -1,6 +1,6 @@
 /**
- * Tests the cache of docs/guides/workflows/queues-and-caches.md, on an in-memory key-value store and with
- * virtual time. The guide shows the code between the `guide:` comments, word for word.
+ * Tests the cache of docs/guides/workflows/caches.md, on an in-memory key-value store and with virtual time.
+ * The guide shows the code between the `guide:` comments, word for word.
  */
 import { assert, it } from "@effect/vitest"
 import { TestClock } from "effect/testing"
@@ -52,5 +52,5 @@ it.effect(
 it("the guide shows the same code that this file tests", () => {
   const regions = Guide.readRegions(import.meta.filename)
   assert.lengthOf(regions, 1)
-  assert.includeMembers(Guide.readUnmarkedBlocks("docs/guides/workflows/queues-and-caches.md"), regions)
+  assert.includeMembers(Guide.readUnmarkedBlocks("docs/guides/workflows/caches.md"), regions)
 })

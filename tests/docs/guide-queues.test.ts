@@ -1,6 +1,6 @@
 /**
- * Runs the work queue of docs/guides/workflows/queues-and-caches.md, with its state machine in memory and a
- * fake `sendMail`.
+ * Runs the work queue of docs/guides/workflows/queues.md, with its state machine in memory and a fake
+ * `sendMail`.
  *
  * The guide shows the code between each pair of `guide:` comments word for word, so change both together.
  */
@@ -72,5 +72,5 @@ it.effect("the worker continues after a mail has failed, and sends only one mail
 it("the guide shows the three examples exactly as they are in this file", () => {
   const regions = Guide.readRegions(import.meta.filename)
   assert.lengthOf(regions, 3)
-  assert.includeMembers(Guide.readUnmarkedBlocks("docs/guides/workflows/queues-and-caches.md"), regions)
+  assert.includeMembers(Guide.readUnmarkedBlocks("docs/guides/workflows/queues.md"), regions)
 })

@@ -1,7 +1,7 @@
 /**
- * Follows the guides "Run workflows and entities" and "Operate workflows". Their program,
- * examples/workflows/node.ts, runs as real processes with TLS. In it, a cron job starts a workflow every ten
- * seconds, and the workflow sends a report to an entity, which prints it.
+ * Follows the guides "Run workflows and entities", "Retry, stop or delete a workflow" and "Operate
+ * workflows". Their program, examples/workflows/node.ts, runs as real processes with TLS. In it, a cron job
+ * starts a workflow every ten seconds, and the workflow sends a report to an entity, which prints it.
  *
  * `guide.next()` is a guide's next shell block, and `paste` runs it as a reader would (see Shell.ts). It is
  * all one test, because `Shell.page` requires one test to run all blocks of a page.
@@ -81,10 +81,11 @@ scenario(
       )
       expect(runners.length).toBeGreaterThan(0)
 
-      const operatingGuide = yield* Shell.page("docs/guides/workflows/operate-workflows.md")
-      yield* findAndRetry(operatingGuide.next)
+      const retryGuide = yield* Shell.page("docs/guides/workflows/retry-workflows.md")
+      yield* findAndRetry(retryGuide.next)
 
-      // Kill n1, and edit the program as the guide says. The last block starts n4, and puts it in n1's place.
+      // Kill n1, and edit the program as the guide says. Its block starts n4, and puts it in n1's place.
+      const operatingGuide = yield* Shell.page("docs/guides/workflows/operate-workflows.md")
       yield* Shell.kill([nodes[0]!])
       const file = join(directory, "node.ts")
       const joinOptions = localize('join: true, address: "10.0.0.4:7001",')
