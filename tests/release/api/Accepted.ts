@@ -4,7 +4,7 @@
  * here.
  *
  * The key is the release that the changes break, as the failing test names it. To accept a change, copy its
- * line as `.ci/run api` prints it, and give users an upgrade step (see docs/compatibility.md). After a
+ * line as `.ci/run api` prints it, and give users an upgrade step (see docs/compatibility-rules.md). After a
  * release, delete the lines under the previous one.
  */
 export const accepted: Readonly<Record<string, ReadonlyArray<string>>> = {

@@ -27,7 +27,7 @@ const docsPages = {
   "Import speed": "concepts/timeouts.md#a-slow-link",
   "Catching up": "concepts/catching-up.md",
   "Sent once": "concepts/catching-up.md#entries-or-a-snapshot",
-  "Bounded backlog": "concepts/overload.md#a-follower-that-applies-slowly",
+  "Bounded backlog": "concepts/slow-hosts.md#a-follower-that-applies-slowly",
   Quiet: "concepts/timeouts.md#the-election-timeout"
 }
 type Property = keyof typeof docsPages
