@@ -1,5 +1,5 @@
 /**
- * Tests what each role in a certificate can do on the dashboard, as docs/guides/operate/monitoring.md lists
+ * Tests what each role in a certificate can do on the dashboard, as docs/guides/operate/dashboard.md lists
  * it. Two nodes with TLS run in this process.
  *
  * Each user opens the page of the follower. That node reads the leader's reports and forwards requests with

@@ -1,5 +1,5 @@
 /**
- * Tests the dashboard behind a real Caddy, with the Caddyfile of docs/guides/operate/monitoring.md. Only its
+ * Tests the dashboard behind a real Caddy, with the Caddyfile of docs/guides/operate/dashboard.md. Only its
  * addresses are replaced. The proxy serves the page of n1 at /raft/, under a host name of its own.
  *
  * The site uses plain HTTP, so that it needs no certificate. A browser then sends no `Sec-Fetch-Site`, so the
@@ -26,7 +26,7 @@ const serve = (spec: Serving.NodeSpec) => Serving.serveWith(spec, ["--allowed-ho
 const startCaddy = Effect.fnUntraced(function* ({ httpPort }: Serving.NodeSpec) {
   const port = yield* Effect.orDie(Ports.reserve((from) => [from]))
   const host = `${hostName}:${port}`
-  const guide = NodeFs.readFileSync(`${Command.root}/docs/guides/operate/monitoring.md`, "utf8")
+  const guide = NodeFs.readFileSync(`${Command.root}/docs/guides/operate/dashboard.md`, "utf8")
   const site = /^ops\.example \{[^`]*/m
     .exec(guide)![0]
     .replace(hostName, `http://${host}`)
