@@ -2,8 +2,8 @@
  * Builds and parses the keys of an archive's objects. The keys carry indexes and times, so that a listing
  * alone tells what can be restored (see `Catalog`).
  *
- * Each cluster has a folder of its own, its _history_. It contains backups, _segments_ (runs of consecutive
- * log entries), and _markers_ (tiny objects whose existence records a fact):
+ * Each cluster has a folder of its own, its history. It contains backups, segments of the log, and _markers_
+ * (tiny objects whose existence records a fact):
  *
  * - `HISTORY/backups/INDEX-TIME-HASH.backup`
  * - `HISTORY/segments/HIGH/MIDDLE/FIRST-LAST-FIRST_TIME-LAST_TIME-PREVIOUS_HASH-LAST_HASH_AHEAD.segment`
@@ -16,7 +16,7 @@
  * `AHEAD` is `SegmentName.aheadMillis`.
  *
  * The hashes chain the objects together: each key has the hash of the object's last entry, and a segment's
- * key also has the hash of the entry before its first. `Forks` uses them to notice a _fork_: objects in one
+ * key also has the hash of the entry before its first. `Forks` uses them to notice a fork: objects in one
  * history that come from different logs. Each of these logs is a _branch_ of the history.
  *
  * `HIGH` and `MIDDLE` are the first 8 and the next 4 digits of `FIRST`. They spread the segments over

@@ -1,5 +1,5 @@
 /**
- * The items that `Kv.watch` and `Kv.follow` emit, and the options of both. A _revision_ is the log index of a
+ * The items that `Kv.watch` and `Kv.follow` emit, and the options of both. A revision is the log index of a
  * write. All writes of one transaction have the same revision.
  */
 import * as Schema from "effect/Schema"

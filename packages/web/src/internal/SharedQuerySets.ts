@@ -1,7 +1,7 @@
 /**
- * The web server's end of query sets. A _query set_ holds the live queries of one page, whose results change
- * together, so that they always come from the same state of the machine. A node computes these states, either
- * in this process or elsewhere in the cluster, and `SocketQueries` sends them to the page.
+ * The web server's end of query sets. A query set holds the live queries of one page, which change together.
+ * A node computes these states, either in this process or elsewhere in the cluster, and `SocketQueries` sends
+ * them to the page.
  *
  * A set also _watches_ the idempotency keys of the page's commands, and reports each in the first state that
  * includes its command.

@@ -4,7 +4,7 @@
  * if thousands of subscribers connected, pinged or closed together, they would delay the heartbeats of the
  * Raft node in the same process.
  *
- * We therefore defer that work to _time slices_: each iteration of the event loop spends only a short time on
+ * We therefore defer that work to time slices: each iteration of the event loop spends only a short time on
  * it, and the rest waits for the next one. This applies to the opening and closing of subscribers, and to
  * reading from WebSockets. A WebSocket is read in _turns_, each of which handles a limited amount of input,
  * and one that sends too many frames is also throttled.

@@ -1,5 +1,5 @@
 /**
- * The live queries of one WebSocket, for `SocketHandler`. Together they form a _query set_, whose results
+ * The live queries of one WebSocket, for `SocketHandler`. Together they form a query set, whose results
  * always describe one state of the state machine (see docs/decisions/consistent-pages.md).
  *
  * A browser page adds each query with a call of its own, and receives the results of all of them in one

@@ -2,9 +2,8 @@
  * Lets the leader's `Uploader` find out where its history in the archive ends, and checks that the latest
  * objects there come from this node's log.
  *
- * If they don't, the history has a _fork_: a cluster on copied or rolled-back disks has uploaded a different
- * log to it (see `Forks`). An inspection then writes the fork marker, and fails with `ForkFound`. Nothing is
- * retried here.
+ * If they don't, the history has a fork (a second, different log; see `Forks`). An inspection then writes the
+ * fork marker, and fails with `ForkFound`. Nothing is retried here.
  */
 import type { RaftNode } from "@effect-raft/core/RaftNode"
 import * as Effect from "effect/Effect"

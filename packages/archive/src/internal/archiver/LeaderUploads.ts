@@ -1,7 +1,7 @@
 /**
  * The part of the `Archiver` that follows a node's leadership. In each term in which the node leads, it runs
- * an `Uploader`, which uploads backups and the log to the cluster's _history_ in the archive. If the node
- * stops while it leads, or soon afterwards, it first uploads its last writes.
+ * an `Uploader`, which uploads backups and the log to the cluster's history in the archive. If the node stops
+ * while it leads, or soon afterwards, it first uploads its last writes.
  *
  * It also measures the _lag_ for the node's status: the age of the oldest write that cannot be restored yet.
  *

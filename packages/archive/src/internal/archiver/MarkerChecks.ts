@@ -3,7 +3,7 @@
  * objects in the archive whose existence records a fact (see `Keys`).
  *
  * - `checkAtEachLeaderChange`: does the node use the same object store as its leader?
- * - `makeRestoreCheck`: has another cluster restored this cluster's _history_, its archived backups and log?
+ * - `makeRestoreCheck`: has another cluster restored this cluster's history, its archived backups and log?
  *
  * Neither check stops the node. What they find appears in its log and status, and failed requests are retried
  * (see `Problems`).

@@ -1,6 +1,6 @@
 /**
- * Lists what an archive has for one cluster name and group, for the `Guard`. That is any number of
- * _histories_, each with the backups of one cluster and the _segments_ of its log.
+ * Lists what an archive has for one cluster name and group, for the `Guard`. That is any number of histories,
+ * each with the backups of one cluster and the segments of its log.
  *
  * The guard creates a cluster if it sees no history, and restores a history only up to the end that it sees.
  * So a listing that the server has cut short fails here, and never passes for a complete one.

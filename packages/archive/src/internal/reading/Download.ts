@@ -1,6 +1,6 @@
 /**
  * Downloads the objects of an archive, for its readers and for the leader's checks. An object is a backup, or
- * a _segment_, which holds consecutive log entries.
+ * a segment, which holds consecutive log entries.
  *
  * A download fails with `BadObject` if the object is missing or damaged, and the caller decides whether it
  * can do without it.

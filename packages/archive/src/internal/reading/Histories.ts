@@ -1,6 +1,6 @@
 /**
- * Implements `Archive.summarize` and `Archive.list`, which tell what an archive contains. A _history_ is
- * everything that one cluster has uploaded: its backups, and the _segments_ that hold its log.
+ * Implements `Archive.summarize` and `Archive.list`, which tell what an archive contains, for each history
+ * (one cluster's backups and log segments).
  *
  * An old history can have hundreds of thousands of segments. So `summarize` lists only the last ones, while
  * `list` goes through the names of all, and can therefore find the gaps.

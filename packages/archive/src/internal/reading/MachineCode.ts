@@ -3,7 +3,7 @@
  * user has passed. `Export` needs it to replay entries, and `Log` to decode them.
  *
  * A log entry refers to its state machine by an _id_, the hash of its name. The names are in the backup, and
- * in the headers of the _segments_, the objects that hold the log.
+ * in the headers of the segments, the objects that hold the log.
  */
 import type * as Backup from "@effect-raft/core/Backup"
 import { type AnyClass, machineIdOf } from "@effect-raft/core/unstable"

@@ -1,10 +1,9 @@
 /**
- * Goes through the names of all segments of a history, without keeping them all in memory. A _history_ is
- * everything that one cluster has uploaded to an archive, and its _segments_ are the objects that hold the
- * log. A week of steady writes leaves about 800,000 of them.
+ * Goes through the names of all segments (pieces of the log) in one cluster's history, without keeping them
+ * all in memory. A week of steady writes leaves about 800,000 of them.
  *
  * `Archive.list` uses the scan to find gaps. Both it and `Reader` use it to learn whether a history has a
- * _fork_, that is, objects from two different logs.
+ * fork (objects from two different logs).
  */
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"

@@ -7,9 +7,8 @@
  * optional members are for an application that leaves the timing of snapshots to Raft, keeps its state in its
  * own files, or has its own calls and messages.
  *
- * Two fibers make most of these calls. The _applier_ applies committed entries, in batches. The _actor_ owns
- * the node's Raft state: in each _turn_ it takes a batch of events, and passes them to the _rules_, the pure
- * functions in `consensus`.
+ * Two fibers make most of these calls. The applier applies committed entries, in batches. The actor runs the
+ * rules (the pure functions in `consensus`) in turns, one for each batch of events.
  */
 import type * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"

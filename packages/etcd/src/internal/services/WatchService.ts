@@ -3,7 +3,7 @@
  *
  * `Watchers.ts` keeps the watches of a stream, and computes their responses. This file decides when that
  * happens. Requests, changes of the store and the progress timer only wake the stream. A single fiber then
- * computes all responses, so none can overtake another. That matters for a _progress notice_, which tells the
+ * computes all responses, so none can overtake another. That matters for a progress notice, which tells the
  * client that it has seen all changes up to a revision: if it overtook an event, the client could resume
  * after that event, and never get it.
  *

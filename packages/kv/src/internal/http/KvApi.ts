@@ -3,7 +3,7 @@
  * OpenAPI document from this declaration. The routes for single keys are here, and `KeyHandlers` implements
  * them. Those for ranges are in `RangeApi`.
  *
- * The ETag of a value is its _revision_: the log index of the write that stored it.
+ * The ETag of a value is its revision: the log index of the write that stored it.
  */
 import * as NodeHttp from "@effect-raft/node/NodeHttp"
 import * as Schema from "effect/Schema"

@@ -82,9 +82,9 @@ const maxBytesAtOnce = 1024 * 1024
  * Encodes a small state at once, and returns its chunks. Returns `undefined` if the state is too large for
  * that.
  *
- * A large state is encoded gradually, from a _fork_: a copy-on-write view that later commands do not change.
- * This function avoids the cost of one: while a fork is in use, writes must copy the parts of the index that
- * they change, and the memory of old records cannot be reused.
+ * A large state is encoded gradually, from a fork (a view that later commands do not change). This function
+ * avoids the cost of one: while a fork is in use, writes must copy the parts of the index that they change,
+ * and the memory of old records cannot be reused.
  */
 export const encodeSmall = (records: Records, preamble: Uint8Array): ReadonlyArray<Uint8Array> | undefined =>
   records.size <= maxKeysAtOnce && records.index.byteLength <= maxBytesAtOnce

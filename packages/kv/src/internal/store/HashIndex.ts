@@ -11,8 +11,7 @@
  * (docs/decisions/key-value-store.md). Its keys are sorted by hash and then by their bytes, so equal states
  * list their keys in the same order, whatever the order of the writes.
  *
- * Buckets are copy-on-write, so a snapshot can take a _fork_, a read-only copy of the index, without copying
- * them.
+ * Buckets are copy-on-write, so a snapshot can take a fork (a read-only view) without copying them.
  */
 import { hashBits, type KeyProbe } from "./KvKey.ts"
 import type { Page } from "./Page.ts"

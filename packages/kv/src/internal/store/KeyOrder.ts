@@ -6,8 +6,7 @@
  * run of adjacent keys. There is always at least one leaf, and the first one has the lower bound "", so every
  * key belongs in some leaf.
  *
- * Leaves are copy-on-write, so a snapshot can take a _fork_, a read-only copy of the index, without copying
- * them.
+ * Leaves are copy-on-write, so a snapshot can take a fork (a read-only view) without copying them.
  */
 import { reject } from "./Invalid.ts"
 import { isComplete, KeyLeaf, lengthAt } from "./KeyLeaf.ts"

@@ -8,7 +8,7 @@
  * - `Deletions` summarizes which keys have been deleted, so that a watch can resume without the change
  *   history.
  *
- * A _revision_ is the log index of a write. The methods that write do not check the quota or the lease, so a
+ * A revision is the log index of a write. The methods that write do not check the quota or the lease, so a
  * command must do that before its first write.
  */
 import * as Schema from "effect/Schema"

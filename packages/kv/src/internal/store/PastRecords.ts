@@ -3,9 +3,9 @@
  * entries.
  *
  * A key that has not changed since that revision still has its record in the current state. For the other
- * keys, the _journal_, which is the node's limited history of recent changes, has the records that were
- * replaced. An instance refers to both without copying them, so it is valid only until the next write. It is
- * correct only for keys in the range for which it was made.
+ * keys, the node's journal of recent changes has the records that were replaced. An instance refers to both
+ * without copying them, so it is valid only until the next write. It is correct only for keys in the range
+ * for which it was made.
  */
 import type { Entry } from "./Entry.ts"
 import type { Journal } from "./Journal.ts"

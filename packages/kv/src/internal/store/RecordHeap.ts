@@ -13,8 +13,8 @@
  *    records are copied to another page, the _to-space_. So the pages take at most about twice the size of
  *    the live records.
  * 4. An evacuated page is reused, unless it is _pinned_, because someone may have kept a view of its bytes.
- *    If a _fork_ (a copy-on-write view of the heap, as for a snapshot) can still read the page, the reuse
- *    must wait.
+ *    If a fork (a copy-on-write view of the heap, as for a snapshot) can still read the page, the reuse must
+ *    wait.
  *
  * The chunks of a restored snapshot become pages without being copied.
  */

@@ -3,10 +3,9 @@
  * items of limited size, and writes can happen between two items.
  *
  * Most ranges fit into one item, which is read from the current records. For a larger range, the listing
- * takes a _fork_ of the records: a copy-on-write view that later writes do not change. A listing that has no
- * fork, for example because it was asked for an older revision, reconstructs the records from the _journal_,
- * the node's limited history of recent changes. If the journal no longer reaches the revision, the listing
- * cannot be completed.
+ * takes a fork of the records (a view that later writes do not change). A listing that has no fork, for
+ * example because it was asked for an older revision, reconstructs the records from the journal of recent
+ * changes. If the journal no longer reaches the revision, the listing cannot be completed.
  */
 import { Overloaded } from "@effect-raft/core/RaftError"
 import type { Bounds } from "../store/KeyRange.ts"

@@ -80,8 +80,8 @@ const encodeItem = (kind: number, revision: number, pieces: ReadonlyArray<Uint8A
 }
 
 /**
- * Encodes the changes of a revision, or a part of them if `hasMore` is set. An empty list makes a _progress
- * notice_, which says that the range has not changed up to `revision`.
+ * Encodes the changes of a revision, or a part of them if `hasMore` is set. An empty list makes a progress
+ * notice, which says that the range has not changed up to `revision`.
  */
 export const encodeChanges = (
   revision: number,

@@ -1,6 +1,6 @@
 /**
- * The table `raft_position`, which has one row. Each commit of a database file stores its _position_ there,
- * so that the node knows after a restart where in the log to continue. The position is a blob that the core
+ * The table `raft_position`, which has one row. Each commit of a database file stores its position there, so
+ * that the node knows after a restart where in the log to continue. The position is a blob that the core
  * encodes (see `DatabasePosition`). It names the last entry that the commit includes, and also has the
  * sessions and the schedule's totals.
  *

@@ -8,7 +8,7 @@
  *
  * A trigger changes the order in which a statement visits rows. So these triggers belong to the `Guards`, and
  * are the same on every node, with or without subscribers. They are also the same when the leader first runs
- * a command (its _evaluation_) and when the nodes _replay_ the command's statements from the log. The only
+ * a command (its evaluation) and when the nodes _replay_ the command's statements from the log. The only
  * difference is in what the triggers' JavaScript functions do, and a handler's SQL cannot observe that.
  */
 import * as Arr from "effect/Array"

@@ -5,7 +5,7 @@
  *
  * A _virtual table_, such as one of FTS5 or R*Tree, stores its data in ordinary tables that SQLite calls
  * _shadow tables_. An FTS5 table with the option `content` takes its text from another table, its _content
- * table_. The _digest_ is a hash of the rows, with which nodes check that their databases are equal.
+ * table_. The digest is a hash of the rows, with which nodes check that their databases are equal.
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as Rules from "./Rules.ts"

@@ -1,9 +1,9 @@
 /**
  * The transaction of a connection, which stays open over many commands, and its two savepoints.
  *
- * The leader _evaluates_ commands in batches: it runs their handlers to find out what they write, and then
- * undoes the writes. The savepoint `batch` undoes a whole batch. Within it, the savepoint `command` undoes a
- * single command that has failed. An evaluation opens neither before a statement writes.
+ * The leader evaluates commands (runs their handlers) in batches, and then undoes their writes. The savepoint
+ * `batch` undoes a whole batch. Within it, the savepoint `command` undoes a single command that has failed.
+ * An evaluation opens neither before a statement writes.
  */
 import type { DatabaseSync } from "node:sqlite"
 import * as FullText from "./FullText.ts"

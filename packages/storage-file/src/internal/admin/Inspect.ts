@@ -4,7 +4,7 @@
  * started on the directory. `FileScans` reads the single files, and `StartVerdict` decides the verdict.
  *
  * Nothing is changed or locked, so this also works while the node runs. But a write that is under way can
- * then look like a _torn write_, one that a crash has left incomplete.
+ * then look like a torn write, one that a crash has left incomplete.
  *
  * A _problem_ is a reason for which a node would refuse a file, such as damage. It goes into the report, and
  * the inspection continues. The inspection itself fails only with `IoFailed`, if it cannot read, and with

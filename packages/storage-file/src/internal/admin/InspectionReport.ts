@@ -2,7 +2,7 @@
  * The schema of the report that `Inspect` makes of a node's data directory. Scripts read it as JSON, so its
  * form should not change.
  *
- * A _segment_ is one file of the write-ahead log, and a _record_ is one write to it.
+ * A segment is one file of the write-ahead log, and a _record_ is one write to it.
  */
 import { NodeId, StoredIdentity } from "@effect-raft/core/Identity"
 import { SnapshotMeta, Term } from "@effect-raft/core/LogEntry"
@@ -25,8 +25,8 @@ const SegmentReport = Schema.Struct({
   /** The offset at which the last complete record ends. In an empty segment, it is the size of the header. */
   usedBytes: Schema.Natural,
   /**
-   * The number of complete records. It leaves out the _opening_, which holds the state of the log at the
-   * start of the segment, and the _seal_.
+   * The number of complete records. It leaves out the opening, which holds the state of the log at the start
+   * of the segment, and the seal.
    */
   records: Schema.Natural,
   /** The entries in this file, including those that the log has since truncated. */

@@ -2,7 +2,7 @@
  * Decides the _verdict_ with which the report of `Inspect` ends: what a node would do if it started on a data
  * directory. It reads nothing itself.
  *
- * A _problem_ is a reason for which a node would refuse a file, such as damage. A _torn write_ is one that a
+ * A _problem_ is a reason for which a node would refuse a file, such as damage. A torn write is one that a
  * crash has left incomplete. It is no problem, because a starting node removes it.
  */
 import { join } from "node:path"
@@ -79,7 +79,7 @@ const findMismatch = (
   const gapDetail = RaftStorage.validateBase({ base: state.base, blocks: [] }, snapshotMeta)
   if (gapDetail !== undefined) return damaged(directory.path, gapDetail)
 
-  // A snapshot with `ownFileBytes` is a _mark_, which leaves out the state that is kept in files of its own.
+  // A snapshot with `ownFileBytes` is a mark, which leaves out the state that is kept in files of its own.
   // With state machines, these are database files in this directory. A node without state machines has the
   // user's storage engine, whose files may be anywhere.
   const isMark = snapshotMeta?.ownFileBytes !== undefined

@@ -1,6 +1,6 @@
 /**
- * An index of where the entries are in the files of the write-ahead log, its _segments_. With it, a leader
- * can read old entries for a peer without reading whole files (`RetainedSegments`).
+ * An index of where the entries are in the files of the write-ahead log, its segments. With it, a leader can
+ * read old entries for a peer without reading whole files (`RetainedSegments`).
  *
  * A _slice_ is a run of records in one segment that is read at once. Together, the slices of a log hold
  * consecutive entries, up to the log's last one. Installing a snapshot can leave a gap in the entries. Those
@@ -177,7 +177,7 @@ const scanStepBytes = 1024 * 1024
 
 /**
  * Reads a whole retained segment, and returns the slices that replace its placeholder. Fails unless the
- * segment is intact up to its _seal_, the record that ends it, because a damaged record could hide a
+ * segment is intact up to its seal, the record that ends it, because a damaged record could hide a
  * truncation.
  */
 export const scan = Effect.fnUntraced(function* (segment: OpenSegment, { firstIndex, lastIndex }: Slice) {

@@ -9,7 +9,7 @@ import type { NodeId } from "@effect-raft/core/Identity"
 
 /** What a node has done since its latest start. */
 interface NodeRecord {
-  /** The state after the node's latest _turn_, in which it handles the events that are waiting for it. */
+  /** The state after the node's latest turn (one batch of events). */
   state: NodeState.NodeState
   readonly applied: Array<LogEntry>
   appliedIndex: LogIndex.LogIndex

@@ -4,7 +4,7 @@
  * every implementation of `RaftStorage` must pass. A case reports a wrong result as a `ContractViolation`.
  *
  * `beginAfter(index, term)` is a batch that compacts the log up to `index`. A store may keep compacted
- * entries, which are then called _retained_. It may also delete them, but must never return a wrong one.
+ * entries, which are then called retained. It may also delete them, but must never return a wrong one.
  * `session(home, …)` opens the store of the node `home`, and closes it again, so two sessions in a row stand
  * for a restart.
  */

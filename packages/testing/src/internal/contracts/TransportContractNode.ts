@@ -4,8 +4,8 @@
  *
  * A transport may drop messages until it has connected. So a case first calls {@link connect}, which sends
  * _probes_ until they get through. A node keeps probes out of its inbox, so that they don't mix with the
- * messages that the case checks. An _introduction_ is a string in which a node describes itself, and which
- * the transport delivers to a peer before any message.
+ * messages that the case checks. The transport delivers a node's introduction (its description of itself)
+ * before any message.
  *
  * Nothing here has a timeout. If an awaited event never happens, the test runner's timeout ends the case.
  */

@@ -3,9 +3,9 @@
  * faulty they are. `DatabaseDisk.ts` builds the operations of `DatabasePort` on them, and
  * `SimulatedDatabases.ts` injects the faults.
  *
- * A _commit_ is a transaction of the database. It stores the whole state with a _position_, which tells the
- * node how far it has applied the log, and becomes durable with a _flush_. An _installation_ replaces the
- * state in two steps: it stores a copy of another state, and its _switch_ then puts that copy into use.
+ * A _commit_ is a transaction of the database. It stores the whole state with its position in the log, and
+ * becomes durable with a _flush_. An _installation_ replaces the state in two steps: it stores a copy of
+ * another state, and its _switch_ then puts that copy into use.
  */
 import { IoFailed, StorageError } from "@effect-raft/core/RaftStorage"
 import * as Effect from "effect/Effect"

@@ -3,9 +3,9 @@
  * every test cluster. Each function creates the check for one cluster, which throws a `Violation` when its
  * property fails.
  *
- * Most of them look at _turns_. In one turn, a node handles all its waiting events, which takes it from the
- * state `before` to the state `after`. A log's _base_ is the last entry that compaction has removed, and a
- * _block_ is a run of consecutive entries that are encoded together.
+ * Most of them look at turns (batches of events), each of which takes a node from the state `before` to the
+ * state `after`. A log's _base_ is the last entry that compaction has removed, and a _block_ is a run of
+ * consecutive entries that are encoded together.
  */
 import { LogEntry, LogIndex, type NodeState, RaftLog } from "@effect-raft/core/unstable"
 import type { NodeId } from "@effect-raft/core/Identity"

@@ -31,7 +31,7 @@ export interface Invariant {
   readonly property: string
   /** The node has started or restarted, with this state from its storage. */
   readonly onStart?: (nodeId: NodeId, state: NodeState.NodeState) => void
-  /** The node has completed a _turn_, in which it handles all the events that were waiting. */
+  /** The node has completed a turn (one batch of events). */
   readonly onTurn?: (nodeId: NodeId, turn: RaftTrace.Turn) => void
   /** The node has handled one event of a turn. */
   readonly onStep?: (nodeId: NodeId, step: RaftTrace.Step) => void

@@ -2,9 +2,8 @@
  * The invariants that limit a leader: when it may answer reads, and how long a leadership transfer may block
  * commands.
  *
- * `Invariants` creates each of them once for a test cluster, and shows it every _turn_ of every node. A turn
- * is the handling of one batch of events. An invariant throws a `Violation` as soon as its property does not
- * hold.
+ * `Invariants` creates each of them once for a test cluster, and shows it every turn (batch of events) of
+ * every node. An invariant throws a `Violation` as soon as its property does not hold.
  */
 import { LogIndex } from "@effect-raft/core/unstable"
 import { type Invariant, Violation } from "./Invariant.ts"

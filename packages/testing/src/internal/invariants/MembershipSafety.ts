@@ -1,7 +1,7 @@
 /**
  * The invariants about a cluster's members: Membership Safety and Snapshot Membership. `Invariants` creates
- * each of them once for a test cluster, and shows it every node's start and every _turn_, which is the
- * handling of one batch of events. An invariant throws a `Violation` as soon as its property does not hold.
+ * each of them once for a test cluster, and shows it every node's start and every turn (batch of events). An
+ * invariant throws a `Violation` as soon as its property does not hold.
  *
  * A _configuration_ is a membership together with its log index. A node has the configuration `first`, which
  * comes from its snapshot or is the initial membership, and the `later` ones in its log. A voter is a node id

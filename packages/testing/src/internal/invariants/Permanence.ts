@@ -3,8 +3,8 @@
  * commit index (Monotonicity).
  *
  * `Invariants` creates each of them once for a test cluster, and shows it every start, step and turn of every
- * node. A _step_ is the handling of one event, and a _turn_ that of a batch of events. An invariant throws a
- * `Violation` as soon as its property does not hold.
+ * node. A step handles one event, and a turn a batch of them. An invariant throws a `Violation` as soon as
+ * its property does not hold.
  */
 import { LogIndex, type NodeState, RaftLog } from "@effect-raft/core/unstable"
 import type { NodeId, StoreId } from "@effect-raft/core/Identity"

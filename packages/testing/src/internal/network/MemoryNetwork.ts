@@ -8,8 +8,7 @@
  * from its seed, in whatever order the fibers of the nodes run.
  *
  * The network decides only whether and when a message arrives. `MemoryTransport` opens the nodes and connects
- * them, which includes exchanging their _introductions_: the texts from which each side decides whether it
- * may talk to the other.
+ * them, which includes exchanging their introductions (their descriptions of themselves).
  *
  * This file joins the network's parts, each of which has its own state:
  *

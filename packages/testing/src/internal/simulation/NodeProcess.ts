@@ -103,9 +103,9 @@ export class NodeProcess {
   }
 
   /**
-   * The leader of a SQL machine runs a handler before the command is in the log, which is called
-   * _evaluation_. This wraps such a state machine, so that the leader spends `handlerMillis` then, and not
-   * when it applies the command. Other state machines are returned as they are.
+   * The leader of a SQL machine evaluates a command (runs its handler) before the command is in the log. This
+   * wraps such a state machine, so that the leader spends `handlerMillis` then, and not when it applies the
+   * command. Other state machines are returned as they are.
    */
   withSlowEvaluation(machine: Machine): Machine {
     const { evaluation } = machine

@@ -312,7 +312,7 @@ const prefixKey = (machine: Machine, key: string): string => `${machine.id}/${ke
 
 /**
  * The changes of a SQL machine's command. Its handler does not run when the entry is applied. It has run
- * earlier, on the leader, which is called _evaluation_, and the entry lists its changes to the schedule.
+ * earlier, in the leader's evaluation, and the entry lists its changes to the schedule.
  */
 const readLoggedChanges = (
   machine: Machine,

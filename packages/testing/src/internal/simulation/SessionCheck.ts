@@ -4,9 +4,8 @@
  * node whose session table differs is detected at its first answer. Each difference is reported to
  * `onWrong`.
  *
- * The leader of a SQL machine _evaluates_ a command: it runs the handler before it appends the entry. The
- * entry is _stale_ if it is then applied to a different state than the one on which the handler ran. Such an
- * entry has no effect, and the leader evaluates the command again.
+ * The leader of a SQL machine evaluates a command (runs its handler) before it appends the entry. A stale
+ * entry (one that was evaluated on another state) has no effect, and the leader evaluates the command again.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { LogEntry, LogIndex } from "@effect-raft/core/LogEntry"

@@ -1,6 +1,6 @@
 /**
  * Releases the shards of a runner whose process has exited, so that other runners need not wait for its locks
- * to expire. (A _runner_ is a process of Effect's cluster, which executes the _shards_ whose locks it holds.)
+ * to expire. (A runner is a process of Effect's cluster, which executes the _shards_ whose locks it holds.)
  * `RaftRunner` uses this for the option `fastFailover`, and always in `layerMemory`.
  *
  * This process keeps an idle connection to each registered runner. A runner's port is open from before it

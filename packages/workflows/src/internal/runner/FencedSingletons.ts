@@ -1,6 +1,6 @@
 /**
  * Stops a singleton as soon as the lock on its shard may have expired. In Effect's cluster, a _singleton_ is
- * a task that should run in only one process at a time: in the _runner_ that holds that lock.
+ * a task that should run in only one process at a time: in the runner that holds that lock.
  * `RaftClusterStorage` wraps Effect's `Sharding` in this layer.
  *
  * Effect notices a lost lock only when it next tries to renew it, which can be too late:

@@ -1,5 +1,5 @@
 /**
- * The network of `RaftRunner.layerMemory`. It connects the _runners_ of a test (the members of Effect's
+ * The network of `RaftRunner.layerMemory`. It connects the runners of a test (the members of Effect's
  * cluster) with in-memory sockets, over which they speak the same RPC protocol as over TCP.
  *
  * Several test clusters may run at once and use the same addresses. So a runner does not listen under its

@@ -2,8 +2,8 @@
  * Describes a log entry in one line, for an operator who lists the log of an archive.
  *
  * The summary has only what the entry itself says. A listed command may have had no effect, because only
- * applying the log would show that it was a duplicate, or that it was _stale_: the leader ran its handler on
- * a state that had changed by the time the entry was applied.
+ * applying the log would show that it was a duplicate, or that it was stale (its handler ran on another
+ * state).
  */
 import type { Caller } from "../../../Caller.ts"
 import * as EvaluatedCommand from "../database/EvaluatedCommand.ts"

@@ -7,7 +7,7 @@
  * - The Schemas of a machine were changed without a new version. The machine would fail on old entries, or
  *   compute different digests than its peers.
  *
- * A _signature_ describes the Schemas of one version of a machine. The identity in the node's store keeps the
+ * A signature describes the Schemas of one version of a machine. The identity in the node's store keeps the
  * signatures with which the node last ran.
  */
 import { InvalidOptions } from "../../../RaftConfig.ts"

@@ -1,11 +1,10 @@
 /**
- * Predicts what a replica's tables will be once the commands of a batch are applied. The leader _evaluates_ a
- * batch of SQL commands, which means that it runs their handlers before any of them is in the log (see
- * `Batch`). So the replica's schedule, sessions and idempotency keys don't yet show the earlier commands of
- * the same batch.
+ * Predicts what a replica's tables will be once the commands of a batch are applied. The leader evaluates a
+ * batch of SQL commands (runs their handlers) before any of them is in the log (see `Batch`). So the
+ * replica's schedule, sessions and idempotency keys don't yet show the earlier commands of the same batch.
  *
- * Nothing here changes replicated state. An entry that is applied to a different state than it was evaluated
- * on is _stale_, and its command is evaluated again.
+ * Nothing here changes replicated state. If an entry turns out to be stale (evaluated on another state), its
+ * command is evaluated again.
  */
 import type { ApplyMeta } from "../model/ApplyMeta.ts"
 import type { Envelope } from "../model/Envelope.ts"

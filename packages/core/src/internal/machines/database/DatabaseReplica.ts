@@ -2,9 +2,9 @@
  * Makes the replica of any state machine, in memory or in files. For a SQL machine it wraps the plain
  * `Replica`, and adds three pieces of replicated state:
  *
- * - The _state name_, which identifies the contents of the database. The leader _evaluates_ a command by
+ * - The _state name_, which identifies the contents of the database. The leader evaluates a command by
  *   running its handler, and logs the writes with the name of the state that it ran on. On any other state
- *   that entry is _stale_, and has no effect.
+ *   that entry is stale, and has no effect.
  * - The _engine_, which is the SQLite version that the log has named last (see `ReplayCheck`).
  * - The history of the migrations, whose scripts come from the log and change the database in place.
  */

@@ -3,7 +3,7 @@
  * in-memory state machines (see `DatabaseFiles` and docs/decisions/databases.md). There are three ways to
  * save it:
  *
- * - A _commit_ stores the changes in the files, together with their _position_ in the log. It needs no fsync,
+ * - A _commit_ stores the changes in the files, together with their position in the log. It needs no fsync,
  *   and happens up to ten times a second.
  * - A _mark_ is the snapshot in the node's own store. It has only the in-memory machines, and promises that
  *   the files are durable up to its index.

@@ -1,7 +1,7 @@
 /**
- * The format in which a database's commands are stored in the log. Only the leader runs a command's handler,
- * which is called the _evaluation_ (see `Evaluator`). It then logs what the handler has done instead of the
- * command's payload, so that every node can apply the entry without the application's code.
+ * The format in which a database's commands are stored in the log. Only the leader evaluates a command (runs
+ * its handler; see `Batch`). It then logs what the handler has done instead of the command's payload, so that
+ * every node can apply the entry without the application's code.
  *
  * An entry is valid only for the state on which it was evaluated. It identifies that state by its _state
  * name_, a pair of numbers that changes with every write (see `StateName`).

@@ -2,7 +2,7 @@
  * The checks of a stored database that `MachineRecovery` runs at startup: the database must fit both the
  * migrations of this binary and the node's log. If a check fails, the node does not start.
  *
- * The _position_ of the database's files is the snapshot metadata that was stored with their last commit. It
+ * The position of the database's files is the snapshot metadata that was stored with their last commit. It
  * says which log entry they have reached. A _section_ is the part of such metadata that describes one state
  * machine.
  */

@@ -1,8 +1,8 @@
 /**
  * Decides what it means when a command has a different result on this node than it had on the leader (see
- * docs/decisions/checked-replay.md). Only the leader runs a command's handler, which is called the
- * _evaluation_. Every node then _replays_ the handler's writes, and compares their results with the leader's.
- * What a difference means depends on the _engine version_, which for a SQL machine is the version of SQLite:
+ * docs/decisions/checked-replay.md). Only the leader evaluates a command (runs its handler). Every node then
+ * _replays_ the handler's writes, and compares their results with the leader's. What a difference means
+ * depends on the _engine version_, which for a SQL machine is the version of SQLite:
  *
  * - **With the leader's version, the majority is right.** Some node's files are damaged, perhaps those of the
  *   leader. This node keeps its own result and adds it to its digest, so that the next consistency check

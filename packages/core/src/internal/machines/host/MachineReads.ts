@@ -4,10 +4,9 @@
  * all of this. For a caller's query, the last step is {@link ask} or {@link askInProcess}.
  *
  * One round of heartbeats can confirm thousands of reads. If they all ran at once, they would block the event
- * loop and delay the next heartbeats. So queries run in _time slices_: once they have used a few
- * milliseconds, the remaining ones wait until other fibers have had their turn (see `TimeSlice`). The node's
- * own reads, the reads of callers, and subscribers each have their own slices, so that none of the three has
- * to queue behind another.
+ * loop and delay the next heartbeats. So queries run in time slices of a few milliseconds, between which
+ * other fibers run (see `TimeSlice`). The node's own reads, the reads of callers, and subscribers each have
+ * their own slices, so that none of the three has to queue behind another.
  */
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"

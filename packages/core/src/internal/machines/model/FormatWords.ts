@@ -1,11 +1,11 @@
 /**
  * Words that look like prose, but are part of a stored format. **Never reword them.**
  *
- * Most of them make up _signatures_: texts that describe the structure of a Schema, so that a node can tell
- * whether it has changed (see `state/SchemaSignature.ts`). Signatures are stored in data directories, hashed
- * into snapshots and backups, and compared in handshakes. A release with different words would refuse all
- * existing data, and all nodes that use the present words. For the same reason, the paths in a signature, and
- * the names of Effect's types and checks in it, must not change either.
+ * Most of them make up signatures (stored descriptions of Schemas; see `state/SchemaSignature.ts`).
+ * Signatures are stored in data directories, hashed into snapshots and backups, and compared in handshakes. A
+ * release with different words would refuse all existing data, and all nodes that use the present words. For
+ * the same reason, the paths in a signature, and the names of Effect's types and checks in it, must not
+ * change either.
  */
 export const formatWords = {
   optional: "optional",

@@ -146,7 +146,7 @@ const writeSnapshot = Effect.fnUntraced(function* (workspace: Workspace) {
   const taken = yield* tryAtIndex(entry.index, () => DatabaseReplicas.snapshotWithoutFiles(replicas))
   const meta = describe(taken)
 
-  // With a database, the snapshot is a _mark_: it leaves the database out, and only refers to its files. So
+  // With a database, the snapshot is a mark: it leaves the database out, and only refers to its files. So
   // those are committed first, and `markWriter` makes that commit durable before it writes anything.
   if (disk !== undefined) yield* disk.commit(() => DatabaseReplicas.position(replicas, describe))
   const openWriter =

@@ -1,6 +1,6 @@
 /**
- * The ids of scheduled _items_: timers, jobs and crons. An id names the log entry that has added the item,
- * and has an _item number_, which distinguishes the items of that entry.
+ * The ids of scheduled items: timers, jobs and crons. An id names the log entry that has added the item, and
+ * has an _item number_, which distinguishes the items of that entry.
  *
  * Every node computes the ids itself while it applies the entry, so all releases must agree on them.
  */

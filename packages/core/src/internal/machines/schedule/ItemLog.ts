@@ -1,5 +1,5 @@
 /**
- * What a leader tells operators about its scheduled _items_, the timers and jobs. These are lines in the
+ * What a leader tells operators about its scheduled items, the timers and jobs. These are lines in the
  * process's log, and not entries of the Raft log. `Attempts.ts` explains attempts and crashes.
  */
 import * as Effect from "effect/Effect"

@@ -3,9 +3,9 @@
  * idempotency key already has a reply or refuses it, or if it is stale.
  *
  * Every replica asks when it applies the command's entry, and that is the decision that counts. The leader of
- * a SQL machine also asks earlier, to predict that decision before it _evaluates_ the command: it runs the
- * handler, and puts the resulting writes into the entry. Such an entry is _stale_ if it was evaluated on a
- * different state than the one to which it is applied.
+ * a SQL machine also asks earlier, to predict that decision before it evaluates the command (runs its
+ * handler, and puts the writes into the entry). Such an entry is stale on any state but the one that it was
+ * evaluated on.
  *
  * The `allow` rules and the quotas are not checked here. They are part of running the command, and their
  * refusal becomes its reply.

@@ -1,7 +1,7 @@
 /**
- * Derives the _signature_ of a Schema: a description as plain data, with which a node can tell whether a
- * Schema differs from the one that its stored data or its peers have. A signature maps the path of each part
- * of the Schema to a few words about that part:
+ * Derives the signature of a Schema: a description as plain data, with which a node can tell whether a Schema
+ * differs from the one that its stored data or its peers have. A signature maps the path of each part of the
+ * Schema to a few words about that part:
  *
  * ```text
  * state              Struct

@@ -2,10 +2,10 @@
  * The calls that change the membership or transfer leadership, for operators, the autopilot and the node
  * itself.
  *
- * Each call gets a request id, and puts a request into the node's mailbox. The actor, which is the fiber that
- * owns the Raft state, passes the request to the _rules_ (the pure functions in `consensus`) in its next
- * _turn_. The rules report what became of it with actions, in that turn and in later ones. `onTurn` turns
- * those actions into the outcomes of the calls.
+ * Each call gets a request id, and puts a request into the node's mailbox. In its next turn (batch of
+ * events), the node passes the request to the rules, the pure functions in `consensus`. The rules report what
+ * became of it with actions, in that turn and in later ones. `onTurn` turns those actions into the outcomes
+ * of the calls.
  *
  * A request has _begun_ once the change is in the leader's log, or the transfer has started. A call that
  * fails after that, or that reaches the request timeout, may still take effect, and its error says so.

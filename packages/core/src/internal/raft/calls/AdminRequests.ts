@@ -1,6 +1,6 @@
 /**
  * Keeps track of the membership changes or the leadership transfers for which callers of `AdminCalls` are
- * waiting. Each request gets an id, and goes through the node's mailbox to the _rules_, the pure functions in
+ * waiting. Each request gets an id, and goes through the node's mailbox to the rules, the pure functions in
  * `consensus`. It has _begun_ once the change is in the leader's log, or the transfer has started.
  */
 import * as Deferred from "effect/Deferred"

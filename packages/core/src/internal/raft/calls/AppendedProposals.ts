@@ -3,7 +3,7 @@
  * index. `Proposals` describes the steps before and after. A proposal stays here if its caller leaves, so
  * that its work and its outcome are still counted.
  *
- * Normally the _applier_, the fiber that applies committed entries, takes a proposal out and answers it. If a
+ * Normally the applier, the fiber that applies committed entries, takes a proposal out and answers it. If a
  * proposal is removed for any other reason, its entry may still take effect, so it fails with
  * `OutcomeUnknown`.
  */

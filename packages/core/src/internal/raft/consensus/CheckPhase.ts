@@ -1,5 +1,5 @@
 /**
- * When a node may take and send snapshots during its _start check_.
+ * When a node may take and send snapshots during its start check.
  *
  * If a handler was edited between two runs, replaying the log gives a different state than before. To detect
  * that, a starting node compares digests of its state, first with those that it has recorded itself, and then

@@ -5,7 +5,7 @@
  *
  * A change that adds or removes at most one voter takes one step (thesis, section 4.1). Any other change of
  * voters results in a _joint_ membership, in which both the old and the new voters must agree (paper, section
- * 6). A voter is a node id together with a _store_, which is its data directory.
+ * 6). A voter is a node id together with a store (its data directory).
  */
 import * as Membership from "../model/Membership.ts"
 import type { Learner, Member, MembershipChange, MembershipRejection, Voter } from "../model/Membership.ts"

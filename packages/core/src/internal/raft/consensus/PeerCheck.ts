@@ -1,7 +1,7 @@
 /**
- * Which nodes may connect to each other. `peers/Handshakes` applies these rules to the _introductions_ that
- * two nodes exchange when they connect. An introduction names the sender's cluster, its state machines and
- * its _store_, which is its data directory and has a random id. A refusal has a text for the operator.
+ * Which nodes may connect to each other. `peers/Handshakes` applies these rules to the introductions in which
+ * two connecting nodes name their cluster, state machines and store (data directory). A refusal has a text
+ * for the operator.
  *
  * The _bootstrap members_ are the first nodes of a cluster. The cluster is _created_ once they have all
  * agreed on its id, and before that none of them votes (see `ClusterCreation`).

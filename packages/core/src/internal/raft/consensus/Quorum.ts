@@ -4,9 +4,9 @@
  * A _quorum_ is a majority of every voting set. There is one set, or two in a joint membership (paper,
  * sections 5.2 and 6).
  *
- * A voter is a node id together with a _store_, which is its data directory. A node that comes back with a
- * voter's id and a different store lacks that voter's votes and entries, so it does not count (see
- * `countsAsVoter`). The size of a majority stays the same, as if the voter were down.
+ * A voter is a node id together with a store (its data directory). A node that comes back with a voter's id
+ * and a different store lacks that voter's votes and entries, so it does not count (see `countsAsVoter`). The
+ * size of a majority stays the same, as if the voter were down.
  */
 import * as LogIndex from "../model/LogIndex.ts"
 import * as Membership from "../model/Membership.ts"

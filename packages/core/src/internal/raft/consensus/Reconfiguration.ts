@@ -15,8 +15,8 @@
  * A leader that is no longer a voter stays in office until its removal or demotion is committed, and then
  * steps down.
  *
- * A voter is a node id together with a _store_, which is its data directory. A node that comes back with a
- * different store has lost its votes and entries, and counts as a different server (see `countsAsVoter`).
+ * A voter is a node id together with a store (its data directory). A node that comes back with a different
+ * store has lost its votes and entries, and counts as a different server (see `countsAsVoter`).
  */
 import * as LogIndex from "../model/LogIndex.ts"
 import * as Membership from "../model/Membership.ts"
@@ -191,9 +191,9 @@ const append = (state: LeaderState, membership: Membership.Membership, context: 
 }
 
 /**
- * Records which store a peer has named in its _introduction_, the first thing that it sends on a connection.
- * If the store differs from the peer's previous one, a leader forgets what the peer has acknowledged, because
- * those entries are not in the new store.
+ * Records which store a peer has named in the introduction that begins its connection. If the store differs
+ * from the peer's previous one, a leader forgets what the peer has acknowledged, because those entries are
+ * not in the new store.
  */
 export const onPeerIntroduced = (
   state: NodeState,

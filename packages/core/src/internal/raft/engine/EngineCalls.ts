@@ -1,5 +1,5 @@
 /**
- * Lets the user's storage _engine_, an `OnDiskStateMachine`, run one call at a time, and times those calls.
+ * Lets the user's storage engine, an `OnDiskStateMachine`, run one call at a time, and times those calls.
  * `Engine` and `EngineExports` make their calls through it. The times are for the metrics, `EngineCost` and
  * `EngineStall`.
  *

@@ -1,5 +1,5 @@
 /**
- * Estimates how much time each additional command in a batch costs the user's storage _engine_, an
+ * Estimates how much time each additional command in a batch costs the user's storage engine, an
  * `OnDiskStateMachine`. `EngineApplication` reports each batch, and the leader uses the estimate to limit the
  * unapplied work in its log (see `node/LogAdmission.ts`).
  *

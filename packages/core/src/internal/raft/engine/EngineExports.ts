@@ -1,7 +1,7 @@
 /**
- * Opens exports of the user's storage _engine_, an `OnDiskStateMachine`, for `Engine`. An _export_ is a
- * stream of the engine's state, which the engine _pins_ at one log index until the export is closed. An
- * _install_ replaces all of the engine's data, and closes the open exports first.
+ * Opens exports of the user's storage engine, an `OnDiskStateMachine`, for `Engine`. An _export_ is a stream
+ * of the engine's state, which the engine _pins_ at one log index until the export is closed. An _install_
+ * replaces all of the engine's data, and closes the open exports first.
  *
  * If the engine fails to pin its state or to stream it, the caller gets a `StorageError`, and the node keeps
  * running.

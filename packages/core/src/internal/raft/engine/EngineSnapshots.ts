@@ -1,5 +1,5 @@
 /**
- * Snapshots for a node whose state is in the user's storage _engine_, an `OnDiskStateMachine`.
+ * Snapshots for a node whose state is in the user's storage engine, an `OnDiskStateMachine`.
  * `EngineApplication` passes these functions to Raft. There are two kinds of snapshot:
  *
  * - A _mark_ holds no data. It only records up to which log index the engine has flushed its state, so that

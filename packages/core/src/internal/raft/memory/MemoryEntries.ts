@@ -2,7 +2,7 @@
  * The log entries of an in-memory store, for `MemoryStorage` and for the simulated disk of the tests.
  *
  * Besides the log, a store keeps some of the entries that have been compacted away. These are called
- * _retained_. With them, a leader can bring a peer that is far behind up to date without sending it a
+ * retained. With them, a leader can bring a peer that is far behind up to date without sending it a
  * snapshot.
  */
 import * as Effect from "effect/Effect"

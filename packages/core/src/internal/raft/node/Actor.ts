@@ -1,7 +1,7 @@
 /**
  * The _actor_: the one fiber that changes a node's Raft state. `Raft.start` forks it.
  *
- * It works in _turns_. In each turn it takes all _mail_ from its mailbox: messages from peers, timers,
+ * It works in turns (see `Turn`). In each, it takes all _mail_ from its mailbox: messages from peers, timers,
  * completed writes and callers' requests. `Turn.run` applies the pure rules of Raft to that batch, which
  * gives a new state and a list of _actions_. The actor then carries out the actions, or passes them on to
  * other fibers, so that it never waits for the disk, the network or the state machine. If the actor fails,

@@ -1,6 +1,6 @@
 /**
  * The mailbox of the actor, which is the one fiber that runs the Raft rules. It is a single Queue for all
- * _mail_: events (messages from peers, timers, completed writes) and callers' requests. In each _turn_, the
+ * _mail_: events (messages from peers, timers, completed writes) and callers' requests. In each turn, the
  * actor takes all mail at once, so a heartbeat is handled in the next turn no matter how many requests are
  * waiting.
  *

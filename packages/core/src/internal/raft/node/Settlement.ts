@@ -1,8 +1,7 @@
 /**
- * Passes the result of each turn on to the calls that are waiting for it. A _turn_ is one step of the actor,
- * the fiber that owns the node's Raft state: it applies the rules of Raft to a batch of requests and events.
- * The rules know nothing about callers. They only emit _actions_, such as "these proposals were appended" or
- * "these reads are confirmed".
+ * Passes the result of each turn on to the calls that are waiting for it. In a turn, the actor applies the
+ * rules of Raft to a batch of requests and events (see `Turn`). The rules know nothing about callers. They
+ * only emit _actions_, such as "these proposals were appended" or "these reads are confirmed".
  *
  * `RaftCalls` creates this, and the actor calls `settle` directly after each turn.
  */

@@ -1,6 +1,6 @@
 /**
- * Makes a node that has no cluster part of one. `Handshakes` runs this, and supplies the _introductions_, in
- * which the peers say which data directory (_store_) and which cluster they have. The rules are in
+ * Makes a node that has no cluster part of one. `Handshakes` runs this, and supplies the introductions, in
+ * which the peers name their store (data directory) and cluster. The rules are in
  * `consensus/ClusterCreation`; this file saves their decisions, and tells the peers.
  *
  * The progress is in the node's stored `identity.cluster`, so that it survives a restart:

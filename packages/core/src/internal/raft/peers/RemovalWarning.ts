@@ -2,7 +2,7 @@
  * Logs a warning on a node that was removed from its cluster while it was away.
  *
  * The entry that removed the node never reaches its log, so it still believes that it is a member. The only
- * evidence is in the _introduction_ that each peer sends when it connects, which says whether the peer counts
+ * evidence is in the introduction that each peer sends when it connects, which says whether the peer counts
  * this node as a member. We call an introduction that says no a _denial_. `Handshakes` passes them on, and
  * runs this module's fiber.
  *

@@ -2,7 +2,7 @@
  * Warns, on the leader, when a peer that is far behind is not catching up, and says what an operator can do.
  * `PeerLag` supplies the estimates of how much the peer is missing.
  *
- * A node _retains_ compacted entries on disk for its peers, up to `maxRetainedBytes`. Such entries are
+ * A node retains compacted entries on disk for its peers, up to `maxRetainedBytes`. Such entries are
  * _obsolete_, and never sent, if a peer may be unable to apply them.
  */
 import * as Effect from "effect/Effect"

@@ -2,9 +2,8 @@
  * Lets a tracer observe a node: its events and decisions, the messages that it sends, and the entries that it
  * applies. The testing kit uses a tracer to check invariants and to write its trace.
  *
- * The node's _actor_ is the fiber that owns the Raft state. In one _turn_, it takes the waiting events,
- * passes each to the _rules_ (the pure functions in `consensus`), and carries out the actions that they emit.
- * The handling of one event is a _step_.
+ * In one turn, the node's actor passes a batch of events to the rules in `consensus`, and carries out their
+ * actions (see `node/Actor`). The handling of one event is a _step_.
  *
  * The default tracer does nothing, and callbacks that a tracer omits cost nothing. A tracer must be fast,
  * because it is called synchronously. If it throws, the node stops.

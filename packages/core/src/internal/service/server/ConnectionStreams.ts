@@ -53,7 +53,7 @@ export class ConnectionStreams {
   /** Whether this connection is waiting for its turn. It must not be in the queue twice. */
   private isQueued = false
   /**
-   * A _query set_ is one stream that carries many live queries. This is the number of queries in all sets of
+   * A query set is one stream that carries many live queries. This is the number of queries in all sets of
    * the connection. Each of them counts towards `maxClientStreams` like a stream.
    */
   private queriesInSets = 0
