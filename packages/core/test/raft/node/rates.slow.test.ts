@@ -1,7 +1,8 @@
 /**
  * Tests the throughput of a cluster under several kinds of load. The simulator's bounds on throughput must
  * hold for every random scenario, so they miss a bug that only divides one rate by three. Each test here aims
- * at one rate, and requires about 60 % of what we measured, because harmless changes move these figures too.
+ * at one rate, and requires about 60 % of the measured figure beside it, because harmless changes move these
+ * figures too.
  *
  * `run` starts three real nodes on virtual time. Their handlers take as much of that time as the caller asks
  * for, so the figures do not depend on the host. An _import_ is a steady stream of large commands, and a

@@ -10,9 +10,9 @@
  * The reader reads from one of three kinds of buffer, depending on its `BufferPolicy`:
  *
  * - The _slab_, into which it copies small chunks, one after the other. A buffer for each chunk would mean
- *   one for each frame, and allocating them was the largest cost in a measurement. The space after the last
- *   kept frame is used again, so heartbeats and replies don't fill the slab, and the log's views keep little
- *   unused memory alive. A slab that is full is replaced by a new one.
+ *   one for each frame, and allocating them would be the largest cost. The space after the last kept frame is
+ *   used again, so heartbeats and replies don't fill the slab, and the log's views keep little unused memory
+ *   alive. A slab that is full is replaced by a new one.
  * - A large chunk, which already has a buffer of the right size, and is read in place.
  * - A buffer of exactly one frame's size, in which it assembles a frame that is larger than a slab.
  */
