@@ -75,10 +75,10 @@ export const Message = ({ flight }: { readonly flight: Flight }) => {
   if (tiles.length === 0) return <MessageSymbol {...flight} />
   return (
     <>
-      {tiles.map((entry, position) => (
+      {tiles.map((entry, at) => (
         <Tile
           key={entry.index}
-          x={(position - (tiles.length - 1) / 2) * messageTileSpacing}
+          x={(at - (tiles.length - 1) / 2) * messageTileSpacing}
           y={0}
           size={messageTileSize}
           entry={entry}

@@ -66,9 +66,9 @@ export const whileLeaderCrashes = <A, E>(
 ) =>
   Effect.gen(function* () {
     const leader = yield* cluster.awaitLeader()
-    const texts = Array.from({ length: 200 }, (_, position) => `${position}`)
-    const calls = yield* Effect.forEach(texts, (text, position) => {
-      const delayedCall = Effect.delay(Effect.result(call(text)), position * 2)
+    const texts = Array.from({ length: 200 }, (_, at) => `${at}`)
+    const calls = yield* Effect.forEach(texts, (text, at) => {
+      const delayedCall = Effect.delay(Effect.result(call(text)), at * 2)
       return Effect.forkChild(delayedCall, { startImmediately: true })
     })
     yield* cluster.advance(150)

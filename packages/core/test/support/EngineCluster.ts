@@ -40,7 +40,7 @@ export const drive = Effect.fnUntraced(function* <A, E, R>(effect: Effect.Effect
  * wins the first election.
  */
 export const make = Effect.fnUntraced(function* (size: number = 3) {
-  const nodeIds = Array.from({ length: size }, (_, position) => `n${position + 1}`)
+  const nodeIds = Array.from({ length: size }, (_, at) => `n${at + 1}`)
   const members = Object.fromEntries(nodeIds.map((nodeId) => [nodeId, `memory:${nodeId}`]))
   // A few dozen commands are enough to make the nodes compact their logs.
   const config = { snapshotEveryEntries: 10, snapshotTrailingEntries: 2 }
@@ -107,9 +107,7 @@ export const make = Effect.fnUntraced(function* (size: number = 3) {
     propose,
     /** Proposes the texts "0", "1" and so on, one after the other, and advances the time meanwhile. */
     write: (nodeId: string, count: number) =>
-      drive(
-        Effect.forEach(Array.from({ length: count }), (_, position) => propose(nodeId, String(position)))
-      ),
+      drive(Effect.forEach(Array.from({ length: count }), (_, at) => propose(nodeId, String(at)))),
     /** The texts that a node's engine holds right now, which may be out of date. */
     textsOf,
     /** Reads a node's texts linearizably, and advances the time meanwhile. */

@@ -57,7 +57,7 @@ const checked = (digest: number) => ({ digests: digestsOf(digest), isChecked: tr
 const unchecked = (digest: number) => ({ digests: digestsOf(digest), isChecked: false })
 /** Assigns the reports to n2, n3 and so on. */
 const reportsOf = (reports: ReadonlyArray<DigestComparison.Report>) =>
-  new Map(reports.map((report, position) => [NodeId.make(`n${position + 2}`), report]))
+  new Map(reports.map((report, at) => [NodeId.make(`n${at + 2}`), report]))
 
 describe("a running node", () => {
   /** Compares the state of n1 with the digests of checked peers: n2, n3 and so on. */

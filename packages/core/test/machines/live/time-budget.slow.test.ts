@@ -151,7 +151,7 @@ describe.each(["at", "remote"] as const)("through cluster.%s", (via) => {
         yield* openTenSearches(counter)
         const costsMillis = [30, 30, 30, 2, 2, 2, 2]
         // The ids differ from each other and from those of the searches, so no runs are shared.
-        const queries = costsMillis.map((millis, position) => ({ id: 100 + position, millis }))
+        const queries = costsMillis.map((millis, at) => ({ id: 100 + at, millis }))
         const page = yield* openPage(counter, queries)
         yield* writeFor(counter, 20_000)
         // The page takes about as long as a search, so it gets about 5 turns, as each of them does.

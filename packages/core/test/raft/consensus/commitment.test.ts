@@ -31,7 +31,7 @@ describe("an entry is committed when a majority has it (section 5.3)", () => {
     { voters: 6, others: 3 }
   ])("with $voters voters the leader needs acknowledgements from $others others", ({ voters, others }) => {
     const node = leader({ term: 2, voters })
-    const followers = Array.from({ length: others }, (_, position) => `n${position + 2}`)
+    const followers = Array.from({ length: others }, (_, at) => `n${at + 2}`)
     for (const follower of followers) {
       expect(node.state.commitIndex).toBe(0)
       node.receives(follower, accepted({ term: 2, match: 1 }))

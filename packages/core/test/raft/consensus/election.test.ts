@@ -118,7 +118,7 @@ describe("the election timer (section 5.2)", () => {
 
   it("with many voters the slots shrink, so that the last follower still times out before 2t", () => {
     // The ids m10 to m49 all come before n1.
-    const voters = Array.from({ length: 40 }, (_, position) => `m${10 + position}`)
+    const voters = Array.from({ length: 40 }, (_, at) => `m${10 + at}`)
     const node = follower({ term: 3, membership: withVoters([...voters, "n1"]) })
     node.jitter = 0.99
     node.receives("m10", heartbeatOf({ term: 3 }))
@@ -168,7 +168,7 @@ describe("candidates (section 5.2)", () => {
     ({ voters, others }) => {
       const node = candidate({ term: 4, voters })
       const vote = Build.voteReply({ term: 4, granted: true })
-      const supporters = Array.from({ length: others }, (_, position) => `n${position + 2}`)
+      const supporters = Array.from({ length: others }, (_, at) => `n${at + 2}`)
       const lastSupporter = supporters.pop()!
       for (const peer of supporters) node.receives(peer, vote)
       // If n2 has already voted, its repeated vote must not make up for the missing one.

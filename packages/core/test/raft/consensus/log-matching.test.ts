@@ -266,7 +266,7 @@ describe("figure 7: a new leader makes each follower's log equal to its own", ()
    * How many appends a follower may reject: one for each term that conflicts, or one if its log is too short.
    */
   const maxRejections = (log: ReadonlyArray<number>): number => {
-    const firstConflict = log.findIndex((term, position) => term !== leaderLog[position])
+    const firstConflict = log.findIndex((term, at) => term !== leaderLog[at])
     if (firstConflict === -1) return 1
     return new Set(log.slice(firstConflict)).size
   }

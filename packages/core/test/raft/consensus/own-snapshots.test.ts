@@ -40,8 +40,8 @@ const keptMegabyteEntries = ({
 }): number => {
   const entry: LogEntry.NewEntry = { kind: "Command", payload: new Uint8Array(megabyte) }
   // One more entry follows the snapshot, because a snapshot of the whole log leaves no window.
-  const blocks = Array.from({ length: covered + 1 }, (_, position) =>
-    LogEntry.encodeBlock([entry], { firstIndex: index(position + 1), term: term(1), timestampMillis: 0 })
+  const blocks = Array.from({ length: covered + 1 }, (_, at) =>
+    LogEntry.encodeBlock([entry], { firstIndex: index(at + 1), term: term(1), timestampMillis: 0 })
   )
   const log = RaftLog.fromBlocks(blocks)
   const { state } = follower({ term: 1, config: windowOfBytes(windowBytes) })

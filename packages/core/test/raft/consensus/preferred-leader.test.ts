@@ -482,7 +482,7 @@ describe("the order of successors", () => {
   /**
    * The order of unlisted voters depends on a hash of the Raft group's id, so these tests try many groups.
    */
-  const groups = Array.from({ length: 100 }, (_, position) => `g${position}`)
+  const groups = Array.from({ length: 100 }, (_, at) => `g${at}`)
 
   /** Allows three standard deviations of 100 coin tosses. */
   const expectAboutHalfOfGroups = (count: number) => {

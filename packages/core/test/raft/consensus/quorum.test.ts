@@ -14,7 +14,7 @@ import { follower } from "../../support/consensus/Harness.ts"
 
 /** `count` consecutive node ids. They begin with n1, unless `skipped` ids are left out first. */
 const nodeIds = (count: number, skipped = 0): Array<NodeId> =>
-  Array.from({ length: count }, (_, position) => Build.id(`n${position + 1 + skipped}`))
+  Array.from({ length: count }, (_, at) => Build.id(`n${at + 1 + skipped}`))
 
 /** The voters, optionally followed by the outgoing voters of a joint membership. */
 type VotingSets = ReadonlyArray<ReadonlyArray<NodeId>>

@@ -32,18 +32,18 @@ const runWith = Effect.fnUntraced(function* ({ applyMillis, hasJitter = false, s
   yield* cluster.startAll
   yield* cluster.write("n1", 1)
 
-  for (const [position, millis] of applyMillis.entries()) {
+  for (const [at, millis] of applyMillis.entries()) {
     // These are more than a node needs, because it has at most one call for each command.
-    const randomShares = yield* Effect.replicateEffect(Random.next, 500).pipe(Random.withSeed(position))
+    const randomShares = yield* Effect.replicateEffect(Random.next, 500).pipe(Random.withSeed(at))
     let isFirstCall = true
     const nextCallMillis = () => {
       if (isFirstCall) {
         isFirstCall = false
-        return millis - position * staggerMillis
+        return millis - at * staggerMillis
       }
       return hasJitter ? millis * (randomShares.pop() ?? 1) : millis
     }
-    cluster.engine(`n${position + 1}`).during = (call) =>
+    cluster.engine(`n${at + 1}`).during = (call) =>
       call === "apply" ? Effect.sleep(nextCallMillis()) : Effect.void
   }
 

@@ -74,9 +74,9 @@ const drawBatch = (rng: Rng, state: StoredState, term: number): WriteBatch => {
 
 /** Draws `count` batches that follow one another on `state`, and writes them one by one. */
 const writeOneByOne = (rng: Rng, state: StoredState, count: number): ReadonlyArray<WriteBatch> =>
-  Array.from({ length: count }, (_, position) => {
+  Array.from({ length: count }, (_, at) => {
     // The terms never decrease along the log.
-    const term = 1 + position + Number(state.hardState.currentTerm)
+    const term = 1 + at + Number(state.hardState.currentTerm)
     const batch = drawBatch(rng, state, term)
     expect(RaftStorage.validateBatch(RaftStorage.extentOf(state), batch)).toBeUndefined()
     applyBatch(state, batch)

@@ -22,7 +22,7 @@ import { standalone } from "../../../../../tests/support/fixtures/Standalone.ts"
 /** The bytes of the snapshot of a `Journal` that has applied these commands. */
 const snapshotBytesOf = (commands: ReadonlyArray<string>): Uint8Array => {
   const machine = standalone(Journal.internals.machine)
-  for (const [position, command] of commands.entries()) machine.apply(append(command), metaAt(position))
+  for (const [at, command] of commands.entries()) machine.apply(append(command), metaAt(at))
   return Uint8Array.from(Array.from(machine.snapshot()).flatMap((chunk) => Array.from(chunk)))
 }
 

@@ -93,9 +93,9 @@ describe("restarts", () => {
         // entry.
         for (const nodeId of cluster.nodeIds) cluster.network.isolate(nodeId)
         for (const nodeId of cluster.nodeIds) yield* cluster.restart(nodeId)
-        for (const [position, nodeId] of cluster.nodeIds.entries()) {
+        for (const [at, nodeId] of cluster.nodeIds.entries()) {
           const { log, snapshot } = cluster.state(nodeId)
-          const logBefore = logsBefore[position]!
+          const logBefore = logsBefore[at]!
           assert.deepStrictEqual([log.base, log.lastIndex], [logBefore.base, logBefore.lastIndex])
           assert.strictEqual(snapshot?.lastIndex, log.base.index)
         }

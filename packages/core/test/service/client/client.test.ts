@@ -59,10 +59,10 @@ describe("finding the leader", () => {
   clientTest("a client finds the leader from any one endpoint", { size: 3 }, (cluster, remote) =>
     Effect.gen(function* () {
       const leader = yield* cluster.awaitLeader()
-      for (const [position, nodeId] of cluster.nodeIds.entries()) {
+      for (const [at, nodeId] of cluster.nodeIds.entries()) {
         const client = yield* remote.client({ endpoints: [addressOf(nodeId)] })
-        assert.strictEqual(yield* cluster.drive(client.Append({ text: `from ${nodeId}` })), position + 1)
-        assert.strictEqual(yield* cluster.drive(client.Count()), position + 1)
+        assert.strictEqual(yield* cluster.drive(client.Append({ text: `from ${nodeId}` })), at + 1)
+        assert.strictEqual(yield* cluster.drive(client.Count()), at + 1)
       }
       // All three clients are connected to the leader.
       assert.strictEqual(breakConnectionsTo(remote, leader), 3)
@@ -171,8 +171,8 @@ describe("calls without an answer", () => {
         const applied = yield* cluster.read((state) => state, nextLeader)
         assert.strictEqual(applied.length, count)
 
-        for (const [position, outcome] of outcomes.entries()) {
-          const timesApplied = applied.filter((command) => command === `${position}`).length
+        for (const [at, outcome] of outcomes.entries()) {
+          const timesApplied = applied.filter((command) => command === `${at}`).length
           if (Result.isSuccess(outcome)) assert.strictEqual(timesApplied, 1)
           else {
             assert.strictEqual(outcome.failure.reason._tag, "OutcomeUnknown")

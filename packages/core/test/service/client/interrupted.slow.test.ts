@@ -58,9 +58,9 @@ const interruptMany = Effect.fnUntraced(function* (
 ) {
   for (let round = 0; round < rounds; round++) {
     const fibers: Array<Fiber.Fiber<unknown, unknown>> = []
-    for (let position = 0; position < callsPerRound; position++) {
+    for (let at = 0; at < callsPerRound; at++) {
       const call = calls[yield* Random.nextIntBetween(0, calls.length - 1)]!
-      fibers.push(yield* Effect.forkChild(Effect.exit(call), { startImmediately: position % 2 === 0 }))
+      fibers.push(yield* Effect.forkChild(Effect.exit(call), { startImmediately: at % 2 === 0 }))
     }
     // Vary how far the calls get before they are interrupted: they run for 0 to 8 steps of the
     // scheduler, and in every tenth round for a millisecond too.

@@ -55,7 +55,7 @@ feedTest(
     Effect.gen(function* () {
       // The feed holds about 500 kB. The number at the start of each text makes it unique.
       const itemBytes = 10_000
-      const written = Array.from({ length: 50 }, (_, position) => `${position}${"x".repeat(itemBytes)}`)
+      const written = Array.from({ length: 50 }, (_, at) => `${at}${"x".repeat(itemBytes)}`)
       yield* cluster.awaitLeader()
       for (const text of written) yield* cluster.at().Append({ text })
 
