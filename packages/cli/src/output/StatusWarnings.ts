@@ -46,7 +46,7 @@ const warningsInStatus = (status: Admin.Status): ReadonlyArray<string> => {
     const condition = health.state === "Migrating" ? "is migrating" : "is unhealthy"
     warnings.push(`${nodeId} ${condition}: ${describeProblem(status)}`)
   }
-  for (const text of problems ?? []) warnings.push(`${nodeId} reports: ${text}`)
+  for (const text of problems) warnings.push(`${nodeId} reports: ${text}`)
   const clockProblem = describeClock(health)
   if (clockProblem !== undefined) warnings.push(`the clock is wrong on ${nodeId}: ${clockProblem}`)
   if (typeof archive?.problem === "string")
@@ -77,7 +77,7 @@ const describeProblem = ({ autopilot, health, members, nodeId }: Admin.Status): 
  */
 const timeoutWarnings = (answers: ReadonlyArray<Answer>): ReadonlyArray<string> => {
   const timeouts = answers.flatMap(({ status }) =>
-    status?.timeouts === undefined ? [] : [{ id: status.nodeId, millis: status.timeouts.electionMillis }]
+    status === null ? [] : [{ id: status.nodeId, millis: status.timeouts.electionMillis }]
   )
   if (new Set(timeouts.map(({ millis }) => millis)).size <= 1) return []
   const list = timeouts.map(({ id, millis }) => `${id} has ${millis} ms`).join(", ")

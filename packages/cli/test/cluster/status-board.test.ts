@@ -77,6 +77,10 @@ const running = (id: string, { lastIndex } = { lastIndex: 7 }): StatusBoard.Node
       logAheadSeconds: 0
     },
     groupId: "default",
+    problems: [],
+    version: "0.1.0",
+    uptimeSeconds: 60,
+    timeouts: { electionMillis: 1000, heartbeatMillis: 100, requestMillis: 5000 },
     members
   }
 })
