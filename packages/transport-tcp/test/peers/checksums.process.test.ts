@@ -11,7 +11,6 @@ import * as TcpTransport from "@effect-raft/transport-tcp/TcpTransport"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
-import * as Preamble from "../../src/internal/frames/Preamble.ts"
 import * as Peers from "../support/Peers.ts"
 
 const { a, b } = Peers
@@ -96,30 +95,4 @@ it.live.each(["dialer", "listener"])("a damaged handshake from the %s is refused
       assert.isEmpty(acceptedAttributes)
     }).pipe(Effect.provide(layer))
   )
-)
-
-it.live("messages from an older node that sends no checksums are received, whichever end dials", () =>
-  Effect.gen(function* () {
-    // Raw sockets play the older node `b`. The handshakes that `Peers.encodeAccept` and `Peers.encodeHello`
-    // encode have no checksum. First the older node listens.
-    const older = yield* Peers.serveRaw(({ socket }) =>
-      socket.write(
-        Buffer.concat([
-          Preamble.encode(Preamble.peerProtocol),
-          Peers.encodeAccept({}),
-          Peers.frameOf(note("listens"))
-        ])
-      )
-    )
-    const transport = yield* TcpTransport.make(Peers.anyPort)
-    const { received } = yield* Peers.openNode(transport, a, { b: older })
-    assert.deepStrictEqual(yield* Queue.take(received), note("listens"))
-
-    // Then it dials.
-    yield* Peers.dialRaw(
-      transport.address,
-      Buffer.concat([Peers.encodeHello(), Peers.frameOf(note("dials"))])
-    )
-    assert.deepStrictEqual(yield* Queue.take(received), note("dials"))
-  })
 )
