@@ -27,6 +27,7 @@ import {
   b,
   c,
   connect,
+  d,
   expect,
   expectSame,
   isProbe,
@@ -70,8 +71,7 @@ interface Requirement {
 /**
  * The cases are written with the helpers of `TransportContractNode`:
  *
- * - `a`, `b` and `c` are node ids. `open(site, id, peers)` opens a node, and `pair` opens and connects `a`
- *   and `b`.
+ * - `a` to `d` are node ids. `open(site, id, peers)` opens a node, and `pair` opens and connects `a` and `b`.
  * - A _probe_ is a message that only tests whether a link works. `connect` sends probes until they arrive in
  *   both directions. A node's `receive` and `waiting` ignore them, but its `hasReceivedFrom` counts them.
  * - `node.send` is the transport's own method, which returns whether it has accepted the message. The
@@ -314,12 +314,36 @@ const requirements: ReadonlyArray<Requirement> = [
   {
     name: "sending many messages to an unreachable peer neither blocks nor delays the others",
     test: Effect.fnUntraced(function* (newSite) {
-      const { a: nodeA, b: nodeB, peers } = yield* pair(newSite)
-      // No node is ever opened at the site of c, so the 20 MB that are sent to it cannot be delivered.
-      yield* nodeA.setPeers(addresses({ ...peers, c: yield* newSite }))
+      // No node is ever opened at the site of c.
+      const sites = { a: yield* newSite, b: yield* newSite, c: yield* newSite, d: yield* newSite }
+      const nodeA = yield* open(sites.a, a, { b: sites.b, c: sites.c })
+      const nodeB = yield* open(sites.b, b, { a: sites.a, d: sites.d })
+      const nodeD = yield* open(sites.d, d, { b: sites.b })
+      yield* connect(nodeA, nodeB)
+      yield* connect(nodeB, nodeD)
+      // Once this message has arrived, no probe is left in the queue from a to b.
+      yield* send(nodeA, b, numbered(0))
+      yield* expectSame(yield* nodeB.receive(a), numbered(0))
+
+      // These 20 MB for c must not take up the room of messages for b.
       const message = append(0, 1000)
       for (let sent = 0; sent < 20_000; sent++) nodeA.send(c, message)
-      yield* send(nodeA, b, numbered(1))
+      yield* expect(
+        nodeA.send(b, numbered(1)),
+        "the messages for an unreachable peer left no room for one to another peer"
+      )
+
+      // Nor may the message for b wait behind them. A limit in milliseconds would depend on the speed of the
+      // host, so we count how many messages can travel from b to d in the meantime, one after the other.
+      const maxTrips = 1000
+      for (let trip = 0; trip < maxTrips && nodeB.waiting() === 0; trip++) {
+        yield* send(nodeB, d, numbered(trip))
+        yield* nodeD.receive(b)
+      }
+      yield* expect(
+        nodeB.waiting() > 0,
+        `a message waited behind those for an unreachable peer, while ${maxTrips} messages crossed another link`
+      )
       yield* expectSame(yield* nodeB.receive(a), numbered(1))
     })
   }

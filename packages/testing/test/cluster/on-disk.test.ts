@@ -249,3 +249,34 @@ describe("`holdClock`", () => {
       }).pipe(Effect.scoped, Effect.provide(RaftTest.layerClock))
   )
 })
+
+it.effect(
+  "each node of a cluster asks its engine for its size, and the clock stands still until the answer",
+  () =>
+    Effect.gen(function* () {
+      /** The virtual time that the latest `sizeBytes` has taken, by the name of the node's disk. */
+      const elapsedMillis = new Map<string, number>()
+      const withSize = Layer.effect(
+        OnDiskStateMachine,
+        Effect.gen(function* () {
+          const engine = yield* OnDiskStateMachine
+          const { name } = yield* RaftTest.Disk
+          const sizeBytes = Effect.gen(function* () {
+            const startMillis = yield* Clock.currentTimeMillis
+            yield* waitTicks(100)
+            elapsedMillis.set(name, (yield* Clock.currentTimeMillis) - startMillis)
+            return 1000
+          })
+          return { ...engine, sizeBytes }
+        })
+      )
+      const engine = Layer.provide(withSize, TextEngine.layer())
+      const cluster = yield* RaftTest.makeOnDisk(engine, Layer.empty, { config: compactingOften })
+
+      // A node asks for the size when it compacts its log.
+      for (let count = 0; count < compactingOften.snapshotEveryEntries; count++)
+        yield* cluster.drive(cluster.node("n1").propose(TextEngine.append("key", "x")))
+      yield* cluster.advance("1 second")
+      assert.deepEqual(Array.from(elapsedMillis.values()), [0, 0, 0])
+    })
+)

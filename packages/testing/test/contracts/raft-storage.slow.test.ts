@@ -6,7 +6,7 @@
  * - The _identity_ records which store this is, and to which cluster it belongs.
  * - _Retained_ entries are compacted entries that the store keeps, so that a peer can catch up without a
  *   snapshot. `makeRoom` may delete them, but no others.
- * - A _spool_ is a temporary copy of the state, which is stored to be sent to a peer.
+ * - The snapshots include _spools_: temporary copies of the state, which are stored to be sent to a peer.
  */
 import { type LogStore, RaftStorage, type Retention } from "@effect-raft/core/RaftStorage"
 import { LogEntry, LogIndex, MemoryStorage } from "@effect-raft/core/unstable"
@@ -83,6 +83,15 @@ const sharesOneSpool: Bug = ({ snapshots }) => {
     }
   }
 }
+
+/** Starts a snapshot that the node takes itself from the beginning, even when asked to resume it. */
+const resumesOnlyReceived: Bug = ({ snapshots }) => ({
+  snapshots: {
+    ...snapshots,
+    writer: (options) =>
+      snapshots.writer(options.purpose === "Take" ? { ...options, resume: false } : options)
+  }
+})
 
 const discardsIdentity: Bug = () => ({ saveIdentity: () => Effect.void })
 
@@ -206,6 +215,12 @@ const brokenStores: ReadonlyArray<BrokenStore> = [
     bug: sharesOneSpool,
     caseName: "spools two copies beside a writer, and neither becomes the newest snapshot",
     error: /byte 0 of the snapshot is wrong/
+  },
+  {
+    flaw: "resumes only the snapshots that it receives",
+    bug: resumesOnlyReceived,
+    caseName: "resumes an incomplete snapshot many times",
+    error: /the incomplete snapshot has 0 bytes, although 1200000 were written/
   }
 ]
 

@@ -3,9 +3,9 @@
  * `MemoryNetwork` is the simulated network of test clusters, which can also delay, lose and duplicate
  * messages. A _link_ is one direction between two nodes.
  *
- * Both must pass the _contract_, the suite of tests for every `RaftTransport`. Two tests break a transport on
- * purpose, to show that the contract notices. They concern _introductions_: the texts that two nodes exchange
- * when they connect, and on which either may refuse the other.
+ * Both must pass the _contract_, the suite of tests for every `RaftTransport`. Some tests break a transport
+ * on purpose, to show that the contract notices. Two of them concern _introductions_: the texts that two
+ * nodes exchange when they connect, and on which either may refuse the other.
  *
  * No Raft node runs here. The tests open bare endpoints that record what they receive, and move a
  * `TestClock`. They use the term of a message as its serial number.
@@ -23,6 +23,7 @@ import * as MemoryNetwork from "../../src/internal/network/MemoryNetwork.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
+import * as Queue from "effect/Queue"
 import * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
 import { includesSlow } from "../../../../tools/vitest/Scale.ts"
@@ -159,6 +160,32 @@ describe("MemoryTransport", () => {
       const refusalCase = cases.find(({ name }) => name.includes("is refused"))!
       assert.include((yield* Effect.flip(refusalCase.run)).message, "had returned a refusal")
     })
+  )
+
+  // The contract sends 20,000 messages to the unreachable peer. They overflow the first queue, and fit into
+  // the second.
+  it.effect.each([
+    { capacity: 100, error: "left no room" },
+    { capacity: 30_000, error: "waited behind" }
+  ])(
+    "fails the contract if it is changed to share a queue of $capacity messages among all peers",
+    ({ capacity, error }) =>
+      Effect.gen(function* () {
+        const correct = yield* MemoryTransport.make
+        const withSharedQueue: RaftTransport["Service"] = {
+          open: Effect.fnUntraced(function* (options) {
+            const endpoint = yield* correct.open(options)
+            const queue = yield* Queue.dropping<readonly [NodeId, RaftMessage]>(capacity)
+            // `forever` yields to other fibers after each message, as a transport would while it writes one.
+            const sendNext = Effect.map(Queue.take(queue), ([to, message]) => endpoint.send(to, message))
+            yield* Effect.forkScoped(Effect.forever(sendNext))
+            return { ...endpoint, send: (to, message) => Queue.offerUnsafe(queue, [to, message]) }
+          })
+        }
+        const cases = contractCases(Effect.succeed(withSharedQueue))
+        const floodCase = cases.find(({ name }) => name.includes("nor delays"))!
+        assert.include((yield* Effect.flip(floodCase.run)).message, error)
+      })
   )
 
   it.effect("delivers at once to an open peer, and `send` returns false for any other receiver", () =>

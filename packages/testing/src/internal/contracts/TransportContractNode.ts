@@ -42,10 +42,11 @@ export interface Site {
 /** Each run of this effect creates another site on the same network. */
 export type Sites = Effect.Effect<Site, TransportError, Scope.Scope>
 
-// The ids of the nodes. No case needs more than three at once.
+// The ids of the nodes.
 export const a = NodeId.make("a")
 export const b = NodeId.make("b")
 export const c = NodeId.make("c")
+export const d = NodeId.make("d")
 
 /** An open endpoint, with a record of what has arrived at it. */
 export interface Node extends Endpoint {
