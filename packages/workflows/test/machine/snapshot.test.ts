@@ -103,8 +103,8 @@ describe("a snapshot", () => {
     saveSignal(original, interrupt(message), metaAt(1, interruptIndex))
 
     const restored = restore(bytesOf(original), 1000)
-    assert.strictEqual(original.messages.lastDeliveryIndex(["default:1"]), interruptIndex)
-    assert.strictEqual(restored.messages.lastDeliveryIndex(["default:1"]), interruptIndex)
+    assert.strictEqual(original.messages.lastPosition(["default:1"]), interruptIndex)
+    assert.strictEqual(restored.messages.lastPosition(["default:1"]), interruptIndex)
   })
 
   it("is not changed by commands that are applied after it was taken, but before it is encoded", () => {
