@@ -70,19 +70,24 @@ const dummyPosition = Uint8Array.of(0)
  */
 const commitEveryBytes = 4 * 1024 * 1024
 
-/** Runs code of the state machines, and reports whatever it throws as a failure at `index`. */
-const tryAtIndex = <A>(index: number, use: () => A) =>
-  Effect.try({ try: use, catch: (cause) => new ReplayFailed({ index, detail: describeFailure(cause) }) })
+/** What the steps of a replay work on. The state of the machines changes, but these references don't. */
+interface Target {
+  /** The state machines, with the clock that says which entry they have applied last. */
+  readonly replicas: Replicas
+  /** The database of a SQL machine. `undefined` if there is none, or if it is kept in memory. */
+  readonly files: Files<unknown> | undefined
+  /** Compares what a SQL machine's entries do here with what the leader has recorded. */
+  readonly replayCheck: DatabaseReplica.DatabaseReplica["replayCheck"] | undefined
+}
 
-/**
- * An `EngineMismatch` gets its own text, because its message tells an operator how to fix a node, which
- * doesn't apply here. It is recognized by its tag, because a machine may come with its own copy of that
- * class.
- */
-const describeFailure = (cause: unknown): string => {
-  if (!Predicate.isTagged(cause, "EngineMismatch")) return describeError(cause)
-  const { detail, needed, own } = cause as typeof EngineMismatch.Encoded
-  return `${detail}. The cluster ran ${needed.runtime} with ${needed.name}, but this is ${own.runtime} with ${own.name}`
+/** What the replay must remember from one entry to the next, besides the state of the machines. */
+interface Progress {
+  /** The membership as of the last applied entry. */
+  readonly membership: Membership.Membership
+  /** The last index at which digests were compared, if there was one. */
+  readonly checkedIndex: number | undefined
+  /** The size of the entries that have been applied since the last commit of the database. */
+  readonly uncommittedBytes: number
 }
 
 /**
@@ -93,6 +98,33 @@ const describeFailure = (cause: unknown): string => {
  * - `checkedIndex` is the last index at which digests were compared, if there was one.
  */
 export const run = Effect.fnUntraced(function* <E>(options: Options<E>) {
+  const { digests, entries, meta } = options
+  const target = yield* openTarget(options)
+
+  yield* loadSnapshot(target, options)
+  const isBackupChecked = yield* checkDigests(target, meta.lastIndex, digests.get(meta.lastIndex) ?? [])
+
+  let progress: Progress = {
+    membership: meta.membership,
+    checkedIndex: isBackupChecked ? meta.lastIndex : undefined,
+    uncommittedBytes: 0
+  }
+  yield* Stream.runForEach(
+    entries,
+    Effect.fnUntraced(function* (batch) {
+      for (const entry of batch) progress = yield* replayEntry(target, options, progress, entry)
+    })
+  )
+  yield* commit(target)
+
+  const snapshot = yield* takeSnapshot(target, progress.membership)
+  return { ...snapshot, checkedIndex: progress.checkedIndex }
+})
+
+/** Makes the replicas, with their initial states, and opens the files of a SQL machine. */
+const openTarget = Effect.fnUntraced(function* (
+  options: Pick<Options<unknown>, "directory" | "machines" | "meta">
+) {
   const { directory, meta } = options
   const machines = options.machines.map(({ machine }) => machine)
   const databasePort = machines.find((machine) => machine.isDatabase)?.databasePort
@@ -103,13 +135,110 @@ export const run = Effect.fnUntraced(function* <E>(options: Options<E>) {
   const replicas = yield* tryAtIndex(meta.lastIndex, () =>
     DatabaseReplicas.make(machines, files && { files, position: undefined }, makeReplica)
   )
-  const applier = makeApplier(replicas, files, options)
 
-  yield* loadSnapshot(replicas, files, options)
-  yield* applier.checkDigests(meta.lastIndex)
-  yield* Stream.runForEach(options.entries, applier.applyEntries)
-  yield* applier.commit
+  const replayCheck = DatabaseReplica.find(replicas)?.replayCheck
+  // A node refuses to run a migration on a different SQLite version than the leader had. The version of an
+  // old archive may no longer be available, so the replay only warns.
+  if (replayCheck !== undefined) replayCheck.runsAnyMigration = true
+  const target: Target = { replicas, files, replayCheck }
+  return target
+})
 
+// --- applying the entries -----------------------------------------------------------------------------
+
+/**
+ * Applies the next entry, compares the state with the cluster's digests if it has any, and commits if due.
+ */
+const replayEntry = Effect.fnUntraced(function* (
+  target: Target,
+  { digests, meta }: Pick<Options<unknown>, "digests" | "meta">,
+  before: Progress,
+  entry: LogEntry
+) {
+  const { index } = entry
+  const expectedIndex = target.replicas.clock.index + 1
+  if (index !== expectedIndex)
+    return yield* new ReplayFailed({ index, detail: `expected entry ${expectedIndex}` })
+
+  const hasJustCommitted = entry.kind === Kind.Migration && (yield* prepareMigration(target, entry, meta))
+  const membership =
+    entry.kind === "Configuration"
+      ? yield* tryAtIndex(index, () => Membership.fromPayload(entry.payload))
+      : before.membership
+  yield* tryAtIndex(index, () => applyEntry(target.replicas, entry))
+  for (const finding of target.replayCheck?.takeFindings() ?? []) yield* Effect.logWarning(finding)
+
+  const expectedDigests = digests.get(index)
+  const isChecked = expectedDigests !== undefined && (yield* checkDigests(target, index, expectedDigests))
+
+  const uncommittedBytes = (hasJustCommitted ? 0 : before.uncommittedBytes) + entry.payload.byteLength
+  const isCommitDue = uncommittedBytes >= commitEveryBytes
+  if (isCommitDue) yield* commit(target)
+
+  const after: Progress = {
+    membership,
+    checkedIndex: isChecked ? index : before.checkedIndex,
+    uncommittedBytes: isCommitDue ? 0 : uncommittedBytes
+  }
+  return after
+})
+
+/** The id of no state machine. */
+const noMachine = 0
+
+const applyEntry = (replicas: Replicas, entry: LogEntry): void => {
+  // The entry of a machine that is left out must still advance the clock of the others.
+  const isLeftOut = replicas.get(entry.machine) === undefined
+  replicas.routeEntry(isLeftOut ? { ...entry, machine: noMachine } : entry)
+}
+
+/**
+ * As on a node, the files run the scripts of a migration before its entry is applied, and everything earlier
+ * must be committed by then. Returns whether it has committed and run them.
+ */
+const prepareMigration = Effect.fnUntraced(function* (target: Target, entry: LogEntry, meta: SnapshotMeta) {
+  const { files, replicas } = target
+  // The plan's positions are not used, so it doesn't matter which metadata they get.
+  const plan = yield* tryAtIndex(entry.index, () => MigrationPlan.make(replicas, entry, () => meta))
+  if (plan === undefined || files?.prepareMigration === undefined) return false
+  yield* commit(target)
+  yield* files.prepareMigration(plan.scripts, plan.inputs, dummyPosition)
+  return true
+})
+
+const commit = Effect.fnUntraced(function* ({ files, replicas }: Target) {
+  if (files === undefined) return
+  yield* tryAtIndex(replicas.clock.index, () => files.commit(dummyPosition))
+  yield* files.afterCommit
+})
+
+/**
+ * Fails if the current state differs from the digests that the cluster had at `index`. Returns whether
+ * anything was compared, which needs the digest of a machine that is being replayed.
+ */
+const checkDigests = Effect.fnUntraced(function* (
+  { replicas }: Target,
+  index: number,
+  expected: MachineDigests
+) {
+  const state = yield* tryAtIndex(index, () => replicas.digest(expected.map(({ machine }) => machine)))
+  // With a clock that stands still, `compute` takes no pauses. Those are only for a running node.
+  const found = yield* ConsistencyCheck.compute(state, () => 0)
+  const machine = findDifference(found, expected)
+  if (machine !== undefined) {
+    const detail = `the state of ${machine} differs from the one that a majority of the cluster had`
+    return yield* new ReplayFailed({ index, detail })
+  }
+  return found.length > 0
+})
+
+// --- snapshots ----------------------------------------------------------------------------------------
+
+/** Makes a snapshot of the current state, which must have been committed. */
+const takeSnapshot = Effect.fnUntraced(function* (
+  { files, replicas }: Target,
+  membership: Membership.Membership
+) {
   const { index } = replicas.clock
   const taken = yield* tryAtIndex(index, () => replicas.snapshot())
   // `taken` leaves out a state that is in files. It comes last in a snapshot, so a copy of the files is
@@ -117,7 +246,7 @@ export const run = Effect.fnUntraced(function* <E>(options: Options<E>) {
   const hasStateInFiles =
     files !== undefined && DatabaseReplicas.findInFiles(replicas)?.lifecycle() === "Present"
   const copy = hasStateInFiles ? yield* files.export(Effect.void) : undefined
-  const configurations = Configurations.beginning({ index, membership: applier.membership() })
+  const configurations = Configurations.beginning({ index, membership })
   const raftMeta = Snapshotter.makeMeta(NodeId.make("replay"), 0, configurations, taken.clock)
   return {
     meta: completeMeta(raftMeta, taken),
@@ -125,92 +254,9 @@ export const run = Effect.fnUntraced(function* <E>(options: Options<E>) {
       Stream.fromIterable(taken.chunks, { chunkSize: 1 }),
       copy === undefined ? Stream.empty : bytesOf(copy, 0, copy.sizeBytes)
     ),
-    ownFileBytes: copy?.sizeBytes,
-    checkedIndex: applier.checkedIndex()
+    ownFileBytes: copy?.sizeBytes
   }
 })
-
-/** Applies log entries to the replicas, and compares their states with the cluster's digests on the way. */
-const makeApplier = (
-  replicas: Replicas,
-  files: Files<unknown> | undefined,
-  { digests, meta }: Pick<Options<unknown>, "digests" | "meta">
-) => {
-  const replayCheck = DatabaseReplica.find(replicas)?.replayCheck
-  // A node refuses to run a migration on a different SQLite version than the leader had. The version of an
-  // old archive may no longer be available, so the replay only warns.
-  if (replayCheck !== undefined) replayCheck.runsAnyMigration = true
-
-  /** The membership as of the last applied entry. */
-  let { membership } = meta
-  let checkedIndex: number | undefined
-  /** The size of the entries that have been applied since the last commit of the database. */
-  let uncommittedBytes = 0
-
-  const commit = Effect.gen(function* () {
-    uncommittedBytes = 0
-    if (files === undefined) return
-    yield* tryAtIndex(replicas.clock.index, () => files.commit(dummyPosition))
-    yield* files.afterCommit
-  })
-
-  /**
-   * Fails if the current state differs from the digests that the cluster had at `index`, if there are any.
-   */
-  const checkDigests = Effect.fnUntraced(function* (index: number) {
-    const expected = digests.get(index) ?? []
-    const state = yield* tryAtIndex(index, () => replicas.digest(expected.map(({ machine }) => machine)))
-    // With a clock that stands still, `compute` takes no pauses. Those are only for a running node.
-    const found = yield* ConsistencyCheck.compute(state, () => 0)
-    const machine = findDifference(found, expected)
-    if (machine !== undefined) {
-      const detail = `the state of ${machine} differs from the one that a majority of the cluster had`
-      return yield* new ReplayFailed({ index, detail })
-    }
-    if (found.length > 0) checkedIndex = index
-  })
-
-  const applyEntry = (entry: LogEntry): void => {
-    if (entry.index !== replicas.clock.index + 1)
-      throw new Error(`expected entry ${replicas.clock.index + 1}`)
-    if (entry.kind === "Configuration") membership = Membership.fromPayload(entry.payload)
-    // The entry of a machine that is left out must still advance the clock of the others. So it is routed
-    // with the id 0, which belongs to no machine.
-    const isLeftOut = replicas.get(entry.machine) === undefined
-    replicas.routeEntry(isLeftOut ? { ...entry, machine: 0 } : entry)
-    uncommittedBytes += entry.payload.byteLength
-  }
-
-  /**
-   * As on a node, the files run the scripts of a migration before its entry is applied, and everything
-   * earlier must be committed by then. The plan's positions are not used, so it doesn't matter which metadata
-   * they get.
-   */
-  const prepareMigration = Effect.fnUntraced(function* (entry: LogEntry) {
-    const plan = yield* tryAtIndex(entry.index, () => MigrationPlan.make(replicas, entry, () => meta))
-    if (plan === undefined || files?.prepareMigration === undefined) return
-    yield* commit
-    yield* files.prepareMigration(plan.scripts, plan.inputs, dummyPosition)
-  })
-
-  const applyEntries = Effect.fnUntraced(function* (entries: ReadonlyArray<LogEntry>) {
-    for (const entry of entries) {
-      if (entry.kind === Kind.Migration) yield* prepareMigration(entry)
-      yield* tryAtIndex(entry.index, () => applyEntry(entry))
-      for (const finding of replayCheck?.takeFindings() ?? []) yield* Effect.logWarning(finding)
-      if (digests.has(entry.index)) yield* checkDigests(entry.index)
-      if (uncommittedBytes >= commitEveryBytes) yield* commit
-    }
-  })
-
-  return {
-    applyEntries,
-    checkDigests,
-    commit,
-    membership: () => membership,
-    checkedIndex: () => checkedIndex
-  }
-}
 
 /**
  * Restores the replicas in a single pass over the snapshot, and skips the sections of machines that are left
@@ -218,8 +264,7 @@ const makeApplier = (
  * snapshot.
  */
 const loadSnapshot = Effect.fnUntraced(function* <E>(
-  replicas: Replicas,
-  files: Files<unknown> | undefined,
+  { files, replicas }: Target,
   { contents, meta }: Options<E>
 ) {
   const { lastIndex, machines: sections = [] } = meta
@@ -269,3 +314,20 @@ const installInFiles = Effect.fnUntraced(function* <E>(
   const switchState = yield* Effect.raceFirst(files.install(source, dummyPosition), Deferred.await(failed))
   switchState()
 })
+
+// --- failures -----------------------------------------------------------------------------------------
+
+/** Runs code of the state machines, and reports whatever it throws as a failure at `index`. */
+const tryAtIndex = <A>(index: number, use: () => A) =>
+  Effect.try({ try: use, catch: (cause) => new ReplayFailed({ index, detail: describeFailure(cause) }) })
+
+/**
+ * An `EngineMismatch` gets its own text, because its message tells an operator how to fix a node, which
+ * doesn't apply here. It is recognized by its tag, because a machine may come with its own copy of that
+ * class.
+ */
+const describeFailure = (cause: unknown): string => {
+  if (!Predicate.isTagged(cause, "EngineMismatch")) return describeError(cause)
+  const { detail, needed, own } = cause as typeof EngineMismatch.Encoded
+  return `${detail}. The cluster ran ${needed.runtime} with ${needed.name}, but this is ${own.runtime} with ${own.name}`
+}
