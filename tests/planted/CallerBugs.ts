@@ -76,7 +76,7 @@ export const callerBugs: ReadonlyArray<Bug> = [
   {
     name: "allow is checked only before a command is proposed",
     claim: "a node that is behind cannot accept a write that the cluster forbids (the module Caller)",
-    file: "machines/definition/Compiler.ts",
+    file: "machines/definition/HandlerRunners.ts",
     find: "const caller = sender && Authorization.authorize(machine, { state, version }, sender, () => command)",
     replace:
       "const verdict = sender && Authorization.authorize(machine, { state, version }, sender, () => command)\nconst caller = (verdict instanceof Error ? sender : verdict) as typeof verdict",
