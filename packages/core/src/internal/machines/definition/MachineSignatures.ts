@@ -6,8 +6,8 @@
 import { formatWords } from "../model/FormatWords.ts"
 import * as Signature from "../model/Signature.ts"
 import * as SchemaSignature from "../state/SchemaSignature.ts"
-import { type AnyDefinition, isDatabase, isSchema, type Machine } from "./Machine.ts"
-import * as Variants from "./Variants.ts"
+import { payloadOf } from "./Codecs.ts"
+import { type AnyDefinition, type AnySchemas, isDatabase, isSchema, type Machine } from "./Machine.ts"
 
 /** See `Machine.signatures`. The list is computed at first use. */
 export const makeSignatureList = (definition: AnyDefinition, version: number): Machine["signatures"] => {
@@ -34,10 +34,8 @@ const databaseSignature: Signature.Signature = { state: formatWords.database }
  */
 const toSignature = ({ commands, jobs = {}, state }: AnyDefinition): Signature.Signature => {
   const ofMethods = [
-    ...Object.entries(commands).map(([tag, schemas]) =>
-      Variants.toCommandSignature(`commands.${tag}`, schemas)
-    ),
-    ...Object.entries(jobs).map(([tag, schemas]) => Variants.toSignature(`jobs.${tag}`, schemas))
+    ...Object.entries(commands).map(([tag, schemas]) => toCommandSignature(`commands.${tag}`, schemas)),
+    ...Object.entries(jobs).map(([tag, schemas]) => toMethodSignature(`jobs.${tag}`, schemas))
   ]
   const signature: Signature.Signature = isSchema(state)
     ? SchemaSignature.of({ state })
@@ -51,6 +49,38 @@ export const hashApi = (variants: Machine["variants"]): string => {
   const signature: Signature.Signature = {}
   for (const [kind, methods] of Object.entries(variants))
     for (const [tag, { schemas }] of methods)
-      Object.assign(signature, Variants.toSignature(`${kind}.${tag}`, schemas))
+      Object.assign(signature, toMethodSignature(`${kind}.${tag}`, schemas))
   return Signature.hash(signature).toString(16).padStart(8, "0")
 }
+
+/** The signature of a method's Schemas, with `path` as the beginning of all its paths. */
+const toMethodSignature = (path: string, schemas: AnySchemas): Signature.Signature => ({
+  [path]: describeCodecs(schemas),
+  ...SchemaSignature.of({
+    [`${path}.payload`]: payloadOf(schemas),
+    [`${path}.success`]: schemas.success,
+    [`${path}.error`]: schemas.error
+  })
+})
+
+/** Such as "a method with a payload codec". Signatures are stored, so this text must not change. */
+const describeCodecs = ({ codecs = {} }: AnySchemas): string =>
+  [
+    formatWords.method,
+    ...Object.keys(codecs)
+      .toSorted()
+      .map((part) => `${formatWords.beforeCodec} ${part} ${formatWords.afterCodec}`)
+  ].join(" ")
+
+/**
+ * Like `toMethodSignature`, with the flag `freesSpace`. That flag decides whether an entry is applied while
+ * the machine is over its quota, so all nodes must agree on it. It does not concern clients, so changing it
+ * begins no new variant (see `Variants.ts`).
+ */
+const toCommandSignature = (
+  path: string,
+  command: AnySchemas & { readonly freesSpace?: boolean }
+): Signature.Signature => ({
+  ...toMethodSignature(path, command),
+  ...(command.freesSpace === true && { [`${path}.freesSpace`]: "true" })
+})
