@@ -1,6 +1,6 @@
 /**
  * Runs the migrations of a database file in a child process, so that the node keeps sending heartbeats and
- * answering queries (see docs/decisions/slow-sql.md). `Files` calls it in two steps:
+ * answering queries (see docs/decisions/slow-migrations.md). `Files` calls it in two steps:
  *
  * 1. Before the migration's log entry is applied, {@link prepare} runs the scripts on a second connection,
  *    the _writer_. The node's _main connection_ stays in a read transaction, so queries still see the old

@@ -12,7 +12,8 @@
  *   running, the service applies no more commands. This is the only case in which an ordinary error counts.
  *
  * At first, either is only a suspicion, because the dead fiber may still be joined, and a new reader may
- * still appear. `review` and `conclude` report the suspicions that remain. See docs/decisions/test-kit.md.
+ * still appear. `review` and `conclude` report the suspicions that remain. See
+ * docs/decisions/test-kit-failures.md.
  */
 import * as Cause from "effect/Cause"
 import * as Context from "effect/Context"
