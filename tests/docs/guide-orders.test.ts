@@ -1,6 +1,5 @@
 /**
- * Runs the example of the recipes "List a large state in pages" and "Make unique ids" in
- * docs/guides/machines/recipes.md.
+ * Runs the example of the recipe "List a large state in pages" in docs/guides/machines/recipes.md.
  *
  * The guide shows the code between the `guide:` comments word for word, so change both together.
  * code-blocks.test.ts compares them.
