@@ -33,7 +33,8 @@ export const makeCommandRunner = (machine: Machine): Machine["runHandler"] => {
     result: { tag, version, isError: true, value: error }
   })
 
-  return (state, command, entryMeta) => {
+  // The name appears in the stack trace of a handler that throws.
+  const runHandler: Machine["runHandler"] = (state, command, entryMeta) => {
     if (Codecs.isNewer(command)) throw new VersionNotActive({ needed: command.since, current: version })
     const { _tag: tag, "~caller": sender, ...payload } = command
 
@@ -60,6 +61,7 @@ export const makeCommandRunner = (machine: Machine): Machine["runHandler"] => {
       return fail(state, tag, fromReason(toRefusalOrThrow(cause, meta)))
     }
   }
+  return runHandler
 }
 
 /**
