@@ -3,10 +3,12 @@
  * not how fast they are. Each job fails the scenario if a server has not done its work.
  */
 import * as NodeServices from "@effect/platform-node/NodeServices"
-import { expect, it } from "@effect/vitest"
+import { expect, it, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
 import * as TestConsole from "effect/testing/TestConsole"
+import { delimiter, dirname } from "node:path"
+import * as Programs from "../../../tests/interop/Programs.ts"
 import * as Budget from "../src/Budget.ts"
 import * as Cli from "../src/Cli.ts"
 
@@ -16,6 +18,8 @@ it.live(
     Effect.gen(function* () {
       const fs = yield* FileSystem.FileSystem
       const directory = yield* fs.makeTempDirectoryScoped()
+      // The benchmark looks for etcd on the PATH, to which .ci/install-clients does not add its folder.
+      vi.stubEnv("PATH", `${dirname(Programs.find("etcd"))}${delimiter}${process.env["PATH"]}`)
 
       yield* Cli.run(["compare", "--quick", "--only", "feature", "--directory", directory])
 
