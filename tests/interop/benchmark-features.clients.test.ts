@@ -8,9 +8,9 @@ import * as Effect from "effect/Effect"
 import * as FileSystem from "effect/FileSystem"
 import * as TestConsole from "effect/testing/TestConsole"
 import { delimiter, dirname } from "node:path"
-import * as Programs from "../../../tests/interop/Programs.ts"
-import * as Budget from "../src/Budget.ts"
-import * as Cli from "../src/Cli.ts"
+import * as Budget from "../../tools/bench/src/Budget.ts"
+import * as Cli from "../../tools/bench/src/Cli.ts"
+import * as Programs from "./Programs.ts"
 
 it.live(
   "each feature is measured at both sizes on our server and on etcd",
