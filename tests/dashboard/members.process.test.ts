@@ -19,14 +19,14 @@ import * as Visitor from "./Visitor.ts"
 const startCluster = Effect.gen(function* () {
   const specs = yield* Serving.nodeSpecs(4)
   // The flags end with one `--member ID=ADDRESS` for each node.
-  const founders = specs.slice(0, 3).map((spec) => ({ ...spec, flags: spec.flags.slice(0, -2) }))
+  const bootstrapMembers = specs.slice(0, 3).map((spec) => ({ ...spec, flags: spec.flags.slice(0, -2) }))
   const n4 = specs[3]!
   const startN4 = InProcess.serve({ ...n4, flags: n4.flags.slice(0, n4.flags.indexOf("--member")) }, [
     "--join"
   ])
-  yield* Effect.forEach(founders, (spec) => InProcess.serve(spec), { concurrency: "unbounded" })
-  yield* Effect.forEach(founders, ({ url }) => Http.awaitReady(url))
-  return { founders, n4, startN4, urlOf: (id: string) => specs.find((spec) => spec.id === id)!.url }
+  yield* Effect.forEach(bootstrapMembers, (spec) => InProcess.serve(spec), { concurrency: "unbounded" })
+  yield* Effect.forEach(bootstrapMembers, ({ url }) => Http.awaitReady(url))
+  return { bootstrapMembers, n4, startN4, urlOf: (id: string) => specs.find((spec) => spec.id === id)!.url }
 })
 
 /** Opens a page, which stays connected until the test ends. */
@@ -42,8 +42,8 @@ const openPage = Effect.fnUntraced(function* (url: string) {
     changeMembers: (change: object) => visitor.post("/leader/membership", change),
     awaitMembership: (id: string, wanted: string) =>
       events.until(() => (membershipOf(id) === wanted ? true : undefined)),
-    awaitLeaderOtherThan: (former: string) =>
-      events.until(({ nodes }) => nodes.find(({ id, role }) => id !== former && role === "Leader")?.id)
+    awaitLeaderOtherThan: (oldLeader: string) =>
+      events.until(({ nodes }) => nodes.find(({ id, role }) => id !== oldLeader && role === "Leader")?.id)
   }
 })
 
@@ -118,9 +118,9 @@ scenario(
   "after the leader is removed, a gateway sends requests to the next one, although both still run",
   () =>
     Effect.gen(function* () {
-      const { founders } = yield* startCluster
+      const { bootstrapMembers } = yield* startCluster
       const gateway = Dashboard.layerGateway({
-        nodes: () => founders,
+        nodes: () => bootstrapMembers,
         stateOf: () => undefined,
         // Without `cause`, the gateway would be read-only.
         cause: () => Effect.fail({ message: "This gateway injects no faults" })
