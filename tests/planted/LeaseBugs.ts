@@ -13,7 +13,7 @@ export const leaseBugs: ReadonlyArray<Bug> = [
   {
     name: "the log's time runs twice as fast as the leader's clock",
     claim:
-      "while one leader is in office, the log's time runs at most 10/9 as fast as true time (docs/decisions/entry-timestamps.md)",
+      "while one leader is in office, the log's time runs at most 10/9 as fast as true time (raft/consensus/Timestamps.ts)",
     file: "raft/consensus/Timestamps.ts",
     find: "const fastest = 11 / 10",
     replace: "const fastest = 2",

@@ -39,7 +39,7 @@ export const progressBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a leader's limit on unapplied entries never grows",
-    claim: "the limit grows with the rate at which entries are applied (docs/decisions/overload.md)",
+    claim: "the limit grows with the rate at which entries are applied (raft/calls/ConcurrencyLimit.ts)",
     file: "raft/node/LogAdmission.ts",
     find: "entryLimit.onAnswered(applied - reportedIndex)",
     replace: "entryLimit.onAnswered(0)",
@@ -48,7 +48,7 @@ export const progressBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a leader does not tell a follower which of its forwarded bytes have arrived",
-    claim: "a slow disk does not look like a full link (docs/decisions/overload.md)",
+    claim: "a slow disk does not look like a full link (raft/calls/ByteWindow.ts)",
     file: "raft/calls/ForwardReceiver.ts",
     find: "bytes >= reportEveryBytes",
     replace: "bytes < 0",
@@ -57,7 +57,7 @@ export const progressBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "a lane that was idle goes first until it is charged as much as the others",
-    claim: "a small write does not wait for a whole import (docs/decisions/overload.md)",
+    claim: "a small write does not wait for a whole import (raft/calls/ByteWindow.ts)",
     file: "raft/calls/ProposalQueue.ts",
     find: "Math.max(lane.work, this.baselineWork)",
     replace: "Math.max(lane.work, 0 * this.baselineWork)",
