@@ -43,7 +43,8 @@ config: { electionTimeout: 2 seconds, requestTimeout: 6 seconds }
 {{- define "effect-raft.options" -}}
 {{- $name := include "effect-raft.name" . -}}
 nodeId: $(POD)
-# The first three pods create the cluster. Later ones join it.
+# The first three pods create the cluster. Later ones join it. If all replicas were listed, scaling would change every pod's
+# settings, and so restart them all.
 members:
   {{- range until 3 }}
   {{ $name }}-{{ . }}: {{ $name }}-{{ . }}.{{ $name }}:7001

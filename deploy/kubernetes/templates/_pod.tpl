@@ -108,7 +108,8 @@ spec:
 
 {{/*
 Takes two maps, and merges the second into the first. Helm's own merge would replace a list, and so drop the chart's volumes. Here
-lists are appended, except that an item which the chart has too is merged into that one. An empty string removes a field.
+lists are appended, except that an item which the chart has too is merged into that one. An empty string removes a field. The
+usual value for that is null, but if another chart has this one as a dependency, Helm drops a null before these templates see it.
 */}}
 {{- define "effect-raft.merge" -}}
 {{- $target := first . -}}

@@ -1,5 +1,5 @@
 /**
- * Tests clusters whose processes pause or whose disks are slow (docs/decisions/pauses-and-slow-disks.md).
+ * Tests clusters whose processes pause or whose disks are slow (docs/decisions/election-timeouts.md).
  *
  * A _pause_ is a time in which a process does not run, for example because of garbage collection. A node
  * notices it because a timer, which ticks every 100 ms, fires late. So up to 100 ms of each pause go

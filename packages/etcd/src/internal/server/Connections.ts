@@ -1,5 +1,5 @@
 /**
- * Lets gRPC and the JSON gateway share one port, for `EtcdServer`. For each connection that the listener has
+ * Lets gRPC and the JSON gateway share one port, for `EtcdServer`. Patroni, a failover manager for PostgreSQL, expects both at one URL. For each connection that the listener has
  * accepted, it finds out from the first bytes whether the client speaks HTTP/2 or HTTP/1. It passes the
  * former to `Grpc` and the latter to `Gateway`, together with a `Peer`, which says who the client is.
  *

@@ -12,6 +12,8 @@
  * in sorted order are replaced by their common prefix. The most similar ones are merged first, so that the
  * many deletions under `/busy/` collapse into that prefix, and not into `/`, which would cover `/quiet/`
  * too.
+ *
+ * We could instead keep a client's revision fresh with progress notifications, which say that nothing has changed. But some of etcd's clients crash on one that they haven't asked for.
  */
 import { reject } from "./Invalid.ts"
 import type { Bounds } from "./KeyRange.ts"

@@ -8,6 +8,8 @@
  *
  * Damage is reported in a metric and a warning, but never stops the node. All nodes may have the same damage,
  * for example after they were restored from the same backup, and then the whole cluster would stop.
+ *
+ * Every copy also gets SQLite's `quick_check`, which is many times faster, but finds only broken pages.
  */
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"

@@ -3,7 +3,7 @@
  * timeout for its first leader. The functions here only move the election deadline. The election itself is an
  * ordinary one.
  *
- * In the paper, a starting node waits for an election timeout, because there may be a leader (section 5.2).
+ * In the paper, a starting node waits for an election timeout, because there may be a leader (section 5.2). Without any wait, two of three nodes that restart together could replace a working leader before they have heard from it.
  * We shorten the wait in three cases:
  *
  * - The only voter of a cluster normally campaigns immediately (see {@link atStart}).

@@ -5,7 +5,7 @@
  * After a pause, timers fire before the messages that arrived in the meantime are read. So a node would
  * mistake its own pause for silence from its leader, its followers or its disk. To prevent that, the timeouts
  * that blame a peer or the disk leave out the time that is measured here. (The Lifeguard paper calls this
- * local health awareness. See also docs/decisions/pauses-and-slow-disks.md.)
+ * local health awareness. See also docs/decisions/election-timeouts.md.)
  *
  * A timer _ticks_ continuously, and the time by which a tick is late counts as a pause. The timer's own fiber
  * need not be the first to run after a pause. So every method checks whether the tick is overdue before it
