@@ -7,7 +7,8 @@
  * ```
  *
  * Both the TypeScript type of the decoded message and its protobuf descriptor are derived from the table.
- * `codec` passes the descriptor to `effect/protobuf`, which does the encoding and decoding. Tests with real clients check the numbers.
+ * `codec` passes the descriptor to `effect/protobuf`, which does the encoding and decoding. Tests with real
+ * clients check the numbers.
  */
 import * as ProtobufDescriptor from "effect/protobuf/ProtobufDescriptor"
 import type { DescriptorProto, FieldDescriptorProto } from "effect/protobuf/ProtobufDescriptorProto"

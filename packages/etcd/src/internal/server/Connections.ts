@@ -1,7 +1,8 @@
 /**
- * Lets gRPC and the JSON gateway share one port, for `EtcdServer`. Patroni, a failover manager for PostgreSQL, expects both at one URL. For each connection that the listener has
- * accepted, it finds out from the first bytes whether the client speaks HTTP/2 or HTTP/1. It passes the
- * former to `Grpc` and the latter to `Gateway`, together with a `Peer`, which says who the client is.
+ * Lets gRPC and the JSON gateway share one port, for `EtcdServer`. Patroni, a failover manager for
+ * PostgreSQL, expects both at one URL. For each connection that the listener has accepted, it finds out from
+ * the first bytes whether the client speaks HTTP/2 or HTTP/1. It passes the former to `Grpc` and the latter
+ * to `Gateway`, together with a `Peer`, which says who the client is.
  *
  * A client whose certificate is missing or rejected is passed on too, so that it can check the node's health,
  * and learn why its other calls fail. A connection that ends or stays silent before its protocol is known is

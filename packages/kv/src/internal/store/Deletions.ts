@@ -13,7 +13,8 @@
  * many deletions under `/busy/` collapse into that prefix, and not into `/`, which would cover `/quiet/`
  * too.
  *
- * We could instead keep a client's revision fresh with progress notifications, which say that nothing has changed. But some of etcd's clients crash on one that they haven't asked for.
+ * We could instead keep a client's revision fresh with progress notifications, which say that nothing has
+ * changed. But some of etcd's clients crash on one that they haven't asked for.
  */
 import { reject } from "./Invalid.ts"
 import type { Bounds } from "./KeyRange.ts"

@@ -28,7 +28,8 @@ const withoutRootSpan = <A, E>(call: Effect.Effect<A, E>): Effect.Effect<A, E> =
  * that the timeout also works in an uninterruptible region, such as a finalizer.
  *
  * Until the timeout, the call's session retries it, and ensures that a command is applied at most once. A
- * command that has timed out may still be applied, but not after a later command of the same session. So a delayed release can't free a lock that the runner has acquired again.
+ * command that has timed out may still be applied, but not after a later command of the same session. So a
+ * delayed release can't free a lock that the runner has acquired again.
  */
 export const limited = <A, E>(
   call: Effect.Effect<A, E>,

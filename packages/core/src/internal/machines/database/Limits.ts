@@ -2,7 +2,9 @@
  * The limits on the size and duration of a database's commands, and on the duration of a batch of them.
  * `Batch` and `Evaluator` enforce them. A command that exceeds a limit fails, and its writes are undone.
  *
- * Only the leader runs handlers, and it puts their outcome into the log. So the limits need not be deterministic, and may depend on a node's settings and clocks. If every node enforced the time limit, a command could succeed on a fast node and fail on a slow one.
+ * Only the leader runs handlers, and it puts their outcome into the log. So the limits need not be
+ * deterministic, and may depend on a node's settings and clocks. If every node enforced the time limit, a
+ * command could succeed on a fast node and fail on a slow one.
  */
 import type { MachineConfig } from "../model/MachineConfig.ts"
 import { readCpuMillis } from "../model/Starvation.ts"

@@ -10,11 +10,11 @@
  * - **With a different version, the entry is right,** because the caller has been told the leader's result.
  *   This node stops with `EngineMismatch`, without committing its files.
  *
- * A command's entry does not name a version, which would make every entry larger. Instead, every `Migration` entry names the leader's, and a
- * leader evaluates commands only while the latest of them names its own. Such an entry also gives the state a
- * new name, so that commands which were evaluated before it are stale and have no effect (see
- * `EvaluatedCommand`). So any command that is replayed was evaluated on the version that the log has named
- * last.
+ * A command's entry does not name a version, because that would make every entry larger. Instead, every
+ * `Migration` entry names the leader's, and a leader evaluates commands only while the latest of them names
+ * its own. Such an entry also gives the state a new name, so that commands which were evaluated before it are
+ * stale and have no effect (see `EvaluatedCommand`). So any command that is replayed was evaluated on the
+ * version that the log has named last.
  */
 import * as Struct from "effect/Struct"
 import type { ReplayDifference, EngineVersion } from "../model/DatabasePort.ts"

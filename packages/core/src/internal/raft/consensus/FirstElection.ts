@@ -3,8 +3,9 @@
  * timeout for its first leader. The functions here only move the election deadline. The election itself is an
  * ordinary one.
  *
- * In the paper, a starting node waits for an election timeout, because there may be a leader (section 5.2). Without any wait, two of three nodes that restart together could replace a working leader before they have heard from it.
- * We shorten the wait in three cases:
+ * In the paper, a starting node waits for an election timeout, because there may be a leader (section 5.2).
+ * Without any wait, two of three nodes that restart together could replace a working leader before they have
+ * heard from it. We shorten the wait in three cases:
  *
  * - The only voter of a cluster normally campaigns immediately (see {@link atStart}).
  * - A node that has loaded its snapshot and is connected to a majority waits only a fifth of a heartbeat

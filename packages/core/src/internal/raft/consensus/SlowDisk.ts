@@ -47,7 +47,8 @@ export const stallTimeoutMillis = (state: NodeState, nowMillis: number): number 
   )
 
 /**
- * The election timeout of a node without a leader. It follows the quicker of the last two writes, so that it takes two slow writes in a row to stretch it, and an outlier can't delay a failover.
+ * The election timeout of a node without a leader. It follows the quicker of the last two writes, so that it
+ * takes two slow writes in a row to stretch it, and an outlier can't delay a failover.
  */
 export const electionTimeoutMillis = (state: NodeState, nowMillis: number): number =>
   stretchedTimeoutMillis(

@@ -1,7 +1,8 @@
 /**
  * The mailbox of the actor, which is the one fiber that runs the Raft rules. It is a single Queue for all
  * _mail_: events (messages from peers, timers, completed writes) and callers' requests. In each turn, the
- * actor takes all mail at once, so a heartbeat is handled in the next turn no matter how many requests are waiting. There is only one Queue because Effect has no cheap way to wait on several.
+ * actor takes all mail at once, so a heartbeat is handled in the next turn no matter how many requests are
+ * waiting. There is only one Queue because Effect has no cheap way to wait on several.
  *
  * The Queue itself is unbounded, because each kind of mail has its own limit, which is enforced before the
  * mail enters:
