@@ -37,6 +37,10 @@ const failureReply = {
   ...successReply,
   body: '{"_tag":"Failure","cause":[{"_tag":"Die","defect":"no seat"}]}'
 }
+const completedReply = {
+  ...successReply,
+  body: '{"_tag":"Success","value":{"_tag":"Complete","exit":{"_tag":"Success","value":5}}}'
+}
 
 /** Saves the request that runs the workflow `Trip`. The execution and the request have the same id. */
 const startWorkflow = (id: string) => ({
@@ -136,7 +140,23 @@ export const commands: ReadonlyArray<StateMachine.CommandOf<typeof ClusterMachin
   },
   { _tag: "RetryWorkflow", id: "401", fromStart: false },
   { _tag: "InterruptWorkflow", id: "401" },
-  { _tag: "DeleteWorkflow", id: "403", force: true }
+  { _tag: "DeleteWorkflow", id: "403", force: true },
+
+  // Three more workflows start, and 404 and 405 complete. Then 406 asks for 404 as its child.
+  ...["404", "405", "406"].map(startWorkflow),
+  {
+    _tag: "SaveReplies",
+    replies: ["404", "405"].map((requestId) => ({ requestId, id: `1${requestId}`, ...completedReply })),
+    runner: firstRunner
+  },
+  {
+    _tag: "SaveRequest",
+    request: { ...startWorkflow("404").request, id: "407", parent: startWorkflow("406").request.primaryKey },
+    ...limits
+  },
+  // Each ended workflow is started again after its retention. Only 405 has expired, because a defect has
+  // ended 402, and 406 still needs 404.
+  ...["402", "404", "405"].map((id) => ({ ...startWorkflow(id), keepFinishedMillis: 1 }))
 ]
 
 /** They are asked of the state after the last command. */

@@ -3,6 +3,7 @@
  * directory. Effect's engine chooses the ids of a workflow and of its steps, and encodes their results. If
  * any of that changed, a stored workflow would be stuck, or repeat its steps.
  */
+import type { RaftConfig } from "@effect-raft/core/RaftConfig"
 import * as RaftTransport from "@effect-raft/core/RaftTransport"
 import * as FileStorage from "@effect-raft/storage-file/FileStorage"
 import { ClusterMachine } from "@effect-raft/workflows/ClusterMachine"
@@ -20,19 +21,26 @@ export const orders = {
   dead: { id: "dead", sleepMillis: 10 }
 }
 
-/** A single node on `directory`, with a runner for the orders. Small segments keep the recording small. */
-export const layer = (directory: string, options: Orders.Options) =>
-  Layer.merge(Orders.layer(options), RaftWorkflows.layer).pipe(
+/** The only member of the cluster. Its transport is in memory, so nothing listens at this address. */
+export const member = { id: "n1", address: "127.0.0.1:7001" }
+
+/** A single node on `directory`, with a runner. Small segments keep the recording small. */
+export const layerNode = (directory: string, config?: RaftConfig) =>
+  RaftWorkflows.layer.pipe(
     Layer.provideMerge(RaftRunner.layerMemory),
     Layer.provideMerge(
       ClusterMachine.layer({
-        nodeId: "n1",
-        members: { n1: "127.0.0.1:7001" },
-        config: LongTimeouts.soleConfig
+        nodeId: member.id,
+        members: { [member.id]: member.address },
+        config: { ...LongTimeouts.soleConfig, ...config }
       })
     ),
     Layer.provide([FileStorage.layer({ directory, segmentBytes: 65_536 }), RaftTransport.layerMemory])
   )
+
+/** The node with the orders. */
+export const layer = (directory: string, options: Orders.Options) =>
+  Layer.provideMerge(Orders.layer(options), layerNode(directory))
 
 const startAndApprove = (order: Orders.Order) => Effect.tap(Orders.start(order), Orders.approve)
 
