@@ -282,7 +282,7 @@ export const ruleBugs: ReadonlyArray<Bug> = [
     name: "a follower's read request confirms the reads of others",
     seed: 24,
     claim:
-      "a follower's request confirms only its own reads, because it may have been sent before the others arrived (docs/decisions/linearizable-reads.md)",
+      "a follower's request confirms only its own reads, because it may have been sent before the others arrived (consensus/ReadIndex.ts)",
     file: "raft/consensus/ReadIndex.ts",
     find: "read.round <= roundConfirmedByQuorum(state, role, askerOf(read))",
     replace:

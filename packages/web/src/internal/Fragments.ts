@@ -4,8 +4,9 @@
  * than that, and a browser reveals nothing of a message until it is complete.
  *
  * So the server splits a large message into _fragments_, each of which it sends as a WebSocket message of its
- * own, here called a _frame_. The page takes each fragment as a sign of life. A fragment begins with "+", and
- * the first frame without that marker completes the message:
+ * own, here called a _frame_. The page takes each fragment as a sign of life. A timeout that grew with the
+ * message's size would instead keep a page waiting at a frozen server for minutes. A fragment begins with
+ * "+", and the first frame without that marker completes the message:
  *
  * ```text
  * +{"a":"xxxx    +xxxx"    }

@@ -1,8 +1,9 @@
 /**
  * How a page sends its login token when it opens a WebSocket. A browser cannot set the `Authorization` header
  * for a WebSocket, and a token in the URL would end up in logs. So the token travels as one of the
- * subprotocols that the page offers, as in the API of Kubernetes. Pages load this file, so it must not import
- * server code.
+ * subprotocols that the page offers, as in the API of Kubernetes. Sending it as the first message would
+ * bypass the application's middleware, and make the server hold sockets for unknown callers. Pages load this
+ * file, so it must not import server code.
  */
 import * as Base64Url from "effect/encoding/Base64Url"
 import * as Result from "effect/Result"

@@ -7,6 +7,9 @@
  * run is abandoned, the child process computes that statement's rows, and the next run finds them (see
  * `sql/QueryRuns`). So the whole answer is from one state, which is no older than that of the query's first
  * run, while commands continue on the main connection.
+ *
+ * Both connections are new for each query. One that stayed open would answer from a deleted file after a Raft
+ * snapshot is installed, and confuse columns after a migration.
  */
 import { ErrorText, type QueryHost } from "@effect-raft/core/unstable"
 import * as Data from "effect/Data"

@@ -34,11 +34,15 @@ const restFactor = 3
 /**
  * A trial that takes longer than this suspends its statement. The time limit is checked only when rows are
  * counted, which does not happen within a full-text search, for example. Without the suspension, each new
- * search word could block the node again.
+ * search word could block the node again. Giving searches no trials at all would be safer, but every cheap
+ * search would then wait behind a report.
  */
 const overrunMillis = 2 * maxTrialMillis
 
-/** A suspension is this many times as long as its trial. */
+/**
+ * A suspension is this many times as long as its trial, which bounds the share of the time for which such a
+ * statement can block the node.
+ */
 const suspensionFactor = 1000
 
 /** How many statements are remembered as too expensive, and how many as suspended. A full list is cleared. */

@@ -28,7 +28,10 @@ export interface WalLimits {
    * checkpoint ends, commands wait for it.
    */
   readonly checkpointFrames: number
-  /** At this size, commands wait until all {@link Readers} have ended, so that the WAL can be reset. */
+  /**
+   * At this size, 1 GiB by default, commands wait until all {@link Readers} have ended, so that the WAL can be
+   * reset.
+   */
   readonly maxFramesDuringCopy: number
 }
 

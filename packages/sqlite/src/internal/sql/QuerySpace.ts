@@ -1,6 +1,6 @@
 /**
  * Keeps queries from using up the _disk reserve_, the free space that is set aside for the log (see
- * docs/decisions/query-disk-space.md).
+ * docs/decisions/slow-sql.md).
  *
  * When a sort or a temporary table outgrows SQLite's cache, it _spills_ into a temporary file, and SQLite has
  * no limit on the size of those files. So the free space is watched while a query runs, and the query fails

@@ -1,6 +1,6 @@
 /**
  * The checksum that the store uses in its files, which is zlib's CRC-32. In JavaScript, the more usual
- * CRC-32C is over three times slower (see docs/decisions/log-on-disk.md).
+ * CRC-32C is much slower.
  */
 import { crc32 } from "node:zlib"
 

@@ -146,7 +146,7 @@ const makeClose = (path: string, descriptor: number, sizeBytes: number) => {
 
 /**
  * The least time between two checks that a file has not been removed. Not every fsync has one, because
- * reading a file's status makes its next fsync take 1.5 times as long (ext4 on Linux 6.13).
+ * reading a file's status makes its next fsync slower on ext4.
  */
 const removalCheckMillis = 100
 
@@ -244,8 +244,8 @@ const dropFirstBytes = (parts: ReadonlyArray<Uint8Array>, bytes: number): Readon
 }
 
 // Preallocation. A segment of the log is created with its full size, but without allocated blocks. An fsync
-// takes 1.4 times as long if it has to allocate blocks. So a small write that reaches unallocated space is
-// followed by zeros, which allocate the blocks for the next writes too. See docs/decisions/log-on-disk.md.
+// takes longer if it has to allocate blocks. So a small write that reaches unallocated space is
+// followed by zeros, which allocate the blocks for the next writes too.
 
 /** Zeros are written up to the next multiple of this size. */
 export const chunkBytes = 256 * 1024

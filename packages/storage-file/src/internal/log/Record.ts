@@ -34,7 +34,8 @@
  * A _mark_ is a value of four bytes that shows whether its part of the record has reached the disk
  * (`TornWrite`). The marks are derived from the _salt_, a random number in the segment's header. They differ
  * from segment to segment, because a reused file still contains the records of an earlier segment, which must
- * not be taken for new ones.
+ * not be taken for new ones. A user's payload might look like a record too, but its header would lack the
+ * salted checksum.
  */
 import type { HardState, LogExtent, WriteBatch } from "@effect-raft/core/RaftStorage"
 import { type EntryId, LogIndex, Term } from "@effect-raft/core/LogEntry"

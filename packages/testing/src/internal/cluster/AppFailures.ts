@@ -9,11 +9,11 @@
  *   needs a Tracer, to see a defect being raised again.
  * - **A service on `Raft` stops reading `applyCh`.** A _reader_ is a fiber that has used that queue, or an
  *   ancestor of such a fiber, which could start a replacement. If the last reader ends while the node is
- *   running, the service applies no more commands. This is the only case in which an ordinary error counts.
+ *   running, the service applies no more commands. This is the only case in which an ordinary error counts,
+ *   because such a loop also ends with one whenever its node stops.
  *
  * At first, either is only a suspicion, because the dead fiber may still be joined, and a new reader may
- * still appear. `review` and `conclude` report the suspicions that remain. See
- * docs/decisions/test-kit-failures.md.
+ * still appear. `review` and `conclude` report the suspicions that remain. See docs/decisions/test-kit.md.
  */
 import * as Cause from "effect/Cause"
 import * as Context from "effect/Context"

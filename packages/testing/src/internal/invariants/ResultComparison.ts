@@ -1,7 +1,8 @@
 /**
  * Compares the results that the storage engines of different nodes return for each command, in a test cluster
  * of `OnDiskRaft` (see `OnDiskCluster`). Only the leader's result reaches a client. Without this check, a
- * follower whose state is wrong would therefore go unnoticed until it becomes the leader.
+ * follower whose state is wrong would therefore go unnoticed until it becomes the leader. The engines'
+ * exports can't be compared, because equal states may be exported as different bytes.
  */
 import type { NodeId } from "@effect-raft/core/Identity"
 import type { RaftTrace } from "@effect-raft/core/unstable"

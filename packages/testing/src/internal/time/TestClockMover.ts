@@ -17,8 +17,9 @@
  * moments, whoever moves the clock.
  *
  * To know whether fibers are ready, the mover gives nodes, applications and the calls of `cluster.drive` a
- * scheduler that counts their tasks. Their fibers are _tracked_. If fibers keep running without letting time
- * pass, the waits die with `Endless` (see `Ticks`).
+ * scheduler that counts their tasks. Their fibers are _tracked_. `adjust` is no help here: it waits for the
+ * fibers that a timer wakes, but not for a call that the test has just started. If fibers keep running
+ * without letting time pass, the waits die with `Endless` (see `Ticks`).
  */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"

@@ -1,8 +1,9 @@
 /**
  * Decides why a query has run out of time. If it had the CPU for a good part of that time, the query itself
  * is too expensive, and a retry would be useless. If the host was busy with other work, the query was
- * _starved_, and fails with an error that may be retried. The node applies the same test to other slow work,
- * so that it does not blame that work when the real cause is a lack of CPU time.
+ * _starved_, and fails with an error that may be retried. A query that has mostly waited for the disk counts
+ * as starved too. The node applies the same test to other slow work, so that it does not blame that work when
+ * the real cause is a lack of CPU time.
  */
 import { Overloaded } from "../../../RaftError.ts"
 

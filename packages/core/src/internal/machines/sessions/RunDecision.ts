@@ -2,13 +2,15 @@
  * Decides whether a command runs. It does not run if its timer is gone or not due, if its session or its
  * idempotency key already has a reply or refuses it, or if it is stale.
  *
- * Every replica asks when it applies the command's entry, and that is the decision that counts. The leader of
- * a SQL machine also asks earlier, to predict that decision before it evaluates the command (runs its
- * handler, and puts the writes into the entry). Such an entry is stale on any state but the one that it was
- * evaluated on.
+ * Every replica asks when it applies the command's entry, and that is the decision that counts. A check on
+ * arrival would pass both copies of a command that is retried while its first copy is uncommitted, because
+ * the first has no reply yet. The leader of a SQL machine also asks earlier, to predict that decision before
+ * it evaluates the command (runs its handler, and puts the writes into the entry). Such an entry is stale on
+ * any state but the one that it was evaluated on.
  *
  * The `allow` rules and the quotas are not checked here. They are part of running the command, and their
- * refusal becomes its reply.
+ * refusal becomes its reply. So a duplicate in a session is refused too, even if its caller has gained access
+ * in between.
  */
 import type { ApplyMeta } from "../model/ApplyMeta.ts"
 import type { Envelope } from "../model/Envelope.ts"

@@ -1,6 +1,7 @@
 /**
  * Leases let a leader confirm reads without asking the other nodes (thesis, section 6.4.1). They are used
- * only with the option `leaseReads`.
+ * only with the option `leaseReads`, which is off by default because a lease read can miss a write if the
+ * nodes' clocks drift too much, or if their settings differ.
  *
  * The leader numbers its _rounds_ of heartbeats, and a peer _confirms_ a round by echoing that number in a
  * reply (see `ReadIndex`). A node that hears from a leader also promises not to vote for an election timeout.

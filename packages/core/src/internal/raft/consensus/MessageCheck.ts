@@ -8,7 +8,8 @@
  *
  * - The sender is a member in a configuration that is, or may again be, in effect on this node.
  *   Alternatively, the message contains a newer configuration with both nodes, because the sender may have
- *   joined while this node was behind (thesis, section 4.1).
+ *   joined while this node was behind (thesis, section 4.1). Asking the known members about the sender would
+ *   not do, because they may all be gone.
  * - Its term is not implausibly high. A term is durable and never decreases, so a node that had stored one
  *   near the largest safe integer could never start another election.
  * - A correct node could have sent it.

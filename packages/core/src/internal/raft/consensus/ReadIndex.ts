@@ -10,6 +10,10 @@
  * the round began. Reads that arrive together share a round. With a valid lease (see `Lease`), the leader
  * needs no round for the reads that allow it.
  *
+ * A later round also confirms the reads of earlier ones, so the next heartbeat makes up for a lost message. A
+ * round goes to all peers. Sending it only to the fastest would save few messages, and would delay reads
+ * whenever one of those peers failed.
+ *
  * This module runs no reads. It ends each one with the action `ReadsConfirmed` or `ReadsRefused`. A read is
  * refused if the node knows no leader, has been removed or changes its role, or if the request timeout
  * passes.
@@ -197,8 +201,8 @@ const roundConfirmedByQuorum = (state: NodeState, role: Leader, asker?: NodeId):
  * The follower that has requested the read; `undefined` for the leader's own reads.
  *
  * That follower need not reply to the round, because its request proves that it still followed this leader
- * after the read began. The request proves nothing for other reads, because it may have been sent before they
- * began.
+ * after the read began: had it voted for a newer leader, it would have moved to a later term. The request
+ * proves nothing for other reads, because it may have been sent before they began.
  */
 const askerOf = ({ reader }: PendingRead): NodeId | undefined =>
   reader._tag === "Remote" ? reader.from : undefined

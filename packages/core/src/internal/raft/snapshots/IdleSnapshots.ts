@@ -4,7 +4,7 @@
  *
  * Under heavy write load, snapshots are rare, because each one writes the whole state. When writes have
  * stopped, the disk is free, and replacing a long log with a snapshot saves memory and makes the next start
- * three times as fast.
+ * faster.
  */
 import * as Effect from "effect/Effect"
 import * as LogIndex from "../model/LogIndex.ts"
