@@ -15,7 +15,7 @@ import * as NodeVersion from "./NodeVersion.ts"
  */
 const flushCacheAfterMillis = 5_000
 
-/** Enables Node's cache of compiled modules, which saves a third of the CPU time of later starts. */
+/** Enables Node's cache of compiled modules, which saves CPU time at later starts. */
 const enableCompileCache = (): void => {
   // By default the cache is in the temporary directory, where every user of this host can write. So we keep
   // it with the program. In the sources, that is the package's directory, above `src`. A bundle uses its own

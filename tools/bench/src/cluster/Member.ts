@@ -179,8 +179,8 @@ const askForFigures = (child: NodeChildProcess.ChildProcess) =>
 
 /**
  * Waits until the log file changes, but at most for `maxCheckIntervalMillis`. A server usually logs a line
- * when it begins to listen, so this notices a start promptly without frequent polling. Polling all servers
- * 100 times a second would cost 5 % of the CPU time that they need to start.
+ * when it begins to listen, so this notices a start promptly without frequent polling, which would add to the
+ * CPU time that the servers need to start.
  */
 const pauseUntilLogChanges = (logFile: string): Effect.Effect<void> =>
   Effect.callback<void>((resume) => {

@@ -1,7 +1,7 @@
 /**
  * Allocates small byte arrays as parts of a larger buffer, the _slab_. The codecs use it, because allocating
- * a separate buffer costs more than everything else that is done with a small message (500 of 900 ns for a
- * put of 256 bytes), and causes most of the garbage collector's work.
+ * a separate buffer costs more than everything else that is done with a small message, and causes most of the
+ * garbage collector's work.
  *
  * A part is never reused, but as long as it is reachable, it keeps its whole slab in memory. So use large
  * slabs for short-lived data, such as commands and replies, and small ones for data that may be kept.

@@ -15,8 +15,8 @@ import { hashBytes, saltBytes, secretBytes, type User } from "./AuthState.ts"
 import * as FairQueue from "./FairQueue.ts"
 
 /**
- * With these parameters, one hash takes 16 MiB and about 50 ms, which is as long as etcd's bcrypt takes. They
- * are not stored with a hash, so changing them would invalidate all stored passwords.
+ * With these parameters, one hash takes 16 MiB, and about as long as etcd's bcrypt takes. They are not stored
+ * with a hash, so changing them would invalidate all stored passwords.
  */
 const scryptCost = { N: 2 ** 14, r: 8, p: 1 }
 

@@ -148,7 +148,7 @@ export class RecordHeap {
   /**
    * Checks and indexes the records of a chunk, and returns their end. All work for a record is deliberately
    * in this one loop. If the callers had loops over the records too, V8 would compile this code into each of
-   * them. That would take about 7 % of the CPU time at the start of a node with 100,000 keys.
+   * them. That would slow down the start of a node with many keys.
    */
   private indexRecords(page: Page, start: number, maxRecords: number, onLeased: OnLeased): number {
     const { bytes, view } = page

@@ -2,10 +2,10 @@
  * Computes the digest of a database, with which nodes check that their states are equal. It hashes the schema
  * and the rows, and not the file, because equal databases can have different pages.
  *
- * Hashing costs 11 s of CPU time per GB, so rows are read in _slices_ of a limited size. If all rows fit into
- * one slice, `compute` hashes them all. A larger database is _scrubbed_: at the same log entries, all nodes
- * call `scrub`, which adds the next slice to a running hash. One _pass_ of the scrub goes through the tables
- * from the first row to the last, and then the next pass begins.
+ * Hashing a large database would block the event loop for seconds, so rows are read in _slices_ of a limited
+ * size. If all rows fit into one slice, `compute` hashes them all. A larger database is _scrubbed_: at the
+ * same log entries, all nodes call `scrub`, which adds the next slice to a running hash. One _pass_ of the
+ * scrub goes through the tables from the first row to the last, and then the next pass begins.
  *
  * The running hash, its cursor and the hash of the previous pass are stored in the database (see
  * `ScrubTable`), and the digest covers them. So after one pass the digest covers every row, and a difference
@@ -21,8 +21,8 @@ import { scrubTable } from "./ScrubTable.ts"
 import { sizeOf } from "./Values.ts"
 
 /**
- * A slice ends at whichever of these limits it reaches first, and takes about 5 ms to hash. The digest
- * depends on where slices end, so all releases must use the same limits.
+ * A slice ends at whichever of these limits it reaches first, so hashing it takes only milliseconds. The
+ * digest depends on where slices end, so all releases must use the same limits.
  */
 const sliceRows = 2_000
 const sliceBytes = 512 * 1024

@@ -190,7 +190,7 @@ const decodeState = (flags: number, cron: string | null | undefined): Item["stat
   return Predicate.isString(cron) ? "Cron" : "Pending"
 }
 
-/** How much a reader decodes in one step. That takes about 2 ms. */
+/** How much a reader decodes in one step, so that a step blocks the event loop only briefly. */
 const stepBytes = 64 * 1024
 
 /**

@@ -15,9 +15,9 @@ const minElementsToTrim = 512
  *
  * It uses an array, because a long-lived `Map` whose keys keep changing is expensive in V8. Such a map
  * regularly allocates a new table, and each old table references the next. Once one of them reaches the old
- * generation, all later tables and their contents survive until the next major collection, which costs about
- * 1 KB per operation. The price of the array is that a long-running call retains 8 bytes for each later call,
- * but every call ends in bounded time.
+ * generation, all later tables and their contents survive until the next major collection. The price of the
+ * array is that a long-running call retains 8 bytes for each later call, but every call ends in bounded
+ * time.
  */
 export class PendingCalls<A> {
   /** `items[offset]` is the call with the id `firstId + offset`, or `undefined` if there is none. */
