@@ -17,6 +17,7 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import { LogFileSystem, type ReadableDirectory } from "./fs/LogFileSystem.ts"
 import * as StoreDirectory from "./fs/StoreDirectory.ts"
+import * as CleanStop from "./log/CleanStop.ts"
 import * as WriteAheadLog from "./log/WriteAheadLog.ts"
 import * as Snapshots from "./snapshots/Snapshots.ts"
 
@@ -31,6 +32,8 @@ export interface Options {
    * opens its files itself and not through `LogFileSystem`.
    */
   readonly hasRealFiles?: boolean
+  /** Whether a log that has lost its end since a clean stop may be opened, for a forced recovery. */
+  readonly acceptsLostEnd?: boolean
 }
 
 export const defaultSegmentBytes = 16 * 1024 * 1024
@@ -68,8 +71,13 @@ const open = Effect.fnUntraced(function* (
   // then `log` exists.
   const makeRoom: Effect.Effect<void> = Effect.suspend(() => log.makeRoom)
   const snapshots = yield* Snapshots.open(directory, { owner, chunkBytes: snapshotChunkBytes, makeRoom })
-  const identity = yield* StoreDirectory.read(directory)
-  const log = yield* WriteAheadLog.open(directory, { owner, segmentBytes, newestSnapshot: snapshots.newest })
+  const { closedSequence, identity } = CleanStop.split(yield* StoreDirectory.read(directory))
+  const log = yield* WriteAheadLog.open(directory, {
+    owner,
+    segmentBytes,
+    newestSnapshot: snapshots.newest,
+    closedSequence: options.acceptsLostEnd === true ? 0 : closedSequence
+  })
 
   // Opening the log has fsynced the directory, so the newest snapshot is durable, and older ones can go.
   yield* snapshots.tidy
@@ -106,7 +114,7 @@ export const openReadOnly = Effect.fnUntraced(function* (
   yield* expectUsable(directory)
   const snapshot = (yield* Snapshots.findNewest(directory, owner))?.snapshot.header.meta
   const { base, blocks, committed, hardState } = yield* WriteAheadLog.openReadOnly(directory, owner, snapshot)
-  const identity = yield* StoreDirectory.read(directory)
+  const { identity } = CleanStop.split(yield* StoreDirectory.read(directory))
   return { base, blocks, committed, hardState, snapshot, identity } satisfies Omit<RecoveredState, "notes">
 })
 

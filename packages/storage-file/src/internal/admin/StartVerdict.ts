@@ -12,6 +12,7 @@ import type { StoreOwner } from "@effect-raft/core/RaftStorage"
 import { damageAdvice, isDatabaseFile, isUsed, judgeSnapshot } from "@effect-raft/core/unstable"
 import type { ReadableDirectory } from "../fs/LogFileSystem.ts"
 import * as StoreDirectory from "../fs/StoreDirectory.ts"
+import * as CleanStop from "../log/CleanStop.ts"
 import type * as Recovery from "../log/Recovery.ts"
 import * as SectorFormat from "../log/SectorFormat.ts"
 import * as SegmentHeader from "../log/SegmentHeader.ts"
@@ -46,6 +47,8 @@ export const judge = (directory: ReadableDirectory, findings: Findings): Verdict
     const lostLog = StoreDirectory.lostLogIn(directory.path, names)
     return lostLog === undefined ? { _tag: "Empty" } : toVerdict(lostLog)
   }
+  const lostEnd = CleanStop.findLostEnd(directory, log.found, CleanStop.split(identity.found).closedSequence)
+  if (lostEnd !== undefined) return toVerdict(lostEnd)
   return findMismatch(directory, log.found.state, findings) ?? judgeTail(directory, log.found)
 }
 
