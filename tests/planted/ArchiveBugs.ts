@@ -13,6 +13,8 @@ import type { Bug } from "./Bug.ts"
 const exactExport = "an export has exactly the state at its target, or fails (Archive.exportBackup)"
 const createsOnlyWithoutHistory =
   "a node creates a cluster only if it has seen that the archive has no history (the module Guard)"
+const keepsArchivedWrites =
+  "a cluster elects only a node that has the archived writes, and does so if it has one (the module DirectoryCheck)"
 const unseen =
   "only the simulation of the autopilot has an archive, and it only checks that an intact one prevents a second cluster"
 
@@ -127,5 +129,57 @@ export const archiveBugs: ReadonlyArray<Bug> = [
     unseen,
     test: "archive/test/creation/restore",
     title: "only the lowest member restores"
+  },
+  {
+    name: "an outdated node votes as if it had its whole log",
+    claim: keepsArchivedWrites,
+    file: "raft/consensus/RequiredEntry.ts",
+    find: "entry === undefined || (lastIndex >= entry.index && lastTerm >= entry.term)",
+    replace: "entry === undefined || (lastIndex >= 0 && lastTerm >= 0)",
+    unseen: "the simulator's own plans have no rolled-back directories",
+    test: "archive/test/rollbacks.slow",
+    title: "no write that was archived is lost"
+  },
+  {
+    name: "uncommitted entries count as reaching the archive's end",
+    claim: keepsArchivedWrites,
+    file: "raft/consensus/RequiredEntry.ts",
+    find: "lastTerm >= entry.term",
+    replace: "lastTerm >= 0",
+    unseen: "the simulator's own plans have no rolled-back directories",
+    test: "archive/test/creation/directory-check.slow",
+    title: "uncommitted entries reach beyond"
+  },
+  {
+    name: "an outdated node trusts its log at its first heartbeat",
+    claim: keepsArchivedWrites,
+    file: "raft/consensus/Election.ts",
+    find: "lastLeaderContactMillis: options.leader === null",
+    replace:
+      "...(options.leader && { requiredEntry: undefined }), lastLeaderContactMillis: options.leader === null",
+    unseen: "the simulator's own plans have no rolled-back directories",
+    test: "archive/test/creation/directory-check.slow",
+    title: "before it could send the missing entries"
+  },
+  {
+    name: "a node that has caught up still heeds a drill's marker",
+    claim: keepsArchivedWrites,
+    file: "raft/consensus/RequiredEntry.ts",
+    find: "return hasCaughtUp ?",
+    replace: "return hasCaughtUp && !state.hasCluster ?",
+    unseen: "the simulator's own plans have no rolled-back directories",
+    test: "archive/test/creation/directory-check.slow",
+    title: "idle beside a drill"
+  },
+  {
+    name: "the search for the last segment never looks further back",
+    claim: keepsArchivedWrites,
+    package: "archive",
+    file: "creation/DirectoryCheck.ts",
+    find: "count > 0 || from === earliestIndex",
+    replace: "count >= 0",
+    unseen: "the simulator's own plans have no rolled-back directories",
+    test: "archive/test/creation/directory-check.slow",
+    title: "in the middle of a long segment"
   }
 ]

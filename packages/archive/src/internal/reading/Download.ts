@@ -48,3 +48,12 @@ export const readSegment = Effect.fnUntraced(function* (
   if (Equal.equals(Segment.toName(segment), Keys.parse(key)?.name)) return segment
   return yield* new BadObject({ key, detail: "its entries do not match its name" })
 })
+
+/**
+ * The index at which a spent history ended when it was restored (see `Keys.toContinuedKey`), or `undefined`
+ * if its marker contains none.
+ */
+export const readRestoredIndex = Effect.fnUntraced(function* (store: ObjectStore.Service, history: string) {
+  const text = yield* Stream.mkString(Stream.decodeText(store.get(Keys.toContinuedKey(history))))
+  return /^\d+$/.test(text) ? Number(text) : undefined
+})

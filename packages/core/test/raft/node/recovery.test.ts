@@ -57,7 +57,7 @@ it.effect("a node that crashes right after its first start keeps the ids of its 
 it.effect("a store that has a log but no identity is refused, because it could join any cluster", () =>
   Effect.gen(function* () {
     yield* writeLog
-    expect((yield* Effect.flip(start({}))).reason._tag).toBe("DamagedStore")
+    expect(yield* Effect.flip(start({}))).toMatchObject({ reason: { _tag: "DamagedStore" } })
   }).pipe(inMemory)
 )
 

@@ -8,6 +8,7 @@ import type * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import { constVoid } from "effect/Function"
 import * as Metric from "effect/Metric"
+import * as RequiredEntry from "../../raft/consensus/RequiredEntry.ts"
 import * as Timestamps from "../../raft/consensus/Timestamps.ts"
 import * as MachineMetrics from "../model/MachineMetrics.ts"
 import type { ArchiveObserver, MachineHost } from "./MachineHost.ts"
@@ -39,6 +40,8 @@ export const make = (node: MachineHost, context: Context.Context<never>) => ({
   observer: () => node.archive.current,
   /** The node's log, whose last entries may not be committed. */
   log: () => node.state().log,
+  /** Whether the node still lacks the entry that the `StartGuard` has required. */
+  lacksRequiredEntry: () => RequiredEntry.isMissing(node.state()),
   /** The metadata of the node's newest snapshot, if it has one. */
   snapshot: () => node.state().snapshot,
   /**
