@@ -15,7 +15,10 @@ import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
 import type { StartError } from "./Raft.ts"
 import type { InvalidOptions } from "./RaftConfig.ts"
+import type { SnapshotFailed } from "./internal/raft/errors/AdminErrors.ts"
 import type { RaftError } from "./internal/raft/errors/RaftError.ts"
+import type { NodeStopped } from "./internal/raft/errors/Stops.ts"
+import type { Lagging } from "./internal/raft/errors/Unavailable.ts"
 import type { Administration } from "./internal/raft/layer/Administration.ts"
 import * as OnDiskService from "./internal/raft/layer/OnDiskService.ts"
 import type { OnDiskStateMachine } from "./internal/raft/ports/OnDiskStateMachine.ts"
@@ -97,6 +100,12 @@ export class OnDiskRaft extends Context.Service<
      * fails, or if the node stops or installs a snapshot before the end.
      */
     readonly export: Stream.Stream<Uint8Array, RaftError<OnDiskService.ReadReason> | StorageError>
+
+    /**
+     * Flushes this node's engine now, so that the log can be compacted, and returns the index up to which the
+     * engine is durable. It otherwise works like `RaftNode.takeSnapshot`.
+     */
+    readonly takeSnapshot: Effect.Effect<number, RaftError<SnapshotFailed | Lagging | NodeStopped>>
   }
 >()("@effect-raft/core/OnDiskRaft") {}
 

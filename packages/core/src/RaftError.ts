@@ -14,7 +14,11 @@
  */
 import type { Compacted } from "./internal/machines/errors/MethodErrors.ts"
 import type { RaftErrorReason, SpecificReason } from "./internal/machines/errors/Reasons.ts"
-import type { MembershipRejected, TransferFailed } from "./internal/raft/errors/AdminErrors.ts"
+import type {
+  MembershipRejected,
+  SnapshotFailed,
+  TransferFailed
+} from "./internal/raft/errors/AdminErrors.ts"
 import * as Generic from "./internal/raft/errors/RaftError.ts"
 
 export {
@@ -57,7 +61,7 @@ export {
   MigrationChanged,
   MigrationFailed
 } from "./internal/machines/errors/Incompatible.ts"
-export { MembershipRejected, TransferFailed } from "./internal/raft/errors/AdminErrors.ts"
+export { MembershipRejected, SnapshotFailed, TransferFailed } from "./internal/raft/errors/AdminErrors.ts"
 export { CommandFailed, CommandTooLarge, InvalidArgument } from "./internal/raft/errors/CallErrors.ts"
 export { type ReasonGroup, specificOf } from "./internal/raft/errors/RaftError.ts"
 export type { Outcome } from "./internal/raft/errors/Reason.ts"
@@ -78,9 +82,9 @@ export {
 
 /**
  * The reasons with which a state machine's methods never fail. Each appears in the error type of only one
- * method: `changeMembership`, `transferLeadership` and `committed`, respectively.
+ * method: `changeMembership`, `transferLeadership`, `takeSnapshot` and `committed`, respectively.
  */
-type OtherReason = MembershipRejected | TransferFailed | Compacted
+type OtherReason = MembershipRejected | TransferFailed | SnapshotFailed | Compacted
 
 /**
  * The error that any call can fail with. `reason` says what happened, and `outcome` whether the command may

@@ -54,6 +54,18 @@ it.effect("a problem is shown with the text and age of its last report, until th
   })
 )
 
+it.effect("a problem with isLasting is shown until it is over, however old its report is", () =>
+  Effect.gen(function* () {
+    const { list, passSeconds } = yield* makeList
+    let isOver = false
+    list.add({ topic: "a", text: "failing", isLasting: true, isOver: () => isOver })
+    yield* passSeconds(keepSeconds + 1)
+    assert.deepStrictEqual(list.current(), ["failing (46 s ago)"])
+    isOver = true
+    assert.isEmpty(list.current())
+  })
+)
+
 it.effect("a problem with mustRecur is shown only if it is reported again before it expires", () =>
   Effect.gen(function* () {
     const { list, passSeconds } = yield* makeList

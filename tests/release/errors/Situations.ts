@@ -119,10 +119,11 @@ export const situations = {
     isOutvoted: false
   }),
 
-  // An operator's change of the membership or transfer of leadership fails.
+  // An operator's change of the membership, transfer of leadership or snapshot fails.
   "a change too early": new Errors.MembershipRejected({ rejection: { _tag: "NothingCommittedYet", term } }),
   "a vetoed change": new Errors.MembershipRejected({ rejection: { _tag: "Vetoed", detail } }),
   "a refused transfer": new Errors.TransferFailed({ to: "n2", detail }),
   "a postponed transfer": new Errors.TransferFailed({ to: "n2", detail, isTemporary: true }),
-  "a transfer in doubt": new Errors.TransferFailed({ to: "n2", detail, hasBegun: true })
+  "a transfer in doubt": new Errors.TransferFailed({ to: "n2", detail, hasBegun: true }),
+  "a failed snapshot": new Errors.SnapshotFailed({ kind: "Storage", detail })
 }

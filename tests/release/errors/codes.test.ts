@@ -80,7 +80,7 @@ const storeColumns = new Set([
 
 /**
  * Whether a state machine's method can fail with this reason. The store never meets the other reasons, which
- * belong to `changeMembership`, `transferLeadership` and `committed`.
+ * belong to `changeMembership`, `transferLeadership`, `takeSnapshot` and `committed`.
  */
 const isMethodReason = Schema.is(SpecificReason)
 

@@ -77,10 +77,14 @@ const causeAdvice: { readonly [G in Group as G["_tag"]]: Advice<G["cause"]> } = 
   }
 }
 
-/** For the reasons that only `changeMembership`, `transferLeadership` or `committed` fails with. */
+/**
+ * For the reasons that only `changeMembership`, `transferLeadership`, `takeSnapshot` or `committed` fails
+ * with.
+ */
 const otherAdvice: Advice<Exclude<RaftError.AnyReason, RaftError.RaftErrorReason>> = {
   MembershipRejected: "`message` says why, and `rejection._tag` names the case.",
   TransferFailed: "Check the status; retry.",
+  SnapshotFailed: "`message` says why, and `kind` names the case.",
   Compacted: "Read the current state."
 }
 
@@ -122,10 +126,16 @@ const kvCauseAdvice: Advice<Exclude<InvalidInput["cause"], RaftError.SpecificRea
   DuplicateKey: fixRequest
 }
 
-const { Compacted, MembershipRejected, SpecificReason, TransferFailed } = RaftError
+const { Compacted, MembershipRejected, SnapshotFailed, SpecificReason, TransferFailed } = RaftError
 
 /** The class of each cause, and of each reason of `RaftError` that is not a group. */
-const reasonClasses = [...SpecificReason.members, Compacted, MembershipRejected, TransferFailed]
+const reasonClasses = [
+  ...SpecificReason.members,
+  Compacted,
+  MembershipRejected,
+  SnapshotFailed,
+  TransferFailed
+]
 
 /** Returns the tags of a group's causes, or `undefined` if the reason is not a group. */
 const causesOf = (tag: string): ReadonlyArray<string> | undefined => {

@@ -56,6 +56,14 @@ const makeCluster = Effect.fnUntraced(function* (size: number) {
   return { address, directory, nodes, print, run, start, url }
 })
 
+scenario("snapshot is refused, because a service takes its snapshots itself", () =>
+  Effect.gen(function* () {
+    const { run } = yield* makeCluster(1)
+    const { code, errorLines } = yield* run(1, "snapshot")
+    expect([code, errorLines]).toEqual([1, [expect.stringContaining("only the service can save")]])
+  })
+)
+
 scenario("status, transfer and every member subcommand operate a service through a follower", () =>
   Effect.gen(function* () {
     const { address, nodes, print, start, url } = yield* makeCluster(3)

@@ -41,6 +41,8 @@ export interface Problem {
   readonly isLoad?: boolean
   /** As soon as this returns `true`, the problem is no longer shown, even if it has not expired yet. */
   readonly isOver?: () => boolean
+  /** Whether the problem never expires, and so is shown until `isOver`. */
+  readonly isLasting?: boolean
 }
 
 export interface List {

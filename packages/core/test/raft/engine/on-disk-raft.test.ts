@@ -69,6 +69,23 @@ const engineSecondsOfN1 = Effect.gen(function* () {
   return { running: running.value, apply: apply.sum, flush: flush.sum }
 })
 
+describe("takeSnapshot", () => {
+  it.effect("flushes a follower's engine, and returns the index up to which it is durable", () =>
+    Effect.gen(function* () {
+      const cluster = yield* started()
+      // These are too few commands for a snapshot to be due.
+      yield* cluster.write("n1", 3)
+      yield* cluster.read("n2")
+      const flushesBefore = cluster.engine("n2").count("flush")
+
+      const index = yield* drive(cluster.raft("n2").takeSnapshot)
+      assert.strictEqual(index, (yield* cluster.raft("n2").status).appliedIndex)
+      assert.strictEqual(cluster.engine("n2").count("flush"), flushesBefore + 1)
+      assert.strictEqual((yield* cluster.disk.durable(cluster.ownerOf("n2"))).snapshot?.lastIndex, index)
+    })
+  )
+})
+
 describe("propose", () => {
   it.effect(
     "returns each command's own result on any node, and the engines get the commands in batches",

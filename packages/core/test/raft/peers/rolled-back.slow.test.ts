@@ -107,6 +107,8 @@ it.effect(
           assert.include(describeHealth(health), "Copy its directory")
           assert.isFalse(yield* whileTimePasses(Effect.isSuccess(n1.node.ready)))
           assert.includeMembers([...(yield* n1.texts)], ["early", "lost"])
+          const { reason } = yield* whileTimePasses(Effect.flip(n1.node.takeSnapshot))
+          assert.deepInclude<object>(reason, { _tag: "SnapshotFailed", kind: "Contradicted" })
           assert.isUndefined((yield* disk.durable(ownerOf("n1"))).snapshot)
           const gauge = Metric.withAttributes(RaftMetrics.contradicted, { node: "n1", group: "default" })
           assert.strictEqual((yield* Metric.value(gauge)).value, 1)

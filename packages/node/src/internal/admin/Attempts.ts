@@ -30,10 +30,10 @@ export type OperatorRequest<A> = (
 const maxRequestMillis = 30_000
 
 /**
- * The limit for `query`. A slow SQL query may wait in a queue for its `queryTimeout`, which is at most an
- * hour, and then run for as long again.
+ * The limit for a query or a snapshot. A slow SQL query may wait in a queue for its `queryTimeout`, which is
+ * at most an hour, and then run for as long again.
  */
-const maxQueryDuration = "121 minutes"
+const maxLongRequestDuration = "121 minutes"
 
 /** Sends the request to the leader, or to a follower if the leader can't be reached. */
 export const attemptAtLeader = Effect.fnUntraced(function* <A>(
@@ -109,10 +109,49 @@ export const attemptQuery = Effect.fnUntraced(function* (
     url === undefined
       ? (yield* search.findTarget(deadlineMillis)).node
       : yield* search.nodeAt(url, expectedClusterId)
-  const answer = node.request(({ operator }) => operator.call({ payload }), maxQueryDuration)
+  return yield* sendLongRequest(node, (operator) => operator.call({ payload }))
+})
+
+/**
+ * Has the node `nodeId` take a snapshot, or the only endpoint if no node is named. It does not look for the
+ * leader, because any endpoint knows the members' URLs. The deadline limits only the search for the node.
+ */
+export const attemptSnapshot = Effect.fnUntraced(function* (
+  search: LeaderSearch,
+  nodeId: string | undefined,
+  deadlineMillis: number
+) {
+  const { clusterId, problems, reports } = yield* search.surveyEndpoints(deadlineMillis)
+  const unavailable = (reason: string) =>
+    new AdminError({ kind: "Unavailable", message: [reason, ...problems].join("; ") })
+  if (reports.length === 0) return yield* unavailable("No node answers")
+
+  const targetId = nodeId ?? reports[0]!.status.nodeId
+  const members = reports.flatMap(({ status }) => status.members)
+  // An endpoint comes first, because an advertised URL may be reachable only from the other nodes.
+  const url =
+    reports.find(({ status }) => status.nodeId === targetId)?.endpoint ??
+    members.find(({ http, id }) => id === targetId && http !== null)?.http
+  if (typeof url !== "string") {
+    const ids = new Set([...members.map(({ id }) => id), ...reports.map(({ status }) => status.nodeId)])
+    if (ids.has(targetId))
+      return yield* unavailable(`No endpoint knows the URL of ${targetId}. Give it as an endpoint`)
+    const message = `${targetId} is not a member; expected one of: ${[...ids].join(", ")}`
+    return yield* new AdminError({ kind: "Invalid", message })
+  }
+
+  const node = yield* search.nodeAt(url, clusterId)
+  const answer = sendLongRequest(node, (operator) => operator.takeSnapshot({ payload: { nodeId: targetId } }))
+  // A second snapshot does no harm, so the request may be repeated like a read.
+  return yield* Effect.mapError(answer, asReadError)
+})
+
+/** Sends a request that may outlast the operation's timeout, and waits for as long as the node responds. */
+const sendLongRequest = <A>(node: Endpoint.Endpoint<typeof api>, send: OperatorRequest<A>) => {
+  const answer = node.request(({ operator }) => send(operator, node), maxLongRequestDuration)
   const silence = Effect.mapError(
     failWhenSilent(node),
     ({ message }) => new AdminError({ kind: "OutcomeUnknown", message })
   )
-  return yield* Effect.raceFirst(Effect.mapError(answer, toAdminError), silence)
-})
+  return Effect.raceFirst(Effect.mapError(answer, toAdminError), silence)
+}

@@ -1,8 +1,8 @@
-/** The reasons why a membership change or a leadership transfer can fail. */
+/** The reasons why a membership change, a leadership transfer or a requested snapshot can fail. */
 import * as Schema from "effect/Schema"
 import { describe, MembershipRejection } from "../model/Membership.ts"
 import { NodeId } from "../model/NodeId.ts"
-import { type Outcome, Temporary } from "./Reason.ts"
+import { type Outcome, Permanent, Temporary } from "./Reason.ts"
 
 /**
  * The tags of the rejections whose cause soon passes on its own, so that the same change is worth retrying.
@@ -64,5 +64,26 @@ export class TransferFailed extends Temporary<TransferFailed>()("TransferFailed"
 
   override get isRetryable(): boolean {
     return this.hasBegun === true || this.isTemporary === true
+  }
+}
+
+/**
+ * The node could not take the requested snapshot. It has kept its log and its previous snapshot.
+ *
+ * @since 0.1.0
+ * @category errors
+ */
+export class SnapshotFailed extends Permanent<SnapshotFailed>()("SnapshotFailed", {
+  /**
+   * - `Storage`: the snapshot could not be written, for example because the disk is full. The error's `cause`
+   *   is the `StorageError`.
+   * - `InvalidState`: the state does not match its schema, so it cannot be encoded.
+   * - `Contradicted`: the node may have the only copy of committed entries, so it must not compact its log.
+   */
+  kind: Schema.Literals(["Storage", "InvalidState", "Contradicted"]),
+  detail: Schema.String
+}) {
+  override get message() {
+    return `No snapshot was written: ${this.detail}`
   }
 }

@@ -27,17 +27,22 @@ export const make = (purpose: Purpose) => {
   const failed = Metric.withAttributes(RaftMetrics.snapshotsFailed, { purpose })
   /** How long the next failure will wait. */
   let nextBackoffMillis = initialBackoffMillis
+  /** Counts and logs a failure, and returns the backoff in milliseconds. */
+  const record = Effect.fnUntraced(function* (error: Error) {
+    const backoffMillis = nextBackoffMillis
+    nextBackoffMillis = Math.min(2 * backoffMillis, maxBackoffMillis)
+    yield* Metric.update(failed, 1)
+    yield* Effect.logWarning(
+      `${consequence[purpose]}: ${error.message}. The node keeps running and will try again in ${backoffMillis / 1000} s`
+    )
+    return backoffMillis
+  })
   return {
+    record,
     /** Counts and logs a failure. Completes when the next attempt may begin. */
-    onFailure: Effect.fnUntraced(function* (error: Error) {
-      const backoffMillis = nextBackoffMillis
-      nextBackoffMillis = Math.min(2 * backoffMillis, maxBackoffMillis)
-      yield* Metric.update(failed, 1)
-      yield* Effect.logWarning(
-        `${consequence[purpose]}: ${error.message}. The node keeps running and will try again in ${backoffMillis / 1000} s`
-      )
-      yield* Effect.sleep(backoffMillis)
-    }),
+    onFailure: (error: Error) => Effect.flatMap(record(error), Effect.sleep),
+    /** Whether the latest attempt has failed. */
+    isFailing: (): boolean => nextBackoffMillis > initialBackoffMillis,
     /** A snapshot was written, so the backoff is reset. */
     onSuccess: () => {
       nextBackoffMillis = initialBackoffMillis
@@ -45,7 +50,7 @@ export const make = (purpose: Purpose) => {
   }
 }
 
-const consequence: Readonly<Record<Purpose, string>> = {
+export const consequence: Readonly<Record<Purpose, string>> = {
   Take: "No snapshot was written, so the log keeps growing",
   Receive: "The leader's snapshot was not written, so this node stays behind",
   Send: "No copy of the state was sent, so a follower stays behind"

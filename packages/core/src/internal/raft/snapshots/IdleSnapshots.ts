@@ -31,15 +31,10 @@ export const run = ({ applier, onIdle, snapshotter }: Options): Effect.Effect<ne
     let seenIndex = LogIndex.zero
     while (true) {
       yield* applier.appliedBeyond(seenIndex)
-      while (true) {
+      do {
         seenIndex = applier.appliedIndex()
         yield* Effect.sleep(idleMillis)
-        const isIdle = applier.appliedIndex() <= seenIndex && !snapshotter.isBusy()
-        if (!isIdle) continue
-        onIdle()
-        // If that has begun a snapshot, the snapshot may fail, and no new entry may come to cause another
-        // attempt. So we go on until `onIdle` finds nothing to do.
-        if (!snapshotter.isBusy()) break
-      }
+      } while (applier.appliedIndex() > seenIndex || snapshotter.isBusy())
+      onIdle()
     }
   })
