@@ -12,6 +12,8 @@ type Request = PreVote | RequestVote
 const isRequest = (message: RaftMessage): message is Request =>
   message._tag === "PreVote" || message._tag === "RequestVote"
 
+const alreadyInTerm = "already in term"
+
 /**
  * The recording must end with what follows from the node's timeout at `timeoutMillis`. Returns `undefined` if
  * the node leads in the end.
@@ -44,24 +46,38 @@ export const explain = (
     .map(({ from }) => from)
   const { apart, nodes } = Recording.at(recording, timeoutMillis)
   const isApart = (id: string) => apart.some((other) => other === id)
-  const missing = nodes
-    .filter(({ nodeId }) => asked.includes(nodeId) && !granted.includes(nodeId))
-    .map((voter) => {
-      const isReachable = isApart(voter.nodeId) === isApart(candidateId)
-      return `${voter.nodeId} (${isReachable ? explainMissingVote(voter, request) : "unreachable"})`
-    })
-  return `${candidateId} times out, but gets no majority. It lacks the votes of ${joinWithAnd(missing)}.`
+  const isReachable = (id: string) => isApart(id) === isApart(candidateId)
+  const leaders = nodes
+    .filter((node) => node.isUp && node.role === "Leader" && isReachable(node.nodeId))
+    .map(({ nodeId }) => nodeId)
+  const voters = nodes.filter(({ nodeId }) => asked.includes(nodeId) && !granted.includes(nodeId))
+  const reasons = voters.map((voter) =>
+    isReachable(voter.nodeId) ? explainMissingVote(voter, request, leaders) : "unreachable"
+  )
+  const missing = joinWithAnd(voters.map(({ nodeId }, index) => `${nodeId} (${reasons[index]})`))
+  // In Figure 8, n5 wins only at its second timeout.
+  const isTermTaken = reasons.some((reason) => reason.startsWith(alreadyInTerm))
+  const advice = isTermTaken ? " Another timeout would ask in a later term." : ""
+  return `${candidateId} times out, but gets no majority. It lacks the votes of ${missing}.${advice}`
 }
 
-/** `voter` is the state of a node before the request reached it. */
-const explainMissingVote = (voter: Recording.Moment, request: Request): string => {
+/**
+ * `voter` is the state of a node before the request reached it. `leaders` are the leaders that it can reach.
+ */
+const explainMissingVote = (
+  voter: Recording.Moment,
+  request: Request,
+  leaders: ReadonlyArray<string>
+): string => {
   if (!voter.isUp) return "down"
   // This comes before the term, because another timeout would not help against it.
   const hasNewerLog =
     voter.lastTerm > request.lastLogTerm ||
     (voter.lastTerm === request.lastLogTerm && voter.lastIndex > request.lastLogIndex)
   if (hasNewerLog) return "newer log"
-  if (voter.term >= request.term) return `already in term ${voter.term}`
-  // The node has heard from a leader within the last election timeout, or its disk is still writing the vote.
+  if (voter.leader !== null && leaders.includes(voter.leader))
+    return voter.role === "Leader" ? "still leads" : `still hears from ${voter.leader}`
+  if (voter.term >= request.term) return `${alreadyInTerm} ${voter.term}`
+  // The node has lost its leader less than an election timeout ago, or its disk is still writing the vote.
   return "not ready to vote"
 }

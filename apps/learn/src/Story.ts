@@ -46,11 +46,13 @@ export const play = (
   changedCommands: ReadonlyArray<string>
 ): ScriptRecording.ScriptRecording => {
   if (changedCommands.length === 0) return ScriptRecording.record(story.text)
-  const commandLines = changedCommands.map((command) => `> ${command}`)
-  const played = ScriptRecording.record([`# ${titleOf(story)}`, ...commandLines].join("\n"))
+  const played = recordCommands(titleOf(story), changedCommands)
   const section = played.sections[0]!
   return { ...played, sections: [{ ...section, prose: describeChange(section, played.recording) }] }
 }
+
+const recordCommands = (title: string, commands: ReadonlyArray<string>): ScriptRecording.ScriptRecording =>
+  ScriptRecording.record([`# ${title}`, ...commands.map((command) => `> ${command}`)].join("\n"))
 
 /** The paragraph of a changed story. If the last action is a timeout that elects nobody, it says why. */
 const describeChange = ({ commands }: ScriptRecording.Section, recording: Recording): string => {
@@ -67,11 +69,29 @@ const describeChange = ({ commands }: ScriptRecording.Section, recording: Record
  * Returns commands that bring a new cluster into the state that the recording shows at `atMillis`, including
  * the messages in transit.
  *
- * These are the commands that have begun by then. However, `let it run` and `n1 is elected` take several
- * steps, and `atMillis` may be in the middle of one. That command is then replaced with its steps so far. Any
- * other command is kept whole.
+ * The page marks a message as lost from the moment that it is sent, although the command that loses it may
+ * come much later. The reader relies on that mark, so a last command loses such messages at once.
  */
 export const commandsUntil = (
+  played: ScriptRecording.ScriptRecording,
+  atMillis: number
+): ReadonlyArray<string> => {
+  const begun = commandsBegunBy(played, atMillis)
+  // Both runs send the same messages in the same order, so a message has the same index in both recordings.
+  const { flights } = recordCommands(played.title, begun).recording
+  const inTransit = played.recording.flights
+    .slice(0, flights.length)
+    .filter((_, index) => flights[index]!.endMillis === undefined)
+  const lostPositions = inTransit.flatMap(({ isLost }, index) => (isLost ? [index + 1] : []))
+  return lostPositions.length === 0 ? begun : [...begun, `lose messages ${lostPositions.join(" ")}`]
+}
+
+/**
+ * The commands that have begun by `atMillis`. However, `let it run` and `n1 is elected` take several steps,
+ * and `atMillis` may be in the middle of one. That command is then replaced with its steps so far. Any other
+ * command is kept whole.
+ */
+const commandsBegunBy = (
   { recording, sections }: ScriptRecording.ScriptRecording,
   atMillis: number
 ): ReadonlyArray<string> => {
@@ -117,7 +137,14 @@ export const toCommands = (action: UserAction): ReadonlyArray<string> => {
     case "TimeOut":
       // A timeout takes much longer than a message, so those in transit arrive first. Otherwise the last
       // messages of a crashed leader would arrive during the election, and make all nodes follow it again.
-      return ["let it run", `${action.node} times out`, "let it run"]
+      return [
+        "let it run",
+        // Only this node has waited in vain. The others hear from their leader, if they have a healthy one.
+        `${action.node} misses its heartbeats`,
+        "deliver everything",
+        `${action.node} times out`,
+        "let it run"
+      ]
     case "Heartbeat":
       return [`${action.node} sends heartbeats`, "let it run"]
     case "Flush":

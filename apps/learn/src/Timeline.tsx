@@ -127,7 +127,7 @@ const Controls = () => {
       <button class="wide" aria-label="One step back" onClick={() => step(-1)}>
         ‹
       </button>
-      <button class="play" onClick={() => (isPlaying ? state.pause() : state.play())}>
+      <button class="play" onClick={() => (isPlaying ? state.pause() : state.playOrReplay())}>
         {isPlaying ? "Pause" : "Play"}
       </button>
       <button class="wide" aria-label="One step on" onClick={() => step(1)}>
@@ -213,8 +213,9 @@ const Slider = () => {
       onPointerUp={() => {
         frozenStartMillis.value = undefined
       }}
+      // A link has whole milliseconds, so a moment between two of them could not be shared.
       onInput={({ currentTarget }) =>
-        state.go(Math.min(Number(currentTarget.value), state.recording.value.endMillis))
+        state.go(Math.min(Math.round(Number(currentTarget.value)), state.recording.value.endMillis))
       }
       onKeyDown={(event) => {
         if (event.key !== "ArrowRight" && event.key !== "ArrowLeft") return

@@ -216,7 +216,7 @@ export const startSimulation = (): void => {
 
 /**
  * Shows another time. A simulation first runs until then, if it has not come that far yet. The URL follows
- * the section and not the time, because browsers limit how often a page may change its URL.
+ * each new section at once, and the time when it comes to rest.
  */
 export const go = (toMillis: number): void =>
   batch(() => {
@@ -224,6 +224,7 @@ export const go = (toMillis: number): void =>
     advanceSimulation(Math.min(maxSimulationMillis, toMillis))
     atMillis.value = Math.min(Math.max(0, toMillis), recording.value.endMillis)
     if (sectionIndex.value !== previousSectionIndex) saveInUrl()
+    else if (!isPlaying.value) saveInUrlSoon()
   })
 
 const advanceSimulation = (untilMillis: number): void => {
@@ -239,11 +240,21 @@ export const pause = (): void => {
   saveInUrl()
 }
 
-/** Plays from the current time until `untilMillis`. A story that is at its end starts again. */
+/** Plays from the current time until `untilMillis`. */
 export const play = (untilMillis = Infinity): void => {
   stopMillis.value = untilMillis
-  if (simulation === undefined && atMillis.value >= recording.value.endMillis) go(openingMillis())
   isPlaying.value = true
+}
+
+/**
+ * The button "Play". A story in which nothing more will happen starts again, after the section that sets its
+ * scene. A changed story has only one section, so it is replayed whole.
+ */
+export const playOrReplay = (): void => {
+  const last = sections.value.at(-1)
+  if (last !== undefined && atMillis.value >= restingMillisOf(last))
+    go(sections.value.length > 1 ? openingMillis() : 0)
+  play()
 }
 
 /** Advances the player if it is playing. `main.tsx` calls this in each animation frame. */
@@ -337,6 +348,22 @@ const currentAddress = (): Address.Address =>
 
 /** Writes what the page shows now into its URL, without adding an entry to the browser's history. */
 export const saveInUrl = (): void => history.replaceState(null, "", Address.format(currentAddress()))
+
+/**
+ * A drag or a held key changes the time many times a second, but browsers limit how often a page may change
+ * its URL. So the URL follows when the time has stood still for this long.
+ */
+const urlDelayMillis = 150
+let urlTimer: ReturnType<typeof setTimeout> | undefined
+
+const saveInUrlSoon = (): void => {
+  clearTimeout(urlTimer)
+  const { hash } = location
+  urlTimer = setTimeout(() => {
+    // The reader may have followed a link meanwhile, whose fragment the page has yet to open.
+    if (location.hash === hash) saveInUrl()
+  }, urlDelayMillis)
+}
 
 /** Saves what the page shows now in the browser's history, so that the back button will return to it. */
 const addHistoryEntry = (): void => {

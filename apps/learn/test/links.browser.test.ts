@@ -157,6 +157,32 @@ it("a damaged link opens the first story, with a warning", async ({ open }) => {
   }
 })
 
+it("the address follows the step buttons, the arrow keys and a drag", async ({ open }) => {
+  // All these times are in the story's first section, because a new section changes the address anyway.
+  const page = await open("#two-leaders?at=500")
+  const state = await stateOf(page)
+  const expectAddressAt = (atMillis: number) =>
+    expect
+      .poll(() => Address.parse(new URL(page.url()).hash)?.atMillis, { timeout: timeoutMillis })
+      .toBe(atMillis)
+
+  await page.getByRole("button", { name: "One step on" }).click()
+  await expectAddressAt(600)
+
+  const slider = page.getByRole("slider", { name: "Moment" })
+  await slider.press("ArrowLeft")
+  await expectAddressAt(500)
+
+  const { height, x, y } = (await slider.boundingBox())!
+  await page.mouse.move(x + 120, y + height / 2)
+  await page.mouse.down()
+  await page.mouse.move(x + 80, y + height / 2, { steps: 8 })
+  await page.mouse.up()
+  const draggedMillis = await state.evaluate(({ atMillis }) => atMillis.value)
+  assert.isBelow(draggedMillis, 500)
+  await expectAddressAt(draggedMillis)
+})
+
 it("the back button returns to the moment at which the reader left or changed a story", async ({ open }) => {
   const page = await open("#two-leaders?at=1500")
   const state = await stateOf(page)

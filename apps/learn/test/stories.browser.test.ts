@@ -78,6 +78,36 @@ it("a story opens at the moment that its first section describes", async ({ open
   await page.locator(".logs li", { hasText: "n1 leader" }).waitFor()
 })
 
+it("a node is called a pre-candidate during its pre-vote, and a candidate after it", async ({ open }) => {
+  const page = await open("#first-election", { reducedMotion: "reduce" })
+  for (const role of ["pre-candidate", "candidate"]) {
+    await button(page, "Next").click()
+    await page.locator(".logs li", { hasText: `n1 ${role}` }).waitFor()
+  }
+})
+
+it("Play replays a changed story from its start, but an action without any effect does not", async ({
+  open
+}) => {
+  const page = await open("#disk-first?at=0")
+  const state = await stateOf(page)
+  const shownMillis = () => state.evaluate(({ atMillis }) => atMillis.value)
+  await page.clock.install({ time: 0 })
+  await page.clock.pauseAt(3_600_000)
+  await button(page, "Break it from here").click()
+  await button(page, "Let n3 time out").click()
+  await playOut(page)
+  const endMillis = await shownMillis()
+
+  // n1 has nothing to write.
+  await button(page, "fsync on n1").click()
+  assert.strictEqual(await shownMillis(), endMillis)
+  await playOut(page)
+
+  await button(page, "Play").click()
+  assert.strictEqual(await shownMillis(), 0)
+})
+
 it("a reload shows the same section, while it plays and after it has come to rest", async ({ open }) => {
   const page = await open("#figure-8")
   const shownMillis = async () => (await stateOf(page)).evaluate(({ atMillis }) => atMillis.value)

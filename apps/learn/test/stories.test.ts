@@ -83,6 +83,25 @@ describe("a story", () => {
     }
   )
 
+  it.each(["04-write-path.txt", "07-figure-8.txt", "12-lost-answer.txt"])(
+    "%s, changed at any time, loses exactly those messages in transit that it has shown as lost",
+    (file) => {
+      const story = readStory(file)
+      const whole = Story.play(story, [])
+      const namesOf = (flights: ReadonlyArray<Recording.Flight>) =>
+        flights.map(({ from, message, to }) => `${from} ${to} ${message._tag}`)
+      assert.isTrue(whole.recording.flights.some(({ isLost }) => isLost))
+      for (let atMillis = 0; atMillis < whole.recording.endMillis; atMillis += stepMillis) {
+        const { flights } = Story.play(story, Story.commandsUntil(whole, atMillis)).recording
+        assert.deepStrictEqual(
+          namesOf(flights.filter(({ endMillis }) => endMillis === undefined)),
+          namesOf(Recording.at(whole.recording, atMillis).flights.filter(({ isLost }) => !isLost)),
+          `at ${atMillis}`
+        )
+      }
+    }
+  )
+
   it.each(files)("%s ends each section with the nodes in the roles that its prose gives them", (file) => {
     const { recording, sections } = Story.play(readStory(file), [])
     for (const section of sections) {
@@ -161,7 +180,47 @@ describe("a timeout that the reader causes", () => {
     assert.strictEqual(n3!.role, "Leader")
   })
 
+  it("elects n5 in Figure 8 as the story does, because the messages that were shown as lost stay lost", () => {
+    // n1's entry of term 4 is in transit, and would keep n5 from winning. As in the story, n5 needs two
+    // timeouts, because n2 and n3 have voted in term 4.
+    const actions = [crash("n1"), timeOut("n5"), timeOut("n5")]
+    const { recording } = playFromSection("07-figure-8.txt", 3, actions)
+    assert.include(Recording.at(recording, recording.endMillis).nodes[4], { role: "Leader", term: 5 })
+  })
+
+  // Without pre-votes, a timeout does depose a leader, as the story "Pre-vote" shows.
+  const storiesWithPreVotes = files.filter((file) => !readStory(file).text.includes("no pre-vote"))
+
+  it.each(storiesWithPreVotes)("does not depose a healthy leader at the end of %s", (file) => {
+    const story = readStory(file)
+    const { recording } = Story.play(story, [])
+    const running = Recording.at(recording, recording.endMillis).nodes.filter(({ isUp }) => isUp)
+    const { nodeId, term } = running.find(({ role }) => role === "Leader")!
+    const heartbeat: Story.UserAction = { _tag: "Heartbeat", node: nodeId }
+    for (const { nodeId: follower } of running.filter((node) => node.nodeId !== nodeId)) {
+      const cutOff: Story.UserAction = { _tag: "CutOff", nodes: [follower] }
+      // The last heartbeat would make the leader step down if it had missed its followers meanwhile.
+      for (const before of [heartbeat, timeOut(follower), cutOff]) {
+        const nodes = nodesAfterChange(story, recording.endMillis, [before, timeOut(follower), heartbeat])
+        const leader = nodes.find((node) => node.nodeId === nodeId)
+        assert.include(leader, { role: "Leader", term }, `${follower} after ${before._tag}`)
+      }
+    }
+  })
+
+  it("elects a node whose leader is cut off", () => {
+    const cutOff: Story.UserAction = { _tag: "CutOff", nodes: [NodeId.make("n1")] }
+    const { recording } = playFromSection("02-first-election.txt", 6, [cutOff, timeOut("n2")])
+    assert.strictEqual(Recording.at(recording, recording.endMillis).nodes[1]!.role, "Leader")
+  })
+
   it.each([
+    {
+      file: "01-why-a-majority.txt",
+      section: 1,
+      actions: [timeOut("n2")],
+      prose: "votes of n1 (still leads), n3 (still hears from n1) and n4 (still hears from n1)."
+    },
     {
       file: "01-why-a-majority.txt",
       section: 2,
@@ -172,7 +231,7 @@ describe("a timeout that the reader causes", () => {
       file: "07-figure-8.txt",
       section: 1,
       actions: [timeOut("n2")],
-      prose: "votes of n3 (already in term 3), n4 (already in term 3) and n5 (newer log)."
+      prose: "votes of n3 (already in term 3), n4 (already in term 3) and n5 (newer log). Another timeout"
     },
     {
       file: "08-disk-first.txt",

@@ -19,6 +19,7 @@
  */
 import type { StoredState } from "@effect-raft/core/RaftStorage"
 import { otherVoters, replicationTargets } from "@effect-raft/core/internal/raft/consensus/NodeState"
+import { isQuorum } from "@effect-raft/core/internal/raft/consensus/Quorum"
 import type { LogIndex, Term } from "@effect-raft/core/LogEntry"
 import type { NodeId } from "@effect-raft/core/Identity"
 import * as Build from "./Build.ts"
@@ -73,6 +74,7 @@ const commands: ReadonlyArray<Command> = [
     /^(n\d+) sends heartbeats until (n\d+) times out$/,
     (scripted, id, other) => scripted.sendHeartbeatsUntilTimeout(scripted.node(id), scripted.node(other))
   ],
+  [/^(n\d+) misses its heartbeats$/, (scripted, id) => scripted.missHeartbeats(scripted.node(id))],
   [/^(n\d+) asks again for votes$/, (scripted, id) => scripted.forgetVoteRequests(scripted.node(id))],
 
   // Requests of clients and operators
@@ -143,6 +145,10 @@ const commands: ReadonlyArray<Command> = [
   ],
   [/^lose everything$/, (scripted) => scripted.lose(scripted.cluster.inFlight)],
   [/^lose (n\d+) -> (n\d+)$/, (scripted, from, to) => scripted.lose(scripted.inFlight(from, to))],
+  [
+    /^lose messages ((?:\d+ ?)+)$/,
+    (scripted, positions) => scripted.lose(scripted.inFlightAt(positions.split(" ").map(Number)))
+  ],
   [/^cut off ((?:n\d+ ?)+)$/, (scripted, ids) => scripted.cutOff(ids.split(" "))],
   [/^heal$/, (scripted) => scripted.cutOff([])],
   [/^let it run$/, (scripted) => scripted.deliverUntilQuiet()],
@@ -281,12 +287,14 @@ export class ScriptedCluster {
     }
   }
 
+  private advanceToElectionDeadline({ state: { role } }: SimulatedNode): void {
+    if (role._tag !== "Leader")
+      this.cluster.nowMillis = Math.max(this.cluster.nowMillis, role.electionDeadlineMillis)
+  }
+
   /** Advances the clock to the node's election deadline, if it has one, and fires its election timer. */
   timeOut(node: SimulatedNode): void {
-    const { role } = node.state
-    if (role._tag !== "Leader") {
-      this.cluster.nowMillis = Math.max(this.cluster.nowMillis, role.electionDeadlineMillis)
-    }
+    this.advanceToElectionDeadline(node)
     // A node that has followed its leader again since its last timeout is in the same term and attempt as
     // then, so its new requests would be taken for repetitions.
     this.forgetVoteRequests(node)
@@ -324,6 +332,29 @@ export class ScriptedCluster {
     other.handle({ _tag: "ElectionDue" })
   }
 
+  /**
+   * Advances the clock to the node's election deadline, as if only this node had missed its heartbeats. A
+   * leader that reaches a majority sends the last of those heartbeats, and the node's copy is lost.
+   *
+   * All nodes share the clock, so `timeOut` alone makes the leader look silent to every follower.
+   */
+  missHeartbeats(node: SimulatedNode): void {
+    this.advanceToElectionDeadline(node)
+    for (const leader of this.nodes.filter((each) => this.leadsMajority(each))) {
+      // The earlier heartbeats are left out, and so are their replies. The pause keeps the leader from
+      // stepping down for lack of them.
+      leader.handle({ _tag: "Paused", millis: this.cluster.nowMillis })
+      leader.handle({ _tag: "HeartbeatDue" })
+      this.runBackgroundWork()
+      this.lose(this.inFlight(leader.id, node.id))
+    }
+  }
+
+  private leadsMajority({ id, isUp, state }: SimulatedNode): boolean {
+    const isReachable = (to: NodeId) => this.node(to).isUp && !this.crossesPartition({ from: id, to })
+    return isUp && state.role._tag === "Leader" && isQuorum(state, isReachable)
+  }
+
   /** Forgets which vote requests the node has sent, so that it repeats those that are still due. */
   forgetVoteRequests(node: SimulatedNode): void {
     for (const key of this.sentVoteRequests)
@@ -344,6 +375,17 @@ export class ScriptedCluster {
   /** The messages that are on their way from one node to another, oldest first. */
   inFlight(from: string, to: string): ReadonlyArray<Envelope> {
     return this.cluster.inFlight.filter((envelope) => envelope.from === from && envelope.to === to)
+  }
+
+  /** The messages at these positions among all that are on their way. The oldest has position 1. */
+  inFlightAt(positions: ReadonlyArray<number>): ReadonlyArray<Envelope> {
+    const { inFlight } = this.cluster
+    return positions.map((position) => {
+      const envelope = inFlight[position - 1]
+      if (envelope === undefined)
+        throw new Error(`There is no message ${position}, because ${inFlight.length} are in transit`)
+      return envelope
+    })
   }
 
   /** Delivers these messages in order, as one round. The replies to them stay in flight. */
@@ -379,7 +421,7 @@ export class ScriptedCluster {
     }
   }
 
-  private crossesPartition({ from, to }: Envelope): boolean {
+  private crossesPartition({ from, to }: Pick<Envelope, "from" | "to">): boolean {
     return this.cutOffNodes.includes(from) !== this.cutOffNodes.includes(to)
   }
 

@@ -22,7 +22,7 @@ const roleNames = {
   Leader: "leader",
   Follower: "follower",
   Candidate: "candidate",
-  PreCandidate: "candidate"
+  PreCandidate: "pre-candidate"
 }
 
 export const Logs = (props: {
