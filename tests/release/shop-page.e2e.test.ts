@@ -11,6 +11,7 @@ import * as ClusterPlan from "@effect-raft/cli/cluster/ClusterPlan"
 import * as Ports from "@effect-raft/cli/cluster/Ports"
 import { expect } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as NodeFs from "node:fs"
 import { type BrowserContext, chromium, type Cookie, type Page, type WebSocketRoute } from "playwright-core"
 import * as Chromium from "../../tools/vitest/Chromium.ts"
 import * as Template from "../docs/Template.ts"
@@ -22,6 +23,8 @@ import { buy, hold, logOut, seat, watchFlicker, watchOrders, watchRefusals } fro
 
 /** The small window of a phone, without animations, which are slow to draw in software. */
 const phone = { viewport: { width: 360, height: 720 }, reducedMotion: "reduce" } as const
+/** The window of a browser on a small laptop. */
+const laptop = { width: 1366, height: 657 }
 
 /**
  * Opens the shop in a new tab. Besides the page and its `refusals` (see `watchRefusals`), it returns these
@@ -100,13 +103,22 @@ const buyInTwoTabs = async (context: BrowserContext, leaderUrl: string, follower
   return Promise.all(tabs.map(({ listConflicts }) => listConflicts()))
 }
 
+/** Edits a copy of the template, so that its stand-in for the payment provider declines one order. */
+const declineOrder = (directory: string, orderId: number) => {
+  const file = `${directory}/src/Jobs.ts`
+  const source = NodeFs.readFileSync(file, "utf8")
+  expect(source).toContain(`, "paid"),`)
+  NodeFs.writeFileSync(file, source.replace(`, "paid"),`, `, orderId === ${orderId} ? "declined" : "paid"),`))
+}
+
 /**
  * Builds the template, and starts three nodes and a browser. All tabs of the returned `context` share their
  * cookies, so they belong to one guest.
  */
-const startShop = Effect.gen(function* () {
+const startShop = Effect.fnUntraced(function* (options: { readonly declinedOrder?: number } = {}) {
   const { directory, paste: runInShell } = yield* Shell.open([], [`${Command.root}/node_modules/.bin`])
   Template.copyTo(directory)
+  if (options.declinedOrder !== undefined) declineOrder(directory, options.declinedOrder)
   yield* runInShell("NODE_ENV=production npm run build")
 
   const base = yield* Effect.orDie(Ports.reserve((from) => ClusterPlan.portsFrom(from, 3)))
@@ -159,7 +171,7 @@ Command.scenario(
   "while a guest buys in two tabs, at the leader and at a follower, neither tab's seats ever contradict its orders",
   () =>
     Effect.gen(function* () {
-      const { context, followerUrl, leaderUrl, stop } = yield* startShop
+      const { context, followerUrl, leaderUrl, stop } = yield* startShop()
       const conflicts = yield* Effect.promise(() => buyInTwoTabs(context, leaderUrl, followerUrl))
       expect(conflicts).toEqual([[], []])
       yield* stop
@@ -170,7 +182,7 @@ Command.scenario(
   "a page that was reloaded at a nested path can log out and in through another node, while the node that served it is down",
   () =>
     Effect.gen(function* () {
-      const { context, followerUrl, killLeader, leaderUrl, stop } = yield* startShop
+      const { context, followerUrl, killLeader, leaderUrl, stop } = yield* startShop()
       yield* Effect.promise(async () => {
         // The guest buys a seat, and still has it after a reload. The cookie is valid at another node too.
         const { page } = await openTab(context, `${leaderUrl}/concerts/2`)
@@ -215,7 +227,7 @@ Command.scenario(
   "the browser asks before it closes a tab with a pending command, but not after the reply",
   () =>
     Effect.gen(function* () {
-      const { context, leaderUrl, stop } = yield* startShop
+      const { context, leaderUrl, stop } = yield* startShop()
       yield* Effect.promise(async () => {
         const { page, delayHolds } = await openTab(context, leaderUrl)
 
@@ -254,7 +266,7 @@ Command.scenario(
   "while all nodes are down, a notice is in view, and a purchase looks pending until the page says that it has failed",
   () =>
     Effect.gen(function* () {
-      const { context, killAll, leaderUrl, stop } = yield* startShop
+      const { context, killAll, leaderUrl, stop } = yield* startShop()
       yield* Effect.promise(async () => {
         await context.clock.install()
         const { page } = await openTab(context, leaderUrl)
@@ -292,7 +304,7 @@ Command.scenario(
 
 Command.scenario("two guests buy the same seat during an outage, and only one ever sees a ticket", () =>
   Effect.gen(function* () {
-    const { context, followerUrl, leaderUrl, stop } = yield* startShop
+    const { context, followerUrl, leaderUrl, stop } = yield* startShop()
     yield* Effect.promise(async () => {
       const ann = await openTab(context, leaderUrl)
       const bob = await openTab(await context.browser()!.newContext(phone), followerUrl)
@@ -329,7 +341,7 @@ Command.scenario(
   "a click gives up without a reply: the page says that it may have worked, until the shop shows that it has",
   () =>
     Effect.gen(function* () {
-      const { context, expireHold, leaderUrl, stop } = yield* startShop
+      const { context, expireHold, leaderUrl, stop } = yield* startShop()
       yield* Effect.promise(async () => {
         await context.clock.install()
         const { cutOff, delayHolds, page } = await openTab(context, leaderUrl)
@@ -345,25 +357,81 @@ Command.scenario(
         restore()
         await page.getByText("the shop does not list A1 as held by you").waitFor()
 
+        // The next outage does not bring the doubt back.
+        const restoreAgain = await cutOff()
+        expect(await page.getByText("You may have").count()).toBe(0)
+        restoreAgain()
+
         // A request from outside the page stands in for the hold that arrives late.
         const response = await context.request.post(`${leaderUrl}/shop/Hold`, { data: { seat: "A1" } })
         expect(response.status()).toBe(204)
         await page.getByText("You are holding A1.").waitFor()
         expect(await readAlerts(page)).toEqual([])
 
-        // When the hold expires, its message goes away, and the failure does not return.
+        // When the hold expires, the page says so, and the failure does not return.
         expect(await expireHold("A1")).toHaveProperty("code", 0)
         await seat(page, "A1, free").waitFor()
         expect(await page.getByRole("status").innerText()).not.toContain("A1")
-        expect(await readAlerts(page)).toEqual([])
+        expect(await readAlerts(page)).toEqual([expect.stringContaining("Your hold on A1 has ended.")])
       })
       yield* stop
     })
 )
 
+Command.scenario("a second click gives a seat back, even before its hold is confirmed", () =>
+  Effect.gen(function* () {
+    const { context, leaderUrl, stop } = yield* startShop()
+    yield* Effect.promise(async () => {
+      const { cutOff, page } = await openTab(context, leaderUrl)
+
+      // A double click counts as one, so A1 stays held to the end.
+      await seat(page, "A1, free").dblclick()
+      await hold(page, "A2")
+      await seat(page, "A2, your hold").click()
+      await seat(page, "A2, free").waitFor()
+
+      // In an outage, "Buy" leaves out a seat that the guest has clicked twice.
+      const restore = await cutOff()
+      await seat(page, "A3, free").click()
+      await seat(page, "A3, not confirmed").click()
+      await page.getByRole("button", { name: "Buy", exact: true }).click()
+      restore()
+      await seat(page, "A1, your ticket").waitFor()
+      await seat(page, "A3, free").waitFor()
+      expect(await readAlerts(page)).toEqual([])
+    })
+    yield* stop
+  })
+)
+
+Command.scenario("after many orders, a declined payment is in view beside the button Buy", () =>
+  Effect.gen(function* () {
+    const { context, leaderUrl, stop } = yield* startShop({ declinedOrder: 7 })
+    yield* Effect.promise(async () => {
+      const { page } = await openTab(context, leaderUrl)
+      await page.setViewportSize(laptop)
+      for (let number = 1; number <= 6; number++) await buy(page, `A${number}`)
+      for (let number = 7; number <= 8; number++) await hold(page, `A${number}`)
+      await page.locator("#buy").click()
+      await seat(page, "A8, your ticket").waitFor()
+
+      const notice = page.locator("#order").getByText("Your payment for A7 was declined")
+      const { height, y } = (await notice.boundingBox())!
+      expect(y).toBeGreaterThanOrEqual(0)
+      expect(y + height).toBeLessThanOrEqual(laptop.height)
+      await checkAccessibility(page)
+
+      // The guest tries again.
+      await hold(page, "A7")
+      expect(await readAlerts(page)).toEqual([])
+    })
+    yield* stop
+  })
+)
+
 Command.scenario("a logout asks first, and draws no seats while it waits for the shop", () =>
   Effect.gen(function* () {
-    const { context, leaderUrl, stop } = yield* startShop
+    const { context, leaderUrl, stop } = yield* startShop()
     yield* Effect.promise(async () => {
       const { page } = await openTab(context, leaderUrl)
       await buy(page, "A1")

@@ -2,10 +2,10 @@ import { useAtomValue } from "@effect/atom-react"
 import * as Exit from "effect/Exit"
 import * as Option from "effect/Option"
 import * as AsyncResult from "effect/reactivity/AsyncResult"
-import { useEffect, useState } from "react"
-import type { Order } from "../src/contract.ts"
-import { buySeat, holdSeat, logIn, logOut, shop } from "./atoms.ts"
+import { type MouseEvent, useEffect, useMemo, useState } from "react"
+import { buySeat, giveSeatBack, holdSeat, logIn, logOut, shop } from "./atoms.ts"
 import * as Display from "./display.ts"
+import * as Notices from "./notices.ts"
 
 /** The names of all seats, from A1 to E8. */
 const hall = ["A", "B", "C", "D", "E"].flatMap((row) =>
@@ -26,24 +26,21 @@ const useUnloadWarning = () => {
 export const Page = () => {
   const answer = useAtomValue(shop.live("Seats", {}))
   // The seats and the orders come from the same state of the shop, so they always agree.
-  const orders = AsyncResult.getOrElse(useAtomValue(shop.live("Orders", {})), () => [])
+  const both = AsyncResult.all({ seats: answer, orders: useAtomValue(shop.live("Orders", {})) })
   const isConnected = useAtomValue(shop.isConnected)
   const reconnect = useAtomValue(shop.reconnect)
   useUnloadWarning()
 
   // There is no answer at the start, or after a logout. A plan would then show sold seats as free.
-  if (AsyncResult.isInitial(answer))
+  if (AsyncResult.isInitial(both))
     return (
       <p role="status">
         Connecting… <span className="late">The shop has not answered yet. This page keeps trying.</span>
       </p>
     )
 
-  if (AsyncResult.isFailure(answer)) {
-    const isDenied = Option.exists(
-      AsyncResult.error(answer),
-      ({ status }) => status === 401 || status === 403
-    )
+  if (AsyncResult.isFailure(both)) {
+    const isDenied = Option.exists(AsyncResult.error(both), ({ status }) => status === 401 || status === 403)
     if (!isDenied) return <p role="alert">The seats cannot be loaded. Try reloading the page.</p>
     return (
       <p role="alert">
@@ -64,8 +61,8 @@ export const Page = () => {
         <p>Tonight at eight. The show goes on if one of them drops out.</p>
       </header>
       <p id="stage">STAGE</p>
-      <Booking takenSeats={answer.value} />
-      <Orders orders={orders} />
+      <Booking {...both.value} isConnected={isConnected} />
+      <Orders orders={both.value.orders} />
       <footer>
         <button disabled={!isConnected} onClick={onLogOut}>
           Log out
@@ -76,28 +73,33 @@ export const Page = () => {
 }
 
 /** The seat plan, and below it the messages and the button to buy. */
-const Booking = ({ takenSeats }: { takenSeats: ReadonlyArray<Display.TakenSeat> }) => {
-  const isConnected = useAtomValue(shop.isConnected)
-  const commands = { held: useAtomValue(holdSeat), bought: useAtomValue(buySeat) }
-  const [failures, setFailures] = useState<ReadonlyArray<Display.Failure>>([])
-  const lookOf = (seat: string) => Display.toLook(takenSeats, seat)
-  // This includes pending holds. Commands run in order, so a purchase need not wait for its hold's reply.
-  const myHolds = takenSeats.filter(({ isMine, status }) => isMine && status === "held")
+const Booking = ({ isConnected, orders, seats }: Display.View) => {
+  const commands = {
+    held: useAtomValue(holdSeat),
+    bought: useAtomValue(buySeat),
+    "given back": useAtomValue(giveSeatBack)
+  }
+  const view = useMemo(() => ({ seats, orders, isConnected }), [seats, orders, isConnected])
+  const [state, setState] = useState(() => Notices.start(view))
+  if (state.view !== view) setState(Notices.observe(state, view))
 
-  // Forget an outdated failure. If it were only hidden, it could return when its seat changes again.
-  const currentFailures = failures.filter((failure) => !Display.isOutdated(failure, lookOf(failure.seat)))
-  if (currentFailures.length < failures.length) setFailures(currentFailures)
+  const lookOf = (seat: string) => Display.toLook(seats, seat)
+  // This includes pending holds. Commands run in order, so the next click need not wait for a hold's reply.
+  const myHolds = seats.filter(({ isMine, status }) => isMine && status === "held").map(({ seat }) => seat)
 
-  const send = async (seat: string, goal: Display.Failure["goal"]) => {
-    // A new click clears the messages, except about a purchase that is still in doubt.
-    setFailures((all) => (isConnected ? [] : all.filter(Display.mayHaveBought)))
-    const exit: Exit.Exit<unknown, Display.Failure["error"]> = await commands[goal]({ seat })
+  const send = async (seat: string, goal: Notices.Goal) => {
+    setState(Notices.dismiss)
+    const exit: Exit.Exit<unknown, Notices.ClickError> = await commands[goal]({ seat })
     if (Exit.isSuccess(exit)) return
     const error = Option.getOrUndefined(Exit.findErrorOption(exit))
-    setFailures((all) => Display.addFailure(all, { seat, goal, error }))
+    setState((current) => Notices.addFailure(current, seat, goal, error))
+  }
+  const onSeat = (seat: string, event: MouseEvent) => {
+    // The second click of a double click would undo the first.
+    if (event.detail <= 1) void send(seat, myHolds.includes(seat) ? "given back" : "held")
   }
   const onBuy = () => {
-    for (const { seat } of myHolds) void send(seat, "bought")
+    for (const seat of myHolds) void send(seat, "bought")
   }
 
   return (
@@ -108,8 +110,8 @@ const Booking = ({ takenSeats }: { takenSeats: ReadonlyArray<Display.TakenSeat> 
             key={seat}
             className={lookOf(seat)}
             aria-label={`${seat}, ${Display.labels[lookOf(seat)].toLowerCase()}`}
-            disabled={lookOf(seat) !== "free"}
-            onClick={() => void send(seat, "held")}
+            disabled={lookOf(seat) !== "free" && !myHolds.includes(seat)}
+            onClick={(event) => onSeat(seat, event)}
           >
             {seat}
           </button>
@@ -130,12 +132,12 @@ const Booking = ({ takenSeats }: { takenSeats: ReadonlyArray<Display.TakenSeat> 
             minutes.
           </p>
         )}
-        {currentFailures.map((failure) => (
-          <p key={failure.seat} role="alert">
-            {Display.describeFailure(failure, lookOf(failure.seat), isConnected)}
+        {state.notices.map((notice) => (
+          <p key={notice.seat} role="alert">
+            {Notices.describe(notice, view)}
           </p>
         ))}
-        <span role="status">{Display.summarize(takenSeats)}</span>
+        <span role="status">{Display.summarize(seats)}</span>
         <button id="buy" className="mine" disabled={myHolds.length === 0} onClick={onBuy}>
           {myHolds.length > 1 ? `Buy ${myHolds.length} seats` : "Buy"}
         </button>
@@ -144,12 +146,12 @@ const Booking = ({ takenSeats }: { takenSeats: ReadonlyArray<Display.TakenSeat> 
   )
 }
 
-const Orders = ({ orders }: { orders: ReadonlyArray<typeof Order.Type> }) => (
+const Orders = ({ orders }: Pick<Display.View, "orders">) => (
   <div id="orders">
-    {orders.map(({ orderId, seat, status }) =>
+    {orders.toReversed().map(({ orderId, seat, status }) =>
       status === "failed" ? (
-        <p key={orderId} role="alert">
-          The payment of order {orderId} has failed, so {seat} was released.
+        <p key={orderId}>
+          Order {orderId}: seat {seat}, payment declined
         </p>
       ) : (
         <p key={orderId} className="ticket">

@@ -24,7 +24,7 @@ export const Order = Schema.Struct({
 })
 
 export const seats = {
-  commands: { Hold: { payload: { seat, seconds }, error: SeatTaken } },
+  commands: { Hold: { payload: { seat, seconds }, error: SeatTaken }, GiveBack: { payload: { seat } } },
   queries: { Seats: { success: Schema.Array(Seat) } }
 }
 

@@ -1,4 +1,4 @@
-/** A guest holds a seat, until a checkout or a timer ends the hold. */
+/** A guest holds a seat, until they buy it or give it back, or a timer ends the hold. */
 import * as Contract from "@effect-raft/core/Contract"
 import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import * as Schema from "effect/Schema"
@@ -25,6 +25,16 @@ export const Seats = SqlMachine.implement(Contract.merge(seats, internal), {
       const rows = sql.all<Omit<typeof Seat.Type, "isMine"> & { guest: string }>`
         SELECT seat, status, guest FROM seats ORDER BY seat`
       return rows.map(({ guest, ...seat }) => ({ ...seat, isMine: guest === caller.id }))
+    }
+  },
+  GiveBack: {
+    allow: isGuest,
+    freesSpace: true,
+    apply: (sql, { seat }, meta) => {
+      const deleted = sql.run`
+        DELETE FROM seats WHERE seat = ${seat} AND guest = ${meta.caller.id} AND status = 'held'`
+      // If the guest was not holding the seat, the timer may be that of somebody else's hold.
+      if (deleted > 0) meta.cancel(`hold ${seat}`)
     }
   },
   Release: {
