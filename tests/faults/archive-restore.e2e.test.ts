@@ -43,7 +43,7 @@ const restoreOffer = /on all nodes to (\S+) \(/
 const loseEverythingTwice = Effect.fnUntraced(function* ({ read, start, write }: Application) {
   const specs = yield* Serving.nodeSpecs(3)
   const urls = specs.map(({ url }) => url)
-  const archive = `file:${yield* Command.temporaryDirectory}/archive`
+  const archive = `file:${yield* Command.temporaryDirectory}`
   /** The current processes, in the order of `specs`. */
   let nodes: ReadonlyArray<Command.Running> = []
   /** Kills the processes that still run, and starts three new ones with this value for `restore`. */

@@ -43,7 +43,7 @@ const failureExitCode = 1
 const startCluster = Effect.fnUntraced(function* (firstVersion: string) {
   const specs = yield* Serving.nodeSpecs(3)
   const root = yield* Command.temporaryDirectory
-  const archive = `file:${root}/archive`
+  const archive = `file:${yield* Command.temporaryDirectory}`
   const members = Object.fromEntries(specs.map(({ id, peerPort }) => [id, `127.0.0.1:${peerPort}`]))
   /** The latest process of each node. */
   const processes: Array<Command.Running> = []

@@ -64,7 +64,8 @@ export const makeMemory: Effect.Effect<Service> = Effect.sync(() => withKeyValid
  * Opens an object store without contacting it. Each step of a call, such as one request, times out after a
  * minute, except that S3 has 15 minutes to join the parts of a large object. The URL has one of two forms:
  *
- * - `file:DIRECTORY` needs a file system with hard links. The directory is created if its parent exists.
+ * - `file:DIRECTORY` needs a file system with hard links. The directory is created unless its parent is
+ *   missing or empty, as it is while a share is not mounted.
  * - `s3://BUCKET/PREFIX?endpoint=URL&region=NAME&pathStyle=false`, where all but the bucket is optional,
  *   needs the package `@aws-sdk/client-s3`, which finds the credentials. An object can be up to 78 GiB. With
  *   an endpoint, the bucket's name goes into the path of each request, unless `pathStyle` is `false`.

@@ -132,9 +132,8 @@ describe("the durability of a file store", () => {
 
   it.effect("a put fails if the fsync of its file or of a directory fails", () =>
     Effect.gen(function* () {
-      const { directory } = yield* openDirectory
+      const { directory, store } = yield* openDirectory
       const disk = yield* Fsyncs.watch(directory)
-      const store = yield* ObjectStore.open(`file:${directory}/archive`)
       // The first put creates the store's directories, so the failing fsyncs are those that publish an
       // object.
       yield* store.put("a", Stream.empty)
@@ -202,7 +201,7 @@ describe("a file store on a full, limited or failing file system", () => {
     ({ leftBehind, path }) =>
       Effect.gen(function* () {
         const { directory } = yield* openDirectory
-        Fs.mkdirSync(`${directory}/share`)
+        Fs.mkdirSync(`${directory}/${path}`, { recursive: true })
         const store = yield* ObjectStore.open(`file:${directory}/${path}`)
         yield* store.put("a", Stream.empty)
 
@@ -222,6 +221,37 @@ describe("a file store on a full, limited or failing file system", () => {
         Fs.renameSync(`${directory}/unmounted`, `${directory}/share`)
         expect(yield* listAll(store)).toHaveLength(1)
       })
+  )
+
+  it.effect(
+    "a store that is opened below an empty mount point writes nothing until its share is mounted",
+    () =>
+      Effect.gen(function* () {
+        const { directory } = yield* openDirectory
+        const store = yield* ObjectStore.open(`file:${directory}/shop`)
+        for (const call of [listAll(store), store.put("a", Stream.empty), Stream.runDrain(store.get("a"))])
+          expect(yield* Effect.flip(call)).toMatchObject({
+            reason: "Unavailable",
+            message: expect.stringContaining("Mount its share, or create the directory") as string
+          })
+        expect(Fs.readdirSync(directory)).toEqual([])
+
+        // The share is mounted, or the operator creates the directory.
+        Fs.mkdirSync(`${directory}/shop`)
+        yield* store.put("a", Stream.empty)
+        expect(yield* listAll(store)).toHaveLength(1)
+      })
+  )
+
+  it.effect("a store in a project's folder creates its own directory", () =>
+    Effect.gen(function* () {
+      const { directory } = yield* openDirectory
+      Fs.writeFileSync(`${directory}/package.json`, "{}")
+      const store = yield* ObjectStore.open(`file:${directory}/archive`)
+      expect(yield* listAll(store)).toEqual([])
+      yield* store.put("a", Stream.empty)
+      expect(yield* listAll(store)).toHaveLength(1)
+    })
   )
 
   // Windows has no named pipes in directories.
