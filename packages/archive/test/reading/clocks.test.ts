@@ -2,13 +2,13 @@
  * Tests the warning that an export logs if it is asked for a time at which the log's timestamps were wrong.
  * The log's time never goes back, and follows a jump of the clock only slowly, so the two can differ for a
  * while. A time that a user remembers then selects the wrong entry, and the warning suggests an index
- * instead.
+ * instead. Above a minute of difference, the export fails with that suggestion.
  *
  * The node runs on virtual time, with a clock that the tests shift. The object store is in memory.
  */
 import { RaftTest } from "@effect-raft/testing"
 import { expect, it } from "@effect/vitest"
-import { Clock, Effect } from "effect"
+import { Clock, Effect, Stream } from "effect"
 import * as Archive from "../../src/Archive.ts"
 import * as ClockWarning from "../../src/internal/reading/ClockWarning.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
@@ -42,16 +42,15 @@ const start = Effect.gen(function* () {
   })
   /** Like `write`, but another write follows, so that the archive reaches beyond the returned time. */
   const writeTwice = Effect.tap(write, write)
+  const exportAt = (at: Archive.ExportOptions["at"]) =>
+    Effect.provide(Archive.export(store, { at, machines: [Chain] }), layerDigest)
   /** What an export of the time `millis` logs, or "" if it logs nothing. */
   const findWarning = Effect.fnUntraced(function* (millis: number) {
     const lines: Array<string> = []
-    yield* Archive.export(store, { at: { millis }, machines: [Chain] }).pipe(
-      logTo(lines),
-      Effect.provide(layerDigest)
-    )
+    yield* exportAt({ millis }).pipe(logTo(lines))
     return lines.join()
   })
-  return { cluster, findWarning, offset, write, writeTwice }
+  return { cluster, exportAt, findWarning, offset, store, write, writeTwice }
 })
 
 if (includesSlow)
@@ -96,6 +95,42 @@ it.effect("after the clock has jumped forward, an export warns that the time may
     expect(yield* findWarning(millis + offset.millis)).toMatch(
       new RegExp(`behind the clock.* a newer state.* index ${index},`)
     )
+  })
+)
+
+it.effect("after a clock was an hour ahead, an export refuses the affected times, and takes an index", () =>
+  Effect.gen(function* () {
+    const { cluster, exportAt, offset, store, writeTwice } = yield* start
+    const before = yield* writeTwice
+    yield* cluster.stop("n1")
+    offset.millis = 3_600_000
+    yield* cluster.start("n1")
+    const uncorrected = yield* writeTwice
+    offset.millis = 0
+    const { index, millis } = yield* writeTwice
+
+    for (const affected of [uncorrected.millis, millis])
+      expect(yield* Effect.flip(exportAt({ millis: affected }))).toMatchObject({ reason: "InvalidRequest" })
+    const { message } = yield* Effect.flip(exportAt({ millis }))
+    expect(message).toMatch(new RegExp(`ahead of the clock.* index ${index},.*archive log.*--at INDEX`))
+
+    // The way out: the log only warns, and an index works, even with a time beside it, as in `nearest`.
+    const lines: Array<string> = []
+    yield* Stream.runDrain(Archive.log(store, { at: { millis }, machines: [Chain] })).pipe(logTo(lines))
+    expect(lines.join()).toContain("ahead of the clock")
+    expect((yield* exportAt({ index, millis })).header.snapshot.lastIndex).toBe(index)
+    expect((yield* exportAt({ millis: before.millis })).header.snapshot.lastIndex).toBe(before.index)
+  })
+)
+
+it.effect("after the clock has jumped forward by an hour, an export refuses the affected time", () =>
+  Effect.gen(function* () {
+    const { exportAt, offset, write, writeTwice } = yield* start
+    yield* write
+    offset.millis = 3_600_000
+    const { millis } = yield* writeTwice
+    const { message } = yield* Effect.flip(exportAt({ millis }))
+    expect(message).toContain("behind the clock")
   })
 )
 
