@@ -94,6 +94,11 @@ export const make = ({ node, settings, tail }: Options, { backups, chain, last }
     if (gap !== undefined && gap.index <= backup.lastIndex) gap = undefined
   }
 
+  /** Records that this leader has deleted a damaged backup. If it was the newest, another one is now due. */
+  const removeBackup = (key: string): void => {
+    if (newestBackup?.key === key) newestBackup = undefined
+  }
+
   /**
    * Skips all applied entries, which opens a gap or widens it. Call it only if the tail has dropped the entry
    * after `end`.
@@ -156,6 +161,7 @@ export const make = ({ node, settings, tail }: Options, { backups, chain, last }
   return {
     addSegment,
     addBackup,
+    removeBackup,
     skipApplied,
     recordLoss,
     end: () => end,
