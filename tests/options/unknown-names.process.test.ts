@@ -7,11 +7,8 @@
  * level, which puts the name `misspelled` there.
  */
 import { assert, it } from "@effect/vitest"
-import * as Cause from "effect/Cause"
 import * as Effect from "effect/Effect"
-import * as Layer from "effect/Layer"
-import * as Stream from "effect/Stream"
-import { calls, services } from "./OptionCalls.ts"
+import { calls, findRefusal } from "./OptionCalls.ts"
 import { findPublicOptions } from "./PublicOptions.ts"
 
 /** The functions that need no call in `OptionCalls.ts`. Most take an object that only looks like options. */
@@ -54,19 +51,8 @@ it("every public function that takes options has a call in OptionCalls.ts", () =
   assert.deepStrictEqual(missing, [])
 })
 
-/** Runs what a call has returned, because a Layer, an Effect or a Stream reports an error only then. */
-const run = (result: unknown): Effect.Effect<unknown, Error> => {
-  if (Layer.isLayer(result)) return Effect.scoped(Layer.build(result as Layer.Layer<unknown, Error>))
-  if (Effect.isEffect(result)) return result as Effect.Effect<unknown, Error>
-  return Stream.isStream(result) ? Stream.runHead(result as Stream.Stream<unknown, Error>) : Effect.void
-}
-
 /** The value of the unknown option. No error may show it, because a misspelled option may hold a secret. */
 const secret = "classified"
-
-/** Turns "tls.misspelled" into `{ tls: { misspelled: secret } }`. */
-const optionsWithSecretAt = (path: string) =>
-  path.split(".").reduceRight<unknown>((value, key) => ({ [key]: value }), secret) as object
 
 const cases = Object.keys(calls).flatMap((name) => {
   // A call that the search does not list, such as "kv/Kv.Kv.range, first argument", has only the top level.
@@ -79,11 +65,8 @@ const cases = Object.keys(calls).flatMap((name) => {
 
 it.effect.each(cases)("$name refuses the unknown option $path, without showing its value", ({ name, path }) =>
   Effect.gen(function* () {
-    const options = optionsWithSecretAt(path)
-    // `suspend` also catches the error of a call that throws at once.
-    const exit = yield* Effect.exit(Effect.suspend(() => run(calls[name]!(options))))
-    const message = exit._tag === "Failure" ? (Cause.squash(exit.cause) as Error).message : "accepted"
+    const message = yield* findRefusal(name, path, secret)
     assert.include(message, `${path}: unknown option; expected one of: `)
     assert.notInclude(message, secret)
-  }).pipe(Effect.provide(services))
+  })
 )

@@ -19,7 +19,7 @@ const readOptions = (text: string, defaults: object = {}, overrides: object = {}
   )
 
 const members = { n1: "a:1" }
-const autopilotWithOptions = { autopilot: { maxStopDelay: 5 } }
+const autopilotWithOptions = { autopilot: { maxStopDelay: 5000 } }
 
 describe("merging RAFT_OPTIONS with the defaults", () => {
   const cases = [
@@ -108,7 +108,7 @@ it.effect("autopilot.kubernetes in the JSON becomes a layer for the autopilot's 
   Effect.gen(function* () {
     const text = '{"autopilot":{"kubernetes":{"statefulSet":"a","port":1}}}'
     const { autopilot } = yield* readOptions(text, autopilotWithOptions)
-    expect(autopilot).toEqual({ maxStopDelay: 5, source: expect.toSatisfy(Layer.isLayer) as unknown })
+    expect(autopilot).toEqual({ maxStopDelay: 5000, source: expect.toSatisfy(Layer.isLayer) as unknown })
   })
 )
 

@@ -13,7 +13,7 @@ import { machines, Memory, Sql } from "./Machines.ts"
 
 const handlers = { Fail: () => Effect.fail("The mail server is down"), Hang: () => Effect.never }
 /** `Hang` never ends, so a node that stops waits only 1 ms for its jobs. */
-const jobOptions = { gracePeriod: 1 }
+const jobOptions = { gracePeriod: "1 millis" } as const
 const jobs = Layer.merge(Memory.layerJobs(handlers, jobOptions), Sql.layerJobs(handlers, jobOptions))
 const node = NodeRaft.layer(machines, JSON.parse(process.argv[3]!) as NodeRaft.Options)
 

@@ -198,7 +198,7 @@ const runSeed = (seed: number) => {
     // The small values make backups, deletions and gaps happen within a run of 20 seconds. A gap arises if
     // the buffer overflows while the object store fails.
     {
-      retention: rng.oneOf([1_000, 4_000]),
+      retention: { seconds: rng.oneOf([1, 4]) },
       interval: rng.oneOf([200, 750]),
       backupAfterSegments: rng.oneOf([2, 5, 100]),
       bufferBytes: rng.oneOf([3_000, 1_000_000])

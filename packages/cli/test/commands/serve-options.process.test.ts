@@ -84,6 +84,7 @@ scenario("an invalid option or flag is reported in one line, with exit code 2", 
       message: /names n1 twice/
     },
     { options: { preferredLeader: ["n1", "n1"] }, message: /n1 is listed twice/ },
-    { flags: ["--max-stop-delay=1"], message: /needs --autopilot/ }
+    { flags: ["--max-stop-delay=1000"], message: /needs --autopilot/ },
+    { flags: ["--autopilot", "--max-stop-delay=30"], message: /milliseconds, from 1000/ }
   ])
 )

@@ -81,6 +81,31 @@ describe("a missing or invalid value", () => {
   ])("in %j is refused with what was expected", (given, message) => expectRefusal(given, message))
 })
 
+describe("an expiry that people think of in days", () => {
+  const dayMillis = 86_400_000
+  const decode = (value: unknown) =>
+    OptionSchema.decodeOrThrow(OptionSchema.expiry("days", OptionSchema.AnyMillis), value, "keep")
+
+  // A bigint means nanoseconds.
+  it.each([0.5, 30, 30n, dayMillis - 1])("refuses the bare number %s", (value) => {
+    expect(() => decode(value)).toThrow(
+      /^keep: invalid value .*: expected a duration with a unit, such as "30 days", because a bare number means milliseconds$/
+    )
+  })
+
+  it.each([
+    [0, 0],
+    [dayMillis, dayMillis],
+    [Infinity, Infinity],
+    ["30 millis", 30],
+    [{ seconds: 30 }, 30_000]
+  ])("accepts %o", (value, millis) => expect(decode(value)).toBe(millis))
+
+  it.each([-1, NaN, "30"])("still refuses %o, which is not a duration", (value) => {
+    expect(() => decode(value)).toThrow('expected a duration such as "30 seconds"')
+  })
+})
+
 // These messages end up in logs.
 describe("an invalid value that may hold a secret", () => {
   it.each([

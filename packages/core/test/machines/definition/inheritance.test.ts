@@ -150,7 +150,7 @@ describe("features, crons and options", () => {
       Bill: { allow, apply },
       Purge: { allow, apply, role: "operator", freesSpace: true, renewsLease: true },
       Count: { allow, read: Count.read },
-      Mail: { maxAttempts: 3, timeout: 5, onFailure: "Purge" }
+      Mail: { maxAttempts: 3, timeout: "5 seconds", onFailure: "Purge" }
     },
     { state, crons: { billing: { cron, run: "Bill" }, mail: { cron, run: "Mail" } } }
   )

@@ -51,9 +51,9 @@ const jobsAndCrons = {
     Work: {
       payload: { key, behavior: Behavior },
       maxAttempts,
-      // In milliseconds. A slow attempt takes 300, so it is within the timeout.
-      backoff: 50,
-      timeout: 400,
+      // A slow attempt takes 300 ms, so it is within the timeout.
+      backoff: "50 millis",
+      timeout: "400 millis",
       onFailure: "GiveUp"
     }
   },

@@ -9,7 +9,7 @@ import * as OptionSchema from "../../util/OptionSchema.ts"
 
 /** The settings that a user can change. They are documented in `RaftConfig`. */
 export const machineSettings = {
-  sessionTimeoutMillis: setting(OptionSchema.Millis, 60_000),
+  sessionTimeoutMillis: setting(OptionSchema.expiry("seconds"), 60_000),
   consistencyCheckIntervalMillis: setting(OptionSchema.Millis, 600_000),
   maxMachineVersion: natural(Number.MAX_SAFE_INTEGER),
   diskQuotaBytes: Schema.optionalKey(OptionSchema.Bytes),
