@@ -20,7 +20,15 @@ import { expect } from "vitest"
 import * as Archive from "../../src/Archive.ts"
 import * as Catalog from "../../src/internal/Catalog.ts"
 import * as ObjectStore from "../../src/ObjectStore.ts"
-import { type Interceptor, Chain, intercept, layerArchiver, layerDigest, unavailable } from "./Archiving.ts"
+import {
+  type Interceptor,
+  Chain,
+  intercept,
+  layerArchiver,
+  layerDigest,
+  unavailable,
+  listHistories
+} from "./Archiving.ts"
 
 /** The simulated cluster, as `Simulation.runApplication` passes it to a test. */
 type Cluster = Parameters<Simulation.Alongside<unknown, unknown, unknown>>[0]
@@ -164,13 +172,23 @@ const checkExports = Effect.fnUntraced(function* (
     expect(endIndex, "the latest restorable index").toBeGreaterThanOrEqual(previousEndIndex)
     previousEndIndex = endIndex
 
+    // The simulator makes clocks jump. Above a minute of skew, an export may refuse a time, and ask for an
+    // index.
+    const segments = (yield* listHistories(view)).flatMap((history) => history.segments)
+    const hasLargeSkew = segments.some(({ aheadMillis }) => Math.abs(aheadMillis) > 60_000)
+
     for (const range of ranges) {
       for (const target of drawTargets(range, rng)) {
         // An export ends with the range's last entry that is not after the target.
         const expected = states.findLast(
           ({ index, millis }) => index <= range.lastIndex && Catalog.compare(index, millis, target) <= 0
         )!
-        expect(yield* exportAndRestore(view, target)).toEqual({
+        const restored = yield* Effect.catchIf(
+          exportAndRestore(view, target),
+          (error) => hasLargeSkew && error._tag === "ArchiveError" && error.reason === "InvalidRequest",
+          () => exportAndRestore(view, { index: expected.index })
+        )
+        expect(restored).toEqual({
           index: expected.index,
           digest: expected.digest
         })
