@@ -146,13 +146,12 @@ export const layer = (
  * the data. `bytes` is an `OnDiskRaft.export`, or anything else that your `install` can read, such as the
  * export of a database that was never replicated.
  *
- * `options` are the same as for {@link layer}. When the node starts, the copy **replaces whatever its engine
- * contains**. Seed only one node, and start the other `members` with empty directories and engines: they get
- * the data from the seeded node, and become voters. If you seed several nodes, each of them starts a cluster
- * of its own.
+ * `options` are the same as for {@link layer}. Seed the member whose id sorts first, and start it with an
+ * empty engine: it refuses to start if the copy would replace any data. Start the other `members` with empty
+ * directories and engines. They get the data from the seeded node, and become voters.
  *
- * Fails with `InvalidOptions` if the store has data. If seeding fails or is interrupted after it has begun to
- * write, no node can start on the store until you have seeded it again.
+ * Fails with `InvalidOptions` for any other member, and if the store has data. If seeding fails or is
+ * interrupted after it has begun to write, no node can start on the store until you have seeded it again.
  *
  * @since 0.1.0
  * @category functions

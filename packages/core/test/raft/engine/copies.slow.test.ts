@@ -206,7 +206,7 @@ describe("a follower that is far behind", () => {
       const { message } = yield* drive(Effect.flip(cluster.raft("n3").failure))
       assert.match(
         message,
-        /install failed: cut off.*same copy.*Only if the other nodes have a leader.*empty both/
+        /install failed: cut off.*same copy.*Only if the other nodes have a leader.*move both/
       )
       assert.notInclude(message, "every node stops")
     })
@@ -277,10 +277,8 @@ describe("an export", () => {
         const copy = yield* drive(Fiber.join(exporting))
         assert.strictEqual(copy.map(toText).join(""), "0\n1\n2\n3\n4\n")
 
-        // Seed n1 of a new cluster. Its engine still has the data of the old cluster, which the copy must
-        // replace.
+        // Seed n1 of a new cluster.
         const cluster = yield* EngineCluster.make()
-        cluster.engine("n1").current = old.engine("n1").current
         yield* Effect.provideContext(
           OnDiskRaft.seed({ nodeId: "n1", members: cluster.members }, Stream.fromIterable(copy)),
           cluster.ports
@@ -328,6 +326,48 @@ describe("seeding a node", () => {
       assert.include((yield* Effect.flip(cluster.start("n1"))).message, "Seed it again")
 
       yield* seed(copy)
+      yield* cluster.start("n1")
+      assert.deepStrictEqual(yield* cluster.read("n1"), ["a"])
+    })
+  )
+
+  it.effect("succeeds for only one of three members, so that they form one cluster", () =>
+    Effect.gen(function* () {
+      const cluster = yield* EngineCluster.make()
+      // The order of the list must not matter, because each node may have it in a different order.
+      const members = Object.fromEntries(Object.entries(cluster.members).toReversed())
+      const seed = (nodeId: string) =>
+        Effect.provideContext(OnDiskRaft.seed({ nodeId, members }, copy), cluster.ports)
+      yield* seed("n1")
+      for (const nodeId of ["n2", "n3"])
+        assert.include(
+          (yield* Effect.flip(seed(nodeId))).message,
+          `Seed n1, and start ${nodeId} with an empty`
+        )
+
+      yield* cluster.startAll
+      yield* advance("3 seconds")
+      yield* drive(cluster.propose("n3", "b"))
+      for (const nodeId of ["n1", "n2", "n3"]) assert.deepStrictEqual(yield* cluster.read(nodeId), ["a", "b"])
+    })
+  )
+
+  it.effect("never replaces a database that the node finds at its first start", () =>
+    Effect.gen(function* () {
+      const old = yield* withFiveTexts
+      const original = old.engine("n1").current
+      const { cluster, seed } = yield* unstarted
+      const engine = cluster.engine("n1")
+      const empty = engine.current
+      yield* seed(copy)
+
+      // A supervisor restarts a node that has failed, so the second start must be refused too.
+      engine.current = original
+      for (const _ of [1, 2])
+        assert.include((yield* Effect.flip(cluster.start("n1"))).message, "a new, empty database")
+      assert.strictEqual(engine.count("install"), 0)
+
+      engine.current = empty
       yield* cluster.start("n1")
       assert.deepStrictEqual(yield* cluster.read("n1"), ["a"])
     })

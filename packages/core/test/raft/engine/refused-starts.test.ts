@@ -54,7 +54,7 @@ describe("a node does not start, and changes nothing, if its database", () => {
       assert.match(error.message, expected)
       assert.match(
         error.message,
-        /Only if the other nodes have a leader[^.]*empty both.*no leader, delete nothing/
+        /Only if the other nodes have a leader[^.]*move both.*no leader, leave both in place/
       )
       assert.deepStrictEqual(yield* storedData, before)
     })
