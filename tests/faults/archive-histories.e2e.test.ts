@@ -49,7 +49,17 @@ it.live(
         const directory = `${root}/${history}`
         const exportFlags = ["--at", "latest", "--history", history, "--module", App.modulePath]
         yield* run("archive", "export", url, file, ...exportFlags)
-        yield* run("restore", file, "--directory", directory, "--node-id", "n1", "--member", "n1=127.0.0.1:1")
+        yield* run(
+          "restore",
+          file,
+          "--run-jobs",
+          "--directory",
+          directory,
+          "--node-id",
+          "n1",
+          "--member",
+          "n1=127.0.0.1:1"
+        )
         return directory
       })
 

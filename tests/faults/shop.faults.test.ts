@@ -119,7 +119,17 @@ const checkBackup = Effect.fnUntraced(function* ({ charges, file, orders }: Back
   // Start the node without the application, and read what the backup contains.
   const directory = `${file}.restored`
   const address = `127.0.0.1:${port}`
-  yield* runCli("restore", file, "--directory", directory, "--node-id", "n1", "--member", `n1=${address}`)
+  yield* runCli(
+    "restore",
+    file,
+    "--run-jobs",
+    "--directory",
+    directory,
+    "--node-id",
+    "n1",
+    "--member",
+    `n1=${address}`
+  )
   const config = { requestTimeout: "1 minute" } as const
   const node = yield* Layer.build(
     NodeRaft.layer(machines, { nodeId: "n1", members: { n1: address }, directory, config })

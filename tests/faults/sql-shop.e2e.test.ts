@@ -201,7 +201,13 @@ describe.concurrent("the shop in real files", () => {
           const { contents, header } = yield* open
           const { clusterName, groupId, nodeId, snapshot: meta } = header
           const directory = restored.directoryOf(nodeId)
-          yield* FileAdmin.restore({ directory, owner: { clusterName, groupId, nodeId }, meta, contents })
+          yield* FileAdmin.restore({
+            directory,
+            owner: { clusterName, groupId, nodeId },
+            meta,
+            contents,
+            jobs: "run"
+          })
 
           // The restored node has at least as many orders as were acknowledged, and the same ones after a
           // restart.

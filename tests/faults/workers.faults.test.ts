@@ -95,7 +95,7 @@ Command.scenario(
       NodeFs.rmSync(`${directory}/data`, { recursive: true })
       const members = nodeNumbers.flatMap((n) => ["--member", `n${n}=${address(peerOffset(n))}`])
       const nowSeconds = Math.floor(Date.now() / 1000)
-      const restore = ["restore", backup, "--continue-after", `${nowSeconds}`, ...members]
+      const restore = ["restore", backup, "--run-jobs", "--continue-after", `${nowSeconds}`, ...members]
       for (const n of nodeNumbers) {
         const nodeDirectory = `${directory}/data/workers/n${n}`
         yield* InProcess.run([...restore, "--node-id", `n${n}`, "--directory", nodeDirectory])

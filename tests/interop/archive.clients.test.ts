@@ -146,6 +146,7 @@ Command.scenario(
         yield* runCli(
           "restore",
           backupFile,
+          "--run-jobs",
           `--directory=${directory}/n${n}`,
           `--node-id=n${n}`,
           ...sharedFlags

@@ -331,6 +331,7 @@ scenario("the shop refuses deep, huge and malformed values at every port, and it
     yield* expectCliToSucceed(
       "restore",
       backup,
+      "--run-jobs",
       "--directory",
       restored,
       "--node-id",

@@ -38,7 +38,8 @@ const restoreSchema = OptionSchema.struct<Restore.RestoreOptions<unknown, unknow
   // The valid range depends on the clock and on the backup, so `Restore` checks it, and fails with
   // `ContinueAfterInvalid`.
   continueAfter: Schema.optional(Schema.Number),
-  isImport: Schema.optional(Schema.Boolean)
+  isImport: Schema.optional(Schema.Boolean),
+  jobs: Schema.optional(Schema.Literals(["pause", "run"]))
 })
 
 /**
@@ -95,6 +96,9 @@ export const recover = (
 /**
  * Creates the store for a node in a new cluster from a snapshot, such as the contents of `Backup.open`.
  * Returns the index after which the node's log continues.
+ *
+ * If the snapshot has pending timers, jobs, crons or workflows, the call fails with `InvalidOptions` unless
+ * the option `jobs` says whether to pause or to run them.
  *
  * The directory must be empty or new. If the restore is interrupted, no node starts on the partly written
  * store.

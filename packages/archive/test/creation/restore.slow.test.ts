@@ -180,6 +180,28 @@ describe("the setting restore", () => {
       expect(given.log.filter((line) => line.includes("has not restored"))).toEqual([])
     }))
 
+  for (const { pointOf, paused, title } of [
+    {
+      title: "an earlier state starts with its schedule paused, and the log says how to resume it",
+      pointOf: (given: Given) => `@${given.stateAfterFirstWrite.index}`,
+      paused: "All"
+    },
+    { title: "the latest state starts with its schedule running", pointOf: () => "" },
+    {
+      title: "the latest state starts with its schedule running, even if it is named by its index",
+      pointOf: (given: Given) => `@${given.lastIndex}`
+    }
+  ])
+    test(title, (given) =>
+      Effect.gen(function* () {
+        const { chain, node } = yield* given.start("new", { restore: given.history + pointOf(given) })
+        // The read waits until the node has loaded the restored state.
+        yield* chain.state()
+        expect((yield* node.status).machines[0]!.schedule.paused).toBe(paused)
+        expect(yield* given.hasLogged("then run `effect-raft schedule resume`")).toBe(paused !== undefined)
+      })
+    )
+
   test("a node with data ignores the setting, and warns that it is not spent", (given) =>
     Effect.gen(function* () {
       const { chain } = yield* given.start("old", {

@@ -10,6 +10,7 @@
  */
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import { RaftNode } from "@effect-raft/core/RaftNode"
+import { Kv } from "@effect-raft/kv/Kv"
 import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { expect } from "@effect/vitest"
@@ -26,16 +27,23 @@ class Counter extends StateMachine.Service<Counter>()("test/Counter", {
   commands: { Add: { apply: (count) => ({ state: count + 1 }) } }
 }) {}
 
+/** Stands for a second state machine on the same nodes. */
+class Accounts extends StateMachine.Service<Accounts>()("test/Accounts", {
+  state: Schema.Int,
+  initial: 0,
+  commands: { Deposit: { apply: (balance) => ({ state: balance + 1 }) } }
+}) {}
+
 /**
- * Runs a one-node group with this id and state machine, and backs it up. Returns functions that restore the
- * backup as another group, each time into a new directory.
+ * Runs a one-node group with this id and these state machines, and backs it up. Returns functions that
+ * restore the backup as another group, each time into a new directory.
  */
-const backUp = Effect.fnUntraced(function* (oldGroupId: string, machine: object = Counter) {
+const backUp = Effect.fnUntraced(function* (oldGroupId: string, machines: ReadonlyArray<object> = [Counter]) {
   const root = yield* temporaryDirectory
   const { n1: peerAddress, n2: httpAddress } = yield* addresses
   const file = `${root}/old.backup`
   const layerNode = (groupId: string, directory: string) =>
-    NodeRaft.layer(machine as typeof Counter, {
+    NodeRaft.layer(machines as [typeof Counter, typeof Accounts, typeof KvMachine], {
       nodeId: "n1",
       members: { n1: peerAddress },
       http: httpAddress,
@@ -44,19 +52,35 @@ const backUp = Effect.fnUntraced(function* (oldGroupId: string, machine: object 
     })
 
   yield* Effect.gen(function* () {
-    if (machine === Counter) yield* Counter.use(({ Add }) => Add())
+    // A backup has only the state machines that have had a command.
+    if (machines.includes(Counter)) yield* Counter.use(({ Add }) => Add())
+    if (machines.includes(Accounts)) yield* Accounts.use(({ Deposit }) => Deposit())
+    if (machines.includes(KvMachine))
+      yield* Effect.provide(
+        Kv.use((kv) => kv.put("key", new Uint8Array(1))),
+        Kv.layer
+      )
     yield* run(["backup", file, "-e", `http://${httpAddress}`])
   }).pipe(Effect.provide(layerNode(oldGroupId, `${root}/old`)))
 
   const directoryOf = (groupId: string) => `${root}/${groupId}`
   const memberFlags = ["--node-id", "n1", "--member", `n1=${peerAddress}`]
-  const restoreAs = (groupId: string) =>
-    run(["restore", file, "--group-id", groupId, "--directory", directoryOf(groupId), ...memberFlags])
+  const restoreAs = (groupId: string, flags: ReadonlyArray<string>) =>
+    run([
+      "restore",
+      file,
+      "--group-id",
+      groupId,
+      "--directory",
+      directoryOf(groupId),
+      ...memberFlags,
+      ...flags
+    ])
 
   return {
     /** Restores the backup, starts the new group, and returns which of its timers and jobs are paused. */
-    pausedAfterRestoreAs: Effect.fnUntraced(function* (groupId: string) {
-      yield* restoreAs(groupId)
+    pausedAfterRestoreAs: Effect.fnUntraced(function* (groupId: string, ...flags: Array<string>) {
+      yield* restoreAs(groupId, flags)
       const status = yield* Effect.gen(function* () {
         // The read waits until the node has loaded the restored state.
         yield* Counter.use(({ state }) => state())
@@ -65,8 +89,8 @@ const backUp = Effect.fnUntraced(function* (oldGroupId: string, machine: object 
       return status.machines[0]!.schedule.paused
     }),
     /** Expects that the restore is refused as wrong usage, with this message, and that it creates nothing. */
-    expectRefused: Effect.fnUntraced(function* (groupId: string, message: string) {
-      const { code, errorLines } = yield* restoreAs(groupId)
+    expectRefused: Effect.fnUntraced(function* (groupId: string, message: string, ...flags: Array<string>) {
+      const { code, errorLines } = yield* restoreAs(groupId, flags)
       expect([code, errorLines.join()]).toEqual([2, expect.stringContaining(message)])
       expect(NodeFs.existsSync(directoryOf(groupId))).toBe(false)
     })
@@ -98,7 +122,7 @@ scenario("a backup of the group 1-of-2 can become only a group whose keys it con
 
 scenario("a backup of the key-value store cannot be split", () =>
   Effect.gen(function* () {
-    const { expectRefused } = yield* backUp("default", KvMachine)
+    const { expectRefused } = yield* backUp("default", [KvMachine])
     yield* expectRefused("0-of-2", "cannot be sharded")
   })
 )
@@ -107,5 +131,32 @@ scenario("a backup of a group whose id is neither default nor i-of-n cannot be s
   Effect.gen(function* () {
     const { expectRefused } = yield* backUp("orders")
     yield* expectRefused("0-of-2", 'only the group "default"')
+  })
+)
+
+scenario("a backup with two state machines can be split only if both are named as sharded", () =>
+  Effect.gen(function* () {
+    const { expectRefused, pausedAfterRestoreAs } = yield* backUp("default", [Counter, Accounts])
+    const sharded = (...names: Array<string>) => names.flatMap((name) => ["--sharded", name])
+    yield* expectRefused("0-of-2", "would lose its writes since the backup")
+    yield* expectRefused("0-of-2", "For each of test/Accounts:", ...sharded(Counter.key))
+    yield* expectRefused("0-of-2", "--sharded names Accounts, but", ...sharded(Counter.key, "Accounts"))
+    yield* expectRefused("default", "--sharded is for a split", ...sharded(Counter.key, Accounts.key))
+    expect(yield* pausedAfterRestoreAs("0-of-2", ...sharded(Counter.key, Accounts.key))).toBe("All")
+  })
+)
+
+scenario("a backup that also has the key-value store cannot be split, even if that is named as sharded", () =>
+  Effect.gen(function* () {
+    const { expectRefused } = yield* backUp("default", [Counter, KvMachine])
+    const flags = ["--sharded", Counter.key, "--sharded", KvMachine.key]
+    yield* expectRefused("0-of-2", `${KvMachine.key} cannot be sharded`, ...flags)
+  })
+)
+
+scenario("a split cannot be told to run its jobs", () =>
+  Effect.gen(function* () {
+    const { expectRefused } = yield* backUp("default")
+    yield* expectRefused("0-of-2", "would run the other groups' jobs", "--run-jobs")
   })
 )

@@ -322,3 +322,49 @@ describe("an interrupted restore", () => {
     )
   }
 })
+
+describe("the option jobs", () => {
+  const none = { Pending: 0, Failed: 0, Cron: 0 }
+  const section = { name: "app/Orders", version: 0, sessionBytes: 0, scheduleBytes: 0 }
+
+  /** Restores a backup whose only state machine has these fields, and returns what the store has for it. */
+  const restoreSection = Effect.fnUntraced(function* (fields: object, jobs?: "pause" | "run") {
+    const files = MemoryLogFileSystem.make()
+    const withSection = { ...meta, machines: [{ ...section, ...fields }] }
+    yield* Effect.provide(
+      Restore.restore({ ...options, owner, meta: withSection, contents, jobs }),
+      files.layer
+    )
+    return yield* withStore(files.layer, (store) => Effect.succeed(store.recovered.snapshot?.["machines"]))
+  })
+
+  it.effect.each([
+    { work: "a pending item", fields: { itemCounts: { ...none, Pending: 1 } } },
+    { work: "a cron", fields: { itemCounts: { ...none, Cron: 1 } } },
+    {
+      work: "items of which only some are paused",
+      fields: { itemCounts: { ...none, Pending: 2 }, paused: ["Mail"] }
+    }
+  ])("is required for $work, and decides whether the schedule is paused", ({ fields }) =>
+    Effect.gen(function* () {
+      assert.match((yield* Effect.flip(restoreSection(fields))).message, /^jobs: .*of app\/Orders/)
+      assert.deepStrictEqual(yield* restoreSection(fields, "run"), [{ ...section, ...fields }])
+      assert.deepStrictEqual(yield* restoreSection(fields, "pause"), [
+        { ...section, ...fields, paused: "All" }
+      ])
+    })
+  )
+
+  it.effect.each([
+    { work: "an empty schedule", fields: {} },
+    { work: "failed items", fields: { itemCounts: { ...none, Failed: 1 } } },
+    {
+      work: "a schedule that is already paused",
+      fields: { itemCounts: { ...none, Pending: 1 }, paused: "All" }
+    }
+  ])("is not required for $work", ({ fields }) =>
+    Effect.gen(function* () {
+      assert.deepStrictEqual(yield* restoreSection(fields), [{ ...section, ...fields }])
+    })
+  )
+})

@@ -50,7 +50,7 @@ const checkClusters = (one: PeerIdentity, other: PeerIdentity): HandshakeRefusal
   return refuse(
     oneCluster.isCreated
       ? `${clusters}. Check the addresses of the members. To move a node to another cluster, start it with join on an empty directory`
-      : `${clusters}, and neither cluster is created yet, because a directory was replaced during bootstrap. Nothing was written: empty the directories of all members and start them again`
+      : `${clusters}, and neither cluster is created yet, because a directory was replaced during bootstrap. Nothing was written: start all members again on new, empty directories`
   )
 }
 
@@ -153,7 +153,7 @@ const checkBootstrap = (one: PeerIdentity, other: PeerIdentity): HandshakeRefusa
       ? `node ${nodeId} is empty`
       : `node ${nodeId} was restored from backup ${introduction.restoredFrom}`
   return refuse(
-    `${describeOrigin(one)}, but ${describeOrigin(other)}. Restore the same backup with the same continueAfter on all members, or restore one member alone and add the others to it (docs/guides/operate/restore.md)`
+    `${describeOrigin(one)}, but ${describeOrigin(other)}. Restore the same backup with the same continueAfter on all members, and pause all or none, or restore one member alone and add the others to it (docs/guides/operate/restore.md)`
   )
 }
 
