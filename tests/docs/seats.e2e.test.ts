@@ -54,7 +54,7 @@ Command.scenario("the tutorial's programs hold a seat, and keep it through a res
 
     // All data is lost. The second block restores it from the backup, in which the seat is sold.
     yield* Shell.kill(nodes)
-    NodeFs.rmSync(NodePath.join(directory, "data"), { recursive: true })
+    NodeFs.renameSync(NodePath.join(directory, "data"), NodePath.join(directory, "data-old"))
     yield* paste(tutorial.next())
     yield* startAll
     expect(yield* outputOf("client.ts", "a1", "bob")).toContain("a1 is taken")

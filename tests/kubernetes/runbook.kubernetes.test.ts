@@ -50,6 +50,9 @@ const emptyPods = (block: string, count: number) =>
 const awaitHealthyStatus = (block: string) =>
   until(block, (table) => table.match(/\bHealthy\b/g)?.length === 3 && /\bLeader\b/.test(table))
 
+/** What `effect-raft status` prints for a state machine whose whole schedule is paused. */
+const pausedPattern = /paused in the schedule of .*: all items/
+
 Suite.forEachApplication(({ findBlock, install, kind, name, readProcedure, release, test }) => {
   const { pods, throughOutage, underWrites, writeAndArchive, writeValues } = release
 
@@ -72,6 +75,17 @@ Suite.forEachApplication(({ findBlock, install, kind, name, readProcedure, relea
     yield* awaitHealthyStatus(steps.status)
   })
 
+  /**
+   * Follows the last steps of a restore that starts paused. The key-value store is never paused, so that its
+   * leases expire.
+   */
+  const resumeSchedule = Effect.fnUntraced(function* (steps: Record<"status" | "resume", string>) {
+    expect(pausedPattern.test(yield* awaitHealthyStatus(steps.status))).toBe(kind === "shop")
+    // The CLI may have to reach the leader by a name for which DNS still has the old address.
+    yield* until(steps.resume)
+    yield* until(steps.status, (text) => !pausedPattern.test(text))
+  })
+
   /** Follows the procedure "Go back in time". Without a time, it restores the latest state. */
   const goBackInTime = Effect.fnUntraced(function* (time?: string) {
     const steps = readProcedure("Go back in time", [
@@ -79,7 +93,8 @@ Suite.forEachApplication(({ findBlock, install, kind, name, readProcedure, relea
       "listHistories",
       "moveData",
       "startNodes",
-      "status"
+      "status",
+      "resume"
     ])
     // Pasted too early, this block must leave the running nodes' data alone. It may fail.
     yield* emptyPods(`set +e\n${steps.moveData}true`, 0)
@@ -89,7 +104,8 @@ Suite.forEachApplication(({ findBlock, install, kind, name, readProcedure, relea
     // `writeValues` starts from the release's current values, which include the maintenance mode.
     yield* writeValues({ maintenance: false, restore: time === undefined ? history : `${history}@${time}` })
     yield* sh(steps.startNodes)
-    yield* awaitHealthyStatus(steps.status)
+    if (time !== undefined) return yield* resumeSchedule(steps)
+    expect(yield* awaitHealthyStatus(steps.status)).not.toMatch(pausedPattern)
   })
 
   /** Waits until the log of a pod contains this text, and returns the log. */
@@ -156,7 +172,7 @@ Suite.forEachApplication(({ findBlock, install, kind, name, readProcedure, relea
         const copiedKeys = yield* sh(`kubectl exec copy-1 -- effect-raft ${listKeys}`)
         expect(copiedKeys.match(/w\d+/g)).toEqual(expect.arrayContaining(writtenKeys))
         const status = yield* until(steps.status, (text) => text.includes("all writes are archived"))
-        if (kind === "shop") expect(status).toMatch(/paused in the schedule of .*: all items/)
+        if (kind === "shop") expect(status).toMatch(pausedPattern)
 
         yield* sh(steps.uninstall)
       })
@@ -185,12 +201,22 @@ Suite.forEachApplication(({ findBlock, install, kind, name, readProcedure, relea
     expect(lostKeys).toEqual([])
   })
 
-  test("rebuilds a node that has lost its volume", function* () {
+  test("rebuilds a node on a new volume, and keeps the old one", function* () {
     const readVolumeUid = sh(`kubectl get pvc data-${name}-1 --output 'jsonpath={.metadata.uid}'`)
     const oldUid = yield* readVolumeUid
+    // Most storage classes delete a volume with its claim. Give this one that policy, whatever its class is.
+    const oldVolume = (yield* sh(
+      `kubectl get pvc data-${name}-1 --output 'jsonpath={.spec.volumeName}'`
+    )).trim()
+    yield* sh(`kubectl patch pv ${oldVolume} --patch '{"spec":{"persistentVolumeReclaimPolicy":"Delete"}}'`)
+
     const steps = readProcedure("One volume is lost", ["replaceVolume", "status"])
     yield* underWrites(Effect.andThen(sh(steps.replaceVolume), awaitHealthyStatus(steps.status)))
     expect(yield* readVolumeUid).not.toBe(oldUid)
+    yield* until(
+      `kubectl get pv ${oldVolume} --output 'jsonpath={.spec.persistentVolumeReclaimPolicy} {.status.phase}'`,
+      (text) => text.trim() === "Retain Released"
+    )
   })
 
   test("is restored from the archive if the last volume is lost after two empty pods have contacted its node", function* () {
@@ -265,13 +291,14 @@ Suite.forEachApplication(({ findBlock, install, kind, name, readProcedure, relea
         "moveData",
         "loadFile",
         "startNodes",
-        "status"
+        "status",
+        "resume"
       ])
       yield* sh(steps.stopNodes)
       yield* emptyPods(steps.moveData, 3)
       expect((yield* sh(steps.loadFile)).match(/restored:/g)).toHaveLength(3)
       yield* sh(steps.startNodes)
-      yield* awaitHealthyStatus(steps.status)
+      yield* resumeSchedule(steps)
     })
     yield* throughOutage(loseAndRestore)
   })

@@ -39,7 +39,7 @@ const checkAndReport = Effect.fnUntraced(
       ErrorText.withSteps(
         `${machine}: this node's database and the backup just taken from it are damaged: ${ErrorText.escape(finding)}`,
         "Take a backup from another node",
-        `If that node finds no damage, stop this node. ${ErrorText.ifOthersHaveLeader}, rebuild it on an empty directory`,
+        `If that node finds no damage, stop this node. ${ErrorText.ifOthersHaveLeader}, move its directory aside and rebuild it`,
         "If all nodes report the same index, release a migration with REINDEX"
       )
     )

@@ -59,7 +59,7 @@ const processorClause = ({ processor }: Differences): string =>
 const stepsIfOutvoted = (differences: Differences) => [
   "Leave those nodes running as they are: their state is the cluster's, even if an edited handler produced it, and rolling one back can break the quorum",
   `Start this node with their binary and version of Node.js${processorClause(differences)}`,
-  `If it already ran with those, or if it stops again, its saved state is wrong or damaged. ${ifOthersHaveLeader}, rebuild it on an empty directory (docs/guides/operate/repair.md)`,
+  `If it already ran with those, or if it stops again, its saved state is wrong or damaged. ${ifOthersHaveLeader}, move its directory aside and rebuild it (docs/guides/operate/repair.md)`,
   "Keep a copy of its directory. If another node's volume was rolled back, it may have the only copy of some writes"
 ]
 
@@ -150,7 +150,7 @@ export class HistoryChanged extends Stop<HistoryChanged>()("HistoryChanged", {
         `${finding} on ${others}: ${cause}. This node had to save that state while it caught up, so a rollback is not enough`,
         "Leave the running nodes as they are, and keep a copy of this node's directory",
         `Give this node, and any other that is down, the binary and version of Node.js of ${this.others.join(" or ")}${processorClause(this)}`,
-        `${ifOthersHaveLeader}, rebuild this node on an empty directory (docs/guides/operate/repair.md). If they can't form a majority, restore a backup as a new cluster`,
+        `${ifOthersHaveLeader}, move this node's directory aside and rebuild the node (docs/guides/operate/repair.md). If they can't form a majority, restore a backup as a new cluster`,
         "As a last resort, if no other node and no backup is left, recover from this directory and start once with acceptHistory, which changes what clients were told",
         'If the nodes named above are not a majority, this node may be the one that is right: see "Other cases" in docs/guides/machines/edited-handler.md'
       )

@@ -142,7 +142,7 @@ export const make = (options: Options, handshakes: Handshakes) => {
     const refusalReason = handshakes.refusalReason(peer)
     if (refusalReason !== undefined) return refusalReason
     if (!isConnected(peer)) return "not connected"
-    return "it is not creating a cluster. If it is waiting for a restore, empty this node's directory"
+    return "it is not creating a cluster. If it is waiting for a restore, start this node on a new, empty directory, and keep the current one"
   }
 
   return {
