@@ -202,11 +202,13 @@ describe("the setting restore", () => {
       })
     )
 
-  test("a node with data ignores the setting, and warns that it is not spent", (given) =>
+  test("a node with data refuses a setting for an earlier state, and warns of one for its latest state", (given) =>
     Effect.gen(function* () {
-      const { chain } = yield* given.start("old", {
-        restore: `${given.history}@${given.stateAfterFirstWrite.index}`
-      })
+      const earlier = `${given.history}@${given.stateAfterFirstWrite.index}`
+      const refused = yield* Effect.flip(Effect.scoped(given.start("old", { restore: earlier })))
+      expect(refused).toMatchObject({ _tag: "InvalidOptions", option: "restore" })
+
+      const { chain } = yield* given.start("old", { restore: given.history })
       expect(yield* chain.state()).toEqual(given.finalState)
       yield* until(given.hasLogged("which this running cluster has not restored"))
       expect(yield* given.isSpent).toBe(false)
