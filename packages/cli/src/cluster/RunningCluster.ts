@@ -3,7 +3,7 @@
  * showing the state of each node.
  *
  * With `--restart`, a node that exits is started again. Without it, the node stays down, and `up` fails once
- * all nodes have exited.
+ * all nodes have exited. A node that was removed from the cluster is never started (see `Removals`).
  */
 import { Monotonic } from "@effect-raft/core/unstable"
 import * as Console from "effect/Console"
@@ -19,6 +19,7 @@ import * as Cluster from "./Cluster.ts"
 import type { ClusterPlan } from "./ClusterPlan.ts"
 import type { StartOptions } from "./NodeSpawn.ts"
 import * as Ports from "./Ports.ts"
+import * as Removals from "./Removals.ts"
 import * as StatusBoard from "./StatusBoard.ts"
 
 export interface UpOptions {
@@ -41,8 +42,9 @@ const supervise = Effect.fnUntraced(function* (
   yield* Effect.addFinalizer(() => Console.log("all nodes have stopped"))
   const scope = yield* Effect.scope
   const baseCluster = yield* Cluster.make(plan, command)
+  const removals = yield* Removals.make(plan)
   const forkRestarter = (member: Cluster.Member) =>
-    keepAlive(member).pipe(
+    keepAlive(member, removals).pipe(
       Effect.annotateLogs({ fiber: `restarter of ${member.plan.id}` }),
       Effect.forkIn(scope)
     )
@@ -51,18 +53,29 @@ const supervise = Effect.fnUntraced(function* (
     ? { ...baseCluster, add: (plan, node) => Effect.tap(baseCluster.add(plan, node), forkRestarter) }
     : baseCluster
 
-  const faults = FaultActions.make(cluster)
+  const faults = FaultActions.make(cluster, removals.has)
   // The dashboard starts before the welcome text is printed, so that the URL in that text already works.
   yield* FaultServer.start(cluster, faults)
-  yield* printWelcome(cluster)
+  yield* printWelcome({
+    ...cluster,
+    plan: { ...plan, nodes: plan.nodes.filter(({ id }) => !removals.has(id)) }
+  })
   yield* Effect.addFinalizer(() => Console.log("stopping"))
 
-  for (const member of cluster.members) yield* member.start
+  for (const { plan: node, processState, start } of cluster.members) {
+    // A removed node stays as the last run has left it.
+    yield* removals.has(node.id)
+      ? SubscriptionRef.set(processState, { _tag: "Ended", ending: { by: 0, lastOutput: "" } })
+      : start
+  }
   if (restart) {
     yield* Effect.forEach(cluster.members, forkRestarter)
-    return yield* showStatus(cluster, lines)
+    return yield* showStatus(cluster, removals, lines)
   }
-  return yield* Effect.raceFirst(showStatus(cluster, lines), failWhenAllEnded(cluster, faults.hasKilled))
+  return yield* Effect.raceFirst(
+    showStatus(cluster, removals, lines),
+    failWhenAllEnded(cluster, faults.hasKilled)
+  )
 }, Effect.scoped)
 
 /** Prints the nodes' URLs, and some things to try. */
@@ -109,7 +122,7 @@ const stableRunMillis = 30_000
 /**
  * Restarts the node whenever it exits. If it keeps exiting, the delay doubles: 1 s, 2 s, 4 s … up to 30 s.
  */
-const keepAlive = Effect.fnUntraced(function* (member: Cluster.Member) {
+const keepAlive = Effect.fnUntraced(function* (member: Cluster.Member, removals: Removals.Removals) {
   let backoffMillis = minBackoffMillis
   while (true) {
     const startedMillis = yield* Monotonic.currentMillis
@@ -117,6 +130,7 @@ const keepAlive = Effect.fnUntraced(function* (member: Cluster.Member) {
     const aliveMillis = (yield* Monotonic.currentMillis) - startedMillis
     if (aliveMillis > stableRunMillis) backoffMillis = minBackoffMillis
     yield* Effect.sleep(backoffMillis)
+    while (removals.has(member.plan.id)) yield* Effect.sleep(minBackoffMillis)
     backoffMillis = Math.min(backoffMillis * 2, maxBackoffMillis)
     yield* member.start
   }
@@ -124,16 +138,20 @@ const keepAlive = Effect.fnUntraced(function* (member: Cluster.Member) {
 
 /**
  * Shows the nodes' status until it is interrupted: as a board on a terminal, and otherwise as a line for each
- * change.
+ * change. It also tells `removals` what the nodes report.
  */
 const showStatus = Effect.fnUntraced(function* (
   cluster: Cluster.Cluster,
+  removals: Removals.Removals,
   lines: LiveLines.LiveLines | undefined
 ) {
   const currentViews = yield* StatusBoard.observe(cluster.members)
   const show = lines === undefined ? makeChangePrinter() : redrawBoard(lines, yield* Colours.forOutput)
   return yield* currentViews.pipe(
-    Effect.flatMap(show),
+    Effect.tap(removals.update),
+    Effect.flatMap((views) =>
+      show(views.map((view) => ({ ...view, isRemoved: removals.has(view.plan.id) })))
+    ),
     Effect.repeat(Schedule.spaced(StatusBoard.refreshMillis)),
     Effect.andThen(Effect.never),
     Effect.ensuring(lines?.leave ?? Effect.void)

@@ -27,6 +27,8 @@ export interface NodeView {
    * The answer to the latest status request. It is `undefined` if the node is not running, or did not answer.
    */
   readonly status: Admin.Status | undefined
+  /** Whether the node has been removed from the cluster, so that its end is not a failure. */
+  readonly isRemoved?: boolean
 }
 
 /** How often the nodes' status is polled. */
@@ -111,12 +113,16 @@ const describeSpareNodes = (count: number): string => {
 }
 
 /** A node's cells: its id, role or state, term, commit index, pid and URL, and how it ended if it is down. */
-const rowOf = ({ processState, plan, status }: NodeView, colours: Colours.Colours): ReadonlyArray<string> => {
+const rowOf = (
+  { isRemoved, processState, plan, status }: NodeView,
+  colours: Colours.Colours
+): ReadonlyArray<string> => {
   switch (processState._tag) {
     case "NotStarted":
     case "Starting":
       return [plan.id, "starting", "", "", "", plan.url]
     case "Ended":
+      if (isRemoved === true) return [plan.id, "removed", "", "", "", plan.url]
       return [plan.id, colours.down("down"), "", "", "", plan.url, NodeProcess.describe(processState.ending)]
     case "Running": {
       const pid = `pid ${processState.process.pid}`
@@ -140,8 +146,10 @@ const rowOf = ({ processState, plan, status }: NodeView, colours: Colours.Colour
  * A node's state as one line. It leaves out numbers that change all the time, such as the commit index,
  * because the caller prints the line whenever it changes.
  */
-export const newsOf = ({ plan, processState, status }: NodeView): string =>
-  `${plan.id}  ${plan.url}  ${describe(processState, status)}`
+export const newsOf = ({ isRemoved, plan, processState, status }: NodeView): string => {
+  const isGone = isRemoved === true && processState._tag === "Ended"
+  return `${plan.id}  ${plan.url}  ${isGone ? "removed from the cluster" : describe(processState, status)}`
+}
 
 const describe = (processState: ProcessState, status: Admin.Status | undefined): string => {
   switch (processState._tag) {

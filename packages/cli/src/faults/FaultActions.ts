@@ -32,7 +32,8 @@ const stateOf = ({ isPaused, processState }: Member): State => {
 
 export type FaultActions = ReturnType<typeof make>
 
-export const make = (cluster: Cluster) => {
+/** `isRemoved` says whether a node has been removed from the cluster. Such a node is not started again. */
+export const make = (cluster: Cluster, isRemoved: (id: string) => boolean = () => false) => {
   /** The nodes that were killed from the dashboard, and not started from it since. */
   const killed = new Set<string>()
   const nodeAdder = NodeAdder.make(cluster)
@@ -83,6 +84,12 @@ export const make = (cluster: Cluster) => {
         })
       case "Start":
         return actIfIn(["ended"], fault.node, (member) => {
+          if (isRemoved(fault.node))
+            return Effect.fail(
+              fail(
+                `${fault.node} was removed from the cluster. To start it, first add it again with \`effect-raft member add\``
+              )
+            )
           killed.delete(fault.node)
           return Effect.andThen(member.start, member.ready)
         })

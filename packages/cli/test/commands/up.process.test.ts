@@ -101,6 +101,39 @@ describe("up", () => {
     })
   )
 
+  scenario("does not start a removed node again: not by itself, by a button, or at its next start", () =>
+    Effect.gen(function* () {
+      const { pressButton, upArgs, urlOf } = yield* prepareCluster()
+      const args = [...upArgs, "--restart", ...threeNodeFlags]
+      const up = yield* start(args)
+      yield* Effect.forEach(nodeIds, (node) => awaitPid(up, node))
+      // Remove a follower, so that no election is needed.
+      const [, leader] = yield* up.waitForOutput(/leader (n\d)/)
+      const removed = leader === "n3" ? "n2" : "n3"
+      const removal = { _tag: "Remove", nodeId: removed }
+      const json = { "content-type": "application/json" }
+      expect((yield* DashboardClient.post(`${urlOf(1)}/leader/membership`, json, removal)).status).toBe(200)
+      const isShownAsRemoved = new RegExp(`^${removed} .* removed from the cluster$`, "m")
+      yield* pressButton("Kill", removed)
+      yield* up.waitForOutput(isShownAsRemoved)
+
+      // `--restart` would have started the node after one second.
+      yield* Effect.sleep("2 seconds")
+      expect(yield* pressButton("Start", removed)).toMatchObject({ status: 409 })
+      expect(up.stdout().split(isShownAsRemoved)[1]).not.toMatch(new RegExp(`^${removed} `, "m"))
+      up.kill("SIGINT")
+      yield* up.ended
+
+      const nextUp = yield* start(args)
+      yield* awaitPid(nextUp, "n1")
+      expect(nextUp.stdout().match(new RegExp(`^${removed} .*`, "gm"))).toEqual([
+        expect.stringMatching(isShownAsRemoved)
+      ])
+      nextUp.kill("SIGINT")
+      yield* nextUp.ended
+    })
+  )
+
   scenario("starts its nodes without TLS, even if the environment names a certificate", () =>
     Effect.gen(function* () {
       const { upArgs, urlOf } = yield* prepareCluster()
