@@ -22,6 +22,8 @@ declare module "vitest" {
 }
 
 const desktop = { width: 1440, height: 900 }
+/** What the window of a browser leaves of a small laptop's screen. */
+export const laptop = { width: 1366, height: 657 }
 export const phone = { width: 390, height: 844 }
 
 /**
@@ -34,6 +36,11 @@ export const looks = [
   { width: "390", viewport: phone, colorScheme: "light", deviceScaleFactor: 2, hasTouch: true },
   { width: "390", viewport: phone, colorScheme: "dark", deviceScaleFactor: 2, hasTouch: true }
 ] as const
+
+interface OpenOptions extends BrowserContextOptions {
+  /** The error statuses that the test provokes on purpose. */
+  readonly expectedStatuses?: ReadonlyArray<number>
+}
 
 /**
  * Vitest's `test`, with these fixtures:
@@ -58,7 +65,10 @@ export const it = test
       for (const page of pages) await page.context().close()
       expect(errors).toEqual([])
     })
-    return async (address: string, options: BrowserContextOptions = {}): Promise<Page> => {
+    return async (
+      address: string,
+      { expectedStatuses = [], ...options }: OpenOptions = {}
+    ): Promise<Page> => {
       const { href, origin } = new URL(address, inject("pageUrl"))
       const context = await browser.newContext({ viewport: desktop, ...options })
       const page = await context.newPage()
@@ -67,7 +77,10 @@ export const it = test
       page.on("console", (message) => {
         // The browser logs every response with an error status. But 412 is the normal answer to a conditional
         // write whose condition doesn't hold.
-        if (!message.text().includes("status of 412")) errors.push(`console: ${message.text()}`)
+        const isExpected = [412, ...expectedStatuses].some((status) =>
+          message.text().includes(`status of ${status}`)
+        )
+        if (!isExpected) errors.push(`console: ${message.text()}`)
       })
       page.on("pageerror", (error) => errors.push(`error: ${error.message}`))
       page.on("request", (request) => {

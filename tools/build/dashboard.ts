@@ -11,7 +11,7 @@ import * as path from "node:path"
 import { buildDashboard, checkSize, dashboardModule } from "./site.ts"
 
 /** The size budget of the page. It makes us notice when a change makes the page much larger. */
-const maxCompressedBytes = 90_000
+const maxCompressedBytes = 100_000
 
 const directory = process.argv[2]
 

@@ -1,23 +1,29 @@
 /**
  * The button for every request that changes something. It sends one request per press, and is disabled until
- * that request has ended.
+ * that request has ended. If the request fails, a notice beside the button says why.
  */
 import { useSignal } from "@preact/signals"
 import type { ComponentProps } from "preact"
+import * as Notice from "./notice.ts"
 
-type Action = () => Promise<unknown>
+/** Resolves to a sentence that says why the action has failed, unless it has shown that itself. */
+type Action = () => Promise<string | void>
 
 /** Returns a click handler that runs `action`, and whether the action is running. */
 export const useAction = (action: Action) => {
   const isRunning = useSignal(false)
-  const onClick = ({ detail: clickCount }: MouseEvent): void => {
+  const onClick = ({ currentTarget, detail: clickCount }: MouseEvent): void => {
     // A nearby server answers between the two clicks of a double click, so `isRunning` alone would let the
     // second click through. It would repeat the action, or undo it if the button has become its opposite.
     if (isRunning.value || clickCount > 1) return
     isRunning.value = true
-    void action().finally(() => {
-      isRunning.value = false
-    })
+    const button = currentTarget as Element
+    Notice.clear(button)
+    void action()
+      .then((problem) => typeof problem === "string" && Notice.show(button, problem))
+      .finally(() => {
+        isRunning.value = false
+      })
   }
   return { isRunning: isRunning.value, onClick }
 }

@@ -23,7 +23,7 @@ import {
   Ring
 } from "./picture/Ring.tsx"
 import { colourOf, tick } from "./picture/shapes.tsx"
-import { findBrokenLinks, idsOf } from "./quorums.ts"
+import { findBrokenLinks, isOutside } from "./quorums.ts"
 import * as state from "./state.ts"
 
 // Sizes, in the units of the SVG.
@@ -46,11 +46,11 @@ const absenceLabels = {
   down: "down"
 }
 
-/** A running node that is not a member, such as a removed one, is drawn as absent, and not as a follower. */
+/** A node that is not a member, such as a removed one, is drawn neither as a follower nor as failed. */
 const lookOf = ({ id, role, state, term }: NodeFrame, isMember: boolean): NodeLook => ({
   nodeId: id,
   isUp: state === "up" && role !== "Shutdown" && isMember,
-  absence: state === "up" && !isMember ? "outside" : absenceLabels[state],
+  absence: isMember || state === "starting" ? absenceLabels[state] : "outside",
   role: role === "Shutdown" ? "Follower" : role,
   term,
   // Frames don't say which votes a candidate has received.
@@ -64,8 +64,7 @@ export const Cluster = ({ frame, hello }: { readonly frame: Frame; readonly hell
   const earlier = frameBefore(state.frames.value, frame, lookBackMillis)
   const broken = [...cut, ...findBrokenLinks(hello.members, frame, earlier)]
   const canCutLinks = hello.hasFaults && !hello.hasFixedLinks
-  const memberIds = idsOf(hello.members.filter(({ membership }) => membership !== "none"))
-  const looks = nodes.map((node) => lookOf(node, memberIds.includes(node.id)))
+  const looks = nodes.map((node) => lookOf(node, !isOutside(hello.members, node.id)))
   const up = looks.filter(({ isUp }) => isUp).map(({ nodeId }) => nodeId)
   return (
     <figure class="ring">

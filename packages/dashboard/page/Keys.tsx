@@ -8,9 +8,11 @@
  */
 import { ActionButton } from "./ActionButton.tsx"
 import { leaderOf, committedMillis } from "./frames.ts"
-import { beginningOf, labelOf, textOf, type Value, valueOf } from "./kvValues.ts"
+import { pageSize } from "./kvRequests.ts"
+import { beginningOf, valueOf } from "./kvValues.ts"
+import { Pager } from "./Panel.tsx"
 import { colourOf } from "./picture/shapes.tsx"
-import { asSentence, inShortTime } from "./format.ts"
+import { asSentence, inShortTime, unambiguous } from "./format.ts"
 import { termOf } from "./squares.ts"
 import * as state from "./state.ts"
 import * as store from "./store.ts"
@@ -26,7 +28,12 @@ export const Keys = ({ blocker }: Permissions) => {
     <section class="store">
       <KeyList blocker={blocker} />
       <div>
-        {name === undefined ? <p class="soft">Choose a key.</p> : <Editor name={name} blocker={blocker} />}
+        {name === undefined ? (
+          <p class="soft">Choose a key.</p>
+        ) : (
+          <Editor key={name} name={name} blocker={blocker} />
+        )}
+        <Unfinished />
       </div>
     </section>
   )
@@ -43,8 +50,8 @@ const formatAge = (revision: number): string => {
 }
 
 /**
- * The search field, and the first keys that begin with its text. The field also creates keys: if no listed
- * key equals the text, an extra row opens the editor for a key of that name.
+ * The search field, and a page of the keys that begin with its text. The field also creates keys, because the
+ * editor opens the key that it names. If there is no such key, an extra row stands for it.
  */
 const KeyList = ({ blocker }: Permissions) => {
   const { value: list } = store.list
@@ -53,7 +60,10 @@ const KeyList = ({ blocker }: Permissions) => {
   const isReadOnly = blocker !== undefined
   // Only a current list proves that a key does not exist.
   const isCurrent = list !== undefined && store.listProblem.value === ""
-  const offersNewKey = !isReadOnly && search !== "" && isCurrent && !entries.some(({ key }) => key === search)
+  const skipped = store.pageIndex.value * pageSize
+  const isMissing = isCurrent && skipped === 0 && !entries.some(({ key }) => key === search)
+  const offersNewKey = !isReadOnly && search !== "" && isMissing
+  const hasNext = list?.next != null
   const searchLabel = isReadOnly ? "Find keys by prefix" : "Find keys by prefix, or name a new one"
   return (
     <div>
@@ -73,13 +83,11 @@ const KeyList = ({ blocker }: Permissions) => {
           placeholder={searchLabel}
           aria-label={searchLabel}
           value={search}
-          onInput={({ currentTarget }) => {
-            store.search.value = currentTarget.value
-          }}
+          onInput={({ currentTarget }) => store.find(currentTarget.value)}
         />
       </form>
       <ListStatus />
-      <ol class="keys">
+      <ol key={skipped} class="keys">
         {offersNewKey && (
           <li>
             <KeyRow name={search} value="a new key" age="" />
@@ -91,10 +99,16 @@ const KeyList = ({ blocker }: Permissions) => {
           </li>
         ))}
       </ol>
-      {list !== undefined && list.count > entries.length && (
-        <p class="soft">{`${entries.length} of ${list.count.toLocaleString("en")}`}</p>
+      {(skipped > 0 || hasNext) && (
+        <Pager
+          skipped={skipped}
+          shown={entries.length}
+          total={skipped + (list?.count ?? 0)}
+          hasNext={hasNext}
+          onTurn={store.turnPage}
+        />
       )}
-      {isCurrent && list.count === 0 && <p class="soft">{describeEmptyList(search, isReadOnly)}</p>}
+      {isMissing && list.count === 0 && <p class="soft">{describeEmptyList(search, isReadOnly)}</p>}
     </div>
   )
 }
@@ -127,52 +141,32 @@ const KeyRow = ({
     aria-current={store.openKey.value === name ? "true" : undefined}
     onClick={() => store.open(name)}
   >
-    <b>{labelOf(name)}</b>
+    <b>{unambiguous(name)}</b>
     <span>{value}</span>
     <span class="soft">{age}</span>
   </button>
 )
 
-/**
- * The editor shows at most this many characters, because browsers need seconds to show a much longer text.
- */
-const maxShownLength = 100_000
-
-/**
- * Says why the editor cannot change this value, or returns `undefined` if it can. The editor shows bytes as
- * base64 and cuts off long texts, so saving what it shows would damage such a value.
- */
-const whyNotEditable = (value: Value): string | undefined => {
-  if ("base64" in value) return "This value is not text, so it cannot be changed here."
-  const { length } = value.value
-  return length <= maxShownLength
-    ? undefined
-    : `This value has ${length.toLocaleString("en")} characters. Only the beginning is shown, so it cannot be changed here.`
-}
-
 const Editor = ({ name, blocker }: Permissions & { readonly name: string }) => {
-  const { value: current } = store.current
-  // The draft is what the user has entered and not saved yet. A key that does not exist starts out empty.
-  const value = store.draft.value ?? (current === undefined ? { value: "" } : valueOf(current))
-  const valueProblem = whyNotEditable(value)
+  const { problem: valueProblem, text } = store.editor.value
   const hint = blocker ?? valueProblem ?? (store.draft.value === undefined ? undefined : "Not saved yet.")
   const { value: status } = store.status
   return (
     <>
-      <h2 class="name">{labelOf(name)}</h2>
+      <h2 class="name">{unambiguous(name)}</h2>
       <div class="one">
         <div>
           <textarea
-            aria-label={`Value of ${labelOf(name)}`}
+            aria-label={`Value of ${unambiguous(name)}`}
             spellcheck={false}
             // The field is disabled until the key has been read. If it were only read-only, the Tab key
             // would stop here, and whatever the user typed would be lost.
             disabled={!store.isRead.value}
             readOnly={blocker !== undefined || valueProblem !== undefined}
-            value={textOf(value, maxShownLength)}
+            value={text}
             onInput={({ currentTarget }) => store.editText(currentTarget.value)}
           />
-          {blocker === undefined && <SaveControls />}
+          {blocker === undefined && <SaveControls name={name} />}
           <p class={status?._tag === "Failure" ? "failure" : "soft"} role="status">
             {status?.text ?? hint}
           </p>
@@ -183,7 +177,7 @@ const Editor = ({ name, blocker }: Permissions & { readonly name: string }) => {
   )
 }
 
-const SaveControls = () => {
+const SaveControls = ({ name }: { readonly name: string }) => {
   const { value: current } = store.current
   const isReady = store.isRead.value && !store.isChanging.value
   // A key that does not exist can be saved without a draft, which creates it with an empty value.
@@ -200,15 +194,38 @@ const SaveControls = () => {
         />
         Only if it has not changed since it was read
       </label>
-      <ActionButton isDisabled={!isReady || current === undefined} action={store.remove}>
+      <ActionButton class="harm" isDisabled={!isReady || current === undefined} action={store.remove}>
         Delete
       </ActionButton>
       <ActionButton class="main" isDisabled={!isReady || !hasSomethingToSave} action={store.save}>
         Save
       </ActionButton>
+      <button
+        class="harm"
+        aria-disabled={store.draft.value === undefined}
+        onClick={() => store.discard(name)}
+      >
+        Discard
+      </button>
     </div>
   )
 }
+
+/**
+ * Lists the drafts and the failed changes of the keys that are not open, which would otherwise be forgotten.
+ */
+const Unfinished = () => (
+  <div class="unfinished" aria-live="polite">
+    {store.unfinished.value.map(({ failure, name }) => (
+      <p key={name} class={failure === undefined ? "soft" : "failure"}>
+        <button class="link-button name" onClick={() => store.open(name)}>
+          {`Open ${unambiguous(name)}`}
+        </button>{" "}
+        {failure ?? "Not saved yet."}
+      </p>
+    ))}
+  </div>
+)
 
 /**
  * The recent values of the chosen key, newest first. A click on one copies it into the editor without saving

@@ -17,6 +17,7 @@ import * as NodeDialog from "./NodeDialog.tsx"
 import { colourOf } from "./picture/shapes.tsx"
 import { counted, formatCount, inShortTime } from "./format.ts"
 import { findCurrentOutage } from "./noteTexts.ts"
+import { isOutside } from "./quorums.ts"
 import { describeHealth } from "./sentences.ts"
 import { committedSquares, type Extent, squareCount, squaresOf } from "./squares.ts"
 import * as state from "./state.ts"
@@ -68,8 +69,11 @@ interface NodeRowProps {
 
 const NodeRow = ({ behind, extent, hello, member, node }: NodeRowProps) => {
   const { id, role, term } = node
+  const isMember = !isOutside(hello.members, id)
   const healthProblem = describeHealth(node)
-  const takesPart = isUp(node) && member?.membership !== "none"
+  const takesPart = isUp(node) && isMember
+  const doing =
+    isMember || node.state === "starting" ? (healthProblem ?? describeState(node, member)) : "is not a member"
   // A node without a leader gets no new entries, so it must not be called up to date, whatever its log holds.
   const isHealthy = takesPart && node.leader !== null && healthProblem === undefined
   return (
@@ -77,7 +81,9 @@ const NodeRow = ({ behind, extent, hello, member, node }: NodeRowProps) => {
       <span class="lamp" aria-hidden="true" />
       <span class="owner">
         <b>{id}</b>{" "}
-        <span class={isHealthy ? "soft" : "bad"}>{healthProblem ?? describeState(node, member)}</span>
+        <span class={isHealthy || !isMember ? "soft" : "bad"} title={doing}>
+          {doing}
+        </span>
       </span>
       <Log node={node} extent={extent} />
       <span class="indexes">
@@ -91,10 +97,10 @@ const NodeRow = ({ behind, extent, hello, member, node }: NodeRowProps) => {
             </span>
           </span>
         )}
-        <Behind behind={behind} isHealthy={isHealthy} />
+        <Behind behind={isMember ? behind : 0} isHealthy={isHealthy} />
       </span>
       <span class="acts">
-        {hello.hasFaults && <FaultButtons node={node} />}
+        {hello.hasFaults && (isMember || node.state !== "down") && <FaultButtons node={node} />}
         {!hello.isReadOnly && (
           <button class="more" aria-label={`More about ${id}`} onClick={() => NodeDialog.open(id)}>
             ···
@@ -117,7 +123,6 @@ const roleLabels = {
 const describeState = (node: NodeFrame, member: Member | undefined): string => {
   if (isUp(node)) {
     if (member?.membership === "learner") return "learns"
-    if (member?.membership === "none") return "is not a member"
     return node.role === "Follower" && node.leader === null ? "knows no leader" : roleLabels[node.role]
   }
   if (node.state === "starting") return "starts"

@@ -10,11 +10,13 @@
 import type { ScheduledItem } from "@effect-raft/core/RaftNode"
 import type { MachineActivity } from "@effect-raft/dashboard/internal/Contract"
 import { useState } from "preact/hooks"
+import { CallDialog } from "./CallDialog.tsx"
 import { Calls, type MachineProps, QueriesAndStatements, withWordBreaks } from "./Methods.tsx"
+import { RowsDialog } from "./RowsDialog.tsx"
 import { ScheduleDialog } from "./ScheduleDialog.tsx"
 import * as state from "./state.ts"
 import * as activity from "./activity.ts"
-import { asSentence, counted, formatCount, inShortTime, inTime } from "./format.ts"
+import { asSentence, counted, formatCount, inShortTime, inTime, unambiguous } from "./format.ts"
 import { almostFull, findBlocker } from "./sentences.ts"
 
 export const Machines = () => {
@@ -41,10 +43,15 @@ const describeVersion = ({ migrations, version }: MachineActivity["status"]): st
 
 const inactiveLabels = { Waiting: "is waiting until every member has it", Removed: "was removed" }
 
+/** The dialog that is open. */
+type Dialog = { readonly _tag: "Schedule" | "Call" } | { readonly _tag: "Rows"; readonly table: string }
+
 /** The section of one state machine. One that is not active gets only a heading that says why. */
 const Machine = (props: MachineProps) => {
   const { commands, itemNames, last, size, status, tables } = props.machine
-  const [isDialogOpen, setDialogOpen] = useState(false)
+  const [dialog, setDialog] = useState<Dialog>()
+  const closeDialog = () => setDialog(undefined)
+  const callBlocker = state.hello.value && findBlocker("call a method", state.hello.value)
   const { count, paused } = status.schedule
   // An empty schedule is still shown while it is paused, because its button is the way to resume it.
   const hasSchedule = count > 0 || paused !== undefined
@@ -57,6 +64,12 @@ const Machine = (props: MachineProps) => {
           <span class="soft">{isActive ? describeVersion(status) : inactiveLabels[status.state]}</span>
         </h2>
         {isActive && size !== null && <Size {...size} />}
+        {isActive &&
+          (callBlocker === undefined ? (
+            <button onClick={() => setDialog({ _tag: "Call" })}>Call a method</button>
+          ) : (
+            <p class="soft">{callBlocker}</p>
+          ))}
       </div>
       {isActive && <Alarms {...props} />}
       {isActive && (
@@ -67,13 +80,17 @@ const Machine = (props: MachineProps) => {
             <Calls {...props} kind="commands" />
           )}
           {last.length > 0 && <LastCommands {...props} />}
-          {hasSchedule && <Schedule {...props} onManage={() => setDialogOpen(true)} />}
+          {hasSchedule && <Schedule {...props} onManage={() => setDialog({ _tag: "Schedule" })} />}
           <QueriesAndStatements name={status.name} />
-          {tables.length > 0 && <Tables {...props} />}
+          {tables.length > 0 && <Tables {...props} onOpen={(table) => setDialog({ _tag: "Rows", table })} />}
         </div>
       )}
-      {isDialogOpen && (
-        <ScheduleDialog status={status} names={itemNames} onClose={() => setDialogOpen(false)} />
+      {dialog?._tag === "Schedule" && (
+        <ScheduleDialog status={status} names={itemNames} onClose={closeDialog} />
+      )}
+      {dialog?._tag === "Call" && <CallDialog machine={status.name} onClose={closeDialog} />}
+      {dialog?._tag === "Rows" && (
+        <RowsDialog machine={status.name} table={dialog.table} onClose={closeDialog} />
       )}
     </section>
   )
@@ -168,7 +185,7 @@ const LastCommands = ({ answer, machine: { last } }: MachineProps) => (
           <span class="data soft" title={payload ?? ""}>
             {payload}
           </span>
-          <span class="bad">{error}</span>
+          {error !== null && <span class="bad">{error}</span>}
           <span class="soft">{`${inShortTime(answer.atMillis - atMillis)} ago`}</span>
         </li>
       ))}
@@ -177,20 +194,37 @@ const LastCommands = ({ answer, machine: { last } }: MachineProps) => (
 )
 
 /** The tables of a SQL machine. With `isPartial`, the number of rows is a lower bound. */
-const Tables = ({ machine: { status, tables } }: MachineProps) => (
-  <div class="tables">
-    <h3>
-      {counted(tables.length, "table")} <span class="soft">with row counts</span>
-    </h3>
-    <ul class="scrolls" tabIndex={0} aria-label={`Tables of ${status.name}`}>
-      {tables.map(({ isPartial, name, rows }) => (
-        <li key={name}>
-          <b>{withWordBreaks(name)}</b> <span>{`${formatCount(rows)}${isPartial ? " or more" : ""}`}</span>
-        </li>
-      ))}
-    </ul>
-  </div>
-)
+const Tables = ({
+  machine: { status, tables },
+  onOpen
+}: MachineProps & { readonly onOpen: (table: string) => void }) => {
+  const blocker = state.hello.value && findBlocker("see the rows", state.hello.value)
+  return (
+    <div class="tables">
+      <h3>
+        {counted(tables.length, "table")}{" "}
+        <span class="soft">{blocker ?? "with row counts; open one for its rows"}</span>
+      </h3>
+      <ul class="scrolls" tabIndex={0} aria-label={`Tables of ${status.name}`}>
+        {tables.map(({ isPartial, name, rows }) => {
+          const label = <b class="name">{withWordBreaks(unambiguous(name))}</b>
+          return (
+            <li key={name}>
+              {blocker === undefined ? (
+                <button class="link-button" onClick={() => onOpen(name)}>
+                  {label}
+                </button>
+              ) : (
+                label
+              )}{" "}
+              <span>{`${formatCount(rows)}${isPartial ? " or more" : ""}`}</span>
+            </li>
+          )
+        })}
+      </ul>
+    </div>
+  )
+}
 
 /** The state of a scheduled item in one word. A pending timer that has never failed needs none. */
 const describeItemState = (item: ScheduledItem): string | undefined => {
@@ -227,7 +261,7 @@ const Schedule = ({
           <li key={item.id}>
             <b>{item.name}</b>
             <span class="data soft" title={item.key ?? ""}>
-              {item.key}
+              {item.key !== null && unambiguous(item.key)}
             </span>
             <span class={item.attempts > 0 ? "bad" : "soft"}>{describeItemState(item)}</span>
             <span class="soft">{describeDueTime(item, answer.atMillis)}</span>

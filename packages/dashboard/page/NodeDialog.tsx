@@ -5,8 +5,8 @@
  * - The menu links to the node's own dashboard, and offers the changes that are possible for this node. In a
  *   local cluster, it can also cut and heal the node's links.
  * - The confirmation appears when the user has chosen a change of the members or of the leader. It names the
- *   node and explains the consequence. If the request succeeds, the dialog closes. Otherwise it stays open
- *   and shows the problem.
+ *   node and explains the consequence. If the request succeeds, the dialog closes. Otherwise it stays open,
+ *   and a notice says why.
  *
  * A _frame_ is the state of the cluster at one moment, and `hello` describes the members and what the server
  * can do (see `Contract.ts`).
@@ -16,9 +16,8 @@ import { batch, signal } from "@preact/signals"
 import { useEffect, useRef } from "preact/hooks"
 import { ActionButton } from "./ActionButton.tsx"
 import * as Actions from "./actions.ts"
-import { isCut, leaderOf } from "./frames.ts"
-import type { Answer } from "./request.ts"
-import { asSentence } from "./format.ts"
+import { isCut } from "./frames.ts"
+import { followsLeader } from "./quorums.ts"
 import { findBlocker } from "./sentences.ts"
 
 /** A change of the members or of the leader, which the user must confirm before it is requested. */
@@ -28,7 +27,11 @@ interface Change {
   readonly consequence: string
   /** Whether its button is styled as dangerous. */
   readonly isHarmful: boolean
-  readonly request: () => Promise<Answer<unknown>>
+  /**
+   * Whether the change cannot succeed now. Its button then stays, disabled, so that the others don't move.
+   */
+  readonly isDisabled?: boolean
+  readonly request: () => Actions.Outcome
 }
 
 /** The node that the dialog is about; `undefined` while the dialog is closed. */
@@ -37,15 +40,12 @@ const shownNodeId = signal<string | undefined>(undefined)
 const chosenChange = signal<Change | undefined>(undefined)
 /** The change that was requested last, as long as its request has no answer. */
 const pendingChange = signal<Change | undefined>(undefined)
-/** Why the request for the chosen change has failed; empty if it has not. */
-const problem = signal("")
 
 /** Opens the dialog with the menu of a node. */
 export const open = (id: string): void =>
   batch(() => {
     shownNodeId.value = id
     chosenChange.value = undefined
-    problem.value = ""
   })
 
 const close = (): void => {
@@ -73,16 +73,15 @@ export const NodeDialog = ({ frame, hello }: { readonly frame: Frame; readonly h
   )
 }
 
-const requestChange = async (change: Change): Promise<void> => {
-  problem.value = ""
+const requestChange = async (change: Change): Actions.Outcome => {
   pendingChange.value = change
-  const answer = await change.request()
+  const problem = await change.request()
   // While the request was running, the user may have closed the dialog, opened it again, and chosen or even
   // requested another change. This answer must not affect that one.
   if (pendingChange.value === change) pendingChange.value = undefined
-  if (chosenChange.value !== change) return
-  if ("problem" in answer) problem.value = asSentence(answer.problem)
-  else close()
+  if (problem !== undefined) return `${change.label}: ${problem}`
+  if (chosenChange.value === change) close()
+  return undefined
 }
 
 /**
@@ -97,14 +96,6 @@ const Confirmation = ({ change }: { readonly change: Change }) => {
     <>
       <h2 id="dialog-title">{`${change.label}?`}</h2>
       <p>{change.consequence}</p>
-      <p class="bad" role="alert">
-        {problem.value}
-      </p>
-      {isWaiting && (
-        <p class="soft" role="status">
-          The request was sent to the leader, which may still make the change after you close this dialog.
-        </p>
-      )}
       <div class="answers">
         <button ref={focusOnMount} onClick={close}>
           {isWaiting ? "Close" : "Cancel"}
@@ -113,6 +104,11 @@ const Confirmation = ({ change }: { readonly change: Change }) => {
           {change.label}
         </ActionButton>
       </div>
+      {isWaiting && (
+        <p class="soft" role="status">
+          The request was sent to the leader, which may still make the change after you close this dialog.
+        </p>
+      )}
     </>
   )
 }
@@ -142,6 +138,7 @@ const Menu = (props: {
         <button
           key={change.label}
           class={change.isHarmful ? "harm" : ""}
+          disabled={change.isDisabled}
           onClick={() => {
             chosenChange.value = change
           }}
@@ -178,19 +175,19 @@ const Menu = (props: {
  * the middle of joining or leaving the voters.
  */
 const possibleChanges = (id: string, member: Member | undefined, frame: Frame): ReadonlyArray<Change> => {
-  const isLeader = leaderOf(frame)?.id === id
-  const isUp = frame.nodes.some((node) => node.id === id && node.state === "up")
-  const canTakeOver = !isLeader && isUp
+  const isOutOfReach = !followsLeader(frame, id)
   const lead: Change = {
     label: `Let ${id} lead`,
     consequence: `The leader stops accepting writes until ${id} has caught up, then transfers leadership. Writes pause for a few milliseconds.`,
     isHarmful: false,
+    isDisabled: isOutOfReach,
     request: () => Actions.transferLeadership(id)
   }
   const promote: Change = {
     label: `Make ${id} a voter`,
     consequence: `${id} counts toward the majority as soon as the leader has written this change.`,
     isHarmful: false,
+    isDisabled: isOutOfReach,
     request: () => Actions.changeMembers({ _tag: "Promote", nodeId: id })
   }
   const demote: Change = {
@@ -205,6 +202,6 @@ const possibleChanges = (id: string, member: Member | undefined, frame: Frame): 
     isHarmful: true,
     request: () => Actions.changeMembers({ _tag: "Remove", nodeId: id })
   }
-  if (member?.membership === "voter") return canTakeOver ? [lead, demote, remove] : [demote, remove]
+  if (member?.membership === "voter") return [lead, demote, remove]
   return member?.membership === "learner" ? [promote, remove] : []
 }

@@ -28,6 +28,7 @@ import { Verdict } from "./Verdict.tsx"
 import * as workflows from "./workflows/data.ts"
 import { List } from "./workflows/List.tsx"
 import { One } from "./workflows/One.tsx"
+import { Problem } from "./workflows/parts.tsx"
 
 export const Page = () => {
   const { value: hello } = state.hello
@@ -56,7 +57,6 @@ export const Page = () => {
         </nav>
       </header>
       <main>
-        {hello !== undefined && state.isLost.value && <ConnectionLost hello={hello} />}
         {route.view === "list" && <List filter={route.filter} />}
         {route.view === "one" && hello !== undefined && (
           <One key={route.id} id={route.id} blocker={findBlocker("change workflows", hello)} />
@@ -64,15 +64,13 @@ export const Page = () => {
         {isCluster && <Verdict />}
         {isCluster && hello !== undefined && frame !== undefined && (
           <>
-            <Problems frame={frame} />
             <section class="cluster">
               <Cluster frame={frame} hello={hello} />
               <div class="all">
-                <Logs frame={frame} hello={hello} />
                 {hello.hasFaults && <ClusterFaults frame={frame} hello={hello} />}
+                <Logs frame={frame} hello={hello} />
               </div>
             </section>
-            <Migration nodes={frame.nodes} />
             <Past frame={frame} />
             {frame.keys !== null && <Keys blocker={findBlocker("change keys", hello)} />}
             {frame.nodes.some(({ release }) => release !== undefined) && <Releases nodes={frame.nodes} />}
@@ -81,6 +79,13 @@ export const Page = () => {
             <NodeDialog frame={frame} hello={hello} />
           </>
         )}
+        {/* These come and go by themselves, so they stick to the window's bottom, where they move nothing. */}
+        <div class="banners">
+          {isCluster && frame !== undefined && <Problems frame={frame} />}
+          {isCluster && frame !== undefined && <Migration nodes={frame.nodes} />}
+          {!isCluster && <Problem />}
+          {hello !== undefined && state.isLost.value && <ConnectionLost hello={hello} />}
+        </div>
       </main>
     </>
   )
@@ -128,24 +133,23 @@ const Problems = ({ frame }: { readonly frame: Frame }) => {
       : []
   )
   return items.length === 0 ? null : (
-    <ul class="problems" aria-label="Current problems">
+    <ul class="problems" aria-label="Current problems" tabIndex={0}>
       {items}
     </ul>
   )
 }
 
 /**
- * The buttons for the faults that concern the whole cluster. If the last fault has failed, the reason appears
- * here, even if its button was elsewhere on the page.
+ * The buttons for the faults that concern the whole cluster. They are above the rows of the nodes, because a
+ * new row would otherwise take their place under the pointer.
  */
 const ClusterFaults = ({ frame, hello }: { readonly frame: Frame; readonly hello: Hello }) => {
   const leader = leaderOf(frame)
   const hasCutLinks = frame.cut.length > 0
   return (
     <div class="break">
-      <p class={Actions.problem.value === "" ? "soft" : "bad"} role="status">
-        {Actions.problem.value ||
-          `This cluster is yours to break.${hello.hasFixedLinks ? "" : " Press a line between two nodes to cut their link."}`}
+      <p class="soft">
+        {`This cluster is yours to break.${hello.hasFixedLinks ? "" : " Press a line between two nodes to cut their link."}`}
       </p>
       <ActionButton
         class="harm"
@@ -168,7 +172,11 @@ const ClusterFaults = ({ frame, hello }: { readonly frame: Frame; readonly hello
           </ActionButton>
         </>
       )}
-      <ActionButton isDisabled={leader === undefined || Actions.isAddingNode.value} action={Actions.addNode}>
+      <ActionButton
+        class="add"
+        isDisabled={leader === undefined || Actions.isAddingNode.value}
+        action={Actions.addNode}
+      >
         {Actions.isAddingNode.value ? "Adding a node" : "Add a node"}
       </ActionButton>
     </div>

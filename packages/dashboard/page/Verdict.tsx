@@ -13,6 +13,11 @@ import { formatCount, inMillis } from "./format.ts"
 import { describeLatest } from "./noteTexts.ts"
 import { headline } from "./sentences.ts"
 
+/**
+ * The summary has a fixed height, so that it never moves the buttons below it. A longer headline is smaller.
+ */
+const maxLargeLength = 66
+
 export const Verdict = () => {
   const { value: hello } = state.hello
   const { value: frame } = state.frame
@@ -27,11 +32,12 @@ export const Verdict = () => {
   // The headline reports some problems only if they existed a second ago too, because nodes need a moment to
   // connect, or to follow a new leader.
   const earlier = frameBefore(state.frames.value, frame, 1_000)
-  const sentences = headline(hello, frame, earlier).split(/(?<=\.) /)
+  const text = headline(hello, frame, earlier)
+  const sentences = text.split(/(?<=\.) /)
   return (
-    <div class="verdict">
+    <div class="verdict steady">
       <div>
-        <h1 aria-live="polite">
+        <h1 class={text.length > maxLargeLength ? "long" : ""} aria-live="polite">
           {sentences.flatMap((sentence) => [
             <span key={sentence} class="sentence">
               {sentence}

@@ -1,19 +1,16 @@
 /**
- * The requests behind the dashboard's buttons that act on the cluster. None of them throws. There are two
- * kinds:
+ * The requests behind the dashboard's buttons that act on the cluster. None of them throws. Each resolves to
+ * a sentence that says why it has failed, or to `undefined` if it has succeeded. There are two kinds:
  *
  * - A _fault_ breaks or repairs a local cluster, such as that of `effect-raft up`. It kills or starts a node,
- *   for example, or _cuts_ a link, so that its messages are dropped. Adding a node uses the same route. If a
- *   fault fails, the reason is put into {@link problem}.
+ *   for example, or _cuts_ a link, so that its messages are dropped. Adding a node uses the same route.
  * - An operator's change of the members or of the leader goes to the server, which forwards it to the leader.
- *   The caller gets the answer, and must show a failure itself.
  */
 import type * as Contract from "@effect-raft/dashboard/internal/Contract"
 import type { MembershipChange } from "@effect-raft/core/Membership"
 import { signal } from "@preact/signals"
 import { leaderOf } from "./frames.ts"
 import * as Request from "./request.ts"
-import { asSentence } from "./format.ts"
 import { votersOf } from "./quorums.ts"
 
 // The paths are repeated here, because importing values from the contract would add its large Schemas to the
@@ -21,16 +18,10 @@ import { votersOf } from "./quorums.ts"
 const faultsPath: typeof Contract.faultsPath = "/faults"
 const leaderPath: typeof Contract.leaderPath = "/leader"
 
-/**
- * Why the last fault has failed; empty if it has succeeded. `state.ts` also clears it after a reconnection.
- */
-export const problem = signal("")
+export type Outcome = Promise<string | undefined>
 
-/** Asks the server to cause a fault, and records the outcome in {@link problem}. */
-export const cause = async (fault: Contract.Fault): Promise<void> => {
-  const answer = await Request.post(faultsPath, fault)
-  problem.value = "problem" in answer ? asSentence(answer.problem) : ""
-}
+export const cause = (fault: Contract.Fault): Outcome =>
+  Request.post(faultsPath, fault).then(Request.problemOf)
 
 const bothDirections = (one: string, other: string): ReadonlyArray<Contract.Link> => [
   [one, other],
@@ -38,17 +29,18 @@ const bothDirections = (one: string, other: string): ReadonlyArray<Contract.Link
 ]
 
 /** Cuts the link between two nodes in both directions, or heals it if it `wasCut`. */
-export const toggleLink = (one: string, other: string, wasCut: boolean): Promise<void> =>
+export const toggleLink = (one: string, other: string, wasCut: boolean): Outcome =>
   cause({ _tag: wasCut ? "Heal" : "Cut", links: bothDirections(one, other) })
 
 /** Whether {@link addNode} is running. It takes seconds, or longer if the new node has much data to copy. */
 export const isAddingNode = signal(false)
 
 /** Starts a new node, and waits until it has joined the cluster. */
-export const addNode = async (): Promise<void> => {
+export const addNode = async (): Outcome => {
   isAddingNode.value = true
-  await cause({ _tag: "Add" })
+  const problem = await cause({ _tag: "Add" })
   isAddingNode.value = false
+  return problem
 }
 
 const runningVoters = (frame: Contract.Frame, members: Contract.Hello["members"]): ReadonlyArray<string> => {
@@ -67,7 +59,7 @@ export const canSplit = (frame: Contract.Frame, members: Contract.Hello["members
  * are cut off from the other three. If no voter can be spared, the leader is cut off anyway, and neither side
  * has a quorum.
  */
-export const split = (frame: Contract.Frame, members: Contract.Hello["members"]): Promise<void> => {
+export const split = (frame: Contract.Frame, members: Contract.Hello["members"]): Outcome => {
   const leader = leaderOf(frame)?.id
   const up = frame.nodes.filter(({ state }) => state === "up").map(({ id }) => id)
   const leaderFirst = runningVoters(frame, members).toSorted(
@@ -82,8 +74,8 @@ export const split = (frame: Contract.Frame, members: Contract.Hello["members"])
   })
 }
 
-export const changeMembers = (change: typeof MembershipChange.Encoded): Promise<Request.Answer<unknown>> =>
-  Request.post(`${leaderPath}/membership`, change)
+export const changeMembers = (change: typeof MembershipChange.Encoded): Outcome =>
+  Request.post(`${leaderPath}/membership`, change).then(Request.problemOf)
 
-export const transferLeadership = (to: string): Promise<Request.Answer<unknown>> =>
-  Request.post(`${leaderPath}/leadership`, { to })
+export const transferLeadership = (to: string): Outcome =>
+  Request.post(`${leaderPath}/leadership`, { to }).then(Request.problemOf)

@@ -7,6 +7,23 @@ export const counted = (count: number, singular: string, plural = `${singular}s`
 /** Ends a text with a full stop, unless it ends as a sentence already. */
 export const asSentence = (text: string): string => (/[.?!]$/.test(text) ? text : `${text}.`)
 
+/**
+ * Matches a text that could be mistaken for another. It is empty, begins like a quoted text, has a space at
+ * an end or two in a row, or has a character that is invisible or looks like a space. That includes the lone
+ * surrogates with which the server represents a key's bytes that are not UTF-8.
+ */
+const ambiguous = /^$|^[" ]| $| {2}|\p{C}|[^\S ]/u
+
+/**
+ * Shows a user's text, such as a key, so that no other text looks the same: as it is, or else as a JSON
+ * string. The element needs a `white-space` that preserves spaces.
+ */
+export const unambiguous = (text: string): string =>
+  ambiguous.test(text) ? JSON.stringify(text).replaceAll(/\p{C}|[^\S ]/gu, escapeCharacter) : text
+
+const escapeCharacter = (character: string): string =>
+  character.replaceAll(/./gs, (unit) => `\\u${unit.charCodeAt(0).toString(16).padStart(4, "0")}`)
+
 /** Joins words: `a, b and c`. */
 export const listed = (words: ReadonlyArray<string>): string =>
   words.length < 2 ? words.join("") : `${words.slice(0, -1).join(", ")} and ${words.at(-1)!}`

@@ -6,18 +6,21 @@
  */
 import type { JsonEntry } from "@effect-raft/kv/KvHttp"
 import type { HistoryResult, RangeResult } from "@effect-raft/kv/internal/http/RangeApi"
-import { labelOf, previewLength, toBytes, type Value } from "./kvValues.ts"
+import { previewLength, toBytes, type Value } from "./kvValues.ts"
 import * as Request from "./request.ts"
 
 export type Range = typeof RangeResult.Type
 
-const maxRows = 50
+export const pageSize = 50
 /** Enough bytes for a preview, since a character takes at most four bytes in UTF-8. */
 const maxPreviewBytes = 4 * previewLength
 
-/** Reads the first keys that begin with `prefix`, with truncated values. */
-export const readList = (prefix: string): Promise<Request.Answer<Range>> =>
-  Request.get("/kv", { prefix, limit: `${maxRows}`, maxValueBytes: `${maxPreviewBytes}`, values: "text" })
+/** Where a page of the list begins: at a prefix, or at the `next` of the page before. */
+export type PageStart = { readonly prefix: string } | NonNullable<Range["next"]>
+
+/** Reads one page of keys, with truncated values. */
+export const readList = (start: PageStart): Promise<Request.Answer<Range>> =>
+  Request.get("/kv", { ...start, limit: `${pageSize}`, maxValueBytes: `${maxPreviewBytes}`, values: "text" })
 
 /** Reads the changes of one key after a revision, as far as the node's change history still has them. */
 export const readHistory = (
@@ -43,13 +46,11 @@ export const readKey = async (
 }
 
 /**
- * The query parameters that pass a key as `parameter`. A key that is not UTF-8 is sent as a JSON string (see
- * {@link labelOf}), which `keys=json` tells the server.
+ * The query parameters that pass a key as `parameter`. A key that is not UTF-8 is sent as a JSON string,
+ * which `keys=json` tells the server.
  */
-const keyParameters = (parameter: string, name: string): Record<string, string> => ({
-  [parameter]: labelOf(name),
-  ...(name.isWellFormed() ? {} : { keys: "json" })
-})
+const keyParameters = (parameter: string, name: string): Record<string, string> =>
+  name.isWellFormed() ? { [parameter]: name } : { [parameter]: JSON.stringify(name), keys: "json" }
 
 export type Change = Put | { readonly _tag: "Delete" }
 

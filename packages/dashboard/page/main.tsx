@@ -6,6 +6,7 @@
 import { effect } from "@preact/signals"
 import { render } from "preact"
 import * as activity from "./activity.ts"
+import * as aim from "./aim.ts"
 import { knownLeaderOf } from "./frames.ts"
 import { Page } from "./Page.tsx"
 import * as state from "./state.ts"
@@ -24,6 +25,11 @@ const updateTitle = (): void => {
 
 effect(updateTitle)
 render(<Page />, document.body)
+aim.start()
+addEventListener("beforeunload", (event) => {
+  // This makes the browser ask before it reloads or leaves the page.
+  if (store.hasDrafts.value) event.preventDefault()
+})
 state.listen()
 store.start()
 activity.start()

@@ -6,7 +6,7 @@
  * two nodes. In a local test cluster, a user can cut it with a button, which is called a _fault_.
  */
 import type { Frame, Link, Member, NodeFrame } from "@effect-raft/dashboard/internal/Contract"
-import { isCut, isUp } from "./frames.ts"
+import { isCut, isUp, knownLeaderOf } from "./frames.ts"
 
 export const idsOf = (nodes: ReadonlyArray<{ readonly id: string }>): ReadonlyArray<string> =>
   nodes.map(({ id }) => id)
@@ -17,6 +17,22 @@ export const idsOf = (nodes: ReadonlyArray<{ readonly id: string }>): ReadonlyAr
  */
 export const votersOf = (members: ReadonlyArray<Member>): ReadonlyArray<string> =>
   idsOf(members.filter(({ membership }) => membership === "voter" || membership === "joining"))
+
+/**
+ * Whether a node is known not to belong to the cluster, because it was removed or has not joined yet. Until a
+ * node has reported the members, the server lists every node as `none`, which proves nothing.
+ */
+export const isOutside = (members: ReadonlyArray<Member>, id: string): boolean =>
+  votersOf(members).length > 0 && members.some((member) => member.id === id && member.membership === "none")
+
+/** Whether a node follows the current leader, over a link that works. */
+export const followsLeader = (frame: Frame, id: string): boolean => {
+  const leader = knownLeaderOf(frame)
+  if (leader === undefined || leader.id === id) return false
+  const isFollower = frame.nodes.some((node) => node.id === id && isUp(node) && node.leader === leader.id)
+  // A node that was cut off keeps naming its leader until its election timeout.
+  return isFollower && !isLinkDown([id, leader.id], frame)
+}
 
 /**
  * The voters of the new and of the old configuration. A quorum needs a majority of each. Outside a membership

@@ -12,7 +12,6 @@
  */
 import type * as Contract from "@effect-raft/dashboard/internal/Contract"
 import { batch, computed, signal } from "@preact/signals"
-import { problem as faultProblem } from "./actions.ts"
 import * as Frames from "./frames.ts"
 import { relative } from "./request.ts"
 import * as Squares from "./squares.ts"
@@ -131,8 +130,6 @@ const onHello = (next: Contract.Hello): void => {
   const isAnotherCluster = clusterId !== null && next.clusterId !== null && next.clusterId !== clusterId
   if (isAnotherCluster) location.reload()
   clusterId ??= next.clusterId
-  // After a reconnection, the error of a button such as "Kill the leader" is out of date.
-  if (isLost.value) faultProblem.value = ""
   hello.value = next
 }
 

@@ -2,13 +2,13 @@
  * The state and the actions of the dashboard's browser for the key-value store, which `Keys.tsx` renders. It
  * has a list of keys, and an editor for one of them. `kvRequests.ts` sends its requests.
  *
- * - The _open key_ is the one in the editor.
+ * - The _open key_ is the one in the editor. It is always the one that the user has named or chosen last.
  * - A _revision_ is the log index of a write. A {@link Version} is what the open key was after one write.
  * - A _draft_ is a value that the user has entered but not saved.
  *
  * The page polls: when a frame (the server's periodic report on the nodes) shows a new commit index, it reads
  * the list and the open key again. If the list cannot be read, {@link listProblem} says why, and a later poll
- * tries again. If a save fails, the draft is kept, and {@link status} says why.
+ * tries again. If a save fails, the draft is kept, and {@link status} or {@link unfinished} says why.
  *
  * The user can open another key during any request. So code that follows an `await` must check that its key
  * is still open before it changes the editor's signals.
@@ -20,6 +20,7 @@ import * as KeyStatus from "./keyStatus.ts"
 import {
   type Change,
   type ExpectedRevision,
+  type PageStart,
   type Put,
   type Range,
   readHistory,
@@ -27,7 +28,15 @@ import {
   readList,
   sendChange
 } from "./kvRequests.ts"
-import { applyEdit, isSameValue, type Value, valueOf } from "./kvValues.ts"
+import {
+  applyEdit,
+  isSameValue,
+  maxLoadedLength,
+  textOf,
+  type Value,
+  valueOf,
+  whyNotEditable
+} from "./kvValues.ts"
 import * as Request from "./request.ts"
 import * as state from "./state.ts"
 
@@ -41,6 +50,8 @@ export interface Version {
 interface Draft {
   /** What the user has typed, or an earlier value that they have chosen. */
   readonly value: Value
+  /** Whether the value came from the text area, which then has all of it, however long it is. */
+  readonly isTyped: boolean
   /**
    * The revision of the value that the user means to replace. It is set when the editing begins, and polling
    * does not advance it, so that a save notices a write by someone else.
@@ -52,12 +63,35 @@ interface Draft {
 
 /** The text in the search field. The list shows the keys that have it as their prefix. */
 export const search = signal("")
-/** The last list that was read successfully, with truncated values, and the prefix that it is for. */
-const lastList = signal<{ readonly prefix: string; readonly range: Range } | undefined>(undefined)
-/** The keys that were found for the search text; `undefined` until that search has succeeded. */
+/** Where each page after the first begins, up to the one that is shown. */
+const laterPages = signal<ReadonlyArray<PageStart>>([])
+/** How many pages come before the one that is shown. */
+export const pageIndex = computed(() => laterPages.value.length)
+/** Where the shown page begins. It is a new object whenever the user searches or turns a page. */
+const pageStart = computed(() => laterPages.value.at(-1) ?? { prefix: search.value })
+/** The last page that was read successfully, with truncated values. */
+const lastList = signal<{ readonly start: PageStart; readonly range: Range } | undefined>(undefined)
+/** The keys of the shown page; `undefined` until they have been read. */
 export const list = computed(() =>
-  lastList.value?.prefix === search.value ? lastList.value.range : undefined
+  lastList.value?.start === pageStart.value ? lastList.value.range : undefined
 )
+
+/**
+ * Lists the keys that begin with `text`, and opens the key of exactly that name. If another key stayed open,
+ * a user who types a new name and then a value would overwrite it. The poll that follows reads the key.
+ */
+export const find = (text: string): void =>
+  batch(() => {
+    search.value = text
+    laterPages.value = []
+    select(text === "" ? undefined : text)
+  })
+
+export const turnPage = (step: -1 | 1): void => {
+  const next = list.value?.next
+  if (step === -1) laterPages.value = laterPages.value.slice(0, -1)
+  else if (next != null) laterPages.value = [...laterPages.value, next]
+}
 
 /** Why the last read of the list has failed; empty if it has succeeded. */
 const readProblem = signal("")
@@ -72,20 +106,20 @@ export const listProblem = computed(() => outage.value || readProblem.value)
 
 /** Whether a request for the list is in flight. There is at most one. */
 let isReadingList = false
-/** The earliest time to read the same prefix again, on the clock of `performance.now()`. */
+/** The earliest time to read the same page again, on the clock of `performance.now()`. */
 let nextPollMillis = 0
 /**
- * The prefix of the last request for the list, and the cluster's commit index at that time. `commit` is
+ * The page of the last request for the list, and the cluster's commit index at that time. `commit` is
  * `undefined` after a failed request, so that the page polls again even if nothing new is committed.
  */
-let lastPoll: { readonly prefix: string; readonly commit: number | undefined } | undefined
+let lastPoll: { readonly start: PageStart; readonly commit: number | undefined } | undefined
 
 /** Has a later frame read the list and the open key, even if nothing new is committed. */
 const pollAgain = (): void => {
   if (lastPoll !== undefined) lastPoll = { ...lastPoll, commit: undefined }
 }
 
-/** Starts to poll. The effect runs for each frame, and whenever the search text changes. */
+/** Starts to poll. The effect runs for each frame, and whenever the user asks for another page. */
 export const start = (): void => {
   effect(() => {
     const { value: frame } = state.frame
@@ -94,44 +128,42 @@ export const start = (): void => {
     // A read that hung as the outage began has set a long pause, which must not delay the first read after
     // it.
     if (outage.value !== "") lastPoll = undefined
-    else void poll(search.value, commitOf(frame))
+    else void poll(pageStart.value, commitOf(frame))
   })
   // When the store answers again, the error of a change that failed in the outage is out of date.
   listProblem.subscribe((problem) => {
-    if (problem === "" && lastStatus.value?._tag === "Failure") lastStatus.value = undefined
+    const { value: name } = openKey
+    if (problem === "" && name !== undefined && status.value?._tag === "Failure") setStatus(name, undefined)
   })
 }
 
 /**
- * Reads the list, and then the open key. A new prefix is read at once. The same prefix is read again only if
- * the commit index has changed, and the pause after the last read is over.
+ * Reads the list, and then the open key. A new page is read at once. The same page is read again only if the
+ * commit index has changed, and the pause after the last read is over.
  */
-const poll = async (prefix: string, commit: number): Promise<void> => {
+const poll = async (start: PageStart, commit: number): Promise<void> => {
   const startedMillis = performance.now()
   if (isReadingList) return
-  if (lastPoll?.prefix === prefix && (lastPoll.commit === commit || startedMillis < nextPollMillis)) return
+  if (lastPoll?.start === start && (lastPoll.commit === commit || startedMillis < nextPollMillis)) return
 
   isReadingList = true
-  const answer = await readList(prefix)
+  const answer = await readList(start)
   isReadingList = false
   nextPollMillis = Request.nextPollMillis(startedMillis)
-  lastPoll = { prefix, commit: "result" in answer ? commit : undefined }
+  lastPoll = { start, commit: "result" in answer ? commit : undefined }
   readProblem.value = "problem" in answer ? answer.problem : ""
 
   if ("result" in answer) {
-    lastList.value = { prefix, range: answer.result }
-    const [first] = answer.result.entries
-    // If no key is open yet, open the first one, so that a new visitor sees the editor.
-    if (openKey.value === undefined && first !== undefined) open(first.key)
-    else if (openKey.value !== undefined) void refreshVersions(openKey.value)
+    lastList.value = { start, range: answer.result }
+    if (openKey.value !== undefined) void refreshVersions(openKey.value)
   }
-  // If the user typed during the request, the call for the new prefix was dropped above. Make up for it.
-  if (search.value !== prefix) await poll(search.value, commit)
+  // If the user typed during the request, the call for the new page was dropped above. Make up for it.
+  if (pageStart.value !== start) await poll(pageStart.value, commit)
 }
 
 // --- Reading the open key ---
 
-/** The name of the open key; `undefined` until one is opened. */
+/** The name of the open key; `undefined` if none is open. */
 export const openKey = signal<string | undefined>(undefined)
 /** The known versions of the open key, newest first. Empty if it is not read yet, or no version was found. */
 export const versions = signal<ReadonlyArray<Version>>([])
@@ -142,14 +174,27 @@ export const current = computed(() => versions.value[0]?.entry)
  * disabled.
  */
 export const isRead = signal(false)
-/** The outcome of the last change of the open key, or why the key cannot be read. */
-const lastStatus = signal<KeyStatus.KeyStatus | undefined>(undefined)
+/** Why the open key has not been read yet, if a read has failed. */
+const readFailure = signal<KeyStatus.KeyStatus | undefined>(undefined)
+/** The outcome of the last change of each key. A failure is kept when another key is opened. */
+const outcomes = signal<ReadonlyMap<string, KeyStatus.KeyStatus>>(new Map())
 /** The status line of the editor. A success is no longer shown once somebody has changed the key again. */
 export const status = computed(() => {
-  const { value: last } = lastStatus
-  const isOutdated = last?._tag === "Success" && last.revision !== revisionOf(current.value)
-  return isOutdated ? undefined : last
+  const last = outcomes.value.get(openKey.value ?? "")
+  const isOutdated =
+    last?._tag === "Success" && (!isRead.value || last.revision !== revisionOf(current.value))
+  return (isOutdated ? undefined : last) ?? readFailure.value
 })
+
+const setStatus = (name: string, next: KeyStatus.KeyStatus | undefined): void => {
+  outcomes.value = withEntry(outcomes.value, name, next)
+}
+
+/** A copy of a map in which `name` has this value, or is absent if the value is `undefined`. */
+const withEntry = <A>(map: ReadonlyMap<string, A>, name: string, value: A | undefined) => {
+  const others = Array.from(map).filter(([other]) => other !== name)
+  return new Map(value === undefined ? others : [...others, [name, value]])
+}
 
 const revisionOf = (entry: JsonEntry | undefined): ExpectedRevision => entry?.revision ?? "absent"
 
@@ -162,8 +207,13 @@ let isHistoryRead = false
  */
 let deletedLease: string | null = null
 
-/** Opens a key in the editor. The key need not exist. */
+/** Opens a key in the editor, and reads it. The key need not exist. */
 export const open = (name: string): void => {
+  select(name)
+  if (!isRead.value) void refreshVersions(name)
+}
+
+const select = (name: string | undefined): void => {
   if (name === openKey.value) return
   isHistoryRead = false
   deletedLease = null
@@ -171,9 +221,8 @@ export const open = (name: string): void => {
     openKey.value = name
     versions.value = []
     isRead.value = false
-    lastStatus.value = undefined
+    readFailure.value = undefined
   })
-  void refreshVersions(name)
 }
 
 /** Reads the open key, and adds the versions that are newer than those that the page already has. */
@@ -193,13 +242,11 @@ const refreshVersions = async (name: string): Promise<void> => {
   if ("problem" in found) {
     // The read may have failed because the cluster has lost its leader.
     pollAgain()
-    if (!isRead.value) lastStatus.value = KeyStatus.unreadable(found.problem)
+    if (!isRead.value) readFailure.value = KeyStatus.unreadable(found.problem)
     return
   }
-  if (!isRead.value) {
-    isRead.value = true
-    lastStatus.value = undefined
-  }
+  readFailure.value = undefined
+  isRead.value = true
   if (!isChanging.value) confirmOwnChange(name, found.entry)
 
   if (found.entry !== undefined) await addVersionsBackTo(name, found.entry, knownRevision)
@@ -253,6 +300,25 @@ const addVersion = (version: Version): void => {
 const drafts = signal<ReadonlyMap<string, Draft>>(new Map())
 /** The unsaved value of the open key; `undefined` if it has none. */
 export const draft = computed(() => drafts.value.get(openKey.value ?? "")?.value)
+export const hasDrafts = computed(() => drafts.value.size > 0)
+/** The other keys that have a draft, or whose last change has failed, each with the text of that failure. */
+export const unfinished = computed(() => {
+  const failures = new Map(Array.from(outcomes.value).filter(([, { _tag }]) => _tag === "Failure"))
+  return Array.from(new Set([...failures.keys(), ...drafts.value.keys()]))
+    .filter((name) => name !== openKey.value)
+    .map((name) => ({ name, failure: failures.get(name)?.text }))
+})
+/** The draft of the open key, or else its stored value. A key that does not exist starts out empty. */
+const editedValue = computed(
+  () => draft.value ?? (current.value === undefined ? { value: "" } : valueOf(current.value))
+)
+/** What the text area shows, and why it is read-only if that is not the whole value. */
+export const editor = computed(() => {
+  const { value } = editedValue
+  return drafts.value.get(openKey.value ?? "")?.isTyped === true
+    ? { text: textOf(value, Infinity), problem: undefined }
+    : { text: textOf(value, maxLoadedLength), problem: whyNotEditable(value) }
+})
 /** The checkbox that makes saving and deleting conditional on the key being as the user has seen it. */
 export const isConditional = signal(true)
 /** Whether a save or a deletion is in progress. */
@@ -260,15 +326,17 @@ export const isChanging = signal(false)
 
 /** Makes the text of the editor the draft, with the line endings that the value had before. */
 export const editText = (text: string): void => {
-  const before = draft.value ?? (current.value === undefined ? undefined : valueOf(current.value))
-  editValue({ value: before !== undefined && "value" in before ? applyEdit(before.value, text) : text })
+  const { value: before } = editedValue
+  // An undo can change even a read-only text area, and its text is then only a part of the value.
+  if (editor.value.problem !== undefined || !("value" in before)) return
+  editValue({ value: applyEdit(before.value, text) }, { isTyped: true })
 }
 
 /**
  * Makes a value the draft of the open key, or drops the draft if the value is the stored one. This sends
  * nothing to the server.
  */
-export const editValue = (value: Value): void => {
+export const editValue = (value: Value, { isTyped } = { isTyped: false }): void => {
   const { value: name } = openKey
   if (name === undefined) return
   const { value: stored } = current
@@ -276,14 +344,20 @@ export const editValue = (value: Value): void => {
   // meanwhile, it has to remain as a draft.
   const isStored = !isChanging.value && stored !== undefined && isSameValue(value, valueOf(stored))
   const seenRevision = drafts.value.get(name)?.seenRevision ?? revisionOf(stored)
-  setDraft(name, isStored ? undefined : { value, seenRevision })
-  lastStatus.value = undefined
+  setDraft(name, isStored ? undefined : { value, isTyped, seenRevision })
+  setStatus(name, undefined)
 }
+
+/** Drops the draft of a key, and the error of its last change. */
+export const discard = (name: string): void =>
+  batch(() => {
+    setDraft(name, undefined)
+    setStatus(name, undefined)
+  })
 
 /** Replaces the draft of a key, or removes it if `next` is `undefined`. */
 const setDraft = (name: string, next: Draft | undefined): void => {
-  const others = Array.from(drafts.value).filter(([other]) => other !== name)
-  drafts.value = new Map(next === undefined ? others : [...others, [name, next]])
+  drafts.value = withEntry(drafts.value, name, next)
 }
 
 // --- Saving and deleting ---
@@ -312,7 +386,7 @@ const changeOpenKey = async (change: Change): Promise<void> => {
   const expected = isConditional.value ? expectedRevisionOf(change, draftBefore, entryBefore) : undefined
 
   isChanging.value = true
-  lastStatus.value = undefined
+  setStatus(name, undefined)
   const answer = await sendChange(name, change, expected)
 
   if ("problem" in answer) {
@@ -334,7 +408,7 @@ const changeOpenKey = async (change: Change): Promise<void> => {
   batch(() => {
     setDraft(name, keptDraft)
     if (openKey.value !== name) return
-    lastStatus.value = keptDraft === undefined ? KeyStatus.changed(newRevision) : undefined
+    setStatus(name, keptDraft === undefined ? KeyStatus.changed(newRevision) : undefined)
     deletedLease = isDeletion ? (entryBefore?.lease ?? null) : null
     if (!isDeletion) addVersion({ revision, entry: entryAfterPut(name, change, revision) })
   })
@@ -368,7 +442,7 @@ const draftToKeep = (
 
 const onFailure = (name: string, change: Change, failure: Request.Failure): void => {
   if (failure.isOutcomeUnknown === true) unconfirmed.set(name, [...(unconfirmed.get(name) ?? []), change])
-  showStatusIfOpen(name, KeyStatus.failed(change, failure))
+  setStatus(name, KeyStatus.failed(change, failure))
   pollAgain()
 }
 
@@ -380,8 +454,8 @@ const onConflict = (name: string, change: Change, entry: JsonEntry | undefined):
   if (entry !== undefined && openKey.value === name) addVersion({ revision: entry.revision, entry })
   markAsSeen(name, entry)
   const isOwnChange = confirmOwnChange(name, entry)
-  if (!isOwnChange) showStatusIfOpen(name, KeyStatus.conflictWithOthers(entry))
-  else if (!isResultOf(change, entry)) showStatusIfOpen(name, KeyStatus.conflictWithOwnChange)
+  if (!isOwnChange) setStatus(name, KeyStatus.conflictWithOthers(entry))
+  else if (!isResultOf(change, entry)) setStatus(name, KeyStatus.conflictWithOwnChange)
   pollAgain()
 }
 
@@ -397,7 +471,7 @@ const confirmOwnChange = (name: string, entry: JsonEntry | undefined): boolean =
   const isDraftPending = unsaved !== undefined && !hasValue(entry, unsaved.value)
   if (isDraftPending) markAsSeen(name, entry)
   else setDraft(name, undefined)
-  showStatusIfOpen(name, isDraftPending ? undefined : KeyStatus.changed(revisionOf(entry)))
+  setStatus(name, isDraftPending ? undefined : KeyStatus.changed(revisionOf(entry)))
   return true
 }
 
@@ -411,10 +485,6 @@ const hasValue = (entry: JsonEntry | undefined, value: Value): boolean =>
 const markAsSeen = (name: string, entry: JsonEntry | undefined): void => {
   const unsaved = drafts.value.get(name)
   if (unsaved !== undefined) setDraft(name, { ...unsaved, seenRevision: revisionOf(entry) })
-}
-
-const showStatusIfOpen = (name: string, next: KeyStatus.KeyStatus | undefined): void => {
-  if (openKey.value === name) lastStatus.value = next
 }
 
 /** Derives the open key's entry after a successful write, so that the editor need not wait for a poll. */

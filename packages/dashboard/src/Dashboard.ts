@@ -34,7 +34,8 @@ const nodeRouteNames = [
   "leader",
   "leaderSchedule",
   "activity",
-  "leaderActivity"
+  "leaderActivity",
+  "methods"
 ] as const
 
 /**

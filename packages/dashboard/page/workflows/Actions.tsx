@@ -1,7 +1,7 @@
 /**
  * The buttons that retry, interrupt or delete a workflow, on that workflow's page. Each button opens a dialog
  * that explains the consequences and asks for confirmation. Even a retry needs one, because it can repeat
- * side effects. If the action fails, the dialog stays open and shows why.
+ * side effects. If the action fails, the dialog stays open, and a notice says why.
  */
 import type { Details } from "@effect-raft/workflows/RaftWorkflows"
 import { useSignal } from "@preact/signals"
@@ -79,8 +79,6 @@ const ConfirmationDialog = (props: {
   const dialog = useRef<HTMLDialogElement>(null)
   const checkbox = useRef<HTMLInputElement>(null)
   const cancelButton = useRef<HTMLButtonElement>(null)
-  // Why the last attempt has failed; empty if it has not.
-  const problem = useSignal("")
   // Whether the request is in flight.
   const isWaiting = useSignal(false)
 
@@ -90,13 +88,14 @@ const ConfirmationDialog = (props: {
     cancelButton.current?.focus()
   }, [])
 
-  const confirm = async (): Promise<void> => {
-    problem.value = ""
+  const confirm = async (): Promise<string | undefined> => {
     isWaiting.value = true
     const options = option === undefined ? {} : { [option.name]: checkbox.current?.checked }
-    problem.value = await data.act(workflow.id, action, options)
+    const problem = await data.act(workflow.id, action, options)
     isWaiting.value = false
-    if (problem.value === "") dialog.current?.close()
+    if (problem === undefined) dialog.current?.close()
+    // The user may have closed the dialog, so the notice names the action.
+    return problem && `${capitalized(action)} ${workflow.name}: ${problem}`
   }
 
   return (
@@ -109,15 +108,12 @@ const ConfirmationDialog = (props: {
           {option.label}
         </label>
       )}
-      <p class="bad" role="alert">
-        {problem.value}
-      </p>
       <div class="answers">
         {/* A request that has been sent cannot be cancelled, so the label changes. */}
         <button ref={cancelButton} onClick={() => dialog.current?.close()}>
           {isWaiting.value ? "Close" : "Cancel"}
         </button>
-        <ActionButton class="main" action={confirm}>
+        <ActionButton class="main harm" action={confirm}>
           {capitalized(action)}
         </ActionButton>
       </div>

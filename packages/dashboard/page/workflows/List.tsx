@@ -11,7 +11,7 @@ import { formatCount, inShortTime } from "../format.ts"
 import * as state from "../state.ts"
 import { Runners, Storage } from "./Aside.tsx"
 import * as data from "./data.ts"
-import { Badge, Problem, takeFocus } from "./parts.tsx"
+import { Badge, takeFocus } from "./parts.tsx"
 import { ages, type Filter, hrefOfList, hrefOfOne } from "./route.ts"
 import { inDate, inDuration } from "./texts.ts"
 
@@ -25,7 +25,6 @@ export const List = ({ filter }: { readonly filter: Filter }) => {
           {overview === undefined ? "Workflows" : headline(counts)}
         </h1>
       </div>
-      <Problem />
       <div class="workflows">
         <section aria-label="Workflows">
           <StateLinks counts={counts} filter={filter} />

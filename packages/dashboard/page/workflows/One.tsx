@@ -6,7 +6,7 @@
 import type { Details } from "@effect-raft/workflows/RaftWorkflows"
 import { Actions } from "./Actions.tsx"
 import * as data from "./data.ts"
-import { Problem, takeFocus } from "./parts.tsx"
+import { takeFocus } from "./parts.tsx"
 import { hrefOfList, hrefOfOne } from "./route.ts"
 import { indented, inDate, inDuration } from "./texts.ts"
 import { Timeline } from "./Timeline.tsx"
@@ -47,7 +47,6 @@ export const One = ({ id, blocker }: Props) => {
         {workflow !== undefined &&
           (blocker === undefined ? <Actions workflow={workflow} /> : <p class="soft">{blocker}</p>)}
       </div>
-      <Problem />
       {workflow !== undefined && (
         <div class="workflows">
           <div>

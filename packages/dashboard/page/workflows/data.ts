@@ -109,9 +109,9 @@ export type Action = "retry" | "interrupt" | "delete"
 
 /**
  * Retries, interrupts or deletes a workflow, with `options` as the body of the request. Returns a sentence
- * that says why the action has failed, or an empty string if it has succeeded.
+ * that says why the action has failed, or `undefined` if it has succeeded.
  */
-export const act = async (id: string, action: Action, options: object): Promise<string> => {
+export const act = async (id: string, action: Action, options: object): Promise<string | undefined> => {
   const answer = await Request.write(`${pathOf(id)}/${action}`, options)
   // The user may have gone to another view during the request.
   const isStillShown = route.value.view === "one" && route.value.id === id
@@ -122,7 +122,7 @@ export const act = async (id: string, action: Action, options: object): Promise<
     // Refresh after a failure too, because a request with an unknown outcome may have had its effect.
     await refresh()
   }
-  return "problem" in answer ? asSentence(answer.problem) : ""
+  return Request.problemOf(answer)
 }
 
 const pathOf = (id: string): string => `/workflows/${encodeURIComponent(id)}`

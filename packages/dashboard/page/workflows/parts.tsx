@@ -1,4 +1,6 @@
-/** Small pieces that the list of workflows (`List.tsx`) and the view of one workflow (`One.tsx`) share. */
+/**
+ * Small pieces that belong to both views of workflows: the list (`List.tsx`) and one workflow (`One.tsx`).
+ */
 import type { State } from "@effect-raft/workflows/RaftWorkflows"
 import * as data from "./data.ts"
 import { capitalized } from "./texts.ts"

@@ -25,6 +25,7 @@ import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as Activity from "./Activity.ts"
 import { leaderPath, type Refusal } from "./Contract.ts"
 import * as Events from "./Events.ts"
+import * as Examples from "./Examples.ts"
 import * as Hub from "./Hub.ts"
 import type { Notes } from "./Notes.ts"
 import * as Remote from "./Remote.ts"
@@ -84,6 +85,16 @@ export const make = Effect.fnUntraced(function* (
     return answer?.status === 200 ? answer : yield* activity
   }).pipe(Effect.withTracerEnabled(false))
 
+  // The definitions never change while the node runs.
+  const methods = yield* Effect.cached(
+    Effect.sync(() =>
+      HttpServerResponse.jsonUnsafe(
+        { methods: machines.flatMap(({ service }) => Examples.listMethods(service)) },
+        { headers: { "cache-control": "no-store" } }
+      )
+    )
+  )
+
   return {
     ...(yield* Site.make()),
     events: Events.make(server, hub),
@@ -99,7 +110,8 @@ export const make = Effect.fnUntraced(function* (
       "resume"
     ]),
     activity,
-    leaderActivity
+    leaderActivity,
+    methods
   }
 })
 

@@ -14,6 +14,7 @@ import * as path from "node:path"
 import type { Page } from "playwright-core"
 import { afterAll, assert, describe } from "vitest"
 import { checkAccessibility, it, looks, phone, resize } from "../../../../tests/support/Browser.ts"
+import { unambiguous } from "../../page/format.ts"
 import type { Frame } from "../../src/internal/Contract.ts"
 import * as FakeServer from "../support/FakeServer.ts"
 import * as moments from "../support/moments.ts"
@@ -224,6 +225,7 @@ it("a read-only page, as in a chaos run, has no buttons for faults, members or k
 it("a reader gets no buttons for changes, and is told which roles those need", async ({ open }) => {
   const hello = { ...moments.hello, hasFaults: false, role: "reader" as const }
   const page = await open((await serve({ hello })).url)
+  await openKey(page, "stock/pears")
   await page.getByText("To change keys, your certificate needs the role writer.").waitFor()
   await page.getByRole("button", { name: "More about n4" }).click()
   await page
@@ -291,7 +293,10 @@ it("hostile keys and values are shown as plain text, and do not break the layout
     const shown = value.slice(0, maxShownLength)
     await page.waitForFunction((text) => document.querySelector("textarea")?.value === text, shown)
     assert.strictEqual(await page.getByLabel("Value of").isEditable(), shown === value)
-    assert.strictEqual(await page.locator("h2.name").evaluate((heading) => heading.textContent), key)
+    assert.strictEqual(
+      await page.locator("h2.name").evaluate((heading) => heading.textContent),
+      unambiguous(key)
+    )
     await checkAccessibility(page)
   }
   // If the injected HTML had run, it would have changed the title.
@@ -557,7 +562,8 @@ describe("a value", () => {
   it("keeps its mixed line endings when the user types into it", async ({ open }) => {
     const server = await serve({ writes: [{ key: "text", value: "a\r\nb\nc", revision: 7 }] })
     const page = await open(server.url)
-    await versionButton(page, "a b c").waitFor()
+    await openKey(page, "text")
+    await versionButton(page, "a↵b↵c").waitFor()
     await editorOf(page, "text").press("Control+Home")
     await page.keyboard.type("xy")
     await press(page, "Save")
@@ -668,7 +674,7 @@ describe("a value", () => {
   it("that is binary cannot be edited, but an earlier version can be restored with the same bytes", async ({
     open
   }) => {
-    // The values are the first bytes of a JPEG and of a PNG. The page opens the first key by itself.
+    // The values are the first bytes of a JPEG and of a PNG.
     const key = "photo"
     const writes = [
       { key, value: undefined, base64: "/9j/", revision: 7 },
@@ -677,6 +683,7 @@ describe("a value", () => {
     const server = await serve({ writes })
     const page = await open(server.url)
     const editor = editorOf(page, "photo")
+    await openKey(page, key)
     await page.getByRole("button", { name: "/9j/ (base64)" }).click()
     assert.isFalse(await editor.isEditable())
     await page.getByRole("button", { name: "Save" }).click()
@@ -705,6 +712,7 @@ describe("a value", () => {
     const page = await open(server.url)
 
     // Change the value, delete the key, and then restore its first value.
+    await openKey(page, key)
     await editorOf(page, key).fill("busy")
     await page.getByRole("button", { name: "Save" }).click()
     await page.getByText("Saved.").waitFor()

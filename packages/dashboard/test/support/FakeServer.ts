@@ -52,6 +52,8 @@ export interface FakeServer {
   readonly frame: (frame: Frame) => void
   /** Sends a note to all open pages. */
   readonly note: (note: Note) => void
+  /** Stops sending events, as a server that hangs would. */
+  readonly freeze: () => void
   readonly close: () => Promise<void>
 }
 
@@ -91,13 +93,17 @@ export const start = async ({ below = "", frames, hello, notes, writes }: Story)
   /** The responses to `GET /events`, one for each page that has connected. */
   const listeners = new Set<http.ServerResponse>()
 
+  let isFrozen = false
+
   const currentRevision = () => store.at(-1)?.revision ?? 0
 
-  /** Answers `GET /kv`: the keys with a prefix, as they are now or as they were at a past revision. */
+  /** Answers `GET /kv`: the keys of a range, as they are now or as they were at a past revision. */
   const range = (query: URLSearchParams) => {
     const atRevision = Number(query.get("revision") ?? Infinity)
     const prefix = query.get("prefix") ?? ""
-    const matching = store.filter((write) => write.revision <= atRevision && write.key.startsWith(prefix))
+    const from = query.get("from") ?? prefix
+    const to = query.get("to") ?? `${prefix}\uFFFF`
+    const matching = store.filter(({ key, revision }) => revision <= atRevision && key >= from && key < to)
     const keys = Array.from(new Set(matching.map(({ key }) => key))).toSorted()
     const entries = keys.flatMap((key): ReadonlyArray<JsonEntry> => {
       const writesOfKey = matching.filter((write) => write.key === key)
@@ -117,7 +123,7 @@ export const start = async ({ below = "", frames, hello, notes, writes }: Story)
       revision: currentRevision(),
       entries: entries.slice(0, limit),
       count: entries.length,
-      next: null
+      next: entries.length > limit ? { from: entries[limit]!.key, to } : null
     }
   }
 
@@ -156,6 +162,7 @@ export const start = async ({ below = "", frames, hello, notes, writes }: Story)
   const handleGet = (url: URL, response: http.ServerResponse): void => {
     switch (url.pathname) {
       case "/events":
+        if (isFrozen) return
         response.writeHead(200, { "content-type": "text/event-stream" })
         response.write(eventOf("hello", hello))
         for (const note of notes) response.write(eventOf("note", note))
@@ -210,6 +217,10 @@ export const start = async ({ below = "", frames, hello, notes, writes }: Story)
       broadcast("frame", frame)
     },
     note: (note) => broadcast("note", note),
+    freeze: () => {
+      isFrozen = true
+      clearInterval(heartbeat)
+    },
     close: () =>
       new Promise((resolve) => {
         clearInterval(heartbeat)
