@@ -101,8 +101,12 @@ describe("an expiry that people think of in days", () => {
     [{ seconds: 30 }, 30_000]
   ])("accepts %o", (value, millis) => expect(decode(value)).toBe(millis))
 
-  it.each([-1, NaN, "30"])("still refuses %o, which is not a duration", (value) => {
+  it.each([-1, NaN])("still refuses %o, which is not a duration", (value) => {
     expect(() => decode(value)).toThrow('expected a duration such as "30 seconds"')
+  })
+
+  it("answers a text that is no duration with an example in days", () => {
+    expect(() => decode("30d")).toThrow('such as "30 days"')
   })
 })
 

@@ -18,7 +18,7 @@
 import * as Backup from "@effect-raft/core/Backup"
 import { InvalidOptions } from "@effect-raft/core/RaftConfig"
 import type { RaftNode } from "@effect-raft/core/RaftNode"
-import type { CheckedLog, Requirement, StartingNode } from "@effect-raft/core/unstable"
+import { type CheckedLog, ErrorText, type Requirement, type StartingNode } from "@effect-raft/core/unstable"
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Stream from "effect/Stream"
@@ -152,17 +152,20 @@ const warnUnchecked = (cause: string): Effect.Effect<void> =>
     `This node starts unchecked, and would not notice if its directory were outdated. ${cause}`
   )
 
+const guide = "docs/guides/operate/backup-problems.md"
+
 const describeMissing = (history: string, { lastIndex }: ArchivedObject, { isAlone }: CheckedLog): string =>
   `the archive has writes up to index ${lastIndex} that this node lacks. ` +
   (isAlone
-    ? "If other nodes still run its cluster, rebuild this one. "
+    ? `${ErrorText.ifOthersHaveLeader}, rebuild this node on an empty directory. `
     : "If a node that is down has them, start it. ") +
   `Otherwise stop all nodes, move their directories aside, and set restore (--restore, RESTORE) to ${history}. ` +
-  "To drop those writes instead, or if a clone has made them, restart the nodes with a new archive URL"
+  `Only if a clone has made those writes, restart the nodes with a new archive URL instead (${guide})`
 
 const describeReplaced = (history: string, markerKey: string): string =>
-  `another cluster has restored this node's history, ${history}. If that cluster has replaced this one, keep this node stopped. ` +
-  `If the restore was a drill, stop that cluster, delete ${markerKey} from the archive, and restart the nodes`
+  `another cluster has restored this node's history, ${history}. ` +
+  "If that cluster has replaced this one, give this node an empty directory, and let it join that cluster or restore its history. " +
+  `If the restore was a drill, stop that cluster, delete ${markerKey} from the archive, and restart the nodes (${guide})`
 
 /**
  * Only empty nodes restore. On a node with data, a setting that has not been used would stay in force, and a
