@@ -5,7 +5,7 @@
  * An error's `outcome` is "none" if the command has certainly had no effect, and "unknown" if it may have
  * been applied.
  */
-import { RaftError } from "@effect-raft/core"
+import { Caller, RaftError } from "@effect-raft/core"
 import { assert, it } from "@effect/vitest"
 import { Effect, Fiber } from "effect"
 import { TestClock } from "effect/testing"
@@ -52,7 +52,7 @@ it.effect(
       assert.equal(yield* holdOnce("A1"), "Sorry, A1 is taken.")
       assert.equal(yield* withFaults(holdOnce("A2"), noLeader), "The seat was not held.")
       assert.equal(yield* withFaults(holdOnce("A2"), lostReply), "The seat may have been held.")
-    }).pipe(Effect.provide(SeatShop.layerMemory))
+    }).pipe(Caller.asServer, Effect.provide(SeatShop.layerMemory))
 )
 
 it.effect("holdWithRetries gets the result of the first attempt after a lost reply, and not SeatTaken", () =>
@@ -60,7 +60,7 @@ it.effect("holdWithRetries gets the result of the first attempt after a lost rep
     assert.equal(yield* withFaults(holdWithRetries("A1"), lostReply, noLeader), "The seat is yours.")
     // A new call has a new idempotency key, so it does find the seat taken.
     assert.instanceOf(yield* Effect.flip(holdWithRetries("A1")), SeatTaken)
-  }).pipe(Effect.provide(SeatShop.layerMemory))
+  }).pipe(Caller.asServer, Effect.provide(SeatShop.layerMemory))
 )
 
 it.effect("when holdWithRetries gives up, it reports an unknown outcome only if an attempt has had one", () =>
@@ -76,7 +76,7 @@ it.effect("when holdWithRetries gives up, it reports an unknown outcome only if 
       yield* withFaults(holdWithRetries("A1"), lostReply, ...failedRetries),
       "The seat may have been held."
     )
-  }).pipe(Effect.provide(SeatShop.layerMemory))
+  }).pipe(Caller.asServer, Effect.provide(SeatShop.layerMemory))
 )
 
 it.effect(
@@ -96,7 +96,7 @@ it.effect(
       assert.include(yield* hold(new RaftError.CommandTooLarge({ bytes: 2, maxBytes: 1 })), "too much")
       for (const reason of [notRetryable, noLeader])
         assert.equal((yield* Effect.flip(hold(reason))).message, reason.message)
-    }).pipe(Effect.provide(SeatShop.layerMemory))
+    }).pipe(Caller.asServer, Effect.provide(SeatShop.layerMemory))
 )
 
 it("describeError chooses its text by the HTTP status, unless the outcome is unknown", () => {

@@ -6,6 +6,7 @@
  *
  * The machines run on `layerMemory` and on virtual time. The checks at the end are only for the compiler.
  */
+import * as Caller from "@effect-raft/core/Caller"
 import * as Contract from "@effect-raft/core/Contract"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import { assert, describe, expectTypeOf, it } from "@effect/vitest"
@@ -93,7 +94,7 @@ it.effect(
       expectTypeOf<Extract<Effect.Error<typeof added>, string>>().toEqualTypeOf<"Empty">()
       expectTypeOf<keyof typeof board>().toEqualTypeOf<"Add" | "Notify" | "Titles">()
       assert.equal(yield* Effect.flip(added), "Empty")
-    }).pipe(Effect.provide(boardWithJobs))
+    }).pipe(Caller.asServer, Effect.provide(boardWithJobs))
 )
 
 it.effect("a feature's cron runs, and its timer and its failed job call the command of another feature", () =>
@@ -101,7 +102,7 @@ it.effect("a feature's cron runs, and its timer and its failed job call the comm
     const board = yield* Board
     yield* passOneCronRun
     assert.deepEqual(yield* board.Titles(), ["job", "timer"])
-  }).pipe(Effect.provide(boardWithJobs))
+  }).pipe(Caller.asServer, Effect.provide(boardWithJobs))
 )
 
 const state = Schema.Struct({ titles: Schema.Array(Schema.String) })
@@ -129,7 +130,7 @@ it.effect("an in-memory state machine runs a feature's handlers, and also the cr
     yield* list.Add({ title: "a" })
     yield* passOneCronRun
     assert.deepEqual(yield* list.Titles(), ["a", "cron"])
-  }).pipe(Effect.provide(List.layerMemory))
+  }).pipe(Caller.asServer, Effect.provide(List.layerMemory))
 )
 
 const { implement } = SqlMachine

@@ -84,10 +84,7 @@ describe.each([
   /** Calls the query in the node's process. */
   const ask = (query: Query, text = "") => {
     const Answers = define(query)
-    return Effect.provide(
-      Answers.use(({ Get }) => Get({ text })),
-      Answers.layerMemory
-    )
+    return Effect.provide(Caller.asServer(Answers.use(({ Get }) => Get({ text }))), Answers.layerMemory)
   }
 
   /** Calls the query through its HTTP handler, and returns the raw response. */

@@ -60,5 +60,5 @@ it.effect("a SQL machine whose contract has a class as a payload works in proces
     assert.isTrue(yield* overHttp.Has({ payload: ada }))
     assert.isTrue(yield* inProcess.Has(alan))
     assert.isFalse(yield* inProcess.Has({ ...ada, last: "Byron" }))
-  }).pipe(Effect.provide([People.layerMemory, HttpServer.layerServices]))
+  }).pipe(Caller.asServer, Effect.provide([People.layerMemory, HttpServer.layerServices]))
 )

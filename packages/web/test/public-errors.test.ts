@@ -80,7 +80,7 @@ it.effect("the application learns which constraint was violated, but an HTTP cal
 
     const inProcess = yield* Notes
     expect(yield* Effect.flip(inProcess.Add({ text: "a" }))).toMatchObject({ constraint: "notes.text" })
-  }).pipe(Effect.provide(layer))
+  }).pipe(Caller.asServer, Effect.provide(layer))
 )
 
 it.effect(
@@ -96,7 +96,7 @@ it.effect(
       yield* Effect.flip(notes.Search({ payload: { text: '"a\nforged\u001b[2J": b' } }))
       expect(splitLines(logs)[0]).toContain("a\\nforged\\u001b[2J")
       expect(splitLines(logs).join()).toContain("public-errors.test.ts")
-    }).pipe(Effect.provide(Layer.provideMerge(layer, logs.layer)))
+    }).pipe(Caller.asServer, Effect.provide(Layer.provideMerge(layer, logs.layer)))
   }
 )
 
@@ -110,7 +110,7 @@ it.effect(
       expect(error).toMatchObject({ status: 500, outcome: "none" })
       expect(JSON.stringify(error)).not.toContain("secret_admins")
       expect(splitLines(logs).join()).toMatch(/secret_admins.*public-errors\.test\.ts/)
-    }).pipe(Effect.provide(Layer.provideMerge(layer, logs.layer)))
+    }).pipe(Caller.asServer, Effect.provide(Layer.provideMerge(layer, logs.layer)))
   }
 )
 
@@ -127,6 +127,6 @@ it.effect(
       const inProcess = yield* Notes
       const errorInProcess = yield* Effect.flip(inProcess.Add({ text: "pay" }))
       expect(errorInProcess.message).toMatch(/Declined.*4111/)
-    }).pipe(Effect.provide(Layer.provideMerge(layer, logs.layer)))
+    }).pipe(Caller.asServer, Effect.provide(Layer.provideMerge(layer, logs.layer)))
   }
 )

@@ -10,6 +10,7 @@
  * A case runs some windows to warm up, and then the measured ones, during which the clocks are stopped
  * (`Time.ts`). If an operation fails or the case hangs, the result is a `CostError`.
  */
+import * as Caller from "@effect-raft/core/Caller"
 import * as Effect from "effect/Effect"
 import * as References from "effect/References"
 import { getHeapStatistics } from "node:v8"
@@ -62,6 +63,8 @@ export const measure = (workload: Case) =>
     return windows.reduce((least, window) => (countWork(window) < countWork(least) ? window : least))
   }).pipe(
     Effect.scoped,
+    // The SQL cases have access rules, so their calls must say who calls.
+    Caller.asServer,
     Effect.provideService(References.MinimumLogLevel, "Error"),
     // `Effect.timeout` would not fire while the timers are stopped.
     Effect.raceFirst(Effect.andThen(Time.sleepInRealTime(timeoutMinutes * 60_000), Effect.fail(timedOut))),

@@ -97,7 +97,7 @@ describe("a version whose state only gains fields", () => {
         assert.instanceOf(yield* Effect.flip(machine.Add({ by: -1 })), Negative)
         assert.include((yield* Effect.flip(machine.ReturnNumber())).message, "Put the whole next state there")
         assert.deepStrictEqual(yield* machine.state(), { total: 2, calls: migratedCalls })
-      }).pipe(Effect.provide(V1.layerMemory))
+      }).pipe(Caller.asServer, Effect.provide(V1.layerMemory))
   )
 
   it.effect("inherited queries and rules see only the old fields", () =>
@@ -141,7 +141,7 @@ describe("a version whose state only gains fields", () => {
       assert.strictEqual(yield* machine.Add({ by: 2 }), 6)
       assert.instanceOf(yield* Effect.flip(machine.Add({ by: -5 })), Negative)
       assert.deepStrictEqual(yield* machine.state(), { total: 6, calls: migratedCalls, last: 3 })
-    }).pipe(Effect.provide(V3.layerMemory))
+    }).pipe(Caller.asServer, Effect.provide(V3.layerMemory))
   })
 
   it.effect(

@@ -12,6 +12,7 @@ import * as Schema from "effect/Schema"
 import { TestClock } from "effect/testing"
 import * as Contract from "../../../src/Contract.ts"
 import { AccessDenied } from "../../../src/RaftError.ts"
+import * as Caller from "../../../src/Caller.ts"
 import * as StateMachine from "../../../src/StateMachine.ts"
 
 describe("state, methods and `without`", () => {
@@ -61,7 +62,7 @@ describe("state, methods and `without`", () => {
       yield* TestClock.adjust("1 minute")
       yield* account.Double()
       assert.deepStrictEqual(yield* account.state(), { balance: 110 * 2 * 2 })
-    }).pipe(Effect.provide(V2.layerMemory))
+    }).pipe(Caller.asServer, Effect.provide(V2.layerMemory))
   )
 
   it("a version keeps the `allow` rules that it does not replace", () =>

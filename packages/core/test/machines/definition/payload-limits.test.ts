@@ -225,7 +225,7 @@ describe("a value that would overflow the stack", () => {
       expect((yield* Effect.flip(store.Put({ tree: nested(overflowingDepth) }))).message).toContain(tooDeep)
       expect((yield* Effect.flip(store.PutLater())).message).toContain(tooDeep)
       yield* store.Put({})
-    }).pipe(Effect.provide(Store.layerMemory))
+    }).pipe(Caller.asServer, Effect.provide(Store.layerMemory))
   )
 })
 
