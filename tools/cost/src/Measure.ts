@@ -10,7 +10,7 @@
  * A case runs some windows to warm up, and then the measured ones, during which the clocks are stopped
  * (`Time.ts`). If an operation fails or the case hangs, the result is a `CostError`.
  */
-import * as Caller from "@effect-raft/core/Caller"
+import { ServerRights } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as References from "effect/References"
 import { getHeapStatistics } from "node:v8"
@@ -63,8 +63,7 @@ export const measure = (workload: Case) =>
     return windows.reduce((least, window) => (countWork(window) < countWork(least) ? window : least))
   }).pipe(
     Effect.scoped,
-    // The SQL cases have access rules, so their calls must say who calls.
-    Caller.asServer,
+    ServerRights.asBackgroundWork,
     Effect.provideService(References.MinimumLogLevel, "Error"),
     // `Effect.timeout` would not fire while the timers are stopped.
     Effect.raceFirst(Effect.andThen(Time.sleepInRealTime(timeoutMinutes * 60_000), Effect.fail(timedOut))),
@@ -78,20 +77,26 @@ const timedOut = {
 const countCalls = ({ functions }: Window) => functions.reduce((sum, { calls }) => sum + calls, 0)
 
 /**
+ * Runs an operation of a case with `hasRules`. The server's rights are taken only once, as by a program that wraps its loop in `Caller.asServer`.
+ */
+const runAsServer = Effect.runPromiseWith(Effect.runSync(ServerRights.asBackgroundWork(Effect.context())))
+
+/**
  * Returns the function that runs one window of the case, with either its `warmUp` or its `call` operation.
  */
-const makeRunWindow = ({ callers, largeBytes }: Case, connections: ReadonlyArray<Connection>) => {
+const makeRunWindow = ({ callers, hasRules, largeBytes }: Case, connections: ReadonlyArray<Connection>) => {
   // A round with one caller is a single operation, so such a case gets more rounds, unless its values are
   // large.
   const rounds = callers === 1 && largeBytes === undefined ? 100 : 10
   /** The number of the next operation. It keeps rising from one window to the next. */
   let nextSequence = 0
+  const runOperation = hasRules ? runAsServer : Effect.runPromise
 
   const startOperation = (kind: keyof Connection, caller: number) => {
     const connection = connections[caller % connections.length]!
     const sequence = nextSequence
     nextSequence += 1
-    return Effect.runPromise(connection[kind](sequence))
+    return runOperation(connection[kind](sequence))
   }
 
   // Promises drive the rounds, because the calls of Effect's combinators would be counted.
