@@ -77,7 +77,8 @@ const timedOut = {
 const countCalls = ({ functions }: Window) => functions.reduce((sum, { calls }) => sum + calls, 0)
 
 /**
- * Runs an operation of a case with `hasRules`. The server's rights are taken only once, as by a program that wraps its loop in `Caller.asServer`.
+ * Runs an operation of a case with `hasRules`. The server's rights are taken only once, as by a program that
+ * wraps its loop in `Caller.asServer`.
  */
 const runAsServer = Effect.runPromiseWith(Effect.runSync(ServerRights.asBackgroundWork(Effect.context())))
 
