@@ -56,7 +56,8 @@ const denyOpening = (deniedPath: string) => {
 /** Makes the disk of `directory` report these sizes. Without `totalBytes`, it keeps its count of blocks. */
 const fakeDiskSpace = (directory: string, space: { freeBytes: number; totalBytes?: number }) => {
   const real = Fs.statfsSync(directory)
-  const fake = { bsize: 1, bavail: space.freeBytes, blocks: space.totalBytes ?? real.blocks }
+  // As on virtiofs, `bsize` is 256 times the size of a block.
+  const fake = { frsize: 1, bsize: 256, bavail: space.freeBytes, blocks: space.totalBytes ?? real.blocks }
   const stats = Object.assign(real, fake)
   applyToImports(vi.spyOn(Fs.promises, "statfs").mockResolvedValue(stats))
   return {

@@ -20,7 +20,7 @@ it.live(
       db.exec("CREATE TABLE raft_position (checksum)")
       db.close()
       const child = yield* Child.start
-      yield* child.call("openSnapshot", { path, nowMillis: 0, floorBytes: 0 })
+      yield* child.call("openSnapshot", { path, nowMillis: 0, floorBlocks: 0 })
       const failureOf = (text: string) =>
         Effect.flip(child.call("compute", { text, values: [], isFirstOnly: false }))
 

@@ -47,8 +47,12 @@ const outOfSpace = { _tag: "QueryTooExpensive", bound: "diskReserveBytes" }
 const nearlyFull = { _tag: "Overloaded", bound: "diskReserveBytes" }
 
 const stats = NodeFs.statfsSync(".")
-/** What `statfs` reports for a large disk with this much free space. */
-const toStats = (freeBytes: number) => Object.assign(stats, { bavail: freeBytes, blocks: 2 ** 40, bsize: 1 })
+/**
+ * What `statfs` reports for a large disk with this much free space. As on virtiofs, `bsize` is 256 times the
+ * size of a block.
+ */
+const toStats = (freeBytes: number) =>
+  Object.assign(stats, { bavail: freeBytes / stats.frsize, blocks: 2 ** 40, bsize: 256 * stats.frsize })
 
 const SQLITE_FULL = 13
 const makeFullDiskError = () => Object.assign(new Error("database or disk is full"), { errcode: SQLITE_FULL })
@@ -348,14 +352,14 @@ describe("in the child process", () => {
 
   /**
    * A child process checks the real disk, which a spy in this process cannot fake. So this edits the node's
-   * messages to the next child process: `floorBytes`, the free space that a query must leave, becomes more
+   * messages to the next child process: `floorBlocks`, the free space that a query must leave, becomes more
    * than any disk has. Returns the spy on `spawn`.
    */
   const raiseFloorOfNextChild = () => {
     const { spawn } = childProcess
     const raiseFloor = (part: unknown) =>
-      typeof part === "object" && part !== null && "floorBytes" in part
-        ? { ...part, floorBytes: Infinity }
+      typeof part === "object" && part !== null && "floorBlocks" in part
+        ? { ...part, floorBlocks: Infinity }
         : part
     return vi.spyOn(childProcess, "spawn").mockImplementationOnce((...parameters) => {
       const child = spawn(...parameters)

@@ -30,8 +30,8 @@ const polling = Schedule.spaced("100 millis").pipe(Schedule.upTo({ duration: "1 
 it.live("a database at its default quota takes writes again when its disk has grown", () =>
   Effect.gen(function* () {
     const directory = yield* FileSystem.use((fs) => fs.makeTempDirectoryScoped())
-    // The disk has about 1 MB, so a few commands exceed the quota.
-    const stats = Object.assign(NodeFs.statfsSync(directory), { bsize: 4096, blocks: 250 })
+    // The disk has about 1 MB, so a few commands exceed the quota. Its sizes are those of virtiofs.
+    const stats = Object.assign(NodeFs.statfsSync(directory), { frsize: 4096, bsize: 2 ** 20, blocks: 250 })
     const statfs = vi.spyOn(NodeFs.promises, "statfs").mockResolvedValue(stats)
     yield* Effect.addFinalizer(() => Effect.sync(() => statfs.mockRestore()))
     const options = {

@@ -80,8 +80,14 @@ it.effect("a file that did not fit on the disk can be created later", () =>
 it.effect("the size and the free space of a volume are reported in bytes", () =>
   Effect.gen(function* () {
     const { directory } = yield* setUp
-    // The volume has ten blocks of 1000 bytes, and three of them are available.
-    const stats = Object.assign(Fs.statfsSync(directory.path), { bavail: 3, blocks: 10, bsize: 1000 })
+    // The volume has ten blocks of 1000 bytes, and three of them are available. As on virtiofs, `bsize` is
+    // 256 times the size of a block.
+    const stats = Object.assign(Fs.statfsSync(directory.path), {
+      bavail: 3,
+      blocks: 10,
+      frsize: 1000,
+      bsize: 256_000
+    })
     vi.spyOn(Fs, "statfsSync").mockReturnValueOnce(stats)
     syncBuiltinESMExports()
     expect(yield* directory.space).toMatchObject({ volumeBytes: 10_000, freeBytes: 3000 })

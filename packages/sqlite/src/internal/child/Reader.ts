@@ -34,12 +34,12 @@ export const open = (request: {
   readonly path: string
   /** The time that SQL's 'now' has throughout the query. */
   readonly nowMillis: number
-  /** Until `close`, `SpaceGuard` kills this process if the free disk space falls below this. */
-  readonly floorBytes: number
+  /** Until `close`, `SpaceGuard` kills this process if the disk has fewer free blocks than this. */
+  readonly floorBlocks: number
 }): unknown => {
-  const { floorBytes, nowMillis, path } = request
+  const { floorBlocks, nowMillis, path } = request
   close()
-  SpaceGuard.watch(path, floorBytes)
+  SpaceGuard.watch(path, floorBlocks)
   db = new (Sqlite.load().DatabaseSync)(path, { readOnly: true, timeout: 1000 })
   // A statement must give the same result here as on the node's own connection. So it gets the same limits on
   // values and recursions, and the same replacements for SQLite's time functions.

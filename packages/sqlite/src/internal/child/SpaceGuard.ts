@@ -25,28 +25,26 @@ const watching = 2
  * The thread's program. It first reports that it has started, by setting the state to `idle`. In its loop,
  * the first wait lasts for as long as the state is `idle`. The second is the pause between two checks, and
  * ends early, without a check, if the state changes.
- *
- * Some network file systems report a size of zero blocks. They would always appear to be full, so they never
- * cause a kill.
  */
 const program = `
-  const { path, state, floorBytes } = process.getBuiltinModule("node:worker_threads").workerData
+  const { path, state, floorBlocks } = process.getBuiltinModule("node:worker_threads").workerData
   const fs = process.getBuiltinModule("node:fs")
   Atomics.store(state, 0, ${idle})
   Atomics.notify(state, 0)
   while (true) {
     Atomics.wait(state, 0, ${idle})
     if (Atomics.wait(state, 0, ${watching}, ${intervalMillis}) !== "timed-out") continue
-    const { bavail, blocks, bsize } = fs.statfsSync(path)
-    if (blocks === 0 || bavail * bsize >= floorBytes[0]) continue
+    if (fs.statfsSync(path).bavail >= floorBlocks[0]) continue
     fs.writeSync(2, "\\nError: ${outOfSpaceMessage}\\n")
     process.kill(process.pid, "SIGKILL")
   }`
 
 /** Shared with the thread. Its only element is `starting`, `idle` or `watching`. */
 const state = new Int32Array(new SharedArrayBuffer(4))
-/** Shared with the thread. Its only element is the least free space that the current query must leave. */
-const floorBytes = new Float64Array(new SharedArrayBuffer(8))
+/**
+ * Shared with the thread. Its only element is the number of free blocks that the current query must leave.
+ */
+const floorBlocks = new Float64Array(new SharedArrayBuffer(8))
 
 const setState = (next: number): void => {
   Atomics.store(state, 0, next)
@@ -54,12 +52,12 @@ const setState = (next: number): void => {
 }
 
 /**
- * Watches the disk of a database until {@link stop}, and kills this process if less than `leastFreeBytes` are
- * free. Only the first call starts the thread, so a child process that runs no queries never has one.
+ * Watches the disk of a database until {@link stop}, and kills this process if fewer than `leastFreeBlocks`
+ * are free. Only the first call starts the thread, so a child process that runs no queries never has one.
  */
-export const watch = (databasePath: string, leastFreeBytes: number): void => {
+export const watch = (databasePath: string, leastFreeBlocks: number): void => {
   if (Atomics.load(state, 0) === starting) startThread(databasePath)
-  floorBytes[0] = leastFreeBytes
+  floorBlocks[0] = leastFreeBlocks
   setState(watching)
 }
 
@@ -70,7 +68,7 @@ export const watch = (databasePath: string, leastFreeBytes: number): void => {
 const startThread = (databasePath: string): void => {
   const { Worker } = process.getBuiltinModule("node:worker_threads")
   const path = process.getBuiltinModule("node:path").dirname(databasePath)
-  new Worker(program, { eval: true, execArgv: [], workerData: { path, state, floorBytes } }).unref()
+  new Worker(program, { eval: true, execArgv: [], workerData: { path, state, floorBlocks } }).unref()
   if (Atomics.wait(state, 0, starting, 10_000) === "timed-out")
     throw new Error("the thread that watches the disk has not started")
 }

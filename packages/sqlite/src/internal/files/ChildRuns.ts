@@ -192,13 +192,14 @@ const openBoth = Effect.fnUntraced(function* (
 ) {
   const { path, readers } = currentFile()
   yield* readers.pin
-  query.freeBytes = yield* Effect.try({ try: () => QuerySpace.readFreeBytes(path), catch: cannotOpen })
-  const floorBytes = QuerySpace.toFloorBytes(query.freeBytes)
+  const space = yield* Effect.try({ try: () => QuerySpace.readSpace(path), catch: cannotOpen })
+  query.freeBytes = space.freeBytes
+  const floorBlocks = space.toFloorBlocks(QuerySpace.toFloorBytes(space.freeBytes))
 
   // If the child process does not close its connection in time, the timeout kills it, which closes that too.
   yield* Effect.addFinalizer(() => Effect.exit(Effect.timeout(child.call("closeSnapshot"), "1 second")))
   const childCommitId = yield* Effect.catchTag(
-    child.call("openSnapshot", { path, nowMillis: wallMillis, floorBytes }),
+    child.call("openSnapshot", { path, nowMillis: wallMillis, floorBlocks }),
     "CallFailed",
     cannotOpen
   )

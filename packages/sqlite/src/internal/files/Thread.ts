@@ -131,7 +131,10 @@ export const open = Effect.fnUntraced(function* (path: string) {
   const thread: Thread = {
     exec: (script) => call("SQLite", "exec", script),
     get: (text, ...values) => call("SQLite", "get", text, values),
-    copy: (target) => call("copy", "copy", target, Disk.stepBytes, diskReserveBytes),
+    copy: (target) =>
+      Effect.flatMap(Disk.space(target), ({ toFloorBlocks }) =>
+        call("copy", "copy", target, Disk.stepBytes, toFloorBlocks(diskReserveBytes))
+      ),
     findDamage: Effect.map(call("check", "check"), (report) => structuralDamage.exec(report)?.[1])
   }
   return thread

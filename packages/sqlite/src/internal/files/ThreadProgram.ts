@@ -57,16 +57,14 @@ const get = (text: string, values: Array<SQLInputValue>) => db.prepare(text).get
 
 /**
  * Copies the database into `target` in steps of `stepBytes`. It fsyncs between the steps, because one large
- * fsync would stall those of the log. Throws if it is interrupted, or if less than `reserveBytes` are free.
+ * fsync would stall those of the log. Throws if it is interrupted, or if fewer than `floorBlocks` are free.
  */
-const copy = async (target: string, stepBytes: number, reserveBytes: number): Promise<void> => {
+const copy = async (target: string, stepBytes: number, floorBlocks: number): Promise<void> => {
   const file = fs.openSync(target, "r+")
   const afterStep = () => {
     if (Atomics.load(interrupted, 0) === 1) throw new Error("interrupted")
     fs.fdatasyncSync(file)
-    const { bavail, blocks, bsize } = fs.statfsSync(target)
-    // Some network file systems report no size.
-    if (blocks > 0 && bavail * bsize < reserveBytes)
+    if (fs.statfsSync(target).bavail < floorBlocks)
       throw new Error("the disk has become too full for a copy of the database; free up space")
   }
   try {

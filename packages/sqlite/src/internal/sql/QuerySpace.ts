@@ -9,7 +9,7 @@
  * statement calls that function, so `findUnwatched` looks for loops that could spill unnoticed.
  */
 import { Overloaded, QueryTooExpensive } from "@effect-raft/core/RaftError"
-import { diskReserveBytes, freeBytesOf } from "@effect-raft/core/unstable"
+import { diskReserveBytes, type DiskSpace, toDiskSpace } from "@effect-raft/core/unstable"
 import type { DatabaseSync, SQLOutputValue } from "node:sqlite"
 
 /**
@@ -18,8 +18,8 @@ import type { DatabaseSync, SQLOutputValue } from "node:sqlite"
  */
 const toleranceBytes = 1024 * 1024
 
-export const readFreeBytes = (path: string): number =>
-  freeBytesOf(process.getBuiltinModule("node:fs").statfsSync(path))
+export const readSpace = (path: string): DiskSpace =>
+  toDiskSpace(process.getBuiltinModule("node:fs").statfsSync(path))
 
 /**
  * The free space below which a query must end, given the free space at its start. Usually that is the size of
@@ -153,4 +153,4 @@ const readsTable = (program: Program, { cursor }: Loop): boolean =>
  * twice in order to merge them.
  */
 export const mayUseUpReserve = (unwatched: Unwatched, path: string, usedBytes: number): boolean =>
-  unwatched === "Join" || readFreeBytes(path) - 2 * usedBytes < diskReserveBytes
+  unwatched === "Join" || readSpace(path).freeBytes - 2 * usedBytes < diskReserveBytes

@@ -9,7 +9,7 @@
 import * as Fs from "node:fs"
 import { join, resolve } from "node:path"
 import type { StorageError } from "@effect-raft/core/RaftStorage"
-import { freeBytesOf } from "@effect-raft/core/unstable"
+import { toDiskSpace } from "@effect-raft/core/unstable"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as DirectoryLock from "./DirectoryLock.ts"
@@ -83,12 +83,8 @@ const toLogDirectory = (directory: string): LogDirectory => {
     // An error is ignored, because not every file system supports `statfs`. If the disk itself has failed,
     // the next write reports that.
     space: attempt("statfs", directory, () => {
-      const stats = Fs.statfsSync(directory)
-      return {
-        volumeBytes: stats.blocks * stats.bsize,
-        freeBytes: freeBytesOf(stats),
-        freeingBytes: LargeFiles.freeingBytes(directory)
-      }
+      const { capacityBytes, freeBytes } = toDiskSpace(Fs.statfsSync(directory))
+      return { volumeBytes: capacityBytes, freeBytes, freeingBytes: LargeFiles.freeingBytes(directory) }
     }).pipe(Effect.orElseSucceed(() => ({ volumeBytes: 0, freeBytes: Infinity }))),
     // A directory has to be opened for its fsync, so this too may have to wait for a file descriptor.
     sync: attemptToOpenAsync("sync", directory, () => StoreDirectory.sync(directory))

@@ -7,12 +7,34 @@
  */
 export const diskReserveBytes = 64 * 1024 * 1024
 
+export interface DiskSpace {
+  /**
+   * Some network file systems report a size of zero. Their free space is `Infinity`, because they would
+   * otherwise always appear to be full.
+   */
+  readonly freeBytes: number
+  readonly capacityBytes: number
+  /**
+   * The number of free blocks (`bavail`) below which less than `bytes` are free. A worker thread can't import
+   * this module, so it gets its limit in blocks.
+   */
+  readonly toFloorBlocks: (bytes: number) => number
+}
+
 /**
- * The free space of a file system, from the result of `statfs`. Some network file systems report a size of
- * zero blocks. Their space counts as unlimited, because they would otherwise always appear to be full.
+ * Interprets the result of `statfs`. Its counts are in units of `frsize`. `bsize` is only the preferred size
+ * of a transfer, which is 256 times as large on virtiofs, as in Docker Desktop.
  */
-export const freeBytesOf = (stats: {
+export const toDiskSpace = (stats: {
   readonly bavail: number
   readonly blocks: number
-  readonly bsize: number
-}): number => (stats.blocks === 0 ? Infinity : stats.bavail * stats.bsize)
+  readonly frsize: number
+}): DiskSpace => {
+  const { bavail, blocks, frsize } = stats
+  if (blocks === 0) return { freeBytes: Infinity, capacityBytes: 0, toFloorBlocks: () => 0 }
+  return {
+    freeBytes: bavail * frsize,
+    capacityBytes: blocks * frsize,
+    toFloorBlocks: (bytes) => bytes / frsize
+  }
+}
