@@ -81,10 +81,10 @@ describe("the dashboard's site", () => {
   it.live("answers 304 for a file whose ETag the browser already has, whatever the URL's query is", () =>
     Effect.gen(function* () {
       const script = yield* HttpClient.get("/dashboard.js")
-      const again = yield* HttpClient.get("/dashboard.js?v", {
-        headers: { "if-none-match": script.headers["etag"] }
-      })
-      assert.strictEqual(again.status, 304)
+      for (const etag of [script.headers["etag"], `W/${script.headers["etag"]}`]) {
+        const again = yield* HttpClient.get("/dashboard.js?v", { headers: { "if-none-match": etag } })
+        assert.strictEqual(again.status, 304)
+      }
     }).pipe(Effect.provide(layerWorkingSite))
   )
 

@@ -82,7 +82,8 @@ export const make = Effect.fnUntraced(function* (contents: typeof Page.files = P
     const response = responses.get(fileNameOf(request.url))
     if (response === undefined) return HttpServerResponse.empty({ status: 404, headers: securityHeaders })
     const { etag } = response.headers
-    return request.headers["if-none-match"] === etag
+    // The header may list several ETags, and a proxy that compresses a file puts `W/` in front of its ETag.
+    return request.headers["if-none-match"]?.includes(etag!) === true
       ? HttpServerResponse.empty({ status: 304, headers: { ...securityHeaders, etag } })
       : response
   })

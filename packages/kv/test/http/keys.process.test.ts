@@ -105,14 +105,28 @@ describe("values", () => {
       )
   )
 
-  it.live("a get whose If-None-Match is the current ETag answers 304", () =>
+  it.live("a put stores bytes that are not UTF-8, even if they are declared as JSON", () =>
+    serving(({ ask }) =>
+      Effect.gen(function* () {
+        yield* ask("PUT", "/kv/a", { body: everyByte, headers: { "content-type": "application/json" } })
+        assert.deepStrictEqual(Uint8Array.from((yield* ask("GET", "/kv/a")).bytes), everyByte)
+      })
+    )
+  )
+
+  it.live.each([
+    { tags: '"1"', status: 304 },
+    { tags: 'W/"1"', status: 304 },
+    { tags: '"2", W/"1"', status: 304 },
+    { tags: "*", status: 304 },
+    { tags: '"2"', status: 200 },
+    { tags: '"11", W/"2"', status: 200 }
+  ])("a get of revision 1 with If-None-Match $tags answers $status", ({ status, tags }) =>
     serving(({ ask }) =>
       Effect.gen(function* () {
         yield* ask("PUT", "/kv/a", { body: "x" })
-        const same = yield* ask("GET", "/kv/a", { headers: { "if-none-match": '"1"' } })
-        assert.deepStrictEqual([same.status, same.headers.etag], [304, '"1"'])
-        const other = yield* ask("GET", "/kv/a", { headers: { "if-none-match": '"2"' } })
-        assert.strictEqual(other.status, 200)
+        const answer = yield* ask("GET", "/kv/a", { headers: { "if-none-match": tags } })
+        assert.deepStrictEqual([answer.status, answer.headers.etag], [status, '"1"'])
       })
     )
   )
@@ -182,6 +196,8 @@ describe("conditions", () => {
     { path: "/kv/a", headers: { "if-match": 'W/"17"' }, problem: /If-Match/ },
     // On a write, this header can only be "*".
     { path: "/kv/a", headers: { "if-none-match": '"17"' }, problem: /If-None-Match/ },
+    // A resumed upload, whose part would replace the whole value.
+    { path: "/kv/a", headers: { "content-range": "bytes 9-9/10" }, problem: /Content-Range/ },
     // A request may have only one condition.
     { path: "/kv/a?ifMatch=1", headers: { "if-match": '"1"' }, problem: /one/ }
   ])(
@@ -210,6 +226,24 @@ describe("conditions", () => {
         const { etag } = (yield* ask("PUT", "/kv/a", { body: "x" })).headers
         const matching = yield* ask("DELETE", "/kv/a", { headers: { "if-match": etag! } })
         assert.deepStrictEqual(matching.json, { deleted: true })
+      })
+    )
+  )
+
+  it.live("a delete with If-None-Match never removes the key", () =>
+    serving(({ ask }) =>
+      Effect.gen(function* () {
+        yield* ask("PUT", "/kv/a", { body: "x" })
+        const remove = (path: string, tags: string) =>
+          ask("DELETE", path, { headers: { "if-none-match": tags } })
+        const existing = yield* remove("/kv/a", "*")
+        assert.strictEqual(existing.status, 412)
+        assert.deepInclude(existing.json, { error: "ConditionFailed", revision: 1 })
+        assert.strictEqual((yield* remove("/kv/a", '"1"')).status, 400)
+        assert.strictEqual((yield* ask("GET", "/kv/a")).status, 200)
+
+        const absent = yield* remove("/kv/b", "*")
+        assert.deepStrictEqual([absent.status, absent.json], [200, { deleted: false }])
       })
     )
   )

@@ -58,7 +58,9 @@ const conditionHeaders = {
   "if-match": Schema.optionalKey(
     Schema.String.annotate({ description: "Like ifMatch: the ETag of the value" })
   ),
-  "if-none-match": Schema.optionalKey(Schema.String.annotate({ description: "`*`, as ifAbsent" }))
+  "if-none-match": Schema.optionalKey(
+    Schema.String.annotate({ description: "`*`: only if the key does not exist" })
+  )
 }
 
 export const etagOf = (revision: number): string => `"${revision}"`
@@ -118,7 +120,7 @@ const get = HttpApiEndpoint.get("get", "/kv/:key", {
 const remove = HttpApiEndpoint.delete("delete", "/kv/:key", {
   params: keyParams,
   query: { ...Parameters.keys, ifMatch: IfMatchParameter },
-  headers: { "if-match": conditionHeaders["if-match"] },
+  headers: conditionHeaders,
   success: Schema.Struct({ deleted: Schema.Boolean }),
   error: ApiError.ofWrites
 })
