@@ -28,7 +28,7 @@ const bob = { user: "bob" }
 const key = "3b0c6c1e-8f0b-4b53-9d0e-6f1d6a2c7e55"
 
 /** The close codes of WebSockets (RFC 6455). `abnormal` means that the connection was simply cut. */
-const closeCodes = { abnormal: 1006, messageTooBig: 1009 }
+const closeCodes = { abnormal: 1006, invalidText: 1007, messageTooBig: 1009 }
 
 /**
  * Notes that together make an answer of about 30 MiB, because JSON takes six bytes for each of these
@@ -255,6 +255,19 @@ describe("large and invalid messages", () => {
       // The socket still works, and no note was added.
       expect(yield* subscribe("Mine")).toMatchObject({ value: [] })
     })
+  )
+
+  it.effect.each([{ binary: false }, { binary: true }])(
+    "a frame in ISO-8859-1 closes the socket, and its command does not run: %j",
+    (options) =>
+      Effect.gen(function* () {
+        const { add, connect } = yield* serve()
+        const { closed, socket } = yield* connect(ann)
+        const request = { _tag: "Request", id: 0, tag: "Add", payload: { key, input: { text: "José" } } }
+        socket.send(Buffer.from(JSON.stringify(request), "latin1"), options)
+        expect(yield* closed).toBe(closeCodes.invalidText)
+        expect((yield* add("the first", ann)).body).toBe(1)
+      })
   )
 
   it.effect("a frame above the limit of 2 MiB closes the socket", () =>

@@ -17,7 +17,7 @@ import * as Nodes from "../support/Nodes.ts"
 import { bytes } from "../support/Nodes.ts"
 
 /** Posts to the gateway, and returns the HTTP status and the parsed body. */
-const post = (url: string, body: string, headers: Record<string, string> = {}) =>
+const post = (url: string, body: string | Uint8Array<ArrayBuffer>, headers: Record<string, string> = {}) =>
   Effect.promise(async () => {
     const response = await fetch(url, { method: "POST", body, headers })
     return { status: response.status, json: (await response.json()) as Record<string, unknown> }
@@ -57,6 +57,7 @@ it.live("the gateway refuses invalid requests and those from web pages, and writ
       [post(putUrl, '{"key":"a b"}'), 400, "invalid key: expected base64"],
       [post(putUrl, '{"key":"YQ==","lease":"x"}'), 400, "lease"],
       [post(putUrl, ""), 400, "etcdserver: key is not provided"],
+      [post(`${url}/v3/auth/role/add`, Buffer.from('{"name":"José"}', "latin1")), 400, "not UTF-8"],
       // A browser adds this header to a POST from a web page.
       [post(putUrl, '{"key":"YQ=="}', { origin: "https://example.org" }), 403, "web pages"],
       [post(`${url}/v3/kv/nothing`, "{}"), 404, "Not Found"]

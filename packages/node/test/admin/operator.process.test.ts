@@ -24,6 +24,22 @@ const postJson = (ask: Serving["ask"], path: string, body: unknown) =>
 /** A valid change of membership. */
 const removeN2 = { _tag: "Remove", nodeId: "n2" }
 
+it.live.each([
+  { path: "/call", body: { name: "Add", payload: { text: "José" } } },
+  { path: "/membership", body: { _tag: "AddLearner", nodeId: "n3", address: "café:7003" } },
+  { path: "/schedule/cancel", body: { id: "José" } }
+])("POST $path refuses a body in ISO-8859-1", ({ body, path }) =>
+  serving(({ ask }) =>
+    Effect.gen(function* () {
+      const latin1 = Buffer.from(JSON.stringify(body), "latin1")
+      const { json, status } = yield* ask("POST", path, { headers: jsonHeaders, body: latin1 })
+      assert.strictEqual(status, 400)
+      assert.deepInclude(json, { error: "BadRequest", in: "body" })
+      assert.include((json as { message: string }).message, "not UTF-8")
+    })
+  )
+)
+
 describe("POST /membership", () => {
   it.live("passes the change to the node, and answers with the members", () =>
     serving(({ ask, raft }) =>

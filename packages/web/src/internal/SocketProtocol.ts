@@ -7,6 +7,7 @@
  * when they may start. Other requests go to it directly. A call that is over a limit fails alone, but an
  * invalid frame closes its socket.
  */
+import { Utf8 } from "@effect-raft/transport-tcp/unstable-http"
 import * as Data from "effect/Data"
 import * as Effect from "effect/Effect"
 import * as Latch from "effect/Latch"
@@ -18,7 +19,7 @@ import { HttpServerRequest } from "effect/http/HttpServerRequest"
 import type { ExitEncoded, FromClientEncoded, FromServerEncoded, RequestEncoded } from "effect/rpc/RpcMessage"
 import * as RpcSerialization from "effect/rpc/RpcSerialization"
 import * as RpcServer from "effect/rpc/RpcServer"
-import type * as Socket from "effect/socket/Socket"
+import * as Socket from "effect/socket/Socket"
 import type { ApiError } from "../ApiError.ts"
 import { Server } from "./Admission.ts"
 import * as Fragments from "./Fragments.ts"
@@ -27,6 +28,9 @@ import * as SocketQueue from "./SocketQueue.ts"
 
 /** A frame is no valid message, or reuses the id of a call that is still in the `SocketQueue`. */
 export class BadFrame extends Data.TaggedError("BadFrame") {}
+
+/** Closes a socket with the code that RFC 6455 has for a text that is not UTF-8. */
+const notUtf8 = new Socket.CloseEvent(1007, "A message is not UTF-8")
 
 const RequestId = Schema.Union([Schema.Int, Schema.String.check(Schema.isMaxLength(64))])
 const Request = Schema.TaggedStruct("Request", { id: RequestId, tag: Schema.String, payload: Schema.Unknown })
@@ -224,8 +228,7 @@ export const make = Effect.fnUntraced(function* ({ kindOf, refuseExcess, route }
       : enqueue(client, kind, request, text)
   }
 
-  const receive = (client: Client, frame: string | Uint8Array): Effect.Effect<void, BadFrame> => {
-    const text = Predicate.isString(frame) ? frame : new TextDecoder().decode(frame)
+  const receive = (client: Client, text: string): Effect.Effect<void, BadFrame> => {
     const message = Option.getOrUndefined(decodeMessage(text))
     if (message === undefined) return Effect.fail(new BadFrame())
     if (message._tag === "Request") return receiveRequest(client, message, text)
@@ -266,10 +269,18 @@ export const make = Effect.fnUntraced(function* ({ kindOf, refuseExcess, route }
     const { pull } = yield* socket.reader
     // While a large message is arriving, empty fragments show the page that the server is alive.
     onProgress(request.source, Effect.catch(writer.write(Fragments.empty), logWriteError))
+    // The WebSocket library has checked a text frame, but not a binary one.
+    const receiveFrame = (frame: string | Uint8Array) =>
+      Predicate.isString(frame)
+        ? receive(client, frame)
+        : Option.match(Utf8.decode(frame), {
+            onSome: (text) => receive(client, text),
+            onNone: () => Effect.andThen(writer.write(notUtf8), Effect.fail(new BadFrame()))
+          })
     const receiveAll = Effect.flatMap(pull, (frames) =>
       Effect.forEach(
         frames,
-        (frame) => client.hasCapacity.whenOpen(Effect.suspend(() => receive(client, frame))),
+        (frame) => client.hasCapacity.whenOpen(Effect.suspend(() => receiveFrame(frame))),
         { discard: true }
       )
     )

@@ -6,6 +6,7 @@
  * The memory that a call holds is counted in its _account_, until its response closes (see `Memory.ts`).
  */
 import { ErrorText } from "@effect-raft/core/unstable"
+import { Utf8 } from "@effect-raft/transport-tcp/unstable-http"
 import * as NodeHttpServerRequest from "@effect/platform-node/NodeHttpServerRequest"
 import * as ByteSize from "effect/ByteSize"
 import * as Effect from "effect/Effect"
@@ -44,6 +45,8 @@ const fromBrowser = EtcdError.own(
   "web pages must not use the etcd API; send the request without the Origin header"
 )
 
+const notUtf8 = EtcdError.make("InvalidArgument", Utf8.invalidMessage)
+
 /**
  * Serves a call of the method `name`: checks the client, reads and parses the body, and runs the method's
  * route.
@@ -62,9 +65,9 @@ export const serveCall = Effect.fnUntraced(function* (
   if (headers["origin"] !== undefined) return yield* fromBrowser
 
   account.add(expectedBodyBytes(request))
-  const body = yield* request.text.pipe(
+  const body = yield* Utf8.readText(request).pipe(
     Effect.provideService(HttpIncomingMessage.MaxBodySize, ByteSize.bytes(maxBodyBytes)),
-    Effect.mapError(() => EtcdError.requestTooLarge)
+    Effect.mapError((error) => (Utf8.isInvalidBody(error) ? notUtf8 : EtcdError.requestTooLarge))
   )
   // Parsing blocks the node, so a request with too many fields is refused without being parsed.
   if (isExcessiveJson(body)) return yield* EtcdError.tooManyOperations
