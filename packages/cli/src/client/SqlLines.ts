@@ -1,23 +1,18 @@
 /**
  * Implements `effect-raft sql --write --lines`, whose input has one SQL statement on each line.
  *
- * The statements are sent in order, in batches. Each batch is one transaction, but the input as a whole is
- * not. The first line that fails stops the run, and the lines before it stay applied, so the error tells the
- * user where to resume.
+ * Once `SqlInput` has checked all lines, they are sent in order, in batches. Each batch is one transaction,
+ * but the input as a whole is not. The first line that fails stops the run, and the lines before it stay
+ * applied, so the error tells the user where to resume.
  */
 import * as Effect from "effect/Effect"
 import { CommandFailed, failed, outcomeUnknown, unavailable } from "../ExitCode.ts"
+import { type Line, toLines } from "./SqlInput.ts"
 
 /** Limits the time for which one batch blocks the leader's event loop to some tens of milliseconds. */
 const maxBatchLines = 250
 /** Keeps a batch within the 64 KiB that the admin API accepts as the body of a request. */
 const maxBatchBytes = 60 * 1024
-
-interface Line {
-  /** The line number in the input, starting at 1. */
-  readonly number: number
-  readonly statement: string
-}
 
 /**
  * Applies the statements in `text`, and returns the total number of changed rows. `send` must apply either
@@ -51,26 +46,22 @@ export const write = Effect.fnUntraced(function* (
       }
     })
 
-  for (const batch of toBatches(text)) yield* writeBatch(batch)
+  for (const batch of toBatches(yield* toLines(text))) yield* writeBatch(batch)
   return changedRows
 })
 
-/**
- * Splits the input into batches, and skips blank lines. A line that exceeds {@link maxBatchBytes} by itself
- * gets a batch of its own.
- */
-function* toBatches(text: string): Generator<ReadonlyArray<Line>> {
+/** A line that exceeds {@link maxBatchBytes} by itself gets a batch of its own. */
+function* toBatches(lines: ReadonlyArray<Line>): Generator<ReadonlyArray<Line>> {
   let batch: Array<Line> = []
   let batchBytes = 0
-  for (const [index, statement] of text.split("\n").entries()) {
-    if (statement.trim() === "") continue
-    const bytes = Buffer.byteLength(JSON.stringify(statement))
+  for (const line of lines) {
+    const bytes = Buffer.byteLength(JSON.stringify(line.statement))
     if (batch.length === maxBatchLines || (batch.length > 0 && batchBytes + bytes > maxBatchBytes)) {
       yield batch
       batch = []
       batchBytes = 0
     }
-    batch.push({ number: index + 1, statement })
+    batch.push(line)
     batchBytes += bytes
   }
   if (batch.length > 0) yield batch

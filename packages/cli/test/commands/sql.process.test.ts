@@ -116,6 +116,23 @@ scenario(
     })
 )
 
+scenario("sql runs nothing if SQLite would see only a part of a statement", () =>
+  Effect.gen(function* () {
+    const { sql } = yield* startNode
+    // A carriage return is allowed in a string, and at the end, where `$(cat file)` leaves that of a CRLF.
+    yield* sql("--write", "INSERT INTO notes VALUES (1, 'a\rb'), (2, '/*')\r")
+    const cases = [
+      ["DELETE FROM notes -- only one\rWHERE id = 1", "carriage return"],
+      ["DELETE FROM notes /* only one\nWHERE id = 1", "never ends"],
+      [Buffer.from("DELETE FROM notes", "utf16le").toString(), "UTF-16"]
+    ] as const
+    for (const [text, message] of cases)
+      for (const flags of [["--write"], ["--write", "--lines"]])
+        expect.soft(yield* sql(...flags, text)).toEqual([refused, expect.stringContaining(message)])
+    expect(yield* sql("SELECT id FROM notes")).toEqual([done, "id\n1\n2"])
+  })
+)
+
 scenario("sql explains why it rejects a statement or a flag, and leaves the table unchanged", () =>
   Effect.gen(function* () {
     const { sql } = yield* startNode
