@@ -1,7 +1,9 @@
 /**
- * Tests the upgrade step in the changelog for a migration that was saved as Windows-1252, and that an earlier
- * build has applied with U+FFFD in place of its accents. The node runs in this process, with real files.
+ * Tests migrations whose files SQLite would misread, because of their encoding or their line ends. They are
+ * refused while they are pending, and keep their hashes if an earlier build has applied them. The nodes run
+ * in this process, with real files.
  */
+import { RaftNode } from "@effect-raft/core"
 import { assert, it } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -20,7 +22,9 @@ const repair = /`(UPDATE cities .*)`/.exec(changelog)![1]!
 
 const script = "CREATE TABLE cities (name TEXT); INSERT INTO cities VALUES ('Zürich');"
 
-type Migrations = ReturnType<typeof SqlMachine.readMigrations>
+type Migrations = ReadonlyArray<
+  string | { readonly name: string; readonly sql: string; readonly runAsIs?: boolean }
+>
 
 const define = (migrations: Migrations) =>
   class Cities extends SqlMachine.Service<Cities>()("test/Cities", {
@@ -62,4 +66,88 @@ it.live(
       NodeFs.writeFileSync(NodePath.join(folder, "2_repair.sql"), repair)
       assert.strictEqual(yield* startAndRead(SqlMachine.readMigrations(folder)), "Zürich")
     }).pipe(Effect.provideService(References.MinimumLogLevel, "None"))
+)
+
+const quiet = Effect.provideService(References.MinimumLogLevel, "None")
+
+/** Reads a folder whose only migration has this content. */
+const readFile = Effect.fnUntraced(function* (content: string | Uint8Array) {
+  const folder = yield* temporaryDirectory
+  NodeFs.writeFileSync(NodePath.join(folder, "rename.sql"), content)
+  return SqlMachine.readMigrations(folder)
+})
+
+/** Starts nodes with `script` and then the given migrations. */
+const makeCluster = Effect.map(FileCluster.make(["n1"]), ({ leader, start }) => ({
+  leader,
+  start,
+  /** Returns the city's name. */
+  read: Effect.fnUntraced(function* (migrations: Migrations) {
+    const Cities = define([script, ...migrations])
+    return yield* Context.get(yield* start("n1", Cities), Cities).Name()
+  }),
+  /** Returns the message with which the node refuses to start, or stops. */
+  refusal: (migrations: Migrations) =>
+    start("n1", define([script, ...migrations])).pipe(
+      Effect.flatMap((context) => Context.get(context, RaftNode.RaftNode).failure),
+      Effect.flip,
+      Effect.map(({ message }) => message)
+    )
+}))
+
+const rename = "UPDATE cities SET name = 'Bern';\n-- Then\nUPDATE cities SET name = 'Basel';\n"
+const renameWithCr = rename.replaceAll("\n", "\r")
+
+it.live.each([
+  ["carriage returns", renameWithCr, "carriage return"],
+  ["carriage returns after a directive", `-- migrate:up\r${renameWithCr}`, "carriage return"],
+  ["a NUL after a statement", rename.replace(";", ";\0"), "NUL"],
+  ["a NUL in a comment", `${rename}-- \0`, "NUL"],
+  ["UTF-16 without a byte order mark", Buffer.from(`\n${rename}`, "utf16le"), "UTF-16"]
+] as const)("a pending migration is refused, and runs once it is saved properly: %j", ([, content, cause]) =>
+  Effect.gen(function* () {
+    const { read, refusal } = yield* makeCluster
+    yield* read([])
+    assert.match(yield* refusal(yield* readFile(content)), new RegExp(`migration 2 \\(rename\\).*${cause}`))
+    assert.strictEqual(yield* read(yield* readFile(rename)), "Basel")
+  }).pipe(quiet)
+)
+
+it.live("a migration in a string is refused too, and is named if a later one fails because of it", () =>
+  Effect.gen(function* () {
+    const { refusal } = yield* makeCluster
+    const hidden = "-- Rivers\rCREATE TABLE rivers (name TEXT)"
+    assert.match(yield* refusal([hidden]), /migration 2.*carriage return/)
+    assert.match(
+      yield* refusal([hidden, "DELETE FROM rivers"]),
+      /no such table.*migration 2.*carriage return/
+    )
+  }).pipe(quiet)
+)
+
+it.live("carriage returns that hide nothing are accepted", () =>
+  Effect.gen(function* () {
+    const { read } = yield* makeCluster
+    assert.strictEqual(yield* read(["-- One\r\nUPDATE cities\rSET name = '--\rx'; -- Two\r"]), "--\rx")
+  }).pipe(quiet)
+)
+
+it.live("an applied migration with carriage returns keeps its meaning, even on a node that joins", () =>
+  Effect.gen(function* () {
+    const { leader, read, start } = yield* makeCluster
+    const migrations = yield* readFile(renameWithCr)
+    // With `runAsIs`, the migration enters the log as it did in earlier builds.
+    assert.strictEqual(yield* read(migrations.map((each) => ({ ...each, runAsIs: true }))), "Bern")
+
+    assert.strictEqual(yield* read(migrations), "Bern")
+    const withLater = [...migrations, "UPDATE cities SET name = name || '!'"]
+    assert.strictEqual(yield* read(withLater), "Bern!")
+
+    // For a node with an empty directory, all migrations seem to be pending until it has caught up.
+    const Cities = define([script, ...withLater])
+    yield* start("n1", Cities, { join: true })
+    const n2 = yield* start("n2", Cities)
+    yield* (yield* leader).changeMembership({ _tag: "AddLearner", nodeId: "n2", address: "n2" })
+    assert.strictEqual(yield* Context.get(n2, Cities).Name(), "Bern!")
+  }).pipe(quiet)
 )

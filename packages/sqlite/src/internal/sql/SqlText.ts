@@ -41,6 +41,22 @@ export const mask = (text: string): string =>
 export const removeComments = (text: string): string =>
   text.replaceAll(literalsAndComments, (found) => (isComment(found) ? " " : found))
 
+/**
+ * Explains why SQLite would not run all of a migration's script as an editor shows it, or returns
+ * `undefined`. SQLite stops reading at a NUL, and only a line feed ends a `--` comment.
+ */
+export const explainIgnoredText = (script: string): string | undefined => {
+  const wayOut = "If a cluster has already applied it, leave it unchanged, and give it runAsIs: true"
+  if (script.includes("\0"))
+    return `it has a NUL character, as UTF-16 does, and SQLite stops reading there. Save it as UTF-8, without NULs. ${wayOut}`
+  const hidesLines = script
+    .matchAll(literalsAndComments)
+    .some(([found]) => found.startsWith("--") && found.trimEnd().includes("\r"))
+  return hidesLines
+    ? `a comment ends with a carriage return (CR) alone, so SQLite would skip the lines after it. Save it with LF or CRLF line ends. ${wayOut}`
+    : undefined
+}
+
 /** The first word of a statement, in upper case. */
 export const keywordOf = (masked: string): string => /^[\s;]*(\w*)/.exec(masked)![1]!.toUpperCase()
 

@@ -86,15 +86,26 @@ const makeMigrations = (list: ReadonlyArray<Migration>): Migrations<Database> =>
  */
 const validate = (migrations: ReadonlyArray<Migration>, functions: Functions.Own): void => {
   const database = inMemory([])
-  for (const [at, { name, sql }] of migrations.entries()) {
+  for (const [at, { name, refusal, sql }] of migrations.entries()) {
     try {
       database.migrate([sql])
     } catch (cause) {
-      throw new Error(`${describeMigration({ name, position: at + 1 })}: ${messageOf(cause)}`, { cause })
+      const error = `${describeMigration({ name, position: at + 1 })}: ${refusal ?? messageOf(cause)}`
+      throw new Error(error + blameRefused(migrations.slice(0, at)), { cause })
     }
   }
   Functions.checkNames(database.db, functions)
   database.db.close()
+}
+
+/**
+ * A migration may fail because it needs a table from the ignored text of an earlier one. This names that one.
+ */
+const blameRefused = (earlier: ReadonlyArray<Migration>): string => {
+  const at = earlier.findIndex(({ refusal }) => refusal !== undefined)
+  if (at < 0) return ""
+  const { name, refusal } = earlier[at]!
+  return `. The cause may be ${describeMigration({ name, position: at + 1 })}: ${refusal}`
 }
 
 /** How many rows `countRows` counts in one step. */
