@@ -5,6 +5,7 @@
  * The guide shows the code between each pair of `guide:` comments word for word, so change both together.
  */
 // guide: layers
+import { Caller } from "@effect-raft/core"
 import { ClusterMachine } from "@effect-raft/workflows/ClusterMachine"
 import * as RaftPersistedQueue from "@effect-raft/workflows/RaftPersistedQueue"
 import { Effect, Layer, Schema } from "effect"
@@ -18,13 +19,13 @@ const mails = PersistedQueue.make({ name: "mails", schema: Schema.Struct({ to: S
 
 const order = Effect.gen(function* () {
   const queue = yield* mails
-  yield* queue.offer({ to: "ann@example.com" }, { id: "order 17 was sent" })
+  yield* Caller.asServer(queue.offer({ to: "ann@example.com" }, { id: "order 17 was sent" }))
 })
 
 const worker = Effect.flatMap(mails, (queue) =>
   queue
     .take(({ to }, { attempts }) => sendMail(to, attempts))
-    .pipe(Effect.ignoreCause({ log: "Warn" }), Effect.forever)
+    .pipe(Caller.asServer, Effect.ignoreCause({ log: "Warn" }), Effect.forever)
 )
 // guide: end
 

@@ -94,7 +94,9 @@ const readPaidOrderIds = (shop: Shop["Service"]) =>
  */
 const awaitSettled = (shop: Shop["Service"], longTimerKeys: ReadonlyArray<string | null> = []) =>
   Effect.repeat(
-    Effect.map(shop.Seats(), (seats) => seats.filter(({ seat }) => !longTimerKeys.includes(`hold ${seat}`))),
+    Effect.map(Caller.asServer(shop.Seats()), (seats) =>
+      seats.filter(({ seat }) => !longTimerKeys.includes(`hold ${seat}`))
+    ),
     {
       until: (seats) => seats.every(({ status }) => status === "sold"),
       schedule: Schedule.spaced("250 millis")
@@ -231,14 +233,14 @@ const startCustomers = Effect.fnUntraced(function* (shop: Shop["Service"]) {
     yield* shop.Hold(hold)
     orders.push(yield* shop.Checkout(hold))
   }).pipe(asAnn, Effect.repeat({ while: () => isOpen, schedule: Schedule.spaced("500 millis") }))
-  yield* shop.StartSession({ guest: "ann" })
+  yield* Caller.asServer(shop.StartSession({ guest: "ann" }))
   // This seat stays held until `stop`, so that each backup contains a long hold and its timer.
   yield* asAnn(shop.Hold({ seat: "undecided" }))
   const load = yield* Effect.forkChild(Effect.all([customer, customer, customer], { concurrency: 3 }))
   const stop = Effect.gen(function* () {
     isOpen = false
     yield* Fiber.join(load)
-    yield* shop.Release({ seat: "undecided" })
+    yield* Caller.asServer(shop.Release({ seat: "undecided" }))
   })
   return { orders, countHolds: () => holds, stop }
 })
@@ -343,7 +345,7 @@ const checkN4 = Effect.fnUntraced(function* (
   yield* Effect.gen(function* () {
     const shop = yield* Shop
     const workflows = yield* ClusterMachine
-    expect(yield* shop.Seats(undefined, stale)).toEqual(seats)
+    expect(yield* Caller.asServer(shop.Seats(undefined, stale))).toEqual(seats)
     const counts = yield* workflows.CountWorkflows(undefined, stale)
     expect(counts.reduce((sum, { count }) => sum + count, 0)).toBe(orders.length)
   }).pipe(Effect.provide(yield* connect([4])))

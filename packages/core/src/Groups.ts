@@ -18,6 +18,7 @@ import { RaftClientTransport } from "./RaftClientTransport.ts"
 import type * as RaftConfig from "./RaftConfig.ts"
 import type * as StateMachine from "./StateMachine.ts"
 import * as RemoteChannel from "./internal/service/client/RemoteChannel.ts"
+import * as UnnamedCalls from "./internal/service/layers/UnnamedCalls.ts"
 import { checkSameCore } from "./internal/service/layers/MachineLayers.ts"
 import * as OptionSchema from "./internal/util/OptionSchema.ts"
 
@@ -163,9 +164,10 @@ export const Service =
       throw new RangeError(`${name}: invalid count ${count}: expected an integer from 1 to ${maxCount}`)
     const Key = Context.Service<Self, Groups<Methods>>()(name)
 
-    const toGroups = (contexts: ReadonlyArray<Context.Context<Machine>>): Groups<Methods> => {
+    const toContext = (contexts: ReadonlyArray<Context.Context<Machine>>): Context.Context<Self> => {
       const all = contexts.map((context) => Context.get(context, machine))
-      return { all, forKey: (key) => all[indexOf(key, count)]! }
+      const groups: Groups<Methods> = { all, forKey: (key) => all[indexOf(key, count)]! }
+      return Context.add(UnnamedCalls.markerOf(machine.internals.machine), Key, groups)
     }
 
     const buildClients = (options: ClientOptions, connectTimeoutMillis: number) => {
@@ -189,10 +191,13 @@ export const Service =
         checkSameCore([machine]).pipe(
           Effect.andThen(OptionSchema.decode(clientSchema, options)),
           Effect.flatMap(({ connectTimeoutMillis }) => buildClients(options, connectTimeoutMillis)),
-          Effect.map(toGroups),
-          Layer.effect(Key)
+          Effect.map(toContext),
+          Layer.effectContext
         ),
-      layerMemory: buildEach(count, () => machine.layerMemory).pipe(Effect.map(toGroups), Layer.effect(Key))
+      layerMemory: buildEach(count, () => machine.layerMemory).pipe(
+        Effect.map(toContext),
+        Layer.effectContext
+      )
     }
     return Object.assign(Key, layers, { count })
   }
