@@ -117,6 +117,13 @@ it.live(
     })
 )
 
+it.live("the option `ready` calls as the server, also if the server was built under Caller.asServer", () =>
+  Effect.gen(function* () {
+    const { get } = yield* Caller.asServer(serve(() => Layer.empty))
+    expect(yield* get("/readyz")).toBe('{"status":"ok"}')
+  })
+)
+
 it.live("a cookie with the byte A0 in its name does not pass for a __Host- cookie", () =>
   Effect.gen(function* () {
     const { get } = yield* serve(() =>
