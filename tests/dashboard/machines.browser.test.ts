@@ -60,7 +60,7 @@ it("the page shows a node's release and archive, and the version, size, tables, 
       Shop.use((shop) => shop.Hold({ seat })).pipe(Effect.provideService(Caller.Current, Caller.web("ann")))
     )
   await node.runPromise(Orders.use((orders) => orders.Place({ card: "4242" })))
-  await node.runPromise(Shop.use((shop) => shop.StartSession({ guest: "ann" })))
+  await node.runPromise(Shop.use((shop) => Caller.asServer(shop.StartSession({ guest: "ann" }))))
   for (const seat of ["a1", "a2"]) await hold(seat)
   await hold("a1")
 
@@ -145,12 +145,16 @@ it("a follower's page shows the queries that it has run, and the plan of its mos
 
   // Run a command through each node, and three queries on the follower. `Report` scans the table of accounts,
   // and `Changing` always fails.
-  await Promise.all(nodes.map((node) => node.runPromise(Ledger.use((ledger) => ledger.Move()))))
+  await Promise.all(
+    nodes.map((node) => node.runPromise(Ledger.use((ledger) => Caller.asServer(ledger.Move()))))
+  )
   const { role } = await nodes[0]!.runPromise(RaftNode.use(({ status }) => status))
   const leaderId = role === "Leader" ? "n1" : "n2"
   const follower = nodes[leaderId === "n1" ? 1 : 0]!
   await follower.runPromise(
-    Ledger.use((ledger) => Effect.all([ledger.Report(), ledger.Report(), Effect.flip(ledger.Changing())]))
+    Ledger.use((ledger) =>
+      Caller.asServer(Effect.all([ledger.Report(), ledger.Report(), Effect.flip(ledger.Changing())]))
+    )
   )
 
   const page = await open(await follower.runPromise(dashboardUrl))

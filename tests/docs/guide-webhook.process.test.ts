@@ -2,6 +2,7 @@
  * Tests the route of docs/guides/web/webhooks.md, whose code is in docs/snippets/webhook. Its web server
  * listens on a real port, and its state machine runs in memory. The test plays the payment provider.
  */
+import { Caller } from "@effect-raft/core"
 import { WebServer } from "@effect-raft/web"
 import { assert, it } from "@effect/vitest"
 import { Cause, ConfigProvider, Context, Effect, Exit, Layer } from "effect"
@@ -38,7 +39,7 @@ const start = Effect.fnUntraced(function* (secret: string = `whsec_${providerKey
   return {
     post: (headers: Record<string, string>, body = payment) =>
       Effect.map(Http.request("POST", `${url}/webhooks/payments`, body, headers), ({ status }) => status),
-    balance: Effect.suspend(() => Context.get(context, Billing).Balance({ customer: "ann" }))
+    balance: Effect.suspend(() => Caller.asServer(Context.get(context, Billing).Balance({ customer: "ann" })))
   }
 })
 

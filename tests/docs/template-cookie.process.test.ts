@@ -4,6 +4,7 @@
  *
  * The login's routes run as a plain function from a request to a response, so that a test can choose `Host`.
  */
+import { Caller } from "@effect-raft/core"
 import { expect, it, vi } from "@effect/vitest"
 import { Effect, Layer } from "effect"
 import { HttpRouter, HttpServerResponse } from "effect/http"
@@ -11,8 +12,11 @@ import { onTestFinished } from "vitest"
 import { caller, Login } from "../../examples/shop/src/Login.ts"
 import { Shop } from "../../examples/shop/src/Shop.ts"
 
+/** Runs the template's `caller` as the server, as `MachineWeb` does. */
 const Whoami = HttpRouter.add("GET", "/whoami", (request) =>
-  Effect.map(caller(request), ({ id }) => HttpServerResponse.text(id === null ? "anonymous" : "a guest"))
+  Effect.map(Caller.asServer(caller(request)), ({ id }) =>
+    HttpServerResponse.text(id === null ? "anonymous" : "a guest")
+  )
 )
 
 const strong = "__Host-session"

@@ -6,7 +6,7 @@
  * Usage: `club-node.ts DIRECTORY [SCRIPT...]`. Each script is a migration, which follows those of `Club`
  * itself.
  */
-import { RaftNode, RaftTransport, StateMachine } from "@effect-raft/core"
+import { Caller, RaftNode, RaftTransport, StateMachine } from "@effect-raft/core"
 import { FileStorage } from "@effect-raft/storage-file"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
@@ -22,6 +22,6 @@ const node = StateMachine.layer(Club, {
 
 // The node answers a query only after it has applied the migrations.
 await Effect.raceFirst(
-  Club.use(({ Look }) => Look()),
+  Club.use(({ Look }) => Caller.asServer(Look())),
   RaftNode.RaftNode.use(({ failure }) => failure)
 ).pipe(Effect.provide(node), Effect.runPromise)

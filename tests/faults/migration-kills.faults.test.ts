@@ -5,6 +5,7 @@
  * The cluster has one node, with real files. The node that is killed is a process of `club-node.ts`. Between
  * the kills, the node runs in the test's process, on the same directory.
  */
+import * as Caller from "@effect-raft/core/Caller"
 import { expect, it } from "@effect/vitest"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
@@ -116,14 +117,14 @@ it.live(
       /** Runs the node until it answers a query, which it does only after it has applied all migrations. */
       const completeMigrations = Effect.gen(function* () {
         const club = yield* startInProcess
-        yield* club.Look()
+        yield* Caller.asServer(club.Look())
         yield* cluster.stop("n1")
       })
 
       // Fill the table, which begins with one book. Apply the first migration, so that each later one has a
       // table to drop.
       const club = yield* startInProcess
-      yield* club.Buy({ count: bookCount - 1 })
+      yield* Caller.asServer(club.Buy({ count: bookCount - 1 }))
       yield* cluster.stop("n1")
       addMigration()
       yield* completeMigrations

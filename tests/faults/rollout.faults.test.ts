@@ -9,6 +9,7 @@
  */
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
+import * as Caller from "@effect-raft/core/Caller"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { expect } from "@effect/vitest"
 import * as Console from "effect/Console"
@@ -64,7 +65,7 @@ const buyNatively = Effect.fnUntraced(function* (shop: Shop["Service"], seat: st
   const reply = yield* shop.Buy({ seat })
   expect(yield* shop.Count({ seat })).toBe(1)
   return { ...reply, seat, note: null, prints: 0 }
-})
+}, Caller.asServer)
 
 /**
  * A customer who buys one new seat after another, and records the orders. The customer is paused at first.
@@ -217,7 +218,7 @@ Command.scenario("rolling deployments, a rollback and broken releases fail no ca
     const orders = customers.flatMap((each) => each.orders).toSorted((a, b) => (a.seat < b.seat ? -1 : 1))
     for (const { endpoint, status } of nodes) {
       const { Dump } = yield* connect([endpoint])
-      expect(JSON.parse(yield* Dump())).toEqual(orders)
+      expect(JSON.parse(yield* Caller.asServer(Dump()))).toEqual(orders)
       // The first release lists one migration. The third release and the crashing one have each added
       // another.
       expect(JSON.parse(yield* status)).toMatchObject({

@@ -12,6 +12,7 @@
  */
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
+import * as Caller from "@effect-raft/core/Caller"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { expect } from "@effect/vitest"
 import * as Context from "effect/Context"
@@ -219,7 +220,7 @@ Command.scenario(
         injectAll(cluster, progress),
         Effect.forever(writeOnce(cluster, progress)),
         ...nodeIndexes.map((index) => Effect.forever(readOnce(cluster, progress, index)))
-      ])
+      ]).pipe(Caller.asServer)
 
       // No child process outlives its node. That proves something only if there were several of them.
       const { orphans } = cluster

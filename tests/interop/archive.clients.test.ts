@@ -7,6 +7,7 @@
  */
 import * as NodeFs from "node:fs"
 import * as ObjectStore from "@effect-raft/archive/ObjectStore"
+import * as Caller from "@effect-raft/core/Caller"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { expect } from "@effect/vitest"
 import * as Console from "effect/Console"
@@ -95,7 +96,7 @@ Command.scenario(
           (seat) => Effect.forever(Effect.delay(buy(seat), "10 millis")),
           { concurrency: "unbounded" }
         )
-      })
+      }).pipe(Caller.asServer)
       const awaitMoreOrders = Effect.suspend(() => {
         const wanted = orders.length + ordersBetweenFaults
         return Command.until(Effect.sync(() => orders.length >= wanted))
@@ -156,7 +157,7 @@ Command.scenario(
       // Compare the restored orders with the acknowledged ones. The latest may be missing, because the leader
       // acknowledges a write without waiting for its upload.
       const shop = yield* connect
-      const rows = JSON.parse(yield* shop.Dump()) as Array<{ receipt: string }>
+      const rows = JSON.parse(yield* Caller.asServer(shop.Dump())) as Array<{ receipt: string }>
       const restoredReceipts = new Set(rows.map(({ receipt }) => receipt))
       const missing = orders.filter(({ receipt }) => !restoredReceipts.has(receipt))
       const oldestMissingMillis = missing[0]?.acknowledgedMillis ?? lossMillis

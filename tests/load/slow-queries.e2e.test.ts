@@ -108,7 +108,7 @@ describe.each([
       const { ledger } = yield* start()
       // `Report` adds up all balances, and counts the `Move` commands in two ways. There has been none.
       expect(yield* ledger.Report()).toEqual({ money, counted: 0, recorded: 0 })
-    })
+    }).pipe(Caller.asServer)
   )
 
   it.live(
@@ -118,7 +118,7 @@ describe.each([
         const { ledger } = yield* start()
         // `Catching` adds up all balances inside a `try`, and returns -1 from its `catch`.
         expect(yield* ledger.Catching()).toBe(money)
-      })
+      }).pipe(Caller.asServer)
   )
 
   it.live("a slow statement with a huge result is answered if the handler needs only its first row", () =>
@@ -126,7 +126,7 @@ describe.each([
       const { ledger } = yield* start()
       // `FirstId` calls `sql.get` on a join of all accounts with all accounts.
       expect(yield* ledger.FirstId({ above: 20_000 })).toBe(20_001)
-    })
+    }).pipe(Caller.asServer)
   )
 
   it.live("blobs and integers keep their types and values on their way through a slow statement", () =>
@@ -140,7 +140,7 @@ describe.each([
         typeOfSmallInteger: "integer",
         largeInteger
       })
-    })
+    }).pipe(Caller.asServer)
   )
 
   it.live("a handler that changes a blob from a slow statement gets the original in its next run", () =>
@@ -149,7 +149,7 @@ describe.each([
       // Two runs of `IncrementBlob` each add 1 to the blob in place. If they shared it, it would end as 7 +
       // 2.
       expect(yield* ledger.IncrementBlob({ byte: 7 })).toEqual({ byte: 7 + 1, money })
-    })
+    }).pipe(Caller.asServer)
   )
 
   it.live("a slow statement sees the same current time as a cheap one in the same query", () =>
@@ -161,7 +161,7 @@ describe.each([
       ]
       const [cheap, slow] = JSON.parse(yield* ledger.Read({ texts })) as Array<unknown>
       expect(slow).toEqual(cheap)
-    })
+    }).pipe(Caller.asServer)
   )
 
   it.live("two slow statements that differ only in a Buffer each get their own rows", () =>
@@ -170,7 +170,7 @@ describe.each([
       // `HexOfEach` binds each byte as a Buffer to a scan that selects `hex(?)`. Neither byte is valid UTF-8,
       // so a library that compared the Buffers as text would take them to be equal.
       expect(yield* ledger.HexOfEach({ bytes: [0xfe, 0xff] })).toEqual(["FE", "FF"])
-    })
+    }).pipe(Caller.asServer)
   )
 
   describe("a query that must stay on the event loop fails at maxQueryRows, and the error says why", () => {
@@ -183,7 +183,7 @@ describe.each([
         expect(yield* errorOfRead(ledger, nineScans)).toMatch(
           /query Read exceeded maxQueryRows.*more than 8 slow/
         )
-      })
+      }).pipe(Caller.asServer)
     )
 
     it.live("it calls a function of the state machine, which a child process does not have", () =>
@@ -191,7 +191,7 @@ describe.each([
         const { ledger } = yield* start()
         const scanWithFunction = "SELECT sum(twice(sum)) FROM accounts"
         expect(yield* errorOfRead(ledger, [scanWithFunction])).toContain("the machine's functions")
-      })
+      }).pipe(Caller.asServer)
     )
 
     it.live("it has many statements that are not slow, but together visit too many rows", () =>
@@ -199,7 +199,7 @@ describe.each([
         const { ledger } = yield* start()
         const cheapScans = Array<string>(2000).fill(`${scan} WHERE id < 4000`)
         expect(yield* errorOfRead(ledger, [scan, ...cheapScans])).toContain("at most 5000 rows")
-      })
+      }).pipe(Caller.asServer)
     )
 
     it.live("its handler binds another value in each run, so the rows computed for it never fit", () =>
@@ -207,14 +207,14 @@ describe.each([
         const { ledger } = yield* start()
         // `Changing` binds a counter of its runs. The error names the usual cause, which is a clock.
         expect(yield* errorMessageOf(ledger.Changing())).toContain("'now' instead of Date.now()")
-      })
+      }).pipe(Caller.asServer)
     )
 
     it.live("it is a live query", () =>
       Effect.gen(function* () {
         const { ledger } = yield* start()
         expect(yield* errorMessageOf(Stream.runHead(ledger.Report.changes()))).toContain("a live query")
-      })
+      }).pipe(Caller.asServer)
     )
   })
 
@@ -236,7 +236,7 @@ describe.each([
       const endlessRecursion =
         "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n"
       expect(yield* errorAfterScan(endlessRecursion)).toContain("a recursion has more than")
-    })
+    }).pipe(Caller.asServer)
   )
 
   it.live("a query that would take hours ends at queryTimeout, and leaves no child process", () =>
@@ -250,7 +250,7 @@ describe.each([
       expect(Children.listPids()).toEqual([])
       // The node still accepts commands.
       yield* ledger.Move()
-    })
+    }).pipe(Caller.asServer)
   )
 })
 
@@ -275,7 +275,7 @@ it.live("the child process starts only for the first slow statement, and ends wh
     yield* cluster.stop("n1")
     expect(specificOf((yield* Fiber.join(endlessQuery)).reason)._tag).toBe("ShuttingDown")
     expect(Children.listPids()).toEqual([])
-  })
+  }).pipe(Caller.asServer)
 )
 
 it.live(
@@ -307,7 +307,7 @@ it.live(
       // waiting. Without a reset, 120 writes would make the WAL larger than 100 MB.
       yield* Effect.replicateEffect(reportDuringWrite, 120, { concurrency: 3 })
       expect(peakWalBytes).toBeLessThan(40e6)
-    })
+    }).pipe(Caller.asServer)
 )
 
 it.live(
@@ -335,7 +335,7 @@ it.live(
         Effect.andThen(ledger.Report(), walBytes),
         (bytes) => bytes < maxBytesAfterReset
       )
-    })
+    }).pipe(Caller.asServer)
 )
 
 it.live("a medium query is answered while the child process is busy and a large query waits for it", () =>
@@ -347,7 +347,7 @@ it.live("a medium query is answered while the child process is busy and a large 
     // The report is too large for a trial, and has to wait. The medium query overtakes it.
     yield* Effect.forkChild(reportForAnn(ledger))
     expect(yield* ledger.Read({ texts: [mediumScan] })).toContain(`${mediumSum}`)
-  })
+  }).pipe(Caller.asServer)
 )
 
 it.live(
@@ -371,7 +371,7 @@ it.live(
         Effect.sync(() => Children.isRunning(child)),
         (isRunning) => !isRunning
       )
-    })
+    }).pipe(Caller.asServer)
 )
 
 it.live(
@@ -396,7 +396,7 @@ it.live(
       process.kill(yield* awaitChild(first), "SIGKILL")
       expect(yield* errorMessageOf(ledger.Report())).toContain("cannot start its child process")
       expect(yield* ledger.Read({ texts: [mediumScan] })).toContain(`${mediumSum}`)
-    })
+    }).pipe(Caller.asServer)
 )
 
 it.live(
@@ -452,7 +452,7 @@ it.live(
 
       // The child process is still that of phase 1.
       expect(Children.isRunning(child)).toBe(true)
-    })
+    }).pipe(Caller.asServer)
 )
 
 it.live(
@@ -470,7 +470,7 @@ it.live(
       // fails either in the queue or in its turn.
       for (const message of waiting)
         expect(message).toMatch(/slowQueryWaitMillis|slowQueryCpuShare|exceeded queryTimeout/)
-    })
+    }).pipe(Caller.asServer)
 )
 
 it.live("300 concurrent full-text searches are all answered", () =>
@@ -479,7 +479,7 @@ it.live("300 concurrent full-text searches are all answered", () =>
     const search = ledger.Read({ texts: ["SELECT text FROM search('hello')"] })
     const answers = yield* Effect.replicateEffect(search, 300, { concurrency: "unbounded" })
     expect(new Set(answers)).toEqual(new Set(['[[{"text":"hello world"}]]']))
-  })
+  }).pipe(Caller.asServer)
 )
 
 it.live("a search whose trial has blocked the event loop gets no further trial with a different word", () =>
@@ -503,7 +503,7 @@ it.live("a search whose trial has blocked the event loop gets no further trial w
 
     yield* Fiber.interrupt(endlessQuery)
     expect(yield* Fiber.join(second)).toEqual(answerOfAnySearch)
-  })
+  }).pipe(Caller.asServer)
 )
 
 it.live("a caller who is banned just before the turn of its slow query is denied", () =>
@@ -526,5 +526,5 @@ it.live("a caller who is banned just before the turn of its slow query is denied
     yield* ledger.Write({ text: "INSERT INTO banned VALUES ('ann')" })
     process.kill(child, "SIGCONT")
     expect(specificOf((yield* Effect.flip(Fiber.join(annsReport))).reason)._tag).toBe("AccessDenied")
-  })
+  }).pipe(Caller.asServer)
 )

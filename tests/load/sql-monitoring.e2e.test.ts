@@ -63,7 +63,7 @@ it.live(
       yield* Effect.flip(Stream.runHead(ledger.Report.changes()))
       for (const [outcome, count] of Object.entries({ answered: 3, denied: 1, failed: 1 }))
         expect(yield* readMetric("raft_queries_total", "Report", outcome)).toEqual([count])
-    })
+    }).pipe(Caller.asServer)
 )
 
 it.live(
@@ -85,7 +85,7 @@ it.live(
           text: 'UPDATE accounts AS a1 SET "town" = ? || ? || ? WHERE id IN (?)'
         }
       ])
-    })
+    }).pipe(Caller.asServer)
 )
 
 it.live(
@@ -99,7 +99,7 @@ it.live(
       yield* ledger.Read({ texts: Array.from({ length: 1000 }, (_, index) => `SELECT 1 AS c${index}`) })
       expect(listStatements().length).toBeLessThanOrEqual(500)
       expect(listStatements().map(({ method }) => method)).toContain("Catching")
-    })
+    }).pipe(Caller.asServer)
 )
 
 it.live(
@@ -133,7 +133,7 @@ it.live(
       const error = yield* Effect.flip(fetchRows(100_001))
       expect(error.message).toContain("in Read, the result has more than")
       expect(logged(/Read (used 90 % of|exceeded) its limit resultSize.*LIMIT \?$/)).toHaveLength(2)
-    })
+    }).pipe(Caller.asServer)
 )
 
 it.live("a command that grows the database by 56 MB, of the 64 MiB that it may add, causes a warning", () =>
@@ -141,7 +141,7 @@ it.live("a command that grows the database by 56 MB, of the 64 MiB that it may a
     const { ledger, logged } = yield* start()
     yield* ledger.Write({ text: "INSERT INTO filler SELECT id, zeroblob(1e6) FROM accounts LIMIT 56" })
     expect(logged(/Write used 8\d % of its limit commandGrowth/)).toHaveLength(1)
-  })
+  }).pipe(Caller.asServer)
 )
 
 it.live(
@@ -168,5 +168,5 @@ it.live(
       expect(Option.getOrThrow(span.parent)).toMatchObject({ name: "Ledger.Read" })
       // The statement's only literal is a 7, which the span must not show.
       expect(span.attributes.get("db.query.text")).toBe(runawayStatement.replace("7", "?"))
-    })
+    }).pipe(Caller.asServer)
 )

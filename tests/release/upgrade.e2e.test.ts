@@ -4,6 +4,7 @@
  * EarlierRelease.ts).
  */
 import { afterAll, beforeAll, describe, expect } from "@effect/vitest"
+import * as Caller from "@effect-raft/core/Caller"
 import { Kv } from "@effect-raft/kv/Kv"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { ClusterMachine } from "@effect-raft/workflows/ClusterMachine"
@@ -198,7 +199,7 @@ describe("a rolling upgrade", () => {
         yield* cluster.awaitConfirmedDigests
       })
       // `cluster.stopped` fails as soon as a node stops by itself.
-      yield* Effect.raceFirst(steps, cluster.stopped)
+      yield* Effect.raceFirst(Caller.asServer(steps), cluster.stopped)
 
       expect([...outcomes.reached]).toHaveLength(outcomeCount)
     })

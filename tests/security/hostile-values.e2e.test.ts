@@ -7,6 +7,7 @@
  * state machine whose payloads can nest and hold a bigint.
  */
 import * as BinaryCodec from "@effect-raft/core/BinaryCodec"
+import * as Caller from "@effect-raft/core/Caller"
 import { RaftClientTransport } from "@effect-raft/core/RaftClientTransport"
 import type { ClientAnswer, ClientRequest } from "@effect-raft/core/unstable"
 import { request as streamRequest } from "@effect-raft/core/internal/machines/live/RemoteStreams"
@@ -272,7 +273,7 @@ scenario("the shop refuses deep, huge and malformed values at every port, and it
     )
     const deepest = JSON.parse(brackets(maxDepth)) as []
     const profile = { settings: deepest, folders: deepest, points: 10n ** BigInt(maxDigits) - 1n }
-    yield* profiles.Save(profile)
+    yield* Caller.asServer(profiles.Save(profile))
 
     // Attack each node in turn. Afterwards, an honest guest must still be able to hold a seat there.
     const startMillis = performance.now()
@@ -344,6 +345,7 @@ scenario("the shop refuses deep, huge and malformed values at every port, and it
       expect(seats.map(({ seat }) => seat)).toEqual(["A1", "A2", "A3"])
       expect(yield* Profiles.use((restoredProfiles) => restoredProfiles.state())).toEqual(profile)
     }).pipe(
+      Caller.asServer,
       Effect.provide(NodeRaft.layer([Shop, Profiles], { nodeId: "n1", members: { n1 }, directory: restored }))
     )
   })

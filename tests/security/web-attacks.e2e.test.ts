@@ -99,7 +99,7 @@ const start = Effect.fnUntraced(function* (
       ? Context.get(node, Notes)
       : Context.get(yield* Layer.build(NodeRaft.layerClient(Notes, { endpoints: [clients] })), Notes)
   // This waits until the node is the leader. The call is not that of a user, so it changes no note.
-  yield* notes.Put({ text: "" })
+  yield* Caller.asServer(notes.Put({ text: "" }))
 
   const routes = MachineWeb.layer("notes", contract, Notes, {
     limits,

@@ -95,7 +95,7 @@ const start = Effect.fnUntraced(function* (via: "node" | "client") {
       ? node
       : yield* Layer.build(NodeRaft.layerClient(Counter, { ...LongTimeouts.client, endpoints: [clients] }))
   const counter = Context.get(context, Counter)
-  yield* counter.Add()
+  yield* Caller.asServer(counter.Add())
   return counter
 })
 
@@ -182,7 +182,7 @@ describe.each(["node", "client"] as const)("60 subscribers to a live query of a 
 
         // This is the second `Add`, after that of `start`.
         codecRuns = 0
-        yield* counter.Add()
+        yield* Caller.asServer(counter.Add())
         for (const answer of yield* nextAnswers) expect(answer).toContain(`${initialTotal + 2}`)
         // The node encodes the answer as bytes. The web server decodes it, and encodes it as JSON.
         expect(codecRuns).toBe(3)
@@ -198,7 +198,8 @@ describe.each(["node", "client"] as const)("60 subscribers to a live query of a 
       const counter = yield* start(via)
       const subscriber = counter.Total.changes().pipe(
         Stream.runForEach(() => step),
-        Effect.ensuring(step)
+        Effect.ensuring(step),
+        Caller.asServer
       )
 
       const firstAnswers = yield* measureSlices(
@@ -206,7 +207,7 @@ describe.each(["node", "client"] as const)("60 subscribers to a live query of a 
       )
       expect(firstAnswers.mostStepsAtOnce).toBeLessThanOrEqual(maxStepsAtOnce)
 
-      const laterAnswers = yield* measureSlices(counter.Add())
+      const laterAnswers = yield* measureSlices(Caller.asServer(counter.Add()))
       expect(laterAnswers.mostStepsAtOnce).toBeLessThanOrEqual(maxStepsAtOnce)
 
       const fibers = firstAnswers.result

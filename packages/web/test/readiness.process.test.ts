@@ -99,7 +99,7 @@ scenario(
       // Start the first cluster, and a web server that is its remote client.
       const firstClusterScope = yield* Scope.fork(yield* Effect.scope)
       const firstCluster = yield* Scope.provide(createCluster, firstClusterScope)
-      yield* Context.get(firstCluster, Counter).Increment()
+      yield* Caller.asServer(Context.get(firstCluster, Counter).Increment())
       const startWeb = serve(NodeRaft.layerClient(Counter, { ...LongTimeouts.client, endpoints: [clients] }))
       const url = yield* startWeb
       yield* Http.awaitReady(url)

@@ -14,7 +14,7 @@ import * as assert from "node:assert/strict"
 import * as fs from "node:fs"
 import * as path from "node:path"
 import * as Archive from "@effect-raft/archive/Archive"
-import { type RaftConfig, StateMachine } from "@effect-raft/core"
+import { Caller, type RaftConfig, StateMachine } from "@effect-raft/core"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { Bytes, Effect, Layer, Stream } from "effect"
 import { startingAt } from "./RecordingClock.ts"
@@ -175,8 +175,8 @@ interface Run {
 }
 
 /**
- * Starts the node, runs `body`, and stops the node cleanly. Every payment fails, and the node compares
- * digests often, so that the archive gets some.
+ * Starts the node, runs `body` as the server, and stops the node cleanly. Every payment fails, and the node
+ * compares digests often, so that the archive gets some.
  */
 const runNode = <A, E, R>({ config, definition, directory, startsAt }: Run, body: Effect.Effect<A, E, R>) => {
   const jobs = definition.layerJobs({
@@ -186,7 +186,11 @@ const runNode = <A, E, R>({ config, definition, directory, startsAt }: Run, body
   const archive = Archive.make({ url: `file:${directory}/archive` })
   const data = path.join(directory, "data")
   const node = App.layer(data, { consistencyCheckInterval: "20 millis", ...config }, definition)
-  return body.pipe(Effect.provide(Layer.provideMerge(jobs, archive.layer(node))), startingAt(startsAt))
+  return body.pipe(
+    Caller.asServer,
+    Effect.provide(Layer.provideMerge(jobs, archive.layer(node))),
+    startingAt(startsAt)
+  )
 }
 
 const failedJobs = RaftNode.use((node) => node.scheduled({ state: "Failed" }))

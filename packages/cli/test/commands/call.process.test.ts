@@ -5,6 +5,7 @@
  * The node and the CLI run in the test's process, with real files and sockets. Exit code 1 means that the
  * handler has failed or thrown, and 2 that the call was invalid or denied.
  */
+import * as Caller from "@effect-raft/core/Caller"
 import { AccessDenied } from "@effect-raft/core/RaftError"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as StateMachine from "@effect-raft/core/StateMachine"
@@ -183,13 +184,13 @@ scenario("call cannot run a command or query that the state machine's `allow` ru
   Effect.gen(function* () {
     const { startNode, call } = yield* setUp
     const vault = Context.get(yield* startNode, Vault)
-    yield* vault.Lock()
+    yield* Caller.asServer(vault.Lock())
     for (const args of [["Reset", "--machine", Vault.key], ["IsLocked"], ["IsLocked", "--follow"]])
       expect(yield* call(...args)).toEqual({
         code: ExitCode.usage,
         text: expect.stringContaining("it is locked") as unknown
       })
-    expect(yield* vault.IsLocked()).toBe(true)
+    expect(yield* Caller.asServer(vault.IsLocked())).toBe(true)
   })
 )
 
@@ -214,7 +215,7 @@ scenario(
 
       // Lock the vault, which denies operators every state machine of the node. The subcommand must end
       // without printing the next total, 7.
-      yield* Context.get(restarted, Vault).Lock()
+      yield* Caller.asServer(Context.get(restarted, Vault).Lock())
       yield* Context.get(restarted, Counter).Add({ by: 4 })
       yield* awaitExit
       expect(yield* console.logLines).toEqual(["0", "1", "3"])

@@ -11,6 +11,7 @@
  * space, or SQLite's error for a full disk. Of the helpers in `support/Files.ts`, `addRow` inserts a row into
  * the table `rows` without a commit, and `commitRow` inserts one and commits. `files.export` makes a copy.
  */
+import * as Caller from "@effect-raft/core/Caller"
 import { StorageError } from "@effect-raft/core/RaftStorage"
 import { diskReserveBytes } from "@effect-raft/core/unstable"
 import { describe, expect, it, onTestFinished, vi } from "@effect/vitest"
@@ -345,7 +346,7 @@ describe("in the child process", () => {
     const cluster = yield* FileCluster.make(["n1"])
     const club = Context.get(yield* cluster.start("n1", Club), Club)
     // The migration has inserted the first book.
-    yield* club.Buy({ count: bookCount - 1 })
+    yield* Caller.asServer(club.Buy({ count: bookCount - 1 }))
     restoreMocksAfterTest()
     return club
   })
@@ -400,7 +401,7 @@ describe("in the child process", () => {
 
       yield* club.Buy({ count: 1 })
       expect(yield* club.Read(slow)).toBe(`${bookCount + 1}`)
-    })
+    }).pipe(Caller.asServer)
   )
 
   it.live("a query that fills the disk on its read-only connection fails, and the node continues", () =>
@@ -412,7 +413,7 @@ describe("in the child process", () => {
       spy.mockRestore()
       yield* club.Buy({ count: 1 })
       expect(yield* club.Read(slow)).toBe(`${bookCount + 1}`)
-    })
+    }).pipe(Caller.asServer)
   )
 
   it.live(
@@ -428,7 +429,7 @@ describe("in the child process", () => {
         fakeFreeSpace(leastBytesForSort - 1)
         expect(yield* club.Read(slow)).toBe(`${bookCount}`)
         expect((yield* Effect.flip(club.Read(sort))).reason).toMatchObject(nearlyFull)
-      })
+      }).pipe(Caller.asServer)
   )
 })
 

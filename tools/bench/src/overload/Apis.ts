@@ -12,6 +12,7 @@
  * Each door starts a cluster of three servers, and runs loads of patient and impatient callers (see
  * `Callers.ts`) against it. A caller that gives up does so in the same way as a real client of that API.
  */
+import * as Caller from "@effect-raft/core/Caller"
 import * as EtcdCalls from "@effect-raft/cost/EtcdCalls"
 import { methods } from "@effect-raft/etcd/internal/protocol/Methods"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
@@ -125,7 +126,7 @@ const startNative = Effect.fnUntraced(function* (directory: string) {
   )
   const call: Callers.Call = (number) =>
     Effect.mapError(roundRobin(clients, number).Transfer(makeTransfer(number)), Callers.toFailure)
-  return { ...bank, run: (load: Callers.Load) => Callers.run(call, load) }
+  return { ...bank, run: (load: Callers.Load) => Caller.asServer(Callers.run(call, load)) }
 })
 
 /** A caller takes an idle connection or opens a new one, and gives up by closing it. */

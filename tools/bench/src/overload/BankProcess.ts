@@ -35,7 +35,9 @@ const answerParent = Effect.gen(function* () {
   const call = (number: number) => Effect.mapError(bank.Transfer(makeTransfer(number)), Callers.toFailure)
   process.on("message", (message: "term" | Callers.Load) => {
     const answer: Effect.Effect<unknown> =
-      message === "term" ? Effect.map(node.status, ({ term }) => term) : Callers.run(call, message)
+      message === "term"
+        ? Effect.map(node.status, ({ term }) => term)
+        : Caller.asServer(Callers.run(call, message))
     runFork(Effect.map(answer, (value) => process.send?.(value)))
   })
 })

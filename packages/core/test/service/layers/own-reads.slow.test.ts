@@ -13,6 +13,7 @@ import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
+import * as Caller from "../../../src/Caller.ts"
 import type { RaftError } from "../../../src/RaftError.ts"
 import { type Of, RaftNode } from "../../../src/RaftNode.ts"
 import * as RaftStorage from "../../../src/RaftStorage.ts"
@@ -93,5 +94,5 @@ it.effect.each(Object.keys(ownReads))("while queries are refused, %s succeeds ah
       result._tag === "Success" ? "answered" : result.failure.reason._tag
     )
     assert.deepStrictEqual(new Set(outcomes), new Set(["answered", "Overloaded"]))
-  }).pipe(Effect.provide(singleNode), Effect.updateService(Clock.Clock, withWork))
+  }).pipe(Caller.asServer, Effect.provide(singleNode), Effect.updateService(Clock.Clock, withWork))
 )
