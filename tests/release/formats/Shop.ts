@@ -219,4 +219,4 @@ export const contents = Effect.all({
   rows: Shop.use((shop) => shop.Rows()),
   venueSeats: Venue.use((venue) => Effect.map(venue.state(), ({ seats }) => seats.length)),
   scheduled: RaftNode.RaftNode.use((node) => node.scheduled())
-})
+}).pipe(Caller.asServer)
