@@ -31,7 +31,7 @@ const admitted = [
 const startCluster = Effect.gen(function* () {
   const directory = yield* temporaryDirectory
   const issue = (name: string, role: string | undefined) =>
-    authority.issue(directory, { name, ...(role === undefined ? {} : { role }) })
+    authority.issue(directory, { name, role: role ?? null })
   const specs = yield* Serving.nodeSpecs(2)
   const serve = (spec: Serving.NodeSpec) => {
     const { caFile, certFile, keyFile } = issue(spec.id, "node")

@@ -76,8 +76,8 @@ const serverCertificates = {
   operator: issue({ name: "n2", role: "operator" }),
   writer: issue({ name: "n2", role: "writer" }),
   reader: issue({ name: "n2", role: "reader" }),
-  "no role": issue({ name: "n2" }),
-  "no role, of another host": issue({ name: "wiki", ip: "192.0.2.1" })
+  "no role": issue({ name: "n2", role: null }),
+  "no role, of another host": issue({ name: "wiki", role: null, ip: "192.0.2.1" })
 }
 
 /** A kind of client, and what is expected of it. */

@@ -29,8 +29,7 @@ const tlsFlagsOf = ({ caFile, certFile, keyFile }: Files) => [
  */
 const start = Effect.gen(function* () {
   const directory = yield* temporaryDirectory
-  const issue = (name: string, role?: string) =>
-    authority.issue(directory, { name, ...(role === undefined ? {} : { role }) })
+  const issue = (name: string, role?: string) => authority.issue(directory, { name, role: role ?? null })
   const specs = yield* Serving.nodeSpecs(2)
   yield* Effect.forEach(
     specs,

@@ -1,7 +1,7 @@
 /**
  * Tests which certificates a _runner_ accepts. A runner is a process that hosts the entities of Effect's
  * cluster, and takes calls for them at a port of its own. Both ends of a connection need at least the role
- * `writer`, except that a runner without a role accepts a caller without one.
+ * `writer`, except that a runner without a role, which needs `insecure`, accepts a caller without one.
  *
  * The runner, its callers and TLS are real, and the cluster's state machine runs in memory.
  * `false-servers.process.test.ts` tests the other direction: which runners a caller trusts.
@@ -32,7 +32,9 @@ const startRunner = Effect.fnUntraced(function* (role: string) {
   const port = yield* Ports.reserve((base) => [base])
   const { layer, lines } = yield* captureLog
   yield* Vault.toLayer({ Open: () => Effect.succeed("gold") }).pipe(
-    Layer.provide(RaftRunner.layer({ runner: `127.0.0.1:${port}`, tls: yield* issue(role) })),
+    Layer.provide(
+      RaftRunner.layer({ runner: `127.0.0.1:${port}`, tls: yield* issue(role), insecure: role === "none" })
+    ),
     Layer.provide(ClusterMachine.layerMemory),
     Layer.provide(layer),
     Layer.build

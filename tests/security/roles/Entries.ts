@@ -52,7 +52,7 @@ const loopback = (port: number) => `127.0.0.1:${port}`
 export const startNode = Effect.gen(function* () {
   const ca = new Authority()
   const directory = yield* temporaryDirectory
-  const issue = (name: string, role?: string) => ca.issue(directory, { name, ...(role && { role }) })
+  const issue = (name: string, role?: string) => ca.issue(directory, { name, role: role ?? null })
   const spec = (yield* Serving.nodeSpecs(1))[0]!
   const tls = issue("n1", "node")
   const node = NodeRaft.layer([KvMachine, ClusterMachine], {

@@ -23,8 +23,8 @@ export interface Files {
 export interface CertificateOptions {
   /** The subject's common name. */
   readonly name: string
-  /** The subject's organizational unit, from which a node reads a client's role. Default: none. */
-  readonly role?: string
+  /** The subject's organizational unit, which holds the role, or `null` for none. Default: "node". */
+  readonly role?: string | null
   /** The DNS names among the subject alternative names. Default: the common name. */
   readonly dnsNames?: ReadonlyArray<string>
   /** The IP address among the subject alternative names. Default: 127.0.0.1. */
@@ -88,7 +88,7 @@ export class Authority {
     this.name = name
     this.parent = parent
     const keys = sharedKeys()
-    const certificate = makeUnsigned({ name, ...validity }, keys)
+    const certificate = makeUnsigned({ name, role: null, ...validity }, keys)
     const issuer = parent?.own.certificate ?? certificate
     certificate.setIssuer(issuer.subject.attributes)
     certificate.setExtensions([{ name: "basicConstraints", cA: true, critical: true }])
@@ -155,7 +155,7 @@ const hourMillis = 3_600_000
  * extensions, and signs it.
  */
 const makeUnsigned = (
-  { name, fromMillis, role, toMillis }: CertificateOptions,
+  { name, fromMillis, role = "node", toMillis }: CertificateOptions,
   keys: Keys
 ): forge.pki.Certificate => {
   const certificate = forge.pki.createCertificate()
@@ -165,7 +165,7 @@ const makeUnsigned = (
   certificate.serialNumber = `01${NodeCrypto.randomBytes(8).toString("hex")}`
   certificate.validity.notBefore = new Date(nowMillis + (fromMillis ?? -hourMillis))
   certificate.validity.notAfter = new Date(nowMillis + (toMillis ?? 24 * hourMillis))
-  const units = role === undefined ? [] : [{ name: "organizationalUnitName", value: role }]
+  const units = role === null ? [] : [{ name: "organizationalUnitName", value: role }]
   certificate.setSubject([...units, { name: "commonName", value: name }])
   return certificate
 }

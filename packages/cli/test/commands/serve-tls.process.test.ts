@@ -116,7 +116,7 @@ describe("a cluster with certificates", () => {
       const foreign = yield* start(ca.issue(directory, { name: "n2" }))
       expect(foreign.code).toBe(ExitCode.failed)
       expect(errorText(foreign)).toMatch(
-        /^effect-raft: .*this is node n1, but the certificate in .*n2\.crt names CN=n2/m
+        /^effect-raft: .*this is node n1, but the certificate in .*n2\.crt names OU=node, CN=n2/m
       )
 
       // The key file does not exist. The message has no stack trace.
@@ -168,7 +168,9 @@ describe("a client with a wrong TLS set-up", () => {
       expect(errorText(ended)).toMatch(
         /CN=stranger.* authority that this end does not trust: CN=another auth/
       )
-      expect(yield* readLog).toMatch(/Refused a client at 127\.0\.0\.1: its certificate \(CN=stranger/)
+      expect(yield* readLog).toMatch(
+        /Refused a client at 127\.0\.0\.1: its certificate \(OU=node, CN=stranger/
+      )
     })
   )
 

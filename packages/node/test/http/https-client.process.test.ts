@@ -75,7 +75,7 @@ it.live.each(["monitor", "reader", "writer", "operator"] as const)(
 
 it.live("the client trusts a server whose certificate has no role, such as a proxy", () =>
   Effect.gen(function* () {
-    const { get } = yield* start({ name: "proxy" })
+    const { get } = yield* start({ name: "proxy", role: null })
     assert.strictEqual((yield* get).status, 200)
   })
 )

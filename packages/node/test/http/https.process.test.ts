@@ -213,7 +213,7 @@ describe("an HTTPS server", () => {
       // Renew the server's certificate, and let the server reload its files.
       issue({ name: "n1" })
       yield* TestClock.adjust(reloadMillis)
-      yield* awaitLogLine(/^Info: New connections use the renewed certificate \(CN=n1/)
+      yield* awaitLogLine(/^Info: New connections use the renewed certificate \(OU=node, CN=n1/)
 
       const after = yield* ask(port, client)
       assert.strictEqual(after.status, 200)

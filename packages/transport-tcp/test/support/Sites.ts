@@ -16,15 +16,19 @@ import { anyPort, captureLog, openNode } from "./Peers.ts"
  */
 export const start = Effect.fnUntraced(function* (
   name: string,
-  options: { readonly tls?: TlsFiles; readonly peers?: Readonly<Record<string, string>> } = {}
+  {
+    peers = {},
+    ...security
+  }: {
+    readonly tls?: TlsFiles
+    readonly insecure?: boolean
+    readonly peers?: Readonly<Record<string, string>>
+  } = {}
 ) {
   const { layer, lines } = yield* captureLog
   return yield* Effect.gen(function* () {
-    const transport = yield* TcpTransport.make({
-      ...anyPort,
-      ...(options.tls === undefined ? {} : { tls: options.tls })
-    })
-    const node = yield* openNode(transport, NodeId.make(name), options.peers ?? {})
+    const transport = yield* TcpTransport.make({ ...anyPort, ...security })
+    const node = yield* openNode(transport, NodeId.make(name), peers)
     return { ...node, address: transport.address, lines }
   }).pipe(Effect.provide(layer))
 })

@@ -17,7 +17,7 @@ import * as TestClock from "effect/testing/TestClock"
 import * as NodeFs from "node:fs"
 import { temporaryDirectory } from "../../../../tests/support/Command.ts"
 import { dialTls } from "../support/DialTls.ts"
-import { anyPort, captureLog, awaitLogLine } from "../support/Peers.ts"
+import { anyPort, captureLog, awaitLogLine, encodeHello } from "../support/Peers.ts"
 import * as Sites from "../support/Sites.ts"
 
 const authority = new Authority()
@@ -83,7 +83,10 @@ describe("at the start", () => {
     Effect.gen(function* () {
       const { tls } = yield* makeFilesOfA
       const error = yield* Effect.flip(Sites.start("b", { tls }))
-      assert.match(error.message, /this is node b, but the certificate in .*a\.crt names CN=a.* must be b/)
+      assert.match(
+        error.message,
+        /this is node b, but the certificate in .*a\.crt names OU=node, CN=a.* must be b/
+      )
     })
   )
 
@@ -126,8 +129,32 @@ describe("when the files change", () => {
       // `issue` overwrites all three files with valid ones.
       authority.issue(directory, { name: "a" })
       yield* TestClock.adjust(reloadMillis)
-      yield* awaitLogLine(lines, /^Info: New connections use the renewed certificate \(CN=a/)
+      yield* awaitLogLine(lines, /^Info: New connections use the renewed certificate \(OU=node, CN=a/)
       assert.notStrictEqual(yield* serialAt(address), originalSerial)
+    })
+  )
+
+  it.effect.each([
+    { appended: "a CA", prefix: "" },
+    { appended: "a CA after a line of text", prefix: "subject=CN=new\n" },
+    { appended: "a CA after a byte order mark", prefix: "\uFEFF" }
+  ])("appending $appended to a file without a final line feed makes the node trust both CAs", ({ prefix }) =>
+    Effect.gen(function* () {
+      const { directory, tls } = yield* makeFilesOfA
+      NodeFs.writeFileSync(tls.caFile, authority.pem.trim())
+      const { address, lines } = yield* Sites.start("a", { tls })
+
+      const newAuthority = new Authority("new")
+      NodeFs.appendFileSync(tls.caFile, prefix + newAuthority.pem)
+      yield* TestClock.adjust(reloadMillis)
+      yield* awaitLogLine(lines, /^Info: New connections use the renewed certificate/)
+
+      for (const issuer of [authority, newAuthority]) {
+        // The caller claims to be node b. The node compares the names only if it trusts the CA.
+        const caller = yield* dialTls(address, issuer.issue(directory, { name: "c" }))
+        caller.socket.write(encodeHello())
+        assert.include((yield* caller.closed).toString("latin1"), "its certificate is not for node b")
+      }
     })
   )
 
@@ -136,7 +163,7 @@ describe("when the files change", () => {
       name: "for another node",
       certificate: { name: "b" },
       problem:
-        /^Error: this is node a, but the certificate in .*a\.crt names CN=b.*the previous certificate stays/
+        /^Error: this is node a, but the certificate in .*a\.crt names OU=node, CN=b.*the previous certificate stays/
     },
     {
       name: "for clients only",
@@ -159,7 +186,7 @@ describe("when the files change", () => {
         // A suitable certificate is still accepted afterwards.
         authority.issue(directory, { name: "a" })
         yield* TestClock.adjust(reloadMillis)
-        yield* awaitLogLine(lines, /^Info: New connections use the renewed certificate \(CN=a/)
+        yield* awaitLogLine(lines, /^Info: New connections use the renewed certificate \(OU=node, CN=a/)
       })
     )
   }
@@ -177,7 +204,7 @@ describe("when the files change", () => {
         const { address } = yield* Effect.provide(TcpTransport.make({ ...anyPort, tls }), layer)
         const originalSerial = yield* serialAt(address)
 
-        NodeFs.writeFileSync(tls.certFile, authority.sign({ name: "a" }))
+        NodeFs.writeFileSync(tls.certFile, authority.sign({ name: "a", role: null }))
         yield* TestClock.adjust(reloadMillis)
         yield* awaitLogLine(lines, /^Error: .*a\.crt has no role.*the previous certificate stays/)
         assert.strictEqual(yield* serialAt(address), originalSerial)
@@ -209,7 +236,7 @@ describe("when a certificate expires soon", () => {
   )
 
   /** The warning about node a's own certificate. The common name tells it from the one about `a.ca.crt`. */
-  const expiryWarning = /^Warn: The certificate in .*a\.crt is valid until .*\(CN=a,/
+  const expiryWarning = /^Warn: The certificate in .*a\.crt is valid until .*\(OU=node, CN=a,/
 
   /**
    * Starts node a with a certificate that has 300 of its 1,000 hours left, and waits for the first warning.
@@ -255,7 +282,10 @@ describe("when a certificate expires soon", () => {
       // Two days later, the next warning about the old certificate would be due.
       NodeFs.writeFileSync(tls.certFile, halfWritten)
       yield* TestClock.adjust("2 days")
-      assert.match(yield* awaitLogLine(lines, /is valid until .*\(CN=a,|stays in use/), /stays in use/)
+      assert.match(
+        yield* awaitLogLine(lines, /is valid until .*\(OU=node, CN=a,|stays in use/),
+        /stays in use/
+      )
     })
   )
 })

@@ -166,7 +166,9 @@ describe("a client", () => {
         // An honest client would reject this port. An attacker skips that check, so ours takes every role for
         // `node`.
         const trustAll = CertificateRole.layer(() => "node")
-        const error = yield* Effect.flip(Effect.provide(connect(address, yield* filesOf("me")), trustAll))
+        const error = yield* Effect.flip(
+          Effect.provide(connect(address, yield* filesOf("me", authority, { role: null })), trustAll)
+        )
         assert.match(error.message, /refuses this client: .*has no role/)
       })
   )

@@ -104,7 +104,7 @@ describe("a caller", () => {
       name: "with an expired certificate",
       issue: (directory: string) =>
         authority.issue(directory, { name: "b", fromMillis: -2 * hourMillis, toMillis: -hourMillis }),
-      reason: /its certificate \(CN=b, DNS:b.*\) has expired \(it was valid until /
+      reason: /its certificate \(OU=node, CN=b, DNS:b.*\) has expired \(it was valid until /
     },
     {
       name: "with a certificate that is not valid yet",
@@ -186,7 +186,8 @@ describe("a caller", () => {
       const nodeA = yield* Sites.start("a", { tls })
       const caller = yield* dialTls(nodeA.address, authority.issue(directory, { name: "c" }))
       caller.socket.write(encodeHello())
-      const reason = /claims to be node b, but its certificate is not for node b: it names CN=c, DNS:c/
+      const reason =
+        /claims to be node b, but its certificate is not for node b: it names OU=node, CN=c, DNS:c/
       assert.match((yield* caller.closed).toString("latin1"), reason)
       assert.match(yield* awaitLogLine(nodeA.lines, /Warn: Refused/), reason)
     })
@@ -199,7 +200,7 @@ describe("a caller", () => {
       const caller = yield* dialTls(nodeA.address, authority.issue(directory, { name: "B" }))
       caller.socket.write(encodeHello())
       yield* caller.closed
-      yield* awaitLogLine(nodeA.lines, /Warn: Refused .*not for node b: it names CN=B/)
+      yield* awaitLogLine(nodeA.lines, /Warn: Refused .*not for node b: it names OU=node, CN=B/)
     })
   )
 
@@ -226,7 +227,7 @@ describe("a node that is dialled", () => {
         tls: authority.issue(directory, { name: "b" }),
         peers: { c: nodeA.address }
       })
-      const reason = /its certificate is not for node c: it names CN=a/
+      const reason = /its certificate is not for node c: it names OU=node, CN=a/
       assert.match(
         yield* awaitLogLine(nodeB.lines, /^Warn: The node that answers for c at 127.* is not trusted/),
         reason

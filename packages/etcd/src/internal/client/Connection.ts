@@ -6,6 +6,7 @@ import type { makeCredentials } from "@effect-raft/transport-tcp/unstable"
 import type * as Grpc from "@grpc/grpc-js"
 import type * as Effect from "effect/Effect"
 import { isIP } from "node:net"
+import { createSecureContext } from "node:tls"
 
 /** The files of the option `tls`, which are reloaded in the background. */
 export type LoadedTlsFiles = Effect.Success<ReturnType<typeof makeCredentials>>
@@ -34,18 +35,23 @@ export const openConnection = (
   { address, host, usesTls, verify }: Target,
   pem: Pem | undefined
 ): Connection => {
-  const [ca, key, cert] = [pem?.ca, pem?.key, pem?.cert].map((text) =>
-    text === undefined ? null : Buffer.from(text)
-  )
-  const credentials = usesTls
-    ? grpc.credentials.createSsl(ca, key, cert, verify)
-    : grpc.credentials.createInsecure()
+  const credentials = usesTls ? makeTlsCredentials(grpc, verify, pem) : grpc.credentials.createInsecure()
   // grpc-js would send an IP address as the server's name in the TLS handshake (SNI), which Node refuses. So
   // it gets a placeholder to send instead.
   const nameOverride =
     usesTls && isIP(host) !== 0 ? { "grpc.ssl_target_name_override": "address.invalid" } : {}
   return { pem, client: new grpc.Client(address, credentials, { ...grpcSettings, ...nameOverride }) }
 }
+
+/** Without the option `tls`, the client has no certificate, and trusts the default CAs of grpc-js. */
+const makeTlsCredentials = (
+  grpc: typeof Grpc,
+  verify: Grpc.VerifyOptions,
+  pem: Pem | undefined
+): Grpc.ChannelCredentials =>
+  pem === undefined
+    ? grpc.credentials.createSsl(null, null, null, verify)
+    : grpc.credentials.createFromSecureContext(createSecureContext(pem), verify)
 
 const grpcSettings: Grpc.ClientOptions = {
   "grpc.enable_channelz": 0,

@@ -57,7 +57,7 @@ const makeAgents = (files: Tls.TlsFiles | undefined) =>
 const useCredentials = ({ https }: Agents, { pem, supervise }: Credentials): void => {
   // Node reads these options for each request, and reuses a connection only if they have not changed. So with
   // getters, the next request after a renewal uses the new certificate.
-  for (const name of ["cert", "key", "ca"] as const)
+  for (const name of ["cert", "key", "ca", "allowPartialTrustChain"] as const)
     Object.defineProperty(https.options, name, { enumerable: true, get: () => pem()[name] })
   const connect = https.createConnection.bind(https)
   https.createConnection = (options) => {

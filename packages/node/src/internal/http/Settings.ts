@@ -63,7 +63,10 @@ export interface Security {
    * encrypted.
    */
   readonly tls?: Tls.TlsFiles | undefined
-  /** Whether connections without `tls` may leave this host. Default: false. */
+  /**
+   * Whether connections without `tls` may leave this host, and whether the certificate in `tls` may lack a
+   * role. Default: false.
+   */
   readonly insecure?: boolean | undefined
 }
 
@@ -94,8 +97,8 @@ export type Settings = Effect.Success<ReturnType<typeof resolve>>
  * unless `insecure` is set, and one on a wildcard address needs a `url`.
  */
 export const resolve = Effect.fnUntraced(function* (given: Options & Security) {
-  const { insecure = false, url, ...options } = yield* OptionSchema.decode(schemaWithSecurity, given, "http")
-  const { tls } = options
+  const { url, ...options } = yield* OptionSchema.decode(schemaWithSecurity, given, "http")
+  const { insecure = false, tls } = options
   const listen = Host.hostPortFromStringUnsafe(options.listen)
   if (tls === undefined && !insecure && !isLoopback(listen.host)) {
     const detail = `invalid value "${options.listen}": expected a loopback address. Set tls, or insecure if the network can be trusted`

@@ -30,7 +30,10 @@ export interface Options {
    * connections are not encrypted.
    */
   readonly tls?: TlsFiles | undefined
-  /** Whether connections without `tls` may leave this host. Default: false. */
+  /**
+   * Whether connections without `tls` may leave this host, and whether the certificate in `tls` may lack a
+   * role. Default: false.
+   */
   readonly insecure?: boolean | undefined
   /** A request whose answer is larger than this fails with `AnswerTooLarge`. Default: 16 MiB. */
   readonly maxAnswerBytes?: ByteSize.Input | undefined

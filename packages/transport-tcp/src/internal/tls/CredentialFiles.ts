@@ -24,15 +24,20 @@ export interface TlsFiles {
   readonly certFile: string
   /** The private key of the certificate, without a passphrase. */
   readonly keyFile: string
-  /** The certificates of the trusted certificate authorities. */
+  /** The certificates of the trusted certificate authorities, which may be intermediate ones. */
   readonly caFile: string
 }
 
-/** The contents of the files, in PEM. */
+/** The contents of the files, in PEM, as options for `Tls.createSecureContext`. */
 export interface Pem {
   readonly cert: string
   readonly key: string
   readonly ca: string
+  /**
+   * Without this, OpenSSL trusts an intermediate CA in `ca` only together with its root, and that root would
+   * also let in the certificates of all its other intermediate CAs.
+   */
+  readonly allowPartialTrustChain: true
 }
 
 /** The contents of the three files, parsed and found to fit together. */
@@ -64,10 +69,11 @@ export class CredentialsInvalid extends Schema.TaggedError<CredentialsInvalid>()
  */
 export const load = Effect.fnUntraced(function* (files: TlsFiles, previous?: Loaded) {
   const { caFile, certFile, keyFile } = files
-  const pem = yield* Effect.all(
+  const texts = yield* Effect.all(
     { cert: read(certFile), key: read(keyFile), ca: read(caFile) },
     { concurrency: "unbounded" }
   )
+  const pem: Pem = { ...texts, allowPartialTrustChain: true }
   const isUnchanged = previous !== undefined && isSame(pem, previous.pem)
   const loaded = isUnchanged ? previous : yield* parse(files, pem)
   const { certificate } = loaded
@@ -114,7 +120,15 @@ const read = (file: string) =>
     try: () => NodeFs.readFile(file, "utf8"),
     catch: (error) =>
       new CredentialsInvalid({ detail: `${file} cannot be read: ${ErrorText.messageOf(error)}` })
-  })
+  }).pipe(Effect.map(separateBlocks))
+
+/**
+ * Puts the markers that begin and end a PEM block on lines of their own. Appending to a file that lacks its
+ * last line feed joins two lines, and OpenSSL would then silently skip the certificates on both sides. A
+ * marker that has been commented out with `#` stays so.
+ */
+const separateBlocks = (text: string): string =>
+  text.replaceAll(/-----END [A-Z0-9 ]+-----(?=.)/g, "$&\n").replaceAll(/(?<!^|# *)-----BEGIN /gm, "\n$&")
 
 /** Runs `evaluate`. If it throws, fails with `detail`, followed by the message of the exception. */
 const attempt = <A>(evaluate: () => A, detail: string): Effect.Effect<A, CredentialsInvalid> =>

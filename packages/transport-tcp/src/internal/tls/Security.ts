@@ -46,8 +46,8 @@ export const securityFields = {
 }
 
 /**
- * With `tls`, reads the files, and keeps reloading them until the Scope closes. `insecure` then has no
- * effect.
+ * With `tls`, reads the files, and keeps reloading them until the Scope closes. `insecure` never turns TLS
+ * off.
  */
 export const makeSecurity = ({
   insecure,
