@@ -53,8 +53,11 @@ const main = Effect.gen(function* () {
     })
   )
   const routes = Layer.provide(HttpApiBuilder.layer(api), handlers)
+  // Ignore offers of another protocol, such as the `h2c` of Java's client. Effect would close the connection
+  // after each such request.
+  const makeServer = () => createServer({ shouldUpgradeCallback: () => false })
   yield* HttpRouter.serve(routes, { disableLogger: true }).pipe(
-    Layer.provide(NodeHttpServer.layer(createServer, { host: "127.0.0.1", port: httpPorts[nodeId] })),
+    Layer.provide(NodeHttpServer.layer(makeServer, { host: "127.0.0.1", port: httpPorts[nodeId] })),
     Layer.build
   )
 

@@ -122,7 +122,12 @@ const start = Effect.fnUntraced(function* ({ hasTls, listen }: (typeof ports)[nu
     const statuses = Effect.map(Deferred.await(closed), () =>
       Array.from(received.matchAll(/HTTP\/1\.1 (\d+)/g), ([, status]) => Number(status))
     )
-    return { write, statuses }
+    /** Waits for the first answer, and returns the text that has arrived by then. */
+    const awaitAnswer = Effect.callback<string>((resume) => {
+      if (received !== "") resume(Effect.succeed(received))
+      else socket.once("data", () => resume(Effect.succeed(received)))
+    })
+    return { write, statuses, awaitAnswer }
   })
 
   /** Sends `text` on a new connection, and returns the statuses once the server has closed it. */
@@ -132,6 +137,35 @@ const start = Effect.fnUntraced(function* ({ hasTls, listen }: (typeof ports)[nu
 })
 
 describe.each(ports)("the $name", (port) => {
+  // Java's client offers `h2c` with every request, and Apache's offers TLS.
+  it.effect.each(["h2c", "TLS/1.2", "websocket"])(
+    "ignores a POST's offer to upgrade to %s, and keeps the connection",
+    (protocol) =>
+      Effect.gen(function* () {
+        const { connect } = yield* start(port)
+        const offer = unfinishedPost(0, `${hostHeader}Connection: Upgrade\r\nUpgrade: ${protocol}\r\n`)
+        const { awaitAnswer, statuses, write } = yield* connect(offer)
+        yield* awaitAnswer
+        yield* write(get(closingHeaders))
+        expect(yield* statuses).toEqual([200, 200])
+      })
+  )
+
+  it.effect.each(["h2c", "websocket"])(
+    "keeps the connection of a GET that gets no upgrade to %s, or says that it closes",
+    (protocol) =>
+      Effect.gen(function* () {
+        const { connect } = yield* start(port)
+        const offer = get(`${hostHeader}Connection: Upgrade\r\nUpgrade: ${protocol}\r\n`)
+        const { awaitAnswer, statuses, write } = yield* connect(offer)
+        // Only the web port has WebSockets, and Node does not return such a connection to HTTP.
+        const closes = protocol === "websocket" && port.listen === startWeb
+        expect(/^connection: close/im.test(yield* awaitAnswer)).toBe(closes)
+        if (!closes) yield* write(get(closingHeaders))
+        expect(yield* statuses).toEqual(closes ? [200] : [200, 200])
+      })
+  )
+
   it.effect.each([
     { request: "an ordinary request", headers: hostHeader, status: 200 },
     { request: "a request without a host", headers: "", status: 400 },
@@ -185,7 +219,7 @@ describe.each(ports)("the $name", (port) => {
         const stalled = yield* connect(unfinishedPost(burstBytes + 1) + " ".repeat(burstBytes))
         // Asking for an upgrade must not exempt a request from the limit.
         const upgrading = yield* connect(
-          unfinishedPost(1, `${hostHeader}Connection: upgrade, close\r\nUpgrade: h2c\r\n`)
+          unfinishedPost(1, `${hostHeader}Connection: upgrade, close\r\nUpgrade: websocket\r\n`)
         )
         const trickling = yield* connect(unfinishedPost(steps + 1))
         const slow = yield* connect(unfinishedPost(steps * slowBytesPerStep + 1))
@@ -208,3 +242,16 @@ describe.each(ports)("the $name", (port) => {
       })
   )
 })
+
+it.effect("the web port closes the connection of a WebSocket handshake whose body stalls", () =>
+  Effect.gen(function* () {
+    const { ask, connect } = yield* start(ports[0]!)
+    const headers = `${hostHeader}Connection: Upgrade\r\nUpgrade: websocket\r\nContent-Length: 1\r\n`
+    const { statuses, write } = yield* connect(get(headers))
+    // The server has read those headers by the time it has answered a later connection.
+    expect(yield* ask(get(closingHeaders))).toEqual([200])
+    yield* TestClock.adjust("40 seconds")
+    yield* write(" ")
+    expect(yield* statuses).toEqual([])
+  })
+)

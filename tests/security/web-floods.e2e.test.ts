@@ -268,10 +268,10 @@ it.effect(
     })
 )
 
-// Parts of raw requests. `upgradeHeaders` ask for HTTP/2, which the server does not offer.
+// Parts of raw requests. `upgradeHeaders` ask for a WebSocket, which these routes do not offer.
 const getMine = "GET /notes/Mine HTTP/1.1\r\nHost: notes\r\nUser: ann\r\n"
 const postAdd = "POST /notes/Add HTTP/1.1\r\nHost: notes\r\nContent-Type: application/json\r\n"
-const upgradeHeaders = "Connection: upgrade\r\nUpgrade: h2c\r\n"
+const upgradeHeaders = "Connection: upgrade\r\nUpgrade: websocket\r\n"
 
 for (const [what, text] of Object.entries({
   "does not read its answer": `${getMine}\r\n`,

@@ -62,7 +62,8 @@ const securityHeaders = {
 }
 
 const listenAt = (address: Host.HostPort) =>
-  NodeHttpServer.make(() => NodeHttp.createServer(), {
+  // Effect closes the connection after a request that offers an upgrade, such as to `h2c`, so ignore offers.
+  NodeHttpServer.make(() => NodeHttp.createServer({ shouldUpgradeCallback: () => false }), {
     host: Host.formatHost(address.host),
     port: address.port,
     gracefulShutdownTimeout: 1_000
