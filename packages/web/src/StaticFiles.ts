@@ -64,6 +64,16 @@ const acceptsGzip = (header = "") =>
  */
 const isNavigation = ({ headers }: HttpServerRequest) => headers["accept"]?.includes("text/html") === true
 
+/**
+ * If a file is hidden, returns its path up to the first name that begins with a dot, as `.git` for
+ * `.git/config`. Such files often hold secrets. Only `.well-known` is meant to be public (RFC 8615).
+ */
+const findHiddenPart = (path: string): string | undefined => {
+  const names = path.split("/")
+  const index = names.findIndex((name) => name.startsWith(".") && name !== ".well-known")
+  return index === -1 ? undefined : names.slice(0, index + 1).join("/")
+}
+
 /** Chooses among the prepared responses of one file. */
 type Respond = (request: HttpServerRequest) => HttpServerResponse.HttpServerResponse
 
@@ -101,8 +111,8 @@ const prepareFile = Effect.fnUntraced(function* (
 
 /**
  * Adds the route `GET /*`. It reads all files once, when it starts, and compresses them with gzip. A request
- * for a folder gets its `index.html`. Source maps (`*.map`) are not served. Range requests are not supported,
- * so put videos elsewhere.
+ * for a folder gets its `index.html`. Source maps (`*.map`) are not served, nor are files and folders whose
+ * names begin with a dot, except `.well-known`. Range requests are not supported, so put videos elsewhere.
  *
  * When a browser navigates to a path that has no file and no other route, such as `/channels/2`, it gets the
  * `index.html` of `root`, so that the page's own router can handle the path. A navigation is a request whose
@@ -133,16 +143,26 @@ export const layer = (
       /** The files by their paths within `root`, without a leading slash. */
       const files = new Map<string, Respond>()
       const names = (yield* fs.exists(root)) ? yield* fs.readDirectory(root, { recursive: true }) : []
+      const hidden = new Set<string>()
       for (const name of names) {
         if (name.endsWith(".map")) continue
-        const { type } = yield* fs.stat(`${root}/${name}`)
-        if (type !== "File") continue
         // On Windows, the names have backslashes.
         const path = name.replaceAll("\\", "/")
+        const hiddenPart = findHiddenPart(path)
+        if (hiddenPart !== undefined) {
+          hidden.add(hiddenPart)
+          continue
+        }
+        const { type } = yield* fs.stat(`${root}/${name}`)
+        if (type !== "File") continue
         const isImmutable = immutable !== undefined && path.startsWith(`${immutable}/`)
         const bytes = yield* fs.readFile(`${root}/${name}`)
         files.set(path, yield* prepareFile(path, bytes, isImmutable))
       }
+      if (hidden.size > 0)
+        yield* Effect.logWarning(
+          `StaticFiles does not serve names that begin with a dot: ${[...hidden].toSorted().join(", ")}. Remove them from ${root}, or rename those that your page needs.`
+        )
 
       const findFile = (path: string, request: HttpServerRequest): Respond | undefined => {
         const file = files.get(path) ?? files.get(`${path}/index.html`)

@@ -10,6 +10,7 @@ import { Context, Effect, Layer } from "effect"
 import { HttpRouter, HttpServer, HttpServerResponse } from "effect/http"
 import { mkdirSync, rmSync, writeFileSync } from "node:fs"
 import { temporaryDirectory } from "../../../tests/support/Command.ts"
+import * as LogCapture from "../../../tests/support/LogCapture.ts"
 import * as StaticFiles from "../src/StaticFiles.ts"
 import * as WebServer from "../src/WebServer.ts"
 
@@ -20,20 +21,26 @@ const fileText = "text ".repeat(1000)
 /** The headers of a navigation. */
 const navigation = { accept: "text/html,application/xhtml+xml,application/xml;q=0.9,*/*;q=0.8" }
 
+const dotFiles = [".env", ".git/config", "assets/.secret", ".well-known/.secret"]
+
 /** Writes a build directory and serves it, together with the route `/api/hello`. */
 const start = Effect.gen(function* () {
   const root = `${yield* temporaryDirectory}/public`
-  for (const folder of ["assets", "help"]) mkdirSync(`${root}/${folder}`, { recursive: true })
+  for (const folder of ["assets", "help", ".git", ".well-known"])
+    mkdirSync(`${root}/${folder}`, { recursive: true })
   // The name "é b.txt" has to be percent-encoded in a URL.
   for (const name of ["help/index.html", "é b.txt", "assets/a-1.js", "assets/a-1.js.map"])
     writeFileSync(`${root}/${name}`, fileText)
+  for (const name of [...dotFiles, ".well-known/security.txt"]) writeFileSync(`${root}/${name}`, fileText)
   writeFileSync(`${root}/index.html`, mainPage)
+  const logs = LogCapture.make()
   const routes = Layer.merge(
     StaticFiles.layer({ root, immutable: "assets" }),
     HttpRouter.add("GET", "/api/hello", HttpServerResponse.text("Hello"))
   )
   const context = yield* HttpRouter.serve(routes, { disableLogger: true, disableListenLog: true }).pipe(
     Layer.provideMerge(WebServer.layer({ port: 0, drainDelay: 0 })),
+    Layer.provide(logs.layer),
     Layer.build
   )
   const url = HttpServer.formatAddress(Context.get(context, HttpServer.HttpServer).address)
@@ -43,7 +50,7 @@ const start = Effect.gen(function* () {
       const response = await fetch(url + path, { headers, method })
       return { ...Object.fromEntries(response.headers), status: response.status, text: await response.text() }
     })
-  return { root, request }
+  return { logs, root, request }
 })
 
 it.live(
@@ -106,6 +113,24 @@ it.live("source maps, and paths that no file can have, get 404", () =>
     ]
     for (const path of paths) expect(yield* request(`/${path}`), path).toMatchObject({ status: 404 })
   })
+)
+
+it.live(
+  "dot files other than .well-known are not served, however they are spelt, and the log names them",
+  () =>
+    Effect.gen(function* () {
+      const { logs, request } = yield* start
+      const encoded = ["%2eenv", "%2Egit%2Fconfig", "%252eenv", "assets%5c.secret", ".well-known%2f..%2f.env"]
+      for (const path of [...dotFiles, ...encoded]) {
+        expect(yield* request(`/${path}`), path).toMatchObject({ status: 404 })
+        expect(yield* request(`/${path}`, navigation), path).toMatchObject({ text: mainPage })
+      }
+      for (const path of ["/.well-known/security.txt", "/%2ewell-known/security.txt"])
+        expect(yield* request(path), path).toMatchObject({ text: fileText })
+      expect(logs.linesAt("Warn")).toEqual([
+        expect.stringContaining(": .env, .git, .well-known/.secret, assets/.secret. ")
+      ])
+    })
 )
 
 it.live("a navigation to an unknown path gets the main page, and other requests for that path get 404", () =>
