@@ -1,10 +1,10 @@
 /**
- * Tests that `WebServer` checks the size and the encoding of bodies for the routes that an application writes
- * itself, and not only for those that `MachineWeb` derives from a contract. The server listens on a real
- * port, and has no node.
+ * Tests the defaults for the routes that an application writes itself: the size and the encoding of bodies,
+ * and caching. The server listens on a real port, and has no node.
  */
+import { Caller } from "@effect-raft/core"
 import { expect, it } from "@effect/vitest"
-import { ByteSize, Context, Effect, Layer, Schema } from "effect"
+import { ByteSize, Context, Effect, Layer, Schema, Stream } from "effect"
 import {
   HttpIncomingMessage,
   HttpRouter,
@@ -12,6 +12,7 @@ import {
   HttpServerRequest,
   HttpServerResponse
 } from "effect/http"
+import * as MachineWeb from "../src/MachineWeb.ts"
 import * as WebServer from "../src/WebServer.ts"
 
 const mebibyte = 1024 * 1024
@@ -82,5 +83,37 @@ it.live("a body in ISO-8859-1 gets 400 from a route that reads JSON, but not fro
       expect(yield* post(path, "utf8")).toEqual([200, "José"])
     }
     expect(yield* post("/bytes", "latin1")).toEqual([200, '"José"'])
+  })
+)
+
+it.live("under layerCaller, a response gets no-store, unless its route sets Cache-Control", () =>
+  Effect.gen(function* () {
+    const logo = HttpServerResponse.text("", { headers: { "Cache-Control": "max-age=60" } })
+    const userRoutes = Layer.mergeAll(
+      HttpRouter.add("GET", "/text", HttpServerResponse.text("Ann's")),
+      HttpRouter.add("GET", "/stream", HttpServerResponse.stream(Stream.make(new Uint8Array(1)))),
+      HttpRouter.add("GET", "/defect", Effect.die("a bug")),
+      HttpRouter.add("GET", "/logo", logo)
+    )
+    const routes = Layer.merge(
+      Layer.provide(userRoutes, MachineWeb.layerCaller({ caller: () => Effect.succeed(Caller.web("ann")) })),
+      HttpRouter.add("GET", "/public", HttpServerResponse.text(""))
+    )
+    const context = yield* HttpRouter.serve(routes, { disableLogger: true, disableListenLog: true }).pipe(
+      Layer.provideMerge(WebServer.layer({ port: 0, drainDelay: 0 })),
+      Layer.build
+    )
+    const url = HttpServer.formatAddress(Context.get(context, HttpServer.HttpServer).address)
+    const expected = {
+      text: "no-store",
+      stream: "no-store",
+      defect: "no-store",
+      logo: "max-age=60",
+      public: null
+    }
+    for (const [path, header] of Object.entries(expected)) {
+      const { headers } = yield* Effect.promise(() => fetch(`${url}/${path}`))
+      expect(headers.get("cache-control"), path).toBe(header)
+    }
   })
 )

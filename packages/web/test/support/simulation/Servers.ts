@@ -48,7 +48,10 @@ interface Server {
 }
 
 /** Makes the HTTP request with which a page opens a WebSocket. Upgrading it yields the simulated socket. */
-const toUpgradeRequest = (url: string, socket: Links.SocketEnd): HttpServerRequest.HttpServerRequest => {
+export const toUpgradeRequest = (
+  url: string,
+  socket: Links.SocketEnd
+): HttpServerRequest.HttpServerRequest => {
   const request = new Request(url.replace("ws", "http"), { headers: { upgrade: "websocket" } })
   const upgrade = Socket.fromWebSocket(
     Effect.sync(() => {
