@@ -8,5 +8,15 @@
  * release, delete the lines under the previous one.
  */
 export const accepted: Readonly<Record<string, ReadonlyArray<string>>> = {
-  "61baa8373": []
+  "61baa8373": [
+    "archive/Archive.Archive.layer(node).Service.takeSnapshot is new and required",
+    "core/Caller.anonymous was removed",
+    'core/RaftError.AnyReason can now also be "SnapshotFailed"',
+    'core/RaftError.fromReason() has a type argument that can now also be "SnapshotFailed"',
+    'core/RaftError.fromReason(reason) can now also be "SnapshotFailed"',
+    'core/RaftError.fromReason<> can now also be "SnapshotFailed"',
+    'node/Admin.api has a type argument that can now also be HttpApiEndpoint<"takeSnapshot", "POST", "/snapshot", never, never, toCodecJson<Struct<{ readonly nodeId: optionalKey<String>; }>>, never, toCodecJson<...>, toCodecJson<...>, RefuseBadRequests, never>',
+    'node/NodeHttp.toFailure(error) has a type argument that can now also be "SnapshotFailed"',
+    "node/NodeRaft.launch(app).Service.takeSnapshot is new and required"
+  ]
 }
