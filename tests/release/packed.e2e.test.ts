@@ -48,7 +48,7 @@ const packed = NodePath.join(root, "packed")
 const longTimeoutMillis = 600_000
 
 /** What Vitest prints when all of the template's tests have passed. */
-const templateTestsPassed = /7 passed/
+const templateTestsPassed = /9 passed/
 
 // `effect-raft up` and the READMEs put these ports at fixed offsets from a base port (see ClusterPlan.ts).
 const dashboardOffset = 100
