@@ -169,7 +169,7 @@ describe("a group", () => {
       for (const server of [n2, n3]) {
         expect(yield* leaderOf(server)).toBe(null)
         expect(yield* problemOf(server)).toMatch(
-          new RegExp(`If a node that is down has them, start it.*${history}`)
+          new RegExp(`If another node has them, start that node.*${history}`)
         )
         expect(server.log.join()).toContain("does not help to elect a leader")
       }

@@ -158,7 +158,7 @@ const describeMissing = (history: string, { lastIndex }: ArchivedObject, { isAlo
   `the archive has writes up to index ${lastIndex} that this node lacks. ` +
   (isAlone
     ? `${ErrorText.ifOthersHaveLeader}, rebuild this node on an empty directory. `
-    : "If a node that is down has them, start it. ") +
+    : "If another node has them, start that node, and check that this one is a member and can reach it. ") +
   `Otherwise stop all nodes, move their directories aside, and set restore (--restore, RESTORE) to ${history}. ` +
   `Only if a clone has made those writes, restart the nodes with a new archive URL instead (${guide})`
 

@@ -66,7 +66,7 @@ const soleNodeTest = <E>(
 
 const take = (cluster: JournalCluster, nodeId = "n1") => cluster.drive(cluster.node(nodeId).takeSnapshot)
 
-const refusalOf = (cluster: JournalCluster, nodeId = "n1") =>
+const expectRefusal = (cluster: JournalCluster, nodeId = "n1") =>
   cluster.drive(Effect.flip(cluster.node(nodeId).takeSnapshot))
 
 const beginTaking = (cluster: JournalCluster) =>
@@ -190,7 +190,7 @@ describe("a full disk", () => {
       Effect.gen(function* () {
         yield* cluster.advance("5 seconds")
         control.full.add("n1")
-        yield* refusalOf(cluster)
+        yield* expectRefusal(cluster)
         control.full.clear()
         // The first backoff is ten seconds.
         yield* cluster.advance("11 seconds")
@@ -220,7 +220,7 @@ describe("a node that has just started", () => {
   clusterTest("refuses if it has not applied any entry", { size: 3, startDown: true }, (cluster) =>
     Effect.gen(function* () {
       yield* cluster.start("n1")
-      const { message, reason } = yield* refusalOf(cluster)
+      const { message, reason } = yield* expectRefusal(cluster)
       assert.strictEqual(reason._tag, "Lagging")
       assert.include(message, "has not applied any entry")
     })
@@ -235,7 +235,7 @@ describe("a node that has just started", () => {
       cluster.network.isolate(follower)
       yield* cluster.restart(follower)
 
-      const { message, reason } = yield* refusalOf(cluster, follower)
+      const { message, reason } = yield* expectRefusal(cluster, follower)
       assert.strictEqual(reason._tag, "Lagging")
       assert.include(message, "has not yet compared its state")
       assert.isUndefined(yield* durableIndexOf(cluster, follower))
