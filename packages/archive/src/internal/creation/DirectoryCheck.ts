@@ -157,14 +157,14 @@ const guide = "docs/guides/operate/backup-problems.md"
 const describeMissing = (history: string, { lastIndex }: ArchivedObject, { isAlone }: CheckedLog): string =>
   `the archive has writes up to index ${lastIndex} that this node lacks. ` +
   (isAlone
-    ? `${ErrorText.ifOthersHaveLeader}, rebuild this node on an empty directory. `
+    ? `${ErrorText.ifOthersHaveLeader}, move this node's directory aside and rebuild the node. `
     : "If another node has them, start that node, and check that this one is a member and can reach it. ") +
   `Otherwise stop all nodes, move their directories aside, and set restore (--restore, RESTORE) to ${history}. ` +
   `Only if a clone has made those writes, restart the nodes with a new archive URL instead (${guide})`
 
 const describeReplaced = (history: string, markerKey: string): string =>
   `another cluster has restored this node's history, ${history}. ` +
-  "If that cluster has replaced this one, give this node an empty directory, and let it join that cluster or restore its history. " +
+  "If that cluster has replaced this one, set this node's data aside, and let it join that cluster or restore its history. " +
   `If the restore was a drill, stop that cluster, delete ${markerKey} from the archive, and restart the nodes (${guide})`
 
 /**

@@ -95,7 +95,7 @@ describe.each(storages)(
           yield* bank.cluster.kill(n3)
           yield* bank.start(n3, WithFee)
           const { message } = yield* bank.awaitFailure(n3)
-          assert.match(message, /^The entries 1 to .* a rollback is not enough.* rebuild this node/)
+          assert.match(message, /^The entries 1 to .* a rollback is not enough.* aside and rebuild the node/)
           yield* bank.cluster.kill(n3)
 
           // From now on the start itself fails, so the node answers no read and its digests count for nobody.
