@@ -87,9 +87,9 @@ const connectTo = Effect.fnUntraced(function* (url: string, user: string) {
   return client
 })
 
-/** Opens a WebSocket for ann. `add` and `cancel` send their message without waiting for a reply. */
-const openSocketTo = Effect.fnUntraced(function* (url: string) {
-  const socket = new WebSocket(`${url}/app`, { headers: { user: "ann" } })
+/** Opens a WebSocket for a user, or a visitor. `add` and `cancel` do not wait for a reply. */
+const openSocketTo = Effect.fnUntraced(function* (url: string, user?: string) {
+  const socket = new WebSocket(`${url}/app`, { headers: user === undefined ? {} : { user } })
   yield* Effect.addFinalizer(() => Effect.sync(() => socket.terminate()))
   const replies: Array<string> = []
   socket.on("message", (data: Buffer) => replies.push(data.toString()))
@@ -137,7 +137,7 @@ const start = Effect.fnUntraced(function* (
       caller: ({ headers }) => {
         counts.logins++
         cpu.work()
-        return Effect.succeed(Caller.web(headers["user"]!))
+        return Effect.succeed(Caller.web(headers["user"] ?? null))
       }
     }
   )
@@ -159,7 +159,7 @@ const start = Effect.fnUntraced(function* (
     metrics.find(({ id }) => id === "shed_requests_total")
   )
   const connect = (user: string) => connectTo(url, user)
-  const openSocket = () => openSocketTo(url)
+  const openSocket = (user?: string) => openSocketTo(url, user)
   const connectMany = (length: number, userOf: (index: number) => string) =>
     Effect.forEach(Array.from({ length }), (_, index) => connect(userOf(index)))
   return { counts, cpu, logs, url, connect, connectMany, openSocket, shedMetric }
@@ -258,7 +258,10 @@ describe("the queue of the web port", () => {
     () =>
       Effect.gen(function* () {
         const { counts, cpu, openSocket } = yield* start(Effect.void)
+        // These are visitors, because the simulated load would outlast a login's lease, and with virtual time
+        // standing still, nothing renews it.
         const first = yield* openSocket()
+
         const second = yield* openSocket()
 
         const burst = 200
@@ -291,7 +294,7 @@ describe("limits on pending commands", () => {
       Effect.gen(function* () {
         const { connect, counts, openSocket } = yield* start(Effect.never, { callsPerCaller: 3 })
         const client = yield* connect("ann")
-        const page = yield* openSocket()
+        const page = yield* openSocket("ann")
         const laterClient = yield* connect("ann")
 
         // Ann reaches her limit with three commands that never end.
