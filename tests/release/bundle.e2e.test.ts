@@ -102,7 +102,7 @@ scenario("every command of the bundle works without the sources", () =>
     )
     yield* expectFailure(["sql", "SELECT 1", ...clientFlags], exitCodes.wrongUsage, "no SQL machine")
     yield* expectSuccess(["transfer", ...clientFlags], /^n\d is the leader\n$/)
-    yield* expectSuccess(["snapshot", ...clientFlags], /index \d+/)
+    yield* expectSuccess(["snapshot", "n1", ...clientFlags], /index \d+/)
     const backup = NodePath.join(root, "backup")
     yield* expectSuccess(["backup", backup, ...clientFlags], /^as of: index \d+/m)
     // n1 serves etcd's API, so it can stand in for an etcd.
