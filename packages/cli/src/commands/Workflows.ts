@@ -136,12 +136,16 @@ const retry = Command.make(
   "retry",
   {
     ...actionFlags,
-    fromStart: booleanFlag("from-start", "Discard all steps and children, and run it again with its payload")
+    fromStart: booleanFlag(
+      "from-start",
+      "Repeat all steps, and the children that it has started and waited for"
+    ),
+    force: booleanFlag("force", "Resume it although its compensations or finalizers have run")
   },
   Effect.fnUntraced(function* (flags) {
     const { parent } = yield* withWorkflows(flags.nodes, ({ retry, show }) =>
       // Read the workflow first, because the hint below needs its parent.
-      Effect.tap(show(flags.id), retry(flags.id, { fromStart: flags.fromStart }))
+      Effect.tap(show(flags.id), retry(flags.id, { fromStart: flags.fromStart, force: flags.force }))
     )
     if (parent !== null)
       yield* Console.error(`If its parent has failed too, retry that next: ${parent.name} ${parent.id}`)
@@ -149,8 +153,8 @@ const retry = Command.make(
   })
 ).pipe(
   Command.withDescription(
-    "Resume a failed workflow at the step that failed, without waiting for its result. Completed steps are not repeated: " +
-      `if compensations have undone them, use --from-start. ${actionCodesHelp}`
+    "Resume a failed workflow at the step that failed, without waiting for its result. Completed steps are not repeated, " +
+      `so it is refused if compensations have run: then use --from-start, or --force if they have undone nothing.  ${actionCodesHelp}`
   ),
   Command.withShortDescription("Resume a failed workflow")
 )
@@ -170,10 +174,7 @@ const remove = Command.make(
   "delete",
   {
     ...actionFlags,
-    force: booleanFlag(
-      "force",
-      "Delete the workflow even if it, a child or its parent has not finished. No compensations run"
-    )
+    force: booleanFlag("force", "Delete the workflow even if it has not finished. No compensations run")
   },
   (flags) =>
     withWorkflows(flags.nodes, (service) => service.delete(flags.id, { force: flags.force })).pipe(
@@ -181,7 +182,7 @@ const remove = Command.make(
     )
 ).pipe(
   Command.withDescription(
-    `Delete a finished workflow, with its steps, timers and children. Its key can then run again. ${actionCodesHelp}`
+    `Delete a finished workflow, with its steps and timers, but not its children. Its idempotency key stays taken for keepFinished. ${actionCodesHelp}`
   ),
   Command.withShortDescription("Delete a workflow")
 )

@@ -11,22 +11,25 @@ import * as data from "./data.ts"
 import { capitalized } from "./texts.ts"
 
 /**
- * What the dialog says for each action. `option` is a checkbox, and its `name` is the field that it sets in
- * the body of the request.
+ * What the dialog says for each action. Each of `options` is a checkbox, whose `name` is the field that it
+ * sets in the body of the request.
  */
 const confirmations = {
   retry: {
     consequence: "The failed steps get one more attempt. Completed steps are not repeated.",
-    option: { name: "fromStart", label: "Discard all steps and children, and run it from the start" }
+    options: [
+      { name: "fromStart", label: "Run it from the start, and repeat all its steps and its own children" },
+      { name: "force", label: "Resume it although its compensations or finalizers have run" }
+    ]
   },
   interrupt: {
     consequence: "A running activity finishes, then the compensations run. The workflow does not continue.",
-    option: undefined
+    options: []
   },
   delete: {
     consequence:
-      "Its steps, timers, jobs and children are deleted too, and its idempotency key can run again. This cannot be undone.",
-    option: { name: "force", label: "Even if it has not completed (skips compensations)" }
+      "Its steps and timers are deleted too, but not its children. Its idempotency key stays taken until it expires. This cannot be undone.",
+    options: [{ name: "force", label: "Even if it has not completed (skips compensations)" }]
   }
 } satisfies Record<data.Action, object>
 
@@ -75,9 +78,9 @@ const ConfirmationDialog = (props: {
   readonly onClose: () => void
 }) => {
   const { action, onClose, workflow } = props
-  const { consequence, option } = confirmations[action]
+  const { consequence, options } = confirmations[action]
   const dialog = useRef<HTMLDialogElement>(null)
-  const checkbox = useRef<HTMLInputElement>(null)
+
   const cancelButton = useRef<HTMLButtonElement>(null)
   // Whether the request is in flight.
   const isWaiting = useSignal(false)
@@ -90,8 +93,9 @@ const ConfirmationDialog = (props: {
 
   const confirm = async (): Promise<string | undefined> => {
     isWaiting.value = true
-    const options = option === undefined ? {} : { [option.name]: checkbox.current?.checked }
-    const problem = await data.act(workflow.id, action, options)
+    const checkboxes = Array.from(dialog.current!.querySelectorAll("input"))
+    const body = Object.fromEntries(checkboxes.map(({ checked, name }) => [name, checked]))
+    const problem = await data.act(workflow.id, action, body)
     isWaiting.value = false
     if (problem === undefined) dialog.current?.close()
     // The user may have closed the dialog, so the notice names the action.
@@ -102,12 +106,12 @@ const ConfirmationDialog = (props: {
     <dialog ref={dialog} aria-labelledby="question" onClose={onClose}>
       <h2 id="question">{`${capitalized(action)} ${workflow.name}?`}</h2>
       <p>{consequence}</p>
-      {option !== undefined && (
-        <label>
-          <input ref={checkbox} type="checkbox" />
-          {option.label}
+      {options.map(({ label, name }) => (
+        <label key={name}>
+          <input name={name} type="checkbox" />
+          {label}
         </label>
-      )}
+      ))}
       <div class="answers">
         {/* A request that has been sent cannot be cancelled, so the label changes. */}
         <button ref={cancelButton} onClick={() => dialog.current?.close()}>

@@ -324,9 +324,6 @@ describe("with finished workflows kept for a week", () => {
       address(id, "Workflow/Trip"),
       "run",
       parent === undefined ? {} : { [parentKey]: { workflowName: "Trip", executionId: parent } }
-    )
-  /** The value of the reply with which a workflow suspends, for example to sleep. */
-  const suspended = { _tag: "Suspended" }
 
   it("a new request deletes a workflow that ended a week ago, together with its activities and timers", () => {
     const { reply, save, setTime, state } = setUp()
@@ -397,36 +394,5 @@ describe("with finished workflows kept for a week", () => {
       stored.map(({ id }) => id),
       [forNewRun.requestId]
     )
-  })
-
-  // A parent that resumes is replayed from its beginning, and asks for the result of its child again.
-  it("a suspended workflow is kept longer, and so is its finished child until the parent has ended", () => {
-    const { nextMeta, reply, save, setTime, state } = setUp()
-    const parent = run("parent")
-    const child = run("child", "parent")
-    save(parent, { key: runKey("parent") })
-    save(child, { key: runKey("child") })
-    reply(child)
-    reply(parent, { value: suspended })
-    const isKept = ({ requestId }: TestRequest) => state.messages.withIds([requestId]).length === 1
-    /** Saves an unrelated request, which deletes the expired workflows that it checks. */
-    const deleteExpired = () => save(request(), { limits: keepForWeek })
-
-    // The parent is still suspended, long after the week.
-    setTime(100 * day)
-    for (let i = 0; i < 5; i++) deleteExpired()
-    assert.isTrue(isKept(child))
-    assert.isTrue(isKept(parent))
-
-    // The parent resumes.
-    state.messages.reset(parent.requestId, null, nextMeta())
-    deleteExpired()
-    assert.isTrue(isKept(child))
-
-    // The parent ends. The child is no longer needed, and the parent's own week begins.
-    reply(parent)
-    deleteExpired()
-    assert.isFalse(isKept(child))
-    assert.isTrue(isKept(parent))
   })
 })

@@ -1,7 +1,10 @@
 /**
- * A workflow that starts with the key of a deleted one must get nothing from it. Each test runs one real
- * runner, with an in-memory state machine, on virtual time.
+ * Until a cluster has switched to version 2 of `ClusterMachine`, a deletion frees the key at once. A workflow
+ * that then starts with that key must get nothing from the deleted one. Each test runs one real runner, with
+ * an in-memory node at version 1, on virtual time.
  */
+import * as RaftStorage from "@effect-raft/core/RaftStorage"
+import * as RaftTransport from "@effect-raft/core/RaftTransport"
 import { assert, it } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
@@ -32,15 +35,18 @@ const approve = (executionId: string) =>
     value: undefined
   })
 
+const atVersion1 = ClusterMachine.layer({
+  nodeId: "n1",
+  members: { n1: "n1" },
+  config: { maxMachineVersion: 1 }
+}).pipe(Layer.provide([RaftTransport.layerMemory, RaftStorage.layerMemory]), Layer.orDie)
+
 /** Runs `test` beside a runner with this implementation of `Payout`, while the clock advances. */
 const run = Effect.fnUntraced(function* <E>(
   payout: Layer.Layer<never, never, WorkflowEngine>,
   test: Effect.Effect<void, E, RaftWorkflows | WorkflowEngine>
 ) {
-  const app = Layer.provideMerge(
-    Layer.merge(layer, payout),
-    VirtualRunner.layer("one", ClusterMachine.layerMemory)
-  )
+  const app = Layer.provideMerge(Layer.merge(layer, payout), VirtualRunner.layer("one", atVersion1))
   const fiber = yield* Effect.forkChild(Effect.provide(test, app))
   while (fiber.pollUnsafe() === undefined) yield* TestClock.adjust("250 millis")
   yield* Fiber.join(fiber)

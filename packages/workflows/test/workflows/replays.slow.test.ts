@@ -204,7 +204,7 @@ describe("a child that ended more than keepFinished ago", () => {
   })
 })
 
-it.effect("a node that lags behind a deletion gives the next workflow none of the old steps", () => {
+it.effect("a node that lags behind an expiry gives the next workflow none of the old steps", () => {
   const { activity, run, worked } = makeFixture()
   // For stale reads, each key keeps the first id that it has had.
   const firstIds = new Map<string, string | null>()
@@ -225,8 +225,9 @@ it.effect("a node that lags behind a deletion gives the next workflow none of th
       sleep("end", 1)
     ])
   const test = Effect.gen(function* () {
-    const workflows = yield* RaftWorkflows.RaftWorkflows
-    yield* workflows.delete(yield* complete(0))
+    yield* complete(0)
+    yield* Effect.sleep("6 minutes")
+
     yield* complete(0)
     assert.deepStrictEqual(worked, [10, 1, 20, 10, 1, 20])
   })

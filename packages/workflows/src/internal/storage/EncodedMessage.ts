@@ -22,6 +22,10 @@ import {
   runKey
 } from "../machine/Message.ts"
 
+import { WorkflowDeleted } from "../machine/MessageError.ts"
+import { deletedIdOf } from "../workflows/Tombstones.ts"
+
+type Exit = EffectReply.WithExitEncoded["exit"]
 type SignalEnvelope = Envelope.AckChunkEncoded | Envelope.InterruptEncoded
 
 /** The field in which Effect's workflow engine adds the parent to the payload of a child workflow. */
@@ -122,11 +126,19 @@ export const fromRequest = (request: Request): Envelope.PartialRequestEncoded =>
 export const fromReply = (reply: Omit<NewReply, "isSuspended">): EffectReply.Encoded => {
   const { body, id, requestId, sequence } = reply
   if (sequence === null) {
-    const exit = JSON.parse(body) as EffectReply.WithExitEncoded["exit"]
+    const deletedId = deletedIdOf(reply)
+    const exit = deletedId === undefined ? (JSON.parse(body) as Exit) : toDeletionExit(deletedId)
+
     return { _tag: "WithExit", id, requestId, exit }
   }
   const values = JSON.parse(body) as EffectReply.ChunkEncoded["values"]
   return { _tag: "Chunk", id, requestId, sequence, values }
+}
+
+/** A tombstone stores only the workflow's id, because a replicated rule must not store a text. */
+const toDeletionExit = (id: string): Exit => {
+  const { message, name } = new WorkflowDeleted({ id })
+  return { _tag: "Failure", cause: [{ _tag: "Die", defect: { name, message } }] }
 }
 
 /** Converts a request's last reply, if it has one. A stored reply lacks the id of its request. */

@@ -157,7 +157,7 @@ export class WorkflowNotFound extends Schema.TaggedError<WorkflowNotFound>()("Wo
   override get message() {
     return (
       `No workflow has the execution id "${this.id}". Expected a full id, from a list or from MyWorkflow.executionId(payload). ` +
-      "Finished workflows are deleted after keepFinished"
+      "It may also have been deleted, or have expired after keepFinished"
     )
   }
 }
