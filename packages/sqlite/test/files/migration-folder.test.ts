@@ -99,6 +99,56 @@ it.each(["1_a_down", "1-a-down", "1.undo.a", "1_a.rollback", "U1__a", "R__views"
   (name) => expect(() => read({ [`${name}.sql`]: "X" })).toThrow(`${name}.sql looks like`)
 )
 
+/** The names of a migration, and of the script that undoes it. */
+const pairs = [
+  ["002_cents", "002_rollback_cents"],
+  ["002_cents", "002_cents_reverse"],
+  ["002_up_cents", "002_down_cents"],
+  ["002_cents.forward", "002_cents.backward"],
+  ["002_multiply", "002_undoPrices"],
+  ["002_2fa", "002_REVERT_2fa"],
+  ["002_down_payments", "002_undo_down_payments"],
+  ["V1.2__cents", "V1.2__downgrade_cents"],
+  ["20240105_add_cents", "20240105_rollback_cents"],
+  ["cents", "rollback_cents"]
+] as const
+
+it.each(pairs)("beside %s.sql, %s.sql is refused", (up, down) =>
+  expect(() => read({ [`${up}.sql`]: "A", [`${down}.sql`]: "X" })).toThrow(
+    `${down}.sql looks like a down script`
+  )
+)
+
+it("a down script is also refused if each script has a folder", () =>
+  expect(() => read({ "2_cents/migration.sql": "A", "2_undo_cents/migration.sql": "X" })).toThrow(
+    "rename it to 2_undo_cents.up.sql"
+  ))
+
+// A cluster knows its applied migrations by their texts and their order, so the advice must change neither.
+it.each([
+  [["002_cents", "002_rollback_cents", "003_tax"], "002_rollback_cents"],
+  [["002_down_cents", "002_up_cents", "003_tax"], "002_down_cents"]
+])("the advice for an applied down script keeps the order %j", (names, down) => {
+  const toFiles = (downFile: string) =>
+    Object.fromEntries(names.map((name) => [name === down ? downFile : `${name}.sql`, name]))
+  expect(() => read(toFiles(`${down}.sql`))).toThrow(
+    `already applied it, keep its text, and rename it to ${down}.up.sql`
+  )
+  expect(read(toFiles(`${down}.up.sql`))).toEqual(names.map((name) => ({ name, sql: name })))
+})
+
+it.each([
+  ["20240105_add_orders", "20240105_add_users"],
+  ["20240105_add_users", "20240105_down_payments"],
+  ["2024-01-05_add_users", "2024-01-05_reverse_index"],
+  ["20240105_01_cents", "20240105_02_revert_cents"],
+  ["001_downloads", "001_markdown"],
+  ["002_cents", "003_revert_cents"],
+  ["add_users", "undo_history"]
+])("%s.sql and %s.sql are both migrations", (first, second) =>
+  expect(read({ [`${first}.sql`]: "A", [`${second}.sql`]: "B" }).map(({ sql }) => sql)).toEqual(["A", "B"])
+)
+
 it.each([
   "-- +migrate Down",
   "-- Down",
