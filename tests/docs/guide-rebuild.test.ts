@@ -12,7 +12,7 @@ const rebuildOrders = `
   CREATE TABLE new_orders (id INTEGER PRIMARY KEY AUTOINCREMENT, seat TEXT NOT NULL);
 
   -- Give the new table the counter of the old one.
-  INSERT INTO new_orders (id, seat) SELECT seq, '' FROM sqlite_sequence WHERE name = 'orders';
+  INSERT OR IGNORE INTO new_orders (id) SELECT seq FROM sqlite_sequence WHERE name = 'orders';
   DELETE FROM new_orders;
 
   INSERT INTO new_orders (id, seat) SELECT id, seat FROM orders;
@@ -58,9 +58,10 @@ const idsAfter = Effect.fnUntraced(function* (migration: string, added: number, 
   return sql.all<{ id: number }>`SELECT id FROM orders ORDER BY id`.map(({ id }) => id)
 })
 
-it.effect("after a plain rebuild, a new order gets the id of a deleted one", () =>
+it.effect("the test of a release refuses a plain rebuild, even if no order was deleted", () =>
   Effect.gen(function* () {
-    assert.deepEqual(yield* idsAfter(plainRebuild, 2, [2]), [1, 2])
+    const { message } = yield* Effect.flip(idsAfter(plainRebuild, 0, []))
+    assert.include(message, "rebuilds the table orders without its AUTOINCREMENT counter")
   })
 )
 

@@ -9,6 +9,7 @@
  * with a different state machine. tests/docs/dev-loop.e2e.test.ts makes real edits under `node --watch`.
  */
 import * as StateMachine from "@effect-raft/core/StateMachine"
+import * as SqlMachine from "@effect-raft/sqlite/SqlMachine"
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
@@ -56,6 +57,23 @@ const refusalOf = <A, E extends Error>(layer: Layer.Layer<A, E>) =>
   Effect.map(Effect.flip(startAndStop(layer)), ({ message }) => message)
 
 describe("a development node whose code has been edited", () => {
+  it.live(
+    "a rebuild that drops an AUTOINCREMENT counter is refused even without rows, and the data stays",
+    () =>
+      Effect.gen(function* () {
+        const { devNode, resetLines } = yield* setUp
+        const create = (table: string) => `CREATE TABLE ${table} (id INTEGER PRIMARY KEY AUTOINCREMENT);`
+        const rebuild = `${create("next")} INSERT INTO next SELECT * FROM orders;
+        DROP TABLE orders; ALTER TABLE next RENAME TO orders`
+        const orders = (...later: ReadonlyArray<string>) =>
+          SqlMachine.Service<object>()("test/Orders", { migrations: [create("orders"), ...later] })
+
+        yield* startAndStop(devNode(orders()))
+        assert.include(yield* refusalOf(devNode(orders(rebuild))), "without its AUTOINCREMENT counter")
+        assert.deepStrictEqual(resetLines(), [])
+      })
+  )
+
   it.live("adding a version keeps the data, and removing it again makes the node start empty", () =>
     Effect.gen(function* () {
       const { devNode, resetLines } = yield* setUp

@@ -14,11 +14,12 @@ import { type Database, inMemory, ScriptFailed } from "./Database.ts"
 import * as Digest from "./Digest.ts"
 import { evaluation } from "./Evaluation.ts"
 import * as Functions from "./Functions.ts"
+import * as RebuildCheck from "./RebuildCheck.ts"
 import * as SchemaComparison from "./SchemaComparison.ts"
 import { stopwatch } from "./Stopwatch.ts"
 
 export const make = (
-  migrations: ReadonlyArray<Migration>,
+  migrations: ReadonlyArray<RebuildCheck.ListedMigration>,
   functions: Functions.Own = new Map()
 ): StateMachine.Structure<Database> => ({
   databasePort: {
@@ -60,8 +61,9 @@ export const make = (
   }
 })
 
-const makeMigrations = (list: ReadonlyArray<Migration>): Migrations<Database> => ({
+const makeMigrations = (list: ReadonlyArray<RebuildCheck.ListedMigration>): Migrations<Database> => ({
   list,
+  findIdReuse: (database, count, rows) => RebuildCheck.findIdReuse(database.db, list.slice(count), rows),
   compareSchema: (database, count) => {
     const expected = inMemory(list.slice(0, count).map(({ sql }) => sql)).db
     const differences = SchemaComparison.compare(database.db, expected)
