@@ -324,6 +324,7 @@ describe("with finished workflows kept for a week", () => {
       address(id, "Workflow/Trip"),
       "run",
       parent === undefined ? {} : { [parentKey]: { workflowName: "Trip", executionId: parent } }
+    )
 
   it("a new request deletes a workflow that ended a week ago, together with its activities and timers", () => {
     const { reply, save, setTime, state } = setUp()
