@@ -183,6 +183,84 @@ describe("the crons of a machine with features", () => {
   })
 })
 
+/** The untyped functions of a kind of machine, because the compiler refuses some of the mistakes below. */
+const kinds = [
+  {
+    kind: "an in-memory machine",
+    makeFeature: (contract: object, handlers: object, options?: object) =>
+      StateMachine.implement(contract, handlers as never, { state, ...options }),
+    define: (parts: object) =>
+      StateMachine.Service<never>()("Club", { state, initial: { titles: [] }, ...parts } as never)
+  },
+  {
+    kind: "a SQL machine",
+    makeFeature: (contract: object, handlers: object, options?: object) =>
+      implement(contract, handlers as never, options),
+    define: (parts: object) => SqlMachine.Service<never>()("Club", { migrations: [], ...parts } as never)
+  }
+]
+
+describe.each(kinds)("a cron that is declared for $kind", ({ define, makeFeature }) => {
+  const crons = { billing: { cron, run: "Bill" } }
+  const billing = { commands: { Bill: {} } }
+  const handlers = { Bill: Notify }
+  const Billing = makeFeature(billing, handlers, { crons })
+  /** Makes another feature, whose cron runs `Tidy`. */
+  const makeTidying = (label: string) =>
+    makeFeature({ commands: { Tidy: {} } }, { Tidy: Notify }, { crons: { [label]: { cron, run: "Tidy" } } })
+  const Tidying = makeTidying("tidying")
+  const Namesake = makeTidying("billing")
+  const WithoutCron = makeFeature(billing, handlers)
+  const OnlyCron = makeFeature({}, {}, { crons })
+  const commands = { ...Billing.commands, ...Tidying.commands }
+  const billingWithCrons = { ...billing, crons }
+
+  const isMissing = "Club: the cron billing is declared together with"
+  const isReplaced = "several features with crons (billing, tidying) are spread into one object"
+
+  it.each<readonly [mistake: string, makeParts: () => object, message: string]>([
+    ["only its feature's commands are listed", () => ({ commands: Billing.commands }), isMissing],
+    ["only another feature is spread whole", () => ({ ...Tidying, commands }), isMissing],
+    [
+      "only another feature's cron of the same name is listed",
+      () => ({ ...Namesake, commands: { ...Billing.commands, ...Namesake.commands } }),
+      isMissing
+    ],
+    [
+      "only its feature's jobs are listed",
+      () => ({ ...WithoutCron, jobs: makeFeature({ jobs: { Mail: {} } }, {}, { crons }).jobs }),
+      isMissing
+    ],
+    [
+      "only the commands of a merge are listed",
+      () => ({ commands: Contract.merge(WithoutCron, OnlyCron).commands }),
+      isMissing
+    ],
+    ["it is in a contract", () => makeFeature(billingWithCrons, handlers), isMissing],
+    ["it is in a merged contract", () => makeFeature(Contract.merge(billingWithCrons), handlers), isMissing],
+    ["it is alone in a contract", () => makeFeature({ crons }, {}), "the contract has only crons"],
+    ["a second feature is spread", () => ({ ...Billing, ...Tidying }), isReplaced],
+    // All methods are there, so the cron could run. But it has never run in a cluster with this definition.
+    ["a second feature is spread, with the commands of both", () => ({ ...Billing, ...Tidying, commands }), isReplaced],
+    ["two spreads are merged", () => Contract.merge({ ...Billing, ...Tidying, commands }), isReplaced]
+  ])("makes the definition throw if %s", (_, makeParts, message) => {
+    assert.throws(() => define(makeParts()), message)
+  })
+
+  it.each<readonly [way: string, makeParts: () => object]>([
+    ["its feature is spread", () => Billing],
+    ["merges are nested", () => Contract.merge(Contract.merge(WithoutCron, OnlyCron), {})],
+    ["it is merged with a job", () => Contract.merge(Billing, { jobs: { Mail: {} } })],
+    ["the class repeats it", () => ({ commands: Billing.commands, crons: { billing: { cron, run: "Bill" } } })],
+    ["it is in a contract and in the options", () => makeFeature(billingWithCrons, handlers, { crons })],
+    ["it is in a contract and in the class", () => ({ ...makeFeature(billingWithCrons, handlers), crons })],
+    ["the contract is a module with other exports", () => makeFeature({ ...billing, state }, handlers, { crons })]
+  ])("is a cron of the machine if %s", (_, makeParts) => {
+    const labels = define(makeParts()).internals.machine.crons.map(({ label }) => label)
+    assert.deepEqual(labels, ["billing"])
+  })
+})
+
 // Invalid features that the compiler must reject. This function is type-checked, but never called.
 expectTypeOf(() => {
   // Features of a SQL machine.

@@ -272,6 +272,15 @@ describe("features, crons and options", () => {
     assert.throws(() => afterClub(definition), message)
   )
 
+  it("a version may take a method from a feature whose cron an earlier version has replaced", () => {
+    const previous = afterClub({ crons: { billing: { cron, run: "Purge" } } })
+    const { crons } = afterClub({ previous, commands: { Charge: Billing.commands.Bill } }).internals.machine
+    assert.deepEqual(
+      crons.map(({ name }) => name),
+      ["Purge", "Mail"]
+    )
+  })
+
   it("a feature may be listed again while neither it nor the state has changed", () => {
     const version1 = afterClub(Billing)
     assert.doesNotThrow(() => afterClub({ previous: version1, ...Billing }))
