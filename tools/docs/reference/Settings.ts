@@ -197,6 +197,11 @@ const jobs: ReadonlyArray<Section> = [
     ]
   },
   {
+    title: "The leader's task",
+    intro: "The last argument of `Leadership.layer` and `Leadership.run`",
+    sources: [["core/src/Leadership.ts", "Options"]]
+  },
+  {
     title: "Running jobs",
     intro: "The last argument of a machine's `layerJobs`",
     sources: [["core/src/internal/service/layers/MachineLayers.ts", "JobsOptions"]]

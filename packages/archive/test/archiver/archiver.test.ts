@@ -107,6 +107,16 @@ const start = Effect.fnUntraced(function* ({ config = {}, settings = {}, size = 
 })
 
 describe("the archiver", () => {
+  it.effect("keeps uploading while the schedule is paused", () =>
+    Effect.gen(function* () {
+      const { cluster, leader, rangeEnds, write } = yield* start()
+      yield* cluster.drive(cluster.node(leader).pauseSchedule())
+      const index = yield* write()
+      yield* cluster.advance("2 seconds")
+      expect(yield* rangeEnds).toEqual([index])
+    })
+  )
+
   it.effect("uploads three quick writes as one segment within a second, with digests of the state", () =>
     Effect.gen(function* () {
       const { cluster, rangeEnds, history, status, store, write } = yield* start({
