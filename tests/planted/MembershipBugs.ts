@@ -185,5 +185,15 @@ export const membershipBugs: ReadonlyArray<Bug> = [
     find: "electionTimeoutMillis * (1 - maxClockDriftPercent / 100)",
     replace: "electionTimeoutMillis",
     aim: Aims.all(Aims.drifting, Aims.busy)
+  },
+  {
+    name: "a node still misses a bootstrap member after the cluster was created",
+    claim: "no bootstrap member is missing once the cluster exists (the module Bootstrap)",
+    file: "raft/peers/Bootstrap.ts",
+    find: "isCreated() || metCluster.isOpen() ? []",
+    replace: "metCluster.isOpen() ? []",
+    unseen: "only the status and the health check show the missing members",
+    test: "core/test/raft/peers/identity",
+    title: "reports no missing member"
   }
 ]

@@ -80,6 +80,27 @@ describe("a due queue", () => {
         expect(toIds([...fromWindow, ...fromTable]).sort()).toEqual(idsByDueTime.toSorted())
       })
   )
+
+  it.effect("waits again once it has returned the retries that did not fit into its window", () =>
+    Effect.gen(function* () {
+      // `take` reads the clock before each look at the table. A queue that never stopped looking would block
+      // the event loop, so the clock throws instead.
+      let remainingReads = Infinity
+      const logMillis = () => {
+        remainingReads -= 1
+        if (remainingReads < 0) throw new Error("the queue keeps scanning the table")
+        return 10
+      }
+      const queue = yield* DueQueue.make(fill(), logMillis, () => true)
+      for (const item of yield* queue.take(Infinity)) queue.retry(item, 0)
+      const retried = [...(yield* queue.take(Infinity)), ...(yield* queue.take(Infinity))]
+      expect(retried).toHaveLength(items.length)
+
+      remainingReads = 1
+      const taking = yield* Effect.forkChild(queue.take(1), { startImmediately: true })
+      expect(taking.pollUnsafe()).toBeUndefined()
+    })
+  )
 })
 
 describe("a snapshot of the table", () => {

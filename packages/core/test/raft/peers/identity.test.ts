@@ -172,6 +172,20 @@ describe("the members in a node's options", () => {
   )
 
   bootstrapTest(
+    "once the cluster exists, a node that restarts while another member is down reports no missing member",
+    { size: 3 },
+    (cluster) =>
+      Effect.gen(function* () {
+        yield* cluster.at().Append({ text: "all" })
+        yield* cluster.kill(n3)
+        yield* cluster.restart(n1)
+        yield* cluster.at().Append({ text: "two" })
+        // A missing member would make the node fail its health check, although the cluster works.
+        assert.deepStrictEqual((yield* statusOf(cluster, n1)).missingBootstrapMembers, [])
+      })
+  )
+
+  bootstrapTest(
     "nodes with different members in their options create no cluster",
     { size: 3, startDown: true, nodeOptions: { n3: membersNamed(n2, n3) } },
     (cluster) =>
