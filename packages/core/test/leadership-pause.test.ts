@@ -19,7 +19,10 @@ class Notes extends StateMachine.Service<Notes>()("test/Notes", {
   commands: { Add: { apply: (count) => ({ state: count + 1 }) } }
 }) {}
 
-type ToLayer = (task: Effect.Effect<void>, options?: Leadership.Options) => Layer.Layer<never, never, RaftNode>
+type ToLayer = (
+  task: Effect.Effect<void>,
+  options?: Leadership.Options
+) => Layer.Layer<never, never, RaftNode>
 
 describe.each<{ readonly name: string; readonly toLayer: ToLayer }>([
   { name: "layer", toLayer: (task, options) => Leadership.layer("reminders", () => task, options) },
@@ -28,14 +31,18 @@ describe.each<{ readonly name: string; readonly toLayer: ToLayer }>([
     toLayer: (task, options) => Layer.effectDiscard(Effect.forkScoped(Leadership.run(() => task, options)))
   }
 ])("a task of Leadership.$name", ({ toLayer }) => {
-  /** Starts a cluster whose task does `work`. `events` says when the task has started and ended, on any node. */
+  /**
+   * Starts a cluster whose task does `work`. `events` says when the task has started and ended, on any node.
+   */
   const start = Effect.fnUntraced(function* (work: Effect.Effect<void>, options?: Leadership.Options) {
     const events: Array<string> = []
     const record = (event: string) => Effect.sync(() => events.push(event))
     const task = Effect.ensuring(Effect.andThen(record("start"), work), record("end"))
     const cluster = yield* RaftTest.make([Orders, Notes], { app: toLayer(task, options) })
     /** Makes a call at the leader, and gives the task one millisecond to react. */
-    const atLeader = Effect.fnUntraced(function* <E>(call: (node: RaftNode["Service"]) => Effect.Effect<void, E>) {
+    const atLeader = Effect.fnUntraced(function* <E>(
+      call: (node: RaftNode["Service"]) => Effect.Effect<void, E>
+    ) {
       yield* cluster.drive(call(cluster.node(yield* cluster.awaitLeader())))
       yield* cluster.advance(1)
     })
@@ -43,22 +50,25 @@ describe.each<{ readonly name: string; readonly toLayer: ToLayer }>([
     return { atLeader, cluster, events }
   })
 
-  it.effect("is interrupted at once by a pause, which is logged, and starts again at once on a resume", () => {
-    const logs = LogCapture.make()
-    return Effect.gen(function* () {
-      const { atLeader, cluster, events } = yield* start(Effect.never)
-      yield* atLeader((node) => node.pauseSchedule())
-      assert.deepEqual(events, ["start", "end"])
-      yield* cluster.advance("5 seconds")
-      assert.deepEqual(events, ["start", "end"])
-      assert.lengthOf(
-        logs.lines.filter((line) => line.includes("waits, because the schedule is paused")),
-        1
-      )
-      yield* atLeader((node) => node.resumeSchedule())
-      assert.deepEqual(events, ["start", "end", "start"])
-    }).pipe(Effect.provide(logs.layer))
-  })
+  it.effect(
+    "is interrupted at once by a pause, which is logged, and starts again at once on a resume",
+    () => {
+      const logs = LogCapture.make()
+      return Effect.gen(function* () {
+        const { atLeader, cluster, events } = yield* start(Effect.never)
+        yield* atLeader((node) => node.pauseSchedule())
+        assert.deepEqual(events, ["start", "end"])
+        yield* cluster.advance("5 seconds")
+        assert.deepEqual(events, ["start", "end"])
+        assert.lengthOf(
+          logs.lines.filter((line) => line.includes("waits, because the schedule is paused")),
+          1
+        )
+        yield* atLeader((node) => node.resumeSchedule())
+        assert.deepEqual(events, ["start", "end", "start"])
+      }).pipe(Effect.provide(logs.layer))
+    }
+  )
 
   it.effect("does not start in a cluster that starts paused, until every state machine is resumed", () =>
     Effect.gen(function* () {

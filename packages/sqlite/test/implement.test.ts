@@ -241,7 +241,11 @@ describe.each(kinds)("a cron that is declared for $kind", ({ define, makeFeature
     ["it is alone in a contract", () => makeFeature({ crons }, {}), "the contract has only crons"],
     ["a second feature is spread", () => ({ ...Billing, ...Tidying }), isReplaced],
     // All methods are there, so the cron could run. But it has never run in a cluster with this definition.
-    ["a second feature is spread, with the commands of both", () => ({ ...Billing, ...Tidying, commands }), isReplaced],
+    [
+      "a second feature is spread, with the commands of both",
+      () => ({ ...Billing, ...Tidying, commands }),
+      isReplaced
+    ],
     ["two spreads are merged", () => Contract.merge({ ...Billing, ...Tidying, commands }), isReplaced]
   ])("makes the definition throw if %s", (_, makeParts, message) => {
     assert.throws(() => define(makeParts()), message)
@@ -251,10 +255,16 @@ describe.each(kinds)("a cron that is declared for $kind", ({ define, makeFeature
     ["its feature is spread", () => Billing],
     ["merges are nested", () => Contract.merge(Contract.merge(WithoutCron, OnlyCron), {})],
     ["it is merged with a job", () => Contract.merge(Billing, { jobs: { Mail: {} } })],
-    ["the class repeats it", () => ({ commands: Billing.commands, crons: { billing: { cron, run: "Bill" } } })],
+    [
+      "the class repeats it",
+      () => ({ commands: Billing.commands, crons: { billing: { cron, run: "Bill" } } })
+    ],
     ["it is in a contract and in the options", () => makeFeature(billingWithCrons, handlers, { crons })],
     ["it is in a contract and in the class", () => ({ ...makeFeature(billingWithCrons, handlers), crons })],
-    ["the contract is a module with other exports", () => makeFeature({ ...billing, state }, handlers, { crons })]
+    [
+      "the contract is a module with other exports",
+      () => makeFeature({ ...billing, state }, handlers, { crons })
+    ]
   ])("is a cron of the machine if %s", (_, makeParts) => {
     const labels = define(makeParts()).internals.machine.crons.map(({ label }) => label)
     assert.deepEqual(labels, ["billing"])

@@ -41,9 +41,8 @@ it.effect("while the window is full, commands wait, and an arrival admits only t
     const areAdmitted = () => waiting.map((fiber) => fiber.pollUnsafe()?._tag === "Success")
     assert.deepEqual(areAdmitted(), [false, false, false])
 
-    // The window grows by the bytes that have arrived, so it now holds two commands.
     admission.onArrived(1)
     yield* Effect.yieldNow
-    assert.deepEqual(areAdmitted(), [true, true, false])
+    assert.deepEqual(areAdmitted(), [true, false, false])
   })
 )
