@@ -196,7 +196,7 @@ const kinds = [
     kind: "a SQL machine",
     makeFeature: (contract: object, handlers: object, options?: object) =>
       implement(contract, handlers as never, options),
-    define: (parts: object) => SqlMachine.Service<never>()("Club", { migrations: [], ...parts } as never)
+    define: (parts: object) => SqlMachine.Service<never>()("Club", { migrations: [], ...parts })
   }
 ]
 

@@ -172,15 +172,16 @@ describe("the members in a node's options", () => {
   )
 
   bootstrapTest(
-    "once the cluster exists, a node that restarts while another member is down reports no missing member",
+    "once the cluster exists, a node that restarts while its peers are down reports no missing member",
     { size: 3 },
     (cluster) =>
       Effect.gen(function* () {
         yield* cluster.at().Append({ text: "all" })
+        yield* cluster.kill(n2)
         yield* cluster.kill(n3)
         yield* cluster.restart(n1)
-        yield* cluster.at().Append({ text: "two" })
-        // A missing member would make the node fail its health check, although the cluster works.
+        yield* cluster.advance(manyElectionTimeouts)
+        // Otherwise the health check would claim that the cluster has yet to be created, and needs all three.
         assert.deepStrictEqual((yield* statusOf(cluster, n1)).missingBootstrapMembers, [])
       })
   )

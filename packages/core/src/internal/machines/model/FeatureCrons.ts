@@ -34,7 +34,7 @@ export const keysOf = (part: object): ReadonlyArray<symbol> =>
  * `where` begins the message.
  */
 export const read = (where: string, part: object): ReadonlyArray<Entry> => {
-  const fields = keysOf(part).map((key) => Object.entries<object>(Reflect.get(part, key)))
+  const fields = keysOf(part).map((key) => Object.entries(Reflect.get(part, key) as Record<string, object>))
   const crons = fields.flat()
   if (fields.length > 1)
     throw new Error(
