@@ -156,7 +156,10 @@ export const commands: ReadonlyArray<StateMachine.CommandOf<typeof ClusterMachin
   },
   // Each ended workflow is started again after its retention. Only 405 has expired, because a defect has
   // ended 402, and 406 still needs 404.
-  ...["402", "404", "405"].map((id) => ({ ...startWorkflow(id), keepFinishedMillis: 1 }))
+  ...["402", "404", "405"].map((id) => ({ ...startWorkflow(id), keepFinishedMillis: 1 })),
+  // The tombstone of 403 answers a start, and 402 runs again from its start.
+  { _tag: "SaveRequest", request: { ...startWorkflow("403").request, id: "408" }, ...limits },
+  { _tag: "RetryWorkflow", id: "402", fromStart: true }
 ]
 
 /** They are asked of the state after the last command. */
