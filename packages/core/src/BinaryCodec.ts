@@ -8,6 +8,7 @@
  */
 import * as Schema from "effect/Schema"
 import * as SchemaBinary from "effect/encoding/SchemaBinary"
+import * as CanonicalNaN from "./internal/machines/state/CanonicalNaN.ts"
 
 /**
  * Converts values of type `A` to bytes and back. Both functions throw on invalid input.
@@ -28,8 +29,9 @@ export interface BinaryCodec<A> {
 }
 
 /**
- * Effect's compact binary encoding of a Schema, which tolerates added optional fields. The encoder and the
- * decoder are each compiled on first use, because most processes need only a few of their codecs.
+ * Effect's compact binary encoding of a Schema, which tolerates added optional fields. Every `NaN` gets the
+ * same bytes. The encoder and the decoder are each compiled on first use, because most processes need only a
+ * few of their codecs.
  *
  * **Example**
  *
@@ -45,13 +47,13 @@ export interface BinaryCodec<A> {
  * @category constructors
  */
 export const fromSchema = <A, E>(schema: Schema.ConstraintCodec<A, E>): BinaryCodec<A> => {
-  let encoder: ReturnType<typeof SchemaBinary.encoder<typeof schema>> | undefined
+  let encodeBorrowed: CanonicalNaN.Encode | undefined
   let decodeSync: ((encoded: Uint8Array<ArrayBuffer>) => A) | undefined
   return {
     encode: (value) => {
-      encoder ??= SchemaBinary.encoder(schema)
+      encodeBorrowed ??= CanonicalNaN.makeEncoder(schema.ast)
       // The encoder reuses its buffer, so without a copy the next call would overwrite these bytes.
-      return encoder.encode(value).slice()
+      return encodeBorrowed(value).slice()
     },
     decode: (encoded) => {
       decodeSync ??= Schema.decodeSync(SchemaBinary.toCodec(schema))

@@ -41,7 +41,7 @@ export const make = (schemas: AnySchemas, format: Format): AnswerCodec => {
       decode: (bytes: Uint8Array): Exit => ({ isError: false, value: decode(bytes) })
     }
   }
-  const { decode, encode } = ReplyCodec.make(schemas, format)
+  const { decode, encode } = ReplyCodec.make(schemas, { ...format, ofReply: format.ofAnswer })
   // `read` returns either the answer itself or `{ error }`, and only the error's Schema can tell which it is.
   const isFailure =
     schemas.error && Schema.is(Schema.Struct({ error: schemas.error as Schema.Codec<unknown> }))

@@ -51,7 +51,7 @@ const unknownError = "the node's release declares an error that this client does
  */
 export const make = (schemas: AnySchemas, format: Format): BinaryCodec.BinaryCodec<Exit> => {
   const successCodec =
-    schemas.codecs?.success ?? (schemas.success ? format.ofBorrowedValue(schemas.success) : noValue)
+    schemas.codecs?.success ?? (schemas.success ? format.ofReply(schemas.success) : noValue)
   const errorCodec = schemas.error ? format.ofError(schemas.error) : noValue
   // A Schema's decoder copies what it reads. A hand-written one may return views of its input, which would
   // keep the whole buffer of a connection in memory. So that one is given a copy.

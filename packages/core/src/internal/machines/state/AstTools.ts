@@ -6,6 +6,7 @@
  * (see docs/decisions/dependencies.md).
  */
 import { identity } from "effect/Function"
+import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
 import * as AST from "effect/SchemaAST"
 
@@ -15,8 +16,16 @@ export const schemaOf = (ast: AST.AST) => Schema.make<Schema.Codec<unknown>>(ast
 export const fieldIdOf = (ast: AST.AST) =>
   ast.context?.annotations?.["~effect/encoding/SchemaBinary/fieldId"] as number | undefined
 
+/** Effect's stable name for a built-in declaration or check, such as "effect/schema/HashMap". */
+export const representationIdOf = (annotations: { readonly representation?: unknown } | undefined): unknown =>
+  Predicate.hasProperty(annotations?.representation, "id") ? annotations.representation.id : undefined
+
+/** Whether this is a `Schema.Class`, whose only type parameter is the Struct of its fields. */
+export const isClass = ({ annotations }: AST.Declaration): boolean =>
+  annotations?.["~constructor"] !== undefined
+
 /** A copy of `ast` with another encoding. Effect has no public function for this. */
-export const withEncoding = (ast: AST.AST, encoding: ReadonlyArray<AST.Link>): AST.AST =>
+export const withEncoding = (ast: AST.AST, encoding: ReadonlyArray<AST.Link> | undefined): AST.AST =>
   Object.assign(Object.create(Reflect.getPrototypeOf(ast)) as object, ast, { encoding })
 
 type MapAst = (ast: AST.AST) => AST.AST

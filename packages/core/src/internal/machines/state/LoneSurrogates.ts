@@ -15,10 +15,14 @@ import * as AST from "effect/SchemaAST"
 import * as SchemaTransformation from "effect/SchemaTransformation"
 import * as BinaryCodec from "../../../BinaryCodec.ts"
 import { mapEncoded, schemaOf, withEncoding } from "./AstTools.ts"
+import type { Encode } from "./CanonicalNaN.ts"
 
-export const makeCodec = (ast: AST.AST): BinaryCodec.BinaryCodec<unknown> => {
-  const plain = BinaryCodec.fromSchema(schemaOf(ast))
-  const escaping = BinaryCodec.fromSchema(schemaOf(withEscapedStrings(ast)))
+export const makeCodec = (
+  ast: AST.AST,
+  makeEncoder: (ast: AST.AST) => Encode
+): BinaryCodec.BinaryCodec<unknown> => {
+  const plain = toCodec(ast, makeEncoder)
+  const escaping = toCodec(withEscapedStrings(ast), makeEncoder)
   return {
     encode: (value) => {
       const bytes = plain.encode(value)
@@ -27,6 +31,18 @@ export const makeCodec = (ast: AST.AST): BinaryCodec.BinaryCodec<unknown> => {
         : bytes
     },
     decode: (bytes) => (bytes[0] === escapedPrefix ? escaping.decode(bytes.subarray(1)) : plain.decode(bytes))
+  }
+}
+
+/** Like `BinaryCodec.fromSchema`, with the given encoder. */
+const toCodec = (ast: AST.AST, makeEncoder: (ast: AST.AST) => Encode): BinaryCodec.BinaryCodec<unknown> => {
+  let encode: Encode | undefined
+  return {
+    ...BinaryCodec.fromSchema(schemaOf(ast)),
+    encode: (value) => {
+      encode ??= makeEncoder(ast)
+      return encode(value).slice()
+    }
   }
 }
 
