@@ -10,10 +10,12 @@ import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as FileAdmin from "@effect-raft/storage-file/FileAdmin"
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
 import * as Schema from "effect/Schema"
 import * as LongTimeouts from "../../../tools/vitest/LongTimeouts.ts"
 import * as NodeRaft from "../src/NodeRaft.ts"
 import { addresses, temporaryDirectory } from "../../../tests/support/Command.ts"
+import * as LogCapture from "../../../tests/support/LogCapture.ts"
 
 /** A state machine whose only command deposits 10, less the fee. Another fee stands for an edited handler. */
 const bankWithFee = (fee: number) =>
@@ -46,4 +48,36 @@ it.live(
       // The balance has two deposits without a fee, so the refused start has left no trace in it.
       assert.strictEqual(yield* startAndDeposit({ fee: 0 }), 20)
     })
+)
+
+it.live("a recovered node starts although its state has an undeclared field, and logs that it drops it", () =>
+  Effect.gen(function* () {
+    const Ledger = StateMachine.Service<object>()("test/Ledger", {
+      state: Schema.Struct({ cents: Schema.Int }),
+      initial: { cents: 0 },
+      commands: {
+        Pay: { apply: (state) => ({ state: { cents: state.cents + 10, currency: "JPY" } as typeof state }) }
+      }
+    })
+    const directory = yield* temporaryDirectory
+    const config = LongTimeouts.soleConfig
+    const layer = NodeRaft.layer(Ledger, {
+      nodeId: "n1",
+      members: { n1: (yield* addresses).n1 },
+      directory,
+      config
+    })
+    yield* Effect.provide(
+      Ledger.use((ledger) => ledger.Pay()),
+      layer
+    )
+    yield* FileAdmin.recover({ directory })
+
+    const logs = LogCapture.make()
+    const state = yield* Ledger.use((ledger) => ledger.state()).pipe(
+      Effect.provide(Layer.provide(layer, logs.layer))
+    )
+    assert.strictEqual(state.cents, 10)
+    assert.include(logs.linesAt("Error").join(), "drops state.currency of test/Ledger")
+  })
 )

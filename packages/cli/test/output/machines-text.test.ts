@@ -37,6 +37,15 @@ const formatReports = (...statuses: ReadonlyArray<MachineStatus>) =>
     statuses.map((status, index) => ({ nodeId: `n${index + 1}`, machines: [status] }))
   )
 
+it("the description of a backup names each field that it lacks", () => {
+  const section = { name: "app/Bank", version: 0, sessionBytes: 0, scheduleBytes: 0 }
+  const lines = MachinesText.formatStored({ machines: [{ ...section, droppedFields: ["state.note"] }] })
+  expect(lines).toEqual([
+    "machine: app/Bank, version 0",
+    expect.stringContaining("lacks state.note of app/Bank")
+  ])
+})
+
 describe("status", () => {
   it("calls old versions unneeded only if none of the nodes needs them", () => {
     const needing = (oldestVersion: number) => ({ ...bank, oldestVersion })

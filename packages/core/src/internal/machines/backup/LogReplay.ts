@@ -23,6 +23,7 @@ import * as Membership from "../../raft/model/Membership.ts"
 import { NodeId } from "../../raft/model/NodeId.ts"
 import * as MigrationPlan from "../database/MigrationPlan.ts"
 import * as DatabaseReplica from "../database/DatabaseReplica.ts"
+import * as DroppedFields from "../replica/DroppedFields.ts"
 import * as DatabaseReplicas from "../database/DatabaseReplicas.ts"
 import { completeMeta, type Replicas } from "../replica/Replicas.ts"
 import type { SnapshotMeta } from "../model/SnapshotMeta.ts"
@@ -117,7 +118,7 @@ export const run = Effect.fnUntraced(function* <E>(options: Options<E>) {
   )
   yield* commit(target)
 
-  const snapshot = yield* takeSnapshot(target, progress.membership)
+  const snapshot = yield* takeSnapshot(target, progress.membership, meta)
   return { ...snapshot, checkedIndex: progress.checkedIndex }
 })
 
@@ -234,13 +235,21 @@ const checkDigests = Effect.fnUntraced(function* (
 
 // --- snapshots ----------------------------------------------------------------------------------------
 
-/** Makes a snapshot of the current state, which must have been committed. */
+/**
+ * Makes a snapshot of the current state, which must have been committed. It also lacks the fields that the
+ * backup lacked, whose metadata is `loaded`.
+ */
 const takeSnapshot = Effect.fnUntraced(function* (
   { files, replicas }: Target,
-  membership: Membership.Membership
+  membership: Membership.Membership,
+  loaded: SnapshotMeta
 ) {
   const { index } = replicas.clock
   const taken = yield* tryAtIndex(index, () => replicas.snapshot())
+  const dropped = new Map(yield* DroppedFields.capture(replicas.all))
+  for (const { droppedFields, name } of loaded.machines ?? [])
+    if (droppedFields !== undefined)
+      dropped.set(name, [...new Set([...droppedFields, ...(dropped.get(name) ?? [])])])
   // `taken` leaves out a state that is in files. It comes last in a snapshot, so a copy of the files is
   // appended.
   const hasStateInFiles =
@@ -249,7 +258,7 @@ const takeSnapshot = Effect.fnUntraced(function* (
   const configurations = Configurations.beginning({ index, membership })
   const raftMeta = Snapshotter.makeMeta(NodeId.make("replay"), 0, configurations, taken.clock)
   return {
-    meta: completeMeta(raftMeta, taken),
+    meta: DroppedFields.addToMeta(completeMeta(raftMeta, taken), dropped),
     chunks: Stream.concat(
       Stream.fromIterable(taken.chunks, { chunkSize: 1 }),
       copy === undefined ? Stream.empty : bytesOf(copy, 0, copy.sizeBytes)

@@ -22,6 +22,7 @@ import * as Quotas from "../replica/Quotas.ts"
 import { completeMeta } from "../replica/Replicas.ts"
 import * as DatabaseApplier from "./DatabaseApplier.ts"
 import * as DatabaseReplica from "./DatabaseReplica.ts"
+import * as DroppedFields from "../replica/DroppedFields.ts"
 import { snapshotWithoutFiles } from "./DatabaseReplicas.ts"
 import * as DatabaseSnapshots from "./DatabaseSnapshots.ts"
 import type { DatabaseFiles } from "./DatabaseFiles.ts"
@@ -100,7 +101,8 @@ const withFiles = (
       snapshot: (raftMeta) => {
         const taken = snapshotWithoutFiles(node.replicas)
         const meta = completeMeta(raftMeta, taken)
-        return { meta, chunks: taken.chunks, writer: snapshots.writer(meta) }
+        const check = DroppedFields.refuse(DroppedFields.capture(node.replicas.all))
+        return { meta, chunks: taken.chunks, check, writer: snapshots.writer(meta) }
       },
       snapshotHints: () => ({
         ...inner.application.snapshotHints!(),

@@ -20,7 +20,7 @@ import * as Semaphore from "effect/Semaphore"
 import * as Stream from "effect/Stream"
 import type { Copy } from "../model/DatabasePort.ts"
 import type { MachineSnapshot, SnapshotMeta } from "../../raft/model/Snapshot.ts"
-import type { SnapshotReader } from "../../raft/ports/RaftStorage.ts"
+import { IoFailed, type SnapshotReader, StorageError } from "../../raft/ports/RaftStorage.ts"
 import * as IntegrityCheck from "./IntegrityCheck.ts"
 import { bytesOf, type DatabaseFiles } from "./DatabaseFiles.ts"
 import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
@@ -29,6 +29,7 @@ import type { LogEntry } from "../../raft/model/LogEntry.ts"
 import * as MigrationPlan from "./MigrationPlan.ts"
 import type { MachineHost } from "../host/MachineHost.ts"
 import { describeSnapshot } from "../host/Machines.ts"
+import * as DroppedFields from "../replica/DroppedFields.ts"
 import * as DatabaseReplicas from "./DatabaseReplicas.ts"
 
 /**
@@ -164,12 +165,15 @@ export const make = (node: MachineHost, disk: DatabaseFiles) => {
     const permit = makePermit(commitLock)
     return yield* Effect.gen(function* () {
       yield* permit.take
-      const taken = yield* commitThen("IfChanged", () => replicas.snapshot())
+      const { findDropped, taken } = yield* commitThen("IfChanged", () => ({
+        taken: replicas.snapshot(),
+        findDropped: DroppedFields.capture(replicas.all)
+      }))
       const snapshot: MachineSnapshot = { meta: describe(taken), chunks: taken.chunks }
       // The machine has no section before its first entry, or after its removal.
       const hasFiles = taken.machines.at(-1)?.name === replica.machine.name
       const files = hasFiles ? yield* disk.export(taken.clock.index, permit.release) : noFiles
-      return { snapshot, files }
+      return { snapshot, files, findDropped }
     }).pipe(Effect.ensuring(permit.release))
   }).pipe((effect) => copyLock.withPermit(effect))
 
@@ -182,7 +186,9 @@ export const make = (node: MachineHost, disk: DatabaseFiles) => {
     // peer may be the only one with which it could compare its state, so the wait is limited.
     if (!node.checked.isOpen() && applier.appliedIndex() > disk.index)
       yield* Effect.timeoutOption(node.checked.await, node.config.requestTimeoutMillis)
-    const { files, snapshot } = yield* captureAll
+    const { files, findDropped, snapshot } = yield* captureAll
+    // The copy replaces the peer's log, so the peer would never get a field that it drops.
+    yield* Effect.mapError(DroppedFields.refuse(findDropped), toCopyFailed)
     // If this node's state differs from another voter's, the copy is checked for damage first. The peer gets
     // this state and will side with it, so two damaged nodes would outvote the healthy one.
     const finding = node.health.isDiverged() && files.checkIntegrity ? yield* files.checkIntegrity : undefined
@@ -203,10 +209,12 @@ export const make = (node: MachineHost, disk: DatabaseFiles) => {
      * A snapshot of all machines after the same entry, which is the last applied one or a later one. Its copy
      * of the files is checked for damage in the background.
      */
-    backup: Effect.map(backupCheck.withCheck(captureAll), ({ files, snapshot }) => ({
-      meta: snapshot.meta,
-      chunks: Stream.concat(Snapshotter.toStream(snapshot).chunks, bytesOf(files, 0, files.sizeBytes))
-    })),
+    backup: Effect.flatMap(backupCheck.withCheck(captureAll), ({ files, findDropped, snapshot }) =>
+      Effect.map(findDropped, (dropped) => ({
+        meta: DroppedFields.addToMeta(snapshot.meta, dropped),
+        chunks: Stream.concat(Snapshotter.toStream(snapshot).chunks, bytesOf(files, 0, files.sizeBytes))
+      }))
+    ),
     copyForPeer,
     commit,
     commitAgain,
@@ -246,6 +254,11 @@ const makePermit = (lock: Semaphore.Semaphore) => {
     })
   }
 }
+
+const toCopyFailed = ({ message }: Error) =>
+  new StorageError({
+    reason: new IoFailed({ operation: "snapshot", location: "the state", detail: message })
+  })
 
 type CopiedFiles = Pick<Copy, "checkIntegrity" | "read" | "sizeBytes">
 

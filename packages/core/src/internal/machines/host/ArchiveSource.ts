@@ -11,6 +11,7 @@ import * as Metric from "effect/Metric"
 import * as RequiredEntry from "../../raft/consensus/RequiredEntry.ts"
 import * as Timestamps from "../../raft/consensus/Timestamps.ts"
 import * as MachineMetrics from "../model/MachineMetrics.ts"
+import * as DroppedFields from "../replica/DroppedFields.ts"
 import type { ArchiveObserver, MachineHost } from "./MachineHost.ts"
 
 export type ArchiveSource = ReturnType<typeof make>
@@ -50,6 +51,11 @@ export const make = (node: MachineHost, context: Context.Context<never>) => ({
    * the archiver takes a new backup after it.
    */
   lastChangeIndex: () => node.replicas.lastChangeIndex(),
+  /** Names the fields of the current state that a backup lacks, if there are any (see `DroppedFields`). */
+  describeDroppedFields: Effect.map(
+    Effect.suspend(() => DroppedFields.capture(node.replicas.all)),
+    (dropped) => (dropped.size === 0 ? undefined : DroppedFields.describe(dropped))
+  ),
   /**
    * From now on, the node refuses proposals whenever it is the leader. The archiver calls this when the node
    * is about to stop, because nobody would archive the writes that the node accepted afterwards.

@@ -24,6 +24,7 @@ import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
 import * as ConsistencyCheck from "../checks/ConsistencyCheck.ts"
 import * as MigrationPlan from "../database/MigrationPlan.ts"
 import * as DatabaseReplica from "../database/DatabaseReplica.ts"
+import * as DroppedFields from "../replica/DroppedFields.ts"
 import * as DatabaseReplicas from "../database/DatabaseReplicas.ts"
 import { completeMeta, type Replicas, type ReplicasSnapshot } from "../replica/Replicas.ts"
 import type { Machine } from "../definition/Machine.ts"
@@ -145,6 +146,11 @@ const writeSnapshot = Effect.fnUntraced(function* (workspace: Workspace) {
   const describe: DatabaseReplicas.Describe = (taken) => makeMetaAt(workspace, recovery.continuesAfter, taken)
   const taken = yield* tryAtIndex(entry.index, () => DatabaseReplicas.snapshotWithoutFiles(replicas))
   const meta = describe(taken)
+  const dropped = yield* DroppedFields.capture(replicas.all)
+  if (dropped.size > 0)
+    yield* Effect.logError(
+      `The recovery drops ${DroppedFields.describe(dropped)}, which the state's Schema does not declare`
+    )
 
   // With a database, the snapshot is a mark: it leaves the database out, and only refers to its files. So
   // those are committed first, and `markWriter` makes that commit durable before it writes anything.

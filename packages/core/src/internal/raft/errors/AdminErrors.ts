@@ -77,7 +77,7 @@ export class SnapshotFailed extends Permanent<SnapshotFailed>()("SnapshotFailed"
   /**
    * - `Storage`: the snapshot could not be written, for example because the disk is full. The error's `cause`
    *   is the `StorageError`.
-   * - `InvalidState`: the state does not match its schema, so it cannot be encoded.
+   * - `InvalidState`: the state does not match its schema, or has a field that its schema lacks.
    * - `Contradicted`: the node may have the only copy of committed entries, so it must not compact its log.
    */
   kind: Schema.Literals(["Storage", "InvalidState", "Contradicted"]),
