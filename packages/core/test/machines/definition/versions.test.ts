@@ -255,7 +255,7 @@ describe("after the switch", () => {
     const { machine } = V1.internals
     const payload = V0.internals.machine.command.encode({ _tag: "Clear" })
     const replicas = new Replicas([machine])
-    const check = ProposalCheck.make("n1", MachineConfig.make({}), replicas)
+    const check = ProposalCheck.make("n1", MachineConfig.make({}), replicas, () => undefined)
     const proposal = { kind: "Command", machine: machine.id, payload } as const
 
     // The check returns the proposal while version 0 is active, and an error after the switch.

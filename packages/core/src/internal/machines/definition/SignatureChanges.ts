@@ -54,6 +54,17 @@ export const isReadableByEarlier = (before: Signature, after: Signature): boolea
   })
 }
 
+/** Whether some Struct has lost a field, and the same one or another has gained one. */
+export const dropsAndAddsFields = (before: Signature, after: Signature): boolean =>
+  hasExtraField(before, after) && hasExtraField(after, before)
+
+/** Whether `signature` has a field that `other` lacks, in a Struct that both have. */
+const hasExtraField = (signature: Signature, other: Signature): boolean =>
+  Object.keys(signature).some((path) => {
+    const struct = findStruct(path)
+    return struct !== undefined && struct in other && !(path in other)
+  })
+
 /** Whether `path` names a field that earlier bytes may lack, and that they cannot contain by accident. */
 const mayBeAbsent = (signature: Signature, path: string): boolean => {
   const struct = findStruct(path)

@@ -40,7 +40,8 @@ export const next = (
       const before = previous?.get(name)
       if (before !== undefined && isCompatible(kind, before.schemas, schemas))
         return [name, extend(before, version, schemas)]
-      return [name, { name, schemas, since: version, until: version, additions: [] }]
+      const renames = listRenames(findLatest(previous, name), version, schemas)
+      return [name, { name, schemas, since: version, until: version, additions: [], renames }]
     })
   )
   // A variant is identified by its method's name and its first version. Those that have been replaced or
@@ -61,6 +62,21 @@ const extend = (variant: Variant, version: number, schemas: AnySchemas): Variant
     until: version,
     additions: hasNewFields ? [{ version, before }, ...additions] : additions
   }
+}
+
+/** The newest variant of a method, even if an earlier version has dropped that method. */
+const findLatest = (variants: Variants | undefined, name: string): Variant | undefined =>
+  Array.from(variants?.values() ?? [])
+    .filter((variant) => variant.name === name)
+    .toSorted((a, b) => a.since - b.since)
+    .at(-1)
+
+/** The `renames` of the variant that replaces `latest` in `version`. */
+const listRenames = (latest: Variant | undefined, version: number, after: AnySchemas): Variant["renames"] => {
+  if (latest === undefined) return []
+  const { renames, schemas: before } = latest
+  const isRename = SignatureChanges.dropsAndAddsFields(toPayloadSignature(before), toPayloadSignature(after))
+  return isRename ? [...renames, { version, before, after }] : renames
 }
 
 // --- compatible changes -------------------------------------------------------------------------------
