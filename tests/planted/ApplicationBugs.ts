@@ -52,10 +52,10 @@ export const applicationBugs: ReadonlyArray<Bug> = [
     seed: 2,
     claim: consistentSnapshot,
     file: "machines/database/DatabaseSnapshots.ts",
-    find: "return { snapshot, files }",
+    find: "return { snapshot, files, findDropped }",
     replace:
       "const { chunks, machines } = replicas.snapshot()\n" +
-      "      return { snapshot: { meta: { ...snapshot.meta, machines }, chunks }, files }",
+      "      return { snapshot: { meta: { ...snapshot.meta, machines }, chunks }, files, findDropped }",
     aim: Aims.all(Aims.laggards, Aims.slowDisks, Aims.busy)
   },
   {

@@ -17,7 +17,10 @@ import { mapEncoded, representationIdOf, schemaOf, withEncoding } from "./AstToo
 export type Encode = (value: unknown) => Uint8Array
 
 /** Writes each `NaN` with the bits that it has. */
-export const makePlainEncoder = (ast: AST.AST): Encode => SchemaBinary.encoder(schemaOf(ast)).encode
+export const makePlainEncoder = (ast: AST.AST): Encode => {
+  const encoder = SchemaBinary.encoder(schemaOf(ast))
+  return (value) => encoder.encode(value)
+}
 
 export const makeEncoder = (ast: AST.AST): Encode => {
   const plain = makePlainEncoder(ast)
