@@ -55,6 +55,12 @@ describe("the prediction", () => {
     ["a rebuild that joins a parent", 0, [rebuild("orders JOIN guests ON n = guest")]],
     ["a rebuild that leaves out the newest row", 0, [rebuild("orders WHERE guest = 1")]],
     ["a rebuild after a deletion", 1, ["DELETE FROM orders WHERE guest = 2", rebuild()]],
+    ["a rebuild before a new row with a parent", 0, [rebuild(), "INSERT INTO guests VALUES (3, 1, 'cy')"]],
+    [
+      "a rebuild beside a new row that needs an existing one",
+      0,
+      [`CREATE TABLE hosts (n NOT NULL); INSERT INTO hosts SELECT min(n) FROM guests; ${rebuild()}`]
+    ],
     ["a rebuild in two migrations", 0, rebuild().split(/(?=ALTER)/)],
     [
       "a rebuild that needs an unrelated row",
@@ -94,6 +100,14 @@ describe("the prediction", () => {
     ["removes AUTOINCREMENT", rebuild().replace("AUTOINCREMENT", "")],
     ["fails, which the cluster reports", `${rebuild()} DROP TABLE missing`]
   ])("a migration that %s is not refused", (_, sql) => {
+    const { db } = withDeleted(3)
+    for (const rows of ["Any", "Current"] as const) assert.isUndefined(findIdReuse(db, [{ sql }], rows))
+  })
+
+  it("a rebuild that needs an existing row to keep the counter is not refused", () => {
+    const keepCounter = `INSERT INTO __new_orders (id, guest)
+      SELECT seq, (SELECT min(n) FROM guests) FROM sqlite_sequence WHERE name = 'orders'; DELETE FROM __new_orders;`
+    const sql = rebuild().replace("STRICT;", `STRICT; ${keepCounter}`)
     const { db } = withDeleted(3)
     for (const rows of ["Any", "Current"] as const) assert.isUndefined(findIdReuse(db, [{ sql }], rows))
   })

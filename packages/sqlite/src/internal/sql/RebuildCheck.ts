@@ -58,8 +58,10 @@ export const findIdReuse = (
   if (counters.size === 0) return undefined
 
   const highCounters = new Map(counters.keys().map((table) => [table, highCounter]))
-  // Scripts that fail even without rows will fail in the cluster too, which then reports the error.
-  const possible = findLosses(makeModel(db, highCounters, []), pending, highCounter) ?? []
+  const emptyModel = makeModel(db, highCounters, [])
+  emptyModel.ignoresViolations = true
+  // Scripts that fail even so will usually fail in the cluster too, which then reports the error.
+  const possible = findLosses(emptyModel, pending, highCounter) ?? []
   const [loss] = rows === "Any" ? possible : selectReal(db, pending, possible)
   return loss && { at: loss.at, error: describeLoss(loss, pending) }
 }
