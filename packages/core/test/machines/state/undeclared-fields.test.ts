@@ -75,6 +75,13 @@ const correctStates: ReadonlyArray<readonly [string, Schema.Top, unknown]> = [
     { cents: 1, a: 2 }
   ],
   ["a key that a Record rejects", Schema.Record(Schema.NonEmptyString, Schema.Int), { "": 1 }],
+  ["a numeric key of a Record", Schema.Record(Schema.Literals([1, 2]), Schema.Int), { 1: 5, 2: 7 }],
+  ["a key from a numeric enum", Schema.Record(Schema.Enum({ Low: 0 }), Schema.Int), { 0: 5 }],
+  [
+    "a field that a JSON string keeps in an empty Struct",
+    Schema.fromJsonString(Schema.Struct({ any: Schema.Struct({}) })),
+    { any: { a: 1 } }
+  ],
   ["a property of an error", Declined, new Declined({ cents: 1 })]
 ]
 
@@ -82,6 +89,11 @@ for (const [name, schema, state] of correctStates)
   it(`${name} is not reported`, () => {
     assert.isEmpty(find(schema, state))
   })
+
+it("a field of an empty Struct is found, even after a JSON string", () => {
+  const schema = Schema.Struct({ json: Schema.fromJsonString(Payment), empty: Schema.Struct({}) })
+  assert.deepStrictEqual(find(schema, { json: { cents: 1 }, empty: { a: 1 } }), ["state.empty.a"])
+})
 
 it("a large state is searched in several steps", () => {
   const state = Array.from({ length: 3 * stepUnits }, (_, cents) => ({ cents }))
