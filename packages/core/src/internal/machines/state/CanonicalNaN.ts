@@ -6,6 +6,9 @@
  * A transformation of every number would be slow. So a value is first encoded normally, and again with that
  * transformation only if its bytes may contain a `NaN`. Thousands of fractions nearly always look like that,
  * so snapshots and the answers of queries, whose bytes no two nodes compare, use the plain encoder.
+ *
+ * So does the digest of a state (see `ShapeDigest`). A `NaN` can stay in a state for ever, so another digest
+ * for it would make a node refuse the directory of an earlier release.
  */
 import { identity, memoize } from "effect/Function"
 import * as AST from "effect/SchemaAST"

@@ -15,14 +15,11 @@ import * as AST from "effect/SchemaAST"
 import * as SchemaTransformation from "effect/SchemaTransformation"
 import * as BinaryCodec from "../../../BinaryCodec.ts"
 import { mapEncoded, schemaOf, withEncoding } from "./AstTools.ts"
-import type { Encode } from "./CanonicalNaN.ts"
+import { type Encode, makePlainEncoder } from "./CanonicalNaN.ts"
 
-export const makeCodec = (
-  ast: AST.AST,
-  makeEncoder: (ast: AST.AST) => Encode
-): BinaryCodec.BinaryCodec<unknown> => {
-  const plain = toCodec(ast, makeEncoder)
-  const escaping = toCodec(withEscapedStrings(ast), makeEncoder)
+export const makeCodec = (ast: AST.AST): BinaryCodec.BinaryCodec<unknown> => {
+  const plain = toCodec(ast)
+  const escaping = toCodec(withEscapedStrings(ast))
   return {
     encode: (value) => {
       const bytes = plain.encode(value)
@@ -34,13 +31,13 @@ export const makeCodec = (
   }
 }
 
-/** Like `BinaryCodec.fromSchema`, with the given encoder. */
-const toCodec = (ast: AST.AST, makeEncoder: (ast: AST.AST) => Encode): BinaryCodec.BinaryCodec<unknown> => {
+/** Like `BinaryCodec.fromSchema`, but a `NaN` keeps its bits (see `CanonicalNaN`). */
+const toCodec = (ast: AST.AST): BinaryCodec.BinaryCodec<unknown> => {
   let encode: Encode | undefined
   return {
     ...BinaryCodec.fromSchema(schemaOf(ast)),
     encode: (value) => {
-      encode ??= makeEncoder(ast)
+      encode ??= makePlainEncoder(ast)
       return encode(value).slice()
     }
   }

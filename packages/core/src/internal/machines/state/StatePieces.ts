@@ -10,7 +10,6 @@ import * as AST from "effect/SchemaAST"
 import * as SchemaTransformation from "effect/SchemaTransformation"
 import type { BinaryCodec } from "../../../BinaryCodec.ts"
 import { mapEncoded, schemaOf, withEncoding } from "./AstTools.ts"
-import { makePlainEncoder } from "./CanonicalNaN.ts"
 import * as LoneSurrogates from "./LoneSurrogates.ts"
 import * as Shape from "./StateShape.ts"
 
@@ -31,9 +30,7 @@ const verified = <A>({ decode, encode }: BinaryCodec<A>): BinaryCodec<A> => ({
  * The codec for a value that is encoded in one piece. Unlike plain `SchemaBinary`, it preserves lone
  * surrogates and the order of Records.
  */
-export const makeCodec = memoize((ast: AST.AST) =>
-  verified(LoneSurrogates.makeCodec(keepRecordOrder(ast), makePlainEncoder))
-)
+export const makeCodec = memoize((ast: AST.AST) => verified(LoneSurrogates.makeCodec(keepRecordOrder(ast))))
 
 /** The codec for an array of some of a collection's items. */
 export const makeBatchCodec = memoize(({ item }: Shape.Collection) =>
