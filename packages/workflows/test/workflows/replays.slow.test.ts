@@ -165,6 +165,32 @@ describe("a child that someone else has started", () => {
     return run(() => Effect.andThen(ask, sleep("long", 400)), test)
   })
 
+  it.effect("is found without reading the links of its other parents", () => {
+    let largestAnswer = 0
+    const withSizes = (machine: Machine): Machine => {
+      const measured = (payload: Parameters<Machine["RequestsOfEntity"]>[0]) =>
+        Effect.tap(machine.RequestsOfEntity(payload), ({ length }) =>
+          Effect.sync(() => {
+            largestAnswer = Math.max(largestAnswer, length)
+          })
+        )
+      return { ...machine, RequestsOfEntity: Object.assign(measured, machine.RequestsOfEntity) }
+    }
+    const test = Effect.gen(function* () {
+      yield* Child.execute({ n: 1 })
+      for (const n of Array.range(1, 5)) {
+        yield* Parent.execute({ n }, { discard: true })
+        yield* Effect.sleep("1 second")
+      }
+      assert.strictEqual(largestAnswer, 1)
+    })
+    return makeFixture().run(
+      () => Effect.andThen(Child.execute({ n: 1 }), sleep("long", 400)),
+      test,
+      withSizes
+    )
+  })
+
   it.effect("costs its parent no log entry at a wake", () =>
     Effect.gen(function* () {
       const entriesWith = Effect.fnUntraced(function* (first: Body) {

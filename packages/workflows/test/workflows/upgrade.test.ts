@@ -2,14 +2,15 @@
  * The switch to version 2 of `ClusterMachine`, for workflows that version 0 has stored without the links to
  * the children that they share. `tests/release/formats.test.ts` opens real directories of earlier releases.
  */
-import { assert, it } from "vitest"
+import { assert, it, vi } from "vitest"
 import { structure } from "../../src/internal/machine/ClusterSnapshot.ts"
 import { ClusterState } from "../../src/internal/machine/ClusterState.ts"
 
 import { bug, completed, declined, failed, setUp, suspended } from "../support/WorkflowsByHand.ts"
 
-/** How many workflows one command upgrades, as in `Upgrade.ts`. */
+// How many workflows one command upgrades, and how many are replayed at a time, as in `Upgrade.ts`.
 const batchSize = 200
+const maxReplays = 32
 
 /** An order has read a charge and stopped with `result`. A mail has ended after that. */
 const setUpShared = (result?: { readonly _tag: string }) => {
@@ -64,6 +65,75 @@ it("a workflow with a declared error expires with all that it may have read", ()
   assert.deepStrictEqual(setUpShared(failed(declined)).expire(), [])
 })
 
+it("a workflow that is interrupted before its replay has ended loses its blanket hold", () => {
+  const { expire, stop } = setUpShared(suspended)
+  expire()
+  stop("order", failed({ _tag: "Interrupt" }))
+  assert.deepStrictEqual(expire(), ["order"])
+})
+
+/** Three batches of workflows have failed with a declared error, and all are past their retention. */
+const setUpDeclined = (storeFirst: (machine: ReturnType<typeof setUp>) => void) => {
+  const machine = setUp(1)
+  storeFirst(machine)
+  for (let i = 0; i < 3 * batchSize; i++) {
+    machine.pass(0.001)
+    machine.store(`order ${i}`, failed(declined))
+  }
+  machine.switchTo(2)
+  while (machine.state().upgradeCursor !== 0) machine.ask("trigger")
+  machine.pass()
+  return machine
+}
+
+it("many failed workflows from before the switch expire in batches, although a dead one is older", () => {
+  const { ask, state, stateOf } = setUpDeclined(({ store }) => {
+    for (let i = 0; i < 10; i++) store(`charge ${i}`, completed)
+    store("dead", failed(bug))
+  })
+  const remaining = Array.from({ length: 4 }, () => {
+    ask("trigger")
+    return state().messages.workflows.blanketHolds.size
+  })
+  assert.deepStrictEqual(remaining, [2 * batchSize + 1, batchSize + 1, 1, 1])
+  assert.strictEqual(stateOf("charge 0"), "completed")
+})
+
+it("a command does not visit every failed workflow, while a sleeping parent keeps the newest of them", () => {
+  const { ask, state, stateOf, stop } = setUpDeclined((machine) => machine.ask("parent"))
+  ask(`order ${3 * batchSize - 1}`, "parent")
+  // The first suspension wakes the parent again, and the second ends its own blanket hold.
+  stop("parent", suspended)
+  stop("parent", suspended)
+  const lookups = vi.spyOn(state().messages, "withKey")
+  ask("trigger")
+  assert.isBelow(lookups.mock.calls.length, 20)
+  assert.strictEqual(stateOf("order 0"), "failed")
+})
+
+it("only a few workflows are replayed at a time, and those that hang don't block the others", () => {
+  const { ask, pass, state, stateOf, stop, store, switchTo } = setUp(1)
+  const orders = Array.from({ length: 3 * maxReplays }, (_, i) => `order ${i}`)
+  for (const id of orders) store(id, suspended)
+  const running = () => orders.filter((id) => stateOf(id) === "running")
+  switchTo(2)
+
+  for (let i = 0; i < 2; i++) ask("trigger")
+  const hanging = running()
+  assert.lengthOf(hanging, maxReplays)
+  pass(0.1)
+  ask("trigger")
+  assert.lengthOf(running(), 2 * maxReplays)
+
+  // Each reply wakes the next workflow.
+  for (let i = 0; i < 2 * maxReplays; i++)
+    stop(
+      running().find((id) => !hanging.includes(id))!,
+      suspended
+    )
+  assert.deepStrictEqual([running(), state().messages.workflows.blanketHolds.size], [hanging, maxReplays])
+})
+
 it("each command upgrades one batch, nothing expires before the last, and a snapshot has the progress", () => {
   const { ask, pass, state, stateOf, store, switchTo } = setUp(0)
   store("charge", completed)
@@ -75,10 +145,8 @@ it("each command upgrades one batch, nothing expires before the last, and a snap
   pass()
 
   ask("charge")
-  const running = state()
-    .messages.workflows.counts()
-    .find((count) => count.state === "running")
-  assert.deepStrictEqual([running?.count, stateOf("charge")], [batchSize, "completed"])
+  const holds = state().messages.workflows.blanketHolds.size
+  assert.deepStrictEqual([holds, stateOf("charge")], [batchSize, "completed"])
   assert.isAtMost(state().messages.bytes, bytes)
 
   const restoring = structure.restore({ index: 0, version: 2 })
@@ -86,5 +154,5 @@ it("each command upgrades one batch, nothing expires before the last, and a snap
   assert.deepStrictEqual(restoring.finish(new ClusterState()).records(), state().records())
 
   for (let i = 0; i < 2; i++) ask("charge")
-  assert.deepStrictEqual(["oldest order", "charge"].map(stateOf), ["running", "completed"])
+  assert.deepStrictEqual([state().upgradeCursor, stateOf("charge")], [0, "completed"])
 })
