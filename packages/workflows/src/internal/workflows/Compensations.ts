@@ -1,7 +1,7 @@
 /**
- * Wraps Effect's workflow engine, so that a failed workflow records that its compensations run. The state
- * machine then refuses a plain retry, which would for example charge for goods that a compensation has
- * released.
+ * Wraps Effect's workflow engine, so that a failed workflow records that its compensations run, and so that
+ * no interrupt blocks them. After that record, the state machine refuses a plain retry, which would for
+ * example charge for goods that a compensation has released.
  *
  * A compensation that is no activity leaves no trace of its own. Effect runs compensations as finalizers of
  * the workflow's scope, and they can't be told from harmless ones, so an operator can override the refusal.
@@ -39,6 +39,15 @@ export const layer: Layer.Layer<WorkflowEngine, never, WorkflowEngine> = Layer.e
     })
     return {
       ...inner,
+      // While an interrupt is pending, Effect suspends each new activity until the workflow is `interrupted`.
+      // A workflow that fails or completes first never gets that flag. Its finalizers can't suspend, so
+      // Effect would replay it in an endless loop, and repeat their side effects.
+      activityExecute: (activity, attempt) =>
+        WorkflowInstance.use((instance) => {
+          const isFinalizing = instance.scope.state._tag === "Closed" && !instance.abandoned
+          if (isFinalizing) instance.interrupted = true
+          return inner.activityExecute(activity, attempt)
+        }),
       register: (workflow, execute) =>
         inner.register(workflow, (payload, executionId) =>
           Effect.tapCause(execute(payload, executionId), (cause) =>
