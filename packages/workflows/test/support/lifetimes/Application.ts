@@ -23,6 +23,7 @@ import * as DurableQueue from "effect/workflow/DurableQueue"
 import * as Workflow from "effect/workflow/Workflow"
 import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
 import { layerHashingInPlace } from "../../../../../tests/support/HashingInPlace.ts"
+import { ClusterMachine } from "../../../src/ClusterMachine.ts"
 import * as DeadRunners from "../../../src/internal/runner/DeadRunners.ts"
 import * as MemoryRunners from "../../../src/internal/runner/MemoryRunners.ts"
 import * as RaftClusterStorage from "../../../src/RaftClusterStorage.ts"
@@ -120,6 +121,19 @@ const layerExpectedDefects = Layer.effect(
   })
 )
 
+/** The option `keepFinished` is at least five minutes, which would make each run several times as slow. */
+const layerShortRetention = Layer.effect(
+  ClusterMachine,
+  ClusterMachine.useSync((machine): ClusterMachine["Service"] => ({
+    ...machine,
+    SaveRequest: Object.assign(
+      (...[payload, options]: Parameters<typeof machine.SaveRequest>) =>
+        machine.SaveRequest({ ...payload, keepFinishedMillis }, options),
+      machine.SaveRequest
+    )
+  }))
+)
+
 /** Like `RaftRunner.layerMemory`, which has no options. */
 const layerRunner = ({ terminationMillis }: Scenario) =>
   Layer.unwrap(
@@ -132,7 +146,7 @@ const layerRunner = ({ terminationMillis }: Scenario) =>
       })
       const sharding = Layer.provide(MemoryRunners.layer, config)
       return Layer.merge(
-        RaftClusterStorage.layer(sharding, { keepFinished: `${keepFinishedMillis} millis` }),
+        Layer.provide(RaftClusterStorage.layer(sharding), layerShortRetention),
         DeadRunners.layer(MemoryRunners.probe)
       )
     })

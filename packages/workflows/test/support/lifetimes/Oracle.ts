@@ -121,10 +121,11 @@ export const check = (history: ReadonlyArray<Entry>, count: (what: string) => vo
 
   const checkBegan = ({ isJob, run: name, sentMillis, step }: EntryOf<"Began">): void => {
     const run = runNamed(name)
-    checkNotDeleted(run, sentMillis, step)
     run.waitsAt = undefined
     const earlier = run.executions.get(step)
-    if (earlier !== undefined) {
+    if (earlier === undefined) {
+      checkNotDeleted(run, sentMillis, step)
+    } else {
       // A worker reports a job's result first, and then completes the job. So a fault can repeat a job even
       // if the workflow has got its result.
       const isInDoubt = (isJob || !run.results.has(step)) && wasDisturbed(earlier)
