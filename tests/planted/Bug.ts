@@ -22,7 +22,7 @@ export interface Bug {
    * The package that contains `file`. Default: "core". For "storage-file", the simulated nodes use the real
    * write-ahead log, on simulated files.
    */
-  readonly package?: "archive" | "core" | "kv" | "node" | "sqlite" | "storage-file" | "web"
+  readonly package?: "archive" | "core" | "kv" | "node" | "sqlite" | "storage-file" | "web" | "workflows"
   /** The source file, below the package's `src/internal`. */
   readonly file: string
   /** The text to replace. It must occur in the file exactly once. */
@@ -45,6 +45,7 @@ export interface Bug {
    * - "Autopilot": a cluster whose members the autopilot manages.
    * - "OverloadedStore": the real key-value store under overload.
    * - "SlowLinks": `Shelf` with large commands on slow links.
+   * - "Lifetimes": the model test of workflows, which operators retry and delete.
    */
   readonly machine?:
     | "Leases"
@@ -56,6 +57,7 @@ export interface Bug {
     | "Autopilot"
     | "OverloadedStore"
     | "SlowLinks"
+    | "Lifetimes"
   /** Whether the nodes keep their state in the simulated files of a database, instead of in memory. */
   readonly withDatabase?: true
   /**

@@ -7,6 +7,7 @@ import { callerBugs } from "./CallerBugs.ts"
 import { evaluationBugs } from "./EvaluationBugs.ts"
 import { jobBugs } from "./JobBugs.ts"
 import { leaseBugs } from "./LeaseBugs.ts"
+import { lifetimeBugs } from "./LifetimeBugs.ts"
 import { liveQueryBugs } from "./LiveQueryBugs.ts"
 import { membershipBugs } from "./MembershipBugs.ts"
 import { messageBugs } from "./MessageBugs.ts"
@@ -49,6 +50,7 @@ export const bugs: ReadonlyArray<Bug> = [
   ...slowLinkBugs,
   ...plannedBugs,
   ...replayBugs,
+  ...lifetimeBugs,
   ...archiveBugs
 ]
 
