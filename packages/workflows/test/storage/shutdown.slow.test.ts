@@ -53,7 +53,9 @@ const stoppedInTime = Exit.void
  */
 const withLateTimers = (clock: Clock.Clock) =>
   Object.assign({}, clock, {
-    sleep: (duration: Duration.Duration) => clock.sleep(Duration.sum(duration, Duration.millis(1)))
+    // A real clock sets no timer for a sleep of zero.
+    sleep: (duration: Duration.Duration) =>
+      clock.sleep(Duration.isZero(duration) ? duration : Duration.sum(duration, Duration.millis(1)))
   })
 
 /** Returns the `machine` for all processes of a test, a `quorum` that the test controls, and `start`. */
