@@ -205,8 +205,8 @@ const bugs: ReadonlyArray<Omit<Bug, "machine" | "package">> = [
     seed: 26,
     claim: "a retry after compensations needs force (RaftWorkflows)",
     file: "workflows/LifetimeCommands.ts",
-    find: "(messages: Messages, force = false): Actions.RetryCheck =>",
-    replace: "(messages: Messages, _?: boolean, force = true): Actions.RetryCheck =>"
+    find: "(force ? undefined : checkNoCompensations(messages, run))",
+    replace: '(force || run.id !== "" ? undefined : checkNoCompensations(messages, run))'
   },
   {
     name: "a restart ignores a job in a queue",
