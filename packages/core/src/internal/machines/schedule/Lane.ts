@@ -1,0 +1,89 @@
+/**
+ * A _lane_ is a group of the jobs with one name, such as those of one tenant, which has a limit and a rate of
+ * its own. The application computes a job's lane from its payload, so nothing about lanes is stored, and they
+ * also cover jobs that were scheduled before the application had any.
+ *
+ * This file calls the application's function and checks its result. `LaneSet.ts` orders the jobs.
+ */
+import * as Predicate from "effect/Predicate"
+import * as Result from "effect/Result"
+import * as Schema from "effect/Schema"
+import { messageOf } from "../../util/ErrorText.ts"
+import * as OptionSchema from "../../util/OptionSchema.ts"
+import * as Classes from "../definition/Classes.ts"
+import type { Machine } from "../definition/Machine.ts"
+import * as Versions from "../definition/Versions.ts"
+import type { Item } from "./Item.ts"
+import type { LaneSet } from "./LaneSet.ts"
+
+/**
+ * The lane of a job. Each leader counts for itself, so `limit` and `perSecond` can be exceeded when the
+ * leader changes.
+ *
+ * @since 0.1.0
+ * @category models
+ */
+export interface Lane {
+  /** Jobs with the same name and key share a lane. It may have 1,024 characters. Default: `""`. */
+  readonly key?: string | undefined
+  /** The job starts only while its lane runs fewer jobs than this. Default: no limit. */
+  readonly limit?: number | undefined
+  /** How many jobs of the lane start in a second. The starts are evenly spaced. Default: no limit. */
+  readonly perSecond?: number | undefined
+  /** Within the lane, a job with a higher number goes first. Default: 0. */
+  readonly priority?: number | undefined
+}
+
+const maxKeyLength = 1024
+
+export const Key = OptionSchema.string(
+  `a string of at most ${maxKeyLength} characters`,
+  (key) => key.length <= maxKeyLength
+)
+
+const schema = OptionSchema.struct<Lane>()({
+  key: Schema.optional(Key),
+  limit: Schema.optional(
+    OptionSchema.number(
+      "a positive integer",
+      (limit) => limit === Infinity || (Number.isInteger(limit) && limit > 0)
+    )
+  ),
+  // The gap between two starts must fit into a timer.
+  perSecond: Schema.optional(OptionSchema.number("a number of at least 0.000001", (rate) => rate >= 1e-6)),
+  priority: Schema.optional(Schema.Finite)
+})
+
+/** What a node with `layerJobs` knows about the lanes of one job name. */
+export interface LanedJob {
+  /** Calls the application's function. */
+  readonly place: (item: Item) => Result.Result<Lane, Error>
+  /** The due jobs, while this node leads. */
+  leading: LaneSet | undefined
+}
+
+export const makeLanedJob = (
+  machine: Machine,
+  name: string,
+  toLane: (payload: object) => unknown
+): LanedJob => {
+  const construct = Classes.makeConstructor(machine.definition.jobs![name]!.payload)
+  const place = (item: Item): Lane => {
+    const { _tag, ...payload } = Versions.decodeJob(machine, item.payload)
+    const lane = toLane(construct(payload))
+    // A Promise or an Effect has none of the fields, and would pass for a lane without a limit.
+    if (Predicate.isObject(lane) && Object.getPrototypeOf(lane) === Object.prototype)
+      return OptionSchema.decodeOrThrow(schema, lane)
+    // If the Promise rejected unobserved, the process would end.
+    if (Predicate.isPromise(lane)) void Promise.allSettled([lane])
+    throw new Error("it must synchronously return a plain object, such as { key: tenant, limit: 4 }")
+  }
+  return {
+    place: (item) =>
+      Result.try({
+        try: () => place(item),
+        catch: (cause) => new Error(`the function lanes.${name} has failed: ${messageOf(cause)}`, { cause })
+      }),
+    leading: undefined
+  }
+}
