@@ -1,6 +1,6 @@
 /**
  * Tests that a _poison job_, one that crashes the process that runs it, does not crash the cluster for ever.
- * The leader runs the jobs, so each new leader dies in turn. After the third counted crash, the job must be
+ * The leader runs the jobs, so each new leader dies in turn. After the fourth counted crash, the job must be
  * marked as failed, and no other job may fail with it (see docs/reference/schedule.md).
  *
  * The nodes are three real processes of `poison/node.ts`. Its command `Upload` schedules 1,001 `Shrink` jobs.
@@ -60,7 +60,7 @@ Command.scenario(
         Effect.repeat({ until: (items) => items.length === 1 && items[0]!.state === "Failed" })
       )
       expect(item!.key).toBe(poisonKey)
-      expect(log()).toContain(`the job Shrink (${item!.id}) is marked as failed after attempt 3`)
+      expect(log()).toContain(`the job Shrink (${item!.id}) is marked as failed after attempt 4`)
       const metrics = yield* Effect.forEach(numbers, (n) => Http.request("GET", `${url(n)}/metrics`))
       expect(metrics.map(({ text }) => text).join("\n")).toMatch(/^raft_failed_items\{.*\} 1$/m)
       yield* Console.log(`crashes: ${processes.length - numbers.length}`)

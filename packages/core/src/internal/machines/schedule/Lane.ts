@@ -8,7 +8,7 @@
 import * as Predicate from "effect/Predicate"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
-import { messageOf } from "../../util/ErrorText.ts"
+
 import * as OptionSchema from "../../util/OptionSchema.ts"
 import * as Classes from "../definition/Classes.ts"
 import type { Machine } from "../definition/Machine.ts"
@@ -82,7 +82,7 @@ export const makeLanedJob = (
     place: (item) =>
       Result.try({
         try: () => place(item),
-        catch: (cause) => new Error(`the function lanes.${name} has failed: ${messageOf(cause)}`, { cause })
+        catch: (cause) => new Error(`the function lanes.${name} has failed`, { cause })
       }),
     leading: undefined
   }
