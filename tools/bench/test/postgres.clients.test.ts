@@ -13,9 +13,9 @@ import * as Cli from "../src/Cli.ts"
 
 /**
  * The rows that compare a ratio with a budget: eight loads, two of them again with stored functions, the
- * restart, and the writes while live queries are open.
+ * restart, the writes while live queries are open, and the two cases with lanes.
  */
-const rowsWithBudget = 8 + 2 + 1 + 1
+const rowsWithBudget = 8 + 2 + 1 + 1 + 2
 
 it.live(
   "a short comparison with PostgreSQL passes its audit, prints each case, and leaves no files or processes",
@@ -36,6 +36,7 @@ it.live(
       assert.lengthOf(verdicts, rowsWithBudget, tables)
       // This row has 64 callers, and the operations per second of both sides.
       assert.match(tables, /\| transfer, stored function \| 64 \| [\d,]+ \/ [\d,]+ \|/)
+      assert.match(tables, /\| jobs\/s, 1,000 lanes \| [\d,]+ \| [\d,]+ \|/)
       // With --quick, these cases have 30 subscribers and one round.
       assert.match(tables, /\| live fan-out, subscribers 30 \| 1 \| \d/)
       assert.match(tables, /\| live reconnect, subscribers 30 \| 1 \| \d/)

@@ -13,6 +13,7 @@
 import { sumAll } from "effect/Number"
 import { describe, type Measurement, select } from "../Measurement.ts"
 import * as Runs from "../Runs.ts"
+import * as Lanes from "./Lanes.ts"
 import * as Live from "./Live.ts"
 import * as Operations from "./Operations.ts"
 
@@ -171,6 +172,33 @@ const formatBursts = (all: Rounds) =>
     all
   )
 
+/** A row of the comparison with pg-boss (see `Lanes.ts`). */
+interface LanesRow {
+  readonly title: string
+  readonly figure: string
+  readonly limit?: Runs.Limit
+}
+
+/** Returns the format of a table for one case of `Lanes.ts`. */
+const formatLanes = (better: "lower" | "higher", rows: ReadonlyArray<LanesRow>) => (all: Rounds) => {
+  const ours = all.filter(({ subject }) => subject === Lanes.subjects.ours)
+  const theirs = all.filter(({ subject }) => subject === Lanes.subjects.theirs)
+  return Runs.markdown(
+    [`${better} is better`, Lanes.subjects.ours, Lanes.subjects.theirs, ...ratioHeadings],
+    rows.map(({ figure, limit, title }) => {
+      const ratios = Runs.ratiosOf(ours, theirs, figure)
+      return [
+        title,
+        formatMedian(ours, figure),
+        formatMedian(theirs, figure),
+        Runs.formatRange(ratios, 2),
+        Runs.formatResult(ratios, better),
+        limit === undefined ? "" : Runs.formatBudgetAndAim(ratios, limit)
+      ]
+    })
+  )
+}
+
 interface Table {
   /** A page of the docs marks the table's location with `<!-- measured: NAME -->`. */
   readonly name: string
@@ -192,5 +220,24 @@ const tables: ReadonlyArray<Table> = [
     name: "live bursts",
     includes: (round) => "live" in round.case && round.case["live"] !== "writes",
     format: formatBursts
+  },
+  {
+    name: "lane waits",
+    includes: (round) => describe(round.case) === describe(Lanes.quietTenant),
+    format: formatLanes("lower", [
+      { title: "quiet tenant's median wait, ms", figure: "p50Millis", limit: { atMost: 1, aim: 0.5 } },
+      { title: "… longest wait, ms", figure: "maxMillis" }
+    ])
+  },
+  {
+    name: "lane rates",
+    includes: (round) => describe(round.case) === describe(Lanes.throughput),
+    format: formatLanes("higher", [
+      {
+        title: `jobs/s, ${Runs.format(Lanes.throughput.tenants)} lanes`,
+        figure: "perSecond",
+        limit: { atLeast: 1, aim: 2 }
+      }
+    ])
   }
 ]

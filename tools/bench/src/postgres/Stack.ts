@@ -92,14 +92,14 @@ export const probe = (app: App, name: Api.Probe) =>
   Waiting.limit(`${name} of ${app.id}`, Effect.map(app.call(`/probe/${name}`), Number))
 
 /** Reads a probe of each app, and returns the sum. */
-export const sumProbes = ({ apps }: Stack, name: Api.Probe) =>
+export const sumProbes = ({ apps }: Pick<Stack, "apps">, name: Api.Probe) =>
   Effect.map(
     Effect.forEach(apps, (app) => probe(app, name)),
     sumAll
   )
 
 /** Spreads requests or clients over the apps: consecutive values of `turn` select them round robin. */
-export const appForTurn = ({ apps }: Stack, turn: number): App => apps[turn % apps.length]!
+export const appForTurn = ({ apps }: Pick<Stack, "apps">, turn: number): App => apps[turn % apps.length]!
 
 /** Waits until each app answers a linearizable read. */
 export const awaitReady = ({ apps }: Stack) =>
@@ -109,9 +109,9 @@ export const awaitReady = ({ apps }: Stack) =>
     { discard: true }
   )
 
-/** Starts effect-raft's side: three nodes with the default settings, which then get the initial rows. */
-export const startOurs = Effect.fnUntraced(function* (directory: string, sizes: Tables.Sizes) {
-  const program = yield* bundle(directory, "RaftProcess")
+/** Starts three Raft nodes with the default settings, which run the program `name` of this folder. */
+export const startRaftApps = Effect.fnUntraced(function* (directory: string, name: string) {
+  const program = yield* bundle(directory, name)
   const ports = yield* Cluster.reservePorts(6)
   const httpPorts = ports.slice(0, 3)
   const peerPorts = ports.slice(3)
@@ -123,6 +123,31 @@ export const startOurs = Effect.fnUntraced(function* (directory: string, sizes: 
     // The probe `heapBytes` forces a garbage collection, for which it needs `--expose-gc`.
     return makeApp(directory, port, { id, args: ["--expose-gc", program, `${port}`, options] })
   })
+  yield* startApps(apps)
+  return apps
+})
+
+/** Starts three apps that run the program `name` of this folder, and use the database at `url`. */
+export const startPostgresApps = Effect.fnUntraced(function* (directory: string, name: string, url: string) {
+  const program = yield* bundle(directory, name)
+  const ports = yield* Cluster.reservePorts(3)
+  const apps = yield* Effect.forEach(ports, (port, index) =>
+    makeApp(directory, port, {
+      id: `app${index + 1}`,
+      args: [program, `${port}`, url],
+      // Without this, graphile-worker logs a line for each job.
+      env: { NO_LOG_SUCCESS: "1" }
+    })
+  )
+  // The first app starts alone, because it creates the tables of the job queue.
+  yield* startApps(apps.slice(0, 1))
+  yield* startApps(apps.slice(1))
+  return apps
+})
+
+/** Starts effect-raft's side: three nodes, which then get the initial rows. */
+export const startOurs = Effect.fnUntraced(function* (directory: string, sizes: Tables.Sizes) {
+  const apps = yield* startRaftApps(directory, "RaftProcess")
   const stack: Stack = {
     name: "effect-raft",
     sizes,
@@ -132,7 +157,6 @@ export const startOurs = Effect.fnUntraced(function* (directory: string, sizes: 
     stop: stopApps(apps),
     writes: { acknowledged: 0, failed: 0 }
   }
-  yield* stack.start
   yield* awaitReady(stack)
   for (const statement of Tables.makeSeeds(sizes))
     yield* appForTurn(stack, 0).call("/bench/Seed", { statement })
@@ -151,19 +175,7 @@ export const startPostgres = Effect.fnUntraced(function* (directory: string, siz
   yield* database.execute(setup.join(";"))
   yield* database.execute("VACUUM ANALYZE")
 
-  const program = yield* bundle(directory, "PostgresProcess")
-  const ports = yield* Cluster.reservePorts(3)
-  const apps = yield* Effect.forEach(ports, (port, index) =>
-    makeApp(directory, port, {
-      id: `app${index + 1}`,
-      args: [program, `${port}`, database.url],
-      // Without this, graphile-worker logs a line for each job.
-      env: { NO_LOG_SUCCESS: "1" }
-    })
-  )
-  // The first app starts alone, because it creates the tables of graphile-worker.
-  yield* startApps(apps.slice(0, 1))
-  yield* startApps(apps.slice(1))
+  const apps = yield* startPostgresApps(directory, "PostgresProcess", database.url)
   const stack: Stack = {
     name: "PostgreSQL",
     sizes,

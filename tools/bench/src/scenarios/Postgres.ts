@@ -9,12 +9,15 @@
  * - _fan-out_: one write changes the answer for many subscribers of the same query.
  * - _reconnect_: all subscribers close their sockets, and connect again at once.
  *
+ * Two further cases compare jobs in lanes with pg-boss; see `Lanes.ts`.
+ *
  * This file chooses the cases and their order. The backends and the measurements are in `../postgres/`.
  */
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
+import * as Lanes from "../postgres/Lanes.ts"
 import * as Live from "../postgres/Live.ts"
 import * as Operations from "../postgres/Operations.ts"
 import { formatTables, subjects } from "../postgres/Report.ts"
@@ -24,7 +27,8 @@ import { type Bench, measureInTurns, isChosen, type Scenario, warmUpAndMeasure }
 
 export const postgres: Scenario = {
   name: "postgres",
-  summary: "a SQL backend beside PostgreSQL (--only operation) and its live queries (--only live)",
+  summary:
+    "a SQL backend beside PostgreSQL (--only operation), its live queries (--only live), and jobs beside pg-boss (--only lanes)",
   defaults: { rounds: 3, seconds: 2 },
   layout: (all) => Object.values(formatTables(all)).join("\n\n"),
   run: (bench) => Effect.tapError(run(bench), () => printLogs(bench.directory))
@@ -50,6 +54,8 @@ const run = Effect.fnUntraced(function* (bench: Bench) {
   const hasReconnect = isChosen(bench, reconnect)
   const needsPostgres = loads.length > 0 || hasRestart
   const hasLiveCase = liveWriteCounts.length > 0 || hasFanOut || hasReconnect
+
+  if (Lanes.cases.some((measured) => isChosen(bench, measured))) yield* Lanes.compare(bench)
   if (!needsPostgres && !hasLiveCase) return undefined
 
   // Start the servers that these cases need.
@@ -139,7 +145,7 @@ const compareLiveWrites = Effect.fnUntraced(function* (
 
 /** Prints the end of each server's log after a failure, because the logs are deleted with the directory. */
 const printLogs = Effect.fnUntraced(function* (directory: string) {
-  for (const name of NodeFs.globSync("*.log", { cwd: directory })) {
+  for (const name of NodeFs.globSync(["*.log", "lanes/*.log"], { cwd: directory })) {
     const lines = NodeFs.readFileSync(NodePath.join(directory, name), "utf8").split("\n")
     yield* Console.error(`${name}:\n${lines.slice(-15).join("\n")}`)
   }
