@@ -18,6 +18,7 @@ export const ApiError = Schema.TaggedStruct("ApiError", {
    *
    * - 400, 413, 415: the input is invalid, too large, or not JSON.
    * - 401, 403: the caller is denied.
+   * - 405: the HTTP method is wrong.
    * - 409: a database constraint was violated.
    * - 410: the command ran, but its reply is too large.
    * - 422: the idempotency key was already used for a different call.

@@ -20,6 +20,7 @@ import * as Mime from "effect/http/Mime"
 import { hash } from "node:crypto"
 import { promisify } from "node:util"
 import { gzip } from "node:zlib"
+import { noSuchFile } from "./internal/NoSuchFile.ts"
 
 /**
  * Where the files are, and which of them never change.
@@ -41,9 +42,6 @@ const schema = OptionSchema.struct<Options>()({
   root: OptionSchema.string("the path of a directory"),
   immutable: Schema.optional(Schema.String)
 })
-
-/** During a deploy, another server may have the file, so this response must not be cached. */
-const notFound = HttpServerResponse.empty({ status: 404, headers: { "cache-control": "no-store" } })
 
 /** The gzip version of a file is kept only if it is smaller than this fraction of the original. */
 const maxCompressionRatio = 0.9
@@ -173,7 +171,7 @@ export const layer = (
       yield* router.add("GET", "/*", (request) =>
         Effect.map(HttpRouter.params, ({ "*": path = "" }) => {
           const respond = findFile(path, request)
-          return respond?.(request) ?? notFound
+          return respond?.(request) ?? noSuchFile
         })
       )
     })
