@@ -6,6 +6,7 @@
  * the application's own, such as `POST /shop/orders` beside the query `GET /shop/Orders`.
  */
 import * as Effect from "effect/Effect"
+import type * as Types from "effect/Types"
 import * as FindMyWay from "effect/http/FindMyWay"
 import * as HttpRouter from "effect/http/HttpRouter"
 import * as HttpServerError from "effect/http/HttpServerError"
@@ -50,12 +51,12 @@ export const refuse = Effect.fnUntraced(function* (router: HttpRouter.HttpRouter
       return refusal === undefined ? otherwise : Effect.succeed(refusal)
     })
 
-  yield* router.addGlobalMiddleware(
+  yield* router.addGlobalMiddleware<Types.unhandled, HttpServerRequest>(
     Effect.matchEffect({
       onFailure: (error) => (isRouteNotFound(error) ? refuseOr(Effect.fail(error)) : Effect.fail(error)),
       // With `StaticFiles`, every GET finds a route.
       onSuccess: (response: Response) =>
         response === noSuchFile ? refuseOr(Effect.succeed(response)) : Effect.succeed(response)
     })
-  ) as Effect.Effect<void>
+  )
 })
