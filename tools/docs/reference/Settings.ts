@@ -204,7 +204,7 @@ const jobs: ReadonlyArray<Section> = [
   {
     title: "Running jobs",
     intro: "The last argument of a machine's `layerJobs`",
-    sources: [["core/src/internal/service/layers/MachineLayers.ts", "JobsOptions"]]
+    sources: [["core/src/internal/service/layers/JobsOptions.ts", "JobsOptions"]]
   },
   {
     title: "Scheduling a timer or a job",

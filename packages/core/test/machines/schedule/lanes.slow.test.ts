@@ -171,13 +171,14 @@ describe("wrong lanes", () => {
     }).pipe(Effect.scoped, RaftTest.expectFailure("lanes.Deliver"))
   )
 
-  it.effect.each<readonly [Options, string]>([
+  const wrongOptions: ReadonlyArray<readonly [Options, string]> = [
     // @ts-expect-error the name is misspelt
     [{ lanes: { Delivr: () => ({}) } }, "there is no job Delivr"],
     // @ts-expect-error the name is misspelt
     [{ concurrency: { Delivr: 2 } }, "there is no job Delivr"],
     [{ concurrency: { Deliver: 0 } }, "concurrency.Deliver"]
-  ])("the options %j are refused", ([options, text]) =>
+  ]
+  it.effect.each(wrongOptions)("the options %j are refused", ([options, text]) =>
     Effect.map(Effect.flip(start(options)), ({ message }) => assert.include(message, text))
   )
 })

@@ -3,18 +3,12 @@
  * its own. The application computes a job's lane from its payload, so nothing about lanes is stored, and they
  * also cover jobs that were scheduled before the application had any.
  *
- * This file calls the application's function and checks its result. `LaneSet.ts` orders the jobs.
+ * `LanedJob.ts` calls the application's function, and `LaneSet.ts` orders the jobs.
  */
 import * as Predicate from "effect/Predicate"
-import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 
 import * as OptionSchema from "../../util/OptionSchema.ts"
-import * as Classes from "../definition/Classes.ts"
-import type { Machine } from "../definition/Machine.ts"
-import * as Versions from "../definition/Versions.ts"
-import type { Item } from "./Item.ts"
-import type { LaneSet } from "./LaneSet.ts"
 
 /**
  * The lane of a job. Each leader counts for itself, so `limit` and `perSecond` can be exceeded when the
@@ -54,36 +48,12 @@ const schema = OptionSchema.struct<Lane>()({
   priority: Schema.optional(Schema.Finite)
 })
 
-/** What a node with `layerJobs` knows about the lanes of one job name. */
-export interface LanedJob {
-  /** Calls the application's function. */
-  readonly place: (item: Item) => Result.Result<Lane, Error>
-  /** The due jobs, while this node leads. */
-  leading: LaneSet | undefined
-}
-
-export const makeLanedJob = (
-  machine: Machine,
-  name: string,
-  toLane: (payload: object) => unknown
-): LanedJob => {
-  const construct = Classes.makeConstructor(machine.definition.jobs![name]!.payload)
-  const place = (item: Item): Lane => {
-    const { _tag, ...payload } = Versions.decodeJob(machine, item.payload)
-    const lane = toLane(construct(payload))
-    // A Promise or an Effect has none of the fields, and would pass for a lane without a limit.
-    if (Predicate.isObject(lane) && Object.getPrototypeOf(lane) === Object.prototype)
-      return OptionSchema.decodeOrThrow(schema, lane)
-    // If the Promise rejected unobserved, the process would end.
-    if (Predicate.isPromise(lane)) void Promise.allSettled([lane])
-    throw new Error("it must synchronously return a plain object, such as { key: tenant, limit: 4 }")
-  }
-  return {
-    place: (item) =>
-      Result.try({
-        try: () => place(item),
-        catch: (cause) => new Error(`the function lanes.${name} has failed`, { cause })
-      }),
-    leading: undefined
-  }
+/** Throws if the application's function has returned anything but a lane. */
+export const check = (returned: unknown): Lane => {
+  // A Promise or an Effect has none of the fields, and would pass for a lane without a limit.
+  if (Predicate.isObject(returned) && Object.getPrototypeOf(returned) === Object.prototype)
+    return OptionSchema.decodeOrThrow(schema, returned)
+  // If the Promise rejected unobserved, the process would end.
+  if (Predicate.isPromise(returned)) void Promise.allSettled([returned])
+  throw new Error("it must synchronously return a plain object, such as { key: tenant, limit: 4 }")
 }
