@@ -120,7 +120,7 @@ const checkItem = (events: ReadonlyArray<Event>, attempts: ReadonlyArray<Attempt
 }
 
 /** The applied log entries with which leaders have run the schedule, each with its time as `atMillis`. */
-const readScheduleEntries = (cluster: Cluster<unknown, unknown>) => {
+export const readScheduleEntries = (cluster: Cluster<unknown, unknown>) => {
   const entries = []
   for (let index = LogIndex.plus(LogIndex.zero, 1); ; index = LogIndex.plus(index, 1)) {
     const entry = cluster.appliedAt(index)
