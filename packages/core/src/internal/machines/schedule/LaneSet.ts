@@ -33,6 +33,10 @@ interface LaneState {
   turn: number
   /** The earliest next start that the rate allows. */
   nextMillis: number
+  /**
+   * The same for the next call of a handler, which can come long after its job was taken (see `tryStart`).
+   */
+  nextCallMillis: number
   /** The end of the wait that a `RetryAfter` has asked for. */
   heldUntilMillis: number
   /** When the lane was last throttled or paused. */
@@ -46,6 +50,9 @@ interface LaneState {
  * high.
  */
 const slackMillis = 10
+
+/** How much too early a handler may be called, because recording a start doesn't always take equally long. */
+const toToleranceMillis = (gapMillis: number): number => Math.max(2 * slackMillis, gapMillis / 5)
 
 /** How many lanes are searched for the job that has waited longest. */
 const sampleSize = 100
@@ -151,6 +158,23 @@ export class LaneSet {
       })
   }
 
+  /**
+   * Whether the handler of a job that has begun may be called now. If so, the call counts towards the rate.
+   * The job may have waited for the record of its start. Meanwhile its lane may have been blocked, or further
+   * jobs may have begun, whose records are then all committed at once.
+   */
+  tryStart({ gapMillis, lane: { key } }: Waiting): boolean {
+    if (this.isBlocked(key)) return false
+    if (gapMillis === 0) return true
+    const lane = this.laneOf(key)
+    const nowMillis = this.options.logMillis()
+    if (nowMillis < lane.nextCallMillis - toToleranceMillis(gapMillis)) return false
+    this.update(lane, () => {
+      lane.nextCallMillis = Math.max(nowMillis, lane.nextCallMillis) + gapMillis
+    })
+    return true
+  }
+
   /** Starts no job of this lane for so long. */
   hold(key: string | undefined, millis: number): void {
     const lane = this.laneOf(key)
@@ -210,6 +234,7 @@ export class LaneSet {
       running: 0,
       turn: this.counter++,
       ...never,
+      nextCallMillis: -Infinity,
       phase: "Empty"
     }
     this.lanes.set(key, lane)
@@ -223,11 +248,13 @@ export class LaneSet {
     this.setOf(lane)?.delete(lane)
     if (lane.phase !== "Ready" && lane.phase !== "Empty") lane.blockedMillis = nowMillis
     change?.()
+    const isIdle = lane.waiting.size === 0 && lane.running === 0
+    // An idle lane is dropped after its rest, and must not forget its last call before that call's gap ends.
+    if (isIdle) lane.nextMillis = Math.max(lane.nextMillis, lane.nextCallMillis)
     lane.phase = this.phaseOf(lane, nowMillis)
     this.jobCounts[lane.phase] += lane.waiting.size
     this.setOf(lane)?.add(lane)
-    const isUnused = lane.waiting.size === 0 && lane.running === 0 && restsUntil(lane) <= nowMillis
-    if (isUnused) this.lanes.delete(lane.key)
+    if (isIdle && restsUntil(lane) <= nowMillis) this.lanes.delete(lane.key)
     this.options.onChange()
   }
 
