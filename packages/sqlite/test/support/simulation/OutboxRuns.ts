@@ -68,9 +68,9 @@ const makeApp = (seen: Observations) => {
     if (behavior === "records")
       yield* Effect.tapError(
         Outbox.use((outbox) => outbox.Record({ key })),
-        ({ reason }) =>
+        (error) =>
           Effect.sync(() => {
-            if (reason._tag === "QuotaExceeded") seen.counts.jobsRefused += 1
+            if ("reason" in error && error.reason._tag === "QuotaExceeded") seen.counts.jobsRefused += 1
           })
       )
     seen.succeededKeys.add(key)
