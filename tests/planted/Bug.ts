@@ -40,6 +40,7 @@ export interface Bug {
    * - "Alarms": two state machines in one group that both schedule timers.
    * - "Chain": a SQL machine whose handler gives another result each time it runs.
    * - "Agenda": a state machine with timers, jobs and a cron.
+   * - "Outbox": a SQL machine whose jobs run in lanes, also at a full quota.
    * - "Journals", "SqlJournals": web callers who retry with idempotency keys while their access is revoked
    *   and granted. The state is in memory or in SQL.
    * - "Autopilot": a cluster whose members the autopilot manages.
@@ -52,6 +53,7 @@ export interface Bug {
     | "Alarms"
     | "Chain"
     | "Agenda"
+    | "Outbox"
     | "Journals"
     | "SqlJournals"
     | "Autopilot"
