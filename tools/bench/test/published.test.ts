@@ -75,9 +75,12 @@ layer(NodeServices.layer)((it) => {
       Effect.gen(function* () {
         const measurements = yield* readRecorded(scenario)
         // Some parts of a scenario can be recorded separately, so their runs are counted separately: the
-        // cases of `compare` with large values (the field `values`), and each API of `overload` (the field
-        // `door`).
-        for (const part of groupByCaseField(measurements, "values")) {
+        // cases of `compare` with large values (the field `values`), those of `postgres` with `lanes`, and
+        // each API of `overload` (the field `door`).
+        const parts = groupByCaseField(measurements, "values").flatMap((part) =>
+          groupByCaseField(part, "lanes")
+        )
+        for (const part of parts) {
           const countsByApi = groupByCaseField(part, "door").map(countPerRun)
           // All APIs have the same cases, so every run of every API must be as long as the first.
           const expected = countsByApi[0]![0]

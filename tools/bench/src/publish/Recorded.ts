@@ -13,6 +13,7 @@ import * as Budget from "../Budget.ts"
 import { type Case, describe, type Measurement } from "../Measurement.ts"
 import * as MeasurementFile from "../MeasurementFile.ts"
 import { capacityMultiples } from "../overload/Figures.ts"
+import * as Lanes from "../postgres/Lanes.ts"
 import * as Operations from "../postgres/Operations.ts"
 import { maxSubscribers } from "../postgres/Tables.ts"
 import * as Runs from "../Runs.ts"
@@ -35,7 +36,8 @@ const postgresCases: ReadonlyArray<Case> = [
   ...[...Operations.loads, Operations.restart].map((load) => load.case),
   { live: "writes", subscribers: maxSubscribers },
   { live: "fan-out" },
-  { live: "reconnect" }
+  { live: "reconnect" },
+  ...Lanes.cases
 ]
 
 const compareCases: ReadonlyArray<Case> = [...Object.values(Budget.cases), ...Budget.featureCases]
