@@ -52,7 +52,7 @@ const withMetrics = Hooks.layer({ nodeId: "n1", members: { n1: "n1" } }).pipe(
 const start = Effect.fnUntraced(function* (
   options: Options,
   work: Work = tenSeconds,
-  nodeLayer = Hooks.layerMemory
+  nodeLayer: typeof Hooks.layerMemory = Hooks.layerMemory
 ) {
   const starts: Array<{ readonly tenant: string; readonly priority: number; readonly millis: number }> = []
   const handler = (job: { tenant: string; priority: number }, { attempt }: { attempt: number }) =>

@@ -13,7 +13,7 @@ import type { Listing, Operation } from "./History.ts"
 /** Longer than the 30 seconds for which a retry may be refused, because a runner caches deferreds. */
 export const keepFinishedMillis = 60_000
 
-export const keys: ReadonlyArray<string> = ["a", "b", "c", "d", "e", "f", "g"]
+const keys: ReadonlyArray<string> = ["a", "b", "c", "d", "e", "f", "g"]
 
 /** The keys that users start most often. No program awaits them. */
 const rootKeys = keys.slice(0, 2)
