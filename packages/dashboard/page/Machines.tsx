@@ -7,7 +7,7 @@
  * warning. An answer is _redacted_ if the user is not an operator: it then lacks payloads, keys and error
  * messages.
  */
-import type { ScheduledItem } from "@effect-raft/core/RaftNode"
+import type { MachineStatus, ScheduledItem } from "@effect-raft/core/RaftNode"
 import type { MachineActivity } from "@effect-raft/dashboard/internal/Contract"
 import { useState } from "preact/hooks"
 import { CallDialog } from "./CallDialog.tsx"
@@ -52,9 +52,9 @@ const Machine = (props: MachineProps) => {
   const [dialog, setDialog] = useState<Dialog>()
   const closeDialog = () => setDialog(undefined)
   const callBlocker = state.hello.value && findBlocker("call a method", state.hello.value)
-  const { count, paused } = status.schedule
+  const { count, paused, pausedLanes } = status.schedule
   // An empty schedule is still shown while it is paused, because its button is the way to resume it.
-  const hasSchedule = count > 0 || paused !== undefined
+  const hasSchedule = count > 0 || paused !== undefined || pausedLanes !== undefined
   const isActive = status.state === "Active"
   return (
     <section class="machine">
@@ -120,6 +120,19 @@ const Size = ({ bytes, isPartial, quotaBytes }: NonNullable<MachineActivity["siz
  */
 const minOverdueMillis = 1_000
 
+/** Thousands of lanes can be paused, so the card names only the first few. */
+const maxShownLanes = 5
+
+/** A redacted answer lacks the keys of the lanes. */
+const describePausedLanes = (lanes: NonNullable<MachineStatus["schedule"]["pausedLanes"]>): string => {
+  const shown = lanes
+    .slice(0, maxShownLanes)
+    .flatMap(({ lane, name }) => (lane === null ? [] : `${unambiguous(lane)} of ${name}`))
+  const count = counted(lanes.length, "paused lane")
+  if (shown.length === 0) return `${count}.`
+  return `${count}${shown.length < lanes.length ? ", including" : ":"} ${shown.join(", ")}.`
+}
+
 /** One line for each problem of a state machine that an operator should know about. */
 const Alarms = ({ answer, machine: { isFull, status } }: MachineProps) => {
   const { failedUpgrade, migrations, schedule, usage = {} } = status
@@ -152,6 +165,7 @@ const Alarms = ({ answer, machine: { isFull, status } }: MachineProps) => {
             ? "Its schedule is paused."
             : `Paused in its schedule: ${schedule.paused.join(", ")}.`
         )}
+      {schedule.pausedLanes !== undefined && alarm(describePausedLanes(schedule.pausedLanes))}
       {schedule.failed > 0 && alarm(`${counted(schedule.failed, "scheduled item")} failed permanently.`)}
       {Object.entries(usage).map(
         ([limit, share]) =>

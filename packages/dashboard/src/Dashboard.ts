@@ -33,6 +33,7 @@ const nodeRouteNames = [
   "reports",
   "leader",
   "leaderSchedule",
+  "leaderItems",
   "activity",
   "leaderActivity",
   "methods"

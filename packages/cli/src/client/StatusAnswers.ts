@@ -91,9 +91,9 @@ const askMember = (timeoutMillis: number) => (member: Admin.Member) =>
 
 /**
  * Completes the leader's answer with the details that a status leaves out: the keys and errors of scheduled
- * timers and jobs, and the errors of upgrades and migrations. The leader tells them only to operators, in a
- * second request. If that request fails, this prints a warning and keeps the answer as it is. The answers of
- * other nodes are not changed.
+ * timers and jobs, the keys of paused lanes, and the errors of upgrades and migrations. The leader tells them
+ * only to operators, in a second request. If that request fails, this prints a warning and keeps the answer
+ * as it is. The answers of other nodes are not changed.
  */
 const addRedactedDetails =
   (timeoutMillis: number, user: UserFlag.Credentials | undefined) => (answer: Answer) => {
@@ -119,4 +119,8 @@ const hasRedactedDetails = ({
   migrations,
   schedule
 }: Admin.Status["machines"][number]): boolean =>
-  (failedUpgrade ?? migrations?.failed[0] ?? schedule.oldestOverdue ?? schedule.mostFailed) !== null
+  (failedUpgrade ??
+    migrations?.failed[0] ??
+    schedule.pausedLanes ??
+    schedule.oldestOverdue ??
+    schedule.mostFailed) !== null

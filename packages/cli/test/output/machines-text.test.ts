@@ -46,7 +46,21 @@ it("the description of a backup names each field that it lacks", () => {
   ])
 })
 
+it("the description of a backup tells paused lanes from paused names", () => {
+  const section = { name: "app/Bank", version: 0, sessionBytes: 0, scheduleBytes: 0 }
+  const paused = ["Remind", '["Mail","acme"]', '["Mail","a, b"]']
+  expect(MachinesText.formatStored({ machines: [{ ...section, paused }] }).slice(1)).toEqual([
+    "paused in the schedule of app/Bank: Remind",
+    'paused lanes of Mail in app/Bank: acme, "a, b"'
+  ])
+})
+
 describe("status", () => {
+  it("counts the paused lanes whose keys a node has hidden", () => {
+    const schedule = { ...emptySchedule, pausedLanes: [{ name: "Mail", lane: null }] }
+    expect(formatReports({ ...bank, schedule })).toContain("Mail in app/Bank: 1; their keys are not shown")
+  })
+
   it("calls old versions unneeded only if none of the nodes needs them", () => {
     const needing = (oldestVersion: number) => ({ ...bank, oldestVersion })
     expect(formatReports(needing(2), needing(1))).toContain(

@@ -15,7 +15,7 @@ import {
   ReplicaStatus,
   toReadableJson
 } from "@effect-raft/core/unstable"
-import { redactMachine } from "@effect-raft/node/unstable"
+import { redactItem, redactMachine } from "@effect-raft/node/unstable"
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
 import * as Duration from "effect/Duration"
@@ -94,7 +94,7 @@ const describeMachine = (
     last: isRedacted
       ? withoutPayloads
       : withoutPayloads.map((command) => ({ ...command, payload: readPayload(service, command.index) })),
-    scheduled: isRedacted ? scheduled.map((item) => ({ ...item, key: null, lastError: null })) : scheduled
+    scheduled: isRedacted ? scheduled.map(redactItem) : scheduled
   }
 }
 

@@ -105,10 +105,15 @@ export const make = Effect.fnUntraced(function* (
     leaderSchedule: forwardOperation(raft, server, "schedule/", [
       "retry",
       "cancel",
+      "cancel-lane",
       "failed",
       "pause",
       "resume"
     ]),
+    // Only the leader knows which jobs are running or throttled.
+    leaderItems: Effect.flatMap(HttpServerRequest, ({ url }) =>
+      forwardToLeader(raft, server, `schedule${URL.parse(url, server.url)?.search ?? ""}`)
+    ),
     activity,
     leaderActivity,
     methods

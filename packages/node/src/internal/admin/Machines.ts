@@ -4,11 +4,23 @@
  */
 import type { MachineStatus, ScheduledItem } from "@effect-raft/core/RaftNode"
 
-const redactItem = (item: ScheduledItem | null) => item && { ...item, key: null, lastError: null }
+/** Hides the item's key, its last error and its lane. */
+export const redactItem = ({ lane: _lane, ...item }: ScheduledItem): ScheduledItem => ({
+  ...item,
+  key: null,
+  lastError: null
+})
 
 /**
- * Sets all fields to `null` that may contain the application's data: the keys and last errors of scheduled
- * timers and jobs, and the error of a failed upgrade or migration.
+ * During a rolling upgrade, nodes and clients of a release without lanes read a status too, and would refuse
+ * all of it for a state that they don't know.
+ */
+const redactStatusItem = (item: ScheduledItem | null): ScheduledItem | null =>
+  item && { ...redactItem(item), state: item.state === "Throttled" ? "Pending" : item.state }
+
+/**
+ * Hides all fields that may contain the application's data: the keys and last errors of scheduled timers and
+ * jobs, the keys of lanes, and the error of a failed upgrade or migration.
  */
 export const redactMachine = ({ schedule, ...machine }: MachineStatus): MachineStatus => ({
   ...machine,
@@ -21,7 +33,10 @@ export const redactMachine = ({ schedule, ...machine }: MachineStatus): MachineS
   }),
   schedule: {
     ...schedule,
-    oldestOverdue: redactItem(schedule.oldestOverdue),
-    mostFailed: redactItem(schedule.mostFailed)
+    ...(schedule.pausedLanes && {
+      pausedLanes: schedule.pausedLanes.map(({ name }) => ({ name, lane: null }))
+    }),
+    oldestOverdue: redactStatusItem(schedule.oldestOverdue),
+    mostFailed: redactStatusItem(schedule.mostFailed)
   }
 })
