@@ -179,7 +179,7 @@ describe("wrong lanes", () => {
     [{ concurrency: { Deliver: 0 } }, "concurrency.Deliver"]
   ]
   it.effect.each(wrongOptions)("the options %j are refused", ([options, text]) =>
-    Effect.map(Effect.flip(start(options)), ({ message }) => assert.include(message, text))
+    Effect.map(Effect.flip(start(options)), (error) => assert.include(String(error), text))
   )
 })
 
@@ -293,6 +293,22 @@ describe("operators", () => {
         const { add, schedule } = yield* start(options)
         yield* add("a", 20)
         yield* TestClock.adjust("55 seconds")
+        assert.strictEqual((yield* schedule).overdueMillis, overdueMillis)
+      })
+  )
+
+  it.effect.each([
+    { tenants: ["a", "b", "c"], jobMillis: 10_000, overdueMillis: 25_000 },
+    // The lane's rest ends after 100 ms, while the only slot is in use.
+    { tenants: ["a"], jobMillis: 29_000, overdueMillis: 24_900 }
+  ])(
+    "see the backlog of $tenants as overdue if it lacks a slot, although each start throttles a lane",
+    ({ jobMillis, overdueMillis, tenants }) =>
+      Effect.gen(function* () {
+        const options = { ...byTenant({ perSecond: 10 }), concurrency: 1 }
+        const { add, schedule } = yield* start(options, () => Effect.sleep(jobMillis))
+        for (const tenant of tenants) yield* add(tenant, 20)
+        yield* TestClock.adjust("25 seconds")
         assert.strictEqual((yield* schedule).overdueMillis, overdueMillis)
       })
   )

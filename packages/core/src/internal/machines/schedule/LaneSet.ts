@@ -39,8 +39,6 @@ interface LaneState {
   nextCallMillis: number
   /** The end of the wait that a `RetryAfter` has asked for. */
   heldUntilMillis: number
-  /** When the lane was last throttled or paused. */
-  blockedMillis: number
   /** `Resting` waits for a time, and `Full` for a job to end. Both are throttled. */
   phase: "Ready" | "Resting" | "Full" | "Paused" | "Empty"
 }
@@ -79,6 +77,10 @@ export class LaneSet {
   private readonly resting = new SortedSet<LaneState>(
     (a, b) => restsUntil(a) - restsUntil(b) || a.turn - b.turn
   )
+  /** The jobs between `begin` and their end. */
+  private readonly begunIds = new Set<string>()
+  /** When `ready` was last empty, so that no job lacked a slot. */
+  private idleMillis = -Infinity
   /** The source of each `turn` and `order`. */
   private counter = 0
   /** The number of waiting jobs, by the phase of their lanes. */
@@ -100,6 +102,11 @@ export class LaneSet {
 
   get(id: string): Waiting | undefined {
     return this.waitingById.get(id)
+  }
+
+  /** Whether the job is waiting in its lane, or has a slot. */
+  has(id: string): boolean {
+    return this.waitingById.has(id) || this.begunIds.has(id)
   }
 
   /** Adds a job, which must not be in the set. Without `lane`, it joins the jobs whose lane is unknown. */
@@ -128,8 +135,7 @@ export class LaneSet {
 
   /** Removes and returns the job that may start next, if any may. Call `begin` if it does start. */
   takeNext(): Waiting | undefined {
-    const nowMillis = this.options.logMillis()
-    while (this.nextMillis() <= nowMillis) this.update(this.resting.first()!)
+    this.endRests()
     const next = this.ready.first()?.waiting.first()
     if (next !== undefined) this.remove(next.id)
     return next
@@ -142,9 +148,10 @@ export class LaneSet {
   }
 
   /** Counts a job as running, until the returned function is called. */
-  begin({ gapMillis, lane: { key, nextMillis } }: Waiting): () => void {
+  begin({ gapMillis, id, lane: { key, nextMillis } }: Waiting): () => void {
     // The lane was dropped if that was its only job.
     const lane = this.laneOf(key)
+    this.begunIds.add(id)
     this.update(lane, () => {
       lane.running += 1
       lane.turn = this.counter++
@@ -154,6 +161,7 @@ export class LaneSet {
     })
     return () =>
       this.update(lane, () => {
+        this.begunIds.delete(id)
         lane.running -= 1
       })
   }
@@ -206,28 +214,40 @@ export class LaneSet {
   }
 
   isThrottled(id: string): boolean {
+    this.endRests()
     const phase = this.waitingById.get(id)?.lane.phase
     return phase === "Resting" || phase === "Full"
   }
 
   /**
-   * A job that lacks only a free slot, and since when. The time for which its lane was throttled or paused
-   * does not count. It is the one that has waited longest among the lanes that are next.
+   * A job that lacks only a free slot, and since when. It is the oldest among the lanes that are next. The
+   * time counts only while some lane has lacked a slot without a break. A lane's own time would hide any
+   * backlog, because each start throttles a lane with a rate for a moment.
    */
   findStarved(): { readonly id: string; readonly sinceMillis: number } | undefined {
-    let longest: ReturnType<LaneSet["findStarved"]>
-    for (const { blockedMillis, waiting } of this.ready.from(() => true, sampleSize)) {
-      const { dueMillis, id } = waiting.first()!
-      const sinceMillis = Math.max(dueMillis, blockedMillis)
-      if (sinceMillis < (longest?.sinceMillis ?? Infinity)) longest = { id, sinceMillis }
+    this.endRests()
+    let oldest: Waiting | undefined
+    for (const { waiting } of this.ready.from(() => true, sampleSize)) {
+      const next = waiting.first()!
+      if (next.dueMillis < (oldest?.dueMillis ?? Infinity)) oldest = next
     }
-    return longest
+    return oldest && { id: oldest.id, sinceMillis: Math.max(oldest.dueMillis, this.idleMillis) }
+  }
+
+  /** No timer ends a rest while all slots are in use, so whoever depends on the phases calls this first. */
+  private endRests(): void {
+    const nowMillis = this.options.logMillis()
+    while (this.nextMillis() <= nowMillis) {
+      const idleMillis = this.ready.size === 0 ? this.nextMillis() : this.idleMillis
+      this.update(this.resting.first()!)
+      this.idleMillis = idleMillis
+    }
   }
 
   private laneOf(key: string | undefined): LaneState {
     const existing = this.lanes.get(key)
     if (existing !== undefined) return existing
-    const never = { nextMillis: -Infinity, heldUntilMillis: -Infinity, blockedMillis: -Infinity }
+    const never = { nextMillis: -Infinity, heldUntilMillis: -Infinity }
     const lane: LaneState = {
       key,
       waiting: new SortedSet(byPriority),
@@ -245,8 +265,8 @@ export class LaneSet {
   private update(lane: LaneState, change?: () => void): void {
     const nowMillis = this.options.logMillis()
     this.jobCounts[lane.phase] -= lane.waiting.size
+    if (this.ready.size === 0) this.idleMillis = nowMillis
     this.setOf(lane)?.delete(lane)
-    if (lane.phase !== "Ready" && lane.phase !== "Empty") lane.blockedMillis = nowMillis
     change?.()
     const isIdle = lane.waiting.size === 0 && lane.running === 0
     // An idle lane is dropped after its rest, and must not forget its last call before that call's gap ends.

@@ -14,7 +14,8 @@ export interface JobsOptions<Job = Tagged> {
   readonly concurrency?: number | { readonly [Name in Extract<Job, Tagged>["_tag"]]?: number } | undefined
   /**
    * By name, a function that puts a job's payload into a lane, such as its tenant. The lanes share the name's
-   * `concurrency` evenly. If the function throws or returns no lane, the job's attempt fails.
+   * `concurrency` evenly. If the function throws or returns no lane, the job's attempt fails. Keep it pure
+   * and quick: any node may call it, and if it hangs or ends the process, it does so on every leader.
    */
   readonly lanes?:
     | { readonly [J in Extract<Job, Tagged> as J["_tag"]]?: (payload: Omit<J, "_tag">) => Lane }
