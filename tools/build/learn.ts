@@ -11,7 +11,7 @@ import { buildLearn, checkSize } from "./site.ts"
 /**
  * The size budget of the page. The page contains the real node and quotes its sources, so it grows with them.
  */
-const maxCompressedBytes = 375_000
+const maxCompressedBytes = 385_000
 
 const site = path.resolve(import.meta.dirname, "../../apps/learn/site")
 
