@@ -319,13 +319,20 @@ describe("operators", () => {
     { failing: [""], alarming: 1 }
   ])("get $alarming failed jobs in the alert's gauge if the lanes $failing fail", ({ alarming, failing }) =>
     Effect.gen(function* () {
-      const { add, gauge } = yield* start(byTenant({}), () => Effect.fail("down"), withMetrics)
+      const { add, gauge } = yield* start(
+        byTenant({}),
+        (tenant) => (tenant === "healthy" ? Effect.void : Effect.fail("down")),
+        withMetrics
+      )
       for (const tenant of failing) yield* add(tenant, 1)
       // Two attempts have failed after a second, and the last one after three.
       yield* TestClock.adjust(1500)
       assert.strictEqual(yield* gauge("raft_job_max_failed_attempts"), alarming === 0 ? 0 : 2)
       yield* TestClock.adjust("5 seconds")
+      yield* add("healthy", 1)
+      yield* TestClock.adjust("1 second")
       assert.strictEqual(yield* gauge("raft_failed_items"), alarming)
+
       assert.strictEqual(yield* gauge("raft_lane_jobs", { state: "failed" }), failing.length)
     })
   )
