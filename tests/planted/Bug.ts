@@ -64,7 +64,7 @@ export interface Bug {
   readonly withDatabase?: true
   /**
    * The seed at which the hunt begins. Default: 1. This only saves time: if the seed no longer detects the
-   * bug after a change of the code, the hunt goes on with the following ones.
+   * bug after a change of the code, the hunt continues with the following ones.
    */
   readonly seed?: number
   /** For a rare bug: changes the plan of each run so that the bug shows more often (see Aims.ts). */

@@ -166,7 +166,7 @@ const bugs: ReadonlyArray<Omit<Bug, "machine" | "package">> = [
     replace: ""
   },
   {
-    name: "a deleted workflow goes on with its steps",
+    name: "a deleted workflow continues with its steps",
     seed: 18,
     claim: tombstoneAnswers,
     file: "workflows/Tombstones.ts",

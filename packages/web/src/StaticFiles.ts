@@ -20,7 +20,7 @@ import * as Mime from "effect/http/Mime"
 import { hash } from "node:crypto"
 import { promisify } from "node:util"
 import { gzip } from "node:zlib"
-import { noSuchFile } from "./internal/NoSuchFile.ts"
+import { noSuchFile } from "./internal/WrongMethods.ts"
 
 /**
  * Where the files are, and which of them never change.

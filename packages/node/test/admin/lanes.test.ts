@@ -25,7 +25,7 @@ it.effect("a list from a node that has ignored the lane is refused", () =>
   })
 )
 
-it.effect("the cancellation of a lane goes on after a full batch", () =>
+it.effect("the cancellation of a lane continues after a full batch", () =>
   Effect.gen(function* () {
     expect(yield* Lanes.cancelAll(machinesWith(50_000), answering(10_000, 10_000, 7))).toBe(20_007)
   })

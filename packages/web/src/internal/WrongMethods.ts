@@ -16,9 +16,17 @@ import type * as HttpApiGroup from "effect/http-api/HttpApiGroup"
 import * as Endpoints from "./Endpoints.ts"
 import * as Errors from "./Errors.ts"
 import * as Failures from "./Failures.ts"
-import { noSuchFile } from "./NoSuchFile.ts"
 
 type Response = HttpServerResponse.HttpServerResponse
+
+/**
+ * The 404 of `StaticFiles`, which the middleware tells from that of an application's route by its identity.
+ * During a deploy, another server may have the file, so this response must not be cached.
+ */
+export const noSuchFile: Response = HttpServerResponse.empty({
+  status: 404,
+  headers: { "cache-control": "no-store" }
+})
 
 const makeRefusal = (allow: string, message: string): Response =>
   HttpServerResponse.setHeader(Failures.toResponse(Errors.make(405, message)), "allow", allow)

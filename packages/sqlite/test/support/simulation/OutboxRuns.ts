@@ -25,7 +25,7 @@ import { concurrency, LaneCheck, retryAfterMillis, type Start, toLane } from "./
 import { Behavior, type Job, JobName, Outbox, quotaBytes, type Row, Tenant } from "./Outbox.ts"
 import * as TestStopwatch from "../../../../../tests/support/TestStopwatch.ts"
 
-/** What a run collects while it goes on. */
+/** What is collected during a run. */
 const makeObservations = () => ({
   lanes: new LaneCheck(),
   starts: [] as Array<Start>,
