@@ -29,9 +29,7 @@ const forms = new Map<string, FormState>()
 
 const formOf = ({ machine, name }: Method): FormState => {
   const key = JSON.stringify([machine, name])
-  const form = forms.get(key) ?? { typed: signal(undefined), answer: signal(undefined) }
-  forms.set(key, form)
-  return form
+  return forms.getOrInsertComputed(key, () => ({ typed: signal(undefined), answer: signal(undefined) }))
 }
 
 const hasFailed = (answer: FormState["answer"]["value"]): boolean =>

@@ -119,8 +119,7 @@ export class PureInvariants implements Observer {
     after: NodeState.NodeState,
     write: Persist
   ): void {
-    const log = this.logs.get(node) ?? [...storedTerms]
-    this.logs.set(node, log)
+    const log = this.logs.getOrInsertComputed(node, () => [...storedTerms])
     if (write.truncateFrom !== undefined) log.length = Math.min(log.length, write.truncateFrom - 1)
     // A write with a `base` compacts the log: it drops the entries up to and including that one.
     if (write.base !== undefined) {
@@ -157,8 +156,7 @@ export class PureInvariants implements Observer {
   /** Records a vote, and checks that the voter has not voted for another candidate in this term. */
   private recordVote(voter: NodeId, term: number, candidate: NodeId): void {
     const key = `${voter} ${term}`
-    const firstChoice = this.votes.get(key) ?? candidate
-    this.votes.set(key, firstChoice)
+    const firstChoice = this.votes.getOrInsert(key, candidate)
     if (firstChoice !== candidate)
       fail("One vote per term", `${voter} votes for ${firstChoice} and ${candidate} in ${term}`)
   }
@@ -240,9 +238,7 @@ export class PureInvariants implements Observer {
 
   /** The node's entry in `waitingReads`, which is created on first use. */
   private waitingReadsOf(node: NodeId): Map<number, number> {
-    const reads = this.waitingReads.get(node) ?? new Map<number, number>()
-    this.waitingReads.set(node, reads)
-    return reads
+    return this.waitingReads.getOrInsertComputed(node, () => new Map())
   }
 }
 

@@ -26,7 +26,7 @@ export const make = (): Pauses => {
   return {
     nodes: paused,
     pause: (node) => {
-      if (!paused.has(node)) paused.set(node, [])
+      paused.getOrInsert(node, [])
     },
     resume: (node) => {
       const waiting = paused.get(node) ?? []

@@ -59,8 +59,7 @@ export const make = (counters: Counters) => {
     /** Waits until any node begins this call, and returns that node. */
     awaitCall: (call: EngineCall): Effect.Effect<NodeId> =>
       Effect.suspend(() => {
-        if (!awaited.has(call)) awaited.set(call, Deferred.makeUnsafe())
-        return Deferred.await(awaited.get(call)!)
+        return Deferred.await(awaited.getOrInsertComputed(call, () => Deferred.makeUnsafe()))
       }),
 
     /** Wraps a disk, so that a crash of a node is counted once for each call that the node is in. */

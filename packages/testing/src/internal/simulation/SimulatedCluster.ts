@@ -64,9 +64,10 @@ export const start = Effect.fnUntraced(function* <Cluster extends AnyNodes<unkno
   }
   const processes = new Map<NodeId, NodeProcess>()
   const processOf = (nodeId: NodeId): NodeProcess => {
-    if (!processes.has(nodeId))
-      processes.set(nodeId, new NodeProcess(nodeId, world, valueOfNode(plan.driftPerMille, nodeId)))
-    return processes.get(nodeId)!
+    return processes.getOrInsertComputed(
+      nodeId,
+      () => new NodeProcess(nodeId, world, valueOfNode(plan.driftPerMille, nodeId))
+    )
   }
 
   const groupPrefix = groupId === undefined ? "" : `in group ${groupId}, `

@@ -46,8 +46,7 @@ export class MemoryStore implements ItemStore {
     const groupKey = toGroupKey(item)
     this.byId.set(item.id, stored)
     if (item.key !== undefined) this.byKey.set(item.key, stored)
-    if (!this.byGroup.has(groupKey)) this.byGroup.set(groupKey, new SortedSet<StoredItem>(compare))
-    this.byGroup.get(groupKey)!.add(stored)
+    this.byGroup.getOrInsertComputed(groupKey, makeGroup).add(stored)
     return stored
   }
 
@@ -73,3 +72,5 @@ export class MemoryStore implements ItemStore {
 
 /** A stored item's record is the whole buffer of which its payload is a view. */
 const recordOf = ({ payload }: StoredItem): Uint8Array => new Uint8Array(payload.buffer)
+
+const makeGroup = (): SortedSet<StoredItem> => new SortedSet<StoredItem>(compare)

@@ -75,11 +75,10 @@ export const make = Effect.fnUntraced(function* (
 
   return (reason, count = 1, cause) => {
     const { bound, maintenance } = reason
-    const tally = tallies.get(bound) ?? {
+    const tally = tallies.getOrInsertComputed(bound, () => ({
       metric: Metric.withAttributes(RaftMetrics.refusedCalls, { bound }),
       unreported: 0
-    }
-    tallies.set(bound, tally)
+    }))
     tally.metric.updateUnsafe(count, context)
     tally.unreported += count
 
