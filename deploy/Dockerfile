@@ -9,7 +9,5 @@ COPY build/effect-raft /opt/effect-raft
 # Any user can run the image. An engine that does not know the user gives it the group 0, which may write here.
 RUN ln -s /opt/effect-raft/effect-raft /usr/local/bin/ \
  && install --directory --owner 12345 --group 0 --mode 0770 /var/lib/effect-raft /var/lib/effect-raft-archive
-ENV MALLOC_ARENA_MAX=1 NODE_OPTIONS=--max-semi-space-size=8
 USER 12345
-# With a smaller heap, large values cause several full collections a second. NODE_OPTIONS refuses this flag.
-ENTRYPOINT ["node", "--initial-old-space-size=128", "/usr/local/bin/effect-raft"]
+ENTRYPOINT ["effect-raft"]

@@ -16,9 +16,7 @@ x-node: &node
   environment:
     EFFECT_RAFT_ENDPOINT: http://n1:7101,http://n2:7101,http://n3:7101
   entrypoint:
-    - node
-    - --initial-old-space-size=128
-    - /usr/local/bin/effect-raft
+    - effect-raft
     - serve
     - --directory=/var/lib/effect-raft/node
     - --listen=0.0.0.0:7001

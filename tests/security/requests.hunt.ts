@@ -21,7 +21,6 @@ import * as NodeCrypto from "node:crypto"
 import * as NodeFs from "node:fs"
 import * as NodePath from "node:path"
 import { scaled } from "../../tools/vitest/Scale.ts"
-import * as NodeSpawn from "@effect-raft/cli/cluster/NodeSpawn"
 import * as Command from "../support/Command.ts"
 import * as Apis from "./fuzz/Apis.ts"
 import * as Extremes from "./fuzz/Extremes.ts"
@@ -66,7 +65,7 @@ const startAll = (specs: ReadonlyArray<NodeSpec>) =>
       const flags = ["--clients", `127.0.0.1:${spec.clientsPort}`]
       const running = yield* Command.start(["serve", ...spec.flags, ...flags], "", {
         preload: NodePath.resolve(import.meta.dirname, "fuzz/Container.ts"),
-        env: { ...NodeSpawn.environmentWith(process.env), USAGE_FILE: usageFile(spec) }
+        env: { USAGE_FILE: usageFile(spec) }
       })
       yield* running.waitForOutput(/ ready: /)
       return running

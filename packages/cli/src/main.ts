@@ -8,6 +8,7 @@
  */
 import * as NodeModule from "node:module"
 import * as NodePath from "node:path"
+import * as MemorySettings from "./MemorySettings.ts"
 import * as NodeVersion from "./NodeVersion.ts"
 
 /**
@@ -33,6 +34,7 @@ if (versionProblem === undefined) {
   // Without a listener, SIGUSR1 opens a debugger that every local user can reach (see `Signals.ts`). The
   // listener is added here, so that this can't happen while the program's modules are loading either.
   process.on("SIGUSR1", () => undefined)
+  if (process.argv[2] === "serve") MemorySettings.apply()
   enableCompileCache()
   // The bundle is CommonJS, which has no top-level `await`.
   void import("./Program.ts").then(({ run }) => run())

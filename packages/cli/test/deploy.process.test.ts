@@ -15,7 +15,6 @@ import * as Metric from "effect/Metric"
 import * as HttpClient from "effect/http/HttpClient"
 import manifest from "../package.json" with { type: "json" }
 import * as ClientEndpoint from "../src/client/ClientEndpoint.ts"
-import * as NodeSpawn from "../src/cluster/NodeSpawn.ts"
 import { scenario, temporaryDirectory } from "../../../tests/support/Command.ts"
 import * as InProcess from "../../../tests/support/InProcess.ts"
 import * as Serving from "../../../tests/support/Serving.ts"
@@ -82,8 +81,8 @@ describe("the files in deploy", () => {
 
   scenario("pass only flags that `serve` has", () =>
     Effect.gen(function* () {
-      // A flag follows white space, a quote, a bracket or `=`. The two exceptions are flags for Node itself.
-      const flagPattern = /(?<=[\s"[=])(?<!NODE_OPTIONS=)--(?!initial-old-space-size)[a-z-]+/g
+      // A flag follows white space, a quote, a bracket or `=`.
+      const flagPattern = /(?<=[\s"[=])--[a-z-]+/g
       const passed = findInFiles("{compose.yaml,systemd/*,kubernetes/templates/_node.tpl}", flagPattern)
       expect(passed.size).toBeGreaterThan(10)
       const help = (yield* InProcess.run(["serve", "--help"])).outputLines.join("\n")
@@ -93,18 +92,8 @@ describe("the files in deploy", () => {
     })
   )
 
-  it.for(["Dockerfile", "systemd/effect-raft.service"])(
-    "set the same environment variables as `up` does for its nodes: %s",
-    (file) => {
-      const wanted = Object.entries(NodeSpawn.environmentWith({})).map(([name, value]) => `${name}=${value}`)
-      expect([...findInFiles(file, /(?<=^(ENV |Environment=)).+/g)]).toEqual([wanted.join(" ")])
-    }
-  )
-
   it.for([
-    "Dockerfile",
-    "compose.yaml",
-    "systemd/node.env",
+    "../packages/cli/src/MemorySettings.ts",
     "../examples/shop/Dockerfile",
     "../docs/guides/operate/one-server.md"
   ])("set the initial heap size that the reference recommends: %s", (file) => {

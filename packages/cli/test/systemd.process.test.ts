@@ -47,8 +47,10 @@ const runUnit = Effect.fnUntraced(function* (changes: Readonly<Record<string, st
   // Replace the paths of an installation with those of the test.
   const { caFile, certFile, keyFile } = new Authority().issue(directory, { name: "n1" })
   const settings = parseEnv(readDeployFile("node.env")) as Record<string, string>
-  const command = settings["COMMAND"]!.replace(/^node/, process.execPath)
-    .replace("/usr/local/bin/effect-raft", Command.bundle)
+  const command = settings["COMMAND"]!.replace(
+    "/usr/local/bin/effect-raft",
+    `${process.execPath} ${Command.bundle}`
+  )
     .replace("/var/lib/effect-raft", directory)
     .replace("/etc/effect-raft/node.crt", certFile)
     .replace("/etc/effect-raft/node.key", keyFile)

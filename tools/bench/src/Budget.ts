@@ -77,8 +77,6 @@ interface Row {
   /** A title that starts with "…" continues that of the row above. */
   readonly title: string
   readonly case: Measurement.Case
-  /** Selects the measurements in which our servers ran with these Node flags. */
-  readonly nodeFlags?: string | undefined
   /** The name of the figure that the row shows, such as "perSecond". */
   readonly figure: string
   readonly decimals?: number
@@ -240,29 +238,11 @@ const requestGrowthRows: ReadonlyArray<Row> = [
   tenfoldRow("transaction of Kubernetes", cases.etcdTxn)
 ]
 
-/** The rows for large values: one for each API and each set of Node flags with which it was measured. */
-const toLargeRows = (measurements: Measurements): ReadonlyArray<Row> =>
-  largeCases.flatMap((measured) => {
-    const flagSets = new Set(
-      Measurement.select(measurements, "now", measured).map(({ nodeFlags }) => nodeFlags)
-    )
-    const callers = `${measured.clients} callers${measured.api === "etcd" ? " through etcd's API" : ""}`
-    return Array.from(flagSets, (nodeFlags) => ({
-      title: `puts of 2–50 KiB per second, ${callers}${nodeFlags ? `, with \`${nodeFlags}\`` : ""}`,
-      case: measured,
-      nodeFlags,
-      figure: "perSecond"
-    }))
-  })
-
-/**
- * Returns the measurements of one subject that belong to a row. Node flags do not apply to etcd, so rows that
- * differ only in their flags are compared with the same measurements of etcd.
- */
-export const select = (measurements: Measurements, subject: string, row: Pick<Row, "case" | "nodeFlags">) =>
-  Measurement.select(measurements, subject, row.case).filter(
-    ({ nodeFlags }) => subject === "etcd" || nodeFlags === row.nodeFlags
-  )
+const largeRows: ReadonlyArray<Row> = largeCases.map((measured) => ({
+  title: `puts of 2–50 KiB per second, ${measured.clients} callers${measured.api === "etcd" ? " through etcd's API" : ""}`,
+  case: measured,
+  figure: "perSecond"
+}))
 
 /** Returns each table for which there are measurements, as Markdown, by its name. */
 export const formatTables = (measurements: Measurements): Readonly<Record<string, string>> => {
@@ -272,7 +252,7 @@ export const formatTables = (measurements: Measurements): Readonly<Record<string
     "etcd other rates": { better: "higher", rows: otherRateRows },
     "etcd other costs": { better: "lower", rows: otherCostRows },
     "etcd request growth": { better: "lower", rows: requestGrowthRows },
-    "etcd large values": { better: "higher", rows: toLargeRows(measurements) },
+    "etcd large values": { better: "higher", rows: largeRows },
     "etcd failover": { better: "lower", rows: failoverRows },
     "etcd footprint": { better: "lower", rows: footprintRows },
     "etcd growth": { better: "lower", rows: growthRows },
@@ -280,7 +260,7 @@ export const formatTables = (measurements: Measurements): Readonly<Record<string
   } as const
   const formatted: Record<string, string> = {}
   for (const [name, { better, rows }] of Object.entries(tables)) {
-    const measuredRows = rows.filter((row) => select(measurements, "now", row).length > 0)
+    const measuredRows = rows.filter((row) => Measurement.select(measurements, "now", row.case).length > 0)
     if (measuredRows.length > 0) formatted[name] = formatTable(measurements, measuredRows, better)
   }
   return formatted
@@ -310,12 +290,14 @@ const formatTable = (
 
   const toCells = (row: Row) => {
     const { baseline = "etcd", decimals, figure, limit, smaller, title } = row
-    const ours = select(measurements, "now", row)
-    const theirs = select(measurements, baseline, row)
-    const before = select(measurements, "before", row)
+    const ours = Measurement.select(measurements, "now", row.case)
+    const theirs = Measurement.select(measurements, baseline, row.case)
+    const before = Measurement.select(measurements, "before", row.case)
     const ratios = Runs.ratiosOf(ours, theirs, figure)
     const growths =
-      smaller === undefined ? [] : Runs.ratiosOf(ours, select(measurements, "now", { case: smaller }), figure)
+      smaller === undefined
+        ? []
+        : Runs.ratiosOf(ours, Measurement.select(measurements, "now", smaller), figure)
     const growthCells = [
       Runs.formatRange(growths, 1),
       smaller === undefined ? "" : Runs.formatBudgetAndAim(growths, growthLimit)

@@ -25,8 +25,6 @@ export const Measurement = Schema.Struct({
   /** For example "effect-raft" or "etcd". The scenario `compare` calls this checkout "now". */
   subject: Schema.String,
   case: Case,
-  /** The flags that Node was given in the servers' processes. Only a scenario that varies them sets this. */
-  nodeFlags: Schema.optionalKey(Schema.String),
   /** The commit of effect-raft that was measured, if git could tell; see `Commit.ts`. */
   commit: Schema.optionalKey(Schema.String),
   /** The number of the run, from 1. */

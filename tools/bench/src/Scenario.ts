@@ -33,7 +33,6 @@ export class BenchFailed extends Schema.TaggedError<BenchFailed>()("BenchFailed"
 export interface Finding {
   readonly subject: string
   readonly case: Case
-  readonly nodeFlags?: string
   readonly round: number
   readonly figures: Figures
 }

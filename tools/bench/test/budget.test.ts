@@ -60,19 +60,6 @@ describe("the tables of the budget", () => {
     ]
   ])("%s", (_title, row) => expect(lines).toContain(row))
 
-  it("puts of large values get a row for each set of Node flags, all compared with the same run of etcd", () => {
-    const [largePuts] = Budget.largeCases
-    const ourRunWith = (nodeFlags: string, perSecond: number) =>
-      makeRun("now", largePuts, { perSecond }).map((measurement) => ({ ...measurement, nodeFlags }))
-    const { "etcd large values": table } = Budget.formatTables([
-      ...makeRun("etcd", largePuts, { perSecond: 100 }),
-      ...ourRunWith("--flag", 200),
-      ...ourRunWith("", 90)
-    ])
-    expect(table).toContain("KiB per second, 16 callers, with `--flag` | 200 | 100 | 2.00 |")
-    expect(table).toContain("KiB per second, 16 callers | 90 | 100 | 0.90 |")
-  })
-
   it("a rate and a time of the same case are in different tables, which say what is better", () => {
     expect(tables["etcd native rates"]).toMatch(/^\| higher is better [^]*puts\/s, 64 callers/)
     expect(tables["etcd native rates"]).not.toContain("p99")

@@ -1,12 +1,7 @@
 /**
  * The part of the scenario `compare` that writes values of 2 to 50 KiB, to etcd and to our servers.
- *
- * With a small heap, such values cause several full garbage collections a second. Our Docker image therefore
- * starts Node with a larger initial heap, and each build of our server is measured with and without that
- * flag.
  */
 import * as Effect from "effect/Effect"
-import * as FileSystem from "effect/FileSystem"
 import * as NodePath from "node:path"
 import * as Budget from "../Budget.ts"
 import { type Cluster, startAll } from "../cluster/Cluster.ts"
@@ -14,7 +9,7 @@ import * as EtcdCluster from "../cluster/EtcdCluster.ts"
 import type { Program } from "../cluster/Program.ts"
 import * as RaftCluster from "../cluster/RaftCluster.ts"
 import * as LoadRun from "../load/LoadRun.ts"
-import { type Bench, BenchFailed, measureInTurns, isChosen } from "../Scenario.ts"
+import { type Bench, measureInTurns, isChosen } from "../Scenario.ts"
 import * as Versus from "./Versus.ts"
 
 /** The sizes of the values are spread evenly between these two. */
@@ -26,47 +21,26 @@ const sizes = { valueBytes: 2 * 1024, maxValueBytes: 50 * 1024 }
  */
 const etcdQuotaBytes = 8 * 1024 ** 3
 
-/** Reads the flag from the Dockerfile, so that we measure the heap size that the image really has. */
-const readHeapFlag = Effect.gen(function* () {
-  const fs = yield* FileSystem.FileSystem
-  const file = NodePath.resolve(import.meta.dirname, "../../../../deploy/Dockerfile")
-  const dockerfile = yield* Effect.orDie(fs.readFileString(file))
-  const flag = /--initial-old-space-size=\d+/.exec(dockerfile)?.[0]
-  if (flag !== undefined) return flag
-  return yield* new BenchFailed({
-    message: `${file} has no --initial-old-space-size=N. If the image has changed its flags, update LargeValues.ts`
-  })
-})
-
-/** Three running servers: those of etcd, or those of one of our builds with one set of flags. */
+/** Three running servers: those of etcd, or those of one of our builds. */
 interface System {
-  /** The fields that identify the system in its measurements. */
-  readonly label: { readonly subject: string; readonly nodeFlags?: string }
+  readonly subject: string
   /** The same servers, as seen through each API. For etcd, both are its gRPC API. */
   readonly clusters: Record<"native" | "etcd", Cluster>
 }
 
-/** Starts one cluster of etcd, and two for each of our builds: with the heap flag, and without it. */
+/** Starts one cluster of etcd, and one for each of our builds. */
 const startSystems = Effect.fnUntraced(function* (bench: Bench, programs: Readonly<Record<string, Program>>) {
-  const heapFlag = yield* readHeapFlag
   const clusterOptions = (name: string) => ({
     directory: NodePath.join(bench.directory, "large", name),
     size: 3
   })
   const etcd = yield* EtcdCluster.make({ ...clusterOptions("etcd"), quotaBytes: etcdQuotaBytes })
   yield* startAll(etcd)
-  const systems: Array<System> = [{ label: { subject: "etcd" }, clusters: { native: etcd, etcd } }]
+  const systems: Array<System> = [{ subject: "etcd", clusters: { native: etcd, etcd } }]
   for (const [subject, program] of Object.entries(programs)) {
-    for (const flags of [[heapFlag], []]) {
-      const clusters = yield* RaftCluster.make({
-        ...clusterOptions(`${subject}-${flags.length}`),
-        program,
-        hasEtcd: true,
-        nodeFlags: () => flags
-      })
-      yield* startAll(clusters.native)
-      systems.push({ label: { subject, nodeFlags: flags.join(" ") }, clusters })
-    }
+    const clusters = yield* RaftCluster.make({ ...clusterOptions(subject), program, hasEtcd: true })
+    yield* startAll(clusters.native)
+    systems.push({ subject, clusters })
   }
   return systems
 })
@@ -84,8 +58,8 @@ export const measure = Effect.fnUntraced(function* (
   const systems = yield* startSystems(bench, programs)
   const generate = yield* LoadRun.start()
   for (const load of loads) {
-    const variants = systems.map(({ clusters, label }) => ({
-      ...label,
+    const variants = systems.map(({ clusters, subject }) => ({
+      subject,
       case: load,
       measure: Versus.measure(generate, clusters[load.api], { ...load, ...sizes }, bench.seconds)
     }))
