@@ -44,7 +44,7 @@ describe.runIf(process.platform === "linux")("the memory settings", () => {
     expect(reportOf('MALLOC_ARENA_MAX=4 NODE_OPTIONS=--max_semi_space_size=64 "$0" "$1"')).toEqual({
       flags: [oldSpace],
       arenaLimit: "4",
-      variablesOfChildren: expect.arrayContaining(["MALLOC_ARENA_MAX", "NODE_OPTIONS"])
+      variablesOfChildren: ["MALLOC_ARENA_MAX", "NODE_OPTIONS"]
     })
   })
 
@@ -55,7 +55,7 @@ describe.runIf(process.platform === "linux")("the memory settings", () => {
 
   it("don't make V8 abort if the user has limited both the heap and its old generation", () => {
     const report = reportOf('"$0" --max-heap-size=400 --max-old-space-size=300 "$1"')
-    expect(report).toMatchObject({ flags: expect.arrayContaining([oldSpace]) })
+    expect(report).toHaveProperty("flags", [oldSpace, "--max-heap-size=400", "--max-old-space-size=300"])
   })
 
   it.for([
