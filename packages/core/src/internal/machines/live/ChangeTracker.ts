@@ -26,20 +26,26 @@ export interface Options {
 /** A `Computation` is only an identity here. The tracker neither reads nor changes it. */
 export const make = <Computation>({ applied, changed, machine }: Options) => {
   const { trackReads } = machine.definition.state as Partial<Structure<unknown>>
-  // A computation is in at most one of these three. It is current if it is in one of the first two.
+  // A computation is in at most one of these three.
   /** The tracked computations, each with the function that makes `trackReads` stop. */
   const tracked = new Map<Computation, () => void>()
-  const untracked = new Set<Computation>()
-  /** The computations that have become outdated since the last `takeOutdated`, and have not run since. */
+  /**
+   * The untracked computations, each with the value of `changes` at its last run. So counting a change
+   * outdates all of them at once, although they stay in this map.
+   */
+  const untracked = new Map<Computation, number>()
+  /** The computations that were invalidated since the last `takeOutdated`, and have not run since. */
   const newlyOutdated = new Set<Computation>()
 
   /** The last state that `noticeChange` has seen since `start`. */
   let noticed: StateAt<unknown> | undefined
+  /** How many changes `noticeChange` has seen. */
+  let changes = 0
   /** Undoes the last `start`. */
   let stopListening = constVoid
 
   const isCurrent = (computation: Computation): boolean =>
-    tracked.has(computation) || untracked.has(computation)
+    untracked.get(computation) === changes || tracked.has(computation)
 
   /**
    * Runs an outdated computation on the latest state. It is current afterwards, even if `compute` has thrown.
@@ -60,7 +66,8 @@ export const make = <Computation>({ applied, changed, machine }: Options) => {
       return value
     } finally {
       // If `trackReads` was not used, or the run has thrown, it is unknown what the run has read.
-      if (!tracked.has(computation)) untracked.add(computation)
+      if (tracked.has(computation)) untracked.delete(computation)
+      else untracked.set(computation, changes)
       newlyOutdated.delete(computation)
     }
   }
@@ -88,18 +95,21 @@ export const make = <Computation>({ applied, changed, machine }: Options) => {
     const isReplaced = noticed?.state !== current.state || noticed?.version !== current.version
     noticed = current
     if (isReplaced) for (const computation of tracked.keys()) invalidate(computation)
-    for (const computation of untracked) invalidate(computation)
+    changes += 1
   }
 
   const onChange = (): void => {
     noticeChange()
-    if (newlyOutdated.size > 0) changed.openUnsafe()
+    if (newlyOutdated.size > 0 || untracked.size > 0) changed.openUnsafe()
   }
 
-  /** Returns the computations that have become outdated since the last call, and have not run since. */
+  /** Returns the outdated computations, except those that were invalidated before the last call. */
   const takeOutdated = (): ReadonlyArray<Computation> => {
     const taken = Array.from(newlyOutdated)
     newlyOutdated.clear()
+    untracked.forEach((changesAtRun, computation) => {
+      if (changesAtRun !== changes) taken.push(computation)
+    })
     return taken
   }
 
