@@ -130,6 +130,21 @@ describe("a subscriber gets a new answer", () => {
     assert.deepStrictEqual(afterWrite(), { count: 1 })
   })
 
+  it("if a hand-written codec returns bytes that are modified later", () => {
+    const bytes = Uint8Array.of(0)
+    const success = { encode: () => bytes, decode: (encoded: Uint8Array) => encoded[0]! }
+    class App extends StateMachine.Service<App>()("test/App", {
+      state: Schema.Int,
+      initial: 0,
+      commands: {},
+      queries: { Get: { success: Schema.Int, codecs: { success }, allow: () => true, read: () => bytes[0]! } }
+    }) {}
+    const { afterWrite } = subscribe(App.internals.machine, 0)
+    assert.strictEqual(afterWrite(), 0)
+    bytes[0] = 1
+    assert.strictEqual(afterWrite(), 1)
+  })
+
   it("if only its permission has changed", () => {
     let isAllowed = true
     const allow = () => isAllowed

@@ -56,7 +56,7 @@ export class ResultCopy {
   private addValue(value: unknown): boolean {
     if (typeof value === "function") return false
     if (typeof value !== "object" || value === null) return this.addEntry(value)
-    const prototype: object | null = Object.getPrototypeOf(value)
+    const prototype: unknown = Object.getPrototypeOf(value)
     const isPlain = prototype === Object.prototype || prototype === Array.prototype || Option.isOption(value)
     if (!isPlain) return false
     // A Schema can also name a symbol, or a property that is not enumerable. These two calls are faster than
