@@ -222,9 +222,12 @@ export const compare = (one: string, other: string): number => {
   return toLatin1(one) < toLatin1(other) ? -1 : 1
 }
 
-/** The length of the longest common prefix of two results of `toLatin1`. */
-export const commonLength = (one: string, other: string): number => {
-  let length = 0
+/**
+ * The length of the longest common prefix of two results of `toLatin1`. Their first `knownLength` characters
+ * are not compared.
+ */
+export const commonLength = (one: string, other: string, knownLength = 0): number => {
+  let length = knownLength
   while (length < one.length && one.charCodeAt(length) === other.charCodeAt(length)) length += 1
   return length
 }
