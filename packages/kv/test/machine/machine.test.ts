@@ -354,10 +354,12 @@ describe("restoring a snapshot", () => {
 
     it("is refused if its sorted keys include a third one, which has no record", () => {
       // Each of the sorted keys follows its length, which is a little-endian uint16.
-      assertRefused(
-        [Buffer.concat([validSnapshot(), Uint8Array.of(1, 0), bytes("c")])],
-        /the key "c" has no record/
-      )
+      assertRefused([Buffer.concat([validSnapshot(), Uint8Array.of(1, 0), bytes("c")])], /trailing data/)
+    })
+
+    it("is refused if one of its sorted keys differs from that of its record", () => {
+      // The last byte is the last sorted key, "b". With "c" in its place, the keys are still in order.
+      assertRefused([Buffer.concat([validSnapshot().subarray(0, -1), bytes("c")])], /has no record/)
     })
 
     it("is refused if one of its sorted keys is too large for the index of keys", () => {

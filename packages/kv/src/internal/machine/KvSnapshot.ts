@@ -25,12 +25,11 @@
  * rely on the boundaries that the encoder has chosen.
  */
 import { digestOf } from "@effect-raft/core/StateMachine"
-import { constTrue } from "effect/Function"
 import * as AuthState from "../auth/AuthState.ts"
 import type { HashIndex } from "../store/HashIndex.ts"
 import { reject } from "../store/Invalid.ts"
 import { lengthAt, lengthBytes, textAt } from "../store/KeyLeaf.ts"
-import { KeyProbe } from "../store/KvKey.ts"
+import { addToChecksum, KeyProbe } from "../store/KvKey.ts"
 import { KvStore, maxQuotaBytes } from "../store/KvStore.ts"
 import * as RecordFormat from "../store/RecordFormat.ts"
 import type { Records } from "../store/Records.ts"
@@ -180,6 +179,8 @@ export class Decoder {
   private keyCount: number | undefined
   /** The previous key in the section of keys. At first it is empty, and so sorts before every key. */
   private readonly lastKey = new KeyProbe()
+  /** The checksum of the keys so far in the section of keys. */
+  private keysChecksum = 0
 
   /** The section that the next item belongs to. The preamble counts as part of the header. */
   private get section(): "header" | "records" | "keys" | "end" {
@@ -204,6 +205,8 @@ export class Decoder {
     if (section !== "end") return reject("the snapshot is incomplete")
     if (pendingBytes > 0 || store.current.keys.size > store.current.size)
       return reject("the snapshot has trailing data")
+    if (this.keysChecksum !== store.restoredKeysChecksum)
+      return reject("one of the sorted keys has no record")
     return store
   }
 
@@ -258,22 +261,21 @@ export class Decoder {
   /**
    * Adds the complete keys from `start` on to the ordered index, and returns the offset after the last one.
    *
-   * It checks that the keys are strictly ascending, and that each has a record. A complete snapshot also has
-   * as many keys as records, so together this proves that both indexes contain the same keys.
+   * It checks that the keys are strictly ascending. To see that both indexes contain the same keys, `finish`
+   * compares their checksums. Looking up each key would take longer than all the rest of the decoding,
+   * because the lookups jump around in memory.
    */
   private decodeKeys(bytes: Uint8Array, start: number): number {
-    const { index, keys } = this.store.current
-    const end = keys.addPacked(bytes, start)
+    const end = this.store.current.keys.addPacked(bytes, start)
     let at = start
     while (at < end) {
       const keyStart = at + lengthBytes
       const keyLength = lengthAt(bytes, at)
       if (this.lastKey.compareTo(bytes, keyStart, keyLength) >= 0)
         return reject(`the key ${JSON.stringify(textAt(bytes, at))} is out of order`)
-      // Load this key into the probe, both for the lookup and for the comparison with the next key.
+      // Load this key into the probe, both for its hash and for the comparison with the next key.
       this.lastKey.loadBytes(bytes, keyStart, keyLength)
-      if (index.find(this.lastKey, constTrue) === undefined)
-        return reject(`the key ${JSON.stringify(textAt(bytes, at))} has no record`)
+      this.keysChecksum = addToChecksum(this.keysChecksum, this.lastKey)
       at = keyStart + keyLength
     }
     return end

@@ -151,6 +151,9 @@ export class KeyProbe {
   }
 }
 
+/** Adds a key to the checksum of a set of keys, which starts at 0 and does not depend on their order. */
+export const addToChecksum = (checksum: number, key: KeyProbe): number => (checksum + key.hash) | 0
+
 /**
  * FNV-1a, followed by mixing steps from the end of MurmurHash3. `HashIndex` goes by the highest bits of a
  * hash, and the mixing makes those depend on all bytes of the key.

@@ -172,4 +172,9 @@ export class KvStore {
   addRecords(bytes: Uint8Array, start: number, maxRecords: number): number {
     return this.heap.addChunk(bytes, start, maxRecords, (key, lease) => this.leases.restoreKey(key, lease))
   }
+
+  /** The checksum of the keys of all records that `addRecords` has restored. */
+  get restoredKeysChecksum(): number {
+    return this.heap.restoredKeysChecksum
+  }
 }

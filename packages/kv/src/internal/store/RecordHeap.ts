@@ -20,7 +20,7 @@
  */
 import { HashIndex, type RecordLocation } from "./HashIndex.ts"
 import { reject } from "./Invalid.ts"
-import { KeyProbe } from "./KvKey.ts"
+import { addToChecksum, KeyProbe } from "./KvKey.ts"
 import { Page } from "./Page.ts"
 import * as RecordFormat from "./RecordFormat.ts"
 
@@ -59,6 +59,8 @@ type OnLeased = (key: string, lease: bigint) => void
 
 export class RecordHeap {
   onChange: OnChange | undefined
+  /** The checksum of the keys that `addChunk` has added. */
+  restoredKeysChecksum = 0
   private readonly index = new HashIndex()
   private readonly probe = new KeyProbe()
   /**
@@ -157,7 +159,9 @@ export class RecordHeap {
       const lease = RecordFormat.leaseOf(view, at)
       if (RecordFormat.keyLengthOf(view, at) === 0) reject("a key must not be empty")
       if (lease !== null) onLeased(RecordFormat.keyOf(bytes, view, at), lease)
-      const duplicate = this.index.set(page.probeAt(at, this.probe), page, at)
+      const key = page.probeAt(at, this.probe)
+      this.restoredKeysChecksum = addToChecksum(this.restoredKeysChecksum, key)
+      const duplicate = this.index.set(key, page, at)
       if (duplicate !== undefined)
         reject(`the key ${JSON.stringify(RecordFormat.keyOf(bytes, view, at))} has two records`)
       at += page.lengthOf(at)
