@@ -6,6 +6,7 @@
  * fsynced, so that neither a crash nor a broken connection can leave an incomplete file under that name.
  */
 import { Directories } from "@effect-raft/storage-file/unstable"
+import { layerDigest } from "@effect/platform-node/NodeCrypto"
 import * as NodeCrypto from "node:crypto"
 import * as Backup from "@effect-raft/core/Backup"
 import { type BackupError, BackupHeader } from "@effect-raft/core/Backup"
@@ -16,7 +17,6 @@ import * as Path from "effect/Path"
 import type * as PlatformError from "effect/PlatformError"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
-import * as Digest from "effect/crypto/Digest"
 import * as Hex from "effect/encoding/Hex"
 import { type CommandFailed, fail, fileErrorText } from "../ExitCode.ts"
 import * as MachinesText from "../output/MachinesText.ts"
@@ -138,10 +138,10 @@ const checkAll = <E, R>(
       digest: Hex.encode(backup.digest())
     }
     return report
-  }).pipe(Effect.scoped, Effect.provide(Digest.layerWebCrypto))
+  }).pipe(Effect.scoped, Effect.provide(layerDigest))
 
 /** How many bytes are read from a file at a time. */
-const chunkBytes = 256 * 1024
+const chunkBytes = 1024 * 1024
 
 /** The bytes of a file. Reading them is reported as progress, with this label. */
 const bytesOf = (file: string, label: string) =>
@@ -166,7 +166,7 @@ export const use = <A, E, R>(
   f: (backup: Backup.Backup<CommandFailed>) => Effect.Effect<A, E, R>
 ) => {
   const bytes = Stream.mapError(bytesOf(file, "copying"), (error) => unreadable(file, error))
-  return Effect.flatMap(Backup.open(bytes), f).pipe(Effect.scoped, Effect.provide(Digest.layerWebCrypto))
+  return Effect.flatMap(Backup.open(bytes), f).pipe(Effect.scoped, Effect.provide(layerDigest))
 }
 
 const unwritable = (file: string, error: PlatformError.PlatformError): CommandFailed =>

@@ -265,7 +265,7 @@ describe("a restore", () => {
           contents: Buffer.concat([validContents, lastKeyWithLength])
         },
         {
-          message: /the key "kez" has no record/,
+          message: /one of the sorted keys has no record/,
           contents: editedContents((bytes) => bytes.write("z", bytes.length - 1))
         }
       ]
