@@ -56,6 +56,11 @@ export interface Application<Reply = void> {
   readonly forwarding?: ForwardingApplication
   /** Describes the node's health for its log lines, so that the application can add states of its own. */
   readonly reportHealth?: Report
+  /**
+   * Whether the entry runs one of the application's timers, and so has no caller. The node is in no hurry to
+   * store that such an entry is committed (see `node/QuietLog.ts`).
+   */
+  readonly isTimer?: (entry: LogEntry) => boolean
 
   /**
    * Called once when the node starts, before any entry is applied. If the application's own files are newer

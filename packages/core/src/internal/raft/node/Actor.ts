@@ -37,7 +37,7 @@ export const run = Effect.fnUntraced(function* (
 ) {
   const outbox = new Outbox(peers.send)
   const roles = yield* RoleFibers.make(node, peers.send, snapshots)
-  const quietLog = yield* QuietLog.start(node)
+  const quietLog = yield* QuietLog.start(node, application)
   // The last index of the snapshot with which the node started, or of the latest one from a leader.
   let { snapshotIndex } = node.recovered
   while (true) {
