@@ -5,7 +5,9 @@
  */
 import { afterAll, beforeAll, describe, expect } from "@effect/vitest"
 import * as Caller from "@effect-raft/core/Caller"
+import * as EtcdClient from "@effect-raft/etcd/EtcdClient"
 import { Kv } from "@effect-raft/kv/Kv"
+import * as Admin from "@effect-raft/node/Admin"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { ClusterMachine } from "@effect-raft/workflows/ClusterMachine"
 import * as RaftPersistedQueue from "@effect-raft/workflows/RaftPersistedQueue"
@@ -13,7 +15,9 @@ import * as RaftRunner from "@effect-raft/workflows/RaftRunner"
 import * as RaftWorkflows from "@effect-raft/workflows/RaftWorkflows"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
+import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
 import * as PersistedQueue from "effect/persistence/PersistedQueue"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
@@ -90,6 +94,26 @@ const findLostWrites = Effect.fnUntraced(function* (spec: Serving.NodeSpec, writ
   })
 })
 
+/** Starts a node of the store with ports for native clients and for etcd's. */
+const serve = Effect.fnUntraced(function* (spec: Serving.NodeSpec, options?: Command.StartOptions) {
+  const address = `127.0.0.1:${spec.clientsPort}`
+  const ports = ["--clients", address, "--etcd", `127.0.0.1:${spec.etcdPort}`]
+  const running = yield* Command.start(["serve", ...spec.flags, ...ports], "", options)
+  yield* running.waitForOutput(new RegExp(address))
+  return running
+})
+
+/** The TTL of all leases. It is the default of `effect-raft lock`. */
+const ttlMillis = 10_000
+
+/** Renews the leases in one burst through a node's etcd API, and returns their TTLs in seconds. */
+const renewThroughEtcd = Effect.fnUntraced(function* (spec: Serving.NodeSpec, leases: ReadonlyArray<bigint>) {
+  const etcd = yield* EtcdClient.make({ endpoint: `127.0.0.1:${spec.etcdPort}` })
+  const requests = Stream.fromArray(leases.map((ID) => ({ ID })))
+  const responses = yield* Stream.runCollect(etcd.stream("LeaseKeepAlive", requests))
+  return responses.map(({ TTL }) => TTL)
+}, Effect.scoped)
+
 describe("a rolling upgrade", () => {
   /** The directory with the checkout of the last release. */
   let lastRelease: string
@@ -99,24 +123,18 @@ describe("a rolling upgrade", () => {
   })
   afterAll(() => NodeFs.rmSync(lastRelease, { recursive: true }))
 
+  /** The options that start the CLI of the last release. Without options, that of this commit starts. */
+  const earlierCli = () => ({
+    program: NodePath.join(lastRelease, "packages/cli/src/main.ts"),
+    env: { NODE_COMPILE_CACHE: NodePath.join(lastRelease, "node_modules/.cache/compiled") }
+  })
+
   scenario(
     "from the last release, and a rollback of one node, lose no write of the clients that keep writing",
     () =>
       Effect.gen(function* () {
-        /**
-         * The options that start the CLI of the last release. Without options, that of this commit starts.
-         */
-        const earlier = {
-          program: NodePath.join(lastRelease, "packages/cli/src/main.ts"),
-          env: { NODE_COMPILE_CACHE: NodePath.join(lastRelease, "node_modules/.cache/compiled") }
-        }
+        const earlier = earlierCli()
         const specs = yield* Serving.nodeSpecs(3)
-        const serve = Effect.fnUntraced(function* (spec: Serving.NodeSpec, options?: Command.StartOptions) {
-          const address = `127.0.0.1:${spec.clientsPort}`
-          const running = yield* Command.start(["serve", ...spec.flags, "--clients", address], "", options)
-          yield* running.waitForOutput(new RegExp(address))
-          return running
-        })
 
         // All three nodes start with the last release.
         const nodes = yield* Effect.forEach(specs, (spec) => serve(spec, earlier), { concurrency: 3 })
@@ -144,8 +162,11 @@ describe("a rolling upgrade", () => {
           yield* until(Effect.sync(() => written.size >= before + writesBetweenRestarts))
         })
 
-        // Upgrade each node, write the key "by" with the last release's CLI, and roll n1 back.
+        // Roll n1 back while that is still possible, upgrade each node, and write the key "by" with the last
+        // release's CLI.
         const upgrade = Effect.gen(function* () {
+          yield* restart(0)
+          yield* restart(0, earlier)
           for (const at of specs.keys()) yield* restart(at)
           const put = yield* Command.run(
             ["put", "by", "an earlier client", "-e", urls.join(",")],
@@ -153,7 +174,6 @@ describe("a rolling upgrade", () => {
             earlier
           )
           expect(put.code, put.stderr).toBe(0)
-          yield* restart(0, earlier)
         })
         // `writing` ends only if a write fails, which then fails the test.
         yield* Effect.raceFirst(upgrade, writing)
@@ -163,6 +183,86 @@ describe("a rolling upgrade", () => {
         expect(withoutSession.length).toBeGreaterThan(0)
         for (const spec of specs) expect(yield* findLostWrites(spec, written), spec.id).toEqual([])
         expect((yield* Http.request("GET", `${urls[0]}/kv/by`)).text).toBe("an earlier client")
+      })
+  )
+
+  scenario(
+    "ends no lease that is being renewed, through etcd's API or by a native client of either release",
+    () =>
+      Effect.gen(function* () {
+        const earlier = earlierCli()
+        const specs = yield* Serving.nodeSpecs(3)
+        const urls = specs.map(({ url }) => url)
+        const nodes = yield* Effect.forEach(specs, (spec) => serve(spec, earlier), { concurrency: 3 })
+        yield* Effect.forEach(urls, Http.awaitReady)
+        const admin = yield* Effect.provide(Admin.make({ endpoints: urls }), FetchHttpClient.layer)
+        const kv = yield* connect(specs, { exactlyOnce: true })
+
+        // The last release's client holds a lease for its lock, and exits if it loses that lease. Its child
+        // process ends with it.
+        const child = ["sh", "-c", "echo locked; while kill -0 $PPID; do sleep 1; done"]
+        const locker = yield* Command.start(
+          ["lock", "door", "-e", urls.join(","), "--", ...child],
+          "",
+          earlier
+        )
+        yield* locker.waitForOutput(/locked/)
+        const held = yield* kv.lease(ttlMillis)
+        const etcdLeases = yield* Effect.replicateEffect(kv.leases.grant(ttlMillis), 50)
+        const allLeases = yield* kv.leases.list
+
+        /** The nodes that have answered a whole burst since `outlastTtl` last began. */
+        const answered = new Set<string>()
+        // The client of etcd's API takes turns among the nodes, and skips one that is being restarted.
+        const renewAt = Effect.fnUntraced(function* (spec: Serving.NodeSpec) {
+          yield* Effect.sleep("200 millis")
+          const ttls = yield* Effect.option(Effect.timeout(renewThroughEtcd(spec, etcdLeases), "2 seconds"))
+          if (Option.isNone(ttls)) return
+          expect(ttls.value).toEqual(etcdLeases.map(() => ttlMillis / 1000))
+          answered.add(spec.id)
+        })
+
+        /** Waits until a lease that nobody renews has ended. All the others must have survived it. */
+        const outlastTtl = Effect.gen(function* () {
+          answered.clear()
+          const startMillis = performance.now()
+          const abandoned = yield* kv.leases.grant(ttlMillis)
+          yield* until(Effect.map(kv.leases.list, (leases) => !leases.includes(abandoned)))
+          expect(performance.now() - startMillis).toBeGreaterThan(0.9 * ttlMillis)
+          expect(yield* kv.leases.list).toEqual(allLeases)
+          expect(answered.size).toBe(specs.length)
+        })
+        const upgrade = Effect.fnUntraced(function* (at: number) {
+          nodes[at]!.kill("SIGTERM")
+          expect(yield* nodes[at]!.ended).toBe(0)
+          yield* serve(specs[at]!)
+          yield* Http.awaitReady(urls[at]!)
+        })
+        const activeVersion = Effect.map(admin.status, ({ machines }) => machines[0]!.version)
+
+        const steps = Effect.gen(function* () {
+          // The releases are mixed, first under a leader of the last release, and then under one of this
+          // commit.
+          for (const [at, leader] of ["n3", "n1"].entries()) {
+            yield* upgrade(at)
+            yield* admin.transferLeadership({ to: leader })
+            yield* outlastTtl
+            expect(yield* activeVersion).toBe(0)
+          }
+          // With the last node, the cluster switches.
+          yield* upgrade(2)
+          yield* until(
+            Effect.map(activeVersion, (version) => version === KvMachine.internals.machine.version)
+          )
+          yield* outlastTtl
+        })
+        // All but `steps` can only fail.
+        yield* Effect.raceAllFirst([
+          steps,
+          held.lost,
+          Effect.forever(Effect.forEach(specs, renewAt)),
+          Effect.flatMap(locker.ended, (code) => Effect.die(`effect-raft lock has exited with ${code}`))
+        ])
       })
   )
 

@@ -9,6 +9,7 @@
  */
 export { passwordsBound } from "./internal/Errors.ts"
 export * as KvImport from "./internal/KvImport.ts"
+export * as LeaseRenewals from "./internal/LeaseRenewals.ts"
 export * as LocalRange from "./internal/LocalRange.ts"
 export { keyOf as lockKeyOf } from "./internal/LockQueue.ts"
 export { toTxnResult } from "./internal/TxnResults.ts"

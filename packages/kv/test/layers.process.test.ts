@@ -24,6 +24,14 @@ import * as KvHttp from "../src/KvHttp.ts"
 import { KvMachine } from "../src/KvMachine.ts"
 import * as Txn from "../src/Txn.ts"
 
+/**
+ * Waits for the entries that a new node writes by itself, so that a test can count its own. The last one
+ * switches the store to the version that has this command.
+ */
+const awaitNewestVersion = KvMachine.use((machine) =>
+  machine.LeaseKeepAliveAll({ leases: [] }, { exactlyOnce: false })
+)
+
 /** A new node that is the only member of its cluster, and shares no storage or transport with another. */
 const soleNode = (machine: Pick<typeof KvMachine, "layer"> = KvMachine) =>
   Layer.provide(
@@ -106,8 +114,7 @@ it.effect("the renewal of a lease is sent without a session", () =>
     const context = yield* Layer.build(Layer.provideMerge(Kv.layer, soleNode()))
     const kv = Context.get(context, Kv)
     const node = Context.get(context, RaftNode)
-    // This read waits for the election, whose log entry must not be counted below.
-    yield* kv.get("a")
+    yield* Effect.provide(awaitNewestVersion, context)
     const before = (yield* node.status).lastIndex
 
     // The lease does not exist, because a grant would have opened a session. The renewal takes a log entry
@@ -126,6 +133,7 @@ it.live("a read-only transaction takes no log entry, and the query that runs it 
     const kv = yield* Kv
     const node = yield* RaftNode
     const machine = yield* KvMachine
+    yield* awaitNewestVersion
     const revision = yield* kv.put("a", value)
 
     // A revision is the log index of a write, so the put must remain the last entry.

@@ -101,7 +101,8 @@ export const commands: ReadonlyArray<KvCommand> = [
   ...authChanges.map((change) => ({ _tag: "AuthChange" as const, change })),
   // The lone surrogate stands for the byte 0xff, which is not valid UTF-8.
   { _tag: "Put", key: "binary/\udcff", value: text("key") },
-  { _tag: "Compact", revision: 1 }
+  { _tag: "Compact", revision: 1 },
+  { _tag: "LeaseKeepAliveAll", leases: [hourLease, unknownLease] }
 ]
 
 /** They are asked of the state after the last command. */

@@ -38,10 +38,10 @@ const smallBackup = Effect.gen(function* () {
   const spec = yield* soleNodeSpec
   const file = NodePath.join(yield* temporaryDirectory, "small.backup")
   const node = yield* InProcess.serve(spec)
-  yield* Http.put(spec.url, "key", "value of key")
+  const revision = yield* Http.put(spec.url, "key", "value of key")
   const ended = yield* run(["backup", file, "-e", spec.url])
   expect(ended.code, ended.errorLines.join()).toBe(0)
-  return { spec, node, file }
+  return { spec, node, file, revision }
 })
 
 /**
@@ -366,7 +366,7 @@ describe("a restore", () => {
 
   scenario("gives the directory to the cluster that --cluster-name names", () =>
     Effect.gen(function* () {
-      const { file } = yield* smallBackup
+      const { file, revision } = yield* smallBackup
       const spec = yield* soleNodeSpec
 
       const named = yield* run([...restoreArgs(file, spec), "--cluster-name", "second", "--json"])
@@ -384,10 +384,9 @@ describe("a restore", () => {
         /holds the data of node n1 of cluster second, group default, not of node n1 of cluster effect-raft/
       )
 
-      // With the new name, it serves the key at its original revision, which is 2 for the first write of a
-      // store.
+      // With the new name, it serves the key at its original revision.
       yield* InProcess.serve(spec, ["--cluster-name", "second"])
-      const revisionsByKey = new Map([["key", 2]])
+      const revisionsByKey = new Map([["key", revision]])
       yield* expectAll(spec.url, revisionsByKey)
     })
   )

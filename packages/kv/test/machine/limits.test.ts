@@ -28,6 +28,7 @@ const cases: ReadonlyArray<KvCommand> = [
   { _tag: "AuthChange", change: { _tag: "AddRole", role: "tasks" } },
   { _tag: "LeaseGrant", ttlMillis: 1000 },
   { _tag: "LeaseKeepAlive", lease },
+  { _tag: "LeaseKeepAliveAll", leases: [lease] },
   { _tag: "LeaseGet", lease },
   { _tag: "LeaseRevoke", lease },
   { _tag: "LeaseExpire" }

@@ -52,6 +52,7 @@ const FewLeases = Schema.Literals([1n, -2n, 2n ** 63n - 1n, generatedLeaseId])
 const OtherDraft = Schema.Union([
   Schema.TaggedStruct("LeaseGrant", { ttlMillis: LeaseCommand.TtlMillis, id: Schema.optionalKey(FewLeases) }),
   Schema.TaggedStruct("LeaseKeepAlive", { lease: FewLeases }),
+  Schema.TaggedStruct("LeaseKeepAliveAll", { leases: Schema.Array(FewLeases) }),
   Schema.TaggedStruct("LeaseRevoke", { lease: FewLeases }),
   Schema.TaggedStruct("LeaseExpire", {}),
   Schema.TaggedStruct("Put", { key: FewKeys, value: Value, lease: FewLeases }),

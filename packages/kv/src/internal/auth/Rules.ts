@@ -232,6 +232,14 @@ export const changeLease = rule<{ readonly lease: LeaseId }>((permissions, { lea
   permissions.checkLeaseChange(lease)
 )
 
+export const changeLeases = rule<{ readonly leases: ReadonlyArray<LeaseId> }>((permissions, { leases }) => {
+  for (const lease of leases) {
+    const problem = permissions.checkLeaseChange(lease)
+    if (problem !== undefined) return problem
+  }
+  return undefined
+})
+
 /** The status of a lease lists its keys, so the user must be allowed to read them all. */
 export const readLease = rule<{ readonly lease: LeaseId }>((permissions, { lease }) =>
   permissions.checkLeaseKeys("read", lease)

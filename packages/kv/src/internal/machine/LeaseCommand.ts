@@ -84,6 +84,13 @@ export const grant = (
 export const renew = (store: KvStore, lease: LeaseId, meta: ApplyMeta) =>
   store.leases.renew(lease, meta.uptimeMillis)?.ttlMillis ?? new KvError.LeaseNotFound({ lease })
 
+/** The most leases that one command renews. Checking a user's permission visits all keys of each. */
+export const maxRenewals = 256
+
+/** Renews each lease as `renew` does, and returns their TTLs. That of a missing lease is 0. */
+export const renewAll = (store: KvStore, leases: ReadonlyArray<LeaseId>, meta: ApplyMeta) =>
+  leases.map((lease) => store.leases.renew(lease, meta.uptimeMillis)?.ttlMillis ?? 0)
+
 /** Removes a lease, and deletes its keys. */
 export const revoke = (store: KvStore, id: LeaseId, meta: ApplyMeta) => {
   const lease = store.leases.get(id)
