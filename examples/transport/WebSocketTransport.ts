@@ -79,8 +79,9 @@ export const make = (host: string, port: number): RaftTransport.RaftTransport["S
         const peer = yield* readHello(firstFrame, dialedPeer)
         if (dialedPeer === undefined) greet(socket, peer)
 
-        const sockets = connections.getOrInsert(peer, new Set())
+        const sockets = connections.get(peer) ?? new Set()
         sockets.add(socket)
+        connections.set(peer, sockets)
         yield* Effect.addFinalizer(() =>
           Effect.sync(() => {
             sockets.delete(socket)
