@@ -176,6 +176,7 @@ const failoverRows: ReadonlyArray<Row> = [
 const footprintRows: ReadonlyArray<Row> = [
   { title: "CPU of an idle server, % of a core", case: cases.idle, figure: "cpuPercentOfACore", decimals: 1 },
   { title: "RSS of three idle servers, MB", case: cases.idle, figure: "serverResidentMb" },
+  { title: "… of it private memory, MB", case: cases.idle, figure: "serverPrivateMb" },
   {
     title: "RSS of three servers, 256 callers, MB",
     case: cases.put256,
@@ -260,7 +261,9 @@ export const formatTables = (measurements: Measurements): Readonly<Record<string
   } as const
   const formatted: Record<string, string> = {}
   for (const [name, { better, rows }] of Object.entries(tables)) {
-    const measuredRows = rows.filter((row) => Measurement.select(measurements, "now", row.case).length > 0)
+    const measuredRows = rows.filter((row) =>
+      Measurement.select(measurements, "now", row.case).some(({ figures }) => row.figure in figures)
+    )
     if (measuredRows.length > 0) formatted[name] = formatTable(measurements, measuredRows, better)
   }
   return formatted

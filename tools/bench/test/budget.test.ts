@@ -82,6 +82,14 @@ describe("the tables of the budget", () => {
     ])
   })
 
+  it("private memory gets a row beside RSS, unless no run has measured it", () => {
+    const footprintOf = (figures: Measurement["figures"]) =>
+      Budget.formatTables(makeRun("now", Budget.cases.idle, figures))["etcd footprint"]
+    const table = footprintOf({ serverResidentMb: 300, serverPrivateMb: 140 })
+    expect(table).toMatch(/RSS of three idle servers, MB \| 300 .*\n.*private memory, MB \| 140 /)
+    expect(footprintOf({ serverResidentMb: 300 })).not.toContain("private")
+  })
+
   it("failed operations are listed, except those of a failover, where they are expected", () => {
     expect(lines.filter((line) => line.includes("failed"))).toEqual([
       "2 operations failed: now, operation put, clients 64, connections 64, run 1, round 1."

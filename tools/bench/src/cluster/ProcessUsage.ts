@@ -48,6 +48,13 @@ export const readExactCpuMillis = (pid: number): number => {
   return sumAll(nanos) / 1_000_000
 }
 
+/**
+ * Returns the resident memory that no file backs, such as the heap. The rest of RSS is mostly the program's
+ * code, of which the host keeps one copy however many servers run it.
+ */
+export const readPrivateBytes = (pid: number): number =>
+  numberAfter("RssAnon:", readOrEmpty(`/proc/${pid}/status`)) * 1024
+
 /** Returns the ids of the direct children of these processes. */
 export const findChildren = (parents: ReadonlyArray<number>): ReadonlyArray<number> => {
   // The entries of /proc that are not processes give NaN, which the filter drops.

@@ -1,6 +1,6 @@
 /**
  * The part of the scenario `compare` that measures servers without clients. It reports the CPU usage of the
- * average server, and the resident memory of all servers of a cluster together.
+ * average server, and the resident and the private memory of all servers of a cluster together.
  */
 import * as Effect from "effect/Effect"
 import { sumAll } from "effect/Number"
@@ -11,9 +11,10 @@ import type { Bench } from "../Scenario.ts"
 
 /**
  * How long to wait before measuring. A new process spends its first seconds on compiling code and on
- * collecting the garbage of its start, which must not count as idle usage.
+ * collecting the garbage of its start, which must not count as idle usage. V8 releases its young generation,
+ * over 10 MB in each server, only 20 to 30 seconds after the start.
  */
-const settleMillis = 20_000
+const settleMillis = 45_000
 
 /** Lets clusters that have just started settle, and then measures them one after the other. */
 export const measure = Effect.fnUntraced(function* (bench: Bench, clusters: ReadonlyArray<Cluster>) {
@@ -37,6 +38,7 @@ const measureUsage = Effect.fnUntraced(function* ({ members }: Cluster, seconds:
   const cpuMillisPerServer = (readCpuMillis() - cpuMillisBefore) / members.length
   return {
     cpuPercentOfACore: (100 * cpuMillisPerServer) / elapsedMillis,
-    serverResidentMb: ProcessUsage.ofAll(pids).residentBytes / 1_000_000
+    serverResidentMb: ProcessUsage.ofAll(pids).residentBytes / 1_000_000,
+    serverPrivateMb: sumAll(pids.map(ProcessUsage.readPrivateBytes)) / 1_000_000
   }
 })
