@@ -9,5 +9,7 @@ COPY build/effect-raft /opt/effect-raft
 # Any user can run the image. An engine that does not know the user gives it the group 0, which may write here.
 RUN ln -s /opt/effect-raft/effect-raft /usr/local/bin/ \
  && install --directory --owner 12345 --group 0 --mode 0770 /var/lib/effect-raft /var/lib/effect-raft-archive
+# Fill the CLI's compile cache, because the image's users can't write it. `serve` has its own, because of its flags for V8.
+RUN effect-raft --help > /dev/null && effect-raft serve --help > /dev/null && chmod -R a+rX /opt/effect-raft
 USER 12345
 ENTRYPOINT ["effect-raft"]

@@ -9,11 +9,16 @@ COPY node_modules/effect-raft/bundle /opt/effect-raft
 RUN ln -s /opt/effect-raft/effect-raft /usr/local/bin/ \
  && install --directory --owner 1000 --group 1000 --mode 0700 /data
 COPY bundle /app
+ENV LISTEN_HOST="0.0.0.0" PORT="3000" DRAIN_DELAY="5 seconds" MALLOC_ARENA_MAX="1" NODE_COMPILE_CACHE="/app/compile-cache" NODE_COMPILE_CACHE_PORTABLE="1"
+# Fill Node's compile cache, which shortens each start. A portable cache serves every user, but only with the same flags for V8.
+# Node compiles all imports before it runs the first one, which exits, so none of your code runs here.
+RUN printf 'import "%s"\n' 'data:text/javascript,process.exit()' /app/*.mjs | node --initial-old-space-size=128 --input-type=module \
+ && effect-raft --help > /dev/null \
+ && chmod -R a+rX /app/compile-cache
 # The user `node`. Kubernetes can tell only from a number that it is not root.
 USER 1000:1000
 VOLUME /data
 WORKDIR /data
-ENV LISTEN_HOST="0.0.0.0" PORT="3000" DRAIN_DELAY="5 seconds" MALLOC_ARENA_MAX="1"
 EXPOSE 3000
 HEALTHCHECK --interval=5s --start-period=5m \
   CMD ["node", "--eval", "fetch(`http://${process.env.LISTEN_HOST}:${process.env.PORT}/readyz`).then(({ ok }) => process.exit(ok ? 0 : 1))"]

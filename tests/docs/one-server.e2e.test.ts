@@ -50,7 +50,7 @@ Command.scenario(
         const text = NodeFs.readFileSync(`${directory}/n${n}.env`, "utf8")
           .replaceAll("/etc/effect-raft/node.", `n${n}.`)
           .replaceAll(/\/(etc\/effect-raft|opt\/shop|usr\/local\/bin)\//g, "")
-          .replace("/var/lib/effect-raft", "data")
+          .replaceAll("/var/lib/effect-raft", "data")
         NodeFs.writeFileSync(`${directory}/installed-${n}.env`, text)
         const command = parseEnv(text)["COMMAND"]!
         return paste(command.replace("node", `node --env-file=installed-${n}.env`))

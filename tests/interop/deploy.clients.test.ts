@@ -101,7 +101,7 @@ const makeHost = Effect.fnUntraced(function* (
   /** The container's environment: the image's variables, those of the `.env` file, and RAFT_OPTIONS. */
   const makeEnv = (release: string) => {
     // The Dockerfile has all variables on one line, but `parseEnv` needs a line for each.
-    const imageEnv = parseEnv(localize(dockerfileArgument("ENV")).replaceAll('" ', '"\n'))
+    const imageEnv = parseEnv(movePathsIntoRoot(localize(dockerfileArgument("ENV"))).replaceAll('" ', '"\n'))
     const hostEnv = parseEnv(localize(envFile).replace("v1", release).replace(/s3:.*/, archiveUrl))
     const env = { ...imageEnv, ...hostEnv }
     // Like Compose, replace each ${NAME} with the value of that variable.

@@ -23,7 +23,10 @@ const enableCompileCache = (): void => {
   // directory, and writes nothing outside it.
   const runsFromSources = import.meta.filename.endsWith(".ts")
   const root = runsFromSources ? ".." : "."
-  NodeModule.enableCompileCache(NodePath.join(import.meta.dirname, root, "node_modules/.cache/compiled"))
+  const directory = NodePath.join(import.meta.dirname, root, "node_modules/.cache/compiled")
+  // A portable cache is not tied to a user id, so an image's users can read the one that its build has
+  // filled.
+  NodeModule.enableCompileCache({ directory, portable: true })
   // Node.js saves the cache when the process exits. But a server may only ever be ended by `kill -9`, and
   // would then never save it.
   setTimeout(() => NodeModule.flushCompileCache(), flushCacheAfterMillis).unref()

@@ -95,6 +95,7 @@ describe("the files in deploy", () => {
   it.for([
     "../packages/cli/src/MemorySettings.ts",
     "../examples/shop/Dockerfile",
+    "../tools/bench/src/postgres/Stack.ts",
     "../docs/guides/operate/one-server.md"
   ])("set the initial heap size that the reference recommends: %s", (file) => {
     const flag = /--initial-old-space-size=\d+/g

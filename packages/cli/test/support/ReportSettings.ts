@@ -12,7 +12,9 @@ const report = {
   flags: process.execArgv,
   // Unlike `process.env`, this file keeps the variables with which the process was started.
   arenaLimit: /(?<=(^|\0)MALLOC_ARENA_MAX=)\d+/.exec(readFileSync("/proc/self/environ", "utf8"))?.[0],
-  variablesOfChildren: Object.keys(process.env).filter((name) => /MALLOC|NODE_OPTIONS/.test(name)).toSorted(),
+  variablesOfChildren: Object.keys(process.env)
+    .filter((name) => /MALLOC|NODE_OPTIONS/.test(name))
+    .toSorted(),
   contents: descriptor === undefined ? undefined : readFileSync(Number(descriptor), "utf8")
 }
 process.stdout.write(JSON.stringify(report))

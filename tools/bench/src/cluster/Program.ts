@@ -67,7 +67,12 @@ export const bundleApp = (input: string, directory: string) =>
       // graphile-worker, the job queue in the comparison with PostgreSQL, imports `typescript`. It does so
       // only to read a configuration file in TypeScript, so the bundle can do without it.
       external: ["typescript"],
-      output: { dir, entryFileNames: "main.mjs", chunkFileNames: "[name]-[hash].mjs" }
+      output: {
+        dir,
+        entryFileNames: "main.mjs",
+        chunkFileNames: "[name]-[hash].mjs",
+        comments: { jsdoc: false }
+      }
     })
     return NodePath.join(dir, "main.mjs")
   }).pipe(Effect.uninterruptible)

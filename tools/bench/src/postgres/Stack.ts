@@ -109,7 +109,11 @@ export const awaitReady = ({ apps }: Stack) =>
     { discard: true }
   )
 
-/** Starts three Raft nodes with the default settings, which run the program `name` of this folder. */
+/**
+ * Starts three Raft nodes with the default settings, which run the program `name` of this folder. Node gets
+ * the heap size and the variables of the template's `Dockerfile`. The nodes fill the compile cache at their
+ * first stop.
+ */
 export const startRaftApps = Effect.fnUntraced(function* (directory: string, name: string) {
   const program = yield* bundle(directory, name)
   const ports = yield* Cluster.reservePorts(6)
@@ -121,7 +125,9 @@ export const startRaftApps = Effect.fnUntraced(function* (directory: string, nam
     const port = httpPorts[index]!
     const options = JSON.stringify({ nodeId: id, members, directory: NodePath.join(directory, id) })
     // The probe `heapBytes` forces a garbage collection, for which it needs `--expose-gc`.
-    return makeApp(directory, port, { id, args: ["--expose-gc", program, `${port}`, options] })
+    const args = ["--expose-gc", "--initial-old-space-size=128", program, `${port}`, options]
+    const env = { MALLOC_ARENA_MAX: "1", NODE_COMPILE_CACHE: NodePath.join(directory, "compile-cache") }
+    return makeApp(directory, port, { id, args, env })
   })
   yield* startApps(apps)
   return apps
