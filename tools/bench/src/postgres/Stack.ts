@@ -60,7 +60,15 @@ const makeApp = Effect.fnUntraced(function* (
   options: Pick<Member.MemberOptions, "args" | "env" | "id">
 ) {
   const member = yield* Member.make({
-    ...options,
+    id: options.id,
+    // The apps of both sides get the heap size and the variables of the template's `Dockerfile`. They fill
+    // the compile cache at their first stop.
+    args: ["--initial-old-space-size=128", ...options.args],
+    env: {
+      MALLOC_ARENA_MAX: "1",
+      NODE_COMPILE_CACHE: NodePath.join(directory, "compile-cache"),
+      ...options.env
+    },
     command: process.execPath,
     logFile: NodePath.join(directory, `${options.id}.log`),
     clientAddress: `127.0.0.1:${port}`,
@@ -110,9 +118,7 @@ export const awaitReady = ({ apps }: Stack) =>
   )
 
 /**
- * Starts three Raft nodes with the default settings, which run the program `name` of this folder. Node gets
- * the heap size and the variables of the template's `Dockerfile`. The nodes fill the compile cache at their
- * first stop.
+ * Starts three Raft nodes with the default settings, which run the program `name` of this folder.
  */
 export const startRaftApps = Effect.fnUntraced(function* (directory: string, name: string) {
   const program = yield* bundle(directory, name)
@@ -125,9 +131,7 @@ export const startRaftApps = Effect.fnUntraced(function* (directory: string, nam
     const port = httpPorts[index]!
     const options = JSON.stringify({ nodeId: id, members, directory: NodePath.join(directory, id) })
     // The probe `heapBytes` forces a garbage collection, for which it needs `--expose-gc`.
-    const args = ["--expose-gc", "--initial-old-space-size=128", program, `${port}`, options]
-    const env = { MALLOC_ARENA_MAX: "1", NODE_COMPILE_CACHE: NodePath.join(directory, "compile-cache") }
-    return makeApp(directory, port, { id, args, env })
+    return makeApp(directory, port, { id, args: ["--expose-gc", program, `${port}`, options] })
   })
   yield* startApps(apps)
   return apps
