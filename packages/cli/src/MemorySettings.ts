@@ -54,10 +54,15 @@ export const apply = (): void => {
   }
 }
 
+/** Matches `ld-linux-x86-64.so.2`, `ld-musl-aarch64.so.1`, `ld64.so.2` and the like. */
+const dynamicLoaderPath = /\/ld[^/]*\.so[\d.]*$/
+
 const canRestart = (): boolean => {
   const isNode = !("bun" in process.versions || "deno" in process.versions)
   // Node's permission model may forbid the restart, and only Linux describes a process's descriptors.
   if (!isNode || process.permission !== undefined || !NodeFs.existsSync("/proc/self/fdinfo")) return false
+  // After `ld.so node …`, `execPath` names the dynamic loader, which would refuse Node's flags and exit.
+  if (dynamicLoaderPath.test(process.execPath)) return false
   // Node has already removed the variable that names a process manager's IPC channel.
   return process.send === undefined && !wouldLoseDescriptor()
 }

@@ -76,6 +76,11 @@ describe.runIf(process.platform === "linux")("the memory settings", () => {
     expect(reportOf('NODE_OPTIONS=--inspect=127.0.0.1:0 "$0" "$1"')).toMatchObject({ flags: [] })
   })
 
+  it("are left out if Node was started through the dynamic loader", () => {
+    const loader = `"$(ldd "$0" | grep -o '/[^ ]*/ld[^ /]*\\.so[^ ]*' | tail -1)"`
+    expect(reportOf(`${loader} "$0" "$1"`)).toMatchObject({ flags: [] })
+  })
+
   it("are left out if `execve` fails, and the program still runs", () => {
     const moveNode = `NODE_OPTIONS="--import=data:text/javascript,process.execPath='/missing'"`
     expect(reportOf(`${moveNode} "$0" "$1"`)).toMatchObject({ flags: [] })
