@@ -49,7 +49,7 @@ const sendPlainHttpWith = (plain: HttpClient.HttpClient, secure: HttpClient.Http
 const followRedirects = (client: HttpClient.HttpClient): HttpClient.HttpClient =>
   client.pipe(
     HttpClient.filterOrFail(
-      (response) => !turnsWriteIntoRead(response) && !leavesHttp(response),
+      (response) => !turnsWriteIntoRead(response) && !hasUnusableLocation(response),
       (response) =>
         new HttpClientError({ reason: new StatusCodeError({ request: response.request, response }) })
     ),
@@ -63,6 +63,11 @@ const followRedirects = (client: HttpClient.HttpClient): HttpClient.HttpClient =
 const turnsWriteIntoRead = ({ request, status }: HttpClientResponse): boolean =>
   request.method !== "GET" && [301, 302, 303].includes(status)
 
-/** `node:http` throws if it is given a URL with another scheme, such as `ftp:`. */
-const leavesHttp = ({ headers, request }: HttpClientResponse): boolean =>
-  !/^https?:$/.test(URL.parse(headers["location"] ?? "", request.url)?.protocol ?? "")
+/**
+ * `node:http` throws if it is given a URL with another scheme, such as `ftp:`, or with credentials that it
+ * cannot decode. Like `fetch`, we follow no redirect with credentials.
+ */
+const hasUnusableLocation = ({ headers, request }: HttpClientResponse): boolean => {
+  const url = URL.parse(headers["location"] ?? "", request.url)
+  return url === null || !/^https?:$/.test(url.protocol) || url.username !== "" || url.password !== ""
+}

@@ -79,6 +79,18 @@ for (const [status, scheme] of [
     })
   )
 
+Command.scenario("a redirect to a URL with a user name is reported, and not followed", () =>
+  Effect.gen(function* () {
+    // `node:http` would throw when it decodes this name.
+    const { url } = yield* startLeader((request) =>
+      Response.redirect(request.url.replace("//", "//%zz@"), 307)
+    )
+    const { code, errorLines } = yield* InProcess.run(transferAt(url))
+    expect(errorLines.join()).toContain("status 307")
+    expect(code).toBe(ExitCode.outcomeUnknown)
+  })
+)
+
 Command.scenario("a write whose connection is closed has an unknown outcome, and is not repeated", () =>
   Effect.gen(function* () {
     const { url, writes } = yield* startLeader(() => Promise.reject(new Error("the connection is lost")))
