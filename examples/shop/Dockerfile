@@ -12,7 +12,11 @@ COPY bundle /app
 ENV LISTEN_HOST="0.0.0.0" PORT="3000" DRAIN_DELAY="5 seconds" MALLOC_ARENA_MAX="1" NODE_COMPILE_CACHE="/app/compile-cache" NODE_COMPILE_CACHE_PORTABLE="1"
 # Fill Node's compile cache, which shortens each start. A portable cache serves every user, but only with the same flags for V8.
 # Node compiles all imports before it runs the first one, which exits, so none of your code runs here.
-RUN printf 'import "%s"\n' 'data:text/javascript,process.exit()' /app/*.mjs | node --initial-old-space-size=128 --input-type=module \
+# A file that is loaded on demand may import an optional package that is missing, which must not fail the build.
+RUN for file in /app/*.mjs; do \
+      printf 'import "%s"\n' 'data:text/javascript,process.exit()' "$file" | node --initial-old-space-size=128 --input-type=module \
+      || echo "$file may be missing from the compile cache"; \
+    done \
  && effect-raft --help > /dev/null \
  && chmod -R a+rX /app/compile-cache
 # The user `node`. Kubernetes can tell only from a number that it is not root.
