@@ -1,7 +1,7 @@
 /**
- * Runners, the processes of Effect's cluster, must stop without waiting for a timer. Nobody advances the
- * `TestClock` while a test's layers close, so such a wait would make a user's test hang
- * (docs/decisions/still-clock.md). Here too, a failure shows as a timeout.
+ * Runners, the processes of Effect's cluster, must serve their first call and stop without waiting for a
+ * timer. Nobody advances the `TestClock` while a test's layers close, so such a wait would make a user's test
+ * hang (docs/decisions/still-clock.md). Here too, a failure shows as a timeout.
  *
  * The three nodes are composed from layers, as a user would do it without `RaftTest`. Their transport and
  * storage are in memory.
@@ -9,8 +9,10 @@
 import { RaftStorage, RaftTransport } from "@effect-raft/core"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { assert, it } from "@effect/vitest"
-import { Effect, Exit, Layer, Logger, Scope } from "effect"
+import { Effect, Exit, Layer, Logger, Schema, Scope } from "effect"
 import { TestClock } from "effect/testing"
+import { Activity, Workflow } from "effect/workflow"
+import { layerHashingInPlace } from "../../../tests/support/HashingInPlace.ts"
 import { ClusterMachine } from "../src/ClusterMachine.ts"
 import * as RaftRunner from "../src/RaftRunner.ts"
 
@@ -52,3 +54,18 @@ for (const concurrency of [1, 3])
       }).pipe(Effect.scoped, Effect.provide(inMemoryWithoutLogs)),
     60_000
   )
+
+it.effect(
+  "the runner of a single node executes its first workflow while the clock stands still",
+  () => {
+    const Count = Workflow.make("Count", { payload: {}, success: Schema.Int, idempotencyKey: () => "1" })
+    const app = Count.toLayer(() =>
+      Activity.make({ name: "count", success: Schema.Int, execute: Effect.succeed(7) })
+    ).pipe(
+      Layer.provideMerge(RaftRunner.layerMemory),
+      Layer.provideMerge([layerHashingInPlace, ClusterMachine.layerMemory])
+    )
+    return Effect.map(Effect.provide(Count.execute({}), app), (count) => assert.strictEqual(count, 7))
+  },
+  60_000
+)
