@@ -1,5 +1,5 @@
 /**
- * The simulation behind `simulation.slow.test.ts`. Each seed runs a cluster under the simulator's faults,
+ * The simulation behind `simulation.e2e.test.ts`. Each seed runs a cluster under the simulator's faults,
  * with the real archiver. Its object store is in memory, and its requests fail, hang, are slow and lose
  * replies.
  *

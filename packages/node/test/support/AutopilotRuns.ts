@@ -1,6 +1,6 @@
 /**
  * Seeded simulations of a cluster that the autopilot manages, without an operator. They are run by
- * `autopilot/simulation.slow.test.ts` and by the hunt for planted bugs in `tests/planted`.
+ * `autopilot/simulation.e2e.test.ts` and by the hunt for planted bugs in `tests/planted`.
  *
  * The autopilot adds and removes members to match the _declared members_, which it reads from a _member
  * source_. Here the source declares the first few of seven nodes, like the replicas of a StatefulSet, and
