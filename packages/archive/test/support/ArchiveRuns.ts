@@ -1,7 +1,6 @@
 /**
- * The simulation behind `simulation.e2e.test.ts`. Each seed runs a cluster under the simulator's faults,
- * with the real archiver. Its object store is in memory, and its requests fail, hang, are slow and lose
- * replies.
+ * The simulation behind `simulation.e2e.test.ts`. Each seed runs a cluster under the simulator's faults, with
+ * the real archiver. Its object store is in memory, and its requests fail, hang, are slow and lose replies.
  *
  * The object store records a _view_ of itself after every put and delete, so some views show the retention
  * halfway through deleting old objects. After the run, everything that `Archive.list` offers in a view must

@@ -262,7 +262,8 @@ export const make = Effect.fnUntraced(function* (kind: Kind, maxRetainedBytes: n
   yield* Effect.sleep("2 seconds")
   const { leader } = yield* at("n1").node.status
   yield* at(leader!).node.transferLeadership({ to: "n1" })
-  // A new store takes a snapshot when it switches to its latest version. n3 gets that if it was a moment behind.
+  // A new store takes a snapshot when it switches to its latest version. n3 gets that if it was a moment
+  // behind.
   seen.snapshots.clear()
 
   // Write enough for the log to be compacted.
