@@ -71,8 +71,12 @@ const startCluster = Effect.gen(function* () {
   return { specs, page, leader, urlOf: (id: string) => specs.find((spec) => spec.id === id)!.url }
 })
 
+/** `writes` is a histogram of the writes by their latency. */
+const countWrites = ({ writes }: { readonly writes: ReadonlyArray<number> }) =>
+  writes.reduce((sum, count) => sum + count)
+
 layer(NodeServices.layer, { excludeTestServices: true })("the dashboard of a node", (it) => {
-  it.effect("shows all members, the progress of their logs, and a write that went to another node", () =>
+  it.effect("shows all members, the progress of their logs, and writes that went to another node", () =>
     Effect.gen(function* () {
       const { page, specs, urlOf } = yield* startCluster
       expect(page.hello()).toMatchObject({
@@ -81,14 +85,14 @@ layer(NodeServices.layer, { excludeTestServices: true })("the dashboard of a nod
         members: specs.map(({ id, url }) => ({ id, url, membership: "voter" }))
       })
 
-      // Write a key, and wait for a frame in which it is counted, and every node has applied its whole log.
-      yield* Http.put(urlOf("n2"), "greeting", "hello")
+      // Write three keys, and wait for a frame that counts them, and in which every node has applied its log.
+      for (const key of ["a", "b", "c"]) yield* Http.put(urlOf("n2"), key, "hello")
       const frame = yield* page.until((frame) => {
-        // `frame.writes` is a histogram of the writes by their latency.
-        const writes = frame.writes.reduce((sum, count) => sum + count)
         const isAllApplied = frame.nodes.every(({ applied, last }) => applied === last)
-        return frame.keys === 1 && writes === 1 && isAllApplied ? frame : undefined
+        return frame.keys === 3 && countWrites(frame) >= 3 && isAllApplied ? frame : undefined
       })
+      // A new store's switch to its latest version counts too, unless it came before the page was opened.
+      expect(countWrites(frame)).toBeLessThanOrEqual(4)
       for (const { durable, last, state, term, terms } of frame.nodes) {
         expect(state).toBe("up")
         expect(durable).toBe(last)
