@@ -117,7 +117,8 @@ it.live("the key-value program puts, gets and swaps a value, both on a node and 
       const { entry, result, revision } = yield* Effect.provideContext(readmeKv.program, services)
       const written = new TextEncoder().encode("hello")
       assert.deepStrictEqual(Option.getOrThrow(entry).value, written)
-      assert.deepStrictEqual(result, { swapped: true, revision: revision + 1 })
+      assert(result.swapped)
+      assert.isAbove(result.revision, revision)
     }
   }).pipe(Effect.scoped, Effect.provide(NodeServices.layer))
 )

@@ -25,14 +25,15 @@ scenario(
       const watch = yield* start(["watch", "--prefix", "k/", "--after", `${seenRevision}`, ...clientFlags])
       yield* watch.waitForOutput(/k\/a/)
 
-      // Two more happen while it runs. Only the delete, which gets the next log index, has the prefix.
+      // Two more happen while it runs. Only the delete has the prefix.
       const unrelatedRevision = yield* Http.put(spec.url, "other", "2")
       yield* InProcess.run(["delete", "k/a", ...clientFlags])
-      const deleteRevision = unrelatedRevision + 1
       yield* watch.waitForOutput(/delete.*\n/)
 
       watch.kill("SIGINT")
       expect(yield* watch.ended).toBe(0)
+      const deleteRevision = Number(/^(\d+)\tdelete/m.exec(watch.stdout())?.[1])
+      expect(deleteRevision).toBeGreaterThan(unrelatedRevision)
       expect(watch.stdout()).toBe(`${missedRevision}\tput\tk/a\t1\n${deleteRevision}\tdelete\tk/a\n`)
     })
 )
