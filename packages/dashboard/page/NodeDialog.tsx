@@ -13,7 +13,7 @@
  */
 import type { Frame, Hello, Member } from "@effect-raft/dashboard/internal/Contract"
 import { batch, signal } from "@preact/signals"
-import { useEffect, useRef } from "preact/hooks"
+import { useLayoutEffect, useRef } from "preact/hooks"
 import { ActionButton } from "./ActionButton.tsx"
 import * as Actions from "./actions.ts"
 import { isCut } from "./frames.ts"
@@ -55,7 +55,8 @@ const close = (): void => {
 export const NodeDialog = ({ frame, hello }: { readonly frame: Frame; readonly hello: Hello }) => {
   const element = useRef<HTMLDialogElement>(null)
   const { value: id } = shownNodeId
-  useEffect(() => {
+  // The dialog must close as soon as it is empty. A notice that arrived in between would be removed with it.
+  useLayoutEffect(() => {
     if (id === undefined) element.current?.close()
     else element.current?.showModal()
   }, [id])

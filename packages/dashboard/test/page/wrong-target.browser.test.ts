@@ -214,8 +214,15 @@ describe("a failure", () => {
   it("of a change of the members is shown even if its dialog was closed", async ({ open }) => {
     const page = await open((await serve()).url)
     const fail = await failLater(page, /membership/)
+    // A busy browser runs what waits for the next frame or a timer only after the failure has arrived.
+    await page.evaluate(() => {
+      const { setTimeout } = window
+      const late = (run: () => void, millis = 0) => setTimeout(run, millis + 500)
+      Object.assign(window, { requestAnimationFrame: late, setTimeout: late })
+    })
     for (const name of ["More about n4", "Remove n4", "Remove n4", "Close"]) await button(page, name).click()
     fail()
+    await page.locator("dialog[open]").waitFor({ state: "detached" })
     await page.getByRole("alert").getByText("Remove n4: The server did not respond.").waitFor()
     await checkAccessibility(page)
   })
