@@ -54,7 +54,7 @@ export const membershipBugs: ReadonlyArray<Bug> = [
   },
   {
     name: "an election in a joint membership counts only the new voters",
-    seed: 9,
+    seed: 83,
     claim: "an election needs separate majorities of the old and the new configuration (paper, 6)",
     file: "raft/consensus/Quorum.ts",
     find: "Membership.votingSets(membership).every((set) => {",
