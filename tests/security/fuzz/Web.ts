@@ -257,9 +257,12 @@ const makeHttpRequests = (target: Target, validCommand: Call) => {
       return routes.map((route) => toCompleteRequest(route, { [name]: value }))
     })
   )
-  // Every route is asked to upgrade to HTTP/2 and to a WebSocket, although only one supports the latter.
+  // Every route is asked to upgrade to HTTP/2 and to a WebSocket, although only one supports the latter. The
+  // others give an ordinary answer, and without `close` they would keep the connection open after it.
   const upgrades = routes.flatMap((route) =>
-    ["h2c", "websocket"].map((protocol) => toCompleteRequest(route, { ...upgradeHeaders, upgrade: protocol }))
+    ["h2c", "websocket"].map((upgrade) =>
+      toCompleteRequest(route, { ...upgradeHeaders, connection: "upgrade, close", upgrade })
+    )
   )
   const keepAliveRequests = routes.map((route) => toCompleteRequest(route, { connection: "keep-alive" }))
   // The body is far longer than the head, so that a random cut nearly always lands in it.
