@@ -216,8 +216,8 @@ describe("a failure", () => {
     const fail = await failLater(page, /membership/)
     // A busy browser runs what waits for the next frame or a timer only after the failure has arrived.
     await page.evaluate(() => {
-      const { setTimeout } = window
-      const late = (run: () => void, millis = 0) => setTimeout(run, millis + 500)
+      const original = window.setTimeout.bind(window)
+      const late = (run: () => void, millis = 0) => original(run, millis + 500)
       Object.assign(window, { requestAnimationFrame: late, setTimeout: late })
     })
     for (const name of ["More about n4", "Remove n4", "Remove n4", "Close"]) await button(page, name).click()
