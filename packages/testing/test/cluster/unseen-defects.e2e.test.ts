@@ -44,7 +44,7 @@ const bug = (): never => {
 }
 
 /** The frame of `bug` in a stack trace, which each failure must show. */
-const bugLine = /at bug \(\S*unseen-defects\.slow\.test\.ts\S*:\d+/
+const bugLine = /at bug \(\S*unseen-defects\.e2e\.test\.ts\S*:\d+/
 
 /** A declared error. Unlike a defect, it is an ordinary result, and must not fail a test. */
 class Declined extends Schema.TaggedError<Declined>()("Declined", {}) {}
