@@ -6,6 +6,7 @@
  * So this file speaks their protocol directly, and sends no pings. The protocol is Effect RPC as JSON, with
  * the calls that `Rpcs.ts` of the web package describes.
  */
+import * as Fragments from "@effect-raft/web/internal/Fragments"
 import * as Patches from "@effect-raft/web/internal/Patches"
 import * as Rpcs from "@effect-raft/web/internal/Rpcs"
 import * as Effect from "effect/Effect"
@@ -51,6 +52,7 @@ export const make = Effect.gen(function* () {
       sockets.add(socket)
       /** The latest answer. The server may send the next one as a patch for it. */
       let answer: unknown
+      const joinFragments = Fragments.makeJoiner()
       const send = (message: object) => socket.send(JSON.stringify(message))
 
       const fail = (message: string) => {
@@ -71,12 +73,14 @@ export const make = Effect.gen(function* () {
         send({ _tag: "Request", id: 1, tag: "Notes", payload: { id: 1, input: { owner } } })
       })
       socket.on("message", (frame: Buffer) => {
-        const message = JSON.parse(frame.toString()) as FromServerEncoded
+        const text = joinFragments(frame.toString())
+        if (text === undefined) return
+        const message = JSON.parse(text) as FromServerEncoded
         // Neither call should ever end, so anything but a chunk of the stream is a failure.
-        if (message._tag !== "Chunk") return fail(frame.toString())
+        if (message._tag !== "Chunk") return fail(text)
         const states = message.values as ReadonlyArray<Rpcs.State>
         for (const result of states.flatMap((state) => state.results)) {
-          if ("error" in result) return fail(frame.toString())
+          if ("error" in result) return fail(text)
           // A result with a whole `value` is itself a patch, which replaces the previous answer.
           answer = Patches.apply(answer, "patch" in result ? result.patch : result)
           const notes = answer as ReadonlyArray<Api.Note>
