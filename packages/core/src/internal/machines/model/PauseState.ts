@@ -1,0 +1,87 @@
+/**
+ * What operators have paused in one state machine's schedule, and the forms that this takes in a snapshot's
+ * metadata and in a status. `schedule/Pauses.ts` has the rules by which it changes.
+ *
+ * A _lane_ is a group of jobs with the same name and key, such as the deliveries to one tenant.
+ *
+ * Log entries and snapshots were designed before lanes, and identify what is paused by a single string, its
+ * _stored name_. That of a command or job is its name. That of a lane is the JSON of its job's name and its
+ * key, which a release without lanes keeps like any name that it doesn't know. No other file knows this.
+ */
+import * as Option from "effect/Option"
+import * as Schema from "effect/Schema"
+import type { PauseStatus } from "./RaftStatus.ts"
+import type { Section } from "./SnapshotMeta.ts"
+
+export interface PausedLane {
+  /** The name of the job. */
+  readonly name: string
+  /** The key of the lane. */
+  readonly lane: string
+}
+
+export interface PauseState {
+  /** Whether the whole schedule is paused. */
+  readonly isAll: boolean
+  /** The commands and jobs that are paused by their names. It is empty while `isAll` is set. */
+  readonly names: ReadonlyArray<string>
+  readonly lanes: ReadonlyArray<PausedLane>
+}
+
+export const nothingPaused: PauseState = { isAll: false, names: [], lanes: [] }
+
+// --- stored names -------------------------------------------------------------------------------------
+
+export const toStoredName = ({ lane, name }: PausedLane): string => JSON.stringify([name, lane])
+
+const decodeNameAndKey = Schema.decodeUnknownOption(
+  Schema.fromJsonString(Schema.Tuple([Schema.String, Schema.String]))
+)
+
+/** The lane with this stored name, or `undefined` if it is the name of a command or job. */
+export const parseLane = (storedName: string): PausedLane | undefined => {
+  const decoded = decodeNameAndKey(storedName)
+  if (Option.isNone(decoded)) return undefined
+  const [name, lane] = decoded.value
+  return { name, lane }
+}
+
+// --- snapshots ----------------------------------------------------------------------------------------
+
+/** The fields of a snapshot's metadata that record the pauses of one state machine. */
+export type StoredPauses = Pick<Section, "paused">
+
+export const toStored = ({ isAll, lanes, names }: PauseState): StoredPauses => {
+  if (isAll) return { paused: "All" }
+  const storedNames = [...names, ...lanes.map(toStoredName)]
+  return storedNames.length > 0 ? { paused: storedNames } : {}
+}
+
+export const fromStored = ({ paused = [] }: StoredPauses): PauseState => {
+  if (paused === "All") return { isAll: true, names: [], lanes: [] }
+  return {
+    isAll: false,
+    names: paused.filter((storedName) => parseLane(storedName) === undefined),
+    lanes: paused.map(parseLane).filter((lane) => lane !== undefined)
+  }
+}
+
+// --- reports ------------------------------------------------------------------------------------------
+
+/** A status leaves out each field that has nothing to report. */
+export const toStatus = ({ isAll, lanes, names }: PauseState): PauseStatus => ({
+  ...(isAll && { paused: "All" }),
+  ...(names.length > 0 && { paused: names }),
+  ...(lanes.length > 0 && { pausedLanes: lanes })
+})
+
+export const isAnythingPaused = ({ isAll, lanes, names }: PauseState): boolean =>
+  isAll || names.length > 0 || lanes.length > 0
+
+/** Lists the pauses for the node's log. It leaves out the keys of lanes, which may be personal data. */
+export const describe = ({ isAll, lanes, names }: PauseState): string => {
+  const parts = isAll ? ["all items"] : [...names]
+  const jobsWithPausedLanes = new Set(lanes.map(({ name }) => name))
+  for (const name of jobsWithPausedLanes) parts.push(`lanes of ${name}`)
+  return parts.join(", ")
+}
