@@ -25,6 +25,9 @@ export interface PauseState {
   readonly isAll: boolean
   /** The commands and jobs that are paused by their names. It is empty while `isAll` is set. */
   readonly names: ReadonlyArray<string>
+  /**
+   * The lanes that have a pause of their own, which outlasts a pause of their job or of the whole schedule.
+   */
   readonly lanes: ReadonlyArray<PausedLane>
 }
 
@@ -49,16 +52,16 @@ export const parseLane = (storedName: string): PausedLane | undefined => {
 // --- snapshots ----------------------------------------------------------------------------------------
 
 /** The fields of a snapshot's metadata that record the pauses of one state machine. */
-export type StoredPauses = Pick<Section, "paused">
+export type StoredPauses = Pick<Section, "paused" | "pausedLanes">
 
 export const toStored = ({ isAll, lanes, names }: PauseState): StoredPauses => {
-  if (isAll) return { paused: "All" }
+  if (isAll) return { paused: "All", ...(lanes.length > 0 && { pausedLanes: lanes }) }
   const storedNames = [...names, ...lanes.map(toStoredName)]
   return storedNames.length > 0 ? { paused: storedNames } : {}
 }
 
-export const fromStored = ({ paused = [] }: StoredPauses): PauseState => {
-  if (paused === "All") return { isAll: true, names: [], lanes: [] }
+export const fromStored = ({ paused = [], pausedLanes = [] }: StoredPauses): PauseState => {
+  if (paused === "All") return { isAll: true, names: [], lanes: pausedLanes }
   return {
     isAll: false,
     names: paused.filter((storedName) => parseLane(storedName) === undefined),
