@@ -28,6 +28,33 @@ export interface Lane {
   readonly priority?: number | undefined
 }
 
+/** The key of `unknownLane`. No application can return it. */
+export const unknownKey = Symbol("unknown lane")
+
+export type LaneKey = string | typeof unknownKey
+
+/** A `Lane` with its defaults filled in. */
+export interface ResolvedLane {
+  readonly key: LaneKey
+  readonly limit: number
+  readonly perSecond: number
+  readonly priority: number
+}
+
+/** Where a job waits if the application has failed to compute its lane. When it starts, its attempt fails. */
+export const unknownLane: ResolvedLane = {
+  key: unknownKey,
+  limit: Infinity,
+  perSecond: Infinity,
+  priority: 0
+}
+
+/**
+ * Whether a lane stands for a _tenant_, whose jobs share their troubles. The lane with the default key does
+ * not: it may have all jobs of the name, and only give them priorities.
+ */
+export const isTenantKey = (key: LaneKey | undefined): key is string => typeof key === "string" && key !== ""
+
 const maxKeyLength = 1024
 
 export const Key = OptionSchema.string(
@@ -48,12 +75,14 @@ const schema = OptionSchema.struct<Lane>()({
   priority: Schema.optional(Schema.Finite)
 })
 
-/** Throws if the application's function has returned anything but a lane. */
-export const check = (returned: unknown): Lane => {
-  // A Promise or an Effect has none of the fields, and would pass for a lane without a limit.
-  if (Predicate.isObject(returned) && Object.getPrototypeOf(returned) === Object.prototype)
-    return OptionSchema.decodeOrThrow(schema, returned)
+/** Fills in the defaults of what the application's function has returned. Throws if that is not a lane. */
+export const resolve = (returned: unknown): ResolvedLane => {
   // If the Promise rejected unobserved, the process would end.
   if (Predicate.isPromise(returned)) void Promise.allSettled([returned])
-  throw new Error("it must synchronously return a plain object, such as { key: tenant, limit: 4 }")
+  // A Promise or an Effect has none of the fields, and would pass for a lane without a limit.
+  if (!Predicate.isObject(returned) || Object.getPrototypeOf(returned) !== Object.prototype)
+    throw new Error("it must synchronously return a plain object, such as { key: tenant, limit: 4 }")
+  const lane = OptionSchema.decodeOrThrow(schema, returned)
+  const { key = "", limit = Infinity, perSecond = Infinity, priority = 0 } = lane
+  return { key, limit, perSecond, priority }
 }

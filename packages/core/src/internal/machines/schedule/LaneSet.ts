@@ -1,297 +1,235 @@
 /**
- * Orders the due jobs of one name by their lanes (see `Lane.ts`). Only the leader has such a set, for one
- * term. `LaneQueue.ts` fills it.
+ * Chooses which due job of one name starts next, by their lanes (see `Lane.ts`). Only the leader has such a
+ * set, for one term, and `LaneQueue.ts` drives it. A job passes through `add`, `start`, `tryCall` and `end`.
  *
- * A free slot goes to the lane that runs the fewest jobs, so that slow jobs can't collect all slots. Lanes
- * that run equally many take turns. A lane is _throttled_ while it is at its limit or its rate, or is held
- * back after a `RetryAfter`. All times are in the log's time.
+ * The lanes share the name's _slots_, of which there are as many as its `concurrency`. A free slot goes to
+ * the lane that runs the fewest jobs, so that slow jobs can't collect all slots. Lanes that run equally many
+ * take turns.
+ *
+ * There may be many thousands of lanes, so they are kept sorted, in `ready` and `resting`. A lane must not
+ * change while it is in one of these, so each change goes through `update`. All times are in the log's time.
  */
 import type { Item } from "./Item.ts"
-import type { Lane } from "./Lane.ts"
+import { type LaneKey, type ResolvedLane, unknownKey } from "./Lane.ts"
+import { type DueJob, LaneState, type Phase } from "./LaneState.ts"
 import { SortedSet } from "./SortedSet.ts"
 
-/** A job that is due. Its payload stays in the table. */
-export interface Waiting {
-  readonly id: string
-  readonly lane: LaneState
-  readonly limit: number
-  /** How long the lane rests after this job's start. */
-  readonly gapMillis: number
-  readonly priority: number
-  readonly dueMillis: number
-  /** Orders jobs that are otherwise equal, by their arrival in the set. */
-  readonly order: number
+export interface Options {
+  /** The set is full when this many jobs are waiting. */
+  readonly capacity: number
+  readonly logMillis: () => number
+  readonly isPaused: (key: string) => boolean
+  /** Called when `findNext` or `firstRestEndMillis` may have a new answer. */
+  readonly onChange: () => void
 }
-
-/** Only `update` may change this, because the sets of lanes are sorted by its fields. */
-interface LaneState {
-  /** `undefined` for the jobs whose lane the application has failed to compute. */
-  readonly key: string | undefined
-  readonly waiting: SortedSet<Waiting>
-  running: number
-  /** Orders lanes that are otherwise equal. Each start sends a lane to the back. */
-  turn: number
-  /** The earliest next start that the rate allows. */
-  nextMillis: number
-  /**
-   * The same for the next call of a handler, which can come long after its job was taken (see `tryStart`).
-   */
-  nextCallMillis: number
-  /** The end of the wait that a `RetryAfter` has asked for. */
-  heldUntilMillis: number
-  /** `Resting` waits for a time, and `Full` for a job to end. Both are throttled. */
-  phase: "Ready" | "Resting" | "Full" | "Paused" | "Empty"
-}
-
-/**
- * A start that is late by up to this much does not delay the next, or timers would keep rates from being
- * high.
- */
-const slackMillis = 10
-
-/** How much too early a handler may be called, because recording a start doesn't always take equally long. */
-const toToleranceMillis = (gapMillis: number): number => Math.max(2 * slackMillis, gapMillis / 5)
 
 /** How many lanes are searched for the job that has waited longest. */
 const sampleSize = 100
 
-const restsUntil = ({ heldUntilMillis, nextMillis }: LaneState): number =>
-  Math.max(nextMillis, heldUntilMillis)
+const byFewestRunning = (a: LaneState, b: LaneState): number =>
+  a.runningCount - b.runningCount || a.ticket - b.ticket
 
-const byPriority = (a: Waiting, b: Waiting): number =>
-  b.priority - a.priority || a.dueMillis - b.dueMillis || a.order - b.order
-
-export interface Options {
-  readonly logMillis: () => number
-  readonly isPaused: (key: string) => boolean
-  /** Called when `takeNext` or `nextMillis` may have a new answer. */
-  readonly onChange: () => void
-}
+const byRestEnd = (a: LaneState, b: LaneState): number =>
+  a.restEndMillis - b.restEndMillis || a.ticket - b.ticket
 
 export class LaneSet {
   private readonly options: Options
   /** The lanes that have waiting or running jobs, or that rest. */
-  private readonly lanes = new Map<string | undefined, LaneState>()
-  private readonly waitingById = new Map<string, Waiting>()
-  private readonly ready = new SortedSet<LaneState>((a, b) => a.running - b.running || a.turn - b.turn)
-  private readonly resting = new SortedSet<LaneState>(
-    (a, b) => restsUntil(a) - restsUntil(b) || a.turn - b.turn
-  )
-  /** The jobs between `begin` and their end. */
-  private readonly begunIds = new Set<string>()
-  /** When `ready` was last empty, so that no job lacked a slot. */
-  private idleMillis = -Infinity
-  /** The source of each `turn` and `order`. */
-  private counter = 0
+  private readonly lanes = new Map<LaneKey, LaneState>()
+  private readonly ready = new SortedSet<LaneState>(byFewestRunning)
+  private readonly resting = new SortedSet<LaneState>(byRestEnd)
+  private readonly waitingById = new Map<string, DueJob>()
+  private readonly runningIds = new Set<string>()
   /** The number of waiting jobs, by the phase of their lanes. */
-  readonly jobCounts = { Ready: 0, Resting: 0, Full: 0, Paused: 0, Empty: 0 }
-  /**
-   * Up to two lanes in which a first attempt has failed since any job last succeeded. See `LaneReport.ts`.
-   */
-  readonly newlyFailing = new Set<string | undefined>()
-  /** When the set last became too large for further jobs; `undefined` while it has room. */
+  private readonly jobCounts: Record<Phase, number> = {
+    Paused: 0,
+    Resting: 0,
+    Empty: 0,
+    AtLimit: 0,
+    Ready: 0
+  }
+  private nextArrival = 0
+  private nextTicket = 0
+  /** When `ready` was last empty. Ever since, some lane has been waiting for a slot. */
+  private backlogSinceMillis = -Infinity
+  /** When the set became full; `undefined` while it has room. Only this class changes it. */
   fullSinceMillis: number | undefined
 
   constructor(options: Options) {
     this.options = options
   }
 
-  get size(): number {
-    return this.waitingById.size
+  /** Lets a job wait in its lane. The job must not be waiting already. */
+  add(
+    { dueMillis, id }: Pick<Item, "dueMillis" | "id">,
+    { key, limit, perSecond, priority }: ResolvedLane
+  ): void {
+    const lane = this.findOrCreateLane(key)
+    const arrival = this.nextArrival++
+    const job: DueJob = { id, lane, limit, gapMillis: 1000 / perSecond, priority, dueMillis, arrival }
+    this.waitingById.set(id, job)
+    this.update(lane, () => lane.waiting.add(job))
+    if (this.waitingById.size >= this.options.capacity) this.fullSinceMillis ??= this.options.logMillis()
   }
 
-  get(id: string): Waiting | undefined {
-    return this.waitingById.get(id)
-  }
-
-  /** Whether the job is waiting in its lane, or has a slot. */
-  has(id: string): boolean {
-    return this.waitingById.has(id) || this.begunIds.has(id)
-  }
-
-  /** Adds a job, which must not be in the set. Without `lane`, it joins the jobs whose lane is unknown. */
-  add({ dueMillis, id }: Pick<Item, "dueMillis" | "id">, lane: Lane | undefined): void {
-    const { limit = Infinity, perSecond = Infinity, priority = 0 } = lane ?? {}
-    const state = this.laneOf(lane && (lane.key ?? ""))
-    const waiting = {
-      id,
-      lane: state,
-      limit,
-      gapMillis: 1000 / perSecond,
-      priority,
-      dueMillis,
-      order: this.counter++
-    }
-    this.waitingById.set(id, waiting)
-    this.update(state, () => state.waiting.add(waiting))
-  }
-
+  /** Removes the job from its lane, if it is waiting there. */
   remove(id: string): void {
-    const waiting = this.waitingById.get(id)
-    if (waiting === undefined) return
+    const job = this.waitingById.get(id)
+    if (job === undefined) return
     this.waitingById.delete(id)
-    this.update(waiting.lane, () => waiting.lane.waiting.delete(waiting))
+    this.update(job.lane, () => job.lane.waiting.delete(job))
+    if (this.waitingById.size < this.options.capacity) this.fullSinceMillis = undefined
   }
 
-  /** Removes and returns the job that may start next, if any may. Call `begin` if it does start. */
-  takeNext(): Waiting | undefined {
+  /** The job that gets the next free slot, if any may start now. Either `start` or `remove` it. */
+  findNext(): DueJob | undefined {
     this.endRests()
-    const next = this.ready.first()?.waiting.first()
-    if (next !== undefined) this.remove(next.id)
-    return next
+    return this.ready.first()?.waiting.first()
   }
 
-  /** When the first lane stops resting; infinity if none rests. */
-  nextMillis(): number {
-    const first = this.resting.first()
-    return first === undefined ? Infinity : restsUntil(first)
+  /** When the first lane stops resting; `undefined` if none rests. */
+  firstRestEndMillis(): number | undefined {
+    return this.resting.first()?.restEndMillis
   }
 
-  /** Counts a job as running, until the returned function is called. */
-  begin({ gapMillis, id, lane: { key, nextMillis } }: Waiting): () => void {
-    // The lane was dropped if that was its only job.
-    const lane = this.laneOf(key)
-    this.begunIds.add(id)
+  /** Counts a waiting job as running, and sends its lane behind the others that run equally many. */
+  start({ gapMillis, id, lane }: DueJob): void {
+    this.runningIds.add(id)
     this.update(lane, () => {
-      lane.running += 1
-      lane.turn = this.counter++
-      if (gapMillis === 0) return
-      const nowMillis = this.options.logMillis()
-      lane.nextMillis = (nowMillis - nextMillis <= slackMillis ? nextMillis : nowMillis) + gapMillis
+      lane.runningCount += 1
+      lane.ticket = this.nextTicket++
+      lane.rate.countStart(this.options.logMillis(), gapMillis)
     })
-    return () =>
-      this.update(lane, () => {
-        this.begunIds.delete(id)
-        lane.running -= 1
-      })
+    // This comes last, because a lane that has no jobs for a moment would be dropped.
+    this.remove(id)
   }
 
-  /**
-   * Whether the handler of a job that has begun may be called now. If so, the call counts towards the rate.
-   * The job may have waited for the record of its start. Meanwhile its lane may have been blocked, or further
-   * jobs may have begun, whose records are then all committed at once.
-   */
-  tryStart({ gapMillis, lane: { key } }: Waiting): boolean {
-    if (this.isBlocked(key)) return false
-    if (gapMillis === 0) return true
-    const lane = this.laneOf(key)
-    const nowMillis = this.options.logMillis()
-    if (nowMillis < lane.nextCallMillis - toToleranceMillis(gapMillis)) return false
+  /** Whether the handler of a started job may be called now. If so, the call counts towards the rate. */
+  tryCall(job: DueJob): boolean {
+    return !this.isBlocked(job) && job.lane.rate.tryCall(this.options.logMillis(), job.gapMillis)
+  }
+
+  /** Whether the job's lane is paused or on hold, which stops even a job that already has its slot. */
+  isBlocked({ lane }: DueJob): boolean {
+    return lane.phase === "Paused" || this.options.logMillis() < lane.heldUntilMillis
+  }
+
+  end({ id, lane }: DueJob): void {
+    this.runningIds.delete(id)
     this.update(lane, () => {
-      lane.nextCallMillis = Math.max(nowMillis, lane.nextCallMillis) + gapMillis
+      lane.runningCount -= 1
     })
-    return true
   }
 
-  /** Starts no job of this lane for so long. */
-  hold(key: string | undefined, millis: number): void {
-    const lane = this.laneOf(key)
+  /** Starts no job of this lane for so long. It never shortens an earlier hold. */
+  hold(key: string, millis: number): void {
+    const lane = this.findOrCreateLane(key)
     this.update(lane, () => {
       lane.heldUntilMillis = Math.max(lane.heldUntilMillis, this.options.logMillis() + millis)
     })
   }
 
-  /** Ends a `hold`. */
+  /** Ends the lane's hold. */
   release(key: string): void {
-    const lane = this.laneOf(key)
+    const lane = this.lanes.get(key)
+    if (lane === undefined) return
     this.update(lane, () => {
       lane.heldUntilMillis = -Infinity
     })
   }
 
-  /**
-   * Whether the lane is paused or held back, so that even a job which already has its slot must not start.
-   */
-  isBlocked(key: string | undefined): boolean {
-    const lane = this.lanes.get(key)
-    return lane !== undefined && (lane.phase === "Paused" || lane.heldUntilMillis > this.options.logMillis())
-  }
-
   /** Call this when the answers of `isPaused` have changed. */
   onPausesChanged(): void {
-    for (const lane of this.lanes.values())
-      if (this.isPaused(lane) !== (lane.phase === "Paused")) this.update(lane)
+    for (const lane of this.lanes.values()) {
+      const wasPaused = lane.phase === "Paused"
+      if (this.isPaused(lane) !== wasPaused) this.update(lane, () => {})
+    }
   }
 
+  findWaiting(id: string): DueJob | undefined {
+    return this.waitingById.get(id)
+  }
+
+  /** Whether the job is waiting or running. */
+  has(id: string): boolean {
+    return this.waitingById.has(id) || this.runningIds.has(id)
+  }
+
+  /** A waiting job is _throttled_ while its lane rests or is at its limit. */
   isThrottled(id: string): boolean {
     this.endRests()
     const phase = this.waitingById.get(id)?.lane.phase
-    return phase === "Resting" || phase === "Full"
+    return phase === "Resting" || phase === "AtLimit"
+  }
+
+  countWaiting(): { readonly throttled: number; readonly paused: number } {
+    const { AtLimit, Paused, Resting } = this.jobCounts
+    return { throttled: Resting + AtLimit, paused: Paused }
   }
 
   /**
-   * A job that lacks only a free slot, and since when. It is the oldest among the lanes that are next. The
-   * time counts only while some lane has lacked a slot without a break. A lane's own time would hide any
-   * backlog, because each start throttles a lane with a rate for a moment.
+   * The oldest of the jobs that lack only a free slot, and since when slots have been lacking.
+   *
+   * That time is not counted for each lane. A lane with a rate rests after each start, so it would never seem
+   * to have waited long, however large its backlog is.
    */
-  findStarved(): { readonly id: string; readonly sinceMillis: number } | undefined {
+  findOldestWithoutSlot(): { readonly id: string; readonly sinceMillis: number } | undefined {
     this.endRests()
-    let oldest: Waiting | undefined
-    for (const { waiting } of this.ready.from(() => true, sampleSize)) {
-      const next = waiting.first()!
-      if (next.dueMillis < (oldest?.dueMillis ?? Infinity)) oldest = next
-    }
-    return oldest && { id: oldest.id, sinceMillis: Math.max(oldest.dueMillis, this.idleMillis) }
+    const nextJobs = this.ready.from(() => true, sampleSize).flatMap((lane) => lane.waiting.first() ?? [])
+    const [oldest] = nextJobs.toSorted((a, b) => a.dueMillis - b.dueMillis)
+    if (oldest === undefined) return undefined
+    return { id: oldest.id, sinceMillis: Math.max(oldest.dueMillis, this.backlogSinceMillis) }
   }
 
-  /** No timer ends a rest while all slots are in use, so whoever depends on the phases calls this first. */
+  /** Changes a lane, and gives it the phase and the position that follow from the change. */
+  private update(lane: LaneState, change: () => void): void {
+    if (this.ready.size === 0) this.backlogSinceMillis = this.options.logMillis()
+    this.leavePhase(lane)
+    change()
+    this.enterPhase(lane)
+  }
+
+  /**
+   * Moves on the lanes whose rest is over. The set has no timer, so this may happen long after a rest's end.
+   * A backlog that begins with such a lane counts from that end.
+   */
   private endRests(): void {
     const nowMillis = this.options.logMillis()
-    while (this.nextMillis() <= nowMillis) {
-      const idleMillis = this.ready.size === 0 ? this.nextMillis() : this.idleMillis
-      this.update(this.resting.first()!)
-      this.idleMillis = idleMillis
+    while (true) {
+      const lane = this.resting.first()
+      if (lane === undefined || nowMillis < lane.restEndMillis) return
+      if (this.ready.size === 0) this.backlogSinceMillis = lane.restEndMillis
+      this.leavePhase(lane)
+      this.enterPhase(lane)
     }
   }
 
-  private laneOf(key: string | undefined): LaneState {
-    const existing = this.lanes.get(key)
-    if (existing !== undefined) return existing
-    const never = { nextMillis: -Infinity, heldUntilMillis: -Infinity }
-    const lane: LaneState = {
-      key,
-      waiting: new SortedSet(byPriority),
-      running: 0,
-      turn: this.counter++,
-      ...never,
-      nextCallMillis: -Infinity,
-      phase: "Empty"
-    }
-    this.lanes.set(key, lane)
-    return lane
-  }
-
-  /** Changes a lane, and files it under the phase that it then has. */
-  private update(lane: LaneState, change?: () => void): void {
-    const nowMillis = this.options.logMillis()
+  private leavePhase(lane: LaneState): void {
     this.jobCounts[lane.phase] -= lane.waiting.size
-    if (this.ready.size === 0) this.idleMillis = nowMillis
-    this.setOf(lane)?.delete(lane)
-    change?.()
-    const isIdle = lane.waiting.size === 0 && lane.running === 0
-    // An idle lane is dropped after its rest, and must not forget its last call before that call's gap ends.
-    if (isIdle) lane.nextMillis = Math.max(lane.nextMillis, lane.nextCallMillis)
-    lane.phase = this.phaseOf(lane, nowMillis)
+    if (lane.phase === "Ready") this.ready.delete(lane)
+    if (lane.phase === "Resting") this.resting.delete(lane)
+  }
+
+  /**
+   * A lane without jobs is dropped when its rest is over, and forgets its rate. So it must also rest for the
+   * gap after its last call, or its next job could be called too early.
+   */
+  private enterPhase(lane: LaneState): void {
+    const nowMillis = this.options.logMillis()
+    if (!lane.hasJobs) lane.rate.postponeStartUntilNextCall()
+    lane.phase = lane.computePhase(nowMillis, this.isPaused(lane))
     this.jobCounts[lane.phase] += lane.waiting.size
-    this.setOf(lane)?.add(lane)
-    if (isIdle && restsUntil(lane) <= nowMillis) this.lanes.delete(lane.key)
+    if (lane.phase === "Ready") this.ready.add(lane)
+    if (lane.phase === "Resting") this.resting.add(lane)
+    if (!lane.hasJobs && lane.restEndMillis <= nowMillis) this.lanes.delete(lane.key)
     this.options.onChange()
   }
 
-  private phaseOf(lane: LaneState, nowMillis: number): LaneState["phase"] {
-    if (this.isPaused(lane)) return "Paused"
-    if (restsUntil(lane) > nowMillis) return "Resting"
-    const next = lane.waiting.first()
-    if (next === undefined) return "Empty"
-    return lane.running < next.limit ? "Ready" : "Full"
+  private findOrCreateLane(key: LaneKey): LaneState {
+    return this.lanes.getOrInsertComputed(key, () => new LaneState(key, this.nextTicket++))
   }
 
   private isPaused({ key }: LaneState): boolean {
-    return key !== undefined && this.options.isPaused(key)
-  }
-
-  private setOf({ phase }: LaneState): SortedSet<LaneState> | undefined {
-    if (phase === "Ready") return this.ready
-    return phase === "Resting" ? this.resting : undefined
+    return key !== unknownKey && this.options.isPaused(key)
   }
 }

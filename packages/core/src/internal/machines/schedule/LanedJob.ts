@@ -1,30 +1,42 @@
-/** What a node with `layerJobs` knows about the lanes of one job name (see `Lane.ts`). */
+/**
+ * What a node with `layerJobs` knows about the lanes of one job name (see `Lane.ts`). `JobRunner.ts` puts it
+ * into `ScheduleTable.laned`, where reports and the operators' commands find it.
+ */
 import * as Result from "effect/Result"
 import * as Classes from "../definition/Classes.ts"
 import type { Machine } from "../definition/Machine.ts"
 import * as Versions from "../definition/Versions.ts"
+import type { FailingLanes } from "./FailingLanes.ts"
 import type { Item } from "./Item.ts"
-import { check, type Lane } from "./Lane.ts"
+import { resolve, type ResolvedLane } from "./Lane.ts"
 import type { LaneSet } from "./LaneSet.ts"
 
 export interface LanedJob {
-  /** Calls the application's function. */
-  readonly place: (item: Item) => Result.Result<Lane, Error>
-  /** The due jobs, while this node leads. */
-  leading: LaneSet | undefined
+  readonly name: string
+  /** Calls the application's function. Fails if that throws, or returns anything but a lane. */
+  readonly computeLane: (item: Item) => Result.Result<ResolvedLane, Error>
+  /** `LaneQueue.ts` sets this while the node leads. */
+  leaderState: LeaderState | undefined
+}
+
+/** What the leader keeps for one term. */
+export interface LeaderState {
+  readonly laneSet: LaneSet
+  readonly failingLanes: FailingLanes
 }
 
 export const make = (machine: Machine, name: string, toLane: (payload: object) => unknown): LanedJob => {
   const construct = Classes.makeConstructor(machine.definition.jobs![name]!.payload)
   return {
-    place: (item) =>
+    name,
+    computeLane: (item) =>
       Result.try({
         try: () => {
           const { _tag, ...payload } = Versions.decodeJob(machine, item.payload)
-          return check(toLane(construct(payload)))
+          return resolve(toLane(construct(payload)))
         },
         catch: (cause) => new Error(`the function lanes.${name} has failed`, { cause })
       }),
-    leading: undefined
+    leaderState: undefined
   }
 }
