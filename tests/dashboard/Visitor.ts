@@ -11,6 +11,7 @@ import * as HttpBody from "effect/http/HttpBody"
 import * as HttpClient from "effect/http/HttpClient"
 import * as HttpClientRequest from "effect/http/HttpClientRequest"
 import * as DashboardClient from "../support/DashboardClient.ts"
+import { requestHeader } from "../support/Http.ts"
 
 export interface Options {
   readonly tls?: Files
@@ -29,7 +30,7 @@ export const make = Effect.fnUntraced(function* (url: string, options: Options =
     HttpClient.mapRequest(HttpClientRequest.setHeaders({ host, origin }))
   )
   const send = Effect.fnUntraced(function* (request: HttpClientRequest.HttpClientRequest) {
-    const response = yield* client.execute(request)
+    const response = yield* client.execute(HttpClientRequest.setHeaders(request, requestHeader))
     return { status: response.status, text: yield* response.text }
   })
   return {

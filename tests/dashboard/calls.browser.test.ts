@@ -287,10 +287,11 @@ it("the schedule has pages, stands still while an item is open, and shows a fail
 
   // Somebody else cancels the first timer, which would move all rows up. Two reads of the open item take
   // longer than the list's pause between its reads.
-  const { items } = (await (await page.request.get(`${url}/schedule?limit=1`)).json()) as {
+  const headers = { "raft-request": "1" }
+  const { items } = (await (await page.request.get(`${url}/schedule?limit=1`, { headers })).json()) as {
     items: Array<{ id: string }>
   }
-  await page.request.post(`${url}/schedule/cancel`, { data: { id: items[0]!.id } })
+  await page.request.post(`${url}/schedule/cancel`, { headers, data: { id: items[0]!.id } })
   for (let reads = 0; reads < 3; reads++) await page.waitForResponse(/schedule\/item/)
   expect(await button(page, "Cancel it").boundingBox()).toEqual(position)
 

@@ -45,7 +45,7 @@ Command.scenario(
       // Schedule the jobs, and wait until the crashes are over.
       const upload = {
         method: "POST",
-        headers: { "content-type": "application/json" },
+        headers: { "content-type": "application/json", ...Http.requestHeader },
         body: '{"name":"Upload","payload":{}}'
       }
       expect((yield* Effect.promise(() => fetch(`${url(1)}/call`, upload))).status).toBe(200)

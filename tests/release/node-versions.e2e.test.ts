@@ -91,7 +91,7 @@ const startCluster = Effect.fnUntraced(function* (firstVersion: string) {
     Effect.promise(async () => {
       const request = {
         method: "POST",
-        headers: { "content-type": "application/json" },
+        headers: { "content-type": "application/json", "raft-request": "1" },
         body: JSON.stringify({ name, payload })
       }
       const reply = (await (await fetch(`${specs[at]!.url}/call`, request)).json()) as {

@@ -15,6 +15,7 @@ import * as Stream from "effect/Stream"
 import * as SubscriptionRef from "effect/SubscriptionRef"
 import * as HttpClient from "effect/http/HttpClient"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
+import { requestHeader } from "./Http.ts"
 
 /** What the events have said so far: the latest hello, the latest frame, and all notes. */
 interface Seen {
@@ -98,12 +99,17 @@ export const leaderOf = ({ nodes }: Contract.Frame): string | undefined => {
 }
 
 /**
- * Posts `body` as JSON text, and returns the status and the parsed answer. The caller sets all headers,
- * including the content type, so that it can imitate the dashboard's page, another site's page, or a script.
+ * Posts `body` as JSON text, and returns the status and the parsed answer. The caller sets all headers but
+ * `requestHeader`, including the content type, so that it can imitate the dashboard's page, another site's
+ * page, or a script.
  */
 export const post = (url: string, headers: Record<string, string>, body: unknown) =>
   Effect.promise(async () => {
-    const response = await fetch(url, { method: "POST", headers, body: JSON.stringify(body) })
+    const response = await fetch(url, {
+      method: "POST",
+      headers: { ...requestHeader, ...headers },
+      body: JSON.stringify(body)
+    })
     const text = await response.text()
     return { status: response.status, json: text === "" ? undefined : (JSON.parse(text) as unknown) }
   })

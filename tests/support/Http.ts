@@ -23,7 +23,13 @@ const timeoutMillis = 60_000
 /** The pause before a request is repeated. */
 const retryDelayMillis = 50
 
-/** Sends one request, and returns the answer, whatever its status. Fails if no answer arrives. */
+/** The header without which a node without TLS refuses its routes for data (`NodeHttp.Rules.needsHeader`). */
+export const requestHeader = { "raft-request": "1" }
+
+/**
+ * Sends one request with `requestHeader`, and returns the answer, whatever its status. Fails if no answer
+ * arrives.
+ */
 export const request = (
   method: "GET" | "POST" | "PUT",
   url: string,
@@ -33,7 +39,12 @@ export const request = (
   Effect.tryPromise({
     try: async () => {
       const signal = AbortSignal.timeout(timeoutMillis)
-      const response = await fetch(url, { method, headers, signal, ...(body === undefined ? {} : { body }) })
+      const response = await fetch(url, {
+        method,
+        headers: { ...requestHeader, ...headers },
+        signal,
+        ...(body === undefined ? {} : { body })
+      })
       const bytes = Buffer.from(await response.arrayBuffer())
       const etag = response.headers.get("etag")
       return { status: response.status, bytes, text: bytes.toString("utf8"), etag }

@@ -83,7 +83,11 @@ const crossSite = { "sec-fetch-site": "cross-site" }
 it.live("a page of another site cannot request a change, such as a transfer of leadership", () =>
   Effect.gen(function* () {
     const post = (headers: Record<string, string>) =>
-      statusOf("/leader/leadership", { method: "POST", body: "{}", headers })
+      statusOf("/leader/leadership", {
+        method: "POST",
+        body: "{}",
+        headers: { "raft-request": "1", ...headers }
+      })
     assert.strictEqual(yield* post({ ...crossSite, "content-type": "application/json" }), 403)
     // Without that header, the content type protects the route: a form can send plain text, but not JSON.
     assert.strictEqual(yield* post({ "content-type": "text/plain" }), 415)
@@ -116,7 +120,7 @@ it.live("if the first request fails to create the dashboard's handlers, the next
   const postUnknownOperation = statusOf("/leader/nothing", {
     method: "POST",
     body: "{}",
-    headers: { "content-type": "application/json" }
+    headers: { "content-type": "application/json", "raft-request": "1" }
   })
   return Effect.gen(function* () {
     assert.strictEqual(yield* postUnknownOperation, 500)

@@ -108,7 +108,9 @@ const url = Effect.map(NodeHttp.Server, (server) => server.url)
 
 /** Sends a GET request to the node's HTTP API. */
 export const get = (path: string) =>
-  Effect.flatMap(url, (base) => Effect.promise(() => fetch(base + path, { headers: { accept: "*/*" } })))
+  Effect.flatMap(url, (base) =>
+    Effect.promise(() => fetch(base + path, { headers: { accept: "*/*", "raft-request": "1" } }))
+  )
 
 const readAnswer = async (response: Response): Promise<Answer> => {
   const isJson = response.headers.get("content-type")?.startsWith("application/json") === true

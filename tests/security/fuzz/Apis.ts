@@ -51,7 +51,7 @@ export const send = (
   Effect.callback<{ readonly status: number; readonly text: string }>((resume) => {
     const request = NodeHttp.request(`${url}${path}${query ? `?${query}` : ""}`, {
       method,
-      headers: { ...headers, ...(type !== undefined && { "content-type": type }) },
+      headers: { "raft-request": "1", ...headers, ...(type !== undefined && { "content-type": type }) },
       agent: false
     })
     const noAnswer = () => resume(Effect.succeed({ status: 0, text: "" }))

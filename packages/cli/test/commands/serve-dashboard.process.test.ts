@@ -21,7 +21,7 @@ import * as InProcess from "../../../../tests/support/InProcess.ts"
 import * as DashboardClient from "../../../../tests/support/DashboardClient.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
 
-const jsonHeaders = { "content-type": "application/json" }
+const jsonHeaders = { "content-type": "application/json", "raft-request": "1" }
 
 /**
  * Posts to `url` with the headers that a browser sends if it has opened the page at `host`. It uses

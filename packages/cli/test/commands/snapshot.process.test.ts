@@ -48,7 +48,7 @@ scenario("any node of the key-value store takes a snapshot through any endpoint"
 
     // A load balancer may pass a request to the wrong node.
     const misdirected = yield* Effect.promise(async () => {
-      const headers = { "content-type": "application/json" }
+      const headers = { "content-type": "application/json", ...Http.requestHeader }
       const response = await fetch(`${url}/snapshot`, { method: "POST", headers, body: '{"nodeId":"n2"}' })
       return [response.status, await response.text()]
     })

@@ -6,7 +6,7 @@
  * If a node does not answer a forwarded request, the client gets the status 502. The `outcome` in its body is
  * `none` if the request has had no effect, and `unknown` if it may have had one.
  */
-import { clusterHeader, preflight } from "@effect-raft/node/unstable"
+import { clusterHeader, preflight, requestHeader } from "@effect-raft/node/unstable"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
@@ -40,7 +40,15 @@ export const reports = (url: string) =>
  * The headers that are forwarded, in each direction: those that the admin API and the routes of the key-value
  * store use. Others, such as `connection` and `host`, apply only between the client and this server.
  */
-const requestHeaders = ["accept", "authorization", "content-type", "if-match", "if-none-match", clusterHeader]
+const requestHeaders = [
+  "accept",
+  "authorization",
+  "content-type",
+  "if-match",
+  "if-none-match",
+  clusterHeader,
+  requestHeader
+]
 const responseHeaders = [
   "content-type",
   "create-revision",

@@ -80,3 +80,17 @@ it("if a proxy serves the page below a path such as /raft/, its requests go belo
   await Request.post("/faults", {})
   assert.deepStrictEqual(paths, ["/raft/kv", "/raft/faults"])
 })
+
+it("reads and writes have the header that a node without TLS demands, beside their own", async () => {
+  const sent: Array<Record<string, string>> = []
+  vi.stubGlobal("fetch", async (_: string, { headers }: RequestInit) => {
+    sent.push(Object.fromEntries(new Headers(headers)))
+    return Response.json({})
+  })
+  await Request.get("/activity", {})
+  await Request.post("/call", {})
+  assert.deepStrictEqual(sent, [
+    { "raft-request": "1" },
+    { "raft-request": "1", "content-type": "application/json" }
+  ])
+})

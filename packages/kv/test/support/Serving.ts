@@ -9,6 +9,7 @@ import * as Layer from "effect/Layer"
 import { Kv } from "../../src/Kv.ts"
 import * as KvHttp from "../../src/KvHttp.ts"
 import * as FakeRaft from "./FakeRaft.ts"
+import { requestHeader } from "../../../../tests/support/Http.ts"
 import * as HttpProbe from "../../../../tests/support/HttpProbe.ts"
 
 /** Sends one HTTP request to the server under test, and returns the whole response. */
@@ -41,7 +42,8 @@ export const serving = <A, E>(
   const raft = FakeRaft.make(nodeId, historyBytes)
   return Effect.gen(function* () {
     const { port } = yield* NodeHttp.Server
-    const ask: Asking = (method, path, options) => HttpProbe.send({ port, method, path, ...options })
+    const ask: Asking = (method, path, options) =>
+      HttpProbe.send({ port, method, path, ...options, headers: { ...requestHeader, ...options?.headers } })
     return yield* test({ ask, kv: yield* Kv, raft, port })
   }).pipe(
     Effect.provide(

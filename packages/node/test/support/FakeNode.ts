@@ -13,6 +13,7 @@ import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as NodeHttp from "../../src/NodeHttp.ts"
+import { requestHeader } from "../../../../tests/support/Http.ts"
 import * as HttpProbe from "../../../../tests/support/HttpProbe.ts"
 import { layerNode } from "./Serving.ts"
 import { Total } from "./Total.ts"
@@ -136,7 +137,14 @@ export const serving = <A, E>(test: (context: Serving) => Effect.Effect<A, E>, n
   )
   return Effect.flatMap(Effect.all([NodeHttp.Server, Total]), ([{ port }, total]) =>
     test({
-      ask: (method, path, options) => HttpProbe.send({ port, method, path, ...options }),
+      ask: (method, path, options) =>
+        HttpProbe.send({
+          port,
+          method,
+          path,
+          ...options,
+          headers: { ...requestHeader, ...options?.headers }
+        }),
       raft,
       total,
       port

@@ -39,10 +39,13 @@ const node = Layer.merge(RaftWorkflowsHttp.layer, Layer.effectDiscard(saveWorkfl
 )
 
 /** Sends a request to the node, and returns the status and the body of the response. */
-const request = (path: string, init?: RequestInit) =>
+const request = (path: string, init?: { method: string; body: string; headers: Record<string, string> }) =>
   NodeHttp.Server.use(({ url }) =>
     Effect.promise(async () => {
-      const response = await fetch(url + path, init)
+      const response = await fetch(url + path, {
+        ...init,
+        headers: { "raft-request": "1", ...init?.headers }
+      })
       return { status: response.status, text: await response.text() }
     })
   )

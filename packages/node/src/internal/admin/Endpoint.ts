@@ -74,6 +74,9 @@ export interface Endpoint<Api extends HttpApi.Constraint> {
  */
 export const clusterHeader = "raft-cluster-id"
 
+/** The HTTP header that a route with the rule `needsHeader` demands without TLS. Its value doesn't matter. */
+export const requestHeader = "raft-request"
+
 /**
  * Ties a client to one cluster, in case a node of another cluster later runs at the same URL. If `clusterId`
  * is `undefined`, it is set from the first response that has one. The endpoints of a client can share a pin.
@@ -147,7 +150,10 @@ export const make = Effect.fnUntraced(function* <Id extends string, Groups exten
    */
   let preflightMillis = minPreflightMillis
 
-  const plainClient = yield* HttpClient.HttpClient
+  const plainClient = HttpClient.mapRequest(
+    yield* HttpClient.HttpClient,
+    HttpClientRequest.setHeader(requestHeader, "1")
+  )
   const authenticatedClient =
     username === ""
       ? plainClient

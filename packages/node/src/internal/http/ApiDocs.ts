@@ -5,12 +5,14 @@
  */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
+import * as Record from "effect/Record"
 import * as Scope from "effect/Scope"
 import * as HttpApi from "effect/http-api/HttpApi"
 import * as HttpApiSwagger from "effect/http-api/HttpApiSwagger"
 import * as OpenApi from "effect/http-api/OpenApi"
 import * as HttpRouter from "effect/http/HttpRouter"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
+import { requestHeader } from "../admin/Endpoint.ts"
 import type * as RouteTable from "./RouteTable.ts"
 
 export const addDocs = Effect.fnUntraced(function* (table: RouteTable.RouteTable, title: string) {
@@ -23,7 +25,7 @@ export const addDocs = Effect.fnUntraced(function* (table: RouteTable.RouteTable
     return Effect.suspend(() => {
       const apiCount = table.apis.length
       if (cached?.apiCount === apiCount) return Effect.succeed(cached.value)
-      return Effect.map(make(mergeApis(table.apis, title)), (value) => {
+      return Effect.map(make(mergeApis(table, title)), (value) => {
         cached = { apiCount, value }
         return value
       })
@@ -41,7 +43,8 @@ export const addDocs = Effect.fnUntraced(function* (table: RouteTable.RouteTable
 })
 
 /** Combines the groups of all APIs into one API, for the documentation. */
-const mergeApis = (apis: ReadonlyArray<HttpApi.Top>, title: string): HttpApi.Top => {
+const mergeApis = (table: RouteTable.RouteTable, title: string): HttpApi.Top => {
+  const { apis } = table
   // The admin API was added first. Reverse the order, so that the application's own APIs are at the top.
   const groups = apis.toReversed().flatMap((api) => Object.values(api.groups))
   const merged = groups.reduce((api, group) => api.add(group), HttpApi.make("node") as unknown as HttpApi.Top)
@@ -53,12 +56,39 @@ const mergeApis = (apis: ReadonlyArray<HttpApi.Top>, title: string): HttpApi.Top
       title,
       version: "1.0.0",
       description: descriptions.join(" "),
-      // Drop the list of security schemes if it is empty. The page shows a login whenever there is such a
-      // list.
-      transform: (spec) => {
-        const { schemas, securitySchemes } = (spec as OpenApi.OpenAPISpec).components
-        return Object.keys(securitySchemes).length > 0 ? spec : { ...spec, components: { schemas } }
+      transform: (generated) => {
+        const spec = generated as OpenApi.OpenAPISpec
+        return {
+          ...spec,
+          paths: addHeaders(spec.paths, table),
+          components: dropEmptySchemes(spec.components)
+        }
       }
     })
   )
 }
+
+const headerParameter: OpenApi.OpenAPISpecParameter = {
+  name: requestHeader,
+  in: "header",
+  description: "Needed without TLS, so that a URL alone cannot reach the data",
+  required: true,
+  schema: { type: "string", default: "1" }
+}
+
+/**
+ * Adds the header to each operation whose route has the rule `needsHeader`, so that the page's "Try it out"
+ * and generated clients send it. A placeholder such as `{id}` finds its route like any value would.
+ */
+const addHeaders = (paths: OpenApi.OpenAPISpecPaths, table: RouteTable.RouteTable) =>
+  Record.map(paths, (operations, path) =>
+    Record.map(operations as Record<string, OpenApi.OpenAPISpecOperation>, (operation, method) =>
+      table.find(method.toUpperCase(), path)?.needsHeader === true
+        ? { ...operation, parameters: [...operation.parameters, headerParameter] }
+        : operation
+    )
+  )
+
+/** The page shows a login whenever there is a list of security schemes, even an empty one. */
+const dropEmptySchemes = (components: OpenApi.OpenAPISpec["components"]) =>
+  Object.keys(components.securitySchemes).length > 0 ? components : { schemas: components.schemas }
