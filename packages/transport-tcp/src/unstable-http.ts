@@ -6,4 +6,5 @@
  *
  * @since 0.1.0
  */
+export * as ContentEncoding from "./internal/requests/ContentEncoding.ts"
 export * as Utf8 from "./internal/requests/Utf8.ts"

@@ -16,7 +16,7 @@ export const ApiError = Schema.TaggedStruct("ApiError", {
   /**
    * The HTTP status, which errors on the WebSocket have too:
    *
-   * - 400, 413, 415: the input is invalid, too large, or not JSON.
+   * - 400, 413, 415: the input is invalid, too large, compressed, or not JSON.
    * - 401, 403: the caller is denied.
    * - 405: the HTTP method is wrong.
    * - 409: a database constraint was violated.

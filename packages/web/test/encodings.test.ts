@@ -1,11 +1,13 @@
 /**
- * Tests that the HTTP handlers refuse input that is not UTF-8, instead of passing on a garbled text. They are
- * called without a network, in front of a state machine whose methods return the text that they have got.
+ * Tests that the HTTP handlers refuse input that is compressed or not UTF-8, instead of passing on a garbled
+ * text. They are called without a network, in front of a state machine whose methods return the text that
+ * they have got.
  */
 import * as Caller from "@effect-raft/core/Caller"
 import { expect, it } from "@effect/vitest"
 import { Effect, Schema, Stream } from "effect"
 import { HttpServerRequest } from "effect/http"
+import { gzipSync } from "node:zlib"
 import * as Admission from "../src/internal/Admission.ts"
 import * as HttpHandlers from "../src/internal/HttpHandlers.ts"
 import type * as WebCalls from "../src/internal/WebCalls.ts"
@@ -60,6 +62,18 @@ it.effect.each([{ declaresLength: true }, { declaresLength: false }])(
       // A byte order mark is dropped, and a U+FFFD that the client has meant is kept.
       expect(yield* post(Buffer.from('\uFEFF{"text":"José 😀 \uFFFD"}'))).toBe("José 😀 \uFFFD")
     })
+)
+
+it.effect("a compressed command is refused with 415", () =>
+  Effect.gen(function* () {
+    const headers = { "content-type": "application/json", "content-encoding": "gzip" }
+    const request = new Request("http://notes/Add", {
+      method: "POST",
+      headers,
+      body: gzipSync('{"text":"a"}')
+    })
+    expect(yield* handle("Add", request)).toMatchObject({ status: 415, outcome: "none" })
+  })
 )
 
 it.effect("a query's parameter is refused in ISO-8859-1, and arrives intact in UTF-8", () =>

@@ -58,6 +58,7 @@ it.live("the gateway refuses invalid requests and those from web pages, and writ
       [post(putUrl, '{"key":"YQ==","lease":"x"}'), 400, "lease"],
       [post(putUrl, ""), 400, "etcdserver: key is not provided"],
       [post(`${url}/v3/auth/role/add`, Buffer.from('{"name":"José"}', "latin1")), 400, "not UTF-8"],
+      [post(putUrl, '{"key":"YQ=="}', { "content-encoding": "gzip" }), 415, "Content-Encoding"],
       // A browser adds this header to a POST from a web page.
       [post(putUrl, '{"key":"YQ=="}', { origin: "https://example.org" }), 403, "web pages"],
       [post(`${url}/v3/kv/nothing`, "{}"), 404, "Not Found"]

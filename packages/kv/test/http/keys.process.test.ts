@@ -12,6 +12,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Arbitrary from "effect/Arbitrary"
 import * as Effect from "effect/Effect"
+import { gzipSync } from "node:zlib"
 import * as Schema from "effect/Schema"
 import * as KvKey from "../../src/internal/store/KvKey.ts"
 import { everyByte, serving } from "../support/Serving.ts"
@@ -211,6 +212,25 @@ describe("conditions", () => {
           assert.strictEqual(error, "BadRequest")
           assert.match(message, problem)
           assert.deepStrictEqual(raft.commands, [])
+        })
+      )
+  )
+
+  it.live(
+    "a put with a compressed body is answered with 415, and one with the encoding identity succeeds",
+    () =>
+      serving(({ ask, raft }) =>
+        Effect.gen(function* () {
+          const refused = yield* ask("PUT", "/kv/a", {
+            body: gzipSync("x"),
+            headers: { "content-encoding": "gzip" }
+          })
+          assert.strictEqual(refused.status, 415)
+          assert.include(refused.text, "Send the body uncompressed")
+          assert.deepStrictEqual(raft.commands, [])
+
+          yield* ask("PUT", "/kv/a", { body: "x", headers: { "content-encoding": "Identity" } })
+          assert.strictEqual((yield* ask("GET", "/kv/a")).text, "x")
         })
       )
   )
