@@ -131,11 +131,36 @@ it("a field that is only dropped is accepted, even if a later version adds or re
   assert.isTrue(accepts(yen, { cents, currency: text, a: text }, { cents, a: text }, { cents, b: text }))
 })
 
+const order = (fields: Schema.Struct.Fields) => ({ order: Schema.Struct(fields) })
+
 it("a renamed field is refused if it is nested or has moved, and in all later versions", () => {
-  const order = (fields: Schema.Struct.Fields) => ({ order: Schema.Struct(fields) })
   assert.isFalse(accepts({ order: yen }, order({ cents, currency: text }), order({ cents, code: text })))
   assert.isFalse(
     accepts({ order: yen }, order({ cents, currency: text }), { ...order({ cents }), currency: text })
   )
   assert.isFalse(accepts(yen, { cents, currency: text }, { cents, code: text }, { cents }))
+})
+
+it("an old timer is accepted by a version that declares its renamed field again", () => {
+  const V2 = define("test/Billing", {
+    previous: V1,
+    commands: { Book: { payload: { cents, code: text, currency: text }, apply: (state) => ({ state }) } }
+  })
+  const timer = V0.internals.machine.command.encode({ _tag: "Book", ...yen })
+  const checkTimerAt = (version: number) => () =>
+    Versions.checkItem(V2.internals.machine, version, false, timer)
+  assert.throws(checkTimerAt(1), refusal)
+  assert.doesNotThrow(checkTimerAt(2))
+})
+
+it("a field that has moved out of a Struct stays refused once that Struct is dropped", () => {
+  const moved = { ...order({ cents }), currency: text }
+  assert.isFalse(accepts({ order: yen }, order({ cents, currency: text }), moved, { currency: text }))
+})
+
+it("a renamed Struct is accepted only once it is declared again with all fields that the call sets", () => {
+  const original = order({ cents, currency: text })
+  const renamed = { purchase: Schema.optional(original.order) }
+  assert.isFalse(accepts({ order: yen }, original, renamed, { ...renamed, ...order({ cents }) }))
+  assert.isTrue(accepts({ order: yen }, original, renamed, { ...renamed, ...original }))
 })
