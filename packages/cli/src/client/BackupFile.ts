@@ -110,6 +110,23 @@ export const refuseOverwriting = Effect.fnUntraced(
   (effect, file) => Effect.catchTag(effect, "PlatformError", (error) => Effect.fail(unwritable(file, error)))
 )
 
+/**
+ * Fails if a written backup lacks a field that a state's Schema does not declare. The file stays, because it
+ * is better than none. But a scheduled job sees only the exit code, and must not take it for a complete one.
+ */
+export const failIfFieldsDropped = ({ file, header }: BackupReport): Effect.Effect<void, CommandFailed> => {
+  const fields = (header.snapshot.machines ?? []).flatMap(({ droppedFields = [], name }) =>
+    droppedFields.map((path) => `${path} of ${name}`)
+  )
+  if (fields.length === 0) return Effect.void
+  return Effect.fail(
+    fail(
+      `${file} was written and can be restored, but it lacks ${fields.join(", ")}. ` +
+        "Deploy a version whose Schema declares each such field, or whose migrate removes it"
+    )
+  )
+}
+
 /** A failure to remove the file is only logged, so that it does not hide why the backup has failed. */
 const removePart = (partPath: string) =>
   FileSystem.FileSystem.use((fs) => fs.remove(partPath)).pipe(
