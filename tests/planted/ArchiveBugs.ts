@@ -175,9 +175,9 @@ export const archiveBugs: ReadonlyArray<Bug> = [
     name: "the search for the last segment never looks further back",
     claim: keepsArchivedWrites,
     package: "archive",
-    file: "creation/DirectoryCheck.ts",
-    find: "count > 0 || from === earliestIndex",
-    replace: "count >= 0",
+    file: "creation/HistoryEnd.ts",
+    find: "if (from === earliestIndex) return listed",
+    replace: "if (from >= earliestIndex) return listed",
     unseen: "the simulator's own plans have no rolled-back directories",
     test: "archive/test/creation/directory-check.slow",
     title: "in the middle of a long segment"

@@ -329,9 +329,9 @@ describe("the setting restore on a node with data", () => {
       for (const key of [...keys, Keys.toContinuedKey(spent!)])
         yield* store.put(key, Stream.succeed(new Uint8Array(1)))
 
-      const { guard } = DirectoryCheck.make(store, yield* RestoreSetting.parse(text))
+      const setting = yield* RestoreSetting.parse(text)
       const log = { clusterId, lastIndex: 5, commitIndex: 5, isAlone: true }
-      const result = yield* Effect.result(guard({ ...owner, clusterId, log }))
+      const result = yield* Effect.result(DirectoryCheck.check(store, setting, { ...owner, clusterId, log }))
       expect(result).toMatchObject(isRefused ? { failure: { option: "restore" } } : { _tag: "Success" })
     }).pipe(logTo([]))
   )

@@ -27,15 +27,16 @@ export interface CheckedLog {
   readonly isAlone: boolean
 }
 
-/** An entry that the cluster has committed, and that the node may lack. */
-export interface Requirement {
-  /** `Infinity` if no log is good enough, because another cluster has replaced this one. */
-  readonly index: number
-  /** 0 if it is unknown. */
-  readonly term: number
-  /** For the operator of a node that lacks the entry: the cause, and the way out. */
-  readonly problem: string
-}
+/**
+ * What a log must have, so that a node with that log may lead. `problem` is for the operator of a node that
+ * does not meet the requirement: it gives the cause, and the way out.
+ *
+ * - `Entry`: an entry that the cluster has committed. Its term is absent if the guard could not learn it.
+ * - `Replaced`: another cluster has replaced this one, so no log is good enough.
+ */
+export type Requirement =
+  | { readonly _tag: "Entry"; readonly index: number; readonly term?: number; readonly problem: string }
+  | { readonly _tag: "Replaced"; readonly problem: string }
 
 /** By default there is no guard. It fails if the node must not start with its settings. */
 export const StartGuard = Context.Reference<
