@@ -38,7 +38,7 @@ const write = HttpApiEndpoint.post("write", "/write", {
 const dump = HttpApiEndpoint.get("dump", "/dump", {
   success: Schema.String.pipe(HttpApiSchema.asText()),
   error
-})
+}).annotate(NodeHttp.NeedsHeader, true)
 const api = HttpApi.make("kv").add(
   HttpApiGroup.make("kv").add(get, write, dump).middleware(NodeHttp.RefuseBadRequests)
 )
