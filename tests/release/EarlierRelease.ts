@@ -29,7 +29,7 @@ export const run = (directory: string, command: string, ...args: ReadonlyArray<s
 }
 
 /** This commit counts as released, although it has no tag. It is the last release until there is a tag. */
-const untaggedRelease = "61baa8373"
+const untaggedRelease = "31f6adde3"
 
 /**
  * The tag or commit of the last release before this commit. A tag on this commit does not count: the release

@@ -103,6 +103,9 @@ const serve = Effect.fnUntraced(function* (spec: Serving.NodeSpec, options?: Com
   return running
 })
 
+/** The version of `KvMachine` that a cluster runs while it has a node of the last release. */
+const storeVersionOfLastRelease = 1
+
 /** The TTL of all leases. It is the default of `effect-raft lock`. */
 const ttlMillis = 10_000
 
@@ -241,15 +244,16 @@ describe("a rolling upgrade", () => {
         const activeVersion = Effect.map(admin.status, ({ machines }) => machines[0]!.version)
 
         const steps = Effect.gen(function* () {
+          yield* until(Effect.map(activeVersion, (version) => version === storeVersionOfLastRelease))
           // The releases are mixed, first under a leader of the last release, and then under one of this
           // commit.
           for (const [at, leader] of ["n3", "n1"].entries()) {
             yield* upgrade(at)
             yield* admin.transferLeadership({ to: leader })
             yield* outlastTtl
-            expect(yield* activeVersion).toBe(0)
+            expect(yield* activeVersion).toBe(storeVersionOfLastRelease)
           }
-          // With the last node, the cluster switches.
+          // With the last node, the cluster switches to this commit's version, if that is newer.
           yield* upgrade(2)
           yield* until(
             Effect.map(activeVersion, (version) => version === KvMachine.internals.machine.version)

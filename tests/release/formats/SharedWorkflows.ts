@@ -8,21 +8,19 @@
  *
  * Effect's engine finds saved steps by the names below, so the recordings depend on those.
  */
-import * as fs from "node:fs"
 import * as path from "node:path"
 import type { RaftConfig } from "@effect-raft/core/RaftConfig"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import { RaftWorkflows, type State, type Step } from "@effect-raft/workflows/RaftWorkflows"
-import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
-import * as Stream from "effect/Stream"
 import * as Activity from "effect/workflow/Activity"
 import * as DurableClock from "effect/workflow/DurableClock"
 import * as Workflow from "effect/workflow/Workflow"
 import * as Orders from "../upgrade/Orders.ts"
+import { writeBackup } from "./BackupFile.ts"
 import { startingAt } from "./RecordingClock.ts"
 import * as Workflows from "./Workflows.ts"
 
@@ -130,11 +128,6 @@ const awaitSnapshot = Effect.gen(function* () {
   const { appliedIndex } = yield* status
   yield* poll(log, ({ baseIndex }) => baseIndex >= appliedIndex)
 })
-
-const writeBackup = Effect.fnUntraced(function* (file: string) {
-  const { bytes } = yield* RaftNode.use((node) => node.backup)
-  fs.writeFileSync(file, Bytes.concat(yield* Stream.runCollect(bytes)))
-}, Effect.scoped)
 
 /** Writes the recording to `directory`. The node runs three times, and takes snapshots only in the second. */
 export const record = (directory: string) => {

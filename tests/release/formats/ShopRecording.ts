@@ -16,7 +16,8 @@ import * as path from "node:path"
 import * as Archive from "@effect-raft/archive/Archive"
 import { Caller, type RaftConfig, StateMachine } from "@effect-raft/core"
 import { RaftNode } from "@effect-raft/core/RaftNode"
-import { Bytes, Effect, Layer, Stream } from "effect"
+import { Effect, Layer } from "effect"
+import { writeBackup } from "./BackupFile.ts"
 import { startingAt } from "./RecordingClock.ts"
 import * as App from "./Shop.ts"
 import { computeDigests } from "./ShopDigests.ts"
@@ -111,10 +112,9 @@ const migrateAndSell = (directory: string, backupFile: string) =>
       const repliesOfB = yield* sell({ block: "B", waitlistPrioritiesAbove: 10, failedJobsAfterwards: 2 })
       yield* causeScrubStep
       yield* awaitArchived
-      const { bytes, header } = yield* RaftNode.use((node) => node.backup)
-      fs.writeFileSync(backupFile, Bytes.concat(yield* Stream.runCollect(bytes)))
+      const header = yield* writeBackup(backupFile)
       return { index: header.snapshot.lastIndex, repliesOfB, contents: yield* App.contents }
-    }).pipe(Effect.scoped)
+    })
   )
 
 interface Sale {

@@ -12,7 +12,7 @@ import * as Fsyncs from "../../../../tests/support/Fsyncs.ts"
 import * as BackupFile from "../../src/client/BackupFile.ts"
 
 /** `write` checks what it writes, so it needs a valid backup. Any one would do. */
-const validBackup = new URL("../../../../tests/release/formats/0.1.0/all.backup", import.meta.url)
+const validBackup = new URL("../../../../tests/release/formats/85a80ca3c/all.backup", import.meta.url)
 
 /**
  * Makes the `sync` of an open file call Node's `fsyncSync`, which `Fsyncs` replaces. Effect's file system
