@@ -1,10 +1,14 @@
 /**
  * Describes the methods of a node's state machines for the page's form, each with an example of its payload.
- * The form sends its calls to `POST /call` of the admin API.
  *
- * An example is JSON that the payload's Schema accepts. For each value, it is the first of these _candidates_
- * that is accepted: the Schema's own `examples`, a plain value of the right type, and a generated value. If
- * none is, the example has the first, and the node's error tells the user what to correct.
+ * ```text
+ * payload   { seat: Schema.String, rows: Schema.Array(Schema.Int), note: Schema.optional(Schema.String) }
+ * example   { "seat": "example", "rows": [1] }
+ * optional  { "note": "example" }
+ * ```
+ *
+ * `makeExample` chooses the JSON for one Schema among the guesses of `guessValues`. To guess an array, an
+ * object or a union, that function calls `makeExample` for each part. Both take the AST of a JSON codec.
  */
 import { type MachineService, payloadOf, withoutBuiltIns } from "@effect-raft/core/unstable"
 import * as Arbitrary from "effect/Arbitrary"
@@ -14,19 +18,18 @@ import * as Schema from "effect/Schema"
 import * as SchemaAST from "effect/SchemaAST"
 import type { Method } from "./Contract.ts"
 
-export const listMethods = ({
-  machine: { definition, name: machine }
-}: MachineService): ReadonlyArray<Method> =>
-  (["commands", "queries"] as const).flatMap((kind) =>
-    Object.entries(withoutBuiltIns<Parameters<typeof payloadOf>[0]>(definition[kind])).map(
-      ([name, schemas]) => ({
-        machine,
-        name,
-        isQuery: kind === "queries",
-        ...describePayload(payloadOf(schemas).fields)
-      })
-    )
-  )
+type JsonCodec = Schema.Codec<unknown, Schema.Json>
+
+export const listMethods = ({ machine }: MachineService): ReadonlyArray<Method> => {
+  const commands = withoutBuiltIns(machine.definition.commands)
+  const queries = withoutBuiltIns(machine.definition.queries)
+  return Object.entries({ ...commands, ...queries }).map(([name, schemas]) => ({
+    machine: machine.name,
+    name,
+    isQuery: Object.hasOwn(queries, name),
+    ...describePayload(payloadOf(schemas).fields)
+  }))
+}
 
 /** Optional fields are kept out of the example, so that a call with the example gets their defaults. */
 export const describePayload = (fields: Schema.Struct.Fields): Pick<Method, "example" | "optional"> => {
@@ -34,46 +37,63 @@ export const describePayload = (fields: Schema.Struct.Fields): Pick<Method, "exa
   const optional: Record<string, Schema.Json> = {}
   for (const [name, field] of Object.entries(fields)) {
     const { ast } = Schema.toCodecJson(field)
+    const value = makeExample(ast, { isInRecursion: false })
     // `POST /call` also lets a caller leave out a field that has a constructor default.
-    const isOptional = mayBeAbsent(ast) || field.ast.context?.constructorDefault !== undefined
-    const target = isOptional ? optional : example
-    target[name] = makeExample(ast, 0)
+    const hasDefault = field.ast.context?.constructorDefault !== undefined
+    if (isOptional(ast) || hasDefault) optional[name] = value
+    else example[name] = value
   }
   return { example, optional }
 }
 
-const mayBeAbsent = (ast: SchemaAST.AST): boolean => SchemaAST.isOptional(SchemaAST.toEncoded(ast))
+const isOptional = (ast: SchemaAST.AST): boolean => SchemaAST.isOptional(SchemaAST.toEncoded(ast))
 
-/** A recursive Schema is expanded this many times. Below that, arrays are empty, and other values `null`. */
-const maxRecursions = 1
-
-/** `ast` is that of a JSON codec. `recursions` counts the `Suspend` nodes above it. */
-const makeExample = (ast: SchemaAST.AST, recursions: number): Schema.Json => {
-  const codec = Schema.make<Schema.Codec<unknown, Schema.Json>>(ast)
-  const encodeAll = (values: ReadonlyArray<unknown>) =>
-    values
-      .map((value) => Schema.encodeExit(codec)(value))
-      .flatMap((exit) => (Exit.isSuccess(exit) ? [exit.value] : []))
-  const isAccepted = (json: Schema.Json) => Exit.isSuccess(Schema.decodeExit(codec)(json))
-
-  const annotated = encodeAll(SchemaAST.resolveAt<ReadonlyArray<unknown>>("examples")(ast) ?? [])
-  const candidates = [...annotated, ...listPlainValues(ast, recursions)]
-  const accepted = candidates.find(isAccepted)
-  if (accepted !== undefined) return accepted
-  // A generated value of a recursive Schema could be of any size.
-  const generated = recursions === 0 ? encodeAll(generate(codec)) : []
-  return [...generated, ...candidates][0] ?? null
+/** Where a Schema is within its field's Schema. */
+interface Nesting {
+  /** Whether it is inside a `Schema.suspend`, with which a Schema refers to itself. */
+  readonly isInRecursion: boolean
 }
 
-/** Returns no value for a Schema that `Arbitrary` cannot satisfy, such as one with a narrow custom filter. */
-const generate = (codec: Schema.Codec<unknown, Schema.Json>): ReadonlyArray<unknown> => {
+/**
+ * Returns JSON that the Schema accepts: one of its own `examples`, or else a guess, or else a generated
+ * value.
+ *
+ * If all of that fails, as with a filter that accepts only one password, it returns a refused value of the
+ * right type. The user can edit that, and the node's error says what is wrong with it.
+ */
+const makeExample = (ast: SchemaAST.AST, nesting: Nesting): Schema.Json => {
+  const codec = Schema.make<JsonCodec>(ast)
+  const ownExamples = SchemaAST.resolveAt<ReadonlyArray<unknown>>("examples")(ast) ?? []
+  const candidates = [...encodeValid(codec, ownExamples), ...guessValues(ast, nesting)]
+  const accepted = candidates.find((json) => Exit.isSuccess(Schema.decodeExit(codec)(json)))
+  if (accepted !== undefined) return accepted
+
+  // A generated value of a recursive Schema could be of any size.
+  const generated = nesting.isInRecursion ? undefined : generate(codec)
+  return generated ?? candidates[0] ?? null
+}
+
+/** Converts the values to JSON, and leaves out those that the codec refuses. */
+const encodeValid = (codec: JsonCodec, values: ReadonlyArray<unknown>): ReadonlyArray<Schema.Json> =>
+  values
+    .map((value) => Schema.encodeExit(codec)(value))
+    .filter(Exit.isSuccess)
+    .map((exit) => exit.value)
+
+/**
+ * Returns `undefined` if `Arbitrary` cannot satisfy the Schema. The fixed seed keeps the example the same.
+ */
+const generate = (codec: JsonCodec): Schema.Json | undefined => {
   const sample = Effect.suspend(() => Arbitrary.sampleEffect(Arbitrary.schema(codec), { count: 1, seed: 1 }))
   const exit = Effect.runSyncExit(sample)
-  return Exit.isSuccess(exit) ? exit.value : []
+  return Exit.isSuccess(exit) ? encodeValid(codec, exit.value)[0] : undefined
 }
 
+/** Round numbers of different sizes, so that one of them is likely to pass a minimum or a maximum. */
+const numberGuesses = [1, 0, 10, 100, 1_000]
+
 /** Texts in the usual formats: any text, a time, a number, a URL, an e-mail address, a UUID, and base64. */
-const plainTexts = [
+const textGuesses = [
   "example",
   "2030-01-01T12:00:00.000Z",
   "1",
@@ -83,36 +103,53 @@ const plainTexts = [
   "ZXhhbXBsZQ=="
 ]
 
-const listPlainValues = (ast: SchemaAST.AST, recursions: number): ReadonlyArray<Schema.Json> => {
-  // The JSON of a value such as a `Date` or a class is described by the last link of its encoding.
-  const encoded = ast.encoding?.at(-1)?.to
-  if (ast._tag === "Number") return [1, 0, 10, 100, 1_000]
-  if (encoded !== undefined) return listPlainValues(encoded, recursions)
-  const exampleOf = (part: SchemaAST.AST) => makeExample(part, recursions)
-  switch (ast._tag) {
+/** Readable values of the Schema's JSON type, the best first. The Schema's checks may refuse them. */
+const guessValues = (ast: SchemaAST.AST, nesting: Nesting): ReadonlyArray<Schema.Json> => {
+  const json = toJsonType(ast)
+  const exampleOf = (part: SchemaAST.AST) => makeExample(part, nesting)
+  switch (json._tag) {
+    case "Number":
+      return numberGuesses
     case "Boolean":
       return [false]
     case "Literal":
-      return [ast.literal as Schema.Json]
+      return [json.literal as Schema.Json]
     case "Enum":
-      return ast.enums.map(([, value]) => value)
+      return json.enums.map(([, value]) => value)
     case "Null":
       return [null]
-    case "Union":
-      // `null` would say nothing about the other members.
-      return ast.types.map(exampleOf).toSorted((one, other) => Number(one === null) - Number(other === null))
+    case "Union": {
+      // `null` comes last, because it would show nothing of the other members.
+      const members = json.types.map(exampleOf)
+      return [...members.filter((value) => value !== null), ...members.filter((value) => value === null)]
+    }
     case "Arrays": {
-      const elements = ast.elements.filter((element) => !mayBeAbsent(element)).map(exampleOf)
-      return [[...elements, ...ast.rest.map(exampleOf)], elements]
+      // `elements` are the fixed positions of a tuple, and `rest` is what may be repeated after them.
+      const shortest = json.elements.filter((element) => !isOptional(element)).map(exampleOf)
+      const withOneMore = [...shortest, ...json.rest.map(exampleOf)]
+      return [withOneMore, shortest]
     }
     case "Objects": {
-      const required = ast.propertySignatures.filter(({ type }) => !mayBeAbsent(type))
-      const fields = Object.fromEntries(required.map(({ name, type }) => [name, exampleOf(type)]))
-      return [...ast.indexSignatures.map(({ type }) => ({ ...fields, key: exampleOf(type) })), fields]
+      // `propertySignatures` are the fields of a struct, and `indexSignatures` the entries of a record.
+      const required = json.propertySignatures.filter(({ type }) => !isOptional(type))
+      const smallest = Object.fromEntries(required.map(({ name, type }) => [name, exampleOf(type)]))
+      const withOneEntry = json.indexSignatures.map(({ type }) => ({ ...smallest, key: exampleOf(type) }))
+      return [...withOneEntry, smallest]
     }
     case "Suspend":
-      return recursions < maxRecursions ? [makeExample(ast.thunk(), recursions + 1)] : []
+      // Follow a recursion only once. The example of a tree is then `{ children: [{ children: [] }] }`.
+      return nesting.isInRecursion ? [] : [makeExample(json.thunk(), { isInRecursion: true })]
     default:
-      return plainTexts
+      return textGuesses
   }
+}
+
+/**
+ * Follows a Schema's encodings to the type that it has in JSON. For a `Date`, that is a string. A number
+ * stays as it is. In JSON it is a union with texts such as "NaN", and a union has only one guess for each
+ * member.
+ */
+const toJsonType = (ast: SchemaAST.AST): SchemaAST.AST => {
+  const encoded = ast.encoding?.at(-1)?.to
+  return encoded === undefined || ast._tag === "Number" ? ast : toJsonType(encoded)
 }
