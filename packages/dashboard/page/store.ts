@@ -7,8 +7,9 @@
  * - A _draft_ is a value that the user has entered but not saved.
  *
  * The page polls: when a frame (the server's periodic report on the nodes) shows a new commit index, it reads
- * the list and the open key again. If the list cannot be read, {@link listProblem} says why, and a later poll
- * tries again. If a save fails, the draft is kept, and {@link status} or {@link unfinished} says why.
+ * the list and the open key again. So it does after each of the user's changes. If the list cannot be read,
+ * {@link listProblem} says why, and a later poll tries again. If a save fails, the draft is kept, and
+ * {@link status} or {@link unfinished} says why.
  *
  * The user can open another key during any request. So code that follows an `await` must check that its key
  * is still open before it changes the editor's signals.
@@ -69,6 +70,11 @@ const laterPages = signal<ReadonlyArray<PageStart>>([])
 export const pageIndex = computed(() => laterPages.value.length)
 /** Where the shown page begins. It is a new object whenever the user searches or turns a page. */
 const pageStart = computed(() => laterPages.value.at(-1) ?? { prefix: search.value })
+/** How many saves and deletions the user has made. */
+const ownChangeCount = signal(0)
+/** What the list should show. It is a new object whenever the list must be read without a pause. */
+const wantedList = computed(() => ({ start: pageStart.value, afterChanges: ownChangeCount.value }))
+type WantedList = typeof wantedList.value
 /** The last page that was read successfully, with truncated values. */
 const lastList = signal<{ readonly start: PageStart; readonly range: Range } | undefined>(undefined)
 /** The keys of the shown page; `undefined` until they have been read. */
@@ -109,17 +115,17 @@ let isReadingList = false
 /** The earliest time to read the same page again, on the clock of `performance.now()`. */
 let nextPollMillis = 0
 /**
- * The page of the last request for the list, and the cluster's commit index at that time. `commit` is
+ * What the last request for the list was for, and the cluster's commit index at that time. `commit` is
  * `undefined` after a failed request, so that the page polls again even if nothing new is committed.
  */
-let lastPoll: { readonly start: PageStart; readonly commit: number | undefined } | undefined
+let lastPoll: { readonly wanted: WantedList; readonly commit: number | undefined } | undefined
 
 /** Has a later frame read the list and the open key, even if nothing new is committed. */
 const pollAgain = (): void => {
   if (lastPoll !== undefined) lastPoll = { ...lastPoll, commit: undefined }
 }
 
-/** Starts to poll. The effect runs for each frame, and whenever the user asks for another page. */
+/** Starts to poll. The effect runs for each frame, and whenever {@link wantedList} changes. */
 export const start = (): void => {
   effect(() => {
     const { value: frame } = state.frame
@@ -128,7 +134,7 @@ export const start = (): void => {
     // A read that hung as the outage began has set a long pause, which must not delay the first read after
     // it.
     if (outage.value !== "") lastPoll = undefined
-    else void poll(pageStart.value, commitOf(frame))
+    else void poll(wantedList.value, commitOf(frame))
   })
   // When the store answers again, the error of a change that failed in the outage is out of date.
   listProblem.subscribe((problem) => {
@@ -138,27 +144,30 @@ export const start = (): void => {
 }
 
 /**
- * Reads the list, and then the open key. A new page is read at once. The same page is read again only if the
+ * Reads the list, and then the open key. If the same list is wanted as last time, it is read only if the
  * commit index has changed, and the pause after the last read is over.
  */
-const poll = async (start: PageStart, commit: number): Promise<void> => {
+const poll = async (wanted: WantedList, commit: number): Promise<void> => {
   const startedMillis = performance.now()
   if (isReadingList) return
-  if (lastPoll?.start === start && (lastPoll.commit === commit || startedMillis < nextPollMillis)) return
+  if (lastPoll?.wanted === wanted && (lastPoll.commit === commit || startedMillis < nextPollMillis)) return
 
   isReadingList = true
-  const answer = await readList(start)
+  const answer = await readList(wanted.start)
   isReadingList = false
   nextPollMillis = Request.nextPollMillis(startedMillis)
-  lastPoll = { start, commit: "result" in answer ? commit : undefined }
+  lastPoll = { wanted, commit: "result" in answer ? commit : undefined }
   readProblem.value = "problem" in answer ? answer.problem : ""
 
   if ("result" in answer) {
-    lastList.value = { start, range: answer.result }
+    lastList.value = { start: wanted.start, range: answer.result }
+    // The last page is empty once its keys have been deleted.
+    if (list.value?.entries.length === 0 && pageIndex.value > 0) turnPage(-1)
     if (openKey.value !== undefined) void refreshVersions(openKey.value)
   }
-  // If the user typed during the request, the call for the new page was dropped above. Make up for it.
-  if (pageStart.value !== start) await poll(pageStart.value, commit)
+  // If the user typed or saved during the request, the call for the new list was dropped above. Make up for
+  // it.
+  if (wantedList.value !== wanted) await poll(wantedList.value, commit)
 }
 
 // --- Reading the open key ---
@@ -406,6 +415,7 @@ const changeOpenKey = async (change: Change): Promise<void> => {
   const newRevision = isDeletion ? "absent" : revision
   const keptDraft = draftToKeep(draftBefore, drafts.value.get(name), newRevision)
   batch(() => {
+    ownChangeCount.value += 1
     setDraft(name, keptDraft)
     if (openKey.value !== name) return
     setStatus(name, keptDraft === undefined ? KeyStatus.changed(newRevision) : undefined)

@@ -213,6 +213,58 @@ describe("a page's editor for keys", () => {
   })
 })
 
+describe("a page's list of keys", () => {
+  /** Lists these keys from a server whose pages have one key each, and which accepts deletions. */
+  const listKeys = async (...keys: ReadonlyArray<string>) => {
+    let entries = keys.map((key) => ({
+      key,
+      value: "",
+      revision: 1,
+      createRevision: 1,
+      version: 1,
+      lease: null
+    }))
+    vi.stubGlobal("fetch", async (path: string, { method }: RequestInit) => {
+      const { pathname, searchParams: query } = new URL(path, "http://server/")
+      if (pathname === "/history") return Response.json({ revision: 2, changes: [] })
+      if (method === "DELETE") {
+        entries = entries.filter(({ key }) => pathname !== `/kv/%22${key}%22`)
+        return Response.json({ revision: 2 })
+      }
+      const [first, second] = entries.filter(({ key }) => key >= (query.get("from") ?? query.get("prefix")!))
+      const next = second === undefined ? null : { from: second.key, to: "z" }
+      return Response.json({ revision: 2, entries: first === undefined ? [] : [first], count: 1, next })
+    })
+    state.listen()
+    store.start()
+    latestConnection().emit("frame", frame)
+    store.find("")
+    await finishRequests()
+  }
+  const deleteKey = async (key: string) => {
+    store.open(key)
+    await finishRequests()
+    await store.remove()
+    await finishRequests()
+  }
+  const listedKeys = () => store.list.value?.entries.map(({ key }) => key)
+
+  it("is read again after the user's own change, without waiting for a frame or a pause", async () => {
+    await listKeys("a", "b")
+    assert.deepStrictEqual(listedKeys(), ["a"])
+    await deleteKey("a")
+    assert.deepStrictEqual(listedKeys(), ["b"])
+  })
+
+  it("turns back when the only key of its last page is deleted", async () => {
+    await listKeys("a", "b")
+    store.turnPage(1)
+    await deleteKey("b")
+    assert.strictEqual(store.pageIndex.value, 0)
+    assert.deepStrictEqual(listedKeys(), ["a"])
+  })
+})
+
 it("splitting the network puts the leader into a minority of the voters, and does not count non-members", async () => {
   const bodies: Array<string> = []
   vi.stubGlobal("fetch", async (_: string, { body }: { readonly body: string }) => {
