@@ -119,6 +119,10 @@ describe("a hold", () => {
     expect(after(sees({ seats: free }), sees({ seats: mine }))).toBe("")
   })
 
+  it("that ends without a click in this tab may have been given back in another", () => {
+    expect(after(sees({ seats: free }))).toMatch(/gave it back in another tab/)
+  })
+
   it("that is bought or given back is not reported", () => {
     expect(after(sees({ seats: paying }))).toBe("")
     expect(after(sees({ seats: pendingGiveBack }), sees({ seats: free }))).toBe("")
@@ -144,8 +148,8 @@ describe("a declined payment", () => {
     expect(noticesAfter({ seats: paying }, decline, Notices.dismiss, outage, recovery)).toBe("")
   })
 
-  it("is reported after a reload only if its order is the latest", () => {
-    expect(noticesAfter({ orders: [declined] })).toMatch(/payment for A5 was declined/)
+  it("is not reported again after a reload", () => {
+    expect(noticesAfter({ orders: [declined] })).toBe("")
     expect(noticesAfter({ orders: [declined, laterOrder] })).toBe("")
   })
 })

@@ -394,6 +394,13 @@ Command.scenario("a second click gives a seat back, even before its hold is conf
       const restore = await cutOff()
       await seat(page, "A3, free").click()
       await seat(page, "A3, not confirmed").click()
+      // A3 can't be clicked now, but keeps the focus. A browser takes it from a disabled button in the next
+      // frame.
+      await page.evaluate(async () => {
+        await new Promise(requestAnimationFrame)
+        await new Promise(requestAnimationFrame)
+      })
+      expect(await page.locator(":focus").allTextContents()).toEqual(["A3"])
       await page.getByRole("button", { name: "Buy", exact: true }).click()
       restore()
       await seat(page, "A1, your ticket").waitFor()

@@ -94,9 +94,11 @@ const Booking = ({ isConnected, orders, seats }: Display.View) => {
     const error = Option.getOrUndefined(Exit.findErrorOption(exit))
     setState((current) => Notices.addFailure(current, seat, goal, error))
   }
+  const isClickable = (seat: string) => lookOf(seat) === "free" || myHolds.includes(seat)
   const onSeat = (seat: string, event: MouseEvent) => {
     // The second click of a double click would undo the first.
-    if (event.detail <= 1) void send(seat, myHolds.includes(seat) ? "given back" : "held")
+    if (isClickable(seat) && event.detail <= 1)
+      void send(seat, myHolds.includes(seat) ? "given back" : "held")
   }
   const onBuy = () => {
     for (const seat of myHolds) void send(seat, "bought")
@@ -110,7 +112,8 @@ const Booking = ({ isConnected, orders, seats }: Display.View) => {
             key={seat}
             className={lookOf(seat)}
             aria-label={`${seat}, ${Display.labels[lookOf(seat)].toLowerCase()}`}
-            disabled={lookOf(seat) !== "free" && !myHolds.includes(seat)}
+            // With `disabled`, a seat would lose the keyboard's focus while it is being given back.
+            aria-disabled={!isClickable(seat)}
             onClick={(event) => onSeat(seat, event)}
           >
             {seat}

@@ -24,9 +24,8 @@ export interface State {
   readonly notices: ReadonlyArray<Notice>
 }
 
-/** A new page treats only the latest order as news, in case the guest has reloaded during its payment. */
-export const start = (view: View): State =>
-  observe({ view: { ...view, orders: view.orders.slice(0, -1) }, notices: [] }, view)
+/** A new page has no notices. Its list of orders shows the payments that were declined earlier. */
+export const start = (view: View): State => ({ view, notices: [] })
 
 /** Takes in a new view, and adds a notice for each seat that the guest has lost since the previous one. */
 export const observe = ({ notices, view: before }: State, view: View): State => {
@@ -94,7 +93,7 @@ export const describe = ({ goal, message, reason, seat }: Notice, view: View): s
     case "notConfirmed":
       return `Your click was not confirmed, and the shop does not list ${seat} as ${goal} by you.`
     case "holdEnded":
-      return `Your hold on ${seat} has ended. We hold a seat for up to ten minutes.`
+      return `Your hold on ${seat} has ended. Its ten minutes are over, or you gave it back in another tab.`
     case "declined":
       return `Your payment for ${seat} was declined, so the seat was released.`
   }

@@ -37,6 +37,10 @@ export const Sessions = SqlMachine.implement(internal, {
     apply: (sql, { guest }, meta) => {
       sql.run`DELETE FROM sessions WHERE guest = ${guest}`
       meta.cancel(`session ${guest}`)
+      // The guest can no longer buy the seats that they hold (see `Seats.ts`).
+      const released = sql.all<{ seat: string }>`
+        DELETE FROM seats WHERE guest = ${guest} AND status = 'held' RETURNING seat`
+      for (const { seat } of released) meta.cancel(`hold ${seat}`)
     }
   },
   HasSession: {
