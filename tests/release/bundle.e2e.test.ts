@@ -175,6 +175,8 @@ scenario("every command of the bundle works without the sources", () =>
       exitCodes.failed,
       "run `pnpm packages`"
     )
+    // Without archives, the project needs a published version, and `init` names the way out.
+    yield* expectSuccess(["init", NodePath.join(root, "shop")], /fails with 404[^]*--packages/)
 
     // `chaos` starts nodes of its own, and `sim` starts worker threads.
     yield* expectSuccess(
