@@ -4,6 +4,7 @@
  */
 import type { Moment } from "./recording/Recording.ts"
 import * as state from "./state.ts"
+import type { UserAction } from "./Story.ts"
 
 const nodes = state.staggered(state.nodes, "buttons")
 
@@ -20,6 +21,13 @@ export const Changes = () => (
 
 type NodeId = Moment["nodeId"]
 
+/** For a button that turns into its opposite. The second click of a double click would undo the first. */
+const onFirstClick =
+  (action: UserAction) =>
+  ({ detail: clickCount }: MouseEvent): void => {
+    if (clickCount <= 1) state.act(action)
+  }
+
 /** The buttons for one node. `apart` are the nodes that are now cut off from the rest. */
 const NodeChanges = ({ apart, node }: { readonly node: Moment; readonly apart: ReadonlyArray<NodeId> }) => {
   const { isUp, nodeId } = node
@@ -35,12 +43,12 @@ const NodeChanges = ({ apart, node }: { readonly node: Moment; readonly apart: R
         <button
           class="harm"
           aria-label={`Crash ${nodeId}`}
-          onClick={() => state.act({ _tag: "Crash", node: nodeId })}
+          onClick={onFirstClick({ _tag: "Crash", node: nodeId })}
         >
           Crash
         </button>
       ) : (
-        <button aria-label={`Restart ${nodeId}`} onClick={() => state.act({ _tag: "Restart", node: nodeId })}>
+        <button aria-label={`Restart ${nodeId}`} onClick={onFirstClick({ _tag: "Restart", node: nodeId })}>
           Restart
         </button>
       )}
@@ -93,7 +101,7 @@ const partitionButton = (nodeId: NodeId, apart: ReadonlyArray<NodeId>) => {
     <button
       class={isApart ? "" : "harm"}
       aria-label={ariaLabel}
-      onClick={() => state.act({ _tag: "CutOff", nodes: apartAfterClick })}
+      onClick={onFirstClick({ _tag: "CutOff", nodes: apartAfterClick })}
     >
       {text}
     </button>

@@ -17,8 +17,8 @@ export const Back = () => (
 )
 
 /**
- * Plays the next section. In the last section it is a link to the next story instead, or to the page "More"
- * if no story follows.
+ * Plays the next section. In the last section it opens the next story instead, or the page "More" if no story
+ * follows. It stays a button there, because a link in its place would not inherit the keyboard's focus.
  */
 export const Next = () => {
   const storyIndex = state.storyIndex.value
@@ -32,11 +32,12 @@ export const Next = () => {
   }
   // A test's scenario is not in the list of stories, so it has no successor.
   const nextStory = storyIndex < 0 ? undefined : state.stories[storyIndex + 1]
+  const address = nextStory === undefined ? "more.html" : `#${nextStory.name}`
   return (
-    <a class="button turn main" href={nextStory === undefined ? "more.html" : `#${nextStory.name}`}>
+    <button class="turn main" onClick={() => location.assign(address)}>
       {nextStory === undefined ? "More" : "Next"}
       {nextStory !== undefined && <span class="wide">{Story.titleOf(nextStory)}</span>}
-    </a>
+    </button>
   )
 }
 

@@ -154,3 +154,11 @@ it("the page's Content-Security-Policy refuses an injected script", async ({ bro
   })
   await expect(insert).rejects.toThrow("requires 'TrustedScript'")
 })
+
+it("on a phone with the browser's bars, the player does not cover the logs of Figure 8", async ({ open }) => {
+  const page = await open("#figure-8?at=900", { viewport: { ...phone, height: 750 } })
+  await page.locator(".logs li").first().waitFor()
+  await page.evaluate(() => document.fonts.ready)
+  await page.screenshot({ path: path.join(screenshots, "figure-8-short-phone.png") })
+  expect(await findHidden(page, ".logs li, .controls .play")).toEqual([])
+})

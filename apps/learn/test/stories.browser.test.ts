@@ -64,8 +64,8 @@ it("on a phone, Next leads through a story to the next one, and the menu leads t
     await button(page, "Next").click()
     await playOut(page)
   }
-  // In the last section, Next is a link to the next story.
-  await page.getByRole("link", { name: "Next", exact: true }).click()
+  // In the last section, Next opens the next story.
+  await button(page, "Next").click()
   await page.getByRole("heading", { name: next!.title }).waitFor()
 
   await page.getByRole("combobox", { name: "Story" }).selectOption({ label: "7. Figure 8" })
@@ -166,6 +166,17 @@ describe("the buttons that change a story", () => {
     await button(page, "Join n1 with n3").waitFor()
   })
 
+  it("crash a node at a double click, and don't restart it", async ({ open }) => {
+    const page = await open("#two-leaders?at=1500")
+    await page.clock.install()
+    await button(page, "Break it from here").click()
+    await button(page, "Crash n1").click()
+    await playOut(page)
+    await button(page, "Restart n1").dispatchEvent("click", { detail: 2 })
+    await playOut(page)
+    assert.strictEqual(await button(page, "Restart n1").count(), 1)
+  })
+
   it("let slow disks finish their writes, so that a leader can be elected", async ({ open }) => {
     // In this story of three nodes a write finishes only on request, and a vote counts only once it is on
     // disk.
@@ -192,8 +203,8 @@ describe("the keyboard alone", () => {
       await playOut(page)
       assert.strictEqual(await currentSection(page), section + 1)
     }
-    // In the last section, a link to the next story has replaced the button.
-    await tabTo(page, "Next")
+    // In the last section, the button still has the focus.
+    assert.deepStrictEqual(await page.locator(":focus").allTextContents(), [`Next${next!.title}`])
     await page.keyboard.press("Enter")
     await page.getByRole("heading", { name: next!.title }).waitFor()
   })
