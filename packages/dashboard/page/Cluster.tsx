@@ -51,6 +51,7 @@ const lookOf = ({ id, role, state, term }: NodeFrame, isMember: boolean): NodeLo
   nodeId: id,
   isUp: state === "up" && role !== "Shutdown" && isMember,
   absence: isMember || state === "starting" ? absenceLabels[state] : "outside",
+  isOutside: !isMember,
   role: role === "Shutdown" ? "Follower" : role,
   term,
   // Frames don't say which votes a candidate has received.

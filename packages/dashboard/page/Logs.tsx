@@ -76,8 +76,9 @@ const NodeRow = ({ behind, extent, hello, member, node }: NodeRowProps) => {
     isMember || node.state === "starting" ? (healthProblem ?? describeState(node, member)) : "is not a member"
   // A node without a leader gets no new entries, so it must not be called up to date, whatever its log holds.
   const isHealthy = takesPart && node.leader !== null && healthProblem === undefined
+  const absence = isMember ? "gone" : "outside"
   return (
-    <li class={`${colourOf(term)} ${takesPart ? role : "gone"}`}>
+    <li class={`${colourOf(term)} ${takesPart ? role : absence}`}>
       <span class="lamp" aria-hidden="true" />
       <span class="owner">
         <b>{id}</b>{" "}

@@ -19,6 +19,8 @@ export interface NodeLook {
   readonly isUp: boolean
   /** The label of the node while it is not up; by default "down". */
   readonly absence?: string
+  /** Whether a node that is not up has left the cluster, or not joined it, and so is not missed. */
+  readonly isOutside?: boolean
   readonly role: "Follower" | "PreCandidate" | "Candidate" | "Leader"
   readonly term: number
   /** The ids of the nodes that have voted for this candidate. Its own vote is drawn in any case. */
@@ -102,6 +104,12 @@ const describeLeaders = (nodes: ReadonlyArray<NodeLook>): string => {
     : leaders.map(({ nodeId, term }) => `${nodeId} leads term ${term}.`).join(" ")
 }
 
+/** The class in `look.css` that gives a node its shape. */
+const shapeOf = ({ isOutside = false, isUp, role }: NodeLook): string => {
+  if (isOutside) return "outside"
+  return isUp ? role : "down"
+}
+
 /** The word under a node's id. A running follower has none. */
 const labelOf = ({ absence = "down", isUp, role }: NodeLook): string | undefined => {
   if (!isUp) return absence
@@ -129,7 +137,7 @@ const Node = ({ geometry, node }: { readonly node: NodeLook; readonly geometry: 
   const granted: ReadonlyArray<string> = [...node.votes, node.nodeId]
   return (
     <g
-      class={`node ${colourOf(node.term)} ${node.isUp ? node.role : "down"}`}
+      class={`node ${colourOf(node.term)} ${shapeOf(node)}`}
       transform={`translate(${x.toFixed(1)} ${y.toFixed(1)})`}
     >
       <circle class="body" r={nodeRadius} />

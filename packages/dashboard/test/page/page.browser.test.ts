@@ -439,7 +439,7 @@ it("a removed node that still runs is not drawn as a follower, and is not called
     member.id === "n3" ? { ...member, membership: "none" as const } : member
   )
   const page = await open((await serve({ hello: { ...moments.hello, members } })).url)
-  await page.locator(".ring .node.down", { hasText: /n3.*outside/ }).waitFor()
+  await page.locator(".ring .node.outside", { hasText: /n3.*outside/ }).waitFor()
   // n4 is down, so only n1, n2 and n5 are linked.
   assert.strictEqual(await page.locator(".ring .link").count(), 3)
   assert.notInclude(await page.locator(".nodes li", { hasText: "n3" }).innerText(), "up to date")

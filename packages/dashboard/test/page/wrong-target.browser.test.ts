@@ -252,6 +252,7 @@ describe("a node", () => {
     )
     const page = await open((await serve([], { ...moments.hello, members })).url)
     await page.locator(".ring .node", { hasText: /n4.*outside/ }).waitFor()
+    expect(await page.locator(".node.down, .nodes .gone").count()).toBe(0)
     const row = page.locator(".nodes li", { hasText: "n4" })
     expect(await row.innerText()).toContain("is not a member")
     expect(await row.innerText()).not.toMatch(/down|behind|Start/)
