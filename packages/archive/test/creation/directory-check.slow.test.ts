@@ -108,14 +108,32 @@ describe("a sole voter", () => {
   )
 
   it(
-    "starts if it has kept writing since a drill restored its history",
+    "does not start even if its history has grown since the restore, until the marker is deleted",
     simulated(function* () {
-      const { markAsRestored, n1 } = yield* startCluster(1)
+      const { history, markAsRestored, n1, store } = yield* startCluster(1)
       yield* markAsRestored
+      // The marker does not stop a running node, whose next upload may be no more than the end of a lease.
       yield* write(n1, "tuesday")
       yield* n1.stop
+      const marker = Keys.toContinuedKey(history)
+      expect((yield* Effect.flip(n1.start())).message).toContain(`delete ${marker}`)
+
+      yield* store.delete(marker)
       yield* startAll([n1])
       expect(yield* n1.texts).toEqual(["monday 0", "tuesday 0"])
+    })
+  )
+
+  it(
+    "does not start on an older image if the archive fails after it has listed a missing write",
+    simulated(function* () {
+      const { n1, store } = yield* startCluster(1)
+      const rollBack = n1.takeImage()
+      yield* write(n1, "tuesday")
+      yield* n1.stop
+      rollBack()
+      const withoutDownloads = { ...store, get: () => Stream.fromEffect(unavailable) }
+      expect((yield* Effect.flip(n1.start(withoutDownloads))).message).toContain("that this node lacks")
     })
   )
 
@@ -235,11 +253,12 @@ describe("a group", () => {
   )
 
   it(
-    "elects no leader after its history was restored elsewhere",
+    "elects no leader after its history was restored elsewhere, even if that has grown, until the marker is deleted",
     simulated(function* () {
-      const { history, markAsRestored, servers } = yield* startCluster(3)
-      yield* killAll(servers)
+      const { history, markAsRestored, n1, servers, store } = yield* startCluster(3)
       yield* markAsRestored
+      yield* write(n1, "tuesday")
+      yield* killAll(servers)
       yield* startAll(servers)
       for (const server of servers) {
         expect(yield* leaderOf(server)).toBe(null)
@@ -247,6 +266,24 @@ describe("a group", () => {
           `another cluster has restored this node's history, ${history}`
         )
       }
+
+      yield* store.delete(Keys.toContinuedKey(history))
+      yield* killAll(servers)
+      yield* startAll(servers)
+      expect(yield* n1.texts).toEqual(["monday 0", "tuesday 0"])
+    })
+  )
+
+  it(
+    "keeps serving through a rolling restart beside a drill",
+    simulated(function* () {
+      const { markAsRestored, n1, servers } = yield* startCluster(3)
+      yield* markAsRestored
+      for (const server of servers) {
+        yield* Effect.andThen(server.stop, startAll([server]))
+        yield* write(server, server.nodeId)
+      }
+      expect(yield* n1.texts).toEqual(["monday 0", "n1 0", "n2 0", "n3 0"])
     })
   )
 

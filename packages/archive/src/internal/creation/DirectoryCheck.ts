@@ -25,7 +25,6 @@ import * as Ref from "effect/Ref"
 import * as Stream from "effect/Stream"
 import * as Keys from "../Keys.ts"
 import * as Listing from "../Listing.ts"
-import * as Download from "../reading/Download.ts"
 import type { Service } from "../stores/Service.ts"
 import * as HistoryEnd from "./HistoryEnd.ts"
 import type { RestoreSetting } from "./RestoreSetting.ts"
@@ -78,26 +77,24 @@ const compareWithHistory = Effect.fnUntraced(function* (
   if (objects.length === 0) return yield* warnUnchecked(`The archive ${store.url} has no history ${history}`)
   const keys = new Set(objects.map(({ key }) => key))
 
+  // Only an operator can say that a restore was a drill, by deleting its marker. A history that has grown
+  // since the restore proves nothing: a replaced server also uploads when it is stopped, or when a lease
+  // ends.
+  if (keys.has(Keys.toContinuedKey(history)))
+    return yield* Ref.set(found, { _tag: "Replaced", problem: describeReplaced(history) })
   // A fork means that a clone has used the history, whose last entries may then be the clone's.
-  const isForked = keys.has(Keys.toForkKey(history))
-  // The node certainly has the entries up to its commit index. Its later ones may differ from the archive's.
-  const isRequired = ({ lastIndex }: HistoryEnd.End): boolean => !isForked && lastIndex > log.commitIndex
-  const end = yield* HistoryEnd.search(store, history, objects, log.lastIndex).pipe(
-    Stream.tap((each) => (isRequired(each) ? Ref.set(found, requireEntry(history, each, log)) : Effect.void)),
-    Stream.runLast,
-    Effect.map(Option.getOrUndefined)
-  )
+  if (keys.has(Keys.toForkKey(history))) return yield* warnUnchecked(`The history ${history} has a fork`)
 
-  if (keys.has(Keys.toContinuedKey(history))) {
-    const restoredIndex = yield* Download.readRestoredIndex(store, history)
-    // A history that has grown since its restore belongs to a cluster that has kept running beside a drill.
-    const hasGrown = restoredIndex !== undefined && (end?.lastIndex ?? 0) > restoredIndex
-    if (!hasGrown) return yield* Ref.set(found, { _tag: "Replaced", problem: describeReplaced(history) })
-  }
-  if (isForked) return yield* warnUnchecked(`The history ${history} has a fork`)
-  if (end === undefined || !isRequired(end)) return
-  const term = yield* HistoryEnd.readTerm(store, end)
-  yield* Ref.set(found, { ...requireEntry(history, end, log), term })
+  const end = yield* HistoryEnd.search(store, history, objects, log.lastIndex).pipe(
+    // The node certainly has the entries up to its commit index. Its later ones may differ from the
+    // archive's.
+    Stream.filter(({ lastIndex }) => lastIndex > log.commitIndex),
+    Stream.tap((endSoFar) => Ref.set(found, requireEntry(history, endSoFar, log))),
+    Stream.runLast
+  )
+  if (Option.isNone(end)) return
+  const term = yield* HistoryEnd.readTerm(store, end.value)
+  yield* Ref.set(found, { ...requireEntry(history, end.value, log), term })
 })
 
 /** The requirement that the node's log contains the last entry of `end`, whose term is not known yet. */
