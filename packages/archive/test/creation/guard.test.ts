@@ -229,6 +229,62 @@ describe("the setting restore", () => {
     })
   )
 
+  /** The key of a segment that continues the backup of `toBackupKey` from `firstIndex` on, with one entry. */
+  const toSegmentKey = (history: string, firstIndex: number, millis: number) =>
+    Keys.toSegmentKey(history, {
+      firstIndex,
+      lastIndex: firstIndex,
+      firstMillis: millis,
+      lastMillis: millis,
+      previousHash: Keys.unknownHash,
+      lastHash: Keys.unknownHash,
+      aheadMillis: 0
+    })
+
+  // The history to restore, `first`, has a backup at 1000 ms, and ends at 3000 ms.
+  it.effect.each([
+    {
+      other: "has a later backup, as after an earlier restore",
+      keys: [toBackupKey(second, { lastMillis: 4000 })],
+      laterHistory: second
+    },
+    {
+      other: "began earlier, but whose last segment is later",
+      keys: [toBackupKey(second), toSegmentKey(second, 6, 2000), toSegmentKey(second, 7, 4000)],
+      laterHistory: second
+    },
+    {
+      other: "has a later segment, but never stored a backup",
+      keys: [toSegmentKey(second, 6, 4000)],
+      laterHistory: second
+    },
+    {
+      other: "has higher indexes but ended earlier, as a past drill does",
+      keys: [Keys.toBackupKey(second, { lastIndex: 1e12, lastMillis: 2000, lastHash: Keys.unknownHash })],
+      laterHistory: undefined
+    },
+    {
+      other: "was deleted except for its marker",
+      keys: [toRestoreMarkerKey(second)],
+      laterHistory: undefined
+    },
+    {
+      other: "ends later, but belongs to another group",
+      keys: [toBackupKey(toHistoryName("a_b_c", "2"), { lastMillis: 4000 })],
+      laterHistory: undefined
+    }
+  ])("tells the restore whether a cluster has run since, beside a history that $other", (given) =>
+    Effect.gen(function* () {
+      const store = yield* makeStore(toBackupKey(first), toSegmentKey(first, 6, 3000), ...given.keys)
+      const calls: Array<Guard.Observed> = []
+      yield* runGuard(store, {
+        setting: { history: first, at: "latest" },
+        run: (_setting, _owner, observed) => Effect.sync(() => calls.push(observed))
+      })
+      expect(calls).toEqual([{ endIndex: 6, laterHistory: given.laterHistory }])
+    })
+  )
+
   it.effect("does nothing when it is spent, and the nodes offer the later history first", () =>
     Effect.gen(function* () {
       const restoredFirst = [toBackupKey(first), toRestoreMarkerKey(first)]

@@ -151,7 +151,12 @@ const makeRestorer = (given: Given, store = given.store) => {
   return {
     /** `lastIndex` is where the history ended when the node decided to restore it. */
     stage: ({ lastIndex } = { lastIndex: given.lastIndex }) =>
-      logTo([])(restorer.stage({ history: given.history, at: "latest" }, owner, lastIndex)),
+      logTo([])(
+        restorer.stage({ history: given.history, at: "latest" }, owner, {
+          endIndex: lastIndex,
+          laterHistory: undefined
+        })
+      ),
     /** Finishes the staged restore, and returns whether there was one. */
     finish: logTo(given.log)(restorer.finish)
   }
@@ -201,6 +206,28 @@ describe("the setting restore", () => {
         expect(yield* given.hasLogged("then run `effect-raft schedule resume`")).toBe(paused !== undefined)
       })
     )
+
+  test("a second restore of the latest state starts paused, but a restore of the first one's history does not", (given) =>
+    Effect.gen(function* () {
+      /** Restores a history into an empty folder, archives a write, and stops. Returns the new history. */
+      const restoreAndStop = Effect.fnUntraced(function* (folder: string, restore: string) {
+        const { chain, node } = yield* given.start(folder, { restore })
+        yield* chain.Add({ value: 3 })
+        yield* until(Effect.map(node.status, ({ archive }) => archive?.lagMillis === 0))
+        const status = yield* node.status
+        const history = Keys.toHistory({ ...status, clusterId: status.clusterId! })
+        return { history, paused: status.machines[0]!.schedule.paused }
+      }, Effect.scoped)
+
+      const first = yield* restoreAndStop("first", given.history)
+      const restoreOfFirst = yield* restoreAndStop("restore-of-first", first.history)
+      expect(restoreOfFirst.paused).toBeUndefined()
+
+      yield* given.store.delete(Keys.toContinuedKey(given.history))
+      const second = yield* restoreAndStop("second", given.history)
+      expect(second.paused).toBe("All")
+      expect(given.log.join()).toContain(`because the cluster of the history ${first.history} has run since`)
+    }))
 
   test("a node with data refuses a setting for an earlier state, and warns of one for its latest state", (given) =>
     Effect.gen(function* () {

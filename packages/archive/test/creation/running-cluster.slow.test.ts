@@ -47,9 +47,9 @@ const start = Effect.gen(function* () {
    */
   const startRestore = Effect.gen(function* () {
     const seen = { reason: "", restoredIndex: 0 }
-    const run: Guard.Restore["run"] = (_setting, _owner, lastIndex) => {
-      seen.restoredIndex = lastIndex
-      return store.put(marker, Stream.succeed(Buffer.from(String(lastIndex))))
+    const run: Guard.Restore["run"] = (_setting, _owner, { endIndex }) => {
+      seen.restoredIndex = endIndex
+      return store.put(marker, Stream.succeed(Buffer.from(String(endIndex))))
     }
     const guard = Guard.make(store, { setting: { history, at: "latest" }, run })
     const report = (reason: string) => {

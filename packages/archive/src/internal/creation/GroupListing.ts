@@ -50,6 +50,23 @@ export const readGroup = Effect.fnUntraced(function* (
 })
 
 /**
+ * The name of another history of the group that ends no earlier than `history`, if there is one. Its cluster
+ * has outlived that of `history`, and may have been restored or recovered from it. `history` must be one of
+ * the group's `histories`.
+ *
+ * This compares times and not indexes. A copy that was restored for practice in January has higher indexes
+ * than the original will ever have, but it has not run the jobs that are pending in June.
+ */
+export const findLaterHistory = ({ histories, objects }: Group, history: string): string | undefined => {
+  const { lastMillis } = Catalog.findEnd(histories.find(({ name }) => name === history)!)
+  // A cluster that was lost before it had stored a backup appears only in `objects`, with its first segment.
+  const others = [...histories, ...Catalog.toHistories(objects)].filter(
+    ({ name }) => Keys.withoutBranch(name) !== Keys.withoutBranch(history)
+  )
+  return others.find((other) => Catalog.findEnd(other).lastMillis >= lastMillis)?.name
+}
+
+/**
  * Makes a listing of segments fail if the server cuts it short, because the history would otherwise seem to
  * end earlier than it does. The listing covers the whole group, and must go on until it reaches a key beyond
  * those that were asked for. There always is one while the probe exists. Callers must pass an `after` that

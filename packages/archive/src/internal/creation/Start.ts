@@ -82,9 +82,9 @@ export const start = Effect.fnUntraced(function* <E>({ build, makeNode, place, s
     }))
 
     const staged = yield* Deferred.make<true>()
-    const stageAndSignal: Guard.Restore["run"] = (restoreSetting, owner, endIndex) =>
+    const stageAndSignal: Guard.Restore["run"] = (restoreSetting, owner, observed) =>
       restorer
-        .stage(restoreSetting, owner, endIndex)
+        .stage(restoreSetting, owner, observed)
         .pipe(Effect.andThen(Deferred.succeed(staged, true)), Effect.asVoid)
     const mayRestore = setting !== undefined && Restorer.isRestorer(place)
     const restore =
