@@ -7,6 +7,7 @@
  */
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as LogCapture from "../../../../../tests/support/LogCapture.ts"
 import * as Lease from "../../../src/internal/raft/consensus/Lease.ts"
 import * as MemoryStorage from "../../../src/internal/raft/memory/MemoryStorage.ts"
 import * as Recovery from "../../../src/internal/raft/node/Recovery.ts"
@@ -26,15 +27,17 @@ const openStore = RaftStorage.use((storage) => storage.open(owner))
 const start = Effect.fnUntraced(function* (given: {
   /** Whether the store reports that it keeps its data only in memory. */
   readonly isVolatile?: boolean
+  /** The directory that the store reports. */
+  readonly directory?: string
   /** The snapshot that the node finds, as after a restore from a backup. */
   readonly snapshot?: Recovery.Prepared["snapshot"]
 }) {
-  const { isVolatile = false, snapshot } = given
+  const { directory, isVolatile = false, snapshot } = given
   const options = {
     ...owner,
     membership: Build.membership({ voters: 1 }),
     config: Build.config({ leaseReads: true }),
-    store: { ...(yield* Recovery.openStore(owner)), isVolatile },
+    store: { ...(yield* Recovery.openStore(owner)), directory, isVolatile },
     prepared: { snapshot, committed: 0, identity: {}, needsCheck: false }
   }
   const firstRequestId = 0
@@ -51,6 +54,31 @@ it.effect("a node that crashes right after its first start keeps the ids of its 
     const { identity } = yield* start({})
     expect(identity.cluster?.isCreated).toBe(true)
     expect((yield* start({})).identity).toEqual(identity)
+  }).pipe(inMemory)
+)
+
+/** Starts the node, and returns what it has logged. */
+const readLogOfStart = (given: Parameters<typeof start>[0]) => {
+  const { layer, lines } = LogCapture.make()
+  return start(given).pipe(Effect.provide(layer), Effect.as(lines))
+}
+
+it.effect("a node names its directory at each start until it has data", () =>
+  Effect.gen(function* () {
+    const startOnDisk = () => readLogOfStart({ directory: "/data/n1" })
+    const namesDirectory = [expect.stringContaining("n1 starts without data in /data/n1.")]
+    // The guard keeps the first start from creating a cluster, so the second one has an identity, but no
+    // data.
+    const waiting = Effect.provideService(startOnDisk(), CreationGuard, () => Effect.never)
+    expect(yield* waiting).toEqual(namesDirectory)
+    expect(yield* startOnDisk()).toEqual(namesDirectory)
+    expect(yield* startOnDisk()).toEqual([])
+  }).pipe(inMemory)
+)
+
+it.effect("an empty node whose store has no directory logs nothing", () =>
+  Effect.gen(function* () {
+    expect(yield* readLogOfStart({})).toEqual([])
   }).pipe(inMemory)
 )
 
