@@ -86,9 +86,9 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     name: "the log is compacted before the snapshot is on disk",
     seed: 7,
     claim: "a snapshot is durable before the entries that it replaces are removed (docs/ARCHITECTURE.md)",
-    file: "raft/snapshots/Snapshotter.ts",
-    find: "yield* writer.commit\n        snapshotBytes",
-    replace: "yield* Effect.forkIn(writer.commit, yield* Effect.scope)\n        snapshotBytes"
+    file: "raft/snapshots/SnapshotWriting.ts",
+    find: "yield* writer.commit",
+    replace: "yield* Effect.forkIn(writer.commit, yield* Effect.scope)"
   },
   {
     name: "a received snapshot is used before it is on disk",
@@ -136,9 +136,9 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     name: "a snapshot is said to cover one entry more than it does",
     seed: 7,
     claim: "lastIncludedIndex is the last entry that the snapshot replaces (paper, figure 13)",
-    file: "raft/snapshots/Snapshotter.ts",
+    file: "raft/snapshots/CapturedSnapshot.ts",
     find: "lastIndex: last.index,",
-    replace: "lastIndex: LogIndex.plus(last.index, 1),"
+    replace: "lastIndex: (last.index + 1) as typeof last.index,"
   },
   {
     name: "the timestamp of a new entry ignores that of the snapshot's last entry",
@@ -153,7 +153,7 @@ export const snapshotBugs: ReadonlyArray<Bug> = [
     name: "a snapshot carries the newest membership, not that of its index",
     seed: 99,
     claim: "the snapshot includes the latest configuration in the log as of last included index (paper, 7)",
-    file: "raft/snapshots/Snapshotter.ts",
+    file: "raft/snapshots/CapturedSnapshot.ts",
     find: "membership: Configurations.at(configurations, last.index)",
     replace: "membership: Configurations.latest(configurations).membership"
   },

@@ -1,7 +1,7 @@
 /**
- * Time spent in handlers makes a snapshot due (see `Snapshotter.ts` in the core). Snapshots compact the log,
- * which the archiver reads, so these tests check that the extra ones leave no gap in an archive: no time that
- * cannot be restored.
+ * Time spent in handlers makes a snapshot due (see `SnapshotPolicy.ts` in the core). Snapshots compact the
+ * log, which the archiver reads, so these tests check that the extra ones leave no gap in an archive: no time
+ * that cannot be restored.
  *
  * In a SQL machine only the handlers' statements count, because a node that starts repeats only those.
  *

@@ -1,10 +1,10 @@
 /**
- * Tests that `Snapshotter.makeMeta` gives a snapshot the right membership: "the latest configuration in the
- * log as of last included index" (paper, section 7).
+ * Tests that `CapturedSnapshot.makeMeta` gives a snapshot the right membership: "the latest configuration in
+ * the log as of last included index" (paper, section 7).
  */
 import { describe, expect, it } from "vitest"
 import * as Configurations from "../../../src/internal/raft/consensus/Configurations.ts"
-import * as Snapshotter from "../../../src/internal/raft/snapshots/Snapshotter.ts"
+import * as CapturedSnapshot from "../../../src/internal/raft/snapshots/CapturedSnapshot.ts"
 import * as Build from "../../support/consensus/Build.ts"
 import { index, term } from "../../support/consensus/Harness.ts"
 
@@ -22,7 +22,7 @@ const idSuffix = 7
 
 /** The metadata of a snapshot of that log up to `lastIndex`. */
 const metaAt = (lastIndex: number) =>
-  Snapshotter.makeMeta(Build.id("n1"), idSuffix, configurations, {
+  CapturedSnapshot.makeMeta(Build.id("n1"), idSuffix, configurations, {
     index: index(lastIndex),
     term: term(1),
     timestampMillis: 0

@@ -29,7 +29,7 @@ import { completeMeta, type Replicas } from "../replica/Replicas.ts"
 import type { SnapshotMeta } from "../model/SnapshotMeta.ts"
 import { bytesOf } from "../database/DatabaseFiles.ts"
 import * as Sections from "../model/Sections.ts"
-import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
+import * as CapturedSnapshot from "../../raft/snapshots/CapturedSnapshot.ts"
 import { checkSignature } from "./BackupCheck.ts"
 import * as ConsistencyCheck from "../checks/ConsistencyCheck.ts"
 import { findDifference } from "../checks/DigestComparison.ts"
@@ -256,7 +256,7 @@ const takeSnapshot = Effect.fnUntraced(function* (
     files !== undefined && DatabaseReplicas.findInFiles(replicas)?.lifecycle() === "Present"
   const copy = hasStateInFiles ? yield* files.export(Effect.void) : undefined
   const configurations = Configurations.beginning({ index, membership })
-  const raftMeta = Snapshotter.makeMeta(NodeId.make("replay"), 0, configurations, taken.clock)
+  const raftMeta = CapturedSnapshot.makeMeta(NodeId.make("replay"), 0, configurations, taken.clock)
   return {
     meta: DroppedFields.addToMeta(completeMeta(raftMeta, taken), dropped),
     chunks: Stream.concat(

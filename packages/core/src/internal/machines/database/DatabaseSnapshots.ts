@@ -23,7 +23,7 @@ import type { MachineSnapshot, SnapshotMeta } from "../../raft/model/Snapshot.ts
 import { IoFailed, type SnapshotReader, StorageError } from "../../raft/ports/RaftStorage.ts"
 import * as IntegrityCheck from "./IntegrityCheck.ts"
 import { bytesOf, type DatabaseFiles } from "./DatabaseFiles.ts"
-import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
+import * as SnapshotStream from "../../raft/snapshots/SnapshotStream.ts"
 import type { NotYet } from "../../raft/Application.ts"
 import type { LogEntry } from "../../raft/model/LogEntry.ts"
 import * as MigrationPlan from "./MigrationPlan.ts"
@@ -196,7 +196,7 @@ export const make = (node: MachineHost, disk: DatabaseFiles) => {
       return yield* disk.reportDamage(
         `the database differs from another node's, and its check reports "${finding}"`
       )
-    const chunks = yield* Stream.runCollect(Snapshotter.toStream(snapshot).chunks)
+    const chunks = yield* Stream.runCollect(SnapshotStream.make(snapshot).chunks)
     return toReader(snapshot.meta, chunks, files)
   })
 
@@ -212,7 +212,7 @@ export const make = (node: MachineHost, disk: DatabaseFiles) => {
     backup: Effect.flatMap(backupCheck.withCheck(captureAll), ({ files, findDropped, snapshot }) =>
       Effect.map(findDropped, (dropped) => ({
         meta: DroppedFields.addToMeta(snapshot.meta, dropped),
-        chunks: Stream.concat(Snapshotter.toStream(snapshot).chunks, bytesOf(files, 0, files.sizeBytes))
+        chunks: Stream.concat(SnapshotStream.make(snapshot).chunks, bytesOf(files, 0, files.sizeBytes))
       }))
     ),
     copyForPeer,

@@ -20,7 +20,7 @@ import type { RecordedDigests } from "../model/StateDigest.ts"
 import * as Platform from "../model/Platform.ts"
 import type { DatabaseFiles } from "../database/DatabaseFiles.ts"
 import * as SnapshotRestorer from "../../raft/snapshots/SnapshotRestorer.ts"
-import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
+import * as CapturedSnapshot from "../../raft/snapshots/CapturedSnapshot.ts"
 import * as ConsistencyCheck from "../checks/ConsistencyCheck.ts"
 import * as MigrationPlan from "../database/MigrationPlan.ts"
 import * as DatabaseReplica from "../database/DatabaseReplica.ts"
@@ -182,7 +182,10 @@ const makeMetaAt = (
 ) => {
   const membership = Membership.fromPayload(entry.payload)
   const configurations = Configurations.beginning({ index, membership })
-  const raftMeta = Snapshotter.makeMeta(recovery.by, fixedIdSuffix, configurations, { ...taken.clock, index })
+  const raftMeta = CapturedSnapshot.makeMeta(recovery.by, fixedIdSuffix, configurations, {
+    ...taken.clock,
+    index
+  })
   return completeMeta(raftMeta, taken)
 }
 

@@ -14,7 +14,7 @@
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import type * as AST from "effect/SchemaAST"
-import * as Snapshotter from "../../raft/snapshots/Snapshotter.ts"
+import { LossyState } from "../../raft/snapshots/CapturedSnapshot.ts"
 import { escape } from "../../util/ErrorText.ts"
 import { isSchema } from "../definition/Machine.ts"
 import * as Versions from "../definition/Versions.ts"
@@ -68,13 +68,13 @@ export const describe = (dropped: DroppedFields): string =>
   escape(Array.from(dropped, ([name, paths]) => `${paths.join(", ")} of ${name}`).join("; "))
 
 /** The `check` of a snapshot that would replace a log. */
-export const refuse = (search: Effect.Effect<DroppedFields>): Effect.Effect<void, Snapshotter.LossyState> =>
+export const refuse = (search: Effect.Effect<DroppedFields>): Effect.Effect<void, LossyState> =>
   Effect.flatMap(search, (dropped) => {
     if (dropped.size === 0) return Effect.void
     const message =
       `it would drop ${describe(dropped)}, which the state's Schema does not declare. Deploy a version that ` +
       "declares each such field, or that no longer stores it and removes it in `migrate`"
-    return Effect.fail(new Snapshotter.LossyState(message))
+    return Effect.fail(new LossyState(message))
   })
 
 /** Lists the dropped fields in the metadata of a backup. */

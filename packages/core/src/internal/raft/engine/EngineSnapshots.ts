@@ -24,7 +24,8 @@ import type { SnapshotMeta } from "../model/Snapshot.ts"
 import type { SnapshotReader, SnapshotWriter, StorageError } from "../ports/RaftStorage.ts"
 import type { Raft } from "../Raft.ts"
 import { chunkBytes } from "../snapshots/SnapshotRestorer.ts"
-import * as Snapshotter from "../snapshots/Snapshotter.ts"
+import * as CapturedSnapshot from "../snapshots/CapturedSnapshot.ts"
+import type { SnapshotHints } from "../snapshots/SnapshotPolicy.ts"
 import type { Engine } from "./Engine.ts"
 import { toIoFailed } from "./Position.ts"
 
@@ -106,7 +107,7 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
       index === snapshot?.lastIndex
         ? { index, term: snapshot.lastTerm, timestampMillis: snapshot.lastTimestampMillis }
         : RaftLog.entryAt(log, index)
-    const meta = Snapshotter.makeMeta(node.owner.nodeId, node.randomNumber(), configurations, lastEntry)
+    const meta = CapturedSnapshot.makeMeta(node.owner.nodeId, node.randomNumber(), configurations, lastEntry)
     return { ...meta, isExport: true }
   }
 
@@ -136,7 +137,7 @@ export const make = ({ applier, node }: Raft, engine: Engine) => {
      * For `Application.snapshot`: a snapshot without chunks, whose writer flushes the engine first. It holds
      * `writerLock` until the writer's Scope closes.
      */
-    mark: (meta: SnapshotMeta): Snapshotter.CapturedSnapshot => ({
+    mark: (meta: SnapshotMeta): CapturedSnapshot.CapturedSnapshot => ({
       meta: toMark(meta),
       chunks: [],
       writer: Effect.andThen(
@@ -222,7 +223,7 @@ const trackSize = (engine: Pick<Engine, "sizeBytes">, bytesAtStart: number) => {
       ownFileBytes = sizeBytes
     },
     /** For `Application.snapshotHints`. */
-    hints: (): Snapshotter.SnapshotHints => ({
+    hints: (): SnapshotHints => ({
       ownFileBytes: isSizeUnknown ? Math.max(ownFileBytes, minAssumedBytes) : ownFileBytes,
       isSizeUnknown
     })

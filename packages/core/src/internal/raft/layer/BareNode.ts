@@ -88,7 +88,7 @@ export const start = Effect.fnUntraced(function* <StartIndex extends number | un
       // This index is published after each batch. The applier's own index advances within a batch, so it
       // would include entries that the reader of `applyCh` has not taken yet.
       appliedIndex: () => SubscriptionRef.getUnsafe(raft.node.applied),
-      snapshotBytes: raft.snapshotter.sizeBytes,
+      snapshotBytes: raft.snapshotPolicy.snapshotBytes,
       queued: () => raft.calls.admission.queue.size
     }
     yield* NodeMetrics.register(raft, sources)

@@ -98,7 +98,7 @@ export class ResolvedConfig extends Schema.Class<ResolvedConfig>("effect-raft/Re
     maxQueuedMessages: positive(16_384),
     /**
      * The smallest log whose size makes a snapshot due. Above this size, the threshold depends on the size of
-     * the last snapshot, and `snapshotEveryBytes` caps it (see `snapshots/Snapshotter`):
+     * the last snapshot, and `snapshotEveryBytes` caps it (see `snapshots/SnapshotPolicy`):
      *
      * - The log may grow to six times the snapshot's size, but only up to eight times this setting.
      * - Beyond that, it may grow to twice the snapshot's size.
