@@ -33,6 +33,11 @@ export interface PauseState {
 
 export const nothingPaused: PauseState = { isAll: false, names: [], lanes: [] }
 
+export const isPausedBeyondLanes = ({ isAll, names }: PauseState): boolean => isAll || names.length > 0
+
+export const isAnythingPaused = (state: PauseState): boolean =>
+  isPausedBeyondLanes(state) || state.lanes.length > 0
+
 // --- stored names -------------------------------------------------------------------------------------
 
 export const toStoredName = ({ lane, name }: PausedLane): string => JSON.stringify([name, lane])
@@ -77,9 +82,6 @@ export const toStatus = ({ isAll, lanes, names }: PauseState): PauseStatus => ({
   ...(names.length > 0 && { paused: names }),
   ...(lanes.length > 0 && { pausedLanes: lanes })
 })
-
-export const isAnythingPaused = ({ isAll, lanes, names }: PauseState): boolean =>
-  isAll || names.length > 0 || lanes.length > 0
 
 /** Lists the pauses for the node's log. It leaves out the keys of lanes, which may be personal data. */
 export const describe = ({ isAll, lanes, names }: PauseState): string => {

@@ -129,6 +129,11 @@ export class LaneSet {
     })
   }
 
+  isHeld(key: string): boolean {
+    const lane = this.lanes.get(key)
+    return lane !== undefined && lane.heldUntilMillis > this.options.logMillis()
+  }
+
   /** Ends the lane's hold. */
   release(key: string): void {
     const lane = this.lanes.get(key)
