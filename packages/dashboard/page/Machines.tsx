@@ -52,9 +52,9 @@ const Machine = (props: MachineProps) => {
   const [dialog, setDialog] = useState<Dialog>()
   const closeDialog = () => setDialog(undefined)
   const callBlocker = state.hello.value && findBlocker("call a method", state.hello.value)
-  const { count, paused, pausedLanes } = status.schedule
+  const { count, paused, pausedLanes, tasksPaused = false } = status.schedule
   // An empty schedule is still shown while it is paused, because its button is the way to resume it.
-  const hasSchedule = count > 0 || paused !== undefined || pausedLanes !== undefined
+  const hasSchedule = count > 0 || paused !== undefined || pausedLanes !== undefined || tasksPaused
   const isActive = status.state === "Active"
   return (
     <section class="machine">
@@ -165,6 +165,7 @@ const Alarms = ({ answer, machine: { isFull, status } }: MachineProps) => {
             ? "Its schedule is paused."
             : `Paused in its schedule: ${schedule.paused.join(", ")}.`
         )}
+      {schedule.tasksPaused === true && alarm("A restore has paused the leader's tasks.")}
       {schedule.pausedLanes !== undefined && alarm(describePausedLanes(schedule.pausedLanes))}
       {schedule.failed > 0 && alarm(`${counted(schedule.failed, "scheduled item")} failed permanently.`)}
       {Object.entries(usage).map(
@@ -180,6 +181,7 @@ const Alarms = ({ answer, machine: { isFull, status } }: MachineProps) => {
           `${failingJobsPrefix}Attempt ${worstJob.attempts} of ${worstJob.name} (${worstJob.id}) has failed.`,
           worstJob.lastError
         )}
+      {worstJob === null && failingJobs > 0 && alarm(`${counted(failingJobs, "failing job")}.`)}
       {oldestOverdue !== null && overdueMillis >= minOverdueMillis && (
         <p class="alarm">{`${oldestOverdue.name} is overdue by ${inTime(overdueMillis)}.`}</p>
       )}

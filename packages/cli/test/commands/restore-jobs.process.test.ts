@@ -1,10 +1,11 @@
 /**
  * Tests how `effect-raft restore` treats our own two state machines, which it recognizes by their names (see
- * `RestoredSchedule` in the core). The key-value store is never paused, and workflows always count as pending
- * work. schedule.process.test.ts tests the jobs of an application's state machine.
+ * `RestoredSchedule` in the core). The key-value store's schedule is never paused, and workflows always count
+ * as pending work. schedule.process.test.ts tests the jobs of an application's state machine.
  *
  * The nodes and the CLI run in the test's process, with real files.
  */
+import * as Leadership from "@effect-raft/core/Leadership"
 import { RaftNode } from "@effect-raft/core/RaftNode"
 import * as StateMachine from "@effect-raft/core/StateMachine"
 import { Kv } from "@effect-raft/kv/Kv"
@@ -44,15 +45,17 @@ const putWithLease = Effect.gen(function* () {
 })
 
 /**
- * Runs `prepare` on a cluster of one node, and backs it up. Returns a function that plans a new cluster of
- * n1, or of n1 and n2, and that restores and starts its nodes.
+ * Runs `prepare` on a cluster of one node, which has the store and the `others`, and backs it up. Returns a
+ * function that plans a new cluster of n1, or of n1 and n2, and that restores and starts its nodes.
  */
 const backUp = Effect.fnUntraced(
   function* <E>(
     prepare: Effect.Effect<unknown, E, Kv | Reminders | RaftNode>,
-    { hasWorkflows = false } = {}
+    {
+      others = [Reminders]
+    }: { readonly others?: ReadonlyArray<typeof Reminders | typeof ClusterMachine> } = {}
   ) {
-    const machines = [Reminders, KvMachine, ...(hasWorkflows ? [ClusterMachine] : [])] as const
+    const machines = [KvMachine, ...others] as const
     const root = yield* temporaryDirectory
     const { n1, n2, n3: http } = yield* addresses
     const file = `${root}/old.backup`
@@ -125,6 +128,33 @@ scenario("after a restore with --paused, the application's timers wait, but a le
   })
 )
 
+scenario(
+  "after a restore of the store alone with --paused, a lease expires, but the leader's tasks wait",
+  () =>
+    Effect.gen(function* () {
+      const { layer, restore } = (yield* backUp(putWithLease, { others: [] }))(1)
+      expect((yield* restore("n1", "--paused")).outputLines.join("\n")).toContain("the leader's tasks wait")
+      let hasTaskRun = false
+      const task = Leadership.layer("reminders", () =>
+        Effect.sync(() => {
+          hasTaskRun = true
+        })
+      )
+      yield* Effect.gen(function* () {
+        const kv = yield* Kv
+        const node = yield* RaftNode
+        yield* until(Effect.map(kv.get("lock"), Option.isNone))
+        expect(hasTaskRun).toBe(false)
+        expect((yield* node.status).machines[0]!.schedule.tasksPaused).toBe(true)
+
+        expect(yield* node.resumeSchedule()).toEqual({ resumed: true, stillPaused: [] })
+        yield* until(Effect.sync(() => hasTaskRun))
+      }).pipe(
+        Effect.provide(task.pipe(Layer.provideMerge(layer("n1")), Layer.provideMerge(Logger.layer([]))))
+      )
+    })
+)
+
 scenario("two members refuse each other if only one is paused, although the store runs on both", () =>
   Effect.gen(function* () {
     const { layer, restore } = (yield* backUp(leaseAndTimer))(2)
@@ -143,7 +173,9 @@ scenario("a backup with workflows needs a flag, although its schedule is empty",
     // The backup must have an entry of the workflows' state machine, and this one changes nothing. The write
     // before it waits for the node to lead.
     const touchWorkflows = RaftNode.use((node) => node.resumeSchedule({ machine: ClusterMachine.key }))
-    const clusterOf = yield* backUp(Effect.andThen(putWithLease, touchWorkflows), { hasWorkflows: true })
+    const clusterOf = yield* backUp(Effect.andThen(putWithLease, touchWorkflows), {
+      others: [ClusterMachine]
+    })
     const { code, errorLines } = yield* clusterOf(1).restore("n1")
     expect([code, errorLines.join()]).toEqual([2, expect.stringContaining(`(of ${ClusterMachine.key})`)])
   })

@@ -29,11 +29,22 @@ export interface PauseState {
    * The lanes that have a pause of their own, which outlasts a pause of their job or of the whole schedule.
    */
   readonly lanes: ReadonlyArray<PausedLane>
+  /**
+   * Whether the leader's tasks (see `Leadership.ts`) are paused on their own. Only a restore sets this, and a
+   * pause or resume of the whole schedule clears it.
+   */
+  readonly areTasksPaused: boolean
 }
 
-export const nothingPaused: PauseState = { isAll: false, names: [], lanes: [] }
+export const nothingPaused: PauseState = { isAll: false, names: [], lanes: [], areTasksPaused: false }
 
-export const isPausedBeyondLanes = ({ isAll, names }: PauseState): boolean => isAll || names.length > 0
+export const holdsBackTasks = (state: PauseState): boolean => state.isAll || state.areTasksPaused
+
+/**
+ * Whether there is a pause that a resume of the whole schedule would end, which is any but that of a lane.
+ */
+export const isPausedBeyondLanes = (state: PauseState): boolean =>
+  holdsBackTasks(state) || state.names.length > 0
 
 export const isAnythingPaused = (state: PauseState): boolean =>
   isPausedBeyondLanes(state) || state.lanes.length > 0
@@ -57,35 +68,45 @@ export const parseLane = (storedName: string): PausedLane | undefined => {
 // --- snapshots ----------------------------------------------------------------------------------------
 
 /** The fields of a snapshot's metadata that record the pauses of one state machine. */
-export type StoredPauses = Pick<Section, "paused" | "pausedLanes">
+export type StoredPauses = Pick<Section, "paused" | "pausedLanes" | "tasksPaused">
 
-export const toStored = ({ isAll, lanes, names }: PauseState): StoredPauses => {
+export const toStored = ({ areTasksPaused, isAll, lanes, names }: PauseState): StoredPauses => {
   if (isAll) return { paused: "All", ...(lanes.length > 0 && { pausedLanes: lanes }) }
   const storedNames = [...names, ...lanes.map(toStoredName)]
-  return storedNames.length > 0 ? { paused: storedNames } : {}
+  return {
+    ...(storedNames.length > 0 && { paused: storedNames }),
+    ...(areTasksPaused && { tasksPaused: true })
+  }
 }
 
-export const fromStored = ({ paused = [], pausedLanes = [] }: StoredPauses): PauseState => {
-  if (paused === "All") return { isAll: true, names: [], lanes: pausedLanes }
+export const fromStored = ({
+  paused = [],
+  pausedLanes = [],
+  tasksPaused = false
+}: StoredPauses): PauseState => {
+  if (paused === "All") return { ...nothingPaused, isAll: true, lanes: pausedLanes }
   return {
     isAll: false,
     names: paused.filter((storedName) => parseLane(storedName) === undefined),
-    lanes: paused.map(parseLane).filter((lane) => lane !== undefined)
+    lanes: paused.map(parseLane).filter((lane) => lane !== undefined),
+    areTasksPaused: tasksPaused
   }
 }
 
 // --- reports ------------------------------------------------------------------------------------------
 
 /** A status leaves out each field that has nothing to report. */
-export const toStatus = ({ isAll, lanes, names }: PauseState): PauseStatus => ({
+export const toStatus = ({ areTasksPaused, isAll, lanes, names }: PauseState): PauseStatus => ({
   ...(isAll && { paused: "All" }),
   ...(names.length > 0 && { paused: names }),
-  ...(lanes.length > 0 && { pausedLanes: lanes })
+  ...(lanes.length > 0 && { pausedLanes: lanes }),
+  ...(areTasksPaused && { tasksPaused: true })
 })
 
 /** Lists the pauses for the node's log. It leaves out the keys of lanes, which may be personal data. */
-export const describe = ({ isAll, lanes, names }: PauseState): string => {
+export const describe = ({ areTasksPaused, isAll, lanes, names }: PauseState): string => {
   const parts = isAll ? ["all items"] : [...names]
+  if (areTasksPaused) parts.push("the leader's tasks")
   const jobsWithPausedLanes = new Set(lanes.map(({ name }) => name))
   for (const name of jobsWithPausedLanes) parts.push(`lanes of ${name}`)
   return parts.join(", ")
