@@ -61,6 +61,11 @@ describe("status", () => {
     expect(formatReports({ ...bank, schedule })).toContain("Mail in app/Bank: 1; their keys are not shown")
   })
 
+  it("counts the failing jobs even if the node has found none of them", () => {
+    const schedule = { ...emptySchedule, failingJobs: 5 }
+    expect(formatReports({ ...bank, schedule })).toContain("failing jobs of app/Bank: 5")
+  })
+
   it("calls old versions unneeded only if none of the nodes needs them", () => {
     const needing = (oldestVersion: number) => ({ ...bank, oldestVersion })
     expect(formatReports(needing(2), needing(1))).toContain(

@@ -1,9 +1,9 @@
 /**
  * A SQL machine keeps its _schedule_, which has its timers, jobs and crons, as rows of the internal table
- * `raft_rows_schedule`. The first test runs a node on virtual time, and the second one a node with real
- * files. The others use an in-memory database directly.
+ * `raft_rows_schedule`. The first three tests run a node, on virtual time or with real files. The others use
+ * an in-memory database directly.
  */
-import { Backup, RaftNode } from "@effect-raft/core"
+import { Backup, RaftNode, StateMachine } from "@effect-raft/core"
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { expect, it } from "@effect/vitest"
 import { Context, Effect, Schema } from "effect"
@@ -88,6 +88,42 @@ it.live("timers are in the database of a backup, and can be cancelled by their k
     const items = yield* Context.get(restarted, RaftNode.RaftNode).scheduled()
     expect(items.map(({ key }) => key)).toEqual(["0", "2"])
   }).pipe(Effect.provide(layerWebCrypto))
+)
+
+/** `Send` schedules jobs for which the test has a handler that always fails. */
+class Mails extends SqlMachine.Service<Mails>()("test/Mails", {
+  migrations: ["CREATE TABLE unused (number INTEGER)"],
+  jobs: { Mail: { payload: {} } },
+  commands: {
+    Send: {
+      payload: { count: Schema.Int },
+      apply: (_, { count }, meta) => {
+        for (let number = 0; number < count; number++) meta.schedule("Mail", {})
+      }
+    }
+  }
+}) {}
+
+it.effect("the status counts all failing jobs, also after a restart from a snapshot", () =>
+  Effect.gen(function* () {
+    // The long wait keeps the jobs from failing again after the restart.
+    const failure = new StateMachine.RetryAfter({ message: "down", after: "1 day" })
+    const app = Mails.layerJobs({ Mail: () => Effect.fail(failure) })
+    const cluster = yield* RaftTest.make(Mails, { size: 1, app })
+    const readSchedule = Effect.gen(function* () {
+      const { machines } = yield* cluster.node(yield* cluster.awaitLeader()).status
+      return machines[0]!.schedule
+    })
+    // A status reads only 100 jobs of a name.
+    yield* cluster.client(Mails).Send({ count: 120 })
+    yield* cluster.advance("5 seconds")
+    const expected = { failingJobs: 120, mostFailed: { name: "Mail", attempts: 1 } }
+    expect(yield* readSchedule).toMatchObject(expected)
+
+    yield* cluster.drive(cluster.node("n1").takeSnapshot)
+    yield* cluster.restart("n1")
+    expect(yield* readSchedule).toMatchObject(expected)
+  })
 )
 
 /** A database whose schedule has one row, with the id "a" and the key "k". */

@@ -5,12 +5,13 @@
  * - A `DueQueue` hands out the items that are due, and keeps only a _window_ of 1,024 of them at a time.
  * - The `Planner` implements a handler's `meta.schedule` and `meta.cancel`, and limits the table's size.
  */
-import { describe, expect, it } from "@effect/vitest"
+import { describe, expect, it, vi } from "@effect/vitest"
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
 import type { ApplyMeta } from "../../../src/internal/machines/model/ApplyMeta.ts"
 import * as DueQueue from "../../../src/internal/machines/schedule/DueQueue.ts"
 import { type Item, makeItem } from "../../../src/internal/machines/schedule/Item.ts"
+import { MemoryStore } from "../../../src/internal/machines/schedule/MemoryStore.ts"
 import { Planner } from "../../../src/internal/machines/schedule/Planner.ts"
 import * as ScheduleEntry from "../../../src/internal/machines/schedule/ScheduleEntry.ts"
 import * as ScheduleRules from "../../../src/internal/machines/schedule/ScheduleRules.ts"
@@ -151,6 +152,38 @@ describe("a snapshot of the table", () => {
     const pendingIds = idsByDueTime.filter((id) => id !== "0")
     expect(toIds(restored.iterate({ state: "Pending" }))).toEqual(pendingIds)
     expect(restored.scan({ state: "Failed" }, items.length)).toMatchObject([{ id: "0", lastError: "é" }])
+  })
+})
+
+describe("the number of failing jobs", () => {
+  const failing = { ...items[0]!, attempts: 1 }
+
+  it("follows a job through its attempts, and leaves out timers and failed jobs", () => {
+    const table = new ScheduleTable()
+    const countAfter = (item: Item) => {
+      table.put(item)
+      return table.totals({}).failing
+    }
+    expect(countAfter({ ...failing, id: "timer", kind: "Command" })).toBe(0)
+    expect([0, 1, 2].map((attempts) => countAfter({ ...failing, attempts }))).toEqual([0, 1, 1])
+    expect(countAfter({ ...failing, state: "Failed" })).toBe(0)
+    expect(table.rememberedFailing(failing.name)).toBeUndefined()
+  })
+
+  it.each([
+    { snapshot: "has it, and no row is read", total: { failing: 1 }, readsRows: false },
+    { snapshot: "is from an earlier release, and lacks it", total: {}, readsRows: true }
+  ])("is restored for items in rows if the snapshot $snapshot", ({ readsRows, total }) => {
+    // This store stands for the rows of a database.
+    const rows = new MemoryStore()
+    rows.insert(failing)
+    rows.insert({ ...failing, id: "new", attempts: 0 })
+    const scan = vi.spyOn(rows, "scan")
+    const table = new ScheduleTable(() => rows)
+    const group = { state: "Pending", kind: "Job", name: failing.name, count: 2, bytes: 0, ...total } as const
+    table.restore({ scheduleBytes: 0, scheduleRows: [group] }).install()
+    expect(table.totals({})).toMatchObject({ count: 2, failing: 1 })
+    expect(scan.mock.calls.length > 0).toBe(readsRows)
   })
 })
 
