@@ -23,7 +23,10 @@ import * as NodeLogFileSystem from "./internal/fs/NodeLogFileSystem.ts"
  * @category models
  */
 export interface Options {
-  /** Created if it does not exist. Pass a function if one process runs several nodes. */
+  /**
+   * The directory of the node's files, which is created if it does not exist. Pass a function if one process
+   * runs several nodes.
+   */
   readonly directory: string | ((owner: StoreOwner) => string)
   /** Size of a log segment. Default: 16 MiB, at most 1 GiB. A larger batch gets a larger segment. */
   readonly segmentBytes?: ByteSize.Input | undefined

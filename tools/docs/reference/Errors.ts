@@ -1,6 +1,5 @@
 /**
- * Generates the tables and lists of `docs/reference/errors.md`, which describe the reasons of `RaftError` and
- * `KvError`. `main.ts` puts them into the page.
+ * Generates docs/reference/errors.md, which describes the reasons of `RaftError` and `KvError`.
  *
  * Most reasons stand for one situation. A _group_ is a reason that stands for several, and its `cause` says
  * which one it is: the group `Denied` has the causes `AccessDenied` and `Forbidden`.
@@ -13,8 +12,68 @@ import { readdirSync } from "node:fs"
 import * as path from "node:path"
 import * as RaftError from "../../../packages/core/src/RaftError.ts"
 import type { InvalidInput, KvErrorReason } from "../../../packages/kv/src/KvError.ts"
+import { code, joinBlocks, table } from "./Markdown.ts"
 import { packages, read, summaryOf } from "./Source.ts"
-import { code, table } from "./Table.ts"
+
+export const formatErrors = (): string => `## RaftError
+
+Calls fail with a [\`RaftError\`](../../packages/core/src/RaftError.ts), which has a \`reason\` and an \`outcome\`. With
+\`none\`, the command had no effect. With \`unknown\`, it may have, so a retry can apply it twice.
+
+\`isRetryable\` says whether the same call may succeed later or at another node. If the outcome is \`unknown\`, retry a
+command only with the \`idempotencyKey\` of its first attempt. In the tables, "either" means that the reason's fields decide.
+[Handle errors](../guides/web/handle-errors.md) shows the code.
+
+### The reasons of a state machine's methods
+
+${formatReasons("reason", methodAdvice)}
+
+### The kinds of Overloaded
+
+\`kind\` says why a call was refused. \`bound\` names the [limit](limits.md), for people and for metrics.
+
+${formatOverloadKinds()}
+
+With state machines, maintenance is a SQL migration. Over HTTP, \`CallerQuota\` is status 429, and every other kind is 503.
+[Overload](../concepts/overload.md) explains the queues.
+
+### The causes of the four groups
+
+Four reasons stand for several situations. Their \`cause\` says which one it is, and has the details. Catch the group, as in
+\`Effect.catchReason("RaftError", "NodeStopped", ({ cause }) => …)\`. \`RaftError.specificOf(error.reason)\` returns the cause of a group,
+and any other reason itself. Logs and the \`reason\` in a node's HTTP responses name the cause.
+
+${formatCauses()}
+
+### The reasons of other methods
+
+Each of these reasons is only in the type of one method.
+A function that should accept these errors too takes an \`AnyRaftError\`. One that operates either kind of node takes a \`RaftNode.Administration\`.
+
+${formatOtherReasons()}
+
+The methods of [the \`Raft\` service](../tutorials/build-a-service-on-raft.md) have fewer reasons. \`start\` fails with \`NotLeader\`,
+\`Overloaded\`, \`InvalidInput\` or \`NodeStopped\`, and \`readIndex\` with \`NoLeader\`, \`Overloaded\` or \`NodeStopped\`. Such a node stops only for
+the first five causes of \`NodeStopped\`, and \`Raft.NodeStopped\` is that narrower type.
+
+### Sending an error
+
+\`RaftError.RaftErrorSchema\` is the Schema of a method's error, for example for an RPC. Its encoded form has the specific reason, and decoding
+puts that into its group again. It doesn't cover the reasons of other methods: send their \`message\`.
+
+## KvError
+
+The store fails with a [\`KvError\`](../../packages/kv/src/KvError.ts). Its outcome is \`unknown\` only for \`OutcomeUnknown\`.
+It uses the reasons and groups above, such as \`NoLeader\`, \`Overloaded\` and \`Denied\`, and the type of each method lists
+the reasons that it can fail with. The store adds these reasons:
+
+${formatKvReasons("reason", kvAdvice)}
+
+It also adds these causes of \`InvalidInput\`:
+
+${formatKvReasons("cause", kvCauseAdvice)}`
+
+// --- the advice ---------------------------------------------------------------------------------------
 
 /** What the user should do about each of these reasons, by its tag. */
 type Advice<Reason extends { readonly _tag: string }> = Record<Reason["_tag"], string>
@@ -77,29 +136,29 @@ const causeAdvice: { readonly [G in Group as G["_tag"]]: Advice<G["cause"]> } = 
   }
 }
 
-/**
- * For the reasons that only `changeMembership`, `transferLeadership`, `takeSnapshot` or `committed` fails
- * with.
- */
-const otherAdvice: Advice<Exclude<RaftError.AnyReason, RaftError.RaftErrorReason>> = {
-  MembershipRejected: "`message` says why, and `rejection._tag` names the case.",
-  TransferFailed: "Check the status; retry.",
-  SnapshotFailed: "`message` says why, and `kind` names the case.",
-  Compacted: "Read the current state."
+type OtherReason = Exclude<RaftError.AnyReason, RaftError.RaftErrorReason>
+
+/** The reasons with which only one method of a node fails. */
+const otherReasons: Record<OtherReason["_tag"], { readonly method: string; readonly advice: string }> = {
+  MembershipRejected: {
+    method: "changeMembership",
+    advice: "`message` says why, and `rejection._tag` names the case."
+  },
+  TransferFailed: { method: "transferLeadership", advice: "Check the status; retry." },
+  SnapshotFailed: { method: "takeSnapshot", advice: "`message` says why, and `kind` names the case." },
+  Compacted: { method: "committed", advice: "Read the current state." }
 }
 
-// The key-value store's reasons are listed under their advice, so reasons with the same advice share its
-// text.
-const fixRequest = "Fix the request"
-const splitRequest = "Split the request"
-const reread = "Read the current state, then decide"
-const freeSpace = "Delete keys or revoke leases"
-const getNewLease = "Stop the work that needs the lease, and get a new one"
-const retryLater = "Retry later"
+// Several of the key-value store's reasons share their advice.
+const fixRequest = "Fix the request."
+const splitRequest = "Split the request."
+const reread = "Read the current state."
+const freeSpace = "Delete keys or revoke leases."
+const getNewLease = "Stop the work that needs the lease, and get a new one."
 
 /** For the reasons that the key-value store adds to those of `RaftError`. */
 const kvAdvice: Advice<Exclude<KvErrorReason, RaftError.RaftErrorReason | InvalidInput>> = {
-  LockBusy: retryLater,
+  LockBusy: "Retry later.",
   ConditionFailed: reread,
   Compacted: reread,
   FutureRevision: reread,
@@ -125,6 +184,8 @@ const kvCauseAdvice: Advice<Exclude<InvalidInput["cause"], RaftError.SpecificRea
   TooManyOperations: splitRequest,
   DuplicateKey: fixRequest
 }
+
+// --- what the sources say about a reason ---------------------------------------------------------------
 
 const { Compacted, MembershipRejected, SnapshotFailed, SpecificReason, TransferFailed } = RaftError
 
@@ -194,46 +255,61 @@ const errorFiles = ["core/src/internal/raft/errors", "core/src/internal/machines
 const findFile = (tag: string): string =>
   errorFiles.findLast((file) => new RegExp(`export (class|type) ${tag} `).test(read(file)))!
 
-/** Returns a table with a row for each reason. A group's name links to the table of its causes. */
-const toTable = (heading: string, adviceByTag: Record<string, string>): string =>
+// --- the tables ---------------------------------------------------------------------------------------
+
+/** The columns that every table of `RaftError`'s reasons has. `describeReason` returns their cells. */
+const reasonColumns = ["outcome", "isRetryable", "meaning", "what to do"]
+
+const describeReason = (tag: string, advice: string): ReadonlyArray<string> => [
+  describeProperty(tag, "outcome"),
+  describeProperty(tag, "isRetryable"),
+  summaryOf(findFile(tag), tag),
+  advice
+]
+
+/** A reason's name. That of a group links to the table of its causes. */
+const formatName = (tag: string): string =>
+  causesOf(tag) === undefined ? code(tag) : `[${code(tag)}](#${tag.toLowerCase()})`
+
+const formatReasons = (heading: "reason" | "cause", adviceByTag: Record<string, string>): string =>
   table(
-    [heading, "outcome", "isRetryable", "meaning and what to do"],
-    Object.entries(adviceByTag).map(([tag, advice]) => [
-      causesOf(tag) === undefined ? code(tag) : `[${code(tag)}](#${tag.toLowerCase()})`,
-      describeProperty(tag, "outcome"),
-      describeProperty(tag, "isRetryable"),
-      `${summaryOf(findFile(tag), tag)} **${advice}**`
+    [heading, ...reasonColumns],
+    Object.entries(adviceByTag).map(([tag, advice]) => [formatName(tag), ...describeReason(tag, advice)])
+  )
+
+/** A heading and a table of causes for each group. */
+const formatCauses = (): string =>
+  joinBlocks(
+    Object.entries(causeAdvice).flatMap(([group, advice]) => [
+      `#### ${group}`,
+      formatReasons("cause", advice)
     ])
   )
 
-export const methodErrors = (): string => toTable("reason", methodAdvice)
-
-/** A heading and a table of causes for each group. */
-export const causes = (): string =>
-  Object.entries(causeAdvice)
-    .map(([group, advice]) => `#### ${group}\n\n${toTable("cause", advice)}`)
-    .join("\n\n")
-
-export const otherErrors = (): string => toTable("reason", otherAdvice)
+const formatOtherReasons = (): string =>
+  table(
+    ["reason", "method", ...reasonColumns],
+    Object.entries(otherReasons).map(([tag, { advice, method }]) => [
+      code(tag),
+      code(method),
+      ...describeReason(tag, advice)
+    ])
+  )
 
 /** Copies the Markdown list from the docstring of `Overloaded.kind`, with each item on one line. */
-export const overloadKinds = (): string => {
+const formatOverloadKinds = (): string => {
   // Where an item is wrapped, its next line starts with the comment's star and three spaces.
   const unwrapped = read(findFile("Overloaded")).replaceAll(/\n *\* {3}/g, " ")
   const items = unwrapped.match(/- `\w+`: .*/g)!
   return items.join("\n")
 }
 
-export const kvErrors = (): string => toList(kvAdvice)
-
-export const kvCauses = (): string => toList(kvCauseAdvice)
-
-/** Returns a Markdown list with an item for each piece of advice, which names the reasons that it is for. */
-const toList = (adviceByTag: Record<string, string>): string => {
-  const tagsByAdvice = Map.groupBy(Object.keys(adviceByTag), (tag) => adviceByTag[tag]!)
-  const items = Array.from(
-    tagsByAdvice,
-    ([advice, tags]) => `- **${advice}:**\n  ${tags.map(code).join(", ")}.`
+const formatKvReasons = (heading: "reason" | "cause", adviceByTag: Record<string, string>): string =>
+  table(
+    [heading, "meaning", "what to do"],
+    Object.entries(adviceByTag).map(([tag, advice]) => [
+      code(tag),
+      summaryOf("kv/src/KvError.ts", tag),
+      advice
+    ])
   )
-  return items.join("\n")
-}

@@ -1,444 +1,121 @@
 /**
- * Generates the body of docs/reference/settings.md, which lists the options that a user can set. `main.ts`
- * writes the page.
+ * Generates docs/reference/settings.md, which lists the options that a user can set.
  *
- * The page has one section for each kind of options object. This file lists the sections, and the types in
- * the packages' sources that declare their options. Each field of such a type becomes a row of the section's
- * table. The row's text comes from the field's docstring, in which a sentence that begins with "Default: "
- * gives the default. Generating throws if a type is not found, or if one of its fields has no docstring.
+ * `SettingSections.ts` names the types that declare the options. An option's text comes from the docstring of
+ * its field, in which a sentence that begins with "Default: " gives the default. Generating throws if a type
+ * is not found, or if one of its fields has no docstring.
+ *
+ * Most options are set in TypeScript, where an editor shows the whole docstring. So the page has only its
+ * first sentence, which must make sense alone. Options that are set as JSON get their whole docstring.
  */
-import { raftSettings } from "../../../packages/core/src/internal/raft/model/ResolvedConfig.ts"
+import { code, joinBlocks, listNames, table } from "./Markdown.ts"
+import { chapters, type Section } from "./SettingSections.ts"
 import { type Field, fieldsOf } from "./Source.ts"
-import { code, table } from "./Table.ts"
 
-/**
- * Where a type of options is declared. `file` is relative to `packages`. `start` is the type's name, or, for
- * an anonymous type such as `definition: {`, the whole line on which it begins.
- */
-type Source = readonly [file: string, start: string]
-
-interface Section {
-  readonly title: string
-  /** The text above the table, without its final period. It says where a user passes these options. */
-  readonly intro: string
-  /** The types whose fields make up the table. The section links to the file of the first one. */
-  readonly sources: ReadonlyArray<Source>
+interface Option {
+  readonly name: string
+  readonly isRequired: boolean
+  /** What the column "default" says: the default, that the option is required, or nothing. */
+  readonly defaultText: string
+  /** The sentences of the docstring, without those that give a default. */
+  readonly meaning: ReadonlyArray<string>
 }
 
-const definitionFile = "core/src/internal/machines/definition/Definition.ts"
-const nodeOptionsFile = "core/src/internal/raft/layer/NodeOptions.ts"
-const httpFile = "node/src/internal/http/Settings.ts"
+const intro = `Write durations as \`"500 millis"\` and sizes as \`"4 MiB"\`. \`effect-raft serve --help\` lists the command's flags.
+A table has only the first sentence about each option. Your editor shows the rest, with its limits and warnings.`
+
+const bareNumbers = `## Durations without a unit
+
+A duration that is a bare number means milliseconds. Where its expiry deletes or abandons something, a mistaken
+unit would do silent harm, so these options refuse a positive number that is too small:
+
+| a bare number must be at least | options |
+| --- | --- |
+| one day | an archive's \`retention\`, and \`keepFinished\` |
+| one second | a job's \`timeout\`, \`gracePeriod\`, \`sessionTimeout\`, \`maxStopDelay\`, \`drainTimeout\`, and in \`sharding\`: \`shardLockExpiration\`, \`entityMaxIdleTime\`, \`entityRegistrationTimeout\` and \`entityTerminationTimeout\` |
+
+If you do want a shorter time, write it with its unit.`
+
+export const formatSettings = (): string => {
+  const homeOf = findHomes(Object.values(chapters).flat())
+  const blocks = Object.entries(chapters).flatMap(([title, sections]) => [
+    `## ${title}`,
+    ...sections.map((section) => formatSection(section, homeOf))
+  ])
+  return joinBlocks([intro, ...blocks, bareNumbers])
+}
 
 /**
- * Lists the keys of internal settings under their public names, as in "`a`, `b` and `c`". A setting such as
- * `electionTimeoutMillis` is a duration in the public options, so its public name has no unit.
+ * Returns an option's _home_: the first section that has this option, with the same default and meaning. Only
+ * the home describes the option, and later sections link there.
  */
-const listOptions = (settings: object): string =>
-  new Intl.ListFormat("en-GB").format(
-    Object.keys(settings)
-      .map((name) => code(name.replace(/Millis$/, "")))
-      .toSorted()
+type HomeOf = (option: Option) => Section
+
+const findHomes = (sections: ReadonlyArray<Section>): HomeOf => {
+  const homesByOption = new Map<string, Section>()
+  for (const section of sections) {
+    for (const option of readOptions(section)) homesByOption.getOrInsert(JSON.stringify(option), section)
+  }
+  return (option) => homesByOption.get(JSON.stringify(option))!
+}
+
+const formatSection = (section: Section, homeOf: HomeOf): string => {
+  const options = readOptions(section)
+  const own = options.filter((option) => homeOf(option) === section)
+  const shared = options.filter((option) => homeOf(option) !== section)
+  const [firstFile] = section.sources[0]!
+  return joinBlocks([
+    `### ${section.title}`,
+    `${section.intro}. [Source](../../packages/${firstFile}).`,
+    section.isSetAsJson ? formatInFull(own) : formatInBrief(own),
+    ...Array.from(Map.groupBy(shared, homeOf), ([home, homed]) => formatLink(home, homed))
+  ])
+}
+
+const formatInBrief = (options: ReadonlyArray<Option>): string =>
+  table(
+    ["option", "default", "meaning"],
+    options.map(({ defaultText, meaning, name }) => [code(name), defaultText, meaning[0]])
   )
 
-/** The Schemas that both a command and a query declare. */
-const methodSchemas: ReadonlyArray<Source> = [
-  [definitionFile, "Payloads"],
-  [definitionFile, "Successes"],
-  [definitionFile, "Errors"]
-]
+const formatInFull = (options: ReadonlyArray<Option>): string =>
+  options.map((option) => `- ${formatNameAndDefault(option)}: ${option.meaning.join(" ")}`).join("\n")
 
-const nodes: ReadonlyArray<Section> = [
-  {
-    title: "Node",
-    intro:
-      "The options of `NodeRaft.layer`. `NodeRaft.layerDev` takes only `directory`, `http`, `clients` and `config`, all optional",
-    sources: [
-      [nodeOptionsFile, "Options"],
-      ["core/src/RaftNode.ts", "Options"],
-      ["node/src/internal/Options.ts", "Options"],
-      [httpFile, "Security"]
-    ]
-  },
-  {
-    title: "Node without state machines",
-    intro:
-      `The options of \`Raft.layer\`. Its \`config\` takes ${listOptions(raftSettings)}. ` +
-      "`NodeRaft.layerService` also takes `autopilot`, `directory`, `listen`, `http`, `tls`, `insecure` and `mapTransport` from the table above",
-    sources: [[nodeOptionsFile, "Options"]]
-  },
-  {
-    title: "Node with a storage engine of your own",
-    intro:
-      "`OnDiskRaft.layer` and `NodeRaft.layerOnDisk` take the options of a node without state machines, and in `config` also `snapshotEveryEntries` and `snapshotEveryBytes`",
-    sources: [["core/src/internal/raft/layer/OnDiskService.ts", "Options"]]
-  },
-  {
-    title: "Timeouts, backpressure and snapshots",
-    intro: "A node's option `config`",
-    sources: [["core/src/RaftConfig.ts", "RaftConfig"]]
-  },
-  {
-    title: "Autopilot",
-    intro: "A node's option `autopilot`, and the options of `Autopilot.layer`",
-    sources: [["node/src/internal/autopilot/AutopilotServices.ts", "Options"]]
-  },
-  {
-    title: "Members from Kubernetes",
-    intro: "The options of `Autopilot.layerKubernetes`",
-    sources: [["node/src/internal/autopilot/AutopilotServices.ts", "KubernetesOptions"]]
-  },
-  {
-    title: "HTTP server",
-    intro: "A node's option `http`",
-    sources: [[httpFile, "Options"]]
-  },
-  {
-    title: "Server for native clients",
-    intro:
-      "A node's option `clients`, and the options of `TcpClientServer.layer`. On a node, `tls` and `insecure` are the node's own",
-    sources: [["transport-tcp/src/internal/clients/ClientServerOptions.ts", "Options"]]
-  },
-  {
-    title: "TLS files",
-    intro: "The option `tls` of a node, a client or a transport",
-    sources: [["transport-tcp/src/internal/tls/CredentialFiles.ts", "TlsFiles"]]
-  },
-  {
-    title: "Client",
-    intro: "The options of `NodeRaft.layerClient`",
-    sources: [
-      ["core/src/RaftConfig.ts", "ClientOptions"],
-      ["node/src/internal/Options.ts", "ClientOptions"],
-      [httpFile, "Security"]
-    ]
-  },
-  {
-    title: "Client of several groups",
-    intro:
-      "A client in `Groups` takes the options of a client, except `groupId` and `clusterId`, with different `endpoints`",
-    sources: [["core/src/Groups.ts", "ClientOptions"]]
-  },
-  {
-    title: "Admin client",
-    intro: "The options of `Admin.make`",
-    sources: [["node/src/Admin.ts", "Options"]]
-  }
-]
-
-const machines: ReadonlyArray<Section> = [
-  {
-    title: "SQL machine",
-    intro: "The definition that `SqlMachine.Service` takes",
-    sources: [["sqlite/src/SqlMachine.ts", "definition: {"]]
-  },
-  {
-    title: "In-memory state machine",
-    intro: "The definition that `StateMachine.Service` takes",
-    sources: [
-      [definitionFile, ": {"],
-      ["core/src/StateMachine.ts", "definition: {"],
-      [definitionFile, "Migration"]
-    ]
-  },
-  {
-    title: "Access to a machine",
-    intro: "A machine's option `allow`",
-    sources: [[definitionFile, "MachineAllow"]]
-  },
-  {
-    title: "Command",
-    intro: "An entry in a machine's `commands`",
-    sources: [...methodSchemas, [definitionFile, "Appliers"]]
-  },
-  {
-    title: "Query",
-    intro: "An entry in a machine's `queries`",
-    sources: [...methodSchemas, [definitionFile, "Readers"]]
-  },
-  {
-    title: "Stream",
-    intro: "An entry in a machine's `streams`",
-    sources: [
-      [definitionFile, "Payloads"],
-      [definitionFile, "Successes"],
-      [definitionFile, "Openers"]
-    ]
-  },
-  {
-    title: "Feature",
-    intro:
-      "The last argument of `SqlMachine.implement` and `StateMachine.implement`. The latter also needs the machine's `state`",
-    sources: [["core/src/internal/machines/definition/Feature.ts", "Options"]]
-  },
-  {
-    title: "Calling a command",
-    intro: "The argument after a command's payload",
-    sources: [[definitionFile, "CommandOptions"]]
-  },
-  {
-    title: "Calling a query",
-    intro: "The argument after a query's payload",
-    sources: [[definitionFile, "QueryOptions"]]
-  },
-  {
-    title: "Calling a stream",
-    intro: "The argument after a stream's payload",
-    sources: [[definitionFile, "StreamOptions"]]
-  }
-]
-
-const jobs: ReadonlyArray<Section> = [
-  {
-    title: "Job",
-    intro: "An entry in a machine's `jobs`",
-    sources: [
-      [definitionFile, "Payloads"],
-      ["core/src/internal/machines/definition/JobPolicy.ts", "JobOptions"]
-    ]
-  },
-  {
-    title: "The leader's task",
-    intro: "The last argument of `Leadership.layer` and `Leadership.run`",
-    sources: [["core/src/Leadership.ts", "Options"]]
-  },
-  {
-    title: "Running jobs",
-    intro: "The last argument of a machine's `layerJobs`",
-    sources: [["core/src/internal/service/layers/JobsOptions.ts", "JobsOptions"]]
-  },
-  {
-    title: "Scheduling a timer or a job",
-    intro: "The last argument of `meta.schedule`",
-    sources: [["core/src/internal/machines/model/ApplyMeta.ts", "ScheduleOptions"]]
-  },
-  {
-    title: "Cron",
-    intro: "An entry in a machine's `crons`. It also has the `payload` of its command or job",
-    sources: [[definitionFile, "CronOf"]]
-  }
-]
-
-const web: ReadonlyArray<Section> = [
-  {
-    title: "A machine on the web",
-    intro: "The options of the layers in `MachineWeb`",
-    sources: [["web/src/MachineWeb.ts", "Options"]]
-  },
-  {
-    title: "Limits for web callers",
-    intro: "The option `limits` of `MachineWeb`",
-    sources: [["web/src/MachineWeb.ts", "Limits"]]
-  },
-  {
-    title: "Web server",
-    intro: "The options of `WebServer.layer`",
-    sources: [["web/src/WebServer.ts", "Options"]]
-  },
-  {
-    title: "Limits of the web server",
-    intro: "The option `limits` of `WebServer.layer`",
-    sources: [["web/src/WebServer.ts", "readonly limits?:"]]
-  },
-  {
-    title: "Static files",
-    intro: "The options of `StaticFiles`",
-    sources: [["web/src/StaticFiles.ts", "Options"]]
-  },
-  {
-    title: "Atoms in a page",
-    intro: "The options of `MachineAtoms`",
-    sources: [["web/src/MachineAtoms.ts", "Options"]]
-  },
-  {
-    title: "Lists in a page",
-    intro: "The options of `list`",
-    sources: [["web/src/MachineAtoms.ts", "ListOptions"]]
-  }
-]
-
-const backups: ReadonlyArray<Section> = [
-  {
-    title: "Archive",
-    intro: "The options of `Archive.make`",
-    sources: [
-      ["archive/src/internal/archiver/Layer.ts", "Options"],
-      ["archive/src/internal/archiver/Archiver.ts", "Settings"]
-    ]
-  },
-  {
-    title: "Export from an archive",
-    intro: "The options of `Archive.export`",
-    sources: [
-      ["archive/src/internal/reading/Reader.ts", "ReadOptions"],
-      ["archive/src/internal/reading/Export.ts", "ExportOptions"]
-    ]
-  },
-  {
-    title: "Import of a SQLite file",
-    intro: "The options of `SqlBackup.fromFile`",
-    sources: [["sqlite/src/SqlBackup.ts", "options: {"]]
-  }
-]
-
-const ports: ReadonlyArray<Section> = [
-  {
-    title: "TCP transport between nodes",
-    intro: "The options of `TcpTransport.layer`, for a node that you compose from layers",
-    sources: [["transport-tcp/src/TcpTransport.ts", "Options"]]
-  },
-  {
-    title: "TCP transport of a client",
-    intro: "The options of `TcpClientTransport.layer`",
-    sources: [["transport-tcp/src/TcpClientTransport.ts", "Options"]]
-  },
-  {
-    title: "File storage",
-    intro: "The options of `FileStorage.layer`",
-    sources: [["storage-file/src/FileStorage.ts", "Options"]]
-  }
-]
-
-const services: ReadonlyArray<Section> = [
-  {
-    title: "Key-value store",
-    intro: "The options of the store in `Kv`",
-    sources: [["kv/src/Kv.ts", "Options"]]
-  },
-  {
-    title: "Lock",
-    intro: "The options of the functions in `Lock`",
-    sources: [["kv/src/Lock.ts", "Options"]]
-  },
-  {
-    title: "etcd server",
-    intro: "The options of `EtcdServer`",
-    sources: [["etcd/src/EtcdServer.ts", "Options"]]
-  },
-  {
-    title: "etcd client",
-    intro: "The options of `EtcdClient`",
-    sources: [["etcd/src/EtcdClient.ts", "Options"]]
-  },
-  {
-    title: "Import from etcd",
-    intro: "The options of `EtcdImport`",
-    sources: [["etcd/src/EtcdImport.ts", "Options"]]
-  },
-  {
-    title: "Effect's cluster",
-    intro: "The options of `RaftRunner`",
-    sources: [
-      ["workflows/src/RaftRunner.ts", "Options"],
-      ["workflows/src/internal/storage/RaftMessageStorage.ts", "Options"]
-    ]
-  },
-  {
-    title: "Listing workflows",
-    intro: "The options with which `RaftWorkflows` lists executions",
-    sources: [["workflows/src/RaftWorkflows.ts", "ListOptions"]]
-  }
-]
-
-const tests: ReadonlyArray<Section> = [
-  {
-    title: "Test cluster",
-    intro: "The options of `RaftTest.make`",
-    sources: [
-      ["testing/src/internal/cluster/ClusterControl.ts", "ClusterOptions"],
-      ["testing/src/RaftTest.ts", "Options"]
-    ]
-  },
-  {
-    title: "Test cluster of a service on Raft",
-    intro:
-      "The options of `RaftTest.makeService`. `makeOnDisk` takes them too, except for `compareSnapshots`, and its `config` is that of `OnDiskRaft`",
-    sources: [
-      ["testing/src/internal/cluster/ClusterControl.ts", "ClusterOptions"],
-      ["testing/src/RaftTest.ts", "ServiceOptions"],
-      ["testing/src/internal/cluster/ServiceCluster.ts", "ServiceChecks"]
-    ]
-  },
-  {
-    title: "Simulation",
-    intro: "The options of `RaftTest.simulate`",
-    sources: [
-      ["testing/src/internal/simulation/Simulate.ts", "RunOptions"],
-      ["testing/src/internal/simulation/Simulate.ts", "SimulateOptions"]
-    ]
-  },
-  {
-    title: "Simulation of a service on Raft",
-    intro:
-      "The options of `RaftTest.simulateService`. It also takes `duration`, `disks`, `trace`, `seed` and `runs`, as `simulate` does. `simulateOnDisk` takes the same options, except for `compareSnapshots`, and its `config` is that of `OnDiskRaft`",
-    sources: [
-      ["testing/src/internal/cluster/ServiceCluster.ts", "ServiceChecks"],
-      ["testing/src/internal/simulation/SimulateService.ts", "SimulateServiceOptions"]
-    ]
-  }
-]
-
-/** All sections, in the order of the page. */
-export const sections = [...nodes, ...machines, ...jobs, ...web, ...backups, ...ports, ...services, ...tests]
-
-/** The Markdown of all sections. */
-export const settings = (): string => {
-  // Several sections share options. This maps each complete row to the title of the first section that has
-  // it, so that later sections can link there instead of repeating the meaning.
-  const firstSectionByRow = new Map<string, string>()
-  const cellsOf = (field: Field, title: string): ReadonlyArray<string> => {
-    const cells = [code(field.name), defaultOf(field), meaningOf(field)]
-    const firstSection = firstSectionByRow.get(cells.join())
-    if (firstSection !== undefined)
-      return [code(field.name), defaultOf(field), `See ${linkTo(firstSection)}.`]
-    firstSectionByRow.set(cells.join(), title)
-    return cells
-  }
-  return sections
-    .map(({ intro, sources, title }) => {
-      const rows = mergedFieldsOf(sources).map((field) => cellsOf(field, title))
-      const [firstFile] = sources[0]!
-      const link = `[Source](../../packages/${firstFile})`
-      return `## ${title}\n\n${intro}. ${link}.\n\n${table(["option", "default", "meaning"], rows)}`
-    })
-    .join("\n\n")
+const formatNameAndDefault = ({ defaultText, isRequired, name }: Option): string => {
+  const boldName = `**${code(name)}**`
+  if (defaultText === "") return boldName
+  return isRequired ? `${boldName} (${defaultText})` : `${boldName} (default: ${defaultText})`
 }
 
-/**
- * The fields of all sources. A later field replaces an earlier one of the same name, as in a subinterface.
- */
-const mergedFieldsOf = (sources: ReadonlyArray<Source>): ReadonlyArray<Field> => {
-  const fields = sources.flatMap(([file, start]) => fieldsOf(file, start))
-  const fieldsByName = new Map(fields.map((field) => [field.name, field]))
-  return Array.from(fieldsByName.values())
+const formatLink = ({ title }: Section, options: ReadonlyArray<Option>): string => {
+  const anchor = title.toLowerCase().replaceAll(",", "").replaceAll(" ", "-")
+  return `It also takes ${listNames(options.map(({ name }) => name))}, as in [${title}](#${anchor}).`
 }
+
+// --- reading the options ------------------------------------------------------------------------------
 
 const defaultPrefix = "Default: "
 
-/**
- * The text for the column "default". If a docstring has several defaults, each one after the first is labeled
- * with the opening clause of the sentence before it. So "Default: 1. On a client, it is lower. Default: 2."
- * becomes "1; on a client 2".
- */
-const defaultOf = ({ isRequired, sentences }: Field): string => {
-  if (isRequired) return "required"
-  const defaults: Array<string> = []
-  for (const [index, sentence] of sentences.entries()) {
-    if (!sentence.startsWith(defaultPrefix)) continue
-    const value = sentence.slice(defaultPrefix.length, -".".length)
-    if (defaults.length === 0) {
-      defaults.push(value)
-    } else {
-      const openingClause = sentences[index - 1]!.split(",")[0]!
-      defaults.push(`${openingClause.toLowerCase()} ${value}`)
-    }
-  }
-  return defaults.join("; ")
+const readOptions = (section: Section): ReadonlyArray<Option> => {
+  const fields = section.sources.flatMap(([file, start]) => fieldsOf(file, start))
+  // A later field replaces an earlier one of the same name, as in a subinterface.
+  const fieldsByName = new Map(fields.map((field) => [field.name, field]))
+  return Array.from(fieldsByName.values(), (field) => ({
+    name: field.name,
+    isRequired: field.isRequired,
+    defaultText: field.isRequired ? describeRequired(section, field) : describeDefault(field),
+    meaning: field.sentences.filter((sentence) => !sentence.startsWith(defaultPrefix))
+  }))
 }
 
-/** The text for the column "meaning": the docstring without its defaults. */
-const meaningOf = ({ sentences }: Field): string =>
-  sentences.filter((sentence) => !sentence.startsWith(defaultPrefix)).join(" ")
+const describeRequired = ({ requiredWhen }: Section, { name }: Field): string => {
+  const condition = requiredWhen?.[name]
+  return condition === undefined ? "required" : `required ${condition}`
+}
 
-/** A Markdown link to the section with this title. */
-const linkTo = (title: string): string =>
-  `[${title}](#${title.toLowerCase().replaceAll(",", "").replaceAll(" ", "-")})`
+/** The docstring's default, such as "500 ms" for "Default: 500 ms.", or "" if it has none. */
+const describeDefault = ({ name, sentences }: Field): string => {
+  const defaults = sentences.filter((sentence) => sentence.startsWith(defaultPrefix))
+  if (defaults.length > 1) throw new Error(`The docstring of ${name} must give its defaults in one sentence`)
+  return defaults[0]?.slice(defaultPrefix.length, -".".length) ?? ""
+}

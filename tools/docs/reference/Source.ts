@@ -5,7 +5,7 @@
  * It uses regular expressions instead of a parser, and so relies on the layout that the formatter produces. A
  * function throws if it does not find what it looks for, so that a rename in the sources is noticed.
  */
-import { readFileSync } from "node:fs"
+import { globSync, readFileSync } from "node:fs"
 import * as path from "node:path"
 import { runInNewContext } from "node:vm"
 
@@ -13,6 +13,9 @@ import { runInNewContext } from "node:vm"
 export const packages = path.resolve(import.meta.dirname, "../../../packages")
 
 export const read = (file: string): string => readFileSync(path.join(packages, file), "utf8")
+
+/** The source files of all packages. */
+export const listSources = (): ReadonlyArray<string> => globSync("*/src/**/*.ts", { cwd: packages })
 
 /** A field of an object type. */
 export interface Field {

@@ -42,7 +42,7 @@ export const validate = (range: KeyRange): string | undefined =>
  * The longest bound. It exceeds the longest key, because a bound can be a key with more characters after it.
  * Without a limit, a huge bound would make every comparison with it expensive.
  */
-const maxBoundBytes = 2 * KvKey.maxKeyBytes
+export const maxBoundBytes = 2 * KvKey.maxKeyBytes
 
 const validateLength = (bound: string): string | undefined => {
   // A UTF-16 code unit takes at most 3 bytes, so a short bound need not be encoded to measure it.
