@@ -21,7 +21,7 @@ class Hooks extends StateMachine.Service<Hooks>()("test/Hooks", {
   initial: {},
   jobs: {
     Deliver: { payload: delivery, maxAttempts: 3, timeout: "30 seconds" },
-    Mail: { payload: delivery }
+    Mail: { payload: delivery, maxAttempts: 1 }
   },
   commands: {
     Add: {
@@ -40,6 +40,8 @@ type Work = (tenant: string, attempt: number) => Effect.Effect<void, unknown>
 const byTenant = (lane: StateMachine.Lane): Options => ({
   lanes: { Deliver: ({ priority, tenant }) => ({ key: tenant, priority, ...lane }) }
 })
+const onlyPriorities: Options = { lanes: { Deliver: ({ priority }) => ({ priority }) } }
+const minuteMillis = 60_000
 const tenSeconds: Work = () => Effect.sleep("10 seconds")
 
 /** Unlike `layerMemory`, this node has metrics. Under `TestClock`, its jobs may start a heartbeat late. */
@@ -205,6 +207,77 @@ describe("RetryAfter", () => {
     })
   )
 
+  it.effect("does not hold back the lane without a key", () =>
+    Effect.gen(function* () {
+      const { add, timesOf } = yield* startAsking("1 hour", onlyPriorities)
+      yield* add("a", 1)
+      yield* TestClock.adjust(1000)
+      yield* add("b", 1)
+      yield* TestClock.adjust(1000)
+      assert.deepStrictEqual([timesOf("a"), timesOf("b")], [[0], [1000]])
+    })
+  )
+
+  const askToWait = (after: number) => Effect.fail(new StateMachine.RetryAfter({ message: "429", after }))
+
+  it.effect.each([
+    { lanes: "no lanes", options: {} },
+    { lanes: "a lane", options: byTenant({}) }
+  ])("uses up an attempt only after ten minutes, with $lanes", ({ options }) =>
+    Effect.gen(function* () {
+      const attempts: Array<number> = []
+      const { add, schedule, timesOf } = yield* start(options, (_, attempt) => {
+        attempts.push(attempt)
+        return askToWait(4 * minuteMillis)
+      })
+      yield* add("a", 1)
+      yield* TestClock.adjust("40 minutes")
+      // Each attempt's third wait would end after twelve minutes, so that one counts.
+      assert.deepStrictEqual(attempts, [1, 1, 1, 2, 2, 2, 3, 3, 3])
+      const minutes = timesOf("a").map((millis) => millis / minuteMillis)
+      assert.deepStrictEqual(minutes, [0, 4, 8, 12, 16, 20, 24, 28, 32])
+      assert.strictEqual((yield* schedule).failed, 1)
+    })
+  )
+
+  it.effect("for a millisecond waits for the first backoff, which does not grow", () =>
+    Effect.gen(function* () {
+      const { add, timesOf } = yield* start({}, () => askToWait(1))
+      yield* add("a", 1)
+      yield* TestClock.adjust("30 seconds")
+      // The default backoff is a second, less up to a quarter.
+      assert.closeTo(timesOf("a").length, 36, 5)
+    })
+  )
+
+  it.effect("for more than ten minutes counts at once, and moves the job's due time", () =>
+    Effect.gen(function* () {
+      const { add, node } = yield* startAsking("11 minutes")
+      yield* add("a", 1)
+      yield* TestClock.adjust(1)
+      expect(yield* node.scheduled()).toMatchObject([{ attempts: 1, dueMillis: 11 * minuteMillis }])
+    })
+  )
+
+  it.effect("fails a job that has only one attempt", () =>
+    Effect.gen(function* () {
+      const { add, node, timesOf } = yield* startAsking("5 seconds")
+      yield* add("a", 1, { name: "Mail" })
+      yield* TestClock.adjust("1 minute")
+      assert.deepStrictEqual(timesOf("a"), [0])
+      expect(yield* node.scheduled()).toMatchObject([{ state: "Failed", lastError: "429" }])
+    })
+  )
+
+  it.effect("makes a job in a lane neither overdue nor failing", () =>
+    Effect.gen(function* () {
+      const { add, schedule } = yield* startAsking("5 minutes", onlyPriorities)
+      yield* add("a", 1)
+      yield* TestClock.adjust("4 minutes")
+      expect(yield* schedule).toMatchObject({ count: 1, overdueMillis: 0, failingJobs: 0 })
+    })
+  )
+
   it.effect("no longer holds back a lane that an operator has resumed", () =>
     Effect.gen(function* () {
       const { add, node, timesOf } = yield* startAsking("1 day")
@@ -216,10 +289,12 @@ describe("RetryAfter", () => {
     })
   )
 
-  it.effect.each([NaN, -5, "soon", undefined])("with %s leaves the usual backoff", (after) =>
+  it.effect.each([NaN, 0, -5, "soon", undefined])("with %s is a failure with the usual backoff", (after) =>
     Effect.gen(function* () {
-      const { add, timesOf } = yield* startAsking(after, {})
+      const { add, node, timesOf } = yield* startAsking(after, {})
       yield* add("a", 1)
+      yield* TestClock.adjust(1)
+      expect(yield* node.scheduled()).toMatchObject([{ attempts: 1 }])
       yield* TestClock.adjust("2 seconds")
       // The default backoff is a second, less up to a quarter.
       assert.closeTo(timesOf("a")[1]!, 875, 125)

@@ -45,6 +45,8 @@ export class LaneCheck {
   // These two are by `toLaneInTerm`.
   private readonly lastStartMillis = new Map<string, number>()
   private readonly lastRetryAfter = new Map<string, { readonly start: Start; readonly atMillis: number }>()
+  /** When each job last asked to wait, by `toJobInTerm`. */
+  private readonly lastWaitMillis = new Map<string, number>()
   /** The job's name and the tenant of the lane that the operator is resuming or cancelling. */
   private releasing: string | undefined
   /** The confirmed pauses that the operator has not yet begun to resume, by the job's name and the tenant. */
@@ -52,7 +54,13 @@ export class LaneCheck {
 
   onStart(start: Start): void {
     this.running.add(start)
-    for (const check of [this.checkLimits, this.checkRate, this.checkRetryAfter, this.checkPause]) {
+    for (const check of [
+      this.checkLimits,
+      this.checkRate,
+      this.checkRetryAfter,
+      this.checkOwnWait,
+      this.checkPause
+    ]) {
       const problem = check(start)
       if (problem !== undefined)
         this.problem ??= `${start.job.key} has started at ${start.atMillis} ms in ${toLaneInTerm(start)} ${problem}`
@@ -65,6 +73,7 @@ export class LaneCheck {
 
   onRetryAfter(start: Start, atMillis: number): void {
     this.lastRetryAfter.set(toLaneInTerm(start), { start, atMillis })
+    this.lastWaitMillis.set(toJobInTerm(start), atMillis)
   }
 
   onPaused(name: JobName, tenant: Tenant, since: Pick<Start, "atMillis" | "term">): void {
@@ -120,6 +129,14 @@ export class LaneCheck {
       : undefined
   }
 
+  /** The job that has asked to wait does so even if the operator resumes its lane. */
+  private readonly checkOwnWait = (start: Start): string | undefined => {
+    const sinceMillis = start.atMillis - (this.lastWaitMillis.get(toJobInTerm(start)) ?? -Infinity)
+    return sinceMillis < leastShare * retryAfterMillis
+      ? `only ${sinceMillis} ms after its own RetryAfter`
+      : undefined
+  }
+
   private readonly checkPause = ({ atMillis, job, name, term }: Start): string | undefined => {
     const pause = this.pauses.get(`${name} ${job.tenant}`)
     // The leader of an earlier term may be cut off, and know nothing of the pause.
@@ -127,6 +144,8 @@ export class LaneCheck {
     return isPaused ? `although it has been paused since ${pause.atMillis} ms` : undefined
   }
 }
+
+const toJobInTerm = ({ job, term }: Start): string => `${job.key} in term ${term}`
 
 const toLaneInTerm = ({ job, name, term }: Start): string =>
   `the lane ${job.tenant} of ${name} in term ${term}`

@@ -25,11 +25,18 @@ import { concurrency, LaneCheck, retryAfterMillis, type Start, toLane } from "./
 import { Behavior, type Job, JobName, Outbox, quotaBytes, type Row, Tenant } from "./Outbox.ts"
 import * as TestStopwatch from "../../../../../tests/support/TestStopwatch.ts"
 
+/**
+ * How often a job asks to wait before it succeeds. If these waits counted, they would use up its attempts.
+ */
+const waitsPerJob = 3
+
 /** What is collected during a run. */
 const makeObservations = () => ({
   lanes: new LaneCheck(),
   starts: [] as Array<Start>,
   succeededKeys: new Set<string>(),
+  /** How often each job has asked to wait, by its key. */
+  waitCounts: new Map<string, number>(),
   /** The true time. `run` sets it, because the `Clock` of a handler is that of its node, which drifts. */
   nowMillis: () => 0,
   counts: { startsAtFullQuota: 0, jobsRefused: 0, lanesPaused: 0, lanesResumed: 0, cancelledWithLane: 0 }
@@ -56,12 +63,14 @@ const next = ({ client, count, rng }: Omit<Turn<never, never>, "last">): Command
 
 /** The handlers, which behave as their payloads say, and report to `seen`. */
 const makeApp = (seen: Observations) => {
-  const behave = Effect.fnUntraced(function* (start: Start, attempt: number) {
+  const behave = Effect.fnUntraced(function* (start: Start) {
     const { behavior, key } = start.job
     yield* Effect.sleep(behavior === "isSlow" ? 300 : 20)
     if (behavior === "hangs") return yield* Effect.never
     if (behavior === "fails") return yield* Effect.fail("as asked")
-    if (behavior === "asksToWait" && attempt === 1) {
+    const waitCount = seen.waitCounts.get(key) ?? 0
+    if (behavior === "asksToWait" && waitCount < waitsPerJob) {
+      seen.waitCounts.set(key, waitCount + 1)
       seen.lanes.onRetryAfter(start, seen.nowMillis())
       return yield* new RetryAfter({ message: "too many requests", after: retryAfterMillis })
     }
@@ -77,7 +86,7 @@ const makeApp = (seen: Observations) => {
   })
 
   const makeHandler = (name: JobName) =>
-    Effect.fnUntraced(function* (job: Job, { attempt }: { readonly attempt: number }) {
+    Effect.fnUntraced(function* (job: Job) {
       const { machines, term } = yield* RaftNode.use((node) => node.status)
       const start = { name, job, term, atMillis: seen.nowMillis() }
       if (machines.some(({ isOverQuota }) => isOverQuota)) seen.counts.startsAtFullQuota += 1
@@ -88,7 +97,7 @@ const makeApp = (seen: Observations) => {
         }),
         () => Effect.sync(() => seen.lanes.onEnd(start))
       )
-      yield* behave(start, attempt)
+      yield* behave(start)
     })
 
   return Outbox.layerJobs(
@@ -165,6 +174,18 @@ const findLostJob = (rows: ReadonlyArray<Row>, seen: Observations, cancelEntries
   return lost && `the job ${lost.key} of the tenant ${lost.tenant} is lost`
 }
 
+/**
+ * A `Deliver` that asks to wait never fails by itself, and the few changes of leader in a run don't use up
+ * its attempts either.
+ */
+const findFailedByWaits = (rows: ReadonlyArray<Row>, { starts }: Observations) => {
+  const failedKeys = new Set(rows.filter(({ status }) => status === "failed").map(({ key }) => key))
+  const start = starts.find(
+    ({ job, name }) => name === "Deliver" && job.behavior === "asksToWait" && failedKeys.has(job.key)
+  )
+  return start && `the job ${start.job.key} has failed, although it has only asked to wait`
+}
+
 const findSecondStart = ({ starts }: Observations) => {
   const keys = starts.filter(({ name }) => name === "Charge").map(({ job }) => job.key)
   const repeated = keys.find((key, index) => keys.indexOf(key) !== index)
@@ -231,7 +252,12 @@ export const run = (seed: number, trace = false) => {
       yield* Fiber.interrupt(operator)
       rows = yield* Effect.orDie(finishJobs(cluster, seen))
       const cancelEntries = readScheduleEntries(cluster).filter(({ _tag }) => _tag === "Cancel").length
-      return seen.lanes.problem ?? findSecondStart(seen) ?? findLostJob(rows, seen, cancelEntries)
+      return (
+        seen.lanes.problem ??
+        findSecondStart(seen) ??
+        findFailedByWaits(rows, seen) ??
+        findLostJob(rows, seen, cancelEntries)
+      )
     })
   })
 
@@ -249,6 +275,7 @@ export const run = (seed: number, trace = false) => {
     ...seen.counts,
     ...seen.lanes.reached,
     ...Struct.pick(report.counters, ["depositions", "jobsDone", "recoveries", "transfers"]),
+    jobsDoneAfterWaits: seen.succeededKeys.intersection(seen.waitCounts).size,
     jobsFailed: countRows("failed"),
     jobsCancelled: countRows("cancelled"),
     chargesStarted: seen.starts.filter(({ name }) => name === "Charge").length

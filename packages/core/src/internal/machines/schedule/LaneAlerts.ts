@@ -56,14 +56,17 @@ const findWaitForSlot = (table: ScheduleTable, { laneSet }: LeaderState): Wait |
   return item && { item, sinceMillis: oldest.sinceMillis }
 }
 
-/** A job that is in no lane. If it is due, something else holds it back, such as the quota. */
+/**
+ * A job that is neither in its lane nor waiting after a `RetryAfter`. If it is due, something else holds it
+ * back, such as the quota.
+ */
 const findWaitOutsideLanes = (
   table: ScheduleTable,
   name: string,
-  { laneSet }: LeaderState
+  { freeWaits, laneSet }: LeaderState
 ): Wait | undefined => {
   const sample = table.scan({ state: "Pending", name }, sampleSize)
-  const item = sample.find(({ id }) => !laneSet.has(id))
+  const item = sample.find(({ id }) => !laneSet.has(id) && !freeWaits.isWaiting(id))
   return item && { item, sinceMillis: item.dueMillis }
 }
 

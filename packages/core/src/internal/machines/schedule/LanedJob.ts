@@ -7,6 +7,7 @@ import * as Classes from "../definition/Classes.ts"
 import type { Machine } from "../definition/Machine.ts"
 import * as Versions from "../definition/Versions.ts"
 import type { FailingLanes } from "./FailingLanes.ts"
+import type { FreeWaits } from "./FreeWaits.ts"
 import type { Item } from "./Item.ts"
 import { resolve, type ResolvedLane } from "./Lane.ts"
 import type { LaneSet } from "./LaneSet.ts"
@@ -23,6 +24,7 @@ export interface LanedJob {
 export interface LeaderState {
   readonly laneSet: LaneSet
   readonly failingLanes: FailingLanes
+  readonly freeWaits: Pick<FreeWaits, "isWaiting">
 }
 
 export const make = (machine: Machine, name: string, toLane: (payload: object) => unknown): LanedJob => {
