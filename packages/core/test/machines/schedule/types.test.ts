@@ -69,3 +69,26 @@ it("layerClient for a list provides only the state machines", () => {
   const client = StateMachine.layerClient([Bank, Orders], { endpoints: [] })
   expectTypeOf<Layer.Success<typeof client>>().toEqualTypeOf<Bank | Orders>()
 })
+
+it("layerJobs accepts only the fields of a lane, for the jobs that exist", () => {
+  const handlers = { Notify: () => Effect.void, Audit: () => Effect.void }
+  Bank.layerJobs(handlers, {
+    lanes: {
+      Notify: (payload) => {
+        expectTypeOf(payload).toEqualTypeOf<{ readonly to: string }>()
+        return { key: payload.to, limit: 4, perSecond: 10, priority: 1 }
+      },
+      Audit: (): StateMachine.Lane => ({})
+    }
+  })
+  Bank.layerJobs(handlers, { lanes: undefined, concurrency: 1 })
+  Bank.layerJobs(handlers, { lanes: { Notify: ({ to }) => (to === "" ? { priority: 1 } : { key: to }) } })
+  // @ts-expect-error a misspelt field beside a right one
+  Bank.layerJobs(handlers, { lanes: { Notify: ({ to }) => ({ key: to, limt: 4 }) } })
+  // @ts-expect-error a misspelt field in one of two results
+  Bank.layerJobs(handlers, { lanes: { Notify: ({ to }) => (to === "" ? {} : { key: to, limt: 4 }) } })
+  // @ts-expect-error a misspelt job beside a right one
+  Bank.layerJobs(handlers, { lanes: { Audit: () => ({}), Notfy: () => ({}) } })
+  // @ts-expect-error a misspelt option beside a right one
+  Bank.layerJobs(handlers, { concurrency: 1, lane: {} })
+})

@@ -27,6 +27,26 @@ export interface JobsOptions<Job = Tagged> {
   readonly gracePeriod?: Duration.Input | undefined
 }
 
+export type LaneFunctions<Job> = NonNullable<JobsOptions<Job>["lanes"]>
+
+/**
+ * Refuses a misspelt name in the option `lanes`, whose inferred type is `Lanes`. TypeScript doesn't check a
+ * callback's result for excess properties, so `{ key, limt: 4 }` would otherwise pass for a `Lane`.
+ */
+export type CheckLanes<Lanes, Job> = {
+  readonly [Name in keyof Lanes]: Name extends keyof LaneFunctions<Job>
+    ? RefuseFields<Exclude<ReturnedField<Lanes[Name]>, keyof Lane>>
+    : "no such job"
+}
+
+type ReturnedField<Fn> = Fn extends (payload: never) => infer Returned ? FieldOf<Returned> : never
+
+/** The fields of all members of a union. `any` and records have no known fields. */
+type FieldOf<A> = A extends unknown ? (string extends keyof A ? never : keyof A) : never
+
+/** A type that no function has, and that names the fields in the compiler's error, unless there are none. */
+type RefuseFields<Field> = [Field] extends [never] ? unknown : `a lane has no field ${Field & string}`
+
 const defaultConcurrency = 16
 const Concurrency = OptionSchema.integer(1, 10_000)
 
