@@ -3,7 +3,8 @@
  * card, in a real browser. One node runs in this process, with a real HTTP server. The tests write
  * screenshots to `packages/dashboard/screenshots`, for a person to look at.
  */
-import { RaftStorage, RaftTransport } from "@effect-raft/core"
+import { Caller, RaftStorage, RaftTransport } from "@effect-raft/core"
+import { AccessDenied } from "@effect-raft/core/RaftError"
 import * as Dashboard from "@effect-raft/dashboard/Dashboard"
 import { NodeHttp } from "@effect-raft/node"
 import { SqlMachine } from "@effect-raft/sqlite"
@@ -45,6 +46,8 @@ class Library extends SqlMachine.Service<Library>()("app/Library", {
       payload: { title: Schema.String, copies: Schema.Int, summary: Schema.optional(Schema.String) },
       success: Schema.Int,
       error: TitleIsAlreadyInTheCatalogue,
+      allow: (_sql, _payload, { id }) =>
+        id === "ann" || new AccessDenied({ kind: "Unauthenticated", detail: "log in as a librarian" }),
       apply: (sql, { copies, title }) =>
         sql.get`SELECT 1 FROM books WHERE title = ${title}` === undefined
           ? { success: sql.run`INSERT INTO books (title, copies) VALUES (${title}, ${copies})` }
@@ -75,7 +78,7 @@ const startNode = async (security: NodeHttp.Security = {}) => {
     )
   )
   onTestFinished(() => node.dispose())
-  const countBooks = () => node.runPromise(Library.use((library) => library.CountBooks()))
+  const countBooks = () => node.runPromise(Caller.asServer(Library.use((library) => library.CountBooks())))
   // This waits for the migration.
   await countBooks()
   return {
@@ -151,6 +154,34 @@ it("the form lists the methods, calls one with its example, and shows results an
   await resize(page, phone)
   await screenshot(page, "call-phone")
   await checkAccessibility(page)
+})
+
+it("the form calls as an operator or as a web user, whom the method's rule must accept, and says which", async ({
+  open
+}) => {
+  const { countBooks, url } = await startNode()
+  // The rule refuses with `Unauthenticated`. The status 401 would make the browser ask for a password.
+  const page = await open(url, { viewport: laptop, expectedStatuses: [403] })
+  const answer = page.getByRole("dialog").getByRole("status")
+  const addBook = async (title: string, user: string) => {
+    await page.getByLabel("Payload of AddBook").fill(JSON.stringify({ title, copies: 1 }))
+    await page.getByLabel("As the web user").fill(user)
+    await press(page, "Call AddBook")
+  }
+  await press(page, "Call a method", "AddBook")
+  await page.getByText("Without an id, you call as an operator").waitFor()
+
+  await addBook("Emma", "bob")
+  await answer.getByText('The web user "bob" is refused: log in as a librarian.').waitFor()
+  expect(await countBooks()).toBe(120)
+
+  await addBook("Emma", "ann")
+  await answer.getByText("It was called as the web user ann.").waitFor()
+  await screenshot(page, "call-as-user")
+
+  await addBook("Persuasion", "")
+  await answer.getByText("It was called as an operator.").waitFor()
+  expect(await countBooks()).toBe(122)
 })
 
 it("a lost answer says that a command may have taken effect, but not so of a query", async ({ open }) => {
@@ -231,7 +262,7 @@ describe("with a certificate", () => {
     { role: "operator", mayOpen: true, mayCall: true },
     { role: "node", mayOpen: true, mayCall: true }
   ])(
-    "of the role $role, calling a method and reading rows is possible: $mayCall",
+    "of the role $role, reading rows and calling a method, also as a web user, is possible: $mayCall",
     async ({ mayCall, mayOpen, role }, { open }) => {
       using directory = mkdtempDisposableSync(join(tmpdir(), "roles-"))
       const { countBooks, url } = await startNode({
@@ -267,6 +298,22 @@ describe("with a certificate", () => {
         for (const response of responses) expect(await response.json()).toMatchObject({ needed: "operator" })
       }
       expect(await countBooks()).toBe(mayCall ? 121 : 120)
+
+      // Naming a user gives no role further rights, and subjects every role to the user's rules.
+      const callAs = async (asUser: string, path: string, name: string, payload: object) => {
+        const response = await page.request.post(url + path, { data: { name, payload, asUser } })
+        return (await response.json()) as unknown
+      }
+      const emma = { title: "Emma", copies: 1 }
+      const lacksRole = { needed: "operator" }
+      const refusal = mayCall ? { error: "PermissionDenied" } : lacksRole
+      expect(await callAs("bob", "/call", "AddBook", emma)).toMatchObject(refusal)
+      expect(await callAs("ann", "/call/changes", "CountBooks", {})).toMatchObject(refusal)
+      expect(await callAs("ann", "/call", "~SqlRead", { statement: "SELECT 1" })).toMatchObject(refusal)
+      expect(await callAs("ann", "/call", "AddBook", emma)).toMatchObject(
+        mayCall ? { isError: false } : lacksRole
+      )
+      expect(await countBooks()).toBe(mayCall ? 122 : 120)
       await page.close()
     }
   )
@@ -276,7 +323,7 @@ it("the schedule has pages, stands still while an item is open, and shows a fail
   open
 }) => {
   const { node, url } = await startNode()
-  await node.runPromise(Library.use((library) => library.LendAll()))
+  await node.runPromise(Caller.asServer(Library.use((library) => library.LendAll())))
   const page = await open(url, { viewport: laptop })
   const row = (book: number) => page.locator(".items summary", { hasText: `book ${book}.` })
   await press(page, "Manage the schedule", "Next")
@@ -312,7 +359,9 @@ it("the schedule has pages, stands still while an item is open, and shows a fail
 it("a command's long error leaves the other commands their space", async ({ open }) => {
   const { node, url } = await startNode()
   const addEmma = () =>
-    node.runPromiseExit(Library.use((library) => library.AddBook({ title: "Emma", copies: 1 })))
+    node.runPromiseExit(
+      Caller.asServer(Library.use((library) => library.AddBook({ title: "Emma", copies: 1 })))
+    )
   const page = await open(url, { viewport: laptop })
   const measureData = async () => (await page.locator(".last .data").last().boundingBox())!.width
   await addEmma()

@@ -4,6 +4,8 @@
  * It lists the methods, and starts each payload with an example that the node has derived from the Schema
  * (see `Examples.ts`). The payloads and the answers are kept until the page is reloaded, so an answer is not
  * lost if the user chooses another method or closes the dialog before it arrives.
+ *
+ * The operator calls either as an operator, who skips the methods' `allow` rules, or as a web user.
  */
 import type { Method, methodsPath } from "@effect-raft/dashboard/internal/Contract"
 import type { Answer as CallAnswer } from "@effect-raft/node/Admin"
@@ -11,7 +13,7 @@ import { type Signal, signal } from "@preact/signals"
 import { useEffect, useState } from "preact/hooks"
 import { ActionButton } from "./ActionButton.tsx"
 import { call } from "./calls.ts"
-import { asSentence } from "./format.ts"
+import { asSentence, unambiguous } from "./format.ts"
 import { withWordBreaks } from "./Methods.tsx"
 import { Panel } from "./Panel.tsx"
 import * as Request from "./request.ts"
@@ -21,19 +23,34 @@ const path: typeof methodsPath = "/call/methods"
 interface FormState {
   /** What the user has typed; `undefined` as long as the payload is the example. */
   readonly typed: Signal<string | undefined>
-  /** The answer to the last call. */
-  readonly answer: Signal<Request.Answer<CallAnswer> | "waiting" | undefined>
+  readonly lastCall: Signal<SentCall | undefined>
 }
+
+interface SentCall {
+  /** The web user who has called; `undefined` for an operator. */
+  readonly asUser: string | undefined
+  readonly answer: Request.Answer<CallAnswer> | "waiting"
+}
+
+/**
+ * The text of the field for a web user's id. All methods share it, so that one user can make several calls.
+ */
+const typedUser = signal("")
 
 const forms = new Map<string, FormState>()
 
 const formOf = ({ machine, name }: Method): FormState => {
   const key = JSON.stringify([machine, name])
-  return forms.getOrInsertComputed(key, () => ({ typed: signal(undefined), answer: signal(undefined) }))
+  return forms.getOrInsertComputed(key, () => ({ typed: signal(undefined), lastCall: signal(undefined) }))
 }
 
-const hasFailed = (answer: FormState["answer"]["value"]): boolean =>
-  typeof answer === "object" && ("problem" in answer || answer.result.isError)
+const hasFailed = (method: Method): boolean => {
+  const answer = formOf(method).lastCall.value?.answer
+  return typeof answer === "object" && ("problem" in answer || answer.result.isError)
+}
+
+const describeCaller = (asUser: string | undefined): string =>
+  asUser === undefined ? "as an operator" : `as the web user ${unambiguous(asUser)}`
 
 const indented = (json: unknown): string => JSON.stringify(json, undefined, 2)
 
@@ -59,7 +76,7 @@ export const CallDialog = ({
             aria-current={method === chosen ? "true" : undefined}
             onClick={() => choose(method)}
           >
-            {withWordBreaks(method.name)} {hasFailed(formOf(method).answer.value) && <small>failed</small>}
+            {withWordBreaks(method.name)} {hasFailed(method) && <small>failed</small>}
           </button>
         ))}
       </div>
@@ -95,7 +112,8 @@ export const CallDialog = ({
 
 const Form = ({ method }: { readonly method: Method }) => {
   const { example, isQuery, name, optional } = method
-  const { answer, typed } = formOf(method)
+  const { lastCall, typed } = formOf(method)
+  const asUser = typedUser.value === "" ? undefined : typedUser.value
   const payload = typed.value ?? indented(example)
   const optionalFields = Object.entries(optional).map(
     ([field, value]) => `"${field}": ${JSON.stringify(value)}`
@@ -109,8 +127,8 @@ const Form = ({ method }: { readonly method: Method }) => {
       setWarned(true)
       return "The payload is still the example, whose values are made up. Press the button again to send it."
     }
-    answer.value = "waiting"
-    answer.value = await call(method, payload)
+    lastCall.value = { asUser, answer: "waiting" }
+    lastCall.value = { asUser, answer: await call(method, payload, asUser) }
     return undefined
   }
   return (
@@ -131,10 +149,11 @@ const Form = ({ method }: { readonly method: Method }) => {
           Optional: <code>{optionalFields.join(", ")}</code>
         </p>
       )}
+      <UserField />
       <div class="save">
         <ActionButton
           class={isQuery ? "main" : "main harm"}
-          isDisabled={answer.value === "waiting"}
+          isDisabled={lastCall.value?.answer === "waiting"}
           action={send}
         >
           {`Call ${name}`}
@@ -149,26 +168,44 @@ const Form = ({ method }: { readonly method: Method }) => {
         </button>
       </div>
       <div class="fill" role="status" tabIndex={0} aria-label={`Answer of ${name}`}>
-        <Outcome name={name} answer={answer.value} />
+        {lastCall.value !== undefined && <Outcome name={name} {...lastCall.value} />}
       </div>
     </div>
   )
 }
 
-const Outcome = ({
-  answer,
-  name
-}: {
-  readonly name: string
-  readonly answer: FormState["answer"]["value"]
-}) => {
-  if (answer === undefined) return null
+const UserField = () => (
+  <div class="user">
+    <label>
+      As the web user
+      <input
+        autocomplete="off"
+        spellcheck={false}
+        placeholder="id"
+        aria-describedby="user-hint"
+        value={typedUser.value}
+        onInput={({ currentTarget }) => {
+          typedUser.value = currentTarget.value
+        }}
+      />
+    </label>
+    <p id="user-hint" class="soft">
+      {typedUser.value === ""
+        ? "Without an id, you call as an operator, and skip the allow rule."
+        : "The method's allow rule must accept this user."}
+    </p>
+  </div>
+)
+
+/** It names the caller, because the field for the user may have changed since the call. */
+const Outcome = ({ answer, asUser, name }: SentCall & { readonly name: string }) => {
   if (answer === "waiting") return <p class="soft">Waiting for the answer…</p>
   if ("problem" in answer) return <p class="failure">{asSentence(answer.problem)}</p>
   const { isError, value } = answer.result
   return (
     <div class={isError ? "failure" : ""}>
       <b>{isError ? `${name} has returned an error.` : `${name} has succeeded.`}</b>
+      <p class="soft name">{`It was called ${describeCaller(asUser)}.`}</p>
       {value !== null && <pre>{indented(value)}</pre>}
     </div>
   )

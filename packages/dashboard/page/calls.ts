@@ -7,10 +7,11 @@ import type { Method } from "@effect-raft/dashboard/internal/Contract"
 import type { Answer as CallAnswer } from "@effect-raft/node/Admin"
 import * as Request from "./request.ts"
 
-/** Calls a method with the JSON that the user has typed. */
+/** Calls a method with the JSON that was typed into the form: as a web user, or else as an operator. */
 export const call = async (
   { isQuery, machine, name }: Method,
-  json: string
+  json: string,
+  asUser: string | undefined
 ): Promise<Request.Answer<CallAnswer>> => {
   let payload: unknown
   try {
@@ -20,7 +21,7 @@ export const call = async (
   }
   if (typeof payload !== "object" || payload === null || Array.isArray(payload))
     return { problem: 'The payload must be a JSON object, such as {"by": 2}, so nothing was sent' }
-  return (isQuery ? Request.query : Request.write)("/call", { machine, name, payload })
+  return (isQuery ? Request.query : Request.write)("/call", { machine, name, payload, asUser })
 }
 
 // --- Rows ---

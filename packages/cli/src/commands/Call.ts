@@ -35,19 +35,27 @@ export const call = Command.make(
       Flag.optional,
       Flag.map(Option.getOrUndefined<string>)
     ),
+    asUser: Flag.String("as-user").pipe(
+      Flag.withMetavar("ID"),
+      Flag.withDescription(
+        "Call as the web user with this id, whom the method's `allow` rule must accept. By default you call as an operator, who skips that rule and has no user's id"
+      ),
+      Flag.optional,
+      Flag.map(Option.getOrUndefined<string>)
+    ),
     follow: Flag.Boolean("follow").pipe(
       Flag.withAlias("f"),
       Flag.withDescription("Print a query's result again whenever it changes, until Ctrl-C"),
       Flag.withDefault(false)
     )
   },
-  Effect.fnUntraced(function* ({ follow, json, machine, name, nodes }) {
+  Effect.fnUntraced(function* ({ asUser, follow, json, machine, name, nodes }) {
     const payload = yield* Effect.mapError(decodePayload(json), () =>
       misuse(
         `The payload must be a JSON object, such as '{"by":2}' with these quotes; got ${json.slice(0, 200)}`
       )
     )
-    const request = { name, machine, payload }
+    const request = { name, machine, payload, ...(asUser !== undefined && { asUser }) }
     // An error that the method declares arrives as an answer with `isError`, and ends the CLI with exit code
     // 1.
     const printAnswer = ({ isError, value }: Admin.Answer) =>
@@ -75,6 +83,7 @@ export const call = Command.make(
   Command.withShortDescription("Call a command or query of your state machine"),
   Command.withExamples([
     { command: `effect-raft call Increment '{"by":2}'`, description: "A command" },
-    { command: "effect-raft call Total --follow", description: "A live query" }
+    { command: "effect-raft call Total --follow", description: "A live query" },
+    { command: `effect-raft call Hold '{"seat":"A1"}' --as-user ann`, description: "A command of a web user" }
   ])
 )

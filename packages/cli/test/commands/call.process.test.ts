@@ -70,14 +70,34 @@ class Vault extends StateMachine.Service<Vault>()("test/Vault", {
   queries: { IsLocked: { success: Schema.Boolean, read: (isLocked) => isLocked } }
 }) {}
 
+/** Only Ann may sign it, and only those who have signed may read it. */
+class Guestbook extends StateMachine.Service<Guestbook>()("test/Guestbook", {
+  state: Schema.Array(Schema.String),
+  initial: [],
+  commands: {
+    Sign: {
+      allow: (_names, _payload, { id }) => id === "ann",
+      apply: (names, _payload, { caller }) => ({ state: [...names, `${caller.kind} ${caller.id}`] })
+    },
+    Erase: { apply: () => ({ state: [] }) }
+  },
+  queries: {
+    Names: {
+      success: Schema.Array(Schema.String),
+      allow: (names, _payload, { id }) => names.includes(`web ${id}`),
+      read: (names) => names
+    }
+  }
+}) {}
+
 /**
- * Plans a node with both state machines. `startNode` runs it until the Scope closes, always on the same
+ * Plans a node with all three state machines. `startNode` runs it until the Scope closes, always on the same
  * directory. `call` runs the subcommand, and returns its exit code and all that it has printed.
  */
 const setUp = Effect.gen(function* () {
   const { directory, httpPort, url } = (yield* Serving.nodeSpecs(1))[0]!
   const startNode = Layer.build(
-    NodeRaft.layerDev([Counter, Vault], {
+    NodeRaft.layerDev([Counter, Vault, Guestbook], {
       directory,
       config: LongTimeouts.soleConfig,
       http: `127.0.0.1:${httpPort}`
@@ -192,6 +212,39 @@ scenario("call cannot run a command or query that the state machine's `allow` ru
       })
     expect(yield* Caller.asServer(vault.IsLocked())).toBe(true)
   })
+)
+
+scenario(
+  "call --as-user runs a method as that web user, if the client is an operator and the rule allows it",
+  () =>
+    Effect.gen(function* () {
+      const { startNode, call } = yield* setUp
+      const services = yield* startNode
+      const refusal = (text: string) => ({
+        code: ExitCode.usage,
+        text: expect.stringContaining(text) as unknown
+      })
+
+      // The handler sees the user, and without the flag an operator.
+      expect((yield* call("Sign", "--as-user", "ann")).code).toBe(0)
+      expect((yield* call("Sign")).code).toBe(0)
+      const names = ["web ann", "operator null"]
+      expect(yield* call("Names", "--as-user", "ann")).toEqual({ code: 0, text: JSON.stringify(names) })
+
+      // The rules apply to commands, queries and live queries.
+      for (const args of [["Sign"], ["Names"], ["Names", "--follow"]])
+        expect(yield* call(...args, "--as-user", "bob")).toEqual(refusal('The web user "bob" is refused'))
+      expect(yield* call("Erase", "--as-user", "ann")).toEqual(refusal("Erase has no allow rule"))
+
+      // An invalid id, such as that of an unset shell variable, must not make it an operator's call.
+      for (const id of ["", "x".repeat(Caller.maxIdBytes + 1)])
+        expect(yield* call("Erase", "--as-user", id)).toEqual(refusal("asUser"))
+
+      // A client that is not an operator cannot borrow a user's rights.
+      yield* Caller.asServer(Context.get(services, Vault).Lock())
+      expect(yield* call("Sign", "--as-user", "ann")).toEqual(refusal("it is locked"))
+      expect(yield* Caller.asServer(Context.get(services, Guestbook).Names())).toEqual(names)
+    })
 )
 
 scenario(

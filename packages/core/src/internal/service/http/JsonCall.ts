@@ -35,6 +35,8 @@ export interface Request {
   /** The name of the state machine. It is needed only if several of them have a method with this `name`. */
   readonly machine?: string | undefined
   readonly payload?: Schema.JsonObject | undefined
+  /** The id of a web user, who then makes the call. The admin API accepts requests only from operators. */
+  readonly asUser?: string | undefined
 }
 
 /**
@@ -57,16 +59,20 @@ interface MachineService {
 }
 
 /**
- * Calls the method that `request` names, on behalf of `Caller.Current`. An unknown name or an invalid payload
- * fails with `InvalidArgument`, or with `ApiMismatch` while the members run different releases of a SQL
- * machine.
+ * Calls the method that `request` names, on behalf of its `asUser`, or else of `Caller.Current`. An unknown
+ * name or an invalid payload fails with `InvalidArgument`, or with `ApiMismatch` while the members run
+ * different releases of a SQL machine.
  */
 export const call = (
   machines: ReadonlyArray<MachineService>,
   request: Request
 ): Effect.Effect<Answer, RaftError> =>
-  Effect.flatMap(prepare(machines, request), ({ method, onFailure, onSuccess, payload }) =>
-    Effect.catch(Effect.map(withReserve(method(payload)), onSuccess), onFailure)
+  Effect.flatMap(prepare(machines, request), ({ caller, method, onFailure, onSuccess, payload }) =>
+    method(payload).pipe(
+      Effect.provideService(Caller.Current, withReserve(caller)),
+      Effect.map(onSuccess),
+      Effect.catch(onFailure)
+    )
   )
 
 /** Subscribes to the live query that `request` names. A declared error is its last answer. */
@@ -75,10 +81,12 @@ export const follow = (
   request: Request
 ): Stream.Stream<Answer, RaftError> =>
   Stream.unwrap(
-    Effect.map(prepare(machines, request), ({ method, onFailure, onSuccess, payload }) =>
+    Effect.map(prepare(machines, request), ({ caller, method, onFailure, onSuccess, payload }) =>
       isQuery(method)
-        ? Stream.catch(Stream.map(method.changes(payload), onSuccess), (error) =>
-            Stream.fromEffect(onFailure(error))
+        ? method.changes(payload).pipe(
+            Stream.provideService(Caller.Current, caller),
+            Stream.map(onSuccess),
+            Stream.catch((error) => Stream.fromEffect(onFailure(error)))
           )
         : Stream.fail(
             toInvalidArgument(request.name, "it is a command, and you can only subscribe to a query")
@@ -92,18 +100,17 @@ const isQuery = (method: Method): boolean => "changes" in method
  * Lets an operator's command use the operators' reserve, by which a database that is over its quota may grow
  * a little further. An application that calls the admin API has the role `writer`, and so cannot use it up.
  */
-const withReserve = Effect.updateService(Caller.Current, (caller): Sender | undefined =>
+const withReserve = (caller: Caller.Caller | undefined): Sender | undefined =>
   caller?.kind === "client" && (caller.role ?? "operator") === "operator"
     ? { ...caller, mayUseReserve: true }
     : caller
-)
 
 /**
- * Finds the method that `request` names, and decodes its payload. Also returns the functions that turn the
- * method's outcome into an `Answer`.
+ * Finds the method that `request` names, and decodes its payload. Also returns who calls it, and the
+ * functions that turn the method's outcome into an `Answer`.
  */
 const prepare = Effect.fnUntraced(function* (machines: ReadonlyArray<MachineService>, request: Request) {
-  const { machine: machineName, name } = request
+  const { asUser, machine: machineName, name } = request
   const candidates = machines.filter((each) => machineName === undefined || machineName === nameOf(each))
   const matches = candidates.filter((each) => Object.hasOwn(schemasOf(each), name))
   const [service] = matches
@@ -117,13 +124,11 @@ const prepare = Effect.fnUntraced(function* (machines: ReadonlyArray<MachineServ
   const schemas = schemasOf(service)[name]!
   const method = (service.methods as Record<string, Method>)[name]!
   const payload = yield* decodePayload(service, schemas, request)
-  const isSqlWrite = isBuiltIn(name) && Object.hasOwn(service.machine.definition.commands, name)
-  if (isSqlWrite) {
-    // Log who has asked, but not the statement, which may contain secrets. Only the Raft log has it.
-    const caller = (yield* Caller.Current)?.id ?? "an anonymous operator"
-    yield* Effect.logInfo(`${nameOf(service)}: ${ErrorText.escape(caller)} requested sql --write`)
-  }
+  const client = yield* Caller.Current
+  if (!isQuery(method)) yield* logUnusualCommand(service, client, request)
   return {
+    // The client's role still applies, so that naming a user gives the client no further rights.
+    caller: asUser === undefined ? client : { ...Caller.web(asUser), role: client?.role },
     method,
     payload,
     onSuccess: (value: unknown): Answer => ({ isError: false, value: toJson(schemas.success, value) }),
@@ -133,6 +138,23 @@ const prepare = Effect.fnUntraced(function* (machines: ReadonlyArray<MachineServ
         : Effect.succeed({ isError: true, value: toJson(schemas.error, error) })
   }
 })
+
+/**
+ * Logs who has sent a command in a user's name, because the Raft log names only the user, and who has sent a
+ * SQL statement. The payload is left out, because it may contain secrets.
+ */
+const logUnusualCommand = (
+  service: MachineService,
+  client: Caller.Caller | undefined,
+  { asUser, name }: Request
+): Effect.Effect<void> => {
+  const log = (what: string) =>
+    Effect.logInfo(
+      `${nameOf(service)}: ${ErrorText.escape(client?.id ?? "an anonymous operator")} requested ${what}`
+    )
+  if (asUser !== undefined) return log(`${name} as the web user ${ErrorText.escape(asUser)}`)
+  return isBuiltIn(name) ? log("sql --write") : Effect.void
+}
 
 /** The error if none of the `candidates`, the state machines that the request may mean, has the method. */
 const toUnknownMethod = (
