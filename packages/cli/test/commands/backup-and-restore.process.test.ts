@@ -5,13 +5,13 @@
  * A restored cluster must not reuse the revisions and terms of an earlier one. So it continues from numbers
  * that are derived from the current time, which `--continue-after` gives in seconds.
  */
+import * as Archive from "@effect-raft/archive/Archive"
+import * as ObjectStore from "@effect-raft/archive/ObjectStore"
 import * as Backup from "@effect-raft/core/Backup"
-import * as StateMachine from "@effect-raft/core/StateMachine"
 import * as NodeRaft from "@effect-raft/node/NodeRaft"
 import { describe, expect } from "@effect/vitest"
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
-import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as Digest from "effect/crypto/Digest"
 import * as NodeFs from "node:fs"
@@ -24,6 +24,7 @@ import * as InProcess from "../../../../tests/support/InProcess.ts"
 import { run } from "../../../../tests/support/InProcess.ts"
 import * as Serving from "../../../../tests/support/Serving.ts"
 import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
+import { modulePath, Payments } from "../support/Payments.ts"
 
 /** Asserts that a subcommand has failed with this exit code, and with this as its only message. */
 const expectRefused = ({ code, errorLines }: InProcess.Ended, expectedCode: number, message: RegExp) => {
@@ -396,34 +397,40 @@ describe("a restore", () => {
   )
 })
 
-/** `Pay` stores its whole payload, although the state's Schema lacks the currency. */
-class Payments extends StateMachine.Service<Payments>()("test/Payments", {
-  state: Schema.Struct({ cents: Schema.Int }),
-  initial: { cents: 0 },
-  commands: {
-    Pay: {
-      payload: { cents: Schema.Int, currency: Schema.String },
-      apply: (_, payload) => ({ state: payload })
-    }
-  }
-}) {}
+scenario(
+  "a backup or an archive's export that lacks a field is kept, but exits with 1 and names the field",
+  () =>
+    Effect.gen(function* () {
+      const { directory, httpPort, peerPort, url } = yield* soleNodeSpec
+      const root = yield* temporaryDirectory
+      const archiveUrl = `file:${root}/archive`
+      const node = NodeRaft.layer(Payments, {
+        nodeId: "n1",
+        members: { n1: `127.0.0.1:${peerPort}` },
+        directory,
+        config: LongTimeouts.soleConfig,
+        http: `127.0.0.1:${httpPort}`,
+        archive: Archive.make({ url: archiveUrl })
+      })
+      const expectKeptButFailed = Effect.fnUntraced(function* (file: string, ended: InProcess.Ended) {
+        expect(ended.errorLines.at(-1)).toMatch(/was written .* lacks state\.currency of test\/Payments/)
+        expect(ended.code).toBe(ExitCode.failed)
+        expect((yield* run(["inspect", file])).code).toBe(0)
+      })
 
-scenario("a backup that lacks a field is kept, but exits with 1 and names the field", () =>
-  Effect.gen(function* () {
-    const { directory, httpPort, peerPort, url } = yield* soleNodeSpec
-    const file = NodePath.join(yield* temporaryDirectory, "payments.backup")
-    const node = NodeRaft.layer(Payments, {
-      nodeId: "n1",
-      members: { n1: `127.0.0.1:${peerPort}` },
-      directory,
-      config: LongTimeouts.soleConfig,
-      http: `127.0.0.1:${httpPort}`
+      yield* Effect.gen(function* () {
+        const index = yield* Payments.use(({ Pay }) => Pay({ cents: 5000, currency: "JPY" }))
+        const backup = `${root}/payments.backup`
+        yield* expectKeptButFailed(backup, yield* run(["backup", backup, "-e", url]))
+
+        const histories = Archive.list(yield* ObjectStore.open(archiveUrl))
+        yield* until(Effect.map(histories, ([history]) => (history?.ranges.at(-1)?.lastIndex ?? 0) >= index))
+        const exported = `${root}/exported.backup`
+        const flags = ["--at", "latest", "--module", modulePath]
+        yield* expectKeptButFailed(
+          exported,
+          yield* run(["archive", "export", archiveUrl, exported, ...flags])
+        )
+      }).pipe(Effect.provide(node))
     })
-    const ended = yield* Payments.use(({ Pay }) => Pay({ cents: 5000, currency: "JPY" })).pipe(
-      Effect.andThen(run(["backup", file, "-e", url])),
-      Effect.provide(node)
-    )
-    expectRefused(ended, ExitCode.failed, /was written .* lacks state\.currency of test\/Payments/)
-    expect((yield* run(["inspect", file])).code).toBe(0)
-  })
 )
