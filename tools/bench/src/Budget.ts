@@ -1,7 +1,7 @@
 /**
  * The tables that compare our key-value store with etcd. `pnpm bench compare` prints them, and `pnpm
- * docs:performance` writes them into docs/PERFORMANCE.md. Each table covers one subject, and says whether a
- * higher or a lower figure is better in all its rows. tools/bench/README.md lists the limits.
+ * docs:performance` writes most of them into docs/PERFORMANCE.md. Each table covers one subject, and says
+ * whether a higher or a lower figure is better in all its rows.
  *
  * Each row shows one figure of one case, and the ratio of our value to etcd's. The performance budget is the
  * set of limits that we have chosen for some of these ratios: `{ atLeast: 2.6 }` means "at least 2.6 times

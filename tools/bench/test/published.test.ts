@@ -52,21 +52,21 @@ layer(NodeServices.layer)((it) => {
       })
   )
 
-  it.effect(
-    "publishing one scenario names its commit below its tables, and leaves the other tables alone",
-    () =>
-      Effect.gen(function* () {
-        const measurements = (yield* readRecorded("overload")).map((measured) => ({
-          ...measured,
-          commit: "abc123"
-        }))
-        const otherTable = "<!-- measured: loads -->\n\nold figures\n\n<!-- end -->"
-        const page = `<!-- measured: overload -->\n<!-- end -->\n${otherTable}`
+  it.effect("publishing one scenario names its commit, and leaves the tables of other scenarios alone", () =>
+    Effect.gen(function* () {
+      const measurements = (yield* readRecorded("overload")).map((measured) => ({
+        ...measured,
+        commit: "abc123"
+      }))
+      const otherTable = "<!-- measured: loads -->\n\nold figures\n\n<!-- end -->"
+      const page = `<!-- measured: overload commits -->\n<!-- end -->\n${otherTable}`
 
-        const filled = Published.fillTables(page, Published.toTables("overload", measurements))
+      const filled = Published.fillTables(page, Published.toTables("overload", measurements))
 
-        expect(filled).toContain(`|\n\nMeasured at commit \`abc123\`.\n\n<!-- end -->\n${otherTable}`)
-      })
+      expect(filled).toBe(
+        `<!-- measured: overload commits -->\n\nMeasured at commit \`abc123\`.\n\n<!-- end -->\n${otherTable}`
+      )
+    })
   )
 
   it.effect.each(["postgres", "compare", "overload"] as const)(

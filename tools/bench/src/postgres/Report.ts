@@ -1,6 +1,7 @@
 /**
  * Formats the measurements of `pnpm bench postgres` as Markdown tables. The benchmark prints them, and
- * `publish/Published.ts` puts them into `docs/PERFORMANCE.md`, where you can see what they look like.
+ * `publish/Published.ts` puts most of them into `docs/PERFORMANCE.md`, where you can see what they look
+ * like.
  *
  * A `Measurement` has the figures of one _round_, for one _subject_ (the system that is measured) and one
  * _case_ (such as an operation with a number of clients). A _run_ starts its own servers and has several

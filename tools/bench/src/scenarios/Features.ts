@@ -4,7 +4,8 @@
  * grows faster than the job. The sizes are in `Budget.ts`, and the jobs in `../features/Jobs.ts`.
  *
  * Each feature gets new servers, so that the keys or leases of one don't slow down the next. A cluster has
- * only one member here, because most of these jobs are the work of the one server that a client calls.
+ * only one member here, because most of these jobs are the work of the one server that a client calls. The
+ * server has run a job only once before it is timed.
  */
 import * as Effect from "effect/Effect"
 import * as NodePath from "node:path"

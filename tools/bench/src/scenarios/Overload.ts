@@ -15,6 +15,12 @@
  * 4. For each case, impatient callers offer a multiple of the capacity for some seconds, which is a "spike".
  *    A light load follows, until the cluster is normal again. That means that it answers nearly all calls
  *    promptly; `overload/Figures.ts` has the thresholds.
+ *
+ * In the last spike, which is "mixed", a few patient callers take part too. They stand for work such as an
+ * import, which a spike should not lock out.
+ *
+ * Our budget at three times the capacity is that 60 % of the capacity is answered in time (we aim for 80 %),
+ * with no election, bounded memory, no errors for patient callers, and a return to normal within 3 s.
  */
 import * as Console from "effect/Console"
 import * as Effect from "effect/Effect"

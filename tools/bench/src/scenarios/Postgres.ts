@@ -11,6 +11,13 @@
  *
  * Two further cases compare jobs in lanes with pg-boss; see `Lanes.ts`.
  *
+ * The report also has each load's CPU time in the first second of its warm-up. The loads run one after
+ * another on the same servers, so only the first compares new processes. The later ones, and PostgreSQL's
+ * stored functions, benefit from shared code that has already run.
+ *
+ * No burst of subscribers should cause an election. The other budgets are in `../postgres/`. A transfer has
+ * no single bottleneck: HTTP, Schemas, Effect's runtime, SQLite and Raft each take a share.
+ *
  * This file chooses the cases and their order. The backends and the measurements are in `../postgres/`.
  */
 import * as Console from "effect/Console"

@@ -4,6 +4,10 @@
  *
  * It prints two tables: the latency of calls by the region of the client, and the time of a failover by the
  * election timeout. Regions are identified by their index, and region 0 has the preferred leader.
+ *
+ * A failover lasts from the leader's failure to the next acknowledged write. It is simulated with ten seeds,
+ * and with a heartbeat interval of a fifth of the election timeout. If the leader's process is killed, the
+ * followers learn at once that its connections have closed.
  */
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
