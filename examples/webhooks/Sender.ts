@@ -2,13 +2,8 @@
 import { StateMachine } from "@effect-raft/core"
 import { Clock, Effect } from "effect"
 import { Internet, NotDelivered } from "./Internet.ts"
+import { toWaitMillis } from "./RetryAfterHeader.ts"
 import { maxAttempts, Webhooks } from "./Webhooks.ts"
-
-/** `Retry-After` has either a number of seconds or an HTTP date. Anything else counts as no wait. */
-const parseRetryAfterMillis = (header: string, nowMillis: number): number => {
-  const millis = /^\d+$/.test(header) ? Number(header) * 1000 : Date.parse(header) - nowMillis
-  return millis > 0 ? millis : 0
-}
 
 /** Makes one request, and describes how it ended. */
 const post = (url: string, id: string, body: string) =>
@@ -41,9 +36,9 @@ const Deliver = Effect.fnUntraced(function* (
   if (job.attempt >= maxAttempts) return yield* webhooks.Record({ id, status: "failed", result })
 
   yield* webhooks.Record({ id, status: "pending", result })
-  if (retryAfter === undefined) return yield* new NotDelivered({ message: result })
-  const after = parseRetryAfterMillis(retryAfter, yield* Clock.currentTimeMillis)
-  return yield* new StateMachine.RetryAfter({ message: result, after })
+  const waitMillis = toWaitMillis(retryAfter, yield* Clock.currentTimeMillis)
+  if (waitMillis === undefined) return yield* new NotDelivered({ message: result })
+  return yield* new StateMachine.RetryAfter({ message: result, after: waitMillis })
 })
 
 export const Sender = Webhooks.layerJobs(

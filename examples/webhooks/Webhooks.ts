@@ -5,6 +5,12 @@ import { Schema } from "effect"
 /** With the default backoff, twenty attempts take about seven hours. */
 export const maxAttempts = 20
 
+/**
+ * A delivery's history keeps only this many of its latest requests. A short `Retry-After` uses up no attempt,
+ * so an endpoint could otherwise add thousands of rows.
+ */
+export const maxHistoryLength = 20
+
 /** A tenant's name becomes the key of its lane, whose length is limited. */
 const Tenant = Schema.NonEmptyString.check(Schema.isMaxLength(100))
 
@@ -16,7 +22,7 @@ const HttpsUrl = Schema.String.check(
   })
 )
 
-const Status = Schema.Literals(["pending", "delivered", "failed"])
+const Status = Schema.Literals(["pending", "delivered", "failed", "expired"])
 const Attempt = Schema.Struct({ atMillis: Schema.Int, result: Schema.String })
 const webhook = { tenant: Tenant, url: HttpsUrl, body: Schema.String }
 
@@ -35,7 +41,8 @@ export class Webhooks extends SqlMachine.Service<Webhooks>()("app/Webhooks", {
       apply: (sql, { body, tenant, url }, meta) => {
         const id = crypto.randomUUID()
         sql.run`INSERT INTO deliveries (id, tenant, status) VALUES (${id}, ${tenant}, 'pending')`
-        meta.schedule("Deliver", { id, tenant, url, body })
+        meta.schedule("Deliver", { id, tenant, url, body }, { key: `deliver/${id}` })
+        meta.schedule("Expire", { id }, { after: "3 days", key: `expire/${id}` })
         return { success: id }
       }
     },
@@ -48,7 +55,22 @@ export class Webhooks extends SqlMachine.Service<Webhooks>()("app/Webhooks", {
         const changed = sql.run`UPDATE deliveries SET status = ${status} WHERE id = ${id} AND status = 'pending'`
         if (changed === 0) return
         sql.run`INSERT INTO attempts (delivery, at_millis, result) VALUES (${id}, ${meta.timestampMillis}, ${result})`
-        if (status !== "pending") meta.schedule("Forget", { id }, { after: "30 days" })
+        sql.run`DELETE FROM attempts WHERE delivery = ${id} AND rowid NOT IN
+          (SELECT rowid FROM attempts WHERE delivery = ${id} ORDER BY rowid DESC LIMIT ${maxHistoryLength})`
+        if (status === "pending") return
+        meta.cancel(`expire/${id}`)
+        meta.schedule("Forget", { id }, { after: "30 days" })
+      }
+    },
+    // Ends a delivery whose job has recorded no outcome in time. No command runs when an operator cancels a
+    // job or its lane, so without this timer, such a delivery would stay pending forever.
+    Expire: {
+      payload: { id: Schema.String },
+      freesSpace: true,
+      apply: (sql, { id }, meta) => {
+        sql.run`UPDATE deliveries SET status = 'expired' WHERE id = ${id} AND status = 'pending'`
+        meta.cancel(`deliver/${id}`)
+        meta.schedule("Forget", { id }, { after: "30 days" })
       }
     },
     Forget: {

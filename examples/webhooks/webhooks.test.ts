@@ -1,10 +1,12 @@
 /** Tests the sender on virtual time, against endpoints that exist only in the test. */
-import { assert, it } from "@effect/vitest"
+import { RaftNode } from "@effect-raft/core"
+import { assert, it, vi } from "@effect/vitest"
 import { Effect, Layer } from "effect"
 import { TestClock } from "effect/testing"
 import { type Answer, Internet, NotDelivered } from "./Internet.ts"
+import { toWaitMillis } from "./RetryAfterHeader.ts"
 import { Sender } from "./Sender.ts"
-import { maxAttempts, Webhooks } from "./Webhooks.ts"
+import { maxAttempts, maxHistoryLength, Webhooks } from "./Webhooks.ts"
 
 /** Runs the application. `answer` gets each request's URL, and how many requests have come before it. */
 const layerApp = (answer: (url: string, index: number) => Effect.Effect<Answer, NotDelivered>) => {
@@ -38,8 +40,8 @@ it.effect("an endpoint that hangs gets four requests at a time, and delays no ot
   }).pipe(Effect.provide(layerApp((url) => (url.includes("busy") ? hang : ok))))
 })
 
-// The test's clock begins in 1970, so both headers mean one minute.
-for (const retryAfter of ["60", "Thu, 01 Jan 1970 00:01:00 GMT"])
+// The test's clock begins in 1970, so all these headers mean about one minute.
+for (const retryAfter of ["60", "59.7", "Thu, 01 Jan 1970 00:01:00 GMT"])
   it.effect(`Retry-After: ${retryAfter} holds back all of the tenant's deliveries`, () =>
     Effect.gen(function* () {
       const first = yield* send("ann")
@@ -55,6 +57,82 @@ for (const retryAfter of ["60", "Thu, 01 Jan 1970 00:01:00 GMT"])
       Effect.provide(layerApp((_, index) => (index === 0 ? Effect.succeed({ status: 429, retryAfter }) : ok)))
     )
   )
+
+const minute = 60_000
+const hour = 60 * minute
+
+it.for([
+  // The three forms of an HTTP date, from RFC 9110.
+  ["Sun, 06 Nov 1994 08:49:37 GMT", minute],
+  ["Sunday, 06-Nov-94 08:49:37 GMT", minute],
+  ["Sun Nov  6 08:49:37 1994", minute],
+  ["42.7", 42_700],
+  // Too long: a timestamp in place of a delay, and a distant date.
+  ["784111777", hour],
+  ["Fri, 31 Dec 9999 23:59:59 GMT", hour],
+  // No wait, or invalid.
+  ["0", undefined],
+  ["Sat, 05 Nov 1994 08:49:37 GMT", undefined],
+  ["", undefined],
+  ["-1", undefined],
+  ["1e9", undefined],
+  ["1, 2", undefined],
+  ["Sunny", undefined]
+] as const)("Retry-After: %s means a wait of %s ms", ([header, millis], { onTestFinished }) => {
+  // In GMT, the test would not notice a date that is read as local time.
+  vi.stubEnv("TZ", "America/New_York")
+  onTestFinished(() => void vi.unstubAllEnvs())
+  assert.strictEqual(toWaitMillis(header, Date.parse("1994-11-06T08:48:37Z")), millis)
+})
+
+it.effect("an endpoint that asks for a wait of years is called again after an hour", () => {
+  const answers = [Effect.succeed({ status: 503, retryAfter: "999999999" }), ok]
+  return Effect.gen(function* () {
+    const { history } = yield* send("ann")
+    yield* TestClock.adjust("61 minutes")
+    assert.strictEqual((yield* history)?.status, "delivered")
+  }).pipe(Effect.provide(layerApp((_, index) => answers[index]!)))
+})
+
+it.effect(
+  "a delivery outlasts more short waits than it has attempts, and its history keeps the latest",
+  () => {
+    const wait = Effect.succeed({ status: 429, retryAfter: "2" })
+    return Effect.gen(function* () {
+      const { history } = yield* send("ann")
+      yield* TestClock.adjust("2 minutes")
+      const results = (yield* history)?.attempts.map(({ result }) => result)
+      assert.strictEqual(results?.length, maxHistoryLength)
+      assert.strictEqual(results?.at(-1), "HTTP 200")
+    }).pipe(Effect.provide(layerApp((_, index) => (index < maxAttempts + 5 ? wait : ok))))
+  }
+)
+
+it.effect("a delivery whose lane is cancelled expires after three days, and is forgotten 30 days later", () =>
+  Effect.gen(function* () {
+    const { history } = yield* send("ann")
+    const node = yield* RaftNode.RaftNode
+    assert.strictEqual(yield* node.cancelLane({ name: "Deliver", lane: "ann" }), 1)
+    yield* TestClock.adjust("3 days")
+    assert.strictEqual((yield* history)?.status, "expired")
+
+    yield* TestClock.adjust("30 days")
+    assert.isNull(yield* history)
+  }).pipe(Effect.provide(layerApp(() => Effect.never)))
+)
+
+it.effect("a delivery that has expired while its lane was paused is not sent after the resume", () =>
+  Effect.gen(function* () {
+    const node = yield* RaftNode.RaftNode
+    yield* node.pauseSchedule({ name: "Deliver", lane: "ann" })
+    const { history } = yield* send("ann")
+    yield* TestClock.adjust("3 days")
+    yield* node.resumeSchedule({ name: "Deliver", lane: "ann" })
+    yield* TestClock.adjust("1 minute")
+    assert.deepEqual(yield* history, { status: "expired", attempts: [] })
+    assert.isEmpty(yield* node.scheduled({ name: "Deliver" }))
+  }).pipe(Effect.provide(layerApp(() => Effect.die("nothing must be sent"))))
+)
 
 it.effect("a delivery that times out, and then gets a Retry-After without meaning, is retried", () => {
   const answers = [Effect.never, Effect.succeed({ status: 503, retryAfter: "soon" }), ok]
