@@ -1,6 +1,10 @@
 /**
  * The story: a cluster loses its leader without losing a write. This file knows nothing about sockets, files
  * or processes.
+ *
+ * It never retries a write or a read: a call waits until there is a leader, and a write is applied exactly
+ * once even if the leader changes. It has no cleanup code either, because every node belongs to the story's
+ * Scope.
  */
 import { Kv } from "@effect-raft/kv/Kv"
 import { Bytes, Clock, Console, Data, Effect, Option, Schedule } from "effect"

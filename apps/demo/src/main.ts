@@ -24,7 +24,7 @@ const demo = Command.make("demo", { transport }, ({ transport }) =>
 ).pipe(
   Command.withDescription(
     "Start three nodes, write the key=value lines from standard input (or a built-in list), kill the leader, " +
-      "restart it, and check that no write is lost. Exit codes: 0 all checks passed; 1 a check failed; 2 invalid usage."
+      "restart it, and check that no write is lost. Exit codes: 0 all checks passed; 1 a check failed, or the cluster could not start; 2 invalid usage; 130 interrupted."
   )
 )
 
