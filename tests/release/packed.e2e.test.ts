@@ -173,9 +173,10 @@ scenario(
       const base = yield* Effect.orDie(
         Ports.reserve((from) => [...ClusterPlan.portsFrom(from, 3), from + runnerOffset])
       )
-      const programs = installed.flatMap((packageDirectory) =>
-        programsIn(NodePath.join(packageDirectory, "README.md"))
-      )
+      const readmes = installed.map((packageDirectory) => NodePath.join(packageDirectory, "README.md"))
+      // The README of the workflows sends its reader to this guide for a first program.
+      const workflowsGuide = NodePath.join(root, "docs/guides/workflows/run-workflows.md")
+      const programs = [...readmes, workflowsGuide].flatMap(programsIn)
       for (const [file, text] of programs)
         NodeFs.writeFileSync(
           NodePath.join(directory, file.endsWith(".test.ts") ? "test" : "", file),
