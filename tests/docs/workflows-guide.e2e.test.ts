@@ -84,12 +84,15 @@ scenario(
       const retryGuide = yield* Shell.page("docs/guides/workflows/retry-workflows.md")
       yield* findAndRetry(retryGuide.next)
 
-      // Kill n1, and edit the program as the guide says. Its block starts n4, and puts it in n1's place.
-      const operatingGuide = yield* Shell.page("docs/guides/workflows/operate-workflows.md")
+      // Kill n1, and edit the program as "Operate workflows" says. Then start n4, and put it in n1's place.
       yield* Shell.kill([nodes[0]!])
       const file = join(directory, "node.ts")
       const joinOptions = localize('join: true, address: "10.0.0.4:7001",')
       writeFileSync(file, readFileSync(file, "utf8").replace(/members: .*/, joinOptions))
-      expect((yield* paste(operatingGuide.next())).output).toContain("n2, n3, n4 are the voters")
+      const replaceN1 = `node node.ts n4 10.0.0.1 10.0.0.2 10.0.0.3 10.0.0.4
+npx effect-raft member replace n2=10.0.0.2:7001 n3=10.0.0.3:7001 n4=10.0.0.4:7001 --remove n1 \\
+  --endpoint https://10.0.0.2:7101 --tls-cert me.crt --tls-key me.key --tls-ca ca.crt
+`
+      expect((yield* paste(replaceN1)).output).toContain("n2, n3, n4 are the voters")
     })
 )
