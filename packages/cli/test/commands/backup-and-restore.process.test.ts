@@ -403,7 +403,7 @@ scenario(
     Effect.gen(function* () {
       const { directory, httpPort, peerPort, url } = yield* soleNodeSpec
       const root = yield* temporaryDirectory
-      const archiveUrl = `file:${root}/archive`
+      const archiveUrl = `file:${yield* temporaryDirectory}`
       const node = NodeRaft.layer(Payments, {
         nodeId: "n1",
         members: { n1: `127.0.0.1:${peerPort}` },
