@@ -127,6 +127,19 @@ it("a Structure is refused with an invalid value in any field", () => {
     )
 })
 
+it("a Structure is refused with a misspelled field", () => {
+  expect(() => defineInMemory({ state: { ...structure, signatur: "1" } })).toThrow("did you mean signature?")
+})
+
+it("a migration is refused with a misspelled field", () => {
+  const migrations = [{ name: "first", sql: "SELECT 1", runAsis: true }]
+  expect(() => defineInSql({ migrations })).toThrow("did you mean runAsIs?")
+})
+
+it("a SQL machine's functions are refused if they are not an object", () => {
+  expect(() => defineInSql({ functions: handler })).toThrow("functions must be an object")
+})
+
 it("Contract.merge refuses a part with an allow rule, instead of dropping the rule", () => {
   expect(() => Contract.merge({ allow: { operate: handler } } as never)).toThrow("field allow")
 })

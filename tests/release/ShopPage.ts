@@ -158,7 +158,7 @@ const allowedModules = [
   // Effect and React.
   /node_modules\/(effect|@effect\/atom-react|react|react-dom|scheduler)\//,
   // What the shop's contract needs of the core.
-  /@effect-raft\/core\/\w+\/(Contract|internal\/machines\/model\/FeatureCrons)\./,
+  /@effect-raft\/core\/\w+\/(Contract|internal\/machines\/model\/Manifest)\./,
   // The browser's side of the web package.
   /@effect-raft\/web\/\w+\/(ApiError|MachineAtoms|internal\/(Fragments|Patches|Rpcs|Tokens|page\/\w+))\./,
   // The shop's own page and contract.

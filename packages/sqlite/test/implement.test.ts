@@ -149,6 +149,11 @@ describe("implement throws", () => {
     assert.throws(() => implement(mail, { Notify: { apply: () => {} } }), "needs the function allow")
   })
 
+  it("if a feature of a SQL machine is given a state", () => {
+    // @ts-expect-error only an in-memory machine has one
+    assert.throws(() => implement(mail, { Notify }, { state }), "state")
+  })
+
   it("if a handler is not in the contract", () => {
     // @ts-expect-error not in the contract
     assert.throws(() => implement(mail, { Notify, Sent: {} }), 'the contract has no "Sent"')
@@ -215,8 +220,9 @@ describe.each(kinds)("a cron that is declared for $kind", ({ define, makeFeature
   const commands = { ...Billing.commands, ...Tidying.commands }
   const billingWithCrons = { ...billing, crons }
 
-  const isMissing = "Club: the cron billing is declared together with"
-  const isReplaced = "several features with crons (billing, tidying) are spread into one object"
+  const isMissing = "Club: a feature declares crons.billing, but the definition has lost it"
+  const isCommandMissing = "Club: a feature declares commands.Bill, but the definition has lost it"
+  const isMisplaced = "the contract has crons, which belong in the last argument"
 
   it.each<readonly [mistake: string, makeParts: () => object, message: string]>([
     ["only its feature's commands are listed", () => ({ commands: Billing.commands }), isMissing],
@@ -236,17 +242,25 @@ describe.each(kinds)("a cron that is declared for $kind", ({ define, makeFeature
       () => ({ commands: Contract.merge(WithoutCron, OnlyCron).commands }),
       isMissing
     ],
-    ["it is in a contract", () => makeFeature(billingWithCrons, handlers), isMissing],
-    ["it is in a merged contract", () => makeFeature(Contract.merge(billingWithCrons), handlers), isMissing],
-    ["it is alone in a contract", () => makeFeature({ crons }, {}), "the contract has only crons"],
-    ["a second feature is spread", () => ({ ...Billing, ...Tidying }), isReplaced],
-    // All methods are there, so the cron could run. But it has never run in a cluster with this definition.
+    ["it is in a contract", () => makeFeature(billingWithCrons, handlers), isMisplaced],
+    [
+      "it is in a merged contract",
+      () => makeFeature(Contract.merge(billingWithCrons), handlers),
+      isMisplaced
+    ],
+    ["it is alone in a contract", () => makeFeature({ crons }, {}), isMisplaced],
+    [
+      "it is in a contract and in the options",
+      () => makeFeature(billingWithCrons, handlers, { crons }),
+      isMisplaced
+    ],
+    ["a second feature is spread", () => ({ ...Billing, ...Tidying }), isCommandMissing],
     [
       "a second feature is spread, with the commands of both",
       () => ({ ...Billing, ...Tidying, commands }),
-      isReplaced
+      isMissing
     ],
-    ["two spreads are merged", () => Contract.merge({ ...Billing, ...Tidying, commands }), isReplaced]
+    ["two spreads are merged", () => Contract.merge({ ...Billing, ...Tidying, commands }), isMissing]
   ])("makes the definition throw if %s", (_, makeParts, message) => {
     assert.throws(() => define(makeParts()), message)
   })
@@ -259,15 +273,95 @@ describe.each(kinds)("a cron that is declared for $kind", ({ define, makeFeature
       "the class repeats it",
       () => ({ commands: Billing.commands, crons: { billing: { cron, run: "Bill" } } })
     ],
-    ["it is in a contract and in the options", () => makeFeature(billingWithCrons, handlers, { crons })],
-    ["it is in a contract and in the class", () => ({ ...makeFeature(billingWithCrons, handlers), crons })],
-    [
-      "the contract is a module with other exports",
-      () => makeFeature({ ...billing, state }, handlers, { crons })
-    ]
+    ["it is merged as a part of its own", () => Contract.merge(WithoutCron, { jobs: {}, crons })]
   ])("is a cron of the machine if %s", (_, makeParts) => {
     const labels = define(makeParts()).internals.machine.crons.map(({ label }) => label)
     assert.deepEqual(labels, ["billing"])
+  })
+})
+
+describe.each(kinds)("the definition of $kind", ({ define, makeFeature }) => {
+  const billing = { commands: { Bill: {} } }
+  const handlers = { Bill: Notify }
+  const Billing = makeFeature(billing, handlers)
+  const Tidying = makeFeature({ commands: { Tidy: {} } }, { Tidy: Notify })
+  const Counting = makeFeature(
+    { commands: { Reset: {} }, queries: { Count: { success: Schema.Int } } },
+    { Reset: Notify, Count: { allow, read: () => 0 } }
+  )
+
+  it.each<readonly [mistake: string, makeParts: () => object, message: string]>([
+    [
+      "a contract has the machine's allow",
+      () => makeFeature({ ...billing, allow: { operate: () => false } }, handlers),
+      'the contract has an unknown field "allow"'
+    ],
+    [
+      "a contract misspells jobs",
+      () => makeFeature({ ...billing, jobz: {} }, handlers),
+      "did you mean jobs?"
+    ],
+    [
+      "a contract's jobs are a function",
+      () => makeFeature({ jobs: () => ({}) }, {}),
+      "jobs must be an object"
+    ],
+    [
+      "a merged contract's jobs are a function",
+      () => Contract.merge(Billing, { jobs: (() => ({})) as never }),
+      "jobs must be an object"
+    ],
+    [
+      "a handler would replace the rule in a contract",
+      () => makeFeature({ commands: { Bill: { allow: () => false } } }, handlers),
+      '"Bill" has allow both in the contract and in the handlers'
+    ],
+    [
+      "a job's handler is given to implement",
+      () => makeFeature({ jobs: { Mail: {} } }, { Mail: () => Effect.void }),
+      '"Mail" in the handlers must be an object'
+    ],
+    ["a second feature is spread", () => ({ ...Billing, ...Tidying }), "declares commands.Bill"],
+    [
+      "a second feature has the same command",
+      () => ({ ...Billing, ...makeFeature(billing, handlers) }),
+      "declares commands.Bill"
+    ],
+    ["two spreads are merged", () => Contract.merge({ ...Billing, ...Tidying }), "declares commands.Bill"],
+    [
+      "commands follow a spread",
+      () => ({ ...Billing, commands: { Tidy: Notify } }),
+      "declares commands.Bill"
+    ],
+    [
+      "only a feature's commands are listed",
+      () => ({ commands: Counting.commands }),
+      "declares queries.Count"
+    ],
+    [
+      "a cron's payload has an undeclared field",
+      () => ({ ...Billing, crons: { billing: { cron, run: "Bill", payload: { days: 1 } } } }),
+      'the payload of the cron "billing" has an unknown field "days"'
+    ]
+  ])("throws if %s", (_, makeParts, message) => {
+    assert.throws(() => define(makeParts()), message)
+  })
+
+  it.each<readonly [way: string, parts: object]>([
+    [
+      "combines two features by hand",
+      { ...Billing, ...Tidying, commands: { ...Billing.commands, ...Tidying.commands } }
+    ],
+    ["replaces a feature's command in the class", { ...Billing, commands: { Bill: Notify, Tidy: Notify } }],
+    [
+      "implements only a part of a merged contract",
+      Contract.merge(
+        makeFeature({ commands: Contract.merge(billing, { queries: cards.queries }).commands }, handlers),
+        Tidying
+      )
+    ]
+  ])("is accepted if it %s", (_, parts) => {
+    assert.containsAllKeys(define(parts).internals.machine.definition.commands, ["Bill", "Tidy"])
   })
 })
 
@@ -292,6 +386,14 @@ expectTypeOf(() => {
   implement(mail, { Notify, Ping: { onFailure: "Add" } }, options)
   // @ts-expect-error the cron lacks the payload
   implement(mail, { Notify }, { crons: { often: { cron, run: "Send" } } })
+  // @ts-expect-error the machine's rule is in the contract
+  implement({ ...mail, allow: { operate: allow } }, { Notify })
+  // @ts-expect-error a misspelled field of a method
+  implement({ commands: { Notify: { payload: {}, sucess: Schema.Int } } }, { Notify })
+  // @ts-expect-error a job has no result
+  implement({ jobs: { Ping: { success: Schema.Int } } }, {})
+  // @ts-expect-error the machine's rule is in a merged part
+  Contract.merge(cards, { ...mail, allow: { operate: allow } })
 
   // Features of an in-memory state machine.
   // @ts-expect-error a wrong state
@@ -303,6 +405,8 @@ expectTypeOf(() => {
   inMemory(mail, { Notify: { allow, apply: (old) => ({ state: old }), roel: "operator" } }, { state })
   // @ts-expect-error not in the contract
   inMemory(mail, { Notify: { allow, apply: (old) => ({ state: old }) }, Sent: {} }, { state })
+  // @ts-expect-error a misspelled field of the contract
+  inMemory({ commands: {}, jobz: {} }, {}, { state })
   // This one is valid. Its handler returns either a literal error or a new state, and schedules the job of
   // another feature.
   inMemory(
