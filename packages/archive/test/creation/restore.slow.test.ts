@@ -14,6 +14,7 @@ import { readdirSync, writeFileSync } from "node:fs"
 import { RaftTransport, StateMachine } from "@effect-raft/core"
 import { ClusterName, GroupId, NodeId } from "@effect-raft/core/Identity"
 import { RaftNode } from "@effect-raft/core/RaftNode"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
 import * as Archived from "@effect-raft/node/internal/Archived"
 import { FileStorage } from "@effect-raft/storage-file"
 import * as NodeFileSystem from "@effect/platform-node/NodeFileSystem"
@@ -206,6 +207,38 @@ describe("the setting restore", () => {
         expect(yield* given.hasLogged("then run `effect-raft schedule resume`")).toBe(paused !== undefined)
       })
     )
+
+  test("an earlier state of the key-value store alone starts without any pause", (given) =>
+    Effect.gen(function* () {
+      const store = yield* ObjectStore.makeMemory
+      const startStore = (folder: string, restore?: string) => {
+        const place = { nodeId: "n1", members: { n1: "memory:n1" } }
+        const directory = `${given.root}/${folder}`
+        const quietMillis = 0
+        const archive = makeOn(store, { restore, interval: 10 }, quietMillis)
+        const node = Archived.layer(KvMachine, { ...place, archive, directory }, (wrap) =>
+          Layer.provide(wrap(StateMachine.layer(KvMachine, { ...place, config: LongTimeouts.soleConfig })), [
+            RaftTransport.layerMemory,
+            FileStorage.layer({ directory })
+          ])
+        )
+        return Effect.map(logTo([])(Layer.build(node)), Context.get(RaftNode))
+      }
+      const earlierIndex = yield* Effect.gen(function* () {
+        const node = yield* startStore("old-store")
+        yield* until(Effect.map(node.status, ({ archive }) => archive?.lagMillis === 0))
+        // Each of these calls writes an entry that changes nothing.
+        yield* node.resumeSchedule()
+        const { commitIndex } = yield* node.status
+        yield* node.resumeSchedule()
+        return commitIndex
+      }).pipe(Effect.scoped)
+
+      const [history] = yield* listHistories(store)
+      const restored = yield* startStore("new-store", `${history!.name}@${earlierIndex}`)
+      yield* until(Effect.map(restored.status, ({ role }) => role === "Leader"))
+      expect(yield* restored.resumeSchedule()).toEqual({ resumed: false, stillPaused: [] })
+    }))
 
   test("a second restore of the latest state starts paused, but a restore of the first one's history does not", (given) =>
     Effect.gen(function* () {
