@@ -14,6 +14,7 @@ import * as Logger from "effect/Logger"
 import * as Stream from "effect/Stream"
 import * as FetchHttpClient from "effect/http/FetchHttpClient"
 import * as ExitCode from "../../src/ExitCode.ts"
+import * as FakeServer from "../support/FakeServer.ts"
 import * as LongTimeouts from "../../../../tools/vitest/LongTimeouts.ts"
 import { scenario, until } from "../../../../tests/support/Command.ts"
 import * as Http from "../../../../tests/support/Http.ts"
@@ -126,6 +127,37 @@ scenario("a paused lane waits while another runs, and only operators see its key
     yield* inLane(secret, "resume")
     yield* awaitJobs(`${secret} Running`, "acme Running")
   }).pipe(Effect.provide(FetchHttpClient.layer))
+)
+
+scenario("resume says what stays paused, and fails for a lane that was not paused", () =>
+  Effect.gen(function* () {
+    const { inLane, run } = yield* start
+    yield* inLane("acme", "pause")
+    yield* run("schedule", "pause")
+    expect(yield* run("schedule", "resume")).toEqual({
+      code: 0,
+      text: "resumed all items\nstill paused lanes of Notify in app/Tenants: acme"
+    })
+    expect(yield* inLane("acne", "resume")).toEqual({
+      code: ExitCode.failed,
+      text: expect.stringContaining("the lane acne of Notify was not paused")
+    })
+    const { text } = yield* inLane("acme", "resume", "--json")
+    expect(JSON.parse(text)).toEqual({ paused: false, resumed: true, stillPaused: [] })
+  })
+)
+
+scenario("resume claims no effect if the leader's release does not report one", () =>
+  Effect.gen(function* () {
+    const { leader } = yield* start
+    const oldLeader = yield* FakeServer.start(({ url }) => {
+      const { pathname } = new URL(url)
+      return pathname === "/schedule/resume" ? Response.json({ paused: false }) : fetch(leader.url + pathname)
+    })
+    const args = ["schedule", "resume", "--name", "Notify", "--lane", "acme", "-e", oldLeader]
+    const { code, outputLines } = yield* InProcess.run(args)
+    expect([code, outputLines]).toEqual([0, [expect.stringContaining("does not report the effect")]])
+  })
 )
 
 scenario("retrying and cancelling a lane leaves the other lanes alone", () =>
