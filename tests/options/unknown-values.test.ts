@@ -67,7 +67,16 @@ const defineInMemory = (more: object) =>
 const defineInSql = (more: object) => SqlMachine.Service()("test/A", { migrations: [], ...more })
 
 // The fields that the tests give an invalid value. "misspelled" stands for a field that does not exist.
-const sharedFields = ["allow", "commands", "queries", "jobs", "crons", "misspelled"]
+const sharedFields = [
+  "allow",
+  "commands",
+  "queries",
+  "jobs",
+  "crons",
+  "trustsOwnCode",
+  "pendingWork",
+  "misspelled"
+]
 const methodFields = ["payload", "success", "error", "codecs", "allow", "role", "freesSpace", "renewsLease"]
 const jobFields = ["maxAttempts", "backoff", "timeout", "onFailure", "misspelled"]
 

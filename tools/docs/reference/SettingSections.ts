@@ -131,7 +131,10 @@ const machines: ReadonlyArray<Section> = [
   {
     title: "SQL machine",
     intro: "The definition that `SqlMachine.Service` takes",
-    sources: [["sqlite/src/SqlMachine.ts", "definition: {"]]
+    sources: [
+      ["sqlite/src/SqlMachine.ts", "definition: {"],
+      [definitionFile, "Traits"]
+    ]
   },
   {
     title: "In-memory state machine",
@@ -139,7 +142,8 @@ const machines: ReadonlyArray<Section> = [
     sources: [
       [definitionFile, ": {"],
       ["core/src/StateMachine.ts", "definition: {"],
-      [definitionFile, "Migration"]
+      [definitionFile, "Migration"],
+      [definitionFile, "Traits"]
     ],
     requiredWhen: { initial: "in the first version", migrate: "with a new `state`" }
   },

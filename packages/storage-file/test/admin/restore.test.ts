@@ -340,6 +340,7 @@ describe("the option jobs", () => {
 
   it.effect.each([
     { work: "a pending item", fields: { itemCounts: { ...none, Pending: 1 } } },
+    { work: "a state that always has work", fields: { pendingWork: "always" } },
     { work: "a cron", fields: { itemCounts: { ...none, Cron: 1 } } },
     {
       work: "items of which only some are paused",
@@ -351,6 +352,26 @@ describe("the option jobs", () => {
       assert.deepStrictEqual(yield* restoreSection(fields, "run"), [{ ...section, ...fields }])
       assert.deepStrictEqual(yield* restoreSection(fields, "pause"), [
         { ...section, ...fields, paused: "All" }
+      ])
+    })
+  )
+
+  it.effect("is required for an old backup of the workflows, which lacks pendingWork", () =>
+    Effect.gen(function* () {
+      const { message } = yield* Effect.flip(restoreSection({ name: "effect-raft/Cluster" }))
+      assert.match(message, /^jobs: .*of effect-raft\/Cluster/)
+    })
+  )
+
+  it.effect.each([
+    { machine: "a state machine whose work is harmless", fields: { pendingWork: "harmless" } },
+    { machine: "an old backup of the key-value store", fields: { name: "effect-raft/kv/KvMachine" } }
+  ])("is not required for $machine, and never pauses its schedule", ({ fields }) =>
+    Effect.gen(function* () {
+      const withTimer = { ...fields, itemCounts: { ...none, Pending: 1 } }
+      assert.deepStrictEqual(yield* restoreSection(withTimer), [{ ...section, ...withTimer }])
+      assert.deepStrictEqual(yield* restoreSection(withTimer, "pause"), [
+        { ...section, ...withTimer, tasksPaused: true }
       ])
     })
   )

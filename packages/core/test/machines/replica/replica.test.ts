@@ -6,6 +6,9 @@
  * machine is `Journal`, whose state is the list of the texts that were appended.
  */
 import { assert, describe, it } from "@effect/vitest"
+import { KvMachine } from "@effect-raft/kv/KvMachine"
+import { SqlMachine } from "@effect-raft/sqlite"
+import { ClusterMachine } from "@effect-raft/workflows/ClusterMachine"
 import { restoreFrom } from "@effect-raft/testing/internal/disk/SimulatedDatabases"
 import type { LogEntry } from "../../../src/internal/raft/model/LogEntry.ts"
 import * as LogIndex from "../../../src/internal/raft/model/LogIndex.ts"
@@ -96,6 +99,18 @@ const answerTo = (replicas: Replicas, sessionEntry: LogEntry) =>
   toSessionAnswer({ reply: replicas.routeEntry(sessionEntry) })
 
 describe("Replicas", () => {
+  const Outbox = SqlMachine.Service()("test/Outbox", { migrations: [], pendingWork: "always" })
+
+  // The key-value store and the workflows inherit the option from their first versions.
+  it.each([
+    { definition: KvMachine, expected: "harmless" },
+    { definition: ClusterMachine, expected: "always" },
+    { definition: Outbox, expected: "always" }
+  ])("a snapshot records the option pendingWork of $definition.key", ({ definition, expected }) => {
+    const [replica] = new Replicas([definition.internals.machine]).all
+    assert.strictEqual(replica!.snapshot().section.pendingWork, expected)
+  })
+
   it("the state and the sessions are restored from small and large chunks, and from ones that end around their boundary", () => {
     const original = new Replicas([machine])
     original.routeEntry(openSession)
