@@ -1,7 +1,7 @@
 /** Markdown helpers for the generated pages of docs/reference. */
 
 /** The cells of one row of a table. It may leave out its last cells, which are then empty. */
-export type Row = ReadonlyArray<string | undefined>
+type Row = ReadonlyArray<string | undefined>
 
 /** A table without those columns that are empty in all rows. */
 export const table = (header: ReadonlyArray<string>, rows: ReadonlyArray<Row>): string => {
