@@ -11,6 +11,9 @@ export const maxAttempts = 20
  */
 export const maxHistoryLength = 20
 
+/** One `Cancel` ends at most this many deliveries, because all other commands wait while it runs. */
+const maxCancelled = 500
+
 /** A tenant's name becomes the key of its lane, whose length is limited. */
 const Tenant = Schema.NonEmptyString.check(Schema.isMaxLength(100))
 
@@ -22,7 +25,7 @@ const HttpsUrl = Schema.String.check(
   })
 )
 
-const Status = Schema.Literals(["pending", "delivered", "failed", "expired"])
+const Status = Schema.Literals(["pending", "delivered", "failed", "cancelled"])
 const Attempt = Schema.Struct({ atMillis: Schema.Int, result: Schema.String })
 const webhook = { tenant: Tenant, url: HttpsUrl, body: Schema.String }
 
@@ -30,7 +33,8 @@ export class Webhooks extends SqlMachine.Service<Webhooks>()("app/Webhooks", {
   migrations: [
     `CREATE TABLE deliveries (id TEXT PRIMARY KEY, tenant TEXT NOT NULL, status TEXT NOT NULL) STRICT;
     CREATE TABLE attempts (delivery TEXT NOT NULL, at_millis INT NOT NULL, result TEXT NOT NULL) STRICT;
-    CREATE INDEX attempts_of_delivery ON attempts (delivery)`
+    CREATE INDEX attempts_of_delivery ON attempts (delivery)`,
+    "CREATE INDEX pending_deliveries ON deliveries (tenant) WHERE status = 'pending'"
   ],
   jobs: { Deliver: { payload: { id: Schema.String, ...webhook }, maxAttempts } },
   commands: {
@@ -41,8 +45,9 @@ export class Webhooks extends SqlMachine.Service<Webhooks>()("app/Webhooks", {
       apply: (sql, { body, tenant, url }, meta) => {
         const id = crypto.randomUUID()
         sql.run`INSERT INTO deliveries (id, tenant, status) VALUES (${id}, ${tenant}, 'pending')`
-        meta.schedule("Deliver", { id, tenant, url, body }, { key: `deliver/${id}` })
-        meta.schedule("Expire", { id }, { after: "3 days", key: `expire/${id}` })
+        // No command runs when an operator cancels a job or its lane, so the row would stay pending forever.
+        // Operators call `Cancel` instead.
+        meta.schedule("Deliver", { id, tenant, url, body }, { key: `deliver/${id}`, cancellable: false })
         return { success: id }
       }
     },
@@ -57,20 +62,23 @@ export class Webhooks extends SqlMachine.Service<Webhooks>()("app/Webhooks", {
         sql.run`INSERT INTO attempts (delivery, at_millis, result) VALUES (${id}, ${meta.timestampMillis}, ${result})`
         sql.run`DELETE FROM attempts WHERE delivery = ${id} AND rowid NOT IN
           (SELECT rowid FROM attempts WHERE delivery = ${id} ORDER BY rowid DESC LIMIT ${maxHistoryLength})`
-        if (status === "pending") return
-        meta.cancel(`expire/${id}`)
-        meta.schedule("Forget", { id }, { after: "30 days" })
+        if (status !== "pending") meta.schedule("Forget", { id }, { after: "30 days" })
       }
     },
-    // Ends a delivery whose job has recorded no outcome in time. No command runs when an operator cancels a
-    // job or its lane, so without this timer, such a delivery would stay pending forever.
-    Expire: {
-      payload: { id: Schema.String },
+    // Cancels a tenant's pending deliveries with their jobs, and returns their number.
+    Cancel: {
+      payload: { tenant: Tenant },
+      success: Schema.Int,
       freesSpace: true,
-      apply: (sql, { id }, meta) => {
-        sql.run`UPDATE deliveries SET status = 'expired' WHERE id = ${id} AND status = 'pending'`
-        meta.cancel(`deliver/${id}`)
-        meta.schedule("Forget", { id }, { after: "30 days" })
+      apply: (sql, { tenant }, meta) => {
+        const pending = sql.all<{ id: string }>`
+          SELECT id FROM deliveries WHERE tenant = ${tenant} AND status = 'pending' LIMIT ${maxCancelled}`
+        for (const { id } of pending) {
+          sql.run`UPDATE deliveries SET status = 'cancelled' WHERE id = ${id}`
+          meta.cancel(`deliver/${id}`)
+          meta.schedule("Forget", { id }, { after: "30 days" })
+        }
+        return { success: pending.length }
       }
     },
     Forget: {

@@ -108,30 +108,37 @@ it.effect(
   }
 )
 
-it.effect("a delivery whose lane is cancelled expires after three days, and is forgotten 30 days later", () =>
+it.effect("Cancel ends the deliveries and jobs of one tenant, whose history is forgotten 30 days later", () =>
   Effect.gen(function* () {
-    const { history } = yield* send("ann")
     const node = yield* RaftNode.RaftNode
-    assert.strictEqual(yield* node.cancelLane({ name: "Deliver", lane: "ann" }), 1)
-    yield* TestClock.adjust("3 days")
-    assert.strictEqual((yield* history)?.status, "expired")
+    yield* node.pauseSchedule({ name: "Deliver" })
+    const ann = yield* send("ann")
+    const bob = yield* send("bob")
+    assert.strictEqual(yield* Webhooks.use((webhooks) => webhooks.Cancel({ tenant: "ann" })), 1)
+
+    yield* node.resumeSchedule({ name: "Deliver" })
+    yield* TestClock.adjust("1 minute")
+    assert.deepEqual(yield* ann.history, { status: "cancelled", attempts: [] })
+    assert.strictEqual((yield* bob.history)?.status, "delivered")
+    assert.isEmpty(yield* node.scheduled({ name: "Deliver" }))
 
     yield* TestClock.adjust("30 days")
-    assert.isNull(yield* history)
-  }).pipe(Effect.provide(layerApp(() => Effect.never)))
+    assert.isNull(yield* ann.history)
+  }).pipe(Effect.provide(layerApp(() => ok)))
 )
 
-it.effect("a delivery that has expired while its lane was paused is not sent after the resume", () =>
+it.effect("an operator who cancels a lane leaves no pending delivery without its job", () =>
   Effect.gen(function* () {
     const node = yield* RaftNode.RaftNode
-    yield* node.pauseSchedule({ name: "Deliver", lane: "ann" })
+    const lane = { name: "Deliver", lane: "ann" }
+    yield* node.pauseSchedule(lane)
     const { history } = yield* send("ann")
-    yield* TestClock.adjust("3 days")
-    yield* node.resumeSchedule({ name: "Deliver", lane: "ann" })
+    assert.strictEqual(yield* node.cancelLane(lane), 0)
+
+    yield* node.resumeSchedule(lane)
     yield* TestClock.adjust("1 minute")
-    assert.deepEqual(yield* history, { status: "expired", attempts: [] })
-    assert.isEmpty(yield* node.scheduled({ name: "Deliver" }))
-  }).pipe(Effect.provide(layerApp(() => Effect.die("nothing must be sent"))))
+    assert.strictEqual((yield* history)?.status, "delivered")
+  }).pipe(Effect.provide(layerApp(() => ok)))
 )
 
 it.effect("a delivery that times out, and then gets a Retry-After without meaning, is retried", () => {
