@@ -138,10 +138,9 @@ scenario("resume says what stays paused, and fails for a lane that was not pause
       code: 0,
       text: "resumed all items\nstill paused lanes of Notify in app/Tenants: acme"
     })
-    expect(yield* inLane("acne", "resume")).toEqual({
-      code: ExitCode.failed,
-      text: expect.stringContaining("the lane acne of Notify was not paused")
-    })
+    const misspelt = yield* inLane("acne", "resume")
+    expect(misspelt.code).toBe(ExitCode.failed)
+    expect(misspelt.text).toContain("the lane acne of Notify was not paused")
     const { text } = yield* inLane("acme", "resume", "--json")
     expect(JSON.parse(text)).toEqual({ paused: false, resumed: true, stillPaused: [] })
   })
