@@ -1,7 +1,7 @@
 /**
- * Tests the stream `unreachable` that docs/guides/operate/monitoring.md shows. While its node leads, it emits
- * the ids of the members that the node cannot reach, whenever they change. It gets them from `peers` in the
- * node's status.
+ * Tests the stream `unreachable` that docs/guides/operate/monitoring.md links to. While its node leads, it
+ * emits the ids of the members that the node cannot reach, whenever they change. It gets them from `peers` in
+ * the node's status.
  *
  * The three nodes run on a simulated network and on virtual time. They have the default election timeout of
  * 500 ms, and send a heartbeat every 100 ms.
