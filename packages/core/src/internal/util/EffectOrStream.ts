@@ -5,6 +5,7 @@
 import * as Channel from "effect/Channel"
 import type * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
+import type * as Pull from "effect/Pull"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 
@@ -59,7 +60,11 @@ const updateStreamContext = <A, E>(
   const inChangedContext = <B, E2>(effect: Effect.Effect<B, E2>) => Effect.updateContext(effect, change)
   const channel = Channel.fromTransformBracket(
     // Effect closes `untilDone` when the stream ends, or when its consumer stops.
-    Effect.fnUntraced(function* (upstream, _consumerScope, untilDone) {
+    Effect.fnUntraced(function* (
+      upstream: Pull.Pull<unknown, unknown, unknown>,
+      _consumerScope: Scope.Scope,
+      untilDone: Scope.Scope
+    ) {
       const ownScope = Scope.makeUnsafe()
       yield* Scope.addFinalizerExit(untilDone, (exit) => inChangedContext(Scope.close(ownScope, exit)))
       const start = Channel.toTransform(stream.channel)(upstream, ownScope)
