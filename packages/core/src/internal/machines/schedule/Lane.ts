@@ -7,7 +7,6 @@
  */
 import * as Predicate from "effect/Predicate"
 import * as Schema from "effect/Schema"
-
 import * as OptionSchema from "../../util/OptionSchema.ts"
 
 /**

@@ -111,7 +111,7 @@ export class LaneSet {
 
   /** Whether the job's lane is paused or on hold, which stops even a job that already has its slot. */
   isBlocked({ lane }: DueJob): boolean {
-    return lane.phase === "Paused" || this.options.logMillis() < lane.heldUntilMillis
+    return lane.phase === "Paused" || this.isHeld(lane.key)
   }
 
   end({ id, lane }: DueJob): void {
@@ -121,7 +121,7 @@ export class LaneSet {
     })
   }
 
-  /** Starts no job of this lane for so long. It never shortens an earlier hold. */
+  /** Puts the lane on hold, so that it starts no job for so long. This never shortens an earlier hold. */
   hold(key: string, millis: number): void {
     const lane = this.findOrCreateLane(key)
     this.update(lane, () => {
@@ -129,7 +129,7 @@ export class LaneSet {
     })
   }
 
-  isHeld(key: string): boolean {
+  isHeld(key: LaneKey): boolean {
     const lane = this.lanes.get(key)
     return lane !== undefined && lane.heldUntilMillis > this.options.logMillis()
   }

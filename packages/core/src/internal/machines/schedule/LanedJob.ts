@@ -7,7 +7,6 @@ import * as Classes from "../definition/Classes.ts"
 import type { Machine } from "../definition/Machine.ts"
 import * as Versions from "../definition/Versions.ts"
 import type { FailingLanes } from "./FailingLanes.ts"
-import type { FreeWaits } from "./FreeWaits.ts"
 import type { Item } from "./Item.ts"
 import { resolve, type ResolvedLane } from "./Lane.ts"
 import type { LaneSet } from "./LaneSet.ts"
@@ -24,7 +23,8 @@ export interface LanedJob {
 export interface LeaderState {
   readonly laneSet: LaneSet
   readonly failingLanes: FailingLanes
-  readonly freeWaits: Pick<FreeWaits, "isWaiting">
+  /** Knows which jobs are waiting after a `RetryAfter` (see `FreeWaits.ts`). */
+  readonly freeWaits: { readonly isWaiting: (id: string) => boolean }
 }
 
 export const make = (machine: Machine, name: string, toLane: (payload: object) => unknown): LanedJob => {
