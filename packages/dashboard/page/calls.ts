@@ -21,7 +21,7 @@ export const call = async (
   }
   if (typeof payload !== "object" || payload === null || Array.isArray(payload))
     return { problem: 'The payload must be a JSON object, such as {"by": 2}, so nothing was sent' }
-  return (isQuery ? Request.query : Request.write)("/call", { machine, name, payload, asUser })
+  return (isQuery ? Request.query : Request.post)("/call", { machine, name, payload, asUser })
 }
 
 // --- Rows ---

@@ -13,7 +13,7 @@
 import type * as Contract from "@effect-raft/dashboard/internal/Contract"
 import { batch, computed, signal } from "@preact/signals"
 import * as Frames from "./frames.ts"
-import { relative } from "./request.ts"
+import { relative } from "./paths.ts"
 import * as Squares from "./squares.ts"
 
 /** The newest hello; `undefined` until the first one arrives. */

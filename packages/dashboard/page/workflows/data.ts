@@ -112,7 +112,7 @@ export type Action = "retry" | "interrupt" | "delete"
  * that says why the action has failed, or `undefined` if it has succeeded.
  */
 export const act = async (id: string, action: Action, options: object): Promise<string | undefined> => {
-  const answer = await Request.write(`${pathOf(id)}/${action}`, options)
+  const answer = await Request.post(`${pathOf(id)}/${action}`, options)
   // The user may have gone to another view during the request.
   const isStillShown = route.value.view === "one" && route.value.id === id
   if ("result" in answer && action === "delete" && isStillShown) {

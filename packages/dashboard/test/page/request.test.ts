@@ -3,8 +3,9 @@
  * the `problem` of a failed request, which is the text that the user sees. If a write has failed with an
  * unknown outcome, that text must warn that the change may have been made.
  */
-import { afterEach, assert, describe, it, vi } from "vitest"
+import { afterEach, assert, beforeEach, describe, it, vi } from "vitest"
 import * as Request from "../../page/request.ts"
+import * as state from "../../page/state.ts"
 
 afterEach(() => vi.unstubAllGlobals())
 
@@ -67,6 +68,44 @@ it("a network error is reported as a server that did not respond, with a warning
   answerWith(() => Promise.reject(new TypeError("fetch failed")))
   assert.deepStrictEqual(await readKeys(), { problem: "The server did not respond" })
   assert.deepStrictEqual(await postFault(), unknownOutcome("The server did not respond"))
+})
+
+describe("a server that refuses a write only after a minute", () => {
+  beforeEach(() => {
+    vi.useFakeTimers()
+    // The real function does not use the fake timers, so a fixed timeout would go unnoticed.
+    vi.spyOn(AbortSignal, "timeout").mockImplementation((millis) => {
+      const controller = new AbortController()
+      setTimeout(() => controller.abort(), millis)
+      return controller.signal
+    })
+    vi.stubGlobal("fetch", (_: string, { signal }: RequestInit) => {
+      const { promise, reject, resolve } = Promise.withResolvers<Response>()
+      const refusal = Response.json({ message: "no leader", outcome: "none" }, { status: 503 })
+      setTimeout(() => resolve(refusal), 60_000)
+      signal?.addEventListener("abort", reject)
+      return promise
+    })
+  })
+  afterEach(() => {
+    vi.useRealTimers()
+    vi.restoreAllMocks()
+    state.isLost.value = false
+  })
+
+  it("is waited for while its event stream is alive", async () => {
+    const answer = deleteKey()
+    await vi.advanceTimersByTimeAsync(60_000)
+    assert.deepStrictEqual(await answer, { problem: "no leader" })
+  })
+
+  it("is given up on if its event stream is lost in the meantime", async () => {
+    const answer = postFault()
+    await vi.advanceTimersByTimeAsync(30_000)
+    state.isLost.value = true
+    await vi.advanceTimersByTimeAsync(30_000)
+    assert.deepStrictEqual(await answer, unknownOutcome("The server did not respond"))
+  })
 })
 
 it("if a proxy serves the page below a path such as /raft/, its requests go below that path too", async () => {
