@@ -1,0 +1,101 @@
+/**
+ * The HTTP requests with which `ScheduleDialog.tsx` reads and changes a schedule. They keep no state.
+ *
+ * Changes go to the leader. The result of a change is a sentence for the user that says what was done. A
+ * change that has found nothing to do counts as failed, and its `problem` says why.
+ */
+import type { ResumeResult, ScheduledItem, ScheduledItemDetails } from "@effect-raft/core/RaftNode"
+import { counted } from "./format.ts"
+import * as Request from "./request.ts"
+
+/** The whole schedule of a state machine, the items with one name, or one lane of that name. */
+export interface Selector {
+  readonly machine: string
+  readonly name?: string
+  readonly lane?: string
+}
+export type Lane = Required<Selector>
+
+/** The most items that one request lists, and the most jobs that one request cancels. */
+export const maxItems = 10_000
+
+type List = { readonly items: ReadonlyArray<ScheduledItem> }
+
+/**
+ * Lists the first items, by due time. Only the leader knows which jobs are running or throttled. But the node
+ * that serves the page may be unable to reach the leader's HTTP port, and is then asked itself.
+ */
+export const readList = async (
+  query: Selector & { readonly state?: string; readonly limit: number }
+): Promise<Request.Answer<List>> => {
+  const parameters = { ...query, limit: `${query.limit}` }
+  const answer = await Request.get<List>("/leader/schedule", parameters)
+  return "result" in answer ? answer : Request.get("/schedule", parameters)
+}
+
+/** `item` is `null` if it is no longer in the schedule. */
+export type Details = { readonly item: ScheduledItemDetails | null }
+
+export const readDetails = (id: string): Promise<Request.Answer<Details>> =>
+  Request.get("/schedule/item", { id })
+
+/** A change that has been sent. */
+export type Change = Promise<Request.Answer<string>>
+
+/** Sends a change, and lets `interpret` turn a successful response into the answer for the user. */
+const send = async <Reply>(
+  operation: string,
+  body: object,
+  interpret: (reply: Reply) => Request.Answer<string>
+): Change => {
+  const answer = await Request.post<Reply>(`/leader/schedule/${operation}`, body)
+  return "problem" in answer ? answer : interpret(answer.result)
+}
+
+const itemHasChanged = { problem: "The item has changed in the meantime, so nothing was done" }
+
+export const retry = ({ id, name }: ScheduledItem): Change =>
+  send<{ retried: boolean }>("retry", { id }, ({ retried }) =>
+    retried ? { result: `${name} is pending again.` } : itemHasChanged
+  )
+
+export const cancel = ({ id, name, state }: ScheduledItem): Change => {
+  const report = (isCancelled: boolean) =>
+    isCancelled ? { result: `${name} was cancelled.` } : itemHasChanged
+  // Somebody may have retried a failed item since the list was read, and then it must stay.
+  return state === "Failed"
+    ? send<{ count: number }>("failed", { action: "Cancel", ids: [id] }, ({ count }) => report(count > 0))
+    : send<{ cancelled: boolean }>("cancel", { id }, ({ cancelled }) => report(cancelled))
+}
+
+export const cancelLane = (lane: Lane): Change =>
+  send<{ count: number }>("cancel-lane", lane, ({ count }) => {
+    if (count === 0) return { problem: "The lane has no jobs that can be cancelled" }
+    const done = `Cancelled ${counted(count, "job")}.`
+    return { result: count === maxItems ? `${done} Repeat it for the rest.` : done }
+  })
+
+export const pause = (selector: Selector): Change =>
+  send("pause", selector, () => ({ result: `Paused ${describeSelector(selector)}.` }))
+
+/** A leader of an earlier release sends none of the fields of a `ResumeResult`. */
+export const resume = (selector: Selector): Change =>
+  send<Partial<ResumeResult>>("resume", selector, ({ resumed = true, stillPaused = [] }) => {
+    if (!resumed) return { problem: "It was not paused, so nothing was resumed" }
+    const done = `Resumed ${describeSelector(selector)}.`
+    const remaining = stillPaused.filter(({ machine }) => machine === selector.machine).flatMap(listPauses)
+    return { result: remaining.length > 0 ? `${done} Still paused: ${remaining.join(", ")}.` : done }
+  })
+
+const listPauses = ({ paused = [], pausedLanes = [] }: ResumeResult["stillPaused"][number]) => {
+  const names = paused === "All" ? ["the whole schedule"] : paused
+  return pausedLanes.length > 0 ? [...names, counted(pausedLanes.length, "lane")] : names
+}
+
+export const describeSelector = ({ lane, name = "all" }: Selector): string =>
+  lane === undefined ? name : "the lane"
+
+/**
+ * Waits for a change, and shows its result in the dialog. Resolves to a sentence if the change has failed.
+ */
+export type ShowChange = (change: Change) => Promise<string | undefined>
