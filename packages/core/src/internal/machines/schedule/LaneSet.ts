@@ -23,6 +23,11 @@ export interface Options {
   readonly onChange: () => void
 }
 
+interface LaneLength {
+  readonly key: LaneKey
+  readonly waitingCount: number
+}
+
 /** How many lanes are searched for the job that has waited longest. */
 const sampleSize = 100
 
@@ -165,6 +170,15 @@ export class LaneSet {
     this.endRests()
     const phase = this.waitingById.get(id)?.lane.phase
     return phase === "Resting" || phase === "AtLimit"
+  }
+
+  /** The number of waiting jobs in each of the `limit` oldest lanes, and whether there are further lanes. */
+  sampleLanes(limit: number): { readonly lanes: ReadonlyArray<LaneLength>; readonly isPartial: boolean } {
+    const oldest = this.lanes.values().take(limit)
+    return {
+      lanes: Array.from(oldest, ({ key, waiting }) => ({ key, waitingCount: waiting.size })),
+      isPartial: this.lanes.size > limit
+    }
   }
 
   countWaiting(): { readonly throttled: number; readonly paused: number } {
