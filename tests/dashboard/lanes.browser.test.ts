@@ -10,14 +10,14 @@ import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Logger from "effect/Logger"
 import * as ManagedRuntime from "effect/ManagedRuntime"
-import { expect } from "vitest"
-import { checkAccessibility, it, phone, resize } from "../support/Browser.ts"
+import { join } from "node:path"
+import type { Page } from "playwright-core"
+import { expect, onTestFinished } from "vitest"
+import { checkAccessibility, it, laptop, phone, resize } from "../support/Browser.ts"
 import { layerLanes, Tenants } from "../support/fixtures/machines/Tenants.ts"
 
-it("an operator can see throttled jobs, and pause, resume and cancel one lane", async ({
-  onTestFinished,
-  open
-}) => {
+/** Starts a node for the running test. Each lane runs its first job forever, so its later ones wait. */
+const startNode = async () => {
   const node = ManagedRuntime.make(
     Layer.merge(Dashboard.layer, layerLanes).pipe(
       Layer.provideMerge(NodeHttp.layer({ listen: "127.0.0.1:0" })),
@@ -28,16 +28,27 @@ it("an operator can see throttled jobs, and pause, resume and cancel one lane", 
     )
   )
   onTestFinished(() => node.dispose())
+  const send = (tenant: string, { isBroken } = { isBroken: false }) =>
+    node.runPromise(Tenants.use((tenants) => tenants.Send({ tenant, isBroken })))
+  return { node, send, url: await node.runPromise(NodeHttp.Server.use(({ url }) => Effect.succeed(url))) }
+}
+
+const locate = (page: Page) => {
+  const dialog = page.getByRole("dialog")
+  return {
+    dialog,
+    button: (name: string) => page.getByRole("button", { name, exact: true }),
+    row: (text: string) => dialog.locator("summary", { hasText: text })
+  }
+}
+
+it("an operator can see throttled jobs, and pause, resume and cancel one lane", async ({ open }) => {
+  const { node, send, url } = await startNode()
   // This key is too long for its column, and would mean something in HTML and in a URL.
   const odd = `<img src=x>&name=#${"long".repeat(50)}`
-  const send = (tenant: string) =>
-    node.runPromise(Tenants.use((tenants) => tenants.Send({ tenant, isBroken: false })))
   for (const tenant of [odd, odd, "acme"]) await send(tenant)
-
-  const page = await open(await node.runPromise(NodeHttp.Server.use(({ url }) => Effect.succeed(url))))
-  const dialog = page.getByRole("dialog")
-  const button = (name: string) => page.getByRole("button", { name, exact: true })
-  const row = (text: string) => dialog.locator("summary", { hasText: text })
+  const page = await open(url)
+  const { button, dialog, row } = locate(page)
 
   // Go from the throttled job to its lane.
   await button("Manage the schedule").click()
@@ -71,8 +82,85 @@ it("an operator can see throttled jobs, and pause, resume and cancel one lane", 
   await checkAccessibility(page)
 
   await button("Cancel its jobs").click()
-  await dialog.getByText("Cancelled 3 jobs.").waitFor()
+  await dialog.getByText(`Cancelled 3 jobs in the lane ${odd} of Notify.`).waitFor()
   const remaining = await node.runPromise(RaftNode.use((raft) => raft.scheduled()))
   expect(remaining.map(({ lane }) => lane)).toEqual(["acme"])
+  await page.close()
+})
+
+it("the lanes with the most waiting jobs are listed, and a result or a cancellation names its lane and count", async ({
+  open
+}) => {
+  const { send, url } = await startNode()
+  // Globex has one failed, one running and three waiting jobs. Acme has one waiting job, and Initech none.
+  await send("globex", { isBroken: true })
+  for (const tenant of ["acme", "acme", "initech", "globex", "globex", "globex", "globex"]) await send(tenant)
+  const page = await open(url, { viewport: laptop })
+  const { button, dialog } = locate(page)
+  await button("Manage the schedule").click()
+  await button("globex of Notify 3").waitFor()
+  expect(await dialog.locator(".ranking button").allTextContents()).toEqual([
+    "globex of Notify 3",
+    "acme of Notify 1"
+  ])
+
+  // The keys of lanes are the application's data, so an answer for a reader lacks them.
+  const redacted = await page.request.get(`${url}/activity?redacted`, { headers: { "raft-request": "1" } })
+  expect(redacted.status()).toBe(200)
+  expect(await redacted.text()).not.toContain("globex")
+
+  // A result goes away with the lane that it is about.
+  await button("acme of Notify 1").click()
+  await button("Pause the lane").click()
+  await dialog.getByText("Paused the lane acme of Notify.").waitFor()
+  await button("globex of Notify 3").click()
+  await dialog.getByText("Lane globex of Notify", { exact: true }).waitFor()
+  expect(await dialog.getByRole("status").textContent()).toBe("")
+
+  await button("Cancel the lane…").click()
+  await dialog.getByText("5 jobs will be removed").waitFor()
+  await page.screenshot({ path: join(import.meta.dirname, "../../packages/dashboard/screenshots/lanes.png") })
+  await checkAccessibility(page)
+  await button("Cancel its jobs").click()
+  await dialog.getByText("Cancelled 5 jobs in the lane globex of Notify.").waitFor()
+  await button("globex of Notify 3").waitFor({ state: "detached" })
+
+  // Only a job with lanes has a field for one. `Send` is a command, so its items would be timers.
+  for (const [label, fieldCount] of [
+    ["Any name", 0],
+    ["Send", 0],
+    ["Notify", 1]
+  ] as const) {
+    await dialog.getByLabel("Name").selectOption({ label })
+    expect(await dialog.getByLabel("Lane", { exact: true }).count(), label).toBe(fieldCount)
+  }
+  await page.close()
+})
+
+it("after the user's own change, the list is read at once, and leaves a page that has become empty", async ({
+  open
+}) => {
+  const { send, url } = await startNode()
+  // A page has 50 items.
+  for (let count = 0; count < 51; count++) await send("acme")
+  const page = await open(url)
+  const { button, dialog } = locate(page)
+  await button("Manage the schedule").click()
+  await button("acme of Notify 50").click()
+
+  // From here on, the list's pause between two polls never ends. It is at least 800 ms long.
+  await page.evaluate(() => {
+    const original = window.setTimeout.bind(window)
+    const onlyShort = (run: () => void, millis = 0) => (millis < 500 ? original(run, millis) : 0)
+    Object.assign(window, { setTimeout: onlyShort })
+  })
+  await dialog.getByText("1–50").waitFor()
+  await button("Next").click()
+  await dialog.getByText("51–51").waitFor()
+
+  await button("Cancel the lane…").click()
+  await button("Cancel its jobs").click()
+  await dialog.getByText("No items match.").waitFor()
+  await page.getByRole("button", { name: "Previous", disabled: true }).waitFor()
   await page.close()
 })

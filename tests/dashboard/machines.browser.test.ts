@@ -285,7 +285,7 @@ it("an operator can read why a job has failed, retry it, cancel another, and pau
   await checkAccessibility(page)
   await page.getByRole("button", { name: "Cancel it", exact: true }).dblclick()
   await dialog.getByText("No items match.").waitFor()
-  expect(await dialog.getByRole("status").textContent()).toBe("Deliver was cancelled.")
+  expect(await dialog.getByRole("status").textContent()).toMatch(/^Deliver \(\S+\) was cancelled\.$/)
 
   // While Deliver is paused, a new job waits. It runs when the operator resumes that name.
   await dialog.getByLabel("State").selectOption("Pending")

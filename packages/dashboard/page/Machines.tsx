@@ -48,7 +48,7 @@ type Dialog = { readonly _tag: "Schedule" | "Call" } | { readonly _tag: "Rows"; 
 
 /** The section of one state machine. One that is not active gets only a heading that says why. */
 const Machine = (props: MachineProps) => {
-  const { commands, itemNames, last, size, status, tables } = props.machine
+  const { commands, last, size, status, tables } = props.machine
   const [dialog, setDialog] = useState<Dialog>()
   const closeDialog = () => setDialog(undefined)
   const callBlocker = state.hello.value && findBlocker("call a method", state.hello.value)
@@ -85,9 +85,7 @@ const Machine = (props: MachineProps) => {
           {tables.length > 0 && <Tables {...props} onOpen={(table) => setDialog({ _tag: "Rows", table })} />}
         </div>
       )}
-      {dialog?._tag === "Schedule" && (
-        <ScheduleDialog status={status} names={itemNames} onClose={closeDialog} />
-      )}
+      {dialog?._tag === "Schedule" && <ScheduleDialog activity={props.machine} onClose={closeDialog} />}
       {dialog?._tag === "Call" && <CallDialog machine={status.name} onClose={closeDialog} />}
       {dialog?._tag === "Rows" && (
         <RowsDialog machine={status.name} table={dialog.table} onClose={closeDialog} />

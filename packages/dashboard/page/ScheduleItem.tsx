@@ -11,7 +11,7 @@ import * as state from "./state.ts"
 interface ItemProps {
   readonly item: ScheduledItem
   /** Filters the list by the item's lane. */
-  readonly onShowLane: () => void
+  readonly onShowLane: (lane: string) => void
   readonly showChange: Schedule.ShowChange
 }
 
@@ -67,7 +67,7 @@ const formatPayload = (answer: Request.Answer<Schedule.Details> | undefined): st
  * buttons come first, so that the payload does not move them when it arrives.
  */
 const Details = ({ item, onShowLane, showChange }: ItemProps) => {
-  const { attempts, id, kind, lastError } = item
+  const { attempts, id, kind, lane, lastError } = item
   const answer = usePolling(Schedule.readDetails, id)
   // A cancellation cannot be undone, so its first button only reveals a second one.
   const [isConfirmingCancel, setConfirmingCancel] = useState(false)
@@ -75,7 +75,7 @@ const Details = ({ item, onShowLane, showChange }: ItemProps) => {
     <div class="inside">
       <div class="answers">
         <p class="soft">{`${kind} ${id}${attempts > 0 ? `, ${counted(attempts, "attempt")}` : ""}`}</p>
-        {item.lane !== undefined && <button onClick={onShowLane}>Show its lane</button>}
+        {lane !== undefined && <button onClick={() => onShowLane(lane)}>Show its lane</button>}
         {(item.cancellable || item.state === "Failed") && (
           <button
             class="harm"

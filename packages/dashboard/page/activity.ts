@@ -31,7 +31,7 @@ const rateWindowMillis = 5_000
 
 /**
  * The earliest `performance.now()` at which the next poll may start. It is `Infinity` while a poll is
- * running, so that polls don't overlap.
+ * running, so that frames start no further one.
  */
 let nextPollMillis = 0
 
@@ -45,7 +45,17 @@ const append = (earlier: ReadonlyArray<Activity>, next: Activity) => [
   next
 ]
 
-const poll = async (): Promise<void> => {
+/**
+ * The number of the latest call of {@link poll}. An earlier call discards its answers, which may be older.
+ */
+let latestPoll = 0
+
+/**
+ * Reads the activity now. Besides the frames, the user's own changes call this, so that they show at once.
+ */
+export const poll = async (): Promise<void> => {
+  latestPoll += 1
+  const thisPoll = latestPoll
   nextPollMillis = Infinity
   const leaderAnswer = await get<Activity>("/leader/activity", {})
   const servedBy = state.hello.value?.servedBy ?? null
@@ -53,6 +63,7 @@ const poll = async (): Promise<void> => {
     !("problem" in leaderAnswer) && servedBy !== null && leaderAnswer.result.nodeId !== servedBy
   // If the first read has failed, `ownAnswer` is that failure, so `problem` covers both reads.
   const ownAnswer = isFromAnotherNode ? await get<Activity>("/activity", {}) : leaderAnswer
+  if (thisPoll !== latestPoll) return
   nextPollMillis = performance.now() + pauseMillis
   batch(() => {
     problem.value = "problem" in ownAnswer ? ownAnswer.problem : ""

@@ -4,12 +4,13 @@ import * as Request from "./request.ts"
 
 /**
  * Polls with `read`, and returns the latest answer. It returns `undefined` until the current `query` has an
- * answer, so that the result of a previous query is never shown.
+ * answer, so that the result of a previous query is never shown. A new `changeCount` starts a read at once,
+ * and keeps the last answer until then.
  */
 export const usePolling = <Query, A>(
   read: (query: Query) => Promise<Request.Answer<A>>,
   query: Query,
-  { isPaused = false }: { readonly isPaused?: boolean } = {}
+  { changeCount = 0, isPaused = false }: { readonly changeCount?: number; readonly isPaused?: boolean } = {}
 ): Request.Answer<A> | undefined => {
   const key = JSON.stringify(query)
   const [last, setLast] = useState<{ readonly key: string; readonly answer: Request.Answer<A> }>()
@@ -27,6 +28,6 @@ export const usePolling = <Query, A>(
     return () => {
       isCurrent = false
     }
-  }, [key, isPaused])
+  }, [key, changeCount, isPaused])
   return last?.key === key ? last.answer : undefined
 }

@@ -1,11 +1,11 @@
 /**
  * The HTTP requests with which `ScheduleDialog.tsx` reads and changes a schedule. They keep no state.
  *
- * Changes go to the leader. The result of a change is a sentence for the user that says what was done. A
- * change that has found nothing to do counts as failed, and its `problem` says why.
+ * Changes go to the leader. The result of a change is a sentence for the user that says what was done, and to
+ * what. A change that has found nothing to do counts as failed, and its `problem` says why.
  */
 import type { ResumeResult, ScheduledItem, ScheduledItemDetails } from "@effect-raft/core/RaftNode"
-import { counted } from "./format.ts"
+import { counted, unambiguous } from "./format.ts"
 import * as Request from "./request.ts"
 
 /** The whole schedule of a state machine, the items with one name, or one lane of that name. */
@@ -16,10 +16,13 @@ export interface Selector {
 }
 export type Lane = Required<Selector>
 
+export const isLane = (selector: Selector): selector is Lane =>
+  selector.name !== undefined && selector.lane !== undefined
+
 /** The most items that one request lists, and the most jobs that one request cancels. */
 export const maxItems = 10_000
 
-type List = { readonly items: ReadonlyArray<ScheduledItem> }
+export type List = { readonly items: ReadonlyArray<ScheduledItem> }
 
 /**
  * Lists the first items, by due time. Only the leader knows which jobs are running or throttled. But the node
@@ -56,12 +59,12 @@ const itemHasChanged = { problem: "The item has changed in the meantime, so noth
 
 export const retry = ({ id, name }: ScheduledItem): Change =>
   send<{ retried: boolean }>("retry", { id }, ({ retried }) =>
-    retried ? { result: `${name} is pending again.` } : itemHasChanged
+    retried ? { result: `${name} (${id}) is pending again.` } : itemHasChanged
   )
 
 export const cancel = ({ id, name, state }: ScheduledItem): Change => {
   const report = (isCancelled: boolean) =>
-    isCancelled ? { result: `${name} was cancelled.` } : itemHasChanged
+    isCancelled ? { result: `${name} (${id}) was cancelled.` } : itemHasChanged
   // Somebody may have retried a failed item since the list was read, and then it must stay.
   return state === "Failed"
     ? send<{ count: number }>("failed", { action: "Cancel", ids: [id] }, ({ count }) => report(count > 0))
@@ -70,8 +73,8 @@ export const cancel = ({ id, name, state }: ScheduledItem): Change => {
 
 export const cancelLane = (lane: Lane): Change =>
   send<{ count: number }>("cancel-lane", lane, ({ count }) => {
-    if (count === 0) return { problem: "The lane has no jobs that can be cancelled" }
-    const done = `Cancelled ${counted(count, "job")}.`
+    if (count === 0) return { problem: `No job can be cancelled in ${describeSelector(lane)}` }
+    const done = `Cancelled ${counted(count, "job")} in ${describeSelector(lane)}.`
     return { result: count === maxItems ? `${done} Repeat it for the rest.` : done }
   })
 
@@ -81,7 +84,8 @@ export const pause = (selector: Selector): Change =>
 /** A leader of an earlier release sends none of the fields of a `ResumeResult`. */
 export const resume = (selector: Selector): Change =>
   send<Partial<ResumeResult>>("resume", selector, ({ resumed = true, stillPaused = [] }) => {
-    if (!resumed) return { problem: "It was not paused, so nothing was resumed" }
+    if (!resumed)
+      return { problem: `Nothing was resumed, because ${describeSelector(selector)} was not paused` }
     const done = `Resumed ${describeSelector(selector)}.`
     const remaining = stillPaused.filter(({ machine }) => machine === selector.machine).flatMap(listPauses)
     return { result: remaining.length > 0 ? `${done} Still paused: ${remaining.join(", ")}.` : done }
@@ -92,8 +96,10 @@ const listPauses = ({ paused = [], pausedLanes = [] }: ResumeResult["stillPaused
   return pausedLanes.length > 0 ? [...names, counted(pausedLanes.length, "lane")] : names
 }
 
-export const describeSelector = ({ lane, name = "all" }: Selector): string =>
-  lane === undefined ? name : "the lane"
+const describeSelector = ({ lane, name }: Selector): string => {
+  if (name === undefined) return "the whole schedule"
+  return lane === undefined ? name : `the lane ${unambiguous(lane)} of ${name}`
+}
 
 /**
  * Waits for a change, and shows its result in the dialog. Resolves to a sentence if the change has failed.

@@ -5,11 +5,12 @@
  * Counters are read for each request. But finding the size of a state or the rows of its tables takes long,
  * so a background fiber measures those, and a request gets the latest measurement.
  *
- * A _redacted_ answer leaves out the application's data: payloads, SQL statements, the keys of timers and
- * jobs, and error messages. Clients that are not operators get such an answer.
+ * A _redacted_ answer leaves out the application's data: payloads, SQL statements, the keys of timers, jobs
+ * and lanes, and error messages. Clients that are not operators get such an answer.
  */
 import {
   CommittedCommands,
+  findBusiestLanes,
   listScheduled,
   type MachineService,
   ReplicaStatus,
@@ -37,6 +38,7 @@ type Measurement = Pick<MachineActivity, "size" | "tables" | "scheduled">
 const noMeasurement: Measurement = { size: null, tables: [], scheduled: [] }
 
 const maxShownScheduledItems = 5
+const maxShownLanes = 10
 const maxShownStatements = 20
 
 /**
@@ -81,6 +83,7 @@ const describeMachine = (
 ): MachineActivity => {
   const withoutPayloads = lastCommands()
   const { monitor } = service.replica.view()
+  const hasLanes = service.replica.schedule.laned.size > 0
   const status = ReplicaStatus.describe(service.node, service.replica)
   return {
     size,
@@ -91,12 +94,18 @@ const describeMachine = (
     queries: summarizeCalls(monitor?.queries, { error: "denied", defect: "failed" }),
     statements: isRedacted ? [] : listStatements(service),
     itemNames: ReplicaStatus.listItemNames(service.replica),
+    ...(hasLanes && !isRedacted && { lanes: describeLanes(service) }),
     last: isRedacted
       ? withoutPayloads
       : withoutPayloads.map((command) => ({ ...command, payload: readPayload(service, command.index) })),
     scheduled: isRedacted ? scheduled.map(redactItem) : scheduled
   }
 }
+
+const describeLanes = ({ replica: { schedule } }: MachineService): NonNullable<MachineActivity["lanes"]> => ({
+  jobNames: Array.from(schedule.laned.keys()),
+  busiest: findBusiestLanes(schedule, maxShownLanes)
+})
 
 /**
  * Starts a fiber that measures all `machines` in rounds, until the Scope closes. Returns the map in which
