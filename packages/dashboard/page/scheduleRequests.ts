@@ -45,51 +45,53 @@ export const readDetails = (id: string): Promise<Request.Answer<Details>> =>
 /** A change that has been sent. */
 export type Change = Promise<Request.Answer<string>>
 
-/** Sends a change, and lets `interpret` turn a successful response into the answer for the user. */
-const send = async <Reply>(
-  operation: string,
-  body: object,
-  interpret: (reply: Reply) => Request.Answer<string>
-): Change => {
-  const answer = await Request.post<Reply>(`/leader/schedule/${operation}`, body)
-  return "problem" in answer ? answer : interpret(answer.result)
-}
+const send = <Reply>(operation: string, body: object): Promise<Request.Answer<Reply>> =>
+  Request.post(`/leader/schedule/${operation}`, body)
 
 const itemHasChanged = { problem: "The item has changed in the meantime, so nothing was done" }
 
-export const retry = ({ id, name }: ScheduledItem): Change =>
-  send<{ retried: boolean }>("retry", { id }, ({ retried }) =>
-    retried ? { result: `${name} (${id}) is pending again.` } : itemHasChanged
-  )
-
-export const cancel = ({ id, name, state }: ScheduledItem): Change => {
-  const report = (isCancelled: boolean) =>
-    isCancelled ? { result: `${name} (${id}) was cancelled.` } : itemHasChanged
-  // Somebody may have retried a failed item since the list was read, and then it must stay.
-  return state === "Failed"
-    ? send<{ count: number }>("failed", { action: "Cancel", ids: [id] }, ({ count }) => report(count > 0))
-    : send<{ cancelled: boolean }>("cancel", { id }, ({ cancelled }) => report(cancelled))
+export const retry = async ({ id, name }: ScheduledItem): Change => {
+  const answer = await send<{ retried: boolean }>("retry", { id })
+  if ("problem" in answer) return answer
+  return answer.result.retried ? { result: `${name} (${id}) is pending again.` } : itemHasChanged
 }
 
-export const cancelLane = (lane: Lane): Change =>
-  send<{ count: number }>("cancel-lane", lane, ({ count }) => {
-    if (count === 0) return { problem: `No job can be cancelled in ${describeSelector(lane)}` }
-    const done = `Cancelled ${counted(count, "job")} in ${describeSelector(lane)}.`
-    return { result: count === maxItems ? `${done} Repeat it for the rest.` : done }
-  })
+export const cancel = async ({ id, name, state }: ScheduledItem): Change => {
+  // Somebody may have retried a failed item since the list was read, and then it must stay.
+  const answer =
+    state === "Failed"
+      ? await send<{ count: number }>("failed", { action: "Cancel", ids: [id] })
+      : await send<{ cancelled: boolean }>("cancel", { id })
+  if ("problem" in answer) return answer
+  const isCancelled = "count" in answer.result ? answer.result.count > 0 : answer.result.cancelled
+  return isCancelled ? { result: `${name} (${id}) was cancelled.` } : itemHasChanged
+}
 
-export const pause = (selector: Selector): Change =>
-  send("pause", selector, () => ({ result: `Paused ${describeSelector(selector)}.` }))
+export const cancelLane = async (lane: Lane): Change => {
+  const answer = await send<{ count: number }>("cancel-lane", lane)
+  if ("problem" in answer) return answer
+  const { count } = answer.result
+  if (count === 0) return { problem: `No job can be cancelled in ${describeSelector(lane)}` }
+  const done = `Cancelled ${counted(count, "job")} in ${describeSelector(lane)}.`
+  return { result: count === maxItems ? `${done} Repeat it for the rest.` : done }
+}
 
-/** A leader of an earlier release sends none of the fields of a `ResumeResult`. */
-export const resume = (selector: Selector): Change =>
-  send<Partial<ResumeResult>>("resume", selector, ({ resumed = true, stillPaused = [] }) => {
-    if (!resumed)
-      return { problem: `Nothing was resumed, because ${describeSelector(selector)} was not paused` }
-    const done = `Resumed ${describeSelector(selector)}.`
-    const remaining = stillPaused.filter(({ machine }) => machine === selector.machine).flatMap(listPauses)
-    return { result: remaining.length > 0 ? `${done} Still paused: ${remaining.join(", ")}.` : done }
-  })
+export const pause = async (selector: Selector): Change => {
+  const answer = await send("pause", selector)
+  return "problem" in answer ? answer : { result: `Paused ${describeSelector(selector)}.` }
+}
+
+export const resume = async (selector: Selector): Change => {
+  const answer = await send<Partial<ResumeResult>>("resume", selector)
+  if ("problem" in answer) return answer
+  // A leader of an earlier release sends neither field.
+  const { resumed = true, stillPaused = [] } = answer.result
+  if (!resumed)
+    return { problem: `Nothing was resumed, because ${describeSelector(selector)} was not paused` }
+  const done = `Resumed ${describeSelector(selector)}.`
+  const remaining = stillPaused.filter(({ machine }) => machine === selector.machine).flatMap(listPauses)
+  return { result: remaining.length > 0 ? `${done} Still paused: ${remaining.join(", ")}.` : done }
+}
 
 const listPauses = ({ paused = [], pausedLanes = [] }: ResumeResult["stillPaused"][number]) => {
   const names = paused === "All" ? ["the whole schedule"] : paused
