@@ -6,8 +6,13 @@
  * the lane that runs the fewest jobs, so that slow jobs can't collect all slots. Lanes that run equally many
  * take turns.
  *
- * There may be many thousands of lanes, so they are kept sorted, in `ready` and `resting`. A lane must not
- * change while it is in one of these, so each change goes through `update`. All times are in the log's time.
+ * There may be many thousands of lanes, so those in the phases "Ready" and "Resting" are kept sorted (see
+ * `LaneState.ts` for the phases). A lane enters another phase in two ways:
+ *
+ * - Something changes it. That goes through `update`, because a lane must not change while it is sorted.
+ * - Its rest ends. The set has no timer, so each method whose answer depends on that calls `endRests` first.
+ *
+ * All times are in the log's time.
  */
 import type { Item } from "./Item.ts"
 import { type LaneKey, type ResolvedLane, unknownKey } from "./Lane.ts"
@@ -55,14 +60,16 @@ export class LaneSet {
   }
   private nextArrival = 0
   private nextTicket = 0
-  /** When `ready` was last empty. Ever since, some lane has been waiting for a slot. */
-  private backlogSinceMillis = -Infinity
+  /** Since when `ready` has had a lane without a break; `undefined` while it is empty. */
+  private backlogSinceMillis: number | undefined
   /** When the set became full; `undefined` while it has room. Only this class changes it. */
   fullSinceMillis: number | undefined
 
   constructor(options: Options) {
     this.options = options
   }
+
+  // --- the way of a job -------------------------------------------------------------------------------
 
   /** Lets a job wait in its lane. The job must not be waiting already. */
   add(
@@ -82,7 +89,7 @@ export class LaneSet {
     const job = this.waitingById.get(id)
     if (job === undefined) return
     this.waitingById.delete(id)
-    this.update(job.lane, () => job.lane.waiting.delete(job))
+    this.update(job.lane, () => job.lane.removeWaiting(job))
     if (this.waitingById.size < this.options.capacity) this.fullSinceMillis = undefined
   }
 
@@ -116,15 +123,15 @@ export class LaneSet {
 
   /** Whether the job's lane is paused or on hold, which stops even a job that already has its slot. */
   isBlocked({ lane }: DueJob): boolean {
-    return lane.phase === "Paused" || this.isHeld(lane.key)
+    return lane.isPaused || this.isHeld(lane.key)
   }
 
   end({ id, lane }: DueJob): void {
     this.runningIds.delete(id)
-    this.update(lane, () => {
-      lane.runningCount -= 1
-    })
+    this.update(lane, () => lane.countEnd())
   }
+
+  // --- holds and pauses -------------------------------------------------------------------------------
 
   /** Puts the lane on hold, so that it starts no job for so long. This never shortens an earlier hold. */
   hold(key: string, millis: number): void {
@@ -139,8 +146,7 @@ export class LaneSet {
     return lane !== undefined && lane.heldUntilMillis > this.options.logMillis()
   }
 
-  /** Ends the lane's hold. */
-  release(key: string): void {
+  endHold(key: string): void {
     const lane = this.lanes.get(key)
     if (lane === undefined) return
     this.update(lane, () => {
@@ -151,10 +157,15 @@ export class LaneSet {
   /** Call this when the answers of `isPaused` have changed. */
   onPausesChanged(): void {
     for (const lane of this.lanes.values()) {
-      const wasPaused = lane.phase === "Paused"
-      if (this.isPaused(lane) !== wasPaused) this.update(lane, () => {})
+      const isPaused = this.isPaused(lane.key)
+      if (isPaused === lane.isPaused) continue
+      this.update(lane, () => {
+        lane.isPaused = isPaused
+      })
     }
   }
+
+  // --- reports ----------------------------------------------------------------------------------------
 
   findWaiting(id: string): DueJob | undefined {
     return this.waitingById.get(id)
@@ -187,39 +198,45 @@ export class LaneSet {
   }
 
   /**
-   * The oldest of the jobs that lack only a free slot, and since when slots have been lacking.
+   * The oldest of the jobs that lack only a free slot, and since when it has lacked one.
    *
-   * That time is not counted for each lane. A lane with a rate rests after each start, so it would never seem
-   * to have waited long, however large its backlog is.
+   * That counts from the start of the name's backlog, and not from when the job's own lane became ready. A
+   * lane with a rate rests after each start, so it would never seem to have waited long, however many jobs it
+   * has.
    */
   findOldestWithoutSlot(): { readonly id: string; readonly sinceMillis: number } | undefined {
     this.endRests()
-    const nextJobs = this.ready.from(() => true, sampleSize).flatMap((lane) => lane.waiting.first() ?? [])
-    const [oldest] = nextJobs.toSorted((a, b) => a.dueMillis - b.dueMillis)
-    if (oldest === undefined) return undefined
+    if (this.backlogSinceMillis === undefined) return undefined
+    const nextJobs = this.ready.take(sampleSize).flatMap((lane) => lane.waiting.first() ?? [])
+    const oldest = nextJobs.reduce((a, b) => (b.dueMillis < a.dueMillis ? b : a))
     return { id: oldest.id, sinceMillis: Math.max(oldest.dueMillis, this.backlogSinceMillis) }
   }
 
+  // --- phases -----------------------------------------------------------------------------------------
+
   /** Changes a lane, and gives it the phase and the position that follow from the change. */
   private update(lane: LaneState, change: () => void): void {
-    if (this.ready.size === 0) this.backlogSinceMillis = this.options.logMillis()
+    const nowMillis = this.options.logMillis()
     this.leavePhase(lane)
     change()
-    this.enterPhase(lane)
+    this.enterPhase(lane, nowMillis)
+    this.trackBacklog(nowMillis)
+    this.dropIfUnused(lane, nowMillis)
+    this.options.onChange()
   }
 
-  /**
-   * Moves on the lanes whose rest is over. The set has no timer, so this may happen long after a rest's end.
-   * A backlog that begins with such a lane counts from that end.
-   */
+  /** Gives each lane whose rest is over its next phase. */
   private endRests(): void {
     const nowMillis = this.options.logMillis()
     while (true) {
       const lane = this.resting.first()
       if (lane === undefined || nowMillis < lane.restEndMillis) return
-      if (this.ready.size === 0) this.backlogSinceMillis = lane.restEndMillis
       this.leavePhase(lane)
-      this.enterPhase(lane)
+      this.enterPhase(lane, nowMillis)
+      // The rest may have ended long ago, and the lane's jobs have lacked a slot since then.
+      this.trackBacklog(lane.restEndMillis)
+      this.dropIfUnused(lane, nowMillis)
+      this.options.onChange()
     }
   }
 
@@ -229,26 +246,34 @@ export class LaneSet {
     if (lane.phase === "Resting") this.resting.delete(lane)
   }
 
-  /**
-   * A lane without jobs is dropped when its rest is over, and forgets its rate. So it must also rest for the
-   * gap after its last call, or its next job could be called too early.
-   */
-  private enterPhase(lane: LaneState): void {
-    const nowMillis = this.options.logMillis()
-    if (!lane.hasJobs) lane.rate.postponeStartUntilNextCall()
-    lane.phase = lane.computePhase(nowMillis, this.isPaused(lane))
+  private enterPhase(lane: LaneState, nowMillis: number): void {
+    lane.phase = lane.computePhase(nowMillis)
     this.jobCounts[lane.phase] += lane.waiting.size
     if (lane.phase === "Ready") this.ready.add(lane)
     if (lane.phase === "Resting") this.resting.add(lane)
+  }
+
+  /** Notes whether a backlog has begun or ended with a change that took effect at `changeMillis`. */
+  private trackBacklog(changeMillis: number): void {
+    if (this.ready.size === 0) this.backlogSinceMillis = undefined
+    else this.backlogSinceMillis ??= changeMillis
+  }
+
+  /**
+   * A lane without jobs is kept until its rest is over, or its next job would escape the rate or the hold.
+   */
+  private dropIfUnused(lane: LaneState, nowMillis: number): void {
     if (!lane.hasJobs && lane.restEndMillis <= nowMillis) this.lanes.delete(lane.key)
-    this.options.onChange()
   }
 
   private findOrCreateLane(key: LaneKey): LaneState {
-    return this.lanes.getOrInsertComputed(key, () => new LaneState(key, this.nextTicket++))
+    return this.lanes.getOrInsertComputed(
+      key,
+      () => new LaneState(key, this.nextTicket++, this.isPaused(key))
+    )
   }
 
-  private isPaused({ key }: LaneState): boolean {
+  private isPaused(key: LaneKey): boolean {
     return key !== unknownKey && this.options.isPaused(key)
   }
 }

@@ -47,12 +47,14 @@ export class LaneState {
   ticket: number
   /** The end of the lane's _hold_, a time in which none of its jobs may start, as after a `RetryAfter`. */
   heldUntilMillis = -Infinity
+  isPaused: boolean
   /** The result of `computePhase` at the lane's last change. */
   phase: Phase = "Empty"
 
-  constructor(key: LaneKey, ticket: number) {
+  constructor(key: LaneKey, ticket: number, isPaused: boolean) {
     this.key = key
     this.ticket = ticket
+    this.isPaused = isPaused
   }
 
   get hasJobs(): boolean {
@@ -63,8 +65,26 @@ export class LaneState {
     return Math.max(this.rate.nextStartMillis, this.heldUntilMillis)
   }
 
-  computePhase(nowMillis: number, isPaused: boolean): Phase {
-    if (isPaused) return "Paused"
+  removeWaiting(job: DueJob): void {
+    this.waiting.delete(job)
+    this.restAfterLastJob()
+  }
+
+  countEnd(): void {
+    this.runningCount -= 1
+    this.restAfterLastJob()
+  }
+
+  /**
+   * A lane without jobs is dropped when its rest is over, and forgets its rate. So it must also rest for the
+   * gap after its last call, or its next job could be called too early.
+   */
+  private restAfterLastJob(): void {
+    if (!this.hasJobs) this.rate.delayStartUntilNextCall()
+  }
+
+  computePhase(nowMillis: number): Phase {
+    if (this.isPaused) return "Paused"
     if (nowMillis < this.restEndMillis) return "Resting"
     const next = this.waiting.first()
     if (next === undefined) return "Empty"

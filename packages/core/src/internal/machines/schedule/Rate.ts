@@ -16,7 +16,8 @@
 const maxLatenessMillis = 10
 
 /**
- * A call may be early by a fifth of the gap, or by this much, because some records commit faster than others.
+ * Some records commit faster than others, so a call may be early: by this much or by a fifth of the gap,
+ * whichever is larger.
  */
 const minToleranceMillis = 20
 
@@ -44,7 +45,7 @@ export class Rate {
   /**
    * Allows no start before the next call is due. From `nextStartMillis` on, both clocks have then run out.
    */
-  postponeStartUntilNextCall(): void {
+  delayStartUntilNextCall(): void {
     this.nextStartMillis = Math.max(this.nextStartMillis, this.nextCallMillis)
   }
 }

@@ -29,6 +29,11 @@ export class SortedSet<A> {
     return this.chunks.at(-1)?.at(-1)
   }
 
+  /** Returns the first `limit` values, in ascending order. */
+  take(limit: number): Array<A> {
+    return this.from(() => true, limit)
+  }
+
   /** Adds a value, which must not be in the set yet. */
   add(value: A): void {
     const wasEmpty = this.size === 0
