@@ -1,6 +1,6 @@
 /**
  * Tells a fault of the application from the trouble of single tenants, for the jobs with one name. The leader
- * feeds it with the outcomes of their attempts, and `LaneAlerts.ts` asks it.
+ * feeds it with the outcomes of their attempts, and `TenantBlame.ts` asks it.
  *
  * Among many tenants, some always fail. So failures are _widespread_ only if first attempts have failed in
  * two lanes, and no job has succeeded since. Retries don't count, or two tenants whose servers are down would
