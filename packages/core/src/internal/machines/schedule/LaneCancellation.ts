@@ -1,0 +1,49 @@
+/**
+ * Cancels the jobs of one lane (see `Lane.ts`) on the leader, for `RaftNode.cancelLane`. The log knows
+ * nothing of lanes, so each job is cancelled by an entry of its own.
+ */
+import * as Effect from "effect/Effect"
+import type { Item } from "./Item.ts"
+import * as LaneReport from "./LaneReport.ts"
+import type { ScheduleTable } from "./ScheduleTable.ts"
+
+interface Options<E> {
+  readonly name: string
+  readonly lane: string
+  /** The most jobs to cancel. */
+  readonly limit: number
+  /** Proposes the entry that cancels a job, and returns whether the job was still there. */
+  readonly cancel: (job: Item) => Effect.Effect<boolean, E>
+}
+
+/** How many entries are proposed at a time, which leaves the leader capacity for its clients. */
+const concurrency = 128
+
+/** If the cancellation takes longer than this, the lane starts jobs again. */
+const maxHoldMillis = 60_000
+
+/** Returns how many jobs it has cancelled. */
+export const cancelJobs = Effect.fnUntraced(function* <E>(
+  table: ScheduleTable,
+  { cancel, lane, limit, name }: Options<E>
+) {
+  yield* holdLane(table, name, lane)
+  const isTarget = (item: Item) => item.isCancellable && LaneReport.keyOf(table, item) === lane
+  const jobs = yield* LaneReport.search(table, { name }, limit, isTarget)
+  yield* Effect.forEach(jobs, cancel, { concurrency, discard: true })
+  return jobs.length
+}, Effect.scoped)
+
+/**
+ * Keeps the lane from starting jobs until the Scope closes. Cancelling a running job frees its slot, so the
+ * lane would otherwise start its next job, which the operator wants to cancel too.
+ *
+ * A lane has only one hold, so this also ends one that a `RetryAfter` has begun.
+ */
+const holdLane = (table: ScheduleTable, name: string, lane: string) => {
+  const laneSet = table.laned.get(name)?.leaderState?.laneSet
+  return Effect.acquireRelease(
+    Effect.sync(() => laneSet?.hold(lane, maxHoldMillis)),
+    () => Effect.sync(() => laneSet?.endHold(lane))
+  )
+}
