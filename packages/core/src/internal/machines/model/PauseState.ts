@@ -7,6 +7,11 @@
  * Log entries and snapshots were designed before lanes, and identify what is paused by a single string, its
  * _stored name_. That of a command or job is its name. That of a lane is the JSON of its job's name and its
  * key, which a release without lanes keeps like any name that it doesn't know. No other file knows this.
+ *
+ * A snapshot therefore has the paused lanes in one of two fields:
+ *
+ * - Normally, `paused` lists their stored names among the others, which is where earlier releases look.
+ * - While the whole schedule is paused, `paused` is "All" instead of a list, so they are in `pausedLanes`.
  */
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"

@@ -2,9 +2,9 @@
  * Lets jobs wait after a `RetryAfter` without using up an attempt. `JobRun.ts` begins such a _free wait_, and
  * `JobRunner.ts` starts no job that is in one. There is one instance for each job name and term.
  *
- * Each attempt has `freeMillis` for such waits, counted from its first. A wait that would end later is
- * refused here, and counts as a failed attempt. So a service that never stops asking still fails the job in
- * the end.
+ * Each attempt has `freeMillis` for such waits, counted from the start of its first wait. A wait that would
+ * end later is refused here, and counts as a failed attempt. So a service that never stops asking still fails
+ * the job in the end.
  *
  * A free wait is not in the log, and the job stays due in the table. A new leader therefore runs it at once.
  */
