@@ -8,6 +8,7 @@
 import { describe, expect, it, vi } from "@effect/vitest"
 import * as Bytes from "effect/Bytes"
 import * as Effect from "effect/Effect"
+import * as TestClock from "effect/testing/TestClock"
 import type { ApplyMeta } from "../../../src/internal/machines/model/ApplyMeta.ts"
 import * as DueQueue from "../../../src/internal/machines/schedule/DueQueue.ts"
 import { type Item, makeItem } from "../../../src/internal/machines/schedule/Item.ts"
@@ -79,6 +80,35 @@ describe("a due queue", () => {
         expect(fromWindow.length).toBeLessThan(items.length)
         const fromTable = yield* queue.take(Infinity)
         expect(toIds([...fromWindow, ...fromTable]).sort()).toEqual(idsByDueTime.toSorted())
+      })
+  )
+
+  it.effect.each([
+    // The short retry doesn't fit, so the table is read again, which also returns the long one.
+    { othersMillis: 1, others: "earlier", returnedCount: 1_026 },
+    { othersMillis: 3_600_000, others: "later", returnedCount: 1 }
+  ])(
+    "returns a short retry on time if $others ones fill its window, and a long one follows",
+    ({ othersMillis, returnedCount }) =>
+      Effect.gen(function* () {
+        let nowMillis = 10
+        const queue = yield* DueQueue.make(
+          fill(),
+          () => nowMillis,
+          () => true
+        )
+        const [short, long, ...others] = yield* queue.take(Infinity)
+        for (const item of others.slice(0, 1_024)) queue.retry(item, othersMillis)
+        queue.retry(short!, 2)
+        queue.retry(long!, 3_600_000)
+
+        nowMillis += 2
+        const returned: Array<string> = []
+        const takeAll = Effect.map(queue.take(Infinity), (due) => returned.push(...toIds(due)))
+        yield* Effect.forkChild(Effect.forever(takeAll))
+        yield* TestClock.adjust(0)
+        expect(returned).toContain(short!.id)
+        expect(returned).toHaveLength(returnedCount)
       })
   )
 
