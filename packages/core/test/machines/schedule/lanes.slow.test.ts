@@ -348,6 +348,17 @@ describe("operators", () => {
     })
   )
 
+  it.effect("who cancel one lane at the same time are told of each job only once", () =>
+    Effect.gen(function* () {
+      const { add, node } = yield* start(byTenant({ limit: 1 }))
+      yield* add("a", 10)
+      const [first, second] = yield* Effect.all([node.cancelLane(laneA), node.cancelLane(laneA)], {
+        concurrency: 2
+      })
+      assert.strictEqual(first + second, 10)
+    })
+  )
+
   it.effect.each([
     { selector: { lane: "a" }, text: "give its name too" },
     { selector: { name: "Mail", lane: "a" }, text: "Mail has no lanes" }

@@ -22,16 +22,27 @@ const concurrency = 128
 /** If the cancellation takes longer than this, the lane starts jobs again. */
 const maxHoldMillis = 60_000
 
-/** Returns how many jobs it has cancelled. */
+/**
+ * Returns how many jobs it has cancelled. A job may finish before its entry is applied, and then doesn't
+ * count. Further jobs are cancelled in its place, because callers take a count below the limit to mean that
+ * none is left.
+ */
 export const cancelJobs = Effect.fnUntraced(function* <E>(
   table: ScheduleTable,
   { cancel, lane, limit, name }: Options<E>
 ) {
   yield* holdLane(table, name, lane)
   const isTarget = (item: Item) => item.isCancellable && LaneReport.keyOf(table, item) === lane
-  const jobs = yield* LaneReport.search(table, { name }, limit, isTarget)
-  yield* Effect.forEach(jobs, cancel, { concurrency, discard: true })
-  return jobs.length
+  let cancelledCount = 0
+  while (cancelledCount < limit) {
+    const wantedCount = limit - cancelledCount
+    const jobs = yield* LaneReport.search(table, { name }, wantedCount, isTarget)
+    const outcomes = yield* Effect.forEach(jobs, cancel, { concurrency })
+    cancelledCount += outcomes.filter((wasCancelled) => wasCancelled).length
+    const hasFoundAll = jobs.length < wantedCount
+    if (hasFoundAll) break
+  }
+  return cancelledCount
 }, Effect.scoped)
 
 /**
