@@ -193,6 +193,7 @@ export class LaneSet {
   }
 
   countWaiting(): { readonly throttled: number; readonly paused: number } {
+    this.endRests()
     const { AtLimit, Paused, Resting } = this.jobCounts
     return { throttled: Resting + AtLimit, paused: Paused }
   }
