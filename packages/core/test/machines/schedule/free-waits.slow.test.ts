@@ -5,22 +5,24 @@ import * as DueQueue from "../../../src/internal/machines/schedule/DueQueue.ts"
 import * as FreeWaits from "../../../src/internal/machines/schedule/FreeWaits.ts"
 import { ScheduleTable } from "../../../src/internal/machines/schedule/ScheduleTable.ts"
 
-it.effect("while 100,000 jobs have free waits, that of another is refused until one is forgotten", () =>
+// This uses the real clock, because `TestClock` is slow with so many sleeps. The waits end with the Scope.
+it.live("while 100,000 jobs have free waits, that of another is refused until one is forgotten", () =>
   Effect.gen(function* () {
     const table = new ScheduleTable()
     const nowMillis = () => 0
+    const waitMillis = 5 * 60_000
     const freeWaits = yield* FreeWaits.make(
       table,
       yield* DueQueue.make(table, nowMillis, () => true),
       nowMillis
     )
     const ids = Array.from({ length: 100_000 }, (_, index) => `${index}-0`)
-    assert.isTrue(ids.every((id) => freeWaits.tryBegin(id, 1_000)))
+    assert.isTrue(ids.every((id) => freeWaits.tryBegin(id, waitMillis)))
 
-    assert.isFalse(freeWaits.tryBegin("another", 1_000))
+    assert.isFalse(freeWaits.tryBegin("another", waitMillis))
     assert.isFalse(freeWaits.isWaiting("another"))
 
     freeWaits.forget(ids[0]!)
-    assert.isTrue(freeWaits.tryBegin("another", 1_000))
+    assert.isTrue(freeWaits.tryBegin("another", waitMillis))
   })
 )
