@@ -47,7 +47,7 @@ export interface Application<Reply = void> {
   /**
    * Captures the state after the last applied entry, which `meta` describes, whenever Raft decides that a
    * snapshot is due. The application may add its own fields to `meta`. Without this member, the application
-   * decides when to take a snapshot, and passes it to `Snapshotter.save`.
+   * decides when to take a snapshot, and passes it to `SuppliedSnapshots.save`.
    */
   readonly snapshot?: (meta: SnapshotMeta) => CapturedSnapshot
   /**

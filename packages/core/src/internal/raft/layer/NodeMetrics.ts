@@ -182,5 +182,5 @@ export const register = Effect.fnUntraced(function* (raft: Raft, sources: Source
   // Its storage.
   gauge(RaftMetrics.retainedBytes, () => node.store.entries.retainedBytes())
   gauge(RaftMetrics.snapshotBytes, snapshotBytes)
-  gauge(RaftMetrics.snapshotFailing, () => (raft.snapshotter.isFailing() ? 1 : 0))
+  gauge(RaftMetrics.snapshotFailing, () => (raft.snapshotAttempts.isFailing() ? 1 : 0))
 })

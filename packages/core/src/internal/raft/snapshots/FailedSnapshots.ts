@@ -1,6 +1,6 @@
 /**
  * What a node does when it cannot write a snapshot, for example because its disk is full: it logs and counts
- * the failure, waits, and tries again. `Snapshotter`, `SnapshotReceiver` and `CatchUpFibers` each keep a
+ * the failure, waits, and tries again. `SnapshotAttempts`, `SnapshotReceiver` and `CatchUpFibers` each keep a
  * backoff of their own.
  *
  * Continuing is safe, because no entries are removed from the log until a snapshot is durable. Stopping the
@@ -25,27 +25,32 @@ type Purpose = SnapshotPurpose | "Send"
 
 export const make = (purpose: Purpose) => {
   const failed = Metric.withAttributes(RaftMetrics.snapshotsFailed, { purpose })
-  /** How long the next failure will wait. */
-  let nextBackoffMillis = initialBackoffMillis
-  /** Counts and logs a failure, and returns the backoff in milliseconds. */
+  /** The number of attempts that have failed since the last success. */
+  let failuresInARow = 0
+
+  const backoffMillis = (): number =>
+    Math.min(initialBackoffMillis * 2 ** (failuresInARow - 1), maxBackoffMillis)
+
+  /** Counts and logs a failure. */
   const record = Effect.fnUntraced(function* (error: Error) {
-    const backoffMillis = nextBackoffMillis
-    nextBackoffMillis = Math.min(2 * backoffMillis, maxBackoffMillis)
+    failuresInARow++
     yield* Metric.update(failed, 1)
     yield* Effect.logWarning(
-      `${consequence[purpose]}: ${error.message}. The node keeps running and will try again in ${backoffMillis / 1000} s`
+      `${consequence[purpose]}: ${error.message}. The node keeps running and will try again in ${backoffMillis() / 1000} s`
     )
-    return backoffMillis
   })
+
   return {
     record,
+    /** How long to wait after the latest failure. */
+    backoffMillis,
     /** Counts and logs a failure. Completes when the next attempt may begin. */
-    onFailure: (error: Error) => Effect.flatMap(record(error), Effect.sleep),
+    onFailure: (error: Error) => Effect.flatMap(record(error), () => Effect.sleep(backoffMillis())),
     /** Whether the latest attempt has failed. */
-    isFailing: (): boolean => nextBackoffMillis > initialBackoffMillis,
+    isFailing: (): boolean => failuresInARow > 0,
     /** A snapshot was written, so the backoff is reset. */
     onSuccess: () => {
-      nextBackoffMillis = initialBackoffMillis
+      failuresInARow = 0
     }
   }
 }

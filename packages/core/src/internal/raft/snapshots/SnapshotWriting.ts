@@ -1,5 +1,5 @@
 /**
- * Encodes one captured state and makes it durable, for `Snapshotter`. If that fails, the store keeps its
+ * Encodes one captured state and makes it durable, for `SnapshotAttempts`. If that fails, the store keeps its
  * previous snapshot, and this file describes the failure to callers and in the node's status.
  */
 import * as Effect from "effect/Effect"
