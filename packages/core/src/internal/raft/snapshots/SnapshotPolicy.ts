@@ -42,7 +42,9 @@ export type SnapshotPolicy = ReturnType<typeof make>
 export const make = (config: ResolvedConfig, recoveredIndex: LogIndex.LogIndex) => {
   /** The last index of the newest snapshot, whether this node took it or got it from a leader. */
   let lastIndex = recoveredIndex
-  /** The size of the snapshot that was last written or restored. */
+  /**
+   * The size of the newest snapshot. For one that this node has not just written, it is set by `onRestored`.
+   */
   let snapshotBytes = 0
   /** How much of `Applied.applyMillis` was spent on entries that this node's last written snapshot covers. */
   let coveredApplyMillis = 0
@@ -76,17 +78,25 @@ export const make = (config: ResolvedConfig, recoveredIndex: LogIndex.LogIndex) 
     /** False if `stateBytes` is only a guess, which may be much too low. */
     isSizeKnown: (): boolean => getHints().isSizeUnknown !== true,
 
+    /** Call this when a snapshot that this node has taken is durable. */
     onWritten: (written: Written): void => {
-      // A leader's newer snapshot may have been installed while this one was being written.
-      lastIndex = LogIndex.max(lastIndex, written.lastIndex)
-      snapshotBytes = written.sizeBytes
       coveredApplyMillis = written.applyMillis
+      // A leader's newer snapshot may have been installed while this one was being written.
+      if (written.lastIndex < lastIndex) return
+      lastIndex = written.lastIndex
+      snapshotBytes = written.sizeBytes
     },
-    /** Call this when a leader's snapshot that ends at `index` has been installed. */
+    /**
+     * Call this when a leader's snapshot that ends at `index` has been installed. The entries that it covers
+     * no longer count towards the next one. Its size follows with `onRestored`.
+     */
     onInstalled: (index: LogIndex.LogIndex): void => {
       lastIndex = LogIndex.max(lastIndex, index)
     },
-    /** Call this when the state has been restored from a snapshot of this size. */
+    /**
+     * Call this when the state has been restored, at the start or after `onInstalled`. Only then is it known
+     * how much of the snapshot stays in the store: a storage engine, for example, keeps none of it.
+     */
     onRestored: (sizeBytes: number): void => {
       snapshotBytes = sizeBytes
     },
