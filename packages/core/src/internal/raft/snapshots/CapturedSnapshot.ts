@@ -24,9 +24,14 @@ export class LossyState extends Error {
 }
 
 /**
- * The metadata of a snapshot that ends with the entry `last`. The application may set `termStartMillis`, and
- * add fields of its own. `idSuffix` is usually random, so that two snapshots of one node at the same index
- * get different ids.
+ * Raft doesn't know when a term began once its first entry has been compacted, and never reads that time. An
+ * application that needs it tracks it, and overwrites this value (see `Replicas.completeMeta`).
+ */
+const untrackedTermStartMillis = 0
+
+/**
+ * The metadata of a snapshot that ends with the entry `last`. The application may add fields of its own.
+ * `idSuffix` is usually random, so that two snapshots of one node at the same index get different ids.
  */
 export const makeMeta = (
   nodeId: NodeId,
@@ -38,6 +43,6 @@ export const makeMeta = (
   lastIndex: last.index,
   lastTerm: last.term,
   lastTimestampMillis: last.timestampMillis,
-  termStartMillis: 0,
+  termStartMillis: untrackedTermStartMillis,
   membership: Configurations.at(configurations, last.index)
 })

@@ -65,7 +65,8 @@ class UnencodableState extends Error {
   override get message() {
     return (
       `the state does not match its schema: ${messageOf(this.cause)}. Propose a command that repairs the state. ` +
-      "If there is none, add it in a new version that has neither `migrate` nor `state`"
+      "If no command can, add one in a new version of the state machine. That version must not define `migrate` " +
+      "or `state`, because either needs a copy of the state, which would fail in the same way"
     )
   }
 }
