@@ -21,26 +21,37 @@ interface Engines {
   readonly staggerMillis?: number
   /** Whether each call after the first takes only a random share of `applyMillis`. */
   readonly hasJitter?: boolean
+  /** Only this many calls on each node are slow, and later ones take no time. By default, all are slow. */
+  readonly slowCalls?: number
+  /** How long the cluster is healthy before the first of these calls. */
+  readonly healthyMillis?: number
 }
 
 /**
  * Proposes ten commands a second on n2 for 40 seconds. Returns how many of those 400 commands were answered,
  * and the final status of n2.
  */
-const runWith = Effect.fnUntraced(function* ({ applyMillis, hasJitter = false, staggerMillis = 0 }: Engines) {
+const runWith = Effect.fnUntraced(function* (engines: Engines) {
+  const {
+    applyMillis,
+    hasJitter = false,
+    healthyMillis = 0,
+    slowCalls = Infinity,
+    staggerMillis = 0
+  } = engines
   const cluster = yield* EngineCluster.make()
   yield* cluster.startAll
   yield* cluster.write("n1", 1)
+  yield* EngineCluster.advance(healthyMillis)
 
   for (const [at, millis] of applyMillis.entries()) {
     // These are more than a node needs, because it has at most one call for each command.
     const randomShares = yield* Effect.replicateEffect(Random.next, 500).pipe(Random.withSeed(at))
-    let isFirstCall = true
+    let calls = 0
     const nextCallMillis = () => {
-      if (isFirstCall) {
-        isFirstCall = false
-        return millis - at * staggerMillis
-      }
+      calls += 1
+      if (calls > slowCalls) return 0
+      if (calls === 1) return millis - at * staggerMillis
       return hasJitter ? millis * (randomShares.pop() ?? 1) : millis
     }
     cluster.engine(`n${at + 1}`).during = (call) =>
@@ -79,6 +90,17 @@ it.effect.each([
       assert.strictEqual(term, 2)
       // Commands may fail until the transfer, but most of the 400 must be answered.
       assert.isAbove(answered, 250)
+    })
+)
+
+// The limit for a stall is four election timeouts, or 2 s. The leader's lag exceeds that, but no single call
+// does, and the two calls together last less than three times the limit.
+it.effect.each([0, 20_000])(
+  "a leader that was healthy for %i ms stays if only two of its calls are slow",
+  (healthyMillis) =>
+    Effect.gen(function* () {
+      const { term } = yield* runWith({ applyMillis: [1900, 0, 0], slowCalls: 2, healthyMillis })
+      assert.strictEqual(term, 1)
     })
 )
 
