@@ -12,17 +12,18 @@ it.live("while 100,000 jobs have free waits, that of another is refused until on
     const nowMillis = () => 0
     const waitMillis = 5 * 60_000
     const freeWaits = yield* FreeWaits.make(
+      "Deliver",
       table,
       yield* DueQueue.make(table, nowMillis, () => true),
-      nowMillis
+      { nowMillis, wallMillis: nowMillis }
     )
     const ids = Array.from({ length: 100_000 }, (_, index) => `${index}-0`)
-    assert.isTrue(ids.every((id) => freeWaits.tryBegin(id, waitMillis)))
+    assert.isTrue(ids.every((id) => freeWaits.tryBegin(id, waitMillis, "429")))
 
-    assert.isFalse(freeWaits.tryBegin("another", waitMillis))
+    assert.isFalse(freeWaits.tryBegin("another", waitMillis, "429"))
     assert.isFalse(freeWaits.isWaiting("another"))
 
     freeWaits.forget(ids[0]!)
-    assert.isTrue(freeWaits.tryBegin("another", waitMillis))
+    assert.isTrue(freeWaits.tryBegin("another", waitMillis, "429"))
   })
 )

@@ -1,6 +1,7 @@
 /** Tests which pauses a resume ends, and what it reports. The node runs on virtual time. */
 import * as RaftTest from "@effect-raft/testing/RaftTest"
 import { describe, expect, it } from "@effect/vitest"
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as PauseState from "../../../src/internal/machines/model/PauseState.ts"
@@ -28,12 +29,15 @@ class Hooks extends StateMachine.Service<Hooks>()("test/Hooks", {
 
 const laneOf = (tenant: string) => ({ name: "Deliver", lane: tenant })
 
+/** Short enough for a free wait, which is not in the log. */
+const waitMillis = 5 * 60_000
+
 /** Starts one node. `sent` gets the tenant of each job that succeeds. The tenant "busy" asks for a wait. */
 const start = Effect.gen(function* () {
   const sent: Array<string> = []
   const Deliver = ({ tenant }: { readonly tenant: string }) =>
     tenant === "busy"
-      ? Effect.fail(new StateMachine.RetryAfter({ message: "429", after: "1 day" }))
+      ? Effect.fail(new StateMachine.RetryAfter({ message: "429", after: waitMillis }))
       : Effect.sync(() => void sent.push(tenant))
   const app = Hooks.layerJobs({ Deliver }, { lanes: { Deliver: ({ tenant }) => ({ key: tenant }) } })
   const cluster = yield* RaftTest.make(Hooks, { size: 1, app })
@@ -119,7 +123,31 @@ describe("a resume", () => {
       expect(yield* resumeLane).toMatchObject({ resumed: false })
     })
   )
+
+  it.effect("leaves the job that got a RetryAfter waiting, and the leader shows why and until when", () =>
+    Effect.gen(function* () {
+      const { add, cluster, operate } = yield* start
+      yield* add("busy")
+      const dueMillis = (yield* Clock.currentTimeMillis) + waitMillis
+      yield* cluster.advance("1 second")
+      const waiting = { dueMillis, attempts: 0, lastError: "it was told to wait: 429" }
+      expect(yield* operate((node) => node.scheduled())).toMatchObject([{ ...waiting, state: "Throttled" }])
+
+      yield* operate((node) => node.resumeSchedule(laneOf("busy")))
+      const [job] = yield* operate((node) => node.scheduled())
+      expect(job).toMatchObject({ ...waiting, state: "Pending" })
+      expect(yield* operate((node) => node.scheduledItem(job!.id))).toMatchObject(waiting)
+    })
+  )
 })
+
+it.effect("pausing a lane of a command says that only jobs have lanes", () =>
+  Effect.gen(function* () {
+    const { operate } = yield* start
+    const error = yield* operate((node) => Effect.flip(node.pauseSchedule({ name: "Add", lane: "acme" })))
+    expect(error.message).toContain("Add is a command, and only jobs have lanes")
+  })
+)
 
 describe("the entries of an earlier release, which lack keepsLanes,", () => {
   const pauseLane = { name: '["Deliver","acme"]', isPaused: true }

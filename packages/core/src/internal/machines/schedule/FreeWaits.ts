@@ -7,12 +7,15 @@
  * the job in the end.
  *
  * A free wait is not in the log, and the job stays due in the table. A new leader therefore runs it at once.
+ * Operators see the wait through `ScheduleTable.freeWaits`.
  */
 import * as Effect from "effect/Effect"
 import type * as Fiber from "effect/Fiber"
 import * as FiberSet from "effect/FiberSet"
+import type { AttemptingNode } from "./Dependencies.ts"
 import type { DueQueue } from "./DueQueue.ts"
-import type { ScheduleTable } from "./ScheduleTable.ts"
+import type { LastError } from "./LastError.ts"
+import type { FreeWait, ScheduleTable } from "./ScheduleTable.ts"
 
 /** A waiting job stays due, and the alert `ScheduleOverdue` tolerates that for this long. */
 const freeMillis = 10 * 60_000
@@ -20,64 +23,86 @@ const freeMillis = 10 * 60_000
 /** The most jobs that are remembered, because each has a fiber. The waits of further jobs are refused. */
 const maxJobs = 100_000
 
+interface Wait extends FreeWait {
+  /** The fiber that ends the wait. */
+  readonly timer: Fiber.Fiber<void>
+}
+
 /** The free time of a job's current attempt. */
 interface Allowance {
   /** By the node's monotonic clock. */
   readonly endMillis: number
-  /** The fiber that ends the current wait; `undefined` between waits. */
-  timer: Fiber.Fiber<void> | undefined
+  /** The current wait; `undefined` between waits. */
+  wait: Wait | undefined
 }
 
 export interface FreeWaits {
   /** Begins a wait, after which the queue offers the job again. Returns `false` if the wait is refused. */
-  readonly tryBegin: (id: string, waitMillis: number) => boolean
+  readonly tryBegin: (id: string, waitMillis: number, error: LastError) => boolean
+  readonly find: (id: string) => FreeWait | undefined
   readonly isWaiting: (id: string) => boolean
   /** Call this when an attempt has failed, so that the job's next attempt gets its own free time. */
   readonly forget: (id: string) => void
 }
 
-/** The waits end when the Scope closes. `nowMillis` reads the node's monotonic clock. */
+/** Makes the instance for the jobs with this name. The waits end when the Scope closes. */
 export const make = Effect.fnUntraced(function* (
+  name: string,
   table: ScheduleTable,
   dueQueue: DueQueue,
-  nowMillis: () => number
+  node: Pick<AttemptingNode, "nowMillis" | "wallMillis">
 ) {
   const runFork = yield* FiberSet.makeRuntime<never, void, never>()
   /** By the id of the job. */
   const allowances = new Map<string, Allowance>()
 
-  const tryBegin = (id: string, waitMillis: number): boolean => {
-    const beginMillis = nowMillis()
-    const allowance = allowances.get(id) ?? { endMillis: beginMillis + freeMillis, timer: undefined }
+  const tryBegin = (id: string, waitMillis: number, error: LastError): boolean => {
+    const beginMillis = node.nowMillis()
+    const allowance = allowances.get(id) ?? { endMillis: beginMillis + freeMillis, wait: undefined }
     const hasTime = beginMillis + waitMillis <= allowance.endMillis
     const hasRoom = allowances.has(id) || allowances.size < maxJobs
     if (!hasTime || !hasRoom) return false
     allowances.set(id, allowance)
-    allowance.timer = runFork(
+    const timer = runFork(
       Effect.delay(
         Effect.sync(() => endWait(id, allowance)),
         waitMillis
       )
     )
+    allowance.wait = { untilMillis: Math.ceil(node.wallMillis() + waitMillis), error, timer }
     return true
   }
 
   const endWait = (id: string, allowance: Allowance): void => {
-    allowance.timer = undefined
+    allowance.wait = undefined
     const item = table.get(id)
     // The job may have been cancelled just before its wait began.
     if (item === undefined) forget(id)
     else dueQueue.retry(item, 0)
   }
 
-  const isWaiting = (id: string): boolean => allowances.get(id)?.timer !== undefined
+  const find = (id: string): FreeWait | undefined => allowances.get(id)?.wait
+
+  const isWaiting = (id: string): boolean => allowances.get(id)?.wait !== undefined
 
   const forget = (id: string): void => {
-    allowances.get(id)?.timer?.interruptUnsafe()
+    allowances.get(id)?.wait?.timer.interruptUnsafe()
     allowances.delete(id)
   }
 
   const stopListening = table.onRemove(({ id }) => forget(id))
   yield* Effect.addFinalizer(() => Effect.sync(stopListening))
-  return { tryBegin, isWaiting, forget } satisfies FreeWaits
+  const freeWaits: FreeWaits = { tryBegin, find, isWaiting, forget }
+  yield* publish(table, name, freeWaits)
+  return freeWaits
 })
+
+/** Shows the waits to operators until the Scope closes. By then, the next term may have replaced them. */
+const publish = (table: ScheduleTable, name: string, freeWaits: FreeWaits) =>
+  Effect.acquireRelease(
+    Effect.sync(() => table.freeWaits.set(name, freeWaits)),
+    () =>
+      Effect.sync(() => {
+        if (table.freeWaits.get(name) === freeWaits) table.freeWaits.delete(name)
+      })
+  )

@@ -51,12 +51,11 @@ const narrowToLane = (
     ({ schedule }) => schedule.laned.has(name) || schedule.pauses.hasLane(name, lane)
   )
   if (withLane.length > 0) return Effect.succeed(withLane)
-  return Effect.fail(
-    invalid(
-      method,
-      `${name} has no lanes on this node. Leave out the lane, or give layerJobs the option lanes`
-    )
-  )
+  const isCommand = replicas.every(({ machine }) => Object.hasOwn(machine.definition.commands, name))
+  const detail = isCommand
+    ? `${name} is a command, and only jobs have lanes. Leave out the lane`
+    : `${name} has no lanes on this node. Leave out the lane, or give layerJobs the option lanes`
+  return Effect.fail(invalid(method, detail))
 }
 
 export const invalid = (method: string, detail: string): RaftError =>
