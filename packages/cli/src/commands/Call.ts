@@ -38,7 +38,7 @@ export const call = Command.make(
     asUser: Flag.String("as-user").pipe(
       Flag.withMetavar("ID"),
       Flag.withDescription(
-        "Call as the web user with this id, whom the method's `allow` rule must accept. By default you call as an operator, who skips that rule and has no user's id"
+        "Call as the web user with this id, whom the method's `allow` rule must accept. Write --as-user=ID, because an id may begin with a dash. By default you call as an operator, who skips that rule and has no user's id"
       ),
       Flag.optional,
       Flag.map(Option.getOrUndefined<string>)
@@ -84,6 +84,6 @@ export const call = Command.make(
   Command.withExamples([
     { command: `effect-raft call Increment '{"by":2}'`, description: "A command" },
     { command: "effect-raft call Total --follow", description: "A live query" },
-    { command: `effect-raft call Hold '{"seat":"A1"}' --as-user ann`, description: "A command of a web user" }
+    { command: `effect-raft call Hold '{"seat":"A1"}' --as-user=ann`, description: "A command of a web user" }
   ])
 )

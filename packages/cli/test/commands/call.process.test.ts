@@ -234,6 +234,7 @@ scenario(
       // The rules apply to commands, queries and live queries.
       for (const args of [["Sign"], ["Names"], ["Names", "--follow"]])
         expect(yield* call(...args, "--as-user", "bob")).toEqual(refusal('The web user "bob" is refused'))
+      expect(yield* call("Names", "--as-user=-Xa")).toEqual(refusal('The web user "-Xa" is refused'))
       expect(yield* call("Erase", "--as-user", "ann")).toEqual(refusal("Erase has no allow rule"))
 
       // An invalid id, such as that of an unset shell variable, must not make it an operator's call.

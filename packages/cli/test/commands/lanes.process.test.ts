@@ -132,15 +132,18 @@ scenario("a paused lane waits while another runs, and only operators see its key
 scenario("resume says what stays paused, and fails for a lane that was not paused", () =>
   Effect.gen(function* () {
     const { inLane, run } = yield* start
+    expect(yield* run("schedule", "resume")).toEqual({ code: 0, text: "nothing is paused" })
     yield* inLane("acme", "pause")
     yield* run("schedule", "pause")
     expect(yield* run("schedule", "resume")).toEqual({
       code: 0,
-      text: "resumed all items\nstill paused lanes of Notify in app/Tenants: acme"
+      text: "resumed all items, except for paused lanes\nstill paused lanes of Notify in app/Tenants: acme"
     })
     const misspelt = yield* inLane("acne", "resume")
     expect(misspelt.code).toBe(ExitCode.failed)
-    expect(misspelt.text).toContain("the lane acne of Notify was not paused")
+    expect(misspelt.text).toContain(
+      "the lane acne of Notify was not paused\nstill paused lanes of Notify in app/Tenants: acme"
+    )
     const { text } = yield* inLane("acme", "resume", "--json")
     expect(JSON.parse(text)).toEqual({ paused: false, resumed: true, stillPaused: [] })
   })
