@@ -4,16 +4,19 @@
  * Most reasons stand for one situation. A _group_ is a reason that stands for several, and its `cause` says
  * which one it is: the group `Denied` has the causes `AccessDenied` and `Forbidden`.
  *
- * In the tables, a reason's meaning comes from its docstring, and its `outcome` and `isRetryable` from its
- * class. Only the advice on what to do is written here. Its types require an entry for each reason, so this
- * file does not compile until a new reason has one.
+ * In the tables, a reason's meaning comes from its docstring, and its `outcome` and `isRetryable` from random
+ * instances of its class. Only the advice on what to do is written here. Its types require an entry for each
+ * reason, so this file does not compile until a new reason has one.
  */
-import { readdirSync } from "node:fs"
-import * as path from "node:path"
+import * as Arbitrary from "effect/Arbitrary"
+import * as Effect from "effect/Effect"
+import { globSync } from "node:fs"
+import { isDeepStrictEqual } from "node:util"
+import { raftStops } from "../../../packages/core/src/internal/raft/errors/Stops.ts"
 import * as RaftError from "../../../packages/core/src/RaftError.ts"
 import type { InvalidInput, KvErrorReason } from "../../../packages/kv/src/KvError.ts"
 import { code, joinBlocks, table } from "./Markdown.ts"
-import { packages, read, summaryOf } from "./Source.ts"
+import { listItemsOf, packages, read, summaryOf } from "./Source.ts"
 
 export const formatErrors = (): string => `## RaftError
 
@@ -54,7 +57,7 @@ ${formatOtherReasons()}
 
 The methods of [the \`Raft\` service](../tutorials/build-a-service-on-raft.md) have fewer reasons. \`start\` fails with \`NotLeader\`,
 \`Overloaded\`, \`InvalidInput\` or \`NodeStopped\`, and \`readIndex\` with \`NoLeader\`, \`Overloaded\` or \`NodeStopped\`. Such a node stops only for
-the first five causes of \`NodeStopped\`, and \`Raft.NodeStopped\` is that narrower type.
+${describeRaftStops()} of \`NodeStopped\`, and \`Raft.NodeStopped\` is that narrower type.
 
 ### Sending an error
 
@@ -205,67 +208,61 @@ const causesOf = (tag: string): ReadonlyArray<string> | undefined => {
 }
 
 /**
- * Returns a stand-in for a reason, on which the real getters of `outcome` and `isRetryable` can be called. It
- * has the prototype of the reason's class, but skips the constructor, which would require valid values for
- * all fields.
- *
- * The stand-in has the fields on which those getters depend in any class. `variant` chooses between two
- * values for each field, which lead to different results. If a getter comes to depend on another field, add
- * it here.
+ * Enough for each case of a field to turn up. The seed is fixed, so that the page is the same in each run.
  */
-const makeSample = (tag: string, variant: boolean): RaftError.AnyReason => {
-  const fields = {
-    hasBegun: variant,
-    isApplied: variant,
-    isRemoved: variant,
-    waitedMillis: variant ? 1 : 0,
-    rejection: { _tag: variant ? "ChangeInFlight" : "NotAMember" },
-    // In this class, the outcome is itself a field. In any other, such a field would hide the getter.
-    ...(tag === "SessionExpired" && { outcome: variant ? "unknown" : "none" })
-  }
-  const { prototype } = reasonClasses.find(({ identifier }) => identifier === tag)!
-  return Object.setPrototypeOf(fields, prototype) as RaftError.AnyReason
+const sampling = { count: 100, seed: 1 }
+
+/** Random instances of a reason that is not a group, generated from the Schema of its class. */
+const makeSamples = (tag: string): ReadonlyArray<RaftError.AnyReason> => {
+  const reasonClass = reasonClasses.find(({ identifier }) => identifier === tag)
+  if (reasonClass === undefined) throw new Error(`Add the class ${tag} to reasonClasses`)
+  return Effect.runSync(Arbitrary.sampleEffect(Arbitrary.schema(reasonClass), sampling))
+}
+
+/** The value that all samples have, or "either" if it depends on a field or, in a group, on the cause. */
+const describeValues = (values: ReadonlyArray<string | boolean>): string =>
+  new Set(values).size === 1 ? String(values[0]) : "either"
+
+/** The files that declare the reasons, relative to `packages`. */
+const errorFiles = globSync("core/src/internal/{raft,machines}/errors/*.ts", { cwd: packages })
+
+/** Returns the file that declares a reason. A group is a type, and any other reason is a class. */
+const findFile = (tag: string): string => {
+  const isGroup = causesOf(tag) !== undefined
+  if (isGroup) return "core/src/internal/machines/errors/Reasons.ts"
+  const file = errorFiles.find((each) => read(each).includes(`export class ${tag} `))
+  if (file === undefined) throw new Error(`No file in the core's folders "errors" declares the class ${tag}`)
+  return file
 }
 
 /**
- * Returns the value of `property` for this reason, or "either" if it depends on the reason's fields or, in a
- * group, on the cause.
+ * The words for the causes of `Raft.NodeStopped`. Throws if they no longer fit the table of `NodeStopped`.
  */
-const describeProperty = (tag: string, property: "outcome" | "isRetryable"): string => {
-  const specificTags = causesOf(tag) ?? [tag]
-  const samples = specificTags.flatMap((specificTag) => [
-    makeSample(specificTag, false),
-    makeSample(specificTag, true)
-  ])
-  const values = samples.map((sample) => String(sample[property]))
-  return new Set(values).size === 1 ? values[0]! : "either"
+const describeRaftStops = (): string => {
+  const firstFive = Object.keys(causeAdvice.NodeStopped).slice(0, 5)
+  const ofRaft = raftStops.map(({ identifier }) => identifier)
+  if (!isDeepStrictEqual(new Set(firstFive), new Set(ofRaft)))
+    throw new Error(
+      `The page says that the first five causes of NodeStopped are ${ofRaft.join(", ")}. Reorder causeAdvice, or correct describeRaftStops`
+    )
+  return "the first five causes"
 }
-
-/**
- * The files that declare the reasons, relative to `packages`. The order of the folders matters to `findFile`.
- */
-const errorFiles = ["core/src/internal/raft/errors", "core/src/internal/machines/errors"].flatMap((folder) =>
-  readdirSync(path.join(packages, folder)).map((name) => `${folder}/${name}`)
-)
-
-/**
- * Returns the file that declares a reason. `NodeStopped` is declared in both folders. The last match is the
- * one of the state machines, which has all the causes, whereas Raft's own has only some.
- */
-const findFile = (tag: string): string =>
-  errorFiles.findLast((file) => new RegExp(`export (class|type) ${tag} `).test(read(file)))!
 
 // --- the tables ---------------------------------------------------------------------------------------
 
 /** The columns that every table of `RaftError`'s reasons has. `describeReason` returns their cells. */
 const reasonColumns = ["outcome", "isRetryable", "meaning", "what to do"]
 
-const describeReason = (tag: string, advice: string): ReadonlyArray<string> => [
-  describeProperty(tag, "outcome"),
-  describeProperty(tag, "isRetryable"),
-  summaryOf(findFile(tag), tag),
-  advice
-]
+const describeReason = (tag: string, advice: string): ReadonlyArray<string> => {
+  const specificTags = causesOf(tag) ?? [tag]
+  const samples = specificTags.flatMap(makeSamples)
+  return [
+    describeValues(samples.map(({ outcome }) => outcome)),
+    describeValues(samples.map(({ isRetryable }) => isRetryable)),
+    summaryOf(findFile(tag), tag),
+    advice
+  ]
+}
 
 /** A reason's name. That of a group links to the table of its causes. */
 const formatName = (tag: string): string =>
@@ -296,13 +293,8 @@ const formatOtherReasons = (): string =>
     ])
   )
 
-/** Copies the Markdown list from the docstring of `Overloaded.kind`, with each item on one line. */
-const formatOverloadKinds = (): string => {
-  // Where an item is wrapped, its next line starts with the comment's star and three spaces.
-  const unwrapped = read(findFile("Overloaded")).replaceAll(/\n *\* {3}/g, " ")
-  const items = unwrapped.match(/- `\w+`: .*/g)!
-  return items.join("\n")
-}
+/** The docstring of `Overloaded.kind` is a Markdown list of the kinds. */
+const formatOverloadKinds = (): string => listItemsOf(findFile("Overloaded"), "Overloaded", "kind").join("\n")
 
 const formatKvReasons = (heading: "reason" | "cause", adviceByTag: Record<string, string>): string =>
   table(

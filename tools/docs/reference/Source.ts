@@ -59,6 +59,20 @@ export const fieldsOf = (file: string, start: string): ReadonlyArray<Field> => {
 export const summaryOf = (file: string, name: string): string =>
   sentencesOf(findCapture(file, new RegExp(String.raw`${docstring}\nexport (?:class|type) ${name}\b`)))[0]!
 
+/**
+ * The items of the Markdown list in the docstring of a field of an exported Schema class. Each is one line,
+ * and begins with "- ".
+ */
+export const listItemsOf = (file: string, className: string, field: string): ReadonlyArray<string> => {
+  const pattern = new RegExp(String.raw`^export class ${className} [^]*?${docstring}\n  ${field}:`, "m")
+  const withoutStars = findCapture(file, pattern).replaceAll(/^ *\* ?/gm, "").trim()
+  // The further lines of a wrapped item are indented by two spaces.
+  const lines = withoutStars.replaceAll(/\n {2}/g, " ").split("\n")
+  const items = lines.filter((line) => line.startsWith("- "))
+  if (items.length === 0) throw new Error(`${field} of ${className} in packages/${file} has no list`)
+  return items
+}
+
 /** The value of a constant that is written as arithmetic, such as `4 * 1024`. It need not be exported. */
 export const constantOf = (file: string, name: string): number => {
   const expression = findCapture(file, new RegExp(String.raw`const ${name} = ([\d_ ()*+]+)$`, "m"))
