@@ -15,8 +15,9 @@ import * as Logger from "effect/Logger"
 import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import { TestClock } from "effect/testing"
+import type { ListedMigration } from "../../src/internal/sql/CounterTrial.ts"
 import { inMemory } from "../../src/internal/sql/Database.ts"
-import { findIdReuse, type ListedMigration } from "../../src/internal/sql/RebuildCheck.ts"
+import { findIdReuse } from "../../src/internal/sql/RebuildCheck.ts"
 import * as SqlMachine from "../../src/SqlMachine.ts"
 
 /** Its constraints would reject a row that has only an id. */
@@ -123,6 +124,11 @@ describe("the prediction", () => {
     const rebuildPurchases = rebuild().replaceAll("orders", "purchases")
     const pending = toPending(["ALTER TABLE orders RENAME TO purchases", rebuildPurchases])
     assert.strictEqual(findIdReuse(withDeleted(3).db, pending, "Current")?.at, 1)
+  })
+
+  it("a table that a runAsIs migration has dropped may be created again without its counter", () => {
+    const pending = [{ sql: "DROP TABLE orders", runAsIs: true }, { sql: create("orders") }]
+    assert.isUndefined(findIdReuse(withDeleted(3).db, pending, "Any"))
   })
 
   it("runAsIs excuses only its own migration", () => {

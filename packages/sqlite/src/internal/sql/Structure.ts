@@ -10,6 +10,7 @@ import * as CopyFormat from "../files/CopyFormat.ts"
 import { isFullDisk, messageOf, toStorageError } from "../files/FileErrors.ts"
 import * as Files from "../files/Files.ts"
 import * as Catalog from "./Catalog.ts"
+import type { ListedMigration } from "./CounterTrial.ts"
 import { type Database, inMemory, ScriptFailed } from "./Database.ts"
 import * as Digest from "./Digest.ts"
 import { evaluation } from "./Evaluation.ts"
@@ -19,7 +20,7 @@ import * as SchemaComparison from "./SchemaComparison.ts"
 import { stopwatch } from "./Stopwatch.ts"
 
 export const make = (
-  migrations: ReadonlyArray<RebuildCheck.ListedMigration>,
+  migrations: ReadonlyArray<ListedMigration>,
   functions: Functions.Own = new Map()
 ): StateMachine.Structure<Database> => ({
   databasePort: {
@@ -61,7 +62,7 @@ export const make = (
   }
 })
 
-const makeMigrations = (list: ReadonlyArray<RebuildCheck.ListedMigration>): Migrations<Database> => ({
+const makeMigrations = (list: ReadonlyArray<ListedMigration>): Migrations<Database> => ({
   list,
   findIdReuse: (database, count, rows) => RebuildCheck.findIdReuse(database.db, list.slice(count), rows),
   compareSchema: (database, count) => {
