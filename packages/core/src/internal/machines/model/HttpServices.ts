@@ -1,7 +1,7 @@
 /**
  * The two services that Effect's HTTP servers put into the context of a request, with only the fields that
  * the core reads. They are declared again here, under Effect's own keys, because importing them would load
- * Effect's HTTP modules into every program.
+ * Effect's HTTP modules into every program. `http-services.test.ts` compares the keys with Effect's.
  */
 import * as Context from "effect/Context"
 

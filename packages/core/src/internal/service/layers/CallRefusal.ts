@@ -34,7 +34,8 @@ export const make = (): ((problem: string) => Effect.Effect<never>) => {
 }
 
 const endedHint =
-  "The rights of Caller.asServer end with its effect, so use it inside a forked fiber, a finalizer or a cache's lookup."
+  "The rights of Caller.asServer end with its effect, and this call came later. " +
+  "Call Caller.asServer again inside the forked fiber, the finalizer or the cache's lookup that makes the call."
 
 const makeMessage = (context: Context.Context<never>, problem: string): string => {
   // A streamed body and a global middleware run in a request, but outside of its route.
