@@ -175,7 +175,7 @@ const machines: ReadonlyArray<Section> = [
     title: "Feature",
     intro:
       "The last argument of `SqlMachine.implement` and `StateMachine.implement`. The latter also needs the machine's `state`",
-    sources: [["core/src/internal/machines/definition/Feature.ts", "Options"]]
+    sources: [["core/src/internal/machines/definition/FeatureTypes.ts", "Options"]]
   },
   {
     title: "Calling a command",

@@ -2,23 +2,47 @@
  * Checks how a version of a state machine uses its features (the results of `implement`), for `Inheritance`.
  * A check throws when the class is defined, with a message that begins with the state machine's `name`.
  *
- * Each method and cron of a feature has a marker, which says from which feature it comes (see `Feature.ts`).
- * A feature also has a manifest, which lists all that it declares (see `Manifest.ts`).
+ * The checks read the features' manifests, each of which lists one feature's members: its methods and crons.
+ * A member's origin is the manifest of the `implement` that made it. A member that was written by hand has no
+ * origin (see `Manifest.ts`).
  */
 import * as Equal from "effect/Equal"
 import type { Contract } from "../../../Contract.ts"
 import * as Manifest from "../model/Manifest.ts"
-import { markerOf, unmark } from "./Feature.ts"
-import type { WrittenDefinition } from "./Machine.ts"
+import type { AnyDefinition, WrittenDefinition } from "./Machine.ts"
+
+/** The version that is being checked, and those before it. */
+interface Versions {
+  /** The version's definition, without what it inherits. */
+  readonly own: WrittenDefinition
+  /** The previous version comes first. */
+  readonly earlier: ReadonlyArray<EarlierVersion>
+}
+
+interface EarlierVersion {
+  readonly version: number
+  /** The complete definition, with what it has inherited. */
+  readonly definition: AnyDefinition
+}
 
 /**
  * Throws if a version lists a feature that would erase fields of its state, undo what an earlier version has
- * changed, or is incomplete. `own` is the version's definition without what it inherits.
+ * changed, or is incomplete.
  */
 export const checkUse = (name: string, own: WrittenDefinition): void => {
-  checkSameState(name, own)
-  checkNothingRevived(name, own)
-  checkNothingLost(name, own)
+  const versions: Versions = { own, earlier: listEarlierVersions(own) }
+  checkSameState(name, versions)
+  checkNothingRevived(name, versions)
+  checkNothingLost(name, versions)
+}
+
+const listEarlierVersions = ({ previous }: WrittenDefinition): ReadonlyArray<EarlierVersion> => {
+  const earlier: Array<EarlierVersion> = []
+  // `unchecked` is the definition that a version passes on, before its handlers are wrapped in run-time
+  // checks.
+  for (let machine = previous?.internals.machine; machine !== undefined; machine = machine.previous)
+    earlier.push({ version: machine.version, definition: machine.unchecked })
+  return earlier
 }
 
 const memberKinds = ["commands", "queries", "jobs", "crons"] as const
@@ -29,12 +53,14 @@ const listOnlyNewFeatures = "A version inherits the features of the previous one
  * A handler returns the whole state, so one that was written for a state with fewer fields could erase the
  * others. The compiler accepts such a handler, because the larger state fits its parameter.
  */
-const checkSameState = (name: string, own: WrittenDefinition): void => {
-  const previous = own.previous?.internals.machine
-  const state = own.state ?? previous?.unchecked.state
+const checkSameState = (name: string, { earlier, own }: Versions): void => {
+  const [previous] = earlier
+  const state = own.state ?? previous?.definition.state
   for (const [tag, command] of Object.entries(own.commands ?? {})) {
-    const implementedFor = markerOf(command)?.state ?? state
-    if (implementedFor !== state)
+    const featureState = Manifest.originOf(command)?.state
+    // A command that was written by hand, or for a SQL machine, names no state.
+    if (featureState === undefined) continue
+    if (featureState !== state)
       throw new Error(
         `${name}: ${tag} was implemented for a different state, and could erase fields of this one. ` +
           `Pass the same Schema object to implement and to this version's state${previous ? `. ${listOnlyNewFeatures}` : ""}`
@@ -44,29 +70,36 @@ const checkSameState = (name: string, own: WrittenDefinition): void => {
 
 /**
  * Suppose that version 0 lists a feature, and version 1 fixes one of its commands. If version 2 listed the
- * feature again, that would silently bring the old command back. Listing it again is harmless only if the
- * previous version still has the feature's own part.
+ * feature again, that would silently bring the old command back.
  */
-const checkNothingRevived = (name: string, own: WrittenDefinition): void => {
-  const previous = own.previous?.internals.machine
+const checkNothingRevived = (name: string, { earlier, own }: Versions): void => {
+  const [previous] = earlier
   for (const kind of memberKinds)
-    for (const [tag, part] of Object.entries<object>(own[kind] ?? {})) {
-      const marker = markerOf(part)
-      if (marker === undefined || marker === markerOf(previous?.unchecked[kind]?.[tag])) continue
-      for (let earlier = previous; earlier !== undefined; earlier = earlier.previous)
-        if (marker === markerOf(earlier.unchecked[kind]?.[tag]))
-          throw new Error(
-            `${name}: a feature would bring back the ${tag} that version ${earlier.version + 1} has replaced or dropped. ${listOnlyNewFeatures}`
-          )
+    for (const [tag, member] of Object.entries<object>(own[kind] ?? {})) {
+      const origin = Manifest.originOf(member)
+      if (origin === undefined) continue
+      const lastWithMember = earlier.find(
+        ({ definition }) => Manifest.originOf(definition[kind]?.[tag]) === origin
+      )
+      const isNew = lastWithMember === undefined
+      const isInheritedAnyway = lastWithMember === previous
+      if (isNew || isInheritedAnyway) continue
+      throw new Error(
+        `${name}: a feature would bring back the ${tag} that version ${lastWithMember.version + 1} has replaced or dropped. ${listOnlyNewFeatures}`
+      )
     }
 }
 
-/** Throws if a version has taken anything from a feature, but lacks another of its methods or crons. */
-const checkNothingLost = (name: string, own: WrittenDefinition): void => {
-  for (const manifest of Manifest.findAll(own).values())
+/**
+ * Throws if a version has taken anything from a feature, but lacks another of its members. What an earlier
+ * version has is not lost: this one inherits it, unless a version has replaced or dropped it on purpose.
+ */
+const checkNothingLost = (name: string, versions: Versions): void => {
+  for (const manifest of Manifest.findAll(versions.own).values())
     for (const kind of memberKinds)
-      for (const [tag, declared] of Object.entries(manifest[kind])) {
-        const isKept = kind === "crons" ? hasCron(own, tag, declared) : hasMethod(own, kind, tag, declared)
+      for (const tag of Object.keys(manifest[kind])) {
+        const isKept =
+          kind === "crons" ? hasCron(versions, manifest, tag) : hasMethod(versions, manifest, kind, tag)
         if (!isKept)
           throw new Error(
             `${name}: a feature declares ${kind}.${tag}, but the definition has lost it. ` +
@@ -75,32 +108,36 @@ const checkNothingLost = (name: string, own: WrittenDefinition): void => {
       }
 }
 
-/**
- * A method that is written in the class replaces the feature's on purpose. One of another feature does not.
- */
-const hasMethod = (own: WrittenDefinition, kind: keyof Contract, tag: string, declared: object): boolean => {
-  const ownMethod = own[kind]?.[tag]
-  const isWrittenInClass = ownMethod !== undefined && markerOf(ownMethod) === undefined
-  if (isWrittenInClass) return true
-  const marker = markerOf(declared)
-  if (marker === undefined) return false
-  return listVersions(own).some((version) => markerOf(version[kind]?.[tag]) === marker)
+/** Whether the manifest's method is in any version, or is replaced on purpose by a hand-written one. */
+const hasMethod = (
+  versions: Versions,
+  manifest: Manifest.Manifest,
+  kind: keyof Contract,
+  tag: string
+): boolean => {
+  const ownMethod = versions.own[kind]?.[tag]
+  const hasHandWritten = ownMethod !== undefined && Manifest.originOf(ownMethod) === undefined
+  if (hasHandWritten) return true
+
+  const origin = manifest.madeBy === "implement" ? manifest : Manifest.originOf(manifest[kind][tag])
+  // `Contract.merge` also accepts hand-written methods. If this version had kept one, it was found above.
+  const wasHandWritten = origin === undefined
+  if (wasHandWritten) return false
+  return listDefinitions(versions).some((definition) => Manifest.originOf(definition[kind]?.[tag]) === origin)
 }
 
-/** A cron is only data, so an equal one in the class counts too. */
-const hasCron = (own: WrittenDefinition, label: string, declared: object): boolean =>
-  listVersions(own).some(({ crons }) => Equal.equals(unmark({ ...crons?.[label] }), unmark({ ...declared })))
-
-/**
- * This version and all earlier ones. What an earlier version has is not lost: this one inherits it, unless a
- * version has replaced or dropped it on purpose.
- */
-const listVersions = (own: WrittenDefinition): ReadonlyArray<WrittenDefinition> => {
-  const versions = [own]
-  for (let earlier = own.previous?.internals.machine; earlier !== undefined; earlier = earlier.previous)
-    versions.push(earlier.unchecked)
-  return versions
+/** Whether the manifest's cron is in any version. A cron is only data, so an equal one counts too. */
+const hasCron = (versions: Versions, manifest: Manifest.Manifest, label: string): boolean => {
+  const declared = Manifest.removeFrom({ ...manifest.crons[label] })
+  return listDefinitions(versions).some(({ crons }) =>
+    Equal.equals(Manifest.removeFrom({ ...crons?.[label] }), declared)
+  )
 }
+
+const listDefinitions = ({ earlier, own }: Versions): ReadonlyArray<WrittenDefinition> => [
+  own,
+  ...earlier.map(({ definition }) => definition)
+]
 
 /**
  * Throws if a feature's cron has the name of an inherited cron that does something else, because it would
@@ -113,7 +150,7 @@ export const checkCronLabels = (
 ): void => {
   for (const [label, { payload, run }] of Object.entries(inherited)) {
     const cron = own.crons?.[label]
-    if (cron === undefined || markerOf(cron) === undefined) continue
+    if (cron === undefined || Manifest.originOf(cron) === undefined) continue
     if (cron.run !== run || !Equal.equals({ ...cron.payload }, { ...payload }))
       throw new Error(
         `${name}: a feature's cron ${label} would end the inherited cron of that name, which runs ${run}. ` +

@@ -1,28 +1,33 @@
 /**
- * Lets a state machine's definition notice that it has lost a part of a feature.
+ * Lets a state machine's definition tell which features it was put together from, and what they declared.
  *
  * An application spreads a feature (a result of `implement`, or a `Contract.merge` of such results) into its
  * definition. A spread can lose things without a trace: in `{ ...Members, ...Billing }`, the commands of
- * `Billing` replace those of `Members`. So each feature carries a _manifest_, which lists all that it has
- * declared, and `definition/FeatureChecks.ts` throws if the definition lacks any of that.
+ * `Billing` replace those of `Members`. So each feature carries a _manifest_, which lists all of its
+ * _members_: its methods and crons. `definition/FeatureChecks.ts` compares the definition with that list.
  *
- * The manifest is stored under a new symbol for each feature, which no other spread can overwrite. Each of
- * the feature's methods has it too, in case the application takes only `Billing.commands`.
+ * The manifest is stored under a new symbol for each feature, which no other spread can overwrite. Each
+ * member carries it too, in case the application takes only `Billing.commands`. So a member of a merged
+ * feature carries several manifests. That of the `implement` which made the member is its _origin_.
  *
  * This file imports nothing, because `Contract` imports it, and web pages load that.
  */
 
 /** Methods or crons, by name. */
-type Members = Readonly<Record<string, object>>
+export type Members = Readonly<Record<string, object>>
 
-interface Methods {
+/** The fields of a feature, without the types of its contract. */
+export interface AnyFeature {
   readonly commands: Members
   readonly queries: Members
   readonly jobs: Members
 }
 
-export interface Manifest extends Methods {
+export interface Manifest extends AnyFeature {
   readonly crons: Members
+  readonly madeBy: "implement" | "merge"
+  /** The option `state` of `StateMachine.implement`. Other features have none. */
+  readonly state?: unknown
 }
 
 /** All symbols of manifests have this description. */
@@ -34,19 +39,19 @@ const description = "effect-raft/Feature/manifest"
  */
 export const cronsKey = Symbol.for("effect-raft/Feature/crons")
 
-/** Returns the feature with these methods and crons, ready to be spread into a definition. */
-export const toFeature = (manifest: Manifest): Methods => {
+/** Returns the feature that a manifest describes, ready to be spread into a definition. */
+export const toFeature = (manifest: Manifest): AnyFeature => {
   const manifestField = { [Symbol(description)]: manifest }
-  const addManifest = (methods: Members): Members =>
+  const addManifest = (members: Members): Members =>
     Object.fromEntries(
-      Object.entries(methods).map(([name, method]) => [name, { ...method, ...manifestField }])
+      Object.entries(members).map(([name, member]) => [name, { ...member, ...manifestField }])
     )
   const hasCrons = Object.keys(manifest.crons).length > 0
   return {
     commands: addManifest(manifest.commands),
     queries: addManifest(manifest.queries),
     jobs: addManifest(manifest.jobs),
-    ...(hasCrons && { [cronsKey]: manifest.crons }),
+    ...(hasCrons && { [cronsKey]: addManifest(manifest.crons) }),
     ...manifestField
   }
 }
@@ -54,16 +59,28 @@ export const toFeature = (manifest: Manifest): Methods => {
 /** The crons of the feature that was spread into this object. */
 export const cronsOf = (owner: object): Members => (owner as { [cronsKey]?: Members })[cronsKey] ?? {}
 
-/** The symbols under which a feature, a definition or a method has manifests. */
-export const keysOf = (owner: object): ReadonlyArray<symbol> =>
-  Object.getOwnPropertySymbols(owner).filter((key) => key.description === description)
-
 /** The manifests of all features from which a definition has taken anything, by their symbols. */
-export const findAll = (definition: Partial<Methods>): ReadonlyMap<symbol, Manifest> => {
+export const findAll = (definition: Partial<AnyFeature>): ReadonlyMap<symbol, Manifest> => {
   const { commands, jobs, queries } = definition
   const methods = [commands, queries, jobs].flatMap((members) => Object.values(members ?? {}))
-  const manifests = new Map<symbol, Manifest>()
-  for (const owner of [definition, ...methods])
-    for (const key of keysOf(owner)) manifests.set(key, Reflect.get(owner, key) as Manifest)
-  return manifests
+  return new Map([definition, ...methods].flatMap(entriesOf))
 }
+
+/** Returns `undefined` if the member does not exist, or was written by hand, without `implement`. */
+export const originOf = (member: object | undefined): Manifest | undefined =>
+  entriesOf(member ?? {})
+    .map(([, manifest]) => manifest)
+    .findLast(({ madeBy }) => madeBy === "implement")
+
+/** Returns a copy of a job or a cron without its manifests, which would otherwise be taken for options. */
+export const removeFrom = <Member extends object>(member: Member): Member => {
+  const copy = { ...member }
+  for (const [key] of entriesOf(member)) Reflect.deleteProperty(copy, key)
+  return copy
+}
+
+/** The manifests that a feature, a definition or a member carries, with their symbols, oldest first. */
+const entriesOf = (owner: object): ReadonlyArray<readonly [symbol, Manifest]> =>
+  Object.getOwnPropertySymbols(owner)
+    .filter((key) => key.description === description)
+    .map((key) => [key, Reflect.get(owner, key) as Manifest])
