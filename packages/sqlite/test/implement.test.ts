@@ -160,6 +160,35 @@ describe("implement throws", () => {
   })
 })
 
+describe("a rule that is a method of a class, and that a spread would lose, is refused", () => {
+  class Handler {
+    readonly apply = () => {}
+    allow() {
+      return false
+    }
+  }
+  class Rules {
+    readonly operate = () => false
+    session() {
+      return false
+    }
+  }
+
+  it("in the handlers of a feature", () => {
+    assert.throws(() => implement(mail, { Notify: new Handler() }), '"Notify" in the handlers inherits allow')
+  })
+
+  it("in a command of a definition", () => {
+    const definition = { migrations: [], commands: { Notify: new Handler() } }
+    assert.throws(() => SqlMachine.Service()("Mail", definition), "commands.Notify inherits allow")
+  })
+
+  it("in the rules of a machine", () => {
+    const definition = { migrations: [], allow: new Rules(), commands: { Notify } }
+    assert.throws(() => SqlMachine.Service()("Mail", definition), "allow inherits session")
+  })
+})
+
 describe("the crons of a machine with features", () => {
   // Of these features, `Mail` has a cron, which is named "often".
   const features = { migrations: ["CREATE TABLE cards (title TEXT) STRICT"], ...Contract.merge(Cards, Mail) }

@@ -33,8 +33,24 @@ export const checkTypes = (where: string, owner: object, types: Readonly<Record<
   }
 }
 
-/** Throws unless `value` is an object. Spreading a function or a number would silently give no fields. */
+/**
+ * Throws unless a spread of `value` would copy all of it. A spread silently gives no fields for a function or
+ * a number, and leaves out the methods of a class.
+ */
 export const checkObject = (where: string, value: unknown): void => {
   if (!Predicate.isObject(value))
     throw new Error(`${where} must be an object, but is ${describeAndDiscard(value)}`)
+  const [inherited] = listInheritedKeys(value)
+  if (inherited !== undefined)
+    throw new Error(
+      `${where} inherits ${inherited} from its class or prototype, but only its own fields count. Write it as an object literal`
+    )
+}
+
+/** The keys of an object's prototypes, without those that every object has, such as `constructor`. */
+const listInheritedKeys = (value: object): ReadonlyArray<string> => {
+  const prototype = Reflect.getPrototypeOf(value)
+  if (prototype === null) return []
+  const keys = Object.getOwnPropertyNames(prototype).filter((key) => !(key in Object.prototype))
+  return [...keys, ...listInheritedKeys(prototype)]
 }
