@@ -39,6 +39,21 @@ const make = (
   tablesWithRow: ReadonlyArray<string>
 ): DatabaseSync => {
   const model = new (Sqlite.load().DatabaseSync)(":memory:")
+  try {
+    fill(db, model, counters, tablesWithRow)
+    return model
+  } catch (cause) {
+    model.close()
+    throw cause
+  }
+}
+
+const fill = (
+  db: DatabaseSync,
+  model: DatabaseSync,
+  counters: Counters.Counters,
+  tablesWithRow: ReadonlyArray<string>
+): void => {
   // The rows are copied unchecked, because each arrives before the rows that it refers to.
   model.exec("PRAGMA temp_store = MEMORY; PRAGMA foreign_keys = OFF; PRAGMA ignore_check_constraints = ON")
   const objects = Catalog.listObjects(db)
@@ -51,7 +66,6 @@ const make = (
   for (const { sql } of indexesViewsAndTriggers) model.exec(sql)
   for (const [table, counter] of counters) Counters.write(model, table, counter)
   model.exec("PRAGMA ignore_check_constraints = OFF")
-  return model
 }
 
 type Row = Record<string, SQLInputValue>
