@@ -96,6 +96,24 @@ describe("the prediction", () => {
   )
 
   it.each([
+    ['"order items"', '"new order items"'],
+    ["[order items]", "`new order items`"],
+    ['main."order ""items"""', "'new order''s items'"]
+  ])("the suggested statements also work if %s is rebuilt as %s", (table, newTable) => {
+    const columns = '("item id" INTEGER PRIMARY KEY AUTOINCREMENT)'
+    const database = inMemory([
+      `CREATE TABLE ${table} ${columns}; INSERT INTO ${table} VALUES (3); DELETE FROM ${table}`
+    ])
+    const rebuildWith = (statements: string) =>
+      `CREATE TABLE ${newTable} ${columns}; ${statements} DROP TABLE ${table};
+       ALTER TABLE main.${newTable} RENAME TO ${table.replace("main.", "")}`
+    const { error } = findIdReuse(database.db, [{ sql: rebuildWith("") }], "Current")!
+    const [statements] = /INSERT OR IGNORE.*DELETE FROM [^;]+;/.exec(error)!
+    database.migrate([rebuildWith(statements), `INSERT INTO ${table} DEFAULT VALUES`])
+    assert.deepEqual(database.executeArrays(`SELECT * FROM ${table}`).rows, [[4]])
+  })
+
+  it.each([
     ["drops the table", "DROP TABLE orders"],
     ["renames the table", "ALTER TABLE orders RENAME TO purchases"],
     ["removes AUTOINCREMENT", rebuild().replace("AUTOINCREMENT", "")],

@@ -23,7 +23,7 @@ export interface Loss {
   readonly peak: bigint
   /** The index, among the pending migrations, of the one that has lowered the counter. */
   readonly at: number
-  /** The column that has the table's ids after the migrations. */
+  /** The quoted name of the column that has the table's ids after the migrations. */
   readonly key: string
 }
 

@@ -26,14 +26,6 @@ export const describeLoss = ({ at, key, table }: Loss, pending: ReadonlyArray<Mi
   )
 }
 
-/** A table's name, either bare or in one of SQLite's quotes: "name", `name` or [name]. Captures the name. */
-const tableName = /["`[]?([^\s"`\];]+)["`\]]?/.source
-/** `ALTER TABLE from RENAME TO to`. Captures both names. */
-const renaming = new RegExp(
-  String.raw`\bALTER\s+TABLE\s+(?:main\.)?${tableName}\s+RENAME\s+TO\s+${tableName}`,
-  "gi"
-)
-
 /**
  * The names that the two tables of a rebuild have while the rows are copied. A rebuild renames either the new
  * table at its end, or the old one at its start. If it does neither, the advice uses a typical name.
@@ -42,11 +34,9 @@ const findNames = (
   table: string,
   migrations: ReadonlyArray<Migration>
 ): { readonly newTable: string; readonly oldTable: string } => {
-  for (const { sql } of migrations) {
-    for (const [, from, to] of SqlText.removeComments(sql).matchAll(renaming)) {
-      if (Counters.foldCase(to!) === table) return { newTable: from!, oldTable: table }
-      if (Counters.foldCase(from!) === table) return { newTable: table, oldTable: to! }
-    }
+  for (const { from, to } of migrations.flatMap(({ sql }) => SqlText.findRenamings(sql))) {
+    if (Counters.foldCase(to) === table) return { newTable: from, oldTable: table }
+    if (Counters.foldCase(from) === table) return { newTable: table, oldTable: to }
   }
   return { newTable: `new_${table}`, oldTable: table }
 }
