@@ -134,6 +134,8 @@ describe("a sole voter", () => {
       rollBack()
       const withoutDownloads = { ...store, get: () => Stream.fromEffect(unavailable) }
       expect((yield* Effect.flip(n1.start(withoutDownloads))).message).toContain("that this node lacks")
+      expect(n1.log.join()).toContain("could not finish")
+      expect(n1.log.join()).not.toContain("starts unchecked")
     })
   )
 

@@ -50,14 +50,18 @@ export const check = Effect.fnUntraced(function* (
     const history = Keys.toHistory({ ...node, clusterId: node.log.clusterId })
     yield* compareWithHistory(store, history, node.log, found)
   })
+  const warnOfFailure = (cause: string) =>
+    Effect.flatMap(Ref.get(found), (requirement) =>
+      requirement === undefined ? warnUnchecked(cause) : warnUnfinished(cause)
+    )
   yield* askArchive.pipe(
     Effect.timeoutOrElse({
       duration: timeoutMillis,
-      orElse: () => warnUnchecked(`The archive ${store.url} did not answer within ${timeoutMillis} ms`)
+      orElse: () => warnOfFailure(`The archive ${store.url} did not answer within ${timeoutMillis} ms`)
     }),
     Effect.catchIf(
       (error) => error._tag !== "InvalidOptions",
-      ({ message }) => warnUnchecked(message)
+      ({ message }) => warnOfFailure(message)
     )
   )
   return yield* Ref.get(found)
@@ -104,6 +108,11 @@ const requireEntry = (history: string, { lastIndex }: HistoryEnd.End, { isAlone 
 const warnUnchecked = (cause: string): Effect.Effect<void> =>
   Effect.logWarning(
     `This node starts unchecked, and would not notice if its directory were outdated. ${cause}`
+  )
+
+const warnUnfinished = (cause: string): Effect.Effect<void> =>
+  Effect.logWarning(
+    `This node could not finish checking whether its directory is outdated, and acts on what it has found so far. ${cause}`
   )
 
 const guide = "docs/guides/operate/backup-problems.md"
