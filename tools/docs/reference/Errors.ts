@@ -12,6 +12,7 @@ import * as Arbitrary from "effect/Arbitrary"
 import * as Effect from "effect/Effect"
 import { globSync } from "node:fs"
 import { isDeepStrictEqual } from "node:util"
+import type { Reason } from "../../../packages/core/src/internal/raft/errors/Reason.ts"
 import { raftStops } from "../../../packages/core/src/internal/raft/errors/Stops.ts"
 import * as RaftError from "../../../packages/core/src/RaftError.ts"
 import type { InvalidInput, KvErrorReason } from "../../../packages/kv/src/KvError.ts"
@@ -79,7 +80,7 @@ ${formatKvReasons("cause", kvCauseAdvice)}`
 // --- the advice ---------------------------------------------------------------------------------------
 
 /** What the user should do about each of these reasons, by its tag. */
-type Advice<Reason extends { readonly _tag: string }> = Record<Reason["_tag"], string>
+type Advice<Reasons extends { readonly _tag: string }> = Record<Reasons["_tag"], string>
 
 type Group = Extract<RaftError.RaftErrorReason, { readonly cause: RaftError.SpecificReason }>
 
@@ -213,7 +214,7 @@ const causesOf = (tag: string): ReadonlyArray<string> | undefined => {
 const sampling = { count: 100, seed: 1 }
 
 /** Random instances of a reason that is not a group, generated from the Schema of its class. */
-const makeSamples = (tag: string): ReadonlyArray<RaftError.AnyReason> => {
+const makeSamples = (tag: string): ReadonlyArray<Reason> => {
   const reasonClass = reasonClasses.find(({ identifier }) => identifier === tag)
   if (reasonClass === undefined) throw new Error(`Add the class ${tag} to reasonClasses`)
   return Effect.runSync(Arbitrary.sampleEffect(Arbitrary.schema(reasonClass), sampling))

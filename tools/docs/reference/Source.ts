@@ -65,7 +65,9 @@ export const summaryOf = (file: string, name: string): string =>
  */
 export const listItemsOf = (file: string, className: string, field: string): ReadonlyArray<string> => {
   const pattern = new RegExp(String.raw`^export class ${className} [^]*?${docstring}\n  ${field}:`, "m")
-  const withoutStars = findCapture(file, pattern).replaceAll(/^ *\* ?/gm, "").trim()
+  const withoutStars = findCapture(file, pattern)
+    .replaceAll(/^ *\* ?/gm, "")
+    .trim()
   // The further lines of a wrapped item are indented by two spaces.
   const lines = withoutStars.replaceAll(/\n {2}/g, " ").split("\n")
   const items = lines.filter((line) => line.startsWith("- "))
