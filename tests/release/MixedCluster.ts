@@ -45,7 +45,7 @@ export type MixedCluster = Effect.Success<ReturnType<typeof make>>
  */
 export const make = Effect.fnUntraced(function* (
   checkouts: Readonly<Record<NodeId, string>>,
-  program: "node.ts" | "workflow-node.ts" = "node.ts"
+  program: "node.ts" | "webhook-node.ts" | "workflow-node.ts" = "node.ts"
 ) {
   const root = yield* Command.temporaryDirectory
   const { addresses } = Command
@@ -107,6 +107,7 @@ export const make = Effect.fnUntraced(function* (
   return {
     /** The folder that contains the data directories. */
     root,
+    urlOf,
     admin,
     clientOptions,
     kv,

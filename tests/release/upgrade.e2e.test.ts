@@ -5,6 +5,7 @@
  */
 import { afterAll, beforeAll, describe, expect } from "@effect/vitest"
 import * as Caller from "@effect-raft/core/Caller"
+import type { ScheduledItem } from "@effect-raft/core/RaftNode"
 import * as EtcdClient from "@effect-raft/etcd/EtcdClient"
 import { Kv } from "@effect-raft/kv/Kv"
 import * as Admin from "@effect-raft/node/Admin"
@@ -27,6 +28,7 @@ import * as NodePath from "node:path"
 import type { Acknowledged } from "../support/Acknowledged.ts"
 import * as Command from "../support/Command.ts"
 import { scenario, until } from "../support/Command.ts"
+import * as DashboardPage from "./DashboardPage.ts"
 import * as EarlierRelease from "./EarlierRelease.ts"
 import * as MixedCluster from "./MixedCluster.ts"
 import * as Outcomes from "./Outcomes.ts"
@@ -307,6 +309,102 @@ describe("a rolling upgrade", () => {
 
       expect([...outcomes.reached]).toHaveLength(outcomeCount)
     })
+  )
+
+  // The changelogs of the core and of the node promise this, under "Upgrading from 31f6adde3".
+  scenario(
+    "leaves paused lanes and a RetryAfter to the leader's release, and any follower's dashboard works",
+    () =>
+      Effect.gen(function* () {
+        const current = Command.root
+        const cluster = yield* MixedCluster.make(
+          { n1: lastRelease, n2: current, n3: current },
+          "webhook-node.ts"
+        )
+        const oldPage = DashboardPage.open(cluster.urlOf("n1"), {})
+        const newPage = DashboardPage.open(cluster.urlOf("n2"), Http.requestHeader)
+        const makeLeader = (to: string) => cluster.admin.transferLeadership({ to })
+        const machine = "test/Webhooks"
+        const laneOf = (lane: string) => ({ machine, name: "Deliver", lane })
+
+        const send = (label: string, lane: string, { isBusy } = { isBusy: false }) =>
+          oldPage.post("/call", { machine, name: "Send", payload: { label, lane, isBusy } })
+        const callsFile = NodePath.join(cluster.root, "calls")
+        NodeFs.writeFileSync(callsFile, "")
+        const readCalls = () => NodeFs.readFileSync(callsFile, "utf8").trim().split("\n")
+        const awaitCall = (call: string) => until(Effect.sync(() => readCalls().includes(call)))
+        const awaitJob = (holds: (job: ScheduledItem) => boolean) =>
+          until(Effect.map(cluster.admin.scheduled({ machine }), (jobs) => jobs.some(holds)))
+        /** How many lanes n1, n2 and n3 regard as paused, once they have applied all entries. */
+        const countPausedLanes = Effect.gen(function* () {
+          yield* cluster.awaitConfirmedDigests
+          return yield* Effect.forEach(["n1", "n2", "n3"] as const, (nodeId) =>
+            Effect.map(Http.request("GET", `${cluster.urlOf(nodeId)}/status`), ({ text }) => {
+              const { machines } = JSON.parse(text) as Admin.Status
+              return machines.flatMap(({ schedule }) => schedule.pausedLanes ?? []).length
+            })
+          )
+        })
+
+        const steps = Effect.gen(function* () {
+          // Each release's page pauses a lane at a leader of the other release. Both pauses hold everywhere.
+          yield* makeLeader("n2")
+          yield* oldPage.post("/leader/schedule/pause", laneOf("a"))
+          yield* send("first of a", "a")
+          yield* oldPage.expectAllViews("n2")
+          yield* oldPage.post("/leader/leadership", { to: "n1" })
+          yield* cluster.awaitConfirmedDigests
+          yield* newPage.post("/leader/schedule/pause", laneOf("b"))
+          yield* newPage.expectAllViews("n1")
+          expect(yield* countPausedLanes).toEqual([2, 2, 2])
+
+          // An old leader that resumes the whole schedule ends the pauses of all lanes.
+          yield* newPage.post("/leader/schedule/resume", { machine })
+          expect(yield* countPausedLanes).toEqual([0, 0, 0])
+          yield* awaitCall("first of a at n1")
+
+          // A new leader keeps them. The old follower forgets them, and runs their jobs once it leads.
+          yield* newPage.post("/leader/leadership", { to: "n2" })
+          yield* cluster.awaitConfirmedDigests
+          yield* oldPage.post("/leader/schedule/pause", laneOf("a"))
+          yield* oldPage.post("/leader/schedule/pause", { machine })
+          yield* oldPage.post("/leader/schedule/pause", laneOf("b"))
+          yield* send("second of a", "a")
+          yield* oldPage.post("/leader/schedule/resume", { machine })
+          expect(yield* countPausedLanes).toEqual([0, 2, 2])
+
+          // A new leader neither counts a `RetryAfter`, nor holds back the lane without a key.
+          yield* send("busy", "", { isBusy: true })
+          yield* awaitCall("busy at n2")
+          yield* send("first without key", "")
+          yield* awaitCall("first without key at n2")
+          yield* cluster.awaitConfirmedDigests
+          expect(yield* cluster.admin.scheduled(laneOf(""))).toMatchObject([{ attempts: 0 }])
+
+          // An old leader ends that wait, counts the next one, and holds back the lane until the leader
+          // changes.
+          yield* makeLeader("n1")
+          yield* awaitCall("second of a at n1")
+          yield* awaitJob(({ attempts }) => attempts === 1)
+          yield* send("second without key", "")
+          yield* awaitJob(({ state }) => state === "Throttled")
+          yield* makeLeader("n2")
+          yield* awaitCall("second without key at n2")
+
+          // After a snapshot, the upgrade doesn't bring the pauses back. The page that is still open is
+          // refused.
+          yield* cluster.admin.takeSnapshot("n1")
+          yield* cluster.deploy("n1", current)
+          expect(yield* countPausedLanes).toEqual([0, 2, 2])
+          expect((yield* oldPage.send("/leader/schedule")).status).toBe(403)
+          for (const lane of ["a", "b"]) yield* cluster.admin.pauseSchedule(laneOf(lane))
+          expect(yield* countPausedLanes).toEqual([2, 2, 2])
+        })
+        yield* Effect.raceFirst(Caller.asServer(steps), cluster.stopped)
+
+        // The wait that has counted has outlasted the change of leader, or n2 would have called "busy" again.
+        expect(readCalls().filter((call) => call.startsWith("busy"))).toEqual(["busy at n2", "busy at n1"])
+      })
   )
 
   scenario("with a rollback before the switch, lets workflows finish without repeating a step", () =>
