@@ -323,7 +323,23 @@ describe.each(kinds)("the definition of $kind", ({ define, makeFeature }) => {
     [
       "a contract has the machine's allow",
       () => makeFeature({ ...billing, allow: { operate: () => false } }, handlers),
-      'the contract has an unknown field "allow"'
+      "the contract has allow, which belongs in the state machine's definition"
+    ],
+    [
+      "the handlers have the machine's allow",
+      () => makeFeature(billing, { ...handlers, allow: { operate: () => false } }),
+      "the handlers have allow, which belongs in the state machine's definition"
+    ],
+    [
+      "the handlers have crons",
+      () => makeFeature(billing, { ...handlers, crons: {} }),
+      "the handlers have crons, which belong in the last argument"
+    ],
+    [
+      "a contract is a module with other exports",
+      // Any namespace from `import * as` serves here.
+      () => makeFeature(Contract, {}),
+      "Pass an object with only its commands, queries and jobs"
     ],
     [
       "a contract misspells jobs",
@@ -343,7 +359,7 @@ describe.each(kinds)("the definition of $kind", ({ define, makeFeature }) => {
     [
       "a handler would replace the rule in a contract",
       () => makeFeature({ commands: { Bill: { allow: () => false } } }, handlers),
-      '"Bill" has allow both in the contract and in the handlers'
+      '"Bill" has allow both in the contract and in the handlers; keep it only in the handlers'
     ],
     [
       "a job's handler is given to implement",
