@@ -117,7 +117,7 @@ export const makeRestoreCheck = ({ node, problems, readHistory, requests }: Part
     )
     if (isFound && foundMarker === undefined)
       yield* Effect.logError(
-        `Another cluster has restored ${history}, this cluster's history. If it replaces this cluster, stop this one. If the restore was a drill or an accident, stop the other cluster, and delete ${key} from the archive. Until then, this cluster will not come back if all its nodes restart`
+        `Another cluster has restored ${history}, this cluster's history. If it replaces this cluster, stop this one. If the restore was a drill or an accident, stop the other cluster, and delete ${key} from the archive. Until then, this cluster will not come back if half of its voters restart at the same time`
       )
     foundMarker = isFound ? key : undefined
     yield* Effect.sleep(restoreCheckMillis)
