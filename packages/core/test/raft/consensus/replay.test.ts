@@ -159,11 +159,7 @@ describe("a leader whose state machine has fallen behind the others", () => {
 
   it("counts as stalled after four election timeouts, and each recent transfer doubles that time", () => {
     const { nowMillis, state } = leaderWithPeerAhead()
-    const isStalled = (options: { readonly behindMillis: number; readonly recentTransfers: number }) =>
-      Replay.isStalled(state, options.behindMillis, options.recentTransfers, nowMillis)
-    expect(isStalled({ behindMillis: 399, recentTransfers: 0 })).toBe(false)
-    expect(isStalled({ behindMillis: 400, recentTransfers: 0 })).toBe(true)
-    expect(isStalled({ behindMillis: 1599, recentTransfers: 2 })).toBe(false)
-    expect(isStalled({ behindMillis: 1600, recentTransfers: 2 })).toBe(true)
+    expect(Replay.stallLimitMillis(state, 0, nowMillis)).toBe(400)
+    expect(Replay.stallLimitMillis(state, 2, nowMillis)).toBe(1600)
   })
 })

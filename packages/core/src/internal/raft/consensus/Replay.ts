@@ -14,7 +14,7 @@
  *   soon as a voter can serve ({@link onHeartbeatDue}).
  *
  * A leader's state machine can also fall behind later, if its storage engine hangs or is slow. `EngineStall`
- * then uses {@link isStalled} and {@link findSuccessor} to move the leadership.
+ * then uses {@link stallLimitMillis} and {@link findSuccessor} to move the leadership.
  */
 import type { NodeId } from "../model/NodeId.ts"
 import * as LeadershipTransfer from "./LeadershipTransfer.ts"
@@ -57,26 +57,17 @@ export const findSuccessor = (state: NodeState, index: number, context: Readings
   LeadershipTransfer.bestSuccessor(state, context, ({ appliedIndex }) => appliedIndex >= index)
 
 /**
- * Whether a leader whose state machine has been behind the others for `stalledMillis` should transfer its
- * leadership now (thesis, section 3.10).
+ * How long a leader's state machine may be behind the others before the leader should transfer its leadership
+ * (thesis, section 3.10).
  *
  * The limit is longer if this node's disk has been slow (see `SlowDisk`). And each of this node's
  * `recentTransfers` doubles it, because a command that is slow on every node must not make the leadership
  * bounce between them.
  */
-export const isStalled = (
-  state: NodeState,
-  stalledMillis: number,
-  recentTransfers: number,
-  nowMillis: number
-): boolean => {
-  const limitMillis = Math.max(
+export const stallLimitMillis = (state: NodeState, recentTransfers: number, nowMillis: number): number => {
+  const baseMillis = Math.max(
     stallInElectionTimeouts * state.config.electionTimeoutMillis,
     SlowDisk.stallTimeoutMillis(state, nowMillis)
   )
-  return (
-    isLeader(state) &&
-    stalledMillis >= limitMillis * 2 ** recentTransfers &&
-    !LeadershipTransfer.isBusy(state)
-  )
+  return baseMillis * 2 ** recentTransfers
 }
