@@ -12,26 +12,32 @@ import type { SnapshotAttempts } from "./SnapshotAttempts.ts"
 
 export type SuppliedSnapshots = Effect.Success<ReturnType<typeof make>>
 
+/** The chunks are an array, and not a lazy `Iterable`, because each retry reads them again. */
+export interface RereadableSnapshot extends MachineSnapshot {
+  readonly chunks: ReadonlyArray<Uint8Array>
+}
+
 /** The time spent applying entries only decides when a snapshot is due, which nobody asks on such a node. */
 const unmeasuredApplyMillis = 0
 
 export const make = Effect.fnUntraced(function* (attempts: SnapshotAttempts) {
-  const waiting = yield* Queue.sliding<MachineSnapshot>(1)
+  const waiting = yield* Queue.sliding<RereadableSnapshot>(1)
 
   const writeNext = Effect.flatMap(Queue.take(waiting), (snapshot) =>
     Effect.catch(attempts.write(snapshot, unmeasuredApplyMillis), () => retryAfterBackoff(snapshot))
   )
 
-  const retryAfterBackoff = (snapshot: MachineSnapshot): Effect.Effect<void> => {
-    if (Queue.sizeUnsafe(waiting) === 0) Queue.offerUnsafe(waiting, snapshot)
-    return Effect.sleep(attempts.backoffMillis())
-  }
+  const retryAfterBackoff = Effect.fnUntraced(function* (snapshot: RereadableSnapshot) {
+    yield* Effect.sleep(attempts.backoffMillis())
+    const hasNewer = Queue.sizeUnsafe(waiting) > 0
+    if (!hasNewer) Queue.offerUnsafe(waiting, snapshot)
+  })
 
   return {
     /** The background fiber. */
     run: Effect.forever(writeNext, { disableYield: true }),
     /** Has a snapshot written in the background. It replaces any that is still waiting. */
-    save: (snapshot: MachineSnapshot): void => {
+    save: (snapshot: RereadableSnapshot): void => {
       Queue.offerUnsafe(waiting, snapshot)
     }
   }
