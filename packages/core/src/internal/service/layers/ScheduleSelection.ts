@@ -54,7 +54,7 @@ const narrowToLane = (
   const isCommand = replicas.every(({ machine }) => Object.hasOwn(machine.definition.commands, name))
   const detail = isCommand
     ? `${name} is a command, and only jobs have lanes. Leave out the lane`
-    : `${name} has no lanes on this node. Leave out the lane, or give layerJobs the option lanes`
+    : `${name} has no lanes on this node. Leave out the lane, or set lanes.${name} in the options of layerJobs`
   return Effect.fail(invalid(method, detail))
 }
 
